@@ -9,6 +9,7 @@ from fastapi import FastAPI
 from bankd import __version__
 from bankd.address import host_name
 from bankd.client.options import FilePath
+from bankd.web.api.routes import add_routes
 from bankd.web.clients import Anonymous, Clients
 from bankd.web.guard import Guard
 
@@ -48,4 +49,5 @@ def create_app(
     app = FastAPI(title="bank-cluster", version=__version__, lifespan=lifespan, openapi_url=None)
     app.state.clients = clients
     app.add_middleware(Guard, allowed_hosts=names)
+    add_routes(app)
     return app

@@ -67,6 +67,10 @@ class Guard:
                 message["headers"] = [*own, *missing.items()]
             await send(message)
 
+        if "\n" in scope["path"]:  # Some versions of Starlette route /accounts/ann%0A to the account ann.
+            return await problem(invalid("PATH_INVALID", "the path has a line break"))(
+                scope, receive, send_with_headers
+            )
         try:
             for name, value in scope["headers"]:
                 if name == b"host" and not (self._allows_all or self._is_allowed(value.decode("latin-1"))):

@@ -1,11 +1,12 @@
 """Turn errors into HTTP statuses, and into the problem documents of RFC 9457."""
 
+import json
 from collections.abc import Mapping
 from http import HTTPStatus
 from math import ceil
 from typing import Final
 
-from starlette.responses import JSONResponse
+from starlette.responses import Response
 
 from bankd.errors import (
     AccountExists,
@@ -29,7 +30,7 @@ _BY_CODE: Final = {
     Code.ALREADY_EXISTS: 409,
     Code.FAILED_PRECONDITION: 409,
     Code.RESOURCE_EXHAUSTED: 429,
-    Code.UNIMPLEMENTED: 501,
+    Code.UNIMPLEMENTED: 409,  # The nodes are too old for the call.
     Code.ABORTED: 503,
     Code.CANCELLED: 503,
     Code.UNAVAILABLE: 503,
@@ -50,7 +51,7 @@ def invalid(reason: str, message: str) -> BankError:
     return BankError(Refusal(Code.INVALID_ARGUMENT, reason, message))
 
 
-def problem(error: BankError, status: int | None = None, more: Mapping[str, object] | None = None) -> JSONResponse:
+def problem(error: BankError, status: int | None = None, more: Mapping[str, object] | None = None) -> Response:
     """Return the answer for an error. It has no `type`, so its `title` names the status (RFC 9457, 4.2.1)."""
     status = status or status_of(error)
     fields = {"title": HTTPStatus(status).phrase, "status": status, "detail": str(error), "reason": error.reason}
@@ -58,4 +59,5 @@ def problem(error: BankError, status: int | None = None, more: Mapping[str, obje
     headers = {"www-authenticate": "Bearer"} if status == 401 else {}
     if status in REPEATABLE:
         headers["retry-after"] = str(max(ceil(error.refusal.retry_after_ms / 1000), 1))
-    return JSONResponse(fields, status, headers, PROBLEM_JSON)
+    # In ASCII, because a message may repeat what the caller sent, even half of a surrogate pair.
+    return Response(f"{json.dumps(fields)}\n", status, headers, PROBLEM_JSON)

@@ -1,0 +1,288 @@
+"""Describe what the `to_dict` methods of the client's results return, for the OpenAPI document.
+
+No answer passes through these types, so they cost no time. The tests check real answers against them, and fail for a
+field that is missing here. The document itself allows further fields, so that a generated client survives an upgrade.
+"""
+
+from typing import Annotated, Required
+
+from pydantic import Field
+from typing_extensions import TypedDict
+
+from bankd.types import AccountState, HoldState
+
+Money = Annotated[str, Field(pattern="^-?[0-9]+$", description="Minor units, as a text of digits.")]
+Bound = Annotated[str, Field(pattern="^(-?[0-9]+|none)$", description='Minor units, or "none".')]
+Number = Annotated[str, Field(pattern="^-?[0-9]+$")]
+Index = Annotated[str, Field(pattern="^[0-9]+$", description="A log index.")]
+Time = Annotated[str, Field(json_schema_extra={"format": "date-time"})]
+Day = Annotated[str, Field(json_schema_extra={"format": "date"})]
+Source = Annotated[str, Field(alias="from", description="The account that pays.")]
+Status = Annotated[str, Field(description="COMMITTED_OK, or a refusal such as COMMITTED_INSUFFICIENT_FUNDS.")]
+Reason = Annotated[str, Field(description="Why it was refused, such as ACCOUNT_FROZEN.")]
+Repeated = Annotated[bool, Field(description="The key was recorded before, and nothing moved now.")]
+Provisional = Annotated[bool, Field(description="That time has not come, so the figures may still change.")]
+
+
+class _InCurrency(TypedDict, total=False):
+    currency: Annotated[str, Field(description="Absent or empty for a default currency without a code.")]
+    exponent: Annotated[int, Field(description="The decimals of the currency. If absent, 2.")]
+
+
+class Refusal(TypedDict):
+    code: str
+    reason: str
+    message: str
+    retryable: bool
+    metadata: dict[str, str]
+
+
+class Limit(TypedDict, total=False):
+    direction: Required[str]
+    period: Required[str]
+    amount: Money
+    count: Number
+    utc_offset_minutes: Number
+
+
+class LimitUse(TypedDict):
+    """How much of a velocity limit is used in the present period."""
+
+    limit: Limit
+    amount: Money
+    count: Number
+    resets_ns: Number
+    resets_at: Time
+
+
+class Account(_InCurrency, total=False):
+    """Settings that have their default are left out. If `available` is absent, it is the balance, or has no bound."""
+
+    account: Required[str]
+    balance: Required[Money]
+    initial_balance: Required[Money]
+    created_at: Time
+    created_index: Required[Index]
+    index: Required[Index]
+    floor: Bound
+    ceiling: Money
+    available: Money
+    held: Money
+    incoming: Money
+    state: AccountState
+    labels: dict[str, str]
+    velocity: list[LimitUse]
+    updated_index: Index
+    provisional: Provisional
+    repeated: Repeated
+
+
+class AccountsPage(TypedDict, total=False):
+    accounts: Required[list[Account]]
+    more: Required[bool]
+    next_after: str
+    index: Required[Index]
+    age_ms: Required[Number]
+    holds_index: Index
+    provisional: Provisional
+
+
+class _Outcome(TypedDict, total=False):
+    status: Required[Status]
+    reason: Reason
+    error: Refusal
+    index: Index
+    time: Time
+    memo: str
+    reference: str
+    value_date: Day
+    labels: dict[str, str]
+    caller: str
+    repeated: Repeated
+
+
+class Transfer(_Outcome, _InCurrency, total=False):
+    """A row of the history: a transfer, or with `kind` another leg. A leg with one account has it in `account`."""
+
+    tx_id: str
+    kind: str
+    source: Source
+    to: str
+    account: str
+    amount: Money
+    leg: int
+    legs: int
+    balance: Annotated[Money, Field(description="In the history of one account, its balance after this row.")]
+    available: Annotated[Money, Field(description="What the rule that refused it found.")]
+    missing: Annotated[str, Field(description="The accounts that did not exist, with commas between them.")]
+    exceeded: LimitUse
+    reverses: str
+    reversed: Money
+    reversals: list[str]
+    asked: Money
+    up_to: bool
+    sweep: bool
+    force: bool
+    hold: str
+    held: Money
+    released: Money
+    rest: bool
+    keep_open: bool
+    expires_at: Time
+    expires_in_ms: Number
+    never_expires: bool
+    floor: Bound
+    ceiling: Bound
+    state: AccountState
+    account_labels: dict[str, str]
+    velocity: list[Limit]
+    exist_ok: bool
+    balance_min: Money
+    balance_max: Money
+    available_min: Money
+    available_max: Money
+    is_default: bool
+    last_day: Day
+
+
+class TransfersPage(TypedDict, total=False):
+    """Other pages follow while `next_page_token` is not empty, even if this page is."""
+
+    transfers: Required[list[Transfer]]
+    next_page_token: Required[str]
+    index: Required[Index]
+    age_ms: Required[Number]
+    balance: Annotated[Money, Field(description="The account's balance where the first page begins.")]
+
+
+class Transaction(_Outcome, total=False):
+    tx_id: Required[str]
+    legs: Required[list[Transfer]]
+    leg: Annotated[int, Field(description="The leg that was refused, counted from 1.")]
+
+
+class Hold(_InCurrency, total=False):
+    """`amount` is the sum of what is still `held`, and of what was `captured`, `released` or has `expired`."""
+
+    id: Required[str]
+    source: Required[Source]
+    to: Required[str]
+    state: Required[HoldState]
+    amount: Required[Money]
+    held: Required[Money]
+    captured: Required[Money]
+    released: Required[Money]
+    expired: Required[Money]
+    created_at: Required[Time]
+    expires_at: Time
+    index: Required[Index]
+    caller: str
+    rows: list[Transfer]
+    repeated: Repeated
+
+
+class HoldsPage(TypedDict):
+    """Other pages follow while `next_after` is not empty."""
+
+    holds: list[Hold]
+    next_after: str
+    index: Index
+    age_ms: Number
+
+
+class StatementLine(TypedDict, total=False):
+    entry: Required[str]
+    day: Required[Day]
+    time: Required[Time]
+    local_time: Time
+    other_account: str
+    amount: Required[Money]
+    balance: Required[Money]
+    transfer: Transfer
+
+
+class _Period(TypedDict, total=False):
+    since: Time
+    until: Time
+    timezone: str
+    index: Required[Index]
+    provisional: Provisional
+
+
+class Statement(_Period, _InCurrency):
+    account: str
+    opening_balance: Money
+    lines: list[StatementLine]
+    closing_balance: Money
+
+
+class BalanceSum(_InCurrency, total=False):
+    balance: Required[Money]
+    accounts: Required[Number]
+    positive: Annotated[Money, Field(description="The sum of the balances above 0.")]
+
+
+class TrialBalance(TypedDict, total=False):
+    accounts: Required[list[Account]]
+    sums: Required[list[BalanceSum]]
+    index: Required[Index]
+    provisional: Provisional
+
+
+class TurnoverLine(_InCurrency, total=False):
+    name: Annotated[str, Field(description="The account. A total has none.")]
+    opening_balance: Required[Money]
+    debits: Required[Money]
+    credits: Required[Money]
+    closing_balance: Required[Money]
+    count: Required[Number]
+    accounts: Required[Number]
+
+
+class Turnover(_Period, total=False):
+    by: Required[str]
+    closed: bool
+    accounts: Required[list[TurnoverLine]]
+    totals: Required[list[TurnoverLine]]
+    next_after: str
+
+
+class Currency(TypedDict):
+    code: str
+    exponent: int
+    is_default: bool
+
+
+class Currencies(TypedDict):
+    currencies: list[Currency]
+
+
+class Change(TypedDict, total=False):
+    """An account that was opened, or a transfer that was decided, even if it was refused."""
+
+    position: Required[str]
+    account: Account
+    transfer: Transfer
+
+
+class ChangesPage(TypedDict):
+    """The next page begins after `position`. With `more`, it can be read at once."""
+
+    changes: list[Change]
+    position: str
+    more: bool
+    index: Index
+    age_ms: Number
+
+
+class Problem(TypedDict, total=False):
+    """An error, as in RFC 9457. Programs use `reason`, and `detail` is for people."""
+
+    title: Required[str]
+    status: Required[int]
+    detail: Required[str]
+    reason: Required[str]
+    retryable: Required[Annotated[bool, Field(description="Send the same request again, with the same key.")]]
+    metadata: Required[dict[str, str]]
+    repeated: Repeated
+    transaction: Annotated[Transaction, Field(description="With 402, the refusal as the ledger has recorded it.")]

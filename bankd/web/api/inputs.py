@@ -1,0 +1,344 @@
+"""Define what the operations take, in a body or in a query.
+
+The fields have the names of the Python client's arguments. Only their types are checked here: the client and the nodes
+have the rules. A field may be absent, but never null, because a null amount must not mean "all".
+"""
+
+import re
+from datetime import date, datetime, timedelta
+from typing import Annotated, Any, Final, Literal, Required
+
+from pydantic import ConfigDict, Discriminator, Field, PlainValidator, Tag, WithJsonSchema, with_config
+from typing_extensions import TypedDict  # pydantic refuses that of `typing` before Python 3.12
+
+from bankd.client.core.arguments import moment
+from bankd.types import EXPIRES_IN_MS_MAX, LEGS_MAX, NO_CEILING, NO_FLOOR, AccountState, LegKind, TransferStatus
+
+WAIT_S_MAX: Final = 30  # A node waits no longer.
+
+_DIGITS: Final = "^-?[0-9]{1,20}$"
+_TIME: Final = re.compile(
+    r"\d{4}-\d\d-\d\d(?P<clock>[Tt]\d\d:\d\d:\d\d(?:\.(?P<part>\d{1,9}))?(?:[Zz]|[+-]\d\d:\d\d))?"
+)
+
+
+def _whole(value: object, what: str = "a whole number") -> int:
+    if type(value) is int or (isinstance(value, str) and re.fullmatch(_DIGITS, value)):
+        return int(value)
+    raise ValueError(f"must be {what}")
+
+
+def _amount(value: object) -> int:
+    return _whole(value, 'a whole number of minor units, such as 1200 or "1200" for 12.00')
+
+
+def _time(value: str) -> date | int:
+    """Return a date, or nanoseconds, which a datetime would round."""
+    if (found := _TIME.fullmatch(value)) is None:
+        raise ValueError("must be a day such as 2026-11-30, or a time such as 2026-11-30T09:00:00Z (write + as %2B)")
+    if not found["clock"]:
+        return date.fromisoformat(value)
+    time = datetime.fromisoformat(value.upper())
+    return moment("the time", time) + int((found["part"] or "")[6:].ljust(3, "0")) if time.year > 1970 else time
+
+
+def _labels(pairs: list[str]) -> dict[str, str]:
+    labels = dict(pair.partition("=")[::2] for pair in pairs)
+    if len(labels) < len(pairs) or not all(labels.values()):
+        raise ValueError("must be KEY=VALUE, once for each key")
+    return labels
+
+
+def _statuses(names: list[str]) -> list[TransferStatus]:
+    if not set(names) <= set(_RECORDED):
+        raise ValueError(f"must be one of {', '.join(_RECORDED)}")
+    return [TransferStatus[name] for name in names]
+
+
+def _lifetime(value: object) -> timedelta:
+    if not 0 < (lifetime_ms := _whole(value)) <= EXPIRES_IN_MS_MAX:
+        raise ValueError(f"must be 1 to {EXPIRES_IN_MS_MAX}")
+    return timedelta(milliseconds=lifetime_ms)
+
+
+def _read(validator: Any, description: str, **schema: object) -> Any:
+    """Return the annotations of a field that a function of ours reads."""
+    return PlainValidator(validator), WithJsonSchema({**schema, "description": description})
+
+
+def _money(description: str, none: int | None = None) -> Any:
+    """With `none`, the text "none" stands for that number."""
+    pattern = _DIGITS if none is None else f"{_DIGITS}|^none$"
+    forms = [{"type": "integer", "format": "int64"}, {"type": "string", "pattern": pattern}]
+    validator = _amount if none is None else lambda value: none if value == "none" else _amount(value)
+    return _read(validator, description, anyOf=forms)
+
+
+def _about(description: str, **schema: Any) -> Any:
+    return Field(description=description, json_schema_extra=schema or None)
+
+
+_RECORDED: Final = [status.name for status in TransferStatus if status is not TransferStatus.UNKNOWN]
+
+Id = Annotated[str, _about("1 to 128 bytes of UTF-8, without control characters.", minLength=1, maxLength=128)]
+Amount = Annotated[int, *_money("Minor units, as an integer or as a text of digits.")]
+Rest = Annotated[int, *_money("Minor units. Without it, all that is left.")]
+Currency = Annotated[str, _about("The code of the accounts' currency. Without it, the default currency.")]
+Day = Annotated[str, _about("A day, such as 2026-11-30.", format="date")]
+Labels = Annotated[dict[str, str], _about("At most 16 pairs, with 512 bytes in all.")]
+UpTo = Annotated[bool, _about("Take what the source has available, at most the amount.")]
+Force = Annotated[bool, _about("Skip the floor, the ceiling, a freeze and velocity limits. Only a manager may.")]
+
+
+@with_config(ConfigDict(extra="forbid", strict=True))
+class _Body(TypedDict):
+    pass
+
+
+class _Notes(_Body, total=False):
+    memo: Annotated[str, _about("At most 256 bytes.")]
+    reference: Annotated[str, _about("Your own number, such as that of an order. At most 128 bytes.")]
+    value_date: Day
+
+
+class _Payment(_Notes, total=False):
+    source: Required[Id]
+    target: Required[Id]
+    amount: Required[Amount]
+    currency: Currency
+    up_to: UpTo
+    force: Force
+
+
+class NewTransfer(_Payment, total=False):
+    labels: Labels
+
+
+class _Hold(_Payment, total=False):
+    expires_in_ms: Annotated[timedelta, *_read(_lifetime, "By default 7 days.", type="integer", minimum=1)]
+    never_expires: bool
+
+
+class NewHold(_Hold, total=False):
+    labels: Labels
+
+
+class _OfHold(_Notes, total=False):
+    hold: Required[Id]
+    amount: Rest
+
+
+class NewRelease(_OfHold, total=False):
+    labels: Labels
+
+
+class _Capture(_OfHold, total=False):
+    final: Annotated[bool, _about("With false, the hold keeps what is left. By default that is released.")]
+    force: Force
+
+
+class NewCapture(_Capture, total=False):
+    labels: Labels
+
+
+class NewReversal(_Notes, total=False):
+    original: Required[Annotated[str, _about("The id of a transfer, a capture, a leg or a transaction.", minLength=1)]]
+    amount: Rest
+    force: Force
+
+
+class NewLimit(_Body, total=False):
+    direction: Required[Literal["out", "in"]]
+    period: Required[Literal["day", "week", "month"]]
+    amount: Amount
+    count: Annotated[int, *_money("The number of payments.")]
+    utc_offset_minutes: Annotated[int, *_money("How far ahead of UTC the period begins.")]
+
+
+class _Settings(_Body, total=False):
+    floor: Annotated[int, *_money('The lowest balance, by default 0. An external account has "none".', NO_FLOOR)]
+    ceiling: Annotated[int, *_money('The highest balance, by default "none".', NO_CEILING)]
+    state: Annotated[AccountState, Field(strict=False)]
+    velocity: Annotated[list[NewLimit], _about("At most 4 limits. They replace all earlier ones.")]
+
+
+class _Opening(_Settings, total=False):
+    account: Required[Id]
+    currency: Currency
+    labels: Labels
+
+
+class NewAccount(_Opening, total=False):
+    initial_balance: Annotated[int, *_money("Minor units. Only without a currency and settings.")]
+
+
+class AccountUpdate(_Settings, total=False):
+    labels: Annotated[dict[str, str | None], _about("Labels that are not named stay. null removes one.")]
+
+
+# Legs
+
+
+class TransferLeg(_Payment, total=False):
+    kind: Literal["transfer"]
+    sweep: Annotated[bool, _about("With up_to, take only the balance above 0.")]
+    reverses: Id
+
+
+class HoldLeg(_Hold):
+    kind: Literal["hold"]
+
+
+class _HoldAccounts(_Body, total=False):
+    source: Required[Id]
+    target: Required[Id]
+    currency: Currency
+
+
+class CaptureLeg(_Capture, _HoldAccounts):
+    kind: Literal["capture"]
+
+
+class ReleaseLeg(_OfHold, _HoldAccounts):
+    kind: Literal["release"]
+
+
+class OpenLeg(_Opening, _Notes, total=False):
+    kind: Required[Literal["open"]]
+    exist_ok: Annotated[bool, _about("If the account exists with this currency, succeed and change nothing.")]
+
+
+class UpdateLeg(AccountUpdate, _Notes):
+    kind: Literal["update"]
+    account: Id
+
+
+class CheckLeg(_Notes, total=False):
+    kind: Required[Literal["check"]]
+    account: Required[Id]
+    balance_min: Amount
+    balance_max: Amount
+    available_min: Amount
+    available_max: Amount
+
+
+class CurrencyLeg(_Notes, total=False):
+    kind: Required[Literal["currency"]]
+    code: Required[str]
+    exponent: Required[Annotated[int, _about("Its decimals, 0 to 9.")]]
+    default: Annotated[bool, _about("Give this code to the default currency.")]
+
+
+class ClosePeriodLeg(_Notes):
+    kind: Literal["close_period"]
+    day: Annotated[str, _about("The last day to close, or a month such as 2026-11.")]
+
+
+Leg = Annotated[
+    Annotated[TransferLeg, Tag("transfer")]
+    | Annotated[HoldLeg, Tag("hold")]
+    | Annotated[CaptureLeg, Tag("capture")]
+    | Annotated[ReleaseLeg, Tag("release")]
+    | Annotated[OpenLeg, Tag("open")]
+    | Annotated[UpdateLeg, Tag("update")]
+    | Annotated[CheckLeg, Tag("check")]
+    | Annotated[CurrencyLeg, Tag("currency")]
+    | Annotated[ClosePeriodLeg, Tag("close_period")],
+    Discriminator(lambda leg: str(leg.get("kind", "transfer")) if isinstance(leg, dict) else "transfer"),
+]
+
+
+class NewTransaction(_Notes, total=False):
+    legs: Required[Annotated[list[Leg], Field(min_length=1, max_length=LEGS_MAX)]]
+    labels: Labels
+
+
+# Queries. Their values arrive as texts, or as lists of texts for a parameter that may be repeated.
+
+_TEXTS: Final = {"type": "string"}
+Time = Annotated[date | int, *_read(_time, "A day such as 2026-11-30, or a time in RFC 3339.", type="string")]
+Limit = Annotated[int, *_read(_whole, "The most rows of a page.", type="integer", minimum=1, maximum=1000)]
+Index = Annotated[int, *_read(_whole, "A log index, such as the `index` of the first page.", type="integer", minimum=1)]
+After = Annotated[str, _about("The `next_after` of the page before.")]
+Prefix = Annotated[str, _about("Only accounts whose ids begin with this text.")]
+LabelPairs = Annotated[dict[str, str], *_read(_labels, "KEY=VALUE. All must match.", type="array", items=_TEXTS)]
+Kinds = Annotated[list[LegKind], _about("Rows of these kinds, in place of transfers and captures.")]
+Zone = Annotated[str, _about("The time zone in which days begin, such as Europe/Zurich. By default UTC.")]
+By = Annotated[Literal["time", "value-date"], _about("Whether a transfer counts on its value date.")]
+
+
+@with_config(ConfigDict(extra="forbid"))
+class NoQuery(TypedDict):
+    pass
+
+
+class AccountsQuery(NoQuery, total=False):
+    prefix: Prefix
+    labels: LabelPairs
+    system: Annotated[bool, _about("Include the accounts whose ids begin with @.")]
+    at: Time
+    at_index: Index
+    after: After
+    limit: Limit
+
+
+class TransfersQuery(NoQuery, total=False):
+    account: Id
+    since: Time
+    until: Time
+    until_index: Index
+    statuses: Annotated[
+        list[TransferStatus],
+        *_read(_statuses, "Only these outcomes.", type="array", items={**_TEXTS, "enum": _RECORDED}),
+    ]
+    kinds: Kinds
+    text: Annotated[str, _about("A part of the memo or of the reference, in upper or lower case.")]
+    reference: Annotated[str, _about("Exactly this reference.")]
+    caller: Annotated[str, _about("The name of the caller that sent it.")]
+    value_date_min: Day
+    value_date_max: Day
+    newest_first: bool
+    page_token: Annotated[str, _about("The `next_page_token` of the page before. Repeat the other parameters.")]
+    limit: Limit
+
+
+class HoldsQuery(NoQuery, total=False):
+    account: Id
+    after: After
+    limit: Limit
+
+
+class _Period(NoQuery, total=False):
+    month: Annotated[str, _about("Such as 2026-11. Or give since, and perhaps until.", pattern="^[0-9]{4}-[0-9]{2}$")]
+    since: Time
+    until: Time
+    timezone: Zone
+    by: By
+    at_index: Index
+
+
+class StatementQuery(_Period):
+    account: Id
+
+
+class TurnoverQuery(_Period, total=False):
+    prefix: Prefix
+    after: After
+    limit: Limit
+
+
+class TrialBalanceQuery(NoQuery, total=False):
+    at: Time
+    at_index: Index
+    prefix: Prefix
+    labels: LabelPairs
+    timezone: Zone
+    by: By
+
+
+class ChangesQuery(NoQuery, total=False):
+    after: Annotated[str, _about("A `position`, or 0 for the beginning. Without it, the page begins now.")]
+    wait_s: Annotated[float, Field(ge=0, le=WAIT_S_MAX, description="Seconds to wait if there is no change yet.")]
+    account: Id
+    kinds: Kinds
+    limit: Limit

@@ -1,0 +1,184 @@
+"""Make the OpenAPI document of the operations, and a page that shows it.
+
+The page is made here, and has no script. So it needs no other host, and no exception from the content security policy.
+"""
+
+import json
+from functools import cache, partial
+from importlib.resources import files
+from inspect import getdoc
+from typing import Any, Final
+from urllib.parse import quote, urlencode
+
+import jinja2
+from pydantic import TypeAdapter
+from pydantic.json_schema import GenerateJsonSchema
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, JSONResponse, Response
+from starlette.routing import Route
+
+from bankd import __version__
+from bankd.web.api.answers import Problem
+from bankd.web.api.operations import OPERATIONS, Operation
+from bankd.web.api.reading import KEY_PATTERN
+from bankd.web.problems import PROBLEM_JSON
+
+Schema = dict[str, Any]
+
+_FILES: Final = files(__package__)
+# In this order they work on a new bank, and a test compares the answers.
+EXAMPLES: Final[dict[str, Any]] = json.loads((_FILES / "examples.json").read_bytes())
+
+_DESCRIPTION: Final = """\
+Amounts are whole numbers of minor units: 2900 is 29.00. Answers have them as texts, so that no language rounds them.
+
+Every write needs an `Idempotency-Key`, which becomes its id in the ledger. A key takes effect at most once, forever. \
+If you get 429, 503, 504 or no answer, the write may have taken effect: send it again with the same key.
+
+If the bank has tokens, send yours as `Authorization: Bearer TOKEN`.
+
+HTTP clients rewrite paths, and `..` is a valid id. So each route with `{id}` also takes it as `?id=`."""
+
+_PROBLEMS: Final = {
+    401: "The token is missing or invalid.",
+    402: "The ledger refused the write. If it recorded that, a new try needs a new key.",
+    403: "The caller may not do this, or the server does not allow it.",
+    404: "There is no such account, transaction or hold.",
+    409: "The key is recorded with other fields, the account exists, or the bank cannot do this in its present state.",
+    413: "The body has more than 1 MiB.",
+    415: "The content type is not application/json.",
+    422: "The request is invalid. Its key stays unused.",
+    429: "Too many requests. Send it again with the same key.",
+    503: "No node could serve it. Send it again with the same key.",
+    504: "No answer came in time. Send it again with the same key.",
+}
+_OF_WRITES: Final = (402, 413, 415)
+
+
+class _Schemas(GenerateJsonSchema):
+    def field_title_should_be_set(self, schema: object) -> bool:
+        return False  # Generators would name a class after each field.
+
+
+def _json(schema: Schema, example: object, media_type: str = "application/json") -> Schema:
+    return {media_type: {"schema": schema, "example": example}}
+
+
+def _reference(kind: type) -> Schema:
+    return {"$ref": f"#/components/schemas/{kind.__name__}"}
+
+
+def _parameter(name: str, place: str, schema: Schema, required: bool, example: object = None) -> Schema:
+    schema = dict(schema)
+    more = {"description": schema.pop("description", None), "example": example}
+    more = {key: value for key, value in more.items() if value is not None}
+    return {"name": name, "in": place, "required": required, "schema": schema, **more}
+
+
+def _describe(operation: Operation, schemas: Schema, id_place: str = "path") -> Schema:
+    name = operation.function.__name__
+    example, given = EXAMPLES[name], schemas[operation.given.__name__]
+    summary, _, description = (getdoc(operation.function) or "").partition("\n\n")
+    answer = {"description": "It took effect, now or before." if operation.writes else "The answer."}
+    statuses = [status for status in _PROBLEMS if operation.writes or status not in _OF_WRITES]
+    described: Schema = {
+        "operationId": name if id_place == "path" else f"{name}_by_query",
+        "tags": ["bank"],
+        "summary": summary.removesuffix("."),
+        "description": description,
+        "parameters": [],
+        "responses": {
+            str(operation.status): {**answer, "content": _json(_reference(operation.answer), example["answer"])},
+            **{str(status): {"$ref": f"#/components/responses/{status}"} for status in statuses},
+        },
+    }
+    text = {"type": "string", "minLength": 1}
+    if operation.takes_id:
+        described["parameters"].append(_parameter("id", id_place, text, True, example["id"]))
+    if operation.writes:
+        key = {
+            **text,
+            "pattern": KEY_PATTERN,
+            "description": "The id of this write: 1 to 128 bytes of UTF-8, percent-encoded.",
+        }
+        described["parameters"].append(_parameter("Idempotency-Key", "header", key, True, example["key"]))
+        described["requestBody"] = {"required": True, "content": _json(_reference(operation.given), example["body"])}
+    else:
+        described["parameters"] += [
+            _parameter(field, "query", schema, field in given.get("required", ()), example.get("query", {}).get(field))
+            for field, schema in given["properties"].items()
+        ]
+    return described
+
+
+def _add_query_form(paths: Schema, operation: Operation, schemas: Schema) -> None:
+    """Describe the form with `?id=`. If a list has the same path, one operation must describe both."""
+    form, method = _describe(operation, schemas, "query"), operation.method.lower()
+    shared = paths[operation.path.removesuffix("/{id}")].setdefault(method, form)
+    if shared is not form:
+        description = f"Return this one {operation.answer.__name__} in place of a page. Give no other parameter."
+        shared["parameters"].append(_parameter("id", "query", {"type": "string", "description": description}, False))
+        content = shared["responses"]["200"]["content"]["application/json"]
+        content["schema"] = {"anyOf": [content["schema"], _reference(operation.answer)]}
+
+
+@cache
+def document() -> Schema:
+    kinds = dict.fromkeys([Problem, *(kind for one in OPERATIONS for kind in (one.given, one.answer))])
+    schemas = TypeAdapter.json_schemas(
+        [(kind, "validation", TypeAdapter(kind)) for kind in kinds],
+        ref_template="#/components/schemas/{model}",
+        schema_generator=_Schemas,
+    )[1]["$defs"]
+    paths: Schema = {}
+    for operation in OPERATIONS:
+        paths.setdefault(operation.path, {})[operation.method.lower()] = _describe(operation, schemas)
+        if operation.takes_id:
+            _add_query_form(paths, operation, schemas)
+    queries = {one.given.__name__ for one in OPERATIONS if not one.writes}
+    problem = {PROBLEM_JSON: {"schema": _reference(Problem)}}
+    responses = {str(status): {"description": text, "content": problem} for status, text in _PROBLEMS.items()}
+    responses["402"]["content"] = _json(_reference(Problem), EXAMPLES["refusal"]["answer"], PROBLEM_JSON)
+    return {
+        "openapi": "3.1.0",
+        "info": {"title": "bank-cluster", "version": __version__, "description": _DESCRIPTION},
+        "security": [{"token": []}, {}],
+        "paths": paths,
+        "components": {
+            "schemas": {name: schema for name, schema in schemas.items() if name not in queries},
+            "responses": responses,
+            "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
+        },
+    }
+
+
+def _root(request: Request) -> str:
+    """Return the path below which the application is mounted."""
+    return quote(request.scope.get("root_path", ""))
+
+
+def _show_document(request: Request) -> Response:
+    return JSONResponse({**document(), "servers": [{"url": _root(request) or "/"}]})
+
+
+@cache
+def _template() -> jinja2.Template:
+    environment = jinja2.Environment(autoescape=True, trim_blocks=True, lstrip_blocks=True)
+    environment.filters |= {"json": json.dumps, "query": partial(urlencode, doseq=True)}
+    return environment.from_string((_FILES / "docs.html").read_text("utf-8"))
+
+
+def _show_page(request: Request) -> Response:
+    url = f"{request.url.scheme}://{request.url.netloc}{_root(request)}"
+    return HTMLResponse(_template().render(api=document(), examples=EXAMPLES, url=url))
+
+
+def _show_styles(request: Request) -> Response:
+    return Response((_FILES / "docs.css").read_bytes(), media_type="text/css")
+
+
+DOCUMENT_ROUTES: Final = [
+    Route("/v1/openapi.json", _show_document),
+    Route("/v1/docs", _show_page),
+    Route("/v1/docs.css", _show_styles),
+]

@@ -1,0 +1,233 @@
+"""Define the operations of the API. Each is one call of the Python client.
+
+A function gets the caller's client and its checked query or body. A write also gets its `key`, and a path with {id}
+gives its `id`. The name and the docstring of a function appear in the OpenAPI document.
+"""
+
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, Final, TypeVar, get_type_hints
+
+import attrs
+
+from bankd.client import NEVER, BankClient, Leg, Limit, legs
+from bankd.errors import Code, HoldNotFound, Refusal, TransferNotFound
+from bankd.json_result import Json
+from bankd.web.api import answers, inputs
+
+HISTORY_S: Final = 60.0  # for a page of the history: the first may take some seconds for each million transfers
+STATEMENT_LINES_MAX: Final = 50_000  # about 20 MB of JSON
+TURNOVER_LINES_DEFAULT: Final = 1000
+
+Function = TypeVar("Function", bound=Callable[..., Awaitable[Any]])
+
+
+@attrs.frozen
+class Operation:
+    """`function` takes an instance of `given`, and returns a result whose `to_dict` has the shape `answer`."""
+
+    method: str
+    path: str
+    function: Callable[..., Awaitable[Any]]
+    given: type
+    answer: type
+    may_be_large: bool
+
+    @property
+    def writes(self) -> bool:
+        return self.method != "GET"
+
+    @property
+    def status(self) -> int:
+        return 201 if self.method == "POST" else 200
+
+    @property
+    def takes_id(self) -> bool:
+        return self.path.endswith("/{id}")
+
+
+OPERATIONS: Final[list[Operation]] = []
+
+
+def _operation(route: str, answer: type, *, may_be_large: bool = False) -> Callable[[Function], Function]:
+    def add(function: Function) -> Function:
+        method, path = route.split()
+        OPERATIONS.append(Operation(method, path, function, get_type_hints(function)["given"], answer, may_be_large))
+        return function
+
+    return add
+
+
+def _arguments(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Convert the few fields whose JSON differs from the client's arguments."""
+    arguments = dict(given)
+    if "velocity" in arguments:
+        arguments["velocity"] = [Limit(**limit) for limit in arguments["velocity"]]
+    if "expires_in_ms" in arguments:
+        arguments["expires_in"] = arguments.pop("expires_in_ms")
+    if arguments.pop("never_expires", False) and arguments.setdefault("expires_in", NEVER) is not NEVER:
+        raise ValueError("give expires_in_ms or never_expires, but not both")
+    return arguments
+
+
+def _leg(number: int, given: Mapping[str, Any]) -> Leg:
+    try:
+        arguments = _arguments(given)
+        make: Callable[..., Leg] = getattr(legs, arguments.pop("kind", "transfer"))
+        return make(**arguments)
+    except ValueError as error:
+        raise ValueError(f"leg {number}: {error}") from None
+
+
+@_operation("POST /v1/accounts", answers.Account)
+async def create_account(bank: BankClient, given: inputs.NewAccount, key: str) -> object:
+    """Open an account."""
+    return await bank.create_account(**_arguments(given), request_id=key)
+
+
+@_operation("GET /v1/accounts", answers.AccountsPage)
+async def list_accounts(bank: BankClient, given: inputs.AccountsQuery) -> object:
+    """List accounts.
+
+    They come in byte order of their ids. For pages of one moment, pass the `index` of the first as `at_index`.
+    """
+    return await bank.list_accounts(**given, timeout_s=HISTORY_S if "at" in given or "at_index" in given else None)
+
+
+@_operation("GET /v1/accounts/{id}", answers.Account)
+async def get_account(bank: BankClient, given: inputs.NoQuery, id: str) -> object:
+    """Read an account, with its balance and its settings."""
+    return await bank.get_account(id)
+
+
+@_operation("PATCH /v1/accounts/{id}", answers.Transaction)
+async def update_account(bank: BankClient, given: inputs.AccountUpdate, key: str, id: str) -> object:
+    """Change the settings of an account.
+
+    Settings that are not named stay as they are.
+    """
+    return await bank.update_account(id, **_arguments(given), tx_id=key)
+
+
+@_operation("POST /v1/transfers", answers.Transfer)
+async def create_transfer(bank: BankClient, given: inputs.NewTransfer, key: str) -> object:
+    """Move money from one account to another."""
+    return await bank.transfer(**given, tx_id=key)
+
+
+@_operation("GET /v1/transfers", answers.TransfersPage)
+async def list_transfers(bank: BankClient, given: inputs.TransfersQuery) -> object:
+    """List recorded transfers.
+
+    The oldest come first, and refused ones are included. To read one by its id, read it as a transaction.
+    """
+    return await bank.list_transfers(**given, timeout_s=HISTORY_S)
+
+
+@_operation("POST /v1/transactions", answers.Transaction)
+async def create_transaction(bank: BankClient, given: inputs.NewTransaction, key: str) -> object:
+    """Make a transaction.
+
+    Its legs run in order, and all take effect or none. A leg without a `kind` is a transfer.
+    """
+    made = [_leg(number, leg) for number, leg in enumerate(given["legs"], 1)]
+    return await bank.submit(**_arguments({**given, "legs": made}), tx_id=key)
+
+
+@_operation("GET /v1/transactions/{id}", answers.Transaction)
+async def get_transaction(bank: BankClient, given: inputs.NoQuery, id: str) -> object:
+    """Read what is recorded under a key.
+
+    A transfer is a transaction with one leg. A refused transaction is returned, too, so look at its `status`.
+    """
+    if (found := await bank.get_transaction(id)) is None:
+        raise TransferNotFound(Refusal(Code.NOT_FOUND, "TRANSFER_NOT_FOUND", f"no transaction has the id {id!r}"))
+    return found
+
+
+@_operation("POST /v1/reversals", answers.Transfer)
+async def create_reversal(bank: BankClient, given: inputs.NewReversal, key: str) -> object:
+    """Pay a transfer or a transaction back.
+
+    An `amount` works for a transfer, a capture, or one leg such as `order-7#2`.
+    """
+    return await bank.reverse(**given, tx_id=key)
+
+
+@_operation("POST /v1/holds", answers.Hold)
+async def create_hold(bank: BankClient, given: inputs.NewHold, key: str) -> object:
+    """Reserve money.
+
+    The key becomes the id of the hold.
+    """
+    return await bank.hold(**_arguments(given), tx_id=key)
+
+
+@_operation("GET /v1/holds", answers.HoldsPage)
+async def list_holds(bank: BankClient, given: inputs.HoldsQuery) -> object:
+    """List the holds that have not ended."""
+    return await bank.list_holds(**given)
+
+
+@_operation("GET /v1/holds/{id}", answers.Hold)
+async def get_hold(bank: BankClient, given: inputs.NoQuery, id: str) -> object:
+    """Read a hold, with its captures and releases."""
+    if (found := await bank.get_hold(id)) is None:
+        raise HoldNotFound(Refusal(Code.NOT_FOUND, "HOLD_NOT_FOUND", f"no hold has the id {id!r}"))
+    return found
+
+
+@_operation("POST /v1/captures", answers.Transfer)
+async def create_capture(bank: BankClient, given: inputs.NewCapture, key: str) -> object:
+    """Move the money of a hold to its target."""
+    return await bank.capture(**given, tx_id=key)
+
+
+@_operation("POST /v1/releases", answers.Transfer)
+async def create_release(bank: BankClient, given: inputs.NewRelease, key: str) -> object:
+    """Give the money of a hold back to its source."""
+    return await bank.release(**given, tx_id=key)
+
+
+@_operation("GET /v1/statement", answers.Statement, may_be_large=True)
+async def get_statement(bank: BankClient, given: inputs.StatementQuery) -> object:
+    """Read the statement of an account.
+
+    It has at most 50,000 lines. For more, ask for shorter periods. `by` is `time` by default.
+    """
+    return await bank.statement(**given, lines_max=STATEMENT_LINES_MAX, timeout_s=HISTORY_S)
+
+
+@_operation("GET /v1/trial-balance", answers.TrialBalance, may_be_large=True)
+async def get_trial_balance(bank: BankClient, given: inputs.TrialBalanceQuery) -> object:
+    """Read the balances of all accounts at one moment, and their sums.
+
+    The answer has no pages. For a large bank, list the accounts with `at`. `by` is `time` by default.
+    """
+    return await bank.trial_balance(**given, timeout_s=HISTORY_S)
+
+
+@_operation("GET /v1/turnover", answers.Turnover)
+async def get_turnover(bank: BankClient, given: inputs.TurnoverQuery) -> object:
+    """Read the debits and credits of each account in a period.
+
+    `by` is `value-date` by default. For the next page, pass `next_after` as `after`, and `index` as `at_index`.
+    """
+    return await bank.turnover(**_arguments({"limit": TURNOVER_LINES_DEFAULT, **given}), timeout_s=HISTORY_S)
+
+
+@_operation("GET /v1/currencies", answers.Currencies)
+async def list_currencies(bank: BankClient, given: inputs.NoQuery) -> Json:
+    """List the currencies.
+
+    A transaction with a leg of the kind `currency` adds one.
+    """
+    return {"currencies": [currency.to_dict() for currency in await bank.list_currencies()]}
+
+
+@_operation("GET /v1/changes", answers.ChangesPage)
+async def list_changes(bank: BankClient, given: inputs.ChangesQuery) -> object:
+    """Follow the changes of the bank.
+
+    Pass the `position` of each page as the next `after`: then there are no gaps and no repeats.
+    """
+    return await bank.list_changes(**given)

@@ -1,0 +1,86 @@
+"""Read the key, the query and the body of a request. What could be read in two ways is refused.
+
+Each function raises BankError, with a message that names the field.
+"""
+
+import json
+import re
+from collections import Counter
+from typing import Any, Final
+from urllib.parse import parse_qsl, unquote
+
+from pydantic import TypeAdapter, ValidationError
+from pydantic_core import ErrorDetails
+
+from bankd.web.problems import invalid
+
+FAULTS_SHOWN_MAX: Final = 5
+PARAMETERS_MAX: Final = 100
+
+KEY_PATTERN: Final = "^(?:[ -$&-~]|%[0-9A-Fa-f]{2})+$"
+
+_KEY: Final = re.compile(KEY_PATTERN.encode())
+_FAULTS: Final = {"missing": "is missing", "extra_forbidden": "is not known here", "dict_type": "must be an object"}
+
+
+def read_key(values: list[bytes]) -> str:
+    """Return the id of a write, given the values of its header `Idempotency-Key`."""
+    if not any(values):
+        raise invalid("KEY_MISSING", "a write needs the header Idempotency-Key, with an id that you keep for retries")
+    if len(values) == 1 and _KEY.fullmatch(values[0]):
+        try:
+            return unquote(values[0].decode(), errors="strict")
+        except UnicodeDecodeError:
+            pass
+    raise invalid("KEY_INVALID", "Idempotency-Key must come once, as percent-encoded UTF-8 (é is %C3%A9, and % is %25)")
+
+
+def read_query(text: bytes) -> dict[str, list[str]]:
+    values: dict[str, list[str]] = {}
+    try:
+        pairs = parse_qsl(text.decode(), keep_blank_values=True, errors="strict", max_num_fields=PARAMETERS_MAX)
+    except ValueError:
+        message = f"the query must be percent-encoded UTF-8, with at most {PARAMETERS_MAX} parameters"
+        raise invalid("QUERY_INVALID", message) from None
+    for name, value in pairs:
+        values.setdefault(name, []).append(value)
+    return values
+
+
+def only_value(name: str, values: list[str]) -> str:
+    if len(values) > 1:
+        raise invalid("FIELD_INVALID", f"{name:.64} is given {len(values)} times, and takes one value")
+    return values[0]
+
+
+def read_body(body: bytes) -> object:
+    try:
+        return _DECODER.decode(body.decode("utf-8-sig"))
+    except (ValueError, RecursionError) as error:
+        raise invalid("BODY_INVALID", f"the body is not valid JSON: {error}") from None
+
+
+def _without_repeats(pairs: list[tuple[str, object]]) -> dict[str, object]:
+    if len(fields := dict(pairs)) < len(pairs):
+        [(name, _)] = Counter(name for name, _ in pairs).most_common(1)
+        raise ValueError(f"it has the field {name[:64]!r} more than once")
+    return fields
+
+
+_DECODER: Final = json.JSONDecoder(object_pairs_hook=_without_repeats)
+
+
+def checked(adapter: TypeAdapter[Any], given: object) -> Any:
+    try:
+        return adapter.validate_python(given)
+    except ValidationError as error:
+        faults = error.errors(include_url=False, include_context=False, include_input=False)
+        raise invalid("FIELD_INVALID", "; ".join(map(_explain, faults[:FAULTS_SHOWN_MAX]))) from None
+
+
+def _explain(fault: ErrorDetails) -> str:
+    place = [f"{part!s:.64}" for part in fault["loc"]]
+    if place[:1] == ["legs"] and len(place) > 1:  # The third part is the kind of the leg.
+        place = [f"leg {int(place[1]) + 1}", *place[3:]]
+    what = _FAULTS.get(fault["type"]) or fault["msg"].removeprefix("Value error, ").replace("Input should", "must")
+    return f"{': '.join(place) or 'the body'} {what:.300}"

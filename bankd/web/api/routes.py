@@ -1,0 +1,148 @@
+"""Serve the operations: choose one, get the caller's client, read the request, and answer.
+
+These are plain ASGI endpoints. FastAPI's own reading would accept unknown parameters and repeated fields, and would
+parse a body before the caller is known.
+"""
+
+import json
+from contextlib import suppress
+from typing import Any, Final
+
+import anyio.to_thread
+import attrs
+from pydantic import TypeAdapter
+from starlette.applications import Starlette
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import Response
+from starlette.routing import Route
+from starlette.types import Receive, Scope, Send
+
+from bankd.client import BankClient
+from bankd.client.core.refusals import is_repeated
+from bankd.errors import BankError, Code, Overloaded, Refusal
+from bankd.json_result import Json
+from bankd.web.api.openapi import DOCUMENT_ROUTES
+from bankd.web.api.operations import OPERATIONS, Operation
+from bankd.web.api.reading import checked, only_value, read_body, read_key, read_query
+from bankd.web.clients import clients_of
+from bankd.web.problems import invalid, problem, status_of
+
+# For each worker. A client has room for 256 calls, and those that wait for changes must leave room for payments.
+WAITING_MAX: Final = 128
+
+_REPEATABLE: Final = frozenset({"labels", "statuses", "kinds"})  # parameters of a query
+_TOO_MANY_WAITING: Final = Refusal(
+    Code.RESOURCE_EXHAUSTED, "OVERLOADED", f"{WAITING_MAX} requests wait for changes already, which is the limit", True
+)
+_encode: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
+
+
+def add_routes(app: Starlette) -> None:
+    for base in dict.fromkeys(operation.path.removesuffix("/{id}") for operation in OPERATIONS):
+        endpoint = _Endpoint([one for one in OPERATIONS if one.path.removesuffix("/{id}") == base])
+        app.router.routes.append(Route(base, endpoint))
+        if any(one.takes_id for one in endpoint.operations):
+            app.router.routes.append(Route(f"{base}/{{id:path}}", endpoint))
+    app.router.routes += [*DOCUMENT_ROUTES, Route("/v1", _Endpoint([])), Route("/v1/{rest:path}", _Endpoint([]))]
+
+
+@attrs.define
+class _Endpoint:
+    """The operations of one path, with and without an id. The id is in the path, or in the query."""
+
+    operations: list[Operation]
+    _adapters: dict[type, TypeAdapter[Any]] = attrs.field(factory=dict)
+    _waiting: int = 0
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        try:
+            response = await self._answer(Request(scope, receive))
+        except BankError as error:
+            response = problem(error)
+        except ClientDisconnect:
+            return
+        await response(scope, receive, send)
+
+    async def _answer(self, request: Request) -> Response:
+        query = read_query(request.scope["query_string"]) if request.scope["query_string"] else {}
+        method = "GET" if request.method == "HEAD" else request.method
+        arguments = _id_of(request, query)
+        for operation in self.operations:
+            if operation.method == method and operation.takes_id == bool(arguments):
+                break
+        else:
+            return self._no_operation(request, method, has_id=bool(arguments))
+        headers = request.headers
+        if operation.writes and headers.get("content-type", "").partition(";")[0].strip().lower() != "application/json":
+            return problem(invalid("CONTENT_TYPE_INVALID", "a write needs Content-Type: application/json"), 415)
+        scheme, _, token = headers.get("authorization", "").partition(" ")
+        token = token.strip() if scheme.lower() == "bearer" else ""
+        async with clients_of(request).use(token, writes=operation.writes) as bank:
+            if operation.writes:
+                arguments["key"] = read_key([value for name, value in headers.raw if name == b"idempotency-key"])
+            given = await self._read_given(operation, request, query)
+            try:
+                result = await self._call(operation, bank, given, arguments)
+            except BankError as error:
+                if status_of(error) not in (402, 409):
+                    raise
+                return problem(error, more=await _recorded_refusal(bank, error, arguments.get("key")))
+        body = await anyio.to_thread.run_sync(_to_json, result) if operation.may_be_large else _to_json(result)
+        return Response(body, operation.status, media_type="application/json")
+
+    async def _read_given(self, operation: Operation, request: Request, query: dict[str, list[str]]) -> Any:
+        if operation.given not in self._adapters:
+            self._adapters[operation.given] = TypeAdapter(operation.given)
+        if not operation.writes:
+            values = {name: many if name in _REPEATABLE else only_value(name, many) for name, many in query.items()}
+            return checked(self._adapters[operation.given], values)
+        if query:
+            raise invalid("FIELD_INVALID", f"{min(query):.64} is not known in the query (a write has a body)")
+        return checked(self._adapters[operation.given], read_body(await request.body()))
+
+    async def _call(self, operation: Operation, bank: BankClient, given: Any, arguments: dict[str, str]) -> object:
+        waits = bool(given.get("wait_s"))
+        if waits and self._waiting >= WAITING_MAX:
+            raise Overloaded(_TOO_MANY_WAITING)
+        self._waiting += waits
+        try:
+            return await operation.function(bank, given, **arguments)
+        except ValueError as error:  # The client has refused an argument, and has sent nothing.
+            raise invalid("FIELD_INVALID", str(error)) from None
+        finally:
+            self._waiting -= waits
+
+    def _no_operation(self, request: Request, method: str, *, has_id: bool) -> Response:
+        if not self.operations:
+            message = f"there is no route {request.scope['path']:.200} (/v1/docs lists all routes)"
+            return problem(BankError(Refusal(Code.NOT_FOUND, "ROUTE_NOT_FOUND", message)))
+        in_path = "id" in request.path_params
+        methods = dict.fromkeys(one.method for one in self.operations if one.takes_id or not in_path)
+        if method in methods:
+            return problem(invalid("FIELD_INVALID", "id is not known here" if has_id else "id is missing"))
+        response = problem(invalid("METHOD_NOT_ALLOWED", f"this route takes only {', '.join(methods)}"), 405)
+        response.headers["allow"] = ", ".join(methods)
+        return response
+
+
+def _id_of(request: Request, query: dict[str, list[str]]) -> dict[str, str]:
+    """Return {"id": ...} if the request has an id, which is then removed from the query."""
+    if "id" not in request.path_params:
+        return {"id": only_value("id", query.pop("id"))} if "id" in query else {}
+    if "\ufffd" in request.path_params["id"]:  # The server has replaced bytes that are not UTF-8.
+        raise invalid("FIELD_INVALID", "the id in the path is not percent-encoded UTF-8")
+    return {"id": request.path_params["id"]}
+
+
+async def _recorded_refusal(bank: BankClient, error: BankError, key: str | None) -> Json:
+    """Return the further fields of a problem: whether it is repeated, and the rows that record it."""
+    more: Json = {"repeated": True} if is_repeated(error) else {}
+    if key is not None and status_of(error) == 402 and error.metadata.get("client_tx_id") == key:
+        with suppress(BankError):  # The refusal counts, even if this read fails.
+            if (recorded := await bank.get_transaction(key)) is not None:
+                more["transaction"] = recorded.to_dict()
+    return more
+
+
+def _to_json(result: Any) -> bytes:
+    return f"{_encode(result if isinstance(result, dict) else result.to_dict())}\n".encode()

@@ -1,0 +1,362 @@
+"""The routes, on a bank in memory. Every answer is checked against the OpenAPI document."""
+
+import json
+import re
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from functools import cache
+from urllib.parse import quote
+
+import jsonschema_rs
+import pytest
+from fastapi import FastAPI
+from fastapi.testclient import TestClient
+
+from bankd.core.columns import STORED
+from bankd.embedded import open_bank
+from bankd.web import create_app
+from bankd.web.api import operations, routes
+from bankd.web.api.openapi import EXAMPLES, document
+from tests.web.conftest import TOKENS
+
+OPERATIONS = {one.function.__name__: one for one in operations.OPERATIONS}
+PAYMENT = {"source": "ann", "target": "shop", "amount": 100}
+JSON = {"content-type": "application/json"}
+
+
+@cache
+def validator(path, method, status):
+    """It is stricter than the document: it knows no further fields."""
+    schemas = {
+        name: {**one, "additionalProperties": False} for name, one in document()["components"]["schemas"].items()
+    }
+    answer = document()["paths"][path][method]["responses"][str(status)]
+    [content] = document()["components"]["responses"].get(str(status), answer)["content"].values()
+    return jsonschema_rs.validator_for({**content["schema"], "components": {"schemas": schemas}}, validate_formats=True)
+
+
+class Api:
+    def __init__(self, http):
+        self.http = http
+
+    def call(self, method, path, key=None, *, token=None, headers=(), **arguments):
+        given = {"idempotency-key": key, "authorization": token and f"Bearer {token}", **dict(headers)}
+        headers = {name: value for name, value in given.items() if value is not None}
+        answer = self.http.request(method, f"/v1/{path}", headers=headers, **arguments)
+        route = re.sub("/.*", "/{id}", path.partition("?")[0])
+        validator(f"/v1/{route}", method.lower(), answer.status_code).validate(answer.json())
+        assert answer.headers["content-type"] == f"application/{'' if answer.is_success else 'problem+'}json"
+        return answer.status_code, answer.json()
+
+    def post(self, path, key, body, **arguments):
+        return self.call("POST", path, key, json=body, **arguments)
+
+    def get(self, path, token=None, **query):
+        status, answer = self.call("GET", path, token=token, params=query or None)
+        assert status == 200, answer
+        return answer
+
+
+def api_of(app):
+    with TestClient(app, "http://localhost") as http:
+        yield Api(http)
+
+
+@pytest.fixture
+def empty():
+    yield from api_of(create_app(":memory:", anonymous="write", timeout_s=60))
+
+
+def with_accounts(api):
+    assert api.post("accounts", "a", {"account": "ann", "initial_balance": 1000})[0] == 201
+    assert api.post("accounts", "b", {"account": "shop"})[0] == 201
+    return api
+
+
+@pytest.fixture
+def api(empty):
+    return with_accounts(empty)
+
+
+@pytest.fixture(scope="module")
+def unchanged():
+    """A bank for requests that must record nothing."""
+    for api in api_of(create_app(":memory:", anonymous="write", timeout_s=60)):
+        yield with_accounts(api)
+        assert len(api.get("changes", after=0)["changes"]) == 2
+
+
+def without_moments(answer):
+    return re.sub(r'"(\d{4}-\d\d-\d\d[^"]*|\d+_\d[^"]*)"|index": "\d+"', "", json.dumps(answer))
+
+
+def test_the_examples_of_the_document_are_real(empty):
+    assert EXAMPLES.keys() == {*OPERATIONS, "refusal"}
+    for name, example in EXAMPLES.items():
+        one = OPERATIONS.get(name, OPERATIONS["create_transfer"])
+        path = one.path.removeprefix("/v1/").format(id=example.get("id"))
+        _, answer = empty.call(
+            one.method, path, example.get("key"), params=example.get("query"), json=example.get("body")
+        )
+        assert without_moments(answer) == without_moments(example["answer"])
+
+
+def test_the_document_has_every_column_of_a_row():
+    assert STORED.keys() - document()["components"]["schemas"]["Transfer"]["properties"].keys() == {"undone"}
+
+
+def test_every_write_is_repeated_with_its_first_status(empty):
+    for name, example in EXAMPLES.items():
+        if "key" in example:
+            one = OPERATIONS.get(name, OPERATIONS["create_transfer"])
+            path = one.path.removeprefix("/v1/").format(id=example.get("id"))
+            first, again = [empty.call(one.method, path, example["key"], json=example["body"]) for _ in range(2)]
+            assert (first[0], first[1].get("repeated")) == (402 if name == "refusal" else one.status, None)
+            assert (again[0], again[1].get("repeated")) == (first[0], True)
+    assert empty.get("accounts/shop")["balance"] == "6700"
+
+
+@pytest.mark.parametrize(
+    ("path", "body", "status", "reason", "is_recorded"),
+    [
+        ("transfers", {**PAYMENT, "amount": 1001}, 402, "INSUFFICIENT_FUNDS", True),
+        ("transfers", {**PAYMENT, "target": "nobody"}, 402, "INVALID_ACCOUNT", True),
+        ("holds", {**PAYMENT, "amount": 1001}, 402, "INSUFFICIENT_FUNDS", True),
+        ("transactions", {"legs": [PAYMENT, {**PAYMENT, "amount": 901}]}, 402, "INSUFFICIENT_FUNDS", True),
+        ("accounts", {"account": "bob", "currency": "XXX"}, 402, "UNKNOWN_CURRENCY", True),
+        ("accounts", {"account": "ann"}, 409, "ACCOUNT_EXISTS", True),
+        ("accounts", {"account": "ann", "floor": "none"}, 409, "ACCOUNT_EXISTS", True),
+        ("captures", {"hold": "nothing"}, 404, "HOLD_NOT_FOUND", False),
+        ("reversals", {"original": "nothing"}, 404, "TRANSFER_NOT_FOUND", False),
+    ],
+)
+def test_a_refusal_has_its_status_also_when_it_is_repeated(api, path, body, status, reason, is_recorded):
+    for repeated in (None, is_recorded or None):
+        got, answer = api.post(path, "k", body)
+        assert (got, answer["reason"], answer["retryable"], answer.get("repeated")) == (status, reason, False, repeated)
+        assert answer.get("transaction") == (api.get("transactions/k") if status == 402 else None)
+    assert api.get("accounts/ann")["balance"] == "1000"
+
+
+def test_a_key_with_other_fields_is_a_conflict(api):
+    api.post("transfers", "k", PAYMENT)
+    status, answer = api.post("transfers", "k", {**PAYMENT, "amount": "101"})
+    assert (status, answer["reason"], answer["metadata"]["differs"]) == (409, "ID_CONFLICT", "amount")
+
+
+def test_a_refusal_that_is_not_sent_has_no_row_of_another_write(api):
+    api.post("transfers", "k", {**PAYMENT, "amount": 1001})
+    status, answer = api.post("reversals", "k", {"original": "k"})
+    assert (status, "transaction" in answer) == (402, False)
+
+
+@pytest.mark.parametrize(
+    "amount", ["12.00", '"12.00"', "1e3", '"1e3"', "true", "null", '""', '" 12"', '"١٢"', '"12\\n"', "NaN"]
+)
+@pytest.mark.parametrize(
+    ("path", "fields"),
+    [("transfers", '"source": "ann", "target": "shop"'), ("captures", '"hold": "h"'), ("reversals", '"original": "t"')],
+)
+def test_an_amount_is_a_whole_number_or_its_digits(unchanged, path, fields, amount):
+    status, answer = unchanged.call("POST", path, "k", headers=JSON, content=f'{{{fields}, "amount": {amount}}}')
+    assert status == 422
+    assert answer["detail"].startswith("amount must be a whole number of minor units")
+
+
+def test_an_amount_keeps_all_its_64_bits(api):
+    api.post("accounts", "c", {"account": "world", "floor": "none"})
+    for key, amount in (("1", 2**62 + 1), ("2", str(2**61 + 1))):
+        assert api.post("transfers", key, {**PAYMENT, "source": "world", "amount": amount})[1]["amount"] == str(amount)
+
+
+@pytest.mark.parametrize(
+    ("path", "body", "detail"),
+    [
+        ("transfers", {**PAYMENT, "ammount": 1}, "ammount is not known here"),
+        ("transfers", {"from": "ann", "target": "shop", "amount": 1}, "source is missing; from is not known here"),
+        ("transfers", {**PAYMENT, "memo": None}, "memo must be a valid string"),
+        ("transfers", {**PAYMENT, "force": "no"}, "force must be a valid boolean"),
+        ("transfers", {**PAYMENT, "amount": -1}, "amount"),
+        ("transfers", {**PAYMENT, "amount": 2**64}, "amount"),
+        ("transfers", {**PAYMENT, "source": "\ud800"}, ""),
+        ("transfers", {**PAYMENT, "\ud800": 1}, ""),
+        ("transfers", [PAYMENT], "the body must be an object"),
+        ("transfers?up_to=true", PAYMENT, "up_to is not known in the query"),
+        ("transfers?id=k", PAYMENT, "id is not known here"),
+        ("transfers", '{"source": "ann", "target": "shop", "amount": 1, "amount": 2}', "'amount' more than once"),
+        ("transfers", "", "not valid JSON"),
+        pytest.param("transfers", "[" * 100_000, "not valid JSON", id="deep"),
+        ("holds", {**PAYMENT, "expires_in_ms": 1, "never_expires": True}, "not both"),
+        ("holds", {**PAYMENT, "expires_in_ms": 10**19}, "expires_in_ms must be 1 to"),
+        ("transactions", {"legs": [PAYMENT, {**PAYMENT, "amount": 1.0}]}, "leg 2: amount must be"),
+        ("transactions", {"legs": [PAYMENT, {"kind": "check", "account": "ann"}]}, "leg 2: a check must name"),
+        ("transactions", {"legs": [{"kind": "expire"}]}, "leg 1"),
+        ("transactions", {"legs": [PAYMENT] * 1001}, "at most 1000"),
+    ],
+)
+def test_an_invalid_body_is_refused_with_its_cause(unchanged, path, body, detail):
+    content = body if isinstance(body, str) else json.dumps(body)
+    status, answer = unchanged.call("POST", path, "k", headers=JSON, content=content)
+    assert status == 422
+    assert detail in answer["detail"]
+
+
+@pytest.mark.parametrize(
+    ("path", "detail"),
+    [
+        ("transfers?acount=ann", "acount is not known here"),
+        ("transfers?account=ann&account=shop", "2 times"),
+        ("transfers?account=", ""),
+        ("transfers?account=%FF", "UTF-8"),
+        ("transfers?since=2026-11-30T09:00:00", "such as 2026"),
+        ("transfers?since=2026-13-01", "since"),
+        ("transfers?statuses=OK", "COMMITTED_OK"),
+        ("transfers?limit=1001", "1 to 1000"),
+        ("accounts?labels=tier", "KEY=VALUE"),
+        ("accounts?id=ann&limit=1", "limit is not known here"),
+        ("accounts/ann?id=shop", "id is not known here"),
+        ("accounts/ann%0A", "line break"),
+        ("accounts/%FF", "UTF-8"),
+        ("statement?account=ann", "needs one period"),
+        ("statement?account=ann&month=2026-11&timezone=Mars", "not a time zone"),
+        ("changes?wait_s=31", "wait_s"),
+    ],
+)
+def test_an_invalid_query_is_refused_with_its_cause(unchanged, path, detail):
+    status, answer = unchanged.call("GET", path)
+    assert status == 422
+    assert detail in answer["detail"]
+
+
+@pytest.mark.parametrize("key", [None, "", "100%", "%FF", "é".encode(), "a%00", "k" * 129])
+def test_a_write_needs_a_valid_key(unchanged, key):
+    assert unchanged.post("transfers", key, PAYMENT)[0] == 422
+
+
+@pytest.mark.parametrize(
+    "kind", [None, "text/plain", "application/x-www-form-urlencoded", "text/plain; application/json"]
+)
+def test_a_write_needs_the_json_content_type(unchanged, kind):
+    assert (
+        unchanged.call("POST", "transfers", "k", headers={"content-type": kind}, content=json.dumps(PAYMENT))[0] == 415
+    )
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "status"),
+    [
+        ("GET", "/v1/nothing", 404),
+        ("DELETE", "/v1/accounts/ann", 405),
+        ("POST", "/v1/holds/h", 405),
+        ("GET", "/v1", 404),
+    ],
+)
+def test_a_wrong_route_is_a_problem_too(unchanged, method, path, status):
+    answer = unchanged.http.request(method, path)
+    assert (answer.status_code, answer.json()["status"], "allow" in answer.headers) == (status, status, status == 405)
+
+
+@pytest.mark.parametrize("name", ["..", "x/../ann", "é 100%+?&"])
+def test_any_id_works_in_the_key_and_in_the_query(api, name):
+    key = quote(name)
+    assert api.post("transactions", "t", {"legs": [{"kind": "open", "account": name}]})[0] == 201
+    assert api.post("holds", key, {**PAYMENT, "target": name})[1]["id"] == name
+    assert api.call("PATCH", "accounts", "u", params={"id": name}, json={"ceiling": 500})[0] == 200
+    assert api.get("accounts", id=name)["ceiling"] == "500"
+    assert api.get("holds", id=name)["to"] == api.get("transactions", id=name)["tx_id"] == name
+    if name != "..":
+        assert api.get(f"accounts/{quote(name, safe='')}")["account"] == name
+
+
+def test_a_transaction_takes_every_kind_of_leg(api):
+    of_hold = {"hold": "t#4", "source": "ann", "target": "shop"}
+    limit = {"direction": "out", "period": "day", "amount": "150", "count": 5, "utc_offset_minutes": -60}
+    given = [
+        {"kind": "currency", "code": "JPY", "exponent": 0},
+        {"kind": "open", "account": "yen", "currency": "JPY", "floor": "none", "state": "frozen", "exist_ok": True},
+        {"kind": "update", "account": "ann", "velocity": [limit], "ceiling": "none", "labels": {"a": "b", "c": None}},
+        {"kind": "hold", **PAYMENT, "never_expires": True},
+        {"kind": "capture", **of_hold, "amount": 30, "final": False},
+        {"kind": "release", **of_hold},
+        {"kind": "transfer", **PAYMENT, "amount": 10, "up_to": True, "sweep": True, "value_date": "2026-01-05"},
+        {"kind": "check", "account": "shop", "balance_min": 40, "balance_max": 40},
+        {"kind": "close_period", "day": "2020-01"},
+    ]
+    status, answer = api.post("transactions", "t", {"legs": given, "labels": {"order": "7"}, "reference": "r"})
+    assert status == 201, answer
+    assert [leg.get("kind", "transfer") for leg in answer["legs"]] == [leg["kind"] for leg in given]
+    assert api.get("accounts/ann")["velocity"][0]["limit"]["amount"] == "150"
+    assert api.post("transfers", "u", {**PAYMENT, "amount": 200})[1]["transaction"]["legs"][0]["exceeded"]
+    assert len(api.get("transfers", kinds=["transaction", "hold"])["transfers"]) == 2
+    assert [one["code"] for one in api.get("currencies")["currencies"]] == ["", "JPY"]
+    assert api.post("reversals", "v", {"original": "t"})[1]["kind"] == "transaction"
+
+
+def test_the_history_is_selected_to_the_nanosecond_and_paged(api):
+    times = [api.post("transfers", key, {**PAYMENT, "amount": 400})[1].get("time") for key in "123"]
+
+    def ids(**query):
+        return [row["tx_id"] for row in api.get("transfers", **query)["transfers"]]
+
+    assert (ids(since=times[1]), ids(until=times[1])) == (["2", "3"], ["1"])
+    assert ids(statuses="COMMITTED_OK", newest_first="true") == ["2", "1"]
+    assert ids(limit=2, page_token=api.get("transfers", limit=2)["next_page_token"]) == ["3"]
+
+
+def test_a_statement_has_a_limit(api, monkeypatch):
+    monkeypatch.setattr(operations, "STATEMENT_LINES_MAX", 1)
+    for key, reason in (("1", None), ("2", "STATEMENT_TOO_LONG")):
+        api.post("transfers", key, PAYMENT)
+        for by in ("time", "value-date"):
+            assert api.call("GET", f"statement?account=ann&since=2020-01-01&by={by}")[1].get("reason") == reason
+
+
+def test_a_long_poll_ends_with_the_next_change_and_their_number_is_limited(api, monkeypatch):
+    monkeypatch.setattr(routes, "WAITING_MAX", 1)
+    query = {"after": api.get("changes")["position"], "wait_s": 30}
+    with ThreadPoolExecutor() as threads:
+        polls = [threads.submit(api.http.get, "/v1/changes", params=query) for _ in range(2)]
+        refused = next(as_completed(polls)).result()
+        assert (refused.status_code, refused.headers["retry-after"], refused.json()["retryable"]) == (429, "1", True)
+        api.post("transfers", "k", PAYMENT)
+    [page] = [poll.result().json() for poll in polls if poll.result() is not refused]
+    assert [change["transfer"]["tx_id"] for change in page["changes"]] == ["k"]
+
+
+def test_each_caller_has_the_rights_of_its_token(secured_url):
+    admin, acme = TOKENS["admin"], TOKENS["acme"]
+    for api in api_of(create_app(secured_url)):
+        for account in ("acme:api", "other:api"):
+            assert api.post("accounts", account, {"account": account, "initial_balance": 9}, token=admin)[0] == 201
+        payment = {"source": "acme:api", "target": "other:api", "amount": 1}
+        tokens = (None, "made-up", TOKENS["reader"], acme)
+        assert [api.post("transfers", "acme-api", payment, token=token)[0] for token in tokens] == [401, 401, 403, 201]
+        assert api.get("transactions/acme-api", admin)["caller"] == "acme"
+        assert api.call("GET", "accounts/other:api", token=acme)[0] == 403
+        assert "other:api" not in json.dumps(api.get("accounts", acme))
+        assert (
+            api.http.get("/v1/accounts", headers={"cookie": f"token={admin}"}).headers["www-authenticate"] == "Bearer"
+        )
+
+
+def test_a_mounted_application_opens_its_folder_at_the_first_request(tmp_path):
+    outer, app = FastAPI(), create_app(tmp_path / "bank", anonymous="read", timeout_s=60)
+    outer.mount("/my/bank", app)
+    with TestClient(outer, "http://localhost") as http:
+        assert http.get("/my/bank/v1/openapi.json").json()["servers"] == [{"url": "/my/bank"}]
+        assert "http://localhost/my/bank/v1/transfers" in http.get("/my/bank/v1/docs").text
+        assert not (tmp_path / "bank").exists()
+        assert http.get("/my/bank/v1/accounts/ann").status_code == 404
+        with open_bank(tmp_path / "bank", shared=True, timeout_s=60) as bank:
+            bank.create_account("ann", initial_balance=5)
+        assert http.get("/my/bank/v1/accounts/ann").json()["balance"] == "5"
+        answer = http.post("/my/bank/v1/transfers", json=PAYMENT, headers={"idempotency-key": "k"})
+        assert (answer.status_code, answer.json()["reason"]) == (403, "WRITES_NOT_ALLOWED")
+        http.portal.call(app.state.clients.aclose)
+    open_bank(tmp_path / "bank").close()
+
+
+def test_the_page_shows_every_route_and_links_only_to_this_server(unchanged):
+    page = unchanged.http.get("/v1/docs").text
+    assert all(f'<section id="{name}">' in page for name in OPERATIONS)
+    for link in set(re.findall(r'(?:href|src)="([^"]*)"', page)) - {"data:,"}:
+        assert f'id="{link[1:]}"' in page if link[0] == "#" else unchanged.http.get(f"/v1/{link}").is_success
