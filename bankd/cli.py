@@ -23,6 +23,7 @@ from bankd.commands.callers import CERT, TOKEN
 from bankd.commands.data import CHECK_HISTORY, FORCE_NEW_CLUSTER, INSPECT, RECOVER, RESTORE, VERIFY
 from bankd.commands.nodes import CHECK, DEMO, GATEWAY, INIT, SERVE
 from bankd.commands.services import HEALTHCHECK, UNIT
+from bankd.commands.web import WEB
 from bankd.errors import ConfigInvalid, Exit, FileUnusable, NodeError, OutOfMemory
 from bankd.file_errors import explain
 from bankd.simulator.campaign import command as simulator
@@ -158,6 +159,7 @@ COMMANDS: Final = {
     for command in (
         SERVE,
         GATEWAY,
+        WEB,
         CHECK,
         INIT,
         CERT,

@@ -141,6 +141,7 @@ MAY_IMPORT = {
     "simulator.campaign": VALUES | {"commandline", "file_errors", "simulator.history", "simulator.world"},
     "commands": VALUES
     | {
+        "client",
         "config",
         "commandline",
         "demo",
@@ -154,6 +155,7 @@ MAY_IMPORT = {
         "provision",
         "simulator",
         "tracing",
+        "web",
     },
     "cli": VALUES | {"commandline", "commands", "file_errors", "simulator"},
     "__main__": frozenset({"cli", "commandline.output"}),

@@ -14,14 +14,24 @@ from tests.temporal.processes import needs_temporal
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
 EXTRAS = PROJECT["project"]["optional-dependencies"]
-TOOLS = ("duckdb", "httpx", "hypothesis", "pandas", "pytest", "pytest-trio", "pytest-xdist", "xlsxwriter")
+TOOLS = (
+    "duckdb",
+    "httpx",
+    "hypothesis",
+    "jsonschema-rs",
+    "pandas",
+    "pytest",
+    "pytest-trio",
+    "pytest-xdist",
+    "xlsxwriter",
+)
 # The arguments for pytest.
 TRIALS = {
     "otel": ("tests/tracing", *(f"tests/{part}/test_tracing.py" for part in ("in_process", "gateway", "processes"))),
     "parquet": ("tests/export", *(f"tests/bankctl/commands/test_batch_{of}.py" for of in ("parquet", "from_duckdb"))),
     "temporal": ("tests/temporal/test_workflows.py", "-k", "not test_example"),
     "tls": ("tests/provision/test_certificates.py",),
-    "web": ("tests/web/test_guards.py",),
+    "web": (*(f"tests/web/test_{of}.py" for of in ("guards", "api", "command")), "-m", "not long"),
     "xlsx": ("tests/bankctl/commands/test_batch_workbooks.py",),
 }
 

@@ -1,0 +1,119 @@
+"""`bankd web`: what it refuses at its start, and its processes."""
+
+import json
+import socket
+import ssl
+import sys
+
+import pytest
+
+from bankd import cli
+from bankd.demo.local_cluster import answers
+from bankd.embedded import open_bank
+from bankd.web import serve
+from tests.tls.certificates import Certificates, client
+from tests.web.server import serving, wait_until
+
+PAYMENT = {"source": "ann", "target": "shop", "amount": 100}
+REMOTE = "--listen 0.0.0.0:7480"  # It is never bound: `start` replaces that.
+
+
+@pytest.fixture
+def start(tmp_path, monkeypatch, capsys, open_url, secured_url):
+    """Run the command up to its server. Return the exit code, what anonymous callers may do, and stderr."""
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "folder").mkdir()
+    certificates = Certificates(tmp_path)
+    for name in ("web", "other"):
+        certificates.issue(client(name))
+    served = {}
+    monkeypatch.setattr(serve, "serve", lambda arguments, *_, **__: served.update(arguments))
+    monkeypatch.setattr("bankd.commands.web._check_port", lambda host, port: None)
+
+    def start(line):
+        code = cli.main(["web", *line.format(open=open_url, secured=secured_url).split()])
+        return code, served.get("anonymous"), capsys.readouterr().err
+
+    return start
+
+
+@pytest.mark.parametrize(
+    ("line", "anonymous"),
+    [
+        ("folder", "read"),
+        ("{open} --allow-writes", "write"),
+        (f"{{open}} {REMOTE} --allow-remote-anonymous", "read"),
+        ("{secured}", None),
+        (f"{{secured}} {REMOTE} --allow-remote-plaintext", None),
+        (f"{{secured}} {REMOTE} --tls-certificate web.pem --tls-key web.key", None),
+    ],
+)
+def test_flags_decide_what_callers_without_a_token_may_do(start, line, anonymous):
+    assert start(line) == (0, anonymous, "")
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("foldr", "there is no folder foldr"),
+        ("http://127.0.0.1:7401", "does not begin with bank://"),
+        ("folder --listen 7480", "the host is missing"),
+        ("folder --allow-host http://bank.example", "bank.example"),
+        (f"folder {REMOTE} --allow-writes", "--allow-remote-anonymous"),
+        (f"{{open}} {REMOTE} --allow-remote-plaintext", "--allow-remote-anonymous"),
+        (f"{{secured}} {REMOTE} --allow-remote-anonymous", "in plain text"),
+        ("{secured}&certificate=web.pem&key=web.key", "takes no certificate"),
+        ("folder --tls-key web.key", "belong together"),
+        ("folder --tls-certificate none.pem --tls-key web.key", "none.pem cannot be used: No such file"),
+        ("folder --tls-certificate web.key --tls-key web.key", "cannot be read"),
+        ("folder --tls-certificate web.pem --tls-key other.key", "do not belong together"),
+    ],
+)
+def test_a_wrong_start_is_one_line(start, tmp_path, line, message):
+    code, _, printed = start(line)
+    assert code in (2, 8)
+    assert message in printed
+    assert printed.count("\n") == 1
+    assert not [*(tmp_path / "folder").iterdir(), *tmp_path.glob("foldr")]
+
+
+def test_without_the_extra_it_says_what_to_install(start, monkeypatch):
+    monkeypatch.setitem(sys.modules, "uvicorn", None)
+    assert "pip install 'bank-cluster[web]'" in start("folder")[2]
+
+
+def test_a_port_that_is_taken_is_named(tmp_path, capsys):
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        address = f"127.0.0.1:{taken.getsockname()[1]}"
+        assert cli.main(["web", str(tmp_path), "--listen", address]) != 0
+    assert f"cannot listen on {address}: Address already in use (change --listen)" in capsys.readouterr().err
+
+
+@pytest.mark.processes
+def test_it_takes_over_the_folder_of_an_application_and_answers_a_long_poll_when_it_stops(tmp_path):
+    bank = open_bank(tmp_path / "bank", shared=True, timeout_s=60)
+    bank.create_account("ann", initial_balance=1000)
+    bank.create_account("shop")
+    with bank, serving(tmp_path, tmp_path / "bank", "--allow-writes") as server:
+        assert server.call("/v1/transfers", "k", PAYMENT)[0] == 201
+        assert bank.get_balance("shop").balance == 100
+        bank.close()
+        poll = server.connect()
+        poll.request("GET", f"/v1/changes?wait_s=30&after={server.call('/v1/changes')[1]['position']}")
+        assert server.call("/v1/transfers", "k", PAYMENT)[1]["repeated"]
+    answer = poll.getresponse()
+    assert (answer.status, json.load(answer)["reason"]) == (503, "SHUTTING_DOWN")
+    poll.close()
+
+
+@pytest.mark.long
+@pytest.mark.processes
+def test_workers_serve_tls_and_end_with_their_parent(tmp_path):
+    files = Certificates(tmp_path).issue(client("web"), hosts=("127.0.0.1",))
+    flags = ("--workers", 2, "--tls-certificate", files.certificate, "--tls-key", files.key, "--allow-writes")
+    (tmp_path / "bank").mkdir()
+    with serving(tmp_path, tmp_path / "bank", *flags, tls=ssl.create_default_context(cafile=files.ca)) as server:
+        opened = [server.call("/v1/accounts", "k", {"account": "ann"}) for _ in range(8)]
+        assert [(status, "repeated" in answer) for status, answer in opened] == [(201, False)] + [(201, True)] * 7
+        server.process.kill()
+        wait_until(lambda: not answers(server.process.address))
