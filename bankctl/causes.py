@@ -1,69 +1,34 @@
-"""Say why the ledger refused a row, and look up what the row itself does not say.
+"""Look up what a refused row does not say itself, and give the words of bankd/causes.py the notation of bankctl.
 
-A refusal stays recorded, so its text names the cause at that time. An older node does not say which account was
-missing. The log shows it: an account that was opened after the transfer did not exist then. Accounts never disappear.
+An older node does not say which account was missing. The log shows it: an account that was opened after the transfer
+did not exist then. Accounts never disappear.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Final
-
-import attrs
 
 from bankctl.command_context import CommandContext
 from bankctl.errors import CommandFailed
 from bankctl.lookups import Lookups
 from bankctl.printing.columns import currency_values, to_the_millisecond
-from bankctl.printing.limits import limit_text, use_text, used_text
-from bankctl.rows import money_of, transaction_id
-from bankd.client import Account, Hold, Transfer
+from bankctl.printing.limits import limit_text, use_text
+from bankctl.rows import money_of
+from bankd.causes import BY_SETTINGS, NOTHING_KNOWN, Background, Wording
+from bankd.client import Transfer
 from bankd.errors import BankError
-from bankd.types import (
-    CALLER_HOLDS_FEW,
-    CURRENCIES_MAX,
-    HOLD_PARTS_MAX,
-    HOLDS_MAX,
-    HOLDS_RESERVED,
-    LABELS_BYTES_MAX,
-    LABELS_MAX,
-    AccountState,
-    HoldState,
-    Reason,
-)
+from bankd.types import Reason
 
 LOOK_S: Final = 1.0  # for each account: the refusal stands, and is printed without the name if this takes longer
-# The refusals that the settings of an account can explain.
-BY_SETTINGS: Final = (
-    Reason.INSUFFICIENT_FUNDS,
-    Reason.ACCOUNT_CLOSED,
-    Reason.CURRENCY_MISMATCH,
-    Reason.ACCOUNT_FROZEN,
-    Reason.ACCOUNT_NOT_EMPTY,
+
+_WORDING: Final = Wording(
+    money=money_of,
+    limit=lambda holder, limit: limit_text(limit, currency_values(holder.currency, holder.exponent)),
+    use=lambda holder, use: use_text(use, currency_values(holder.currency, holder.exponent)),
+    time=to_the_millisecond,
 )
-# The words for a tenant, which gets no figures of other accounts.
-WITHOUT_FIGURES: Final[Mapping[Reason | None, str]] = {
-    Reason.INSUFFICIENT_FUNDS: "{source} had too little",
-    Reason.CEILING_EXCEEDED: "{target} had too little room below its ceiling",
-    Reason.VELOCITY_EXCEEDED: "a velocity limit of {source} or {target} did not allow it",
-}
-
-
-@attrs.frozen
-class Background:
-    """What was looked up to explain a refusal.
-
-    `accounts` are those of the row whose settings are still as then. `has_no_hold` says that its hold does not exist.
-    """
-
-    accounts: Sequence[Account] = ()
-    hold: Hold | None = None
-    has_no_hold: bool = False
-
-    def account(self, name: str) -> Account | None:
-        return next((one for one in self.accounts if one.account == name), None)
-
-
-NOTHING_KNOWN: Final = Background()
+cause: Final = _WORDING.cause
+hold_fate: Final = _WORDING.hold_fate
 
 
 def find_missing(context: CommandContext, answers: Iterable[Transfer]) -> Mapping[str, tuple[str, ...]]:
@@ -106,133 +71,5 @@ def find_background(context: CommandContext, done: Transfer) -> Background:
             hold = lookups.hold(done.hold, at_least=done.index)
             return Background(hold=hold, has_no_hold=hold is None)
         if done.reason in BY_SETTINGS:
-            found = lookups.settings((done.source, done.target), at_least=done.index)
-            return Background([account for account in found if account.updated_index < done.index])
+            return Background.of_accounts(done, lookups.settings((done.source, done.target), at_least=done.index))
     return NOTHING_KNOWN
-
-
-def cause(done: Transfer, missing: tuple[str, ...] = (), known: Background = NOTHING_KNOWN) -> str:
-    """Return what made the ledger refuse a row, or "" if there is no more to say than the reason."""
-    source, found = done.source, money_of(done, done.available or 0)
-    either = " or ".join(filter(None, (source, done.target)))
-    if done.reason in (Reason.ACCOUNT_CLOSED, Reason.ACCOUNT_FROZEN, Reason.CURRENCY_MISMATCH):
-        return _obstacles(done, known.accounts)
-    if done.reason is Reason.HOLD_NOT_OPEN:
-        return f"hold {done.hold} {_why_not_open(done, known)}"
-    if done.reason is Reason.ACCOUNT_NOT_EMPTY:
-        return _why_not_empty(source, known.account(source))
-    if use := done.exceeded:
-        row, account = (
-            currency_values(done.currency, done.exponent),
-            source if use.limit.direction == "out" else done.target,
-        )
-        limit, reset = limit_text(use.limit, row), to_the_millisecond(use.resets_ns)
-        needed = "" if use.limit.amount is None else f", {money_of(done, done.amount or done.asked)} needed"
-        return f"{account} had used {used_text(use, row)} of its limit {limit}{needed}; it starts again on {reset}"
-    if done.available is None and done.reason in WITHOUT_FIGURES:
-        return WITHOUT_FIGURES[done.reason].format(source=source, target=done.target)
-    if done.reason is Reason.INSUFFICIENT_FUNDS:
-        return f"{source} had {found}{beside_balance(done, known)}"
-    if done.reason is Reason.INVALID_REVERSAL and done.available:
-        return f"{found} of {done.reverses} was left to reverse"
-    causes: Mapping[Reason | None, str] = {
-        Reason.INVALID_ACCOUNT: f"{' and '.join(missing or done.missing) or either} did not exist",
-        Reason.INVALID_REVERSAL: f"nothing of {done.reverses} could be reversed",
-        Reason.CEILING_EXCEEDED: f"{done.target} had room for {found} below its ceiling",
-        Reason.CHECK_FAILED: f"the check found {found}",
-        Reason.ACCOUNT_EXISTS: f"{source} existed already",
-        Reason.TOO_MANY_LABELS: f"an account has at most {LABELS_MAX} labels, of {LABELS_BYTES_MAX} bytes in all",
-        Reason.UNKNOWN_CURRENCY: f"the bank had no currency {done.currency}",
-        Reason.CURRENCY_EXISTS: f"{done.currency} was defined differently, or the default currency had another code",
-        Reason.TOO_MANY_CURRENCIES: f"a bank has at most {CURRENCIES_MAX:,} currencies",
-        Reason.HOLD_EXCEEDED: f"hold {done.hold} held only {found}",
-        Reason.TOO_MANY_HOLDS: f"a bank has at most {HOLDS_MAX:,} open holds, and the last {HOLDS_RESERVED:,} are for "
-        f"callers with fewer than {CALLER_HOLDS_FEW:,}",
-        Reason.TOO_MANY_HOLD_PARTS: f"at most {HOLD_PARTS_MAX} captures and releases may leave a hold open",
-        Reason.PERIOD_CLOSED: f"the value date {done.value_date} was in a closed period",
-        Reason.PERIOD_NOT_OVER: f"{done.settings.get('last_day')} had not ended in every time zone, which it has at "
-        "12:00 UTC of the next day",
-    }
-    return causes.get(done.reason, "")
-
-
-def beside_balance(done: Transfer, known: Background) -> str:
-    """Return the words that follow what the source had, if that was not its balance."""
-    source = known.account(done.source)
-    if source is None:
-        return ""
-    return " available" if source.held else " above its floor" if source.floor else ""
-
-
-def _why_not_empty(name: str, account: Account | None) -> str:
-    """The ledger does not record which of the two it was. The account shows what is in the way now."""
-    if account and (account.held or account.incoming):
-        held, incoming = money_of(account, account.held), money_of(account, account.incoming)
-        return f"{name} has open holds: {held} held, {incoming} incoming"
-    if account is None or not account.balance:
-        return f"the balance of {name} was not 0, or it had an open hold"
-    return f"the balance of {name} was not 0{_limit_on_sweep(account)}"
-
-
-def _limit_on_sweep(account: Account) -> str:
-    """Name a velocity limit that keeps a sweep from emptying the account. It only lowers the amount (K29)."""
-    for use in account.velocity if account.balance > 0 else ():
-        limit = use.limit
-        passes_amount = limit.amount is not None and use.amount + account.balance > limit.amount
-        passes_count = limit.count is not None and use.count >= limit.count
-        if limit.direction == "out" and (passes_amount or passes_count):
-            row = currency_values(account.currency, account.exponent)
-            return f", and a sweep cannot pass its limit {use_text(use, row)}"
-    return ""
-
-
-def _why_not_open(done: Transfer, known: Background) -> str:
-    """Say why a capture or a release found no open hold. The hold may have been placed, or have ended, only later."""
-    hold = known.hold
-    if known.has_no_hold or (hold and hold.rows[0].index > done.index):
-        return "did not exist"
-    if hold is None:
-        return "had ended, was due, was never placed, or had other accounts"
-    if (hold.source, hold.target) != (done.source, done.target):
-        return f"is from {hold.source} to {hold.target}"
-    is_placed_beside = done.legs and transaction_id(hold.rows[0]) == transaction_id(done)
-    if not hold.held and hold.rows[-1].index <= done.index and not is_placed_beside:
-        return hold_fate(hold)
-    if not is_placed_beside and hold.expires_ns is not None and hold.expires_ns <= done.time_ns:
-        return f"expired on {to_the_millisecond(hold.expires_ns)}"
-    return "was not open after the legs before this one" if done.leg > 1 else "was not placed yet"
-
-
-def hold_fate(hold: Hold) -> str:
-    """Return how a hold has ended, or when it will, as words that follow its name."""
-    last = hold.rows[-1]
-    expiry = None if hold.expires_ns is None else to_the_millisecond(hold.expires_ns)
-    match hold.state:
-        case HoldState.OPEN:
-            return f"expires on {expiry}" if expiry else "never expires"
-        case HoldState.DUE | HoldState.EXPIRED:
-            return f"expired on {expiry}"
-        case HoldState.REFUSED:
-            return "was refused, and reserved nothing"
-        case HoldState.EMPTY:
-            return "found nothing to reserve"
-        case _:
-            return f"was {hold.state} by {last.tx_id} on {to_the_millisecond(last.time_ns)}"
-
-
-def _obstacles(done: Transfer, accounts: Sequence[Account]) -> str:
-    """Name the account whose state or currency refused a transfer, or else both."""
-    if done.reason is Reason.CURRENCY_MISMATCH:
-        wanted = done.currency or "the default currency"
-        known = [f"{one.account} has {one.currency or 'the default currency'}" for one in accounts]
-        return " and ".join(known) + f", and both need {wanted}" if known else f"both accounts need {wanted}"
-    if done.reason is Reason.ACCOUNT_CLOSED:
-        closed = [one.account for one in accounts if one.state is AccountState.CLOSED]
-        return " and ".join(f"{name} was closed" for name in closed) or f"{done.source} or {done.target} was closed"
-    stops = {done.source: (AccountState.NO_DEBITS, "debits"), done.target: (AccountState.NO_CREDITS, "credits")}
-    known = [
-        f"{one.account} allowed no {stops[one.account][1]}"
-        for one in accounts
-        if one.state in (AccountState.FROZEN, stops[one.account][0])
-    ]
-    return " and ".join(known) or f"{done.source} allowed no debits, or {done.target} no credits"

@@ -3,9 +3,10 @@
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from bankctl.causes import NOTHING_KNOWN, Background, cause
+from bankctl.causes import cause
 from bankctl.printing.columns import CURRENCY, INT, Column, Kind, Row, currency_values, to_cells, to_the_millisecond
 from bankctl.rows import HOLD_KINDS, SETTINGS, leg_values, money_of
+from bankd.causes import NOTHING_KNOWN, Background, refused_words
 from bankd.client import Transfer
 from bankd.core import columns
 from bankd.core.versions import REVERSALS_SINCE
@@ -30,10 +31,6 @@ def status_words(status: str, row: Row) -> str:
     """Return the outcome of a row for people. Its reason, if it has one, says more than its status."""
     reason = row.get("reason")
     return refused_words(Reason[str(reason)]) if reason else WORDS[TransferStatus[status]]
-
-
-def refused_words(reason: Reason) -> str:
-    return f"refused: {reason.name.lower().replace('_', ' ')}"
 
 
 # The names of statuses are for programs: there a refusal, which is recorded too, begins with COMMITTED.

@@ -29,6 +29,7 @@ from bankctl.printing.columns import (
 )
 from bankctl.printing.limits import LIMITS, USE
 from bankd.client import Account, Hold, Transfer
+from bankd.client.transaction_results import transaction_id
 from bankd.types import BALANCE_MAX, PAYMENT_KINDS, LegKind
 from bankd.units import format_money
 
@@ -113,11 +114,6 @@ def needs_wide(context: CommandContext, columns: Sequence[Column], first_rows: I
 def money_of(holder: Transfer | Account | Hold, minor_units: int) -> str:
     """Write an amount in the currency of this row, account or hold."""
     return format_money(minor_units, holder.exponent, holder.currency)
-
-
-def transaction_id(row: Transfer) -> str:
-    """Return the id of the transaction that this row belongs to (K23)."""
-    return row.tx_id.rpartition("#")[0] if row.leg and row.legs > 1 else row.tx_id
 
 
 def leg_values(row: Transfer) -> Row:

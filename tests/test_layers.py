@@ -45,6 +45,8 @@ MAY_IMPORT = {
     "wire": VALUES | CORE | {"pb"},
     "storage": VALUES | {"core.ledger", "core.raft.messages", "core.raft.ready", "file_errors", "os_files", "pb"},
     "textfile": frozenset(),
+    "spreadsheet": frozenset(),
+    "causes": VALUES | {"client"},
     "os_files": frozenset(),
     "file_errors": frozenset({"errors", "units"}),
     "temporary": frozenset({"errors", "file_errors", "os_files"}),
@@ -102,7 +104,7 @@ MAY_IMPORT = {
     | {"auth", "client", "config", "node", "process", "simulator.world", "snapshot", "storage", "wire"},
     "demo": VALUES | {"commandline", "config", "client", "temporary"},
     "temporal": VALUES | {"client", "core.ledger.validation", "wire.refusal_codec"},
-    "web": VALUES | {"books", "client", "embedded", "http.hosts", "money", "money_text"},
+    "web": VALUES | {"books", "causes", "spreadsheet", "client", "embedded", "http.hosts", "money", "money_text"},
     "local": frozenset({"demo"}),
     "provision": VALUES | {"auth", "commandline", "config", "file_errors", "temporary", "tls", "wire"},
     "offline": VALUES
@@ -161,6 +163,7 @@ MAY_IMPORT = {
     "__main__": frozenset({"cli", "commandline.output"}),
     "bankctl": VALUES
     | {
+        "causes",
         "client",
         "cluster_view",
         "commandline",
@@ -172,6 +175,7 @@ MAY_IMPORT = {
         "os_files",
         "seal",
         "snapshot",
+        "spreadsheet",
         "temporary",
         "textfile",
         "tracing.setup",

@@ -10,8 +10,8 @@ accounts of every file. What they sent is on record in that form, and must not t
 import attrs
 
 from bankctl.batch.layout import tidy
-from bankctl.printing.spreadsheet import from_spreadsheet, has_at_sign, is_shortened
 from bankd.core.ledger.validation import SYSTEM_PREFIX
+from bankd.spreadsheet import from_spreadsheet, has_at_sign, is_shortened
 
 
 @attrs.frozen

@@ -12,9 +12,10 @@ import attrs
 from bankctl.batch.plan import Step
 from bankctl.batch.tally import error_words
 from bankctl.causes import cause
-from bankctl.outcomes import STATUS, WORDS, optional_columns, refused_words, row_of
+from bankctl.outcomes import STATUS, WORDS, optional_columns, row_of
 from bankctl.printing.columns import INT, MONEY, TEXT, TIME, USER_LABELS, YES_NO, Column, Row, currency_values, money_in
 from bankctl.rows import EXCEEDED, leg_columns
+from bankd.causes import refused_words
 from bankd.client import Transaction, Transfer
 from bankd.core.columns import BY_NAME
 from bankd.errors import BankError

@@ -19,7 +19,6 @@ from bankctl.outcomes import (
     named_values,
     optional_columns,
     outcome,
-    refused_words,
     row_of,
 )
 from bankctl.parsing.slips import warn_of_value_dates
@@ -37,6 +36,7 @@ from bankctl.printing.columns import (
 )
 from bankctl.printing.output import Listing, Record
 from bankctl.rows import AMOUNT, OTHER_KINDS, leg_columns
+from bankd.causes import refused_words
 from bankd.client import Transaction, Transfer
 from bankd.errors import BankError, Exit, IdConflict, TransferRefused
 from bankd.shell import shell_command

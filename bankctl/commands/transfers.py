@@ -10,16 +10,7 @@ from typing import Final
 
 import attrs
 
-from bankctl.causes import (
-    LOOK_S,
-    NOTHING_KNOWN,
-    Background,
-    beside_balance,
-    cause,
-    find_background,
-    find_missing,
-    hold_fate,
-)
+from bankctl.causes import LOOK_S, cause, find_background, find_missing, hold_fate
 from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.commands import transactions
 from bankctl.commands.sending import before_sending, begin, id_conflict, refused_before, was_sent
@@ -38,6 +29,7 @@ from bankctl.parsing.slips import warn_of_value_dates
 from bankctl.printing.columns import INT, MONEY, TEXT, TIME, WORD, YES_NO, Column, to_the_millisecond
 from bankctl.printing.output import Record
 from bankctl.rows import AMOUNT, EXCEEDED, OF_HOLDS, leg_columns, money_of
+from bankd.causes import NOTHING_KNOWN, Background, beside_balance
 from bankd.client import Transaction, Transfer
 from bankd.core.columns import BY_NAME
 from bankd.core.ledger.validation import validate_account_id, validate_tx_id, validate_value

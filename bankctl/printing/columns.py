@@ -12,9 +12,9 @@ from typing import Any, Final
 
 import attrs
 
-from bankctl.printing.spreadsheet import exactly_for_spreadsheet, for_spreadsheet
 from bankd.client.results import rfc3339
 from bankd.core.velocity import Limit, LimitUse
+from bankd.spreadsheet import exactly_for_spreadsheet, for_spreadsheet
 from bankd.types import AGE_UNKNOWN_MS, DEFAULT_CURRENCY, NO_CEILING, NO_FLOOR
 from bankd.units import byte_size, format_money
 

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from bankctl.printing.columns import Kind, Row, decimal_in, money_in, to_the_millisecond
+from bankd.causes import used_text
 from bankd.client.result_parts import use_json
 from bankd.core.velocity import NO_LIMITS, Limit, LimitUse
 
@@ -23,17 +24,9 @@ def limits_text(limits: Sequence[Limit], row: Row) -> str:
     return " ".join(limit_text(limit, row) for limit in limits) or NO_LIMITS
 
 
-def used_text(use: LimitUse, row: Row) -> str:
-    """Return what is used of the figures that the limit has, such as `950.00 and 3 payments`."""
-    used = [] if use.limit.amount is None else [money_in(use.amount, row)]
-    used += [] if use.limit.count is None else [f"{use.count} {'payment' if use.count == 1 else 'payments'}"]
-    return " and ".join(used)
-
-
 def use_text(use: LimitUse, row: Row) -> str:
-    return (
-        f"{limit_text(use.limit, row)} (used {used_text(use, row)}; starts again {to_the_millisecond(use.resets_ns)})"
-    )
+    used = used_text(use, lambda amount: money_in(amount, row))
+    return f"{limit_text(use.limit, row)} (used {used}; starts again {to_the_millisecond(use.resets_ns)})"
 
 
 def _uses_text(uses: Sequence[LimitUse], row: Row) -> str:

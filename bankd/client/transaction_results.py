@@ -121,6 +121,11 @@ class Transaction:
 new_transaction = fast_maker(Transaction)
 
 
+def transaction_id(row: Transfer) -> str:
+    """Return the id of the transaction that this row belongs to (K23)."""
+    return row.tx_id.rpartition("#")[0] if row.leg and row.legs > 1 else row.tx_id
+
+
 @json_result
 @attrs.frozen
 class BalanceSum:

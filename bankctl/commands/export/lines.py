@@ -23,8 +23,8 @@ from bankctl.lookups import Lookups
 from bankctl.periods import period
 from bankctl.printing.columns import INT, TEXT, Column, Row, has_rare_values
 from bankctl.printing.output import Record
-from bankctl.rows import transaction_id
 from bankd.client import Change, ChangesPage
+from bankd.client.transaction_results import transaction_id
 from bankd.errors import BankError, Exit
 from bankd.os_files import sync_file
 from bankd.types import DEFAULT_CURRENCY, PAYMENT_KINDS, LegKind, ReadMode
