@@ -24,7 +24,7 @@ from bankd.errors import Code, Exit
 from bankd.types import Currency
 
 PATIENCE_S: Final = 1.0  # Nobody minds this before a question, or for a small file.
-MANY_ROWS: Final = 1000  # For a larger file, the check keeps to its share of the time.
+MANY_ROWS: Final = 5000  # For a larger file, the check keeps to its share of the time.
 SHOWN_MAX: Final = 3  # ids or days in one sentence
 PAY_TWICE: Final = "--allow-lookalikes pays all rows, also those that were paid"
 

@@ -5,9 +5,9 @@ count, and neither do rows whose id is on record, because these move nothing. So
 
 A file was plainly paid in two cases:
 - The id of a row differs from that of its look-alike only in the way a number is written, as 101 and 000101 do.
-- It has no ids, and repeats all payments of an earlier file, some on the same value date. Rows without a value date do
-  not show this, because the salaries of the next month look the same. The payments of an earlier file are known by the
-  common part of their computed ids, or else by their log entry.
+- It has no ids, and repeats all payments of an earlier file, some on the same value date. Only a date in the file
+  counts, and not the day of sending: a script may send equal payments several times a day. The payments of an earlier
+  file are known by the common part of their computed ids, or else by their log entry.
 
 The only I/O is to ask the ledger for single ids.
 """
@@ -17,7 +17,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from decimal import Decimal
 from functools import cached_property
-from itertools import count, islice
+from itertools import compress, count, islice
 from typing import Final, NamedTuple
 
 from bankctl.batch.computed_ids import HASH_DIGITS, day_of
@@ -28,6 +28,7 @@ from bankd.client import Transfer, TransferRequest
 
 ASKED_MAX: Final = 200  # numbers of an earlier file. If all these payments are repeated, the others hardly differ.
 GAP_MAX: Final = 10  # Transactions and rows with ids leave gaps in the numbers. After a longer one, the file has ended.
+FORMS_MAX: Final = 4  # of one id: as it is, and as three tools round it
 
 _COMPUTED: Final = re.compile(
     rf"(?P<file>.*?batch-(?:(?P<run>.+)-)?[0-9a-f]{{{HASH_DIGITS}}})-(?P<number>[0-9]+)(?:#[0-9]+)?"
@@ -75,7 +76,10 @@ class Lookalikes:
     def find_respelled(self) -> tuple[Row, Transfer] | None:
         """Return a row and a payment whose ids differ only in the way a number is written. Raises BankError."""
         named = [row for row in self.rows if row.payment.tx_id]
-        earlier = {(key_of(one), form): one for one in (self.payments if named else ()) for form in forms(one.tx_id)}
+        if not named:
+            return None
+        ways = possible_forms(self.row_ids)
+        earlier = {(key_of(one), form): one for one in self.payments for form in compress(forms(one.tx_id), ways)}
         pairs = ((row, earlier.get((key_of(row.twins[0]), forms(row.row_id)[0]))) for row in named)
         found = ((row, twin) for row, twin in pairs if twin is not None)
         return next(((row, twin) for row, twin in islice(found, ASKED_MAX) if self._ask(row.row_id) is None), None)
@@ -153,6 +157,16 @@ def file_of(payment: Transfer) -> str | int:
 def run_of(payment: Transfer) -> str | None:
     computed = _COMPUTED.fullmatch(payment.tx_id)
     return computed["run"] if computed else None
+
+
+def possible_forms(tx_ids: Sequence[str]) -> list[bool]:
+    """Return for each of the `forms` whether a tool may have given it to the ids of a file.
+
+    A tool rounds all long ids. So if one still has its last digits, 2026122700000010 is the id after 2026122700000009,
+    and not what rounding has made of it.
+    """
+    long = [found for tx_id in tx_ids if len(tx_id) > FLOAT_DIGITS_MAX and len(found := forms(tx_id)) > 1]
+    return [all(found[place] == found[0] for found in long) for place in range(FORMS_MAX)]
 
 
 def forms(tx_id: str) -> list[str]:

@@ -191,6 +191,19 @@ def test_file_whose_ids_lost_their_zeros_is_refused(send, bank):
     assert (send(with_ids("99", "100")).exit, paid(bank)) == (Exit.OK, 100_00)
 
 
+@pytest.mark.parametrize(
+    ("ids", "is_refused"),
+    [
+        (("2026122700000010", "2026122700000011"), False),
+        (("2026122700000010", "2026122700000010.0"), True),
+        (("2026122700000000", "x"), True),
+    ],
+)
+def test_long_ids_that_count_on_are_not_taken_for_rounded_ones(send, ids, is_refused):
+    send(with_ids("2026122700000008", "2026122700000009"))
+    assert ("PAID_BEFORE" in send(with_ids(*ids)).err) is is_refused
+
+
 @pytest.mark.parametrize("more", ["", ",1"])
 @pytest.mark.parametrize(
     ("days", "amounts", "flags", "is_refused"),
