@@ -35,7 +35,7 @@ from bankctl.batch.payment import (
     labels_fault,
 )
 from bankctl.batch.reading import Reading
-from bankctl.batch.recorded import as_recorded, has_moved_money, has_records, incomplete, record_of
+from bankctl.batch.recorded import as_recorded, has_moved_money, has_records, incomplete, record_of, unpaid_rows
 from bankctl.batch.source.csv_file import find_split_thousands
 from bankctl.batch.source.table import Source, Table
 from bankctl.batch.transactions import number_legs
@@ -49,7 +49,8 @@ from bankd.types import BALANCE_MAX, ID_BYTES_MAX
 CHECKED_ROWS: Final = 8192  # in one step
 # What databases, spreadsheets and programming languages write in place of a value.
 _NO_VALUE: Final = frozenset(
-    {"null", "(null)", "\\n", "nan", "na", "<na>", "n/a", "#n/a", "none", "nil", "undefined", "-"}
+    {"null", "(null)", "\\n", "nan", "nat", "na", "<na>", "n/a", "none", "nil", "undefined", "-"}
+    | {"#n/a", "#nv", "#ref!", "#value!", "#name?", "#div/0!", "#num!", "#null!"}
 )
 _ORDINARY_AMOUNT: Final = re.compile(r"[0-9]{1,16}(?:[.,][0-9]{1,2})?")
 _FIRST_DETAIL: Final = len(COLUMNS) - len(DETAILS)
@@ -101,6 +102,8 @@ def read_payments(table: Table) -> list[Payment]:
             faults.append(Fault(line, str(error)))
     if is_recorded and not faults:  # a faulty row may be the leg that is lacking
         faults += incomplete(payments, unpaid_ids)
+    if not is_recorded and not faults:
+        faults += unpaid_rows(table)
     faults += number_legs(payments)
     total = None if is_recorded else find_total(payments, has_payer="from" in source.naming.supplied)
     faults += [total, *check(payments[:-1])] if total else check(payments)
@@ -116,8 +119,13 @@ def find_total(payments: Sequence[Payment], *, has_payer: bool) -> Fault | None:
     if len(payments) < 2:
         return None
     last, is_label = payments[-1], TOTAL.match if has_payer else TOTAL.fullmatch
-    if last.source and last.target and not is_label(last.target):
-        return None
+    if last.source and last.target:
+        # An account may be called "total". A sum has several rows above it, with one payer, and no other row pays it.
+        rows = payments[:-1]
+        if not is_label(last.target) or not (has_payer or len(rows) > 1):
+            return None
+        if any(row.source != last.source or row.target == last.target for row in rows):
+            return None
     is_sum = last.amount * 2 == sum(row.amount for row in payments)
     return Fault(last.line, f"amount: {TOTAL_ADVICE}") if is_sum else None
 

@@ -14,7 +14,7 @@ from typing import Final
 import attrs
 
 from bankctl.batch.layout import Cells, Fault
-from bankctl.batch.payment import RECORD_ONLY, RECORDED, Payment
+from bankctl.batch.payment import PAYMENTS, RECORD_ONLY, RECORDED, Payment
 from bankctl.batch.source.numbers import integer_text
 from bankctl.batch.source.table import Table
 from bankd.types import EXPONENT_MAX, LEGS_MAX, OPENING_ACCOUNT, PAYMENT_KINDS, LegKind, TransferStatus
@@ -105,6 +105,21 @@ def incomplete(payments: Sequence[Payment], unpaid_ids: set[str]) -> Iterator[Fa
                 f"transaction: the file lacks leg {absent} of the {first.legs} legs of {tx_id!r} "
                 "(export all accounts; to pay these legs one by one, add --ignore transaction)",
             )
+
+
+def unpaid_rows(table: Table) -> Iterator[Fault]:
+    """Yield a fault for each row that moved no money, in a DataFrame of transfers that is sent as a file of payments.
+
+    `to_pandas` and a Parquet export say this in the columns `ok` and `kind`, which such a file can only ignore.
+    """
+    if not {"ok", "exponent"}.issubset(table.source.naming.ignored):
+        return
+    for line, cells in table.records(attrs.evolve(PAYMENTS, columns=(*PAYMENTS.columns, "ok", "kind"))):
+        ok, kind = ("", "") if isinstance(cells, ValueError) else (str(cell).strip().lower() for cell in cells[-2:])
+        if ok in ("false", "0"):
+            yield Fault(line, "ok: this transfer was refused, and would be paid now (delete this row)")
+        elif kind in NOT_PAYING:
+            yield Fault(line, f"kind: {kind!r} is not a payment, and would be paid now (delete this row)")
 
 
 def capture_warning(payments: Sequence[Payment]) -> str | None:

@@ -62,6 +62,7 @@ def test_file_has_the_rows_and_the_ids_of_the_clean_one(ask, send, name, content
             ":4: amount: is the total of the other",
         ),
         ("from,to,amount\nacct1,acct2,1.00\nSum,,1.00\n", "", ":3: amount: is the total of the other"),
+        ("from,to,amount\nacct1,a,1.00\nacct1,b,2.00\nacct1,Total,3.00\n", "", ":4: amount: is the total of the"),
         ("from,to,amount\n", "--column to=payee", "a payment has no column payee"),
         ("from,to,amount\n", "--column to", "write it as Employee=to"),
         ("from,to,amount\n", "--column a=to --column A=from", "is given two meanings"),
@@ -71,7 +72,7 @@ def test_file_has_the_rows_and_the_ids_of_the_clean_one(ask, send, name, content
         *[
             (f"from,to,amount,{column}\nacct1,acct2,1.00,{word}\n", "", f":2: {column}: {word!r} is what a tool writes")
             for column in ("tx_id", "transaction", "reverses")
-            for word in ("NULL", "nan", "#N/A", "\\N")
+            for word in ("NULL", "nan", "#N/A", "#REF!", "\\N")
         ],
     ],
 )
@@ -79,6 +80,24 @@ def test_doubtful_file_sends_nothing(send, server, content, flags, said):
     ran = send("pay.csv", content, flags)
     assert (ran.exit, server.batch_rows) == (Exit.USAGE, [])
     assert said in ran.err
+
+
+@pytest.mark.parametrize(
+    "rows", ["acct1,acct2,2.00", "acct1,total,1.00\nacct1,acct2,1.00", "acct1,acct2,1.00\nacct2,acct1,1.00"]
+)
+def test_account_may_be_called_total(ask, send, rows):
+    ask("account create total")
+    assert send("pay.csv", f"from,to,amount\n{rows}\nacct1,total,2.00\n").exit is Exit.OK
+
+
+def test_frame_of_transfers_does_not_pay_what_moved_no_money(send, server):
+    head, paid = "tx_id,source,target,amount,exponent,ok,kind\n", "a,acct1,acct2,200,2,True,transfer\n"
+    others = "b,acct1,acct2,200,2,False,transfer\nc,acct1,acct2,200,2,True,hold\n"
+    flags = "--column source=from --column target=to --ignore exponent,ok,kind --units minor"
+    said = send("frame.csv", head + paid + others, flags).err
+    assert (":3: ok: this transfer was refused" in said, ":4: kind: 'hold' is not" in said) == (True, True)
+    assert not server.batch_rows
+    assert send("frame.csv", head + paid, flags).exit is Exit.OK
 
 
 @pytest.mark.parametrize("heading", ["id", "Transaction ID", "PaymentID", "uuid"])
