@@ -48,9 +48,14 @@ def decode_token(query: ListTransfers, token: str) -> tuple[Position, Mark | Non
     bare, suffix = split_suffix(token)
     found = _TOKEN.fullmatch(bare)
     if found is None or found[4] != _checksum(query):
-        message = "this page_token belongs to another request: repeat all conditions with it, or begin without one"
-        return Refusal(Code.INVALID_ARGUMENT, "PAGE_TOKEN_INVALID", message)
+        return refuse_token(query, "belongs to another request: repeat all conditions with it, or begin without one")
     return Position(LogIndex(int(found[1])), int(found[2]), int(found[3])), _decode_suffix(suffix)
+
+
+def refuse_token(query: ListTransfers, why: str) -> Refusal:
+    """An older program refuses every token of a search. `searched` tells a client that this is not the cause here."""
+    metadata = {"searched": "true"} if query.is_search else {}
+    return Refusal(Code.INVALID_ARGUMENT, "PAGE_TOKEN_INVALID", f"this page_token {why}", metadata=metadata)
 
 
 def encode_position(position: ChangePosition) -> str:

@@ -79,7 +79,7 @@ from bankd.wire.by_name import to_message
 from bankd.wire.call_table import RPCS, Rpc, load_function
 from bankd.wire.dry_run import encode_dry_run
 from bankd.wire.methods import Method
-from bankd.wire.page_token import encode_position, encode_suffix, encode_token, join_suffix
+from bankd.wire.page_token import encode_position, encode_suffix, encode_token, join_suffix, refuse_token
 from bankd.wire.reads import Read
 from bankd.wire.records import account_message, bare_account_message, outcome_fields, row_message
 from bankd.wire.requests import Request, Write
@@ -358,7 +358,7 @@ def _beyond_log(position: ChangePosition, index: LogIndex) -> Refusal:
 def _other_history(request: Request, index: LogIndex) -> Refusal:
     whose = "belongs to another bank, or to another cluster that was restored from a backup of this bank"
     if isinstance(request, Read) and isinstance(request.query, ListTransfers):
-        return Refusal(Code.INVALID_ARGUMENT, "PAGE_TOKEN_INVALID", f"this page_token {whose}: begin without one")
+        return refuse_token(request.query, f"{whose}: begin without one")
     message = f"this position {whose}: to continue there would skip changes"
     return Refusal(Code.OUT_OF_RANGE, "POSITION_UNKNOWN", message, metadata={"index": str(index)})
 

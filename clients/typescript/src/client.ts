@@ -11,6 +11,7 @@ import {
   ACCOUNTS_PAGE_FIELDS,
   CHANGES_FIELDS,
   CHANGES_PAGE_FIELDS,
+  checkSearched,
   CREATE_FIELDS,
   READ_FIELDS,
   splitSuffix,
@@ -29,7 +30,7 @@ import {
   type TransferConditions,
   type WriteOptions,
 } from './conditions.js';
-import { AccountTakenError, BankError, HoldNotFoundError, outcomeUnknown, toError, unreadable } from './errors.js';
+import { AccountTakenError, BankError, HoldNotFoundError, outcomeUnknown, toError, TransferNotFoundError, unreadable } from './errors.js';
 import { alone, HOLDS_FIELDS, readHold, readHoldsPage, toPlaced } from './holds.js';
 import type { Alone, Hold, HoldConditions, HoldsPage, PlacedHold, RecordedHold } from './holds.js';
 import { legs, type CaptureFields, type CurrencyFields, type HoldFields, type HoldName, type Leg, type ReleaseFields, type UpdateFields } from './legs.js';
@@ -301,7 +302,7 @@ export class BankClient {
       read: check.readOptions(read),
     });
     const hasNewCondition = [request.kinds, request.reference, request.caller, request.valueDateMin, request.valueDateMax].some(({ length }) => length > 0);
-    const page = await this.#caller.call(LedgerService.method.listTransfers, request, { timeoutMs, signal, hasNewCondition });
+    const page = await checkSearched(request, this.#caller.call(LedgerService.method.listTransfers, request, { timeoutMs, signal, hasNewCondition }));
     const { transfers, nextPageToken, index, ageMs, balance } = page;
     return { transfers: transfers.map(toListed), nextPageToken, index, ageMs: Number(ageMs), balance };
   }
@@ -397,7 +398,7 @@ export class BankClient {
       const transfer = toTransfer({ txId, from: from.id, to: to.id, ...commonFields(found), kind: found.hold ? 'capture' : 'transfer' }, found);
       return { ...transfer, reversed, reversals, readIndex, ageMs: Number(ageMs) };
     } catch (error) {
-      if (error instanceof BankError && error.reason === 'TRANSFER_NOT_FOUND') return null;
+      if (error instanceof TransferNotFoundError) return null;
       throw error;
     }
   }
@@ -429,7 +430,7 @@ export class BankClient {
     try {
       return await this.#getTransaction(txId, options);
     } catch (error) {
-      if (error instanceof BankError && error.reason === 'TRANSFER_NOT_FOUND') return null;
+      if (error instanceof TransferNotFoundError) return null;
       throw error;
     }
   }
@@ -437,7 +438,7 @@ export class BankClient {
   /**
    * Pay back what is left of each transfer and capture of the transaction `original`, last first, in one transaction. Other kinds of legs are not undone.
    *
-   * Rejects with an `InvalidReversalError` if nothing is left, with an `AccountNotFoundError` if no transaction has that id, and as `submit` does.
+   * Rejects with an `InvalidReversalError` if nothing is left, with a `TransferNotFoundError` if no transaction has that id, and as `submit` does.
    */
   async reverseTransaction(original: string, options: WriteOptions & Pick<TransactionRequest, 'memo' | 'reference'> = {}): Promise<SentTransaction> {
     const { timeoutMs, signal, ...fields } = check.withFields('options', options, { ...WRITE_FIELDS, memo: true, reference: true });

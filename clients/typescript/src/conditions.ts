@@ -2,8 +2,10 @@
 
 import * as check from './arguments.js';
 import type { Labels, ReadMode } from './arguments.js';
+import { BankError, tooOld } from './errors.js';
 import type { Settings } from './legs.js';
 import { CALL_FIELDS, type CallOptions } from './options.js';
+import type { ListTransfersRequest, ListTransfersResponse } from './pb/bankd/pb/ledger_pb.js';
 import { ROW_KINDS, type RowKind, type TransferStatus } from './results.js';
 
 export interface ReadCallOptions extends CallOptions {
@@ -57,6 +59,14 @@ export interface TransferConditions extends ReadCallOptions {
   reference?: string;
   /** Sent by the caller of this name. */
   caller?: string;
+  /** Of all accounts whose ids begin with this, each row once. Without `account` the rows have no `balance`. */
+  prefix?: string;
+  /** Whose transaction has all of these labels. */
+  labels?: Labels;
+  /** With an `amount` of at least so many minor units, in any currency. */
+  amountMin?: bigint | undefined;
+  /** With an `amount` of at most so many. */
+  amountMax?: bigint | undefined;
   /** With a value date on this day or later, as in '2026-11-30'. */
   valueDateMin?: string | undefined;
   /** With a value date on this day or earlier. */
@@ -85,7 +95,7 @@ export const SUM_FIELDS: check.Fields<SumConditions> = { ...READ_FIELDS, prefix:
 export const ACCOUNTS_FIELDS: check.Fields<AccountConditions> = { ...SUM_FIELDS, after: false };
 export const TRANSFERS_FIELDS: check.Fields<TransferConditions> = {
   ...READ_FIELDS, account: false, since: true, until: true, untilIndex: true, statuses: true, text: true, newestFirst: true,
-  reference: false, caller: false, valueDateMin: true, valueDateMax: true, kinds: true,
+  reference: false, caller: false, valueDateMin: true, valueDateMax: true, kinds: true, prefix: false, labels: false, amountMin: true, amountMax: true,
 };
 export const CHANGES_FIELDS: check.Fields<ChangeConditions> = { ...READ_FIELDS, account: false, after: false, kinds: true };
 export const ACCOUNTS_PAGE_FIELDS = { ...ACCOUNTS_FIELDS, limit: true, atIndex: true };
@@ -95,7 +105,7 @@ export const CHANGES_PAGE_FIELDS = { ...CHANGES_FIELDS, limit: true, waitMs: tru
 /** The conditions as the request has them. */
 export function toQuery(which: Omit<TransferConditions, keyof ReadCallOptions>) {
   const { account, since, until, untilIndex = 0n, statuses = [], text = '', newestFirst = false } = which;
-  const { reference = '', caller = '', valueDateMin = '', valueDateMax = '' } = which;
+  const { reference = '', caller = '', valueDateMin = '', valueDateMax = '', prefix = '', labels = {}, amountMin, amountMax } = which;
   const untilNs = until === undefined ? 0n : check.timeNs('until', until);
   return {
     ...(account !== undefined && { account: { id: check.text('account', account) } }),
@@ -110,7 +120,29 @@ export function toQuery(which: Omit<TransferConditions, keyof ReadCallOptions>) 
     valueDateMin: check.day('valueDateMin', valueDateMin),
     valueDateMax: check.day('valueDateMax', valueDateMax),
     kinds: toKinds(which.kinds),
+    prefix: check.text('prefix', prefix),
+    labels: check.labels('labels', labels),
+    ...(amountMin !== undefined && { amountMin: check.money('amountMin', amountMin) }),
+    ...(amountMax !== undefined && { amountMax: check.money('amountMax', amountMax) }),
   };
+}
+
+/**
+ * Wait for a page of a history. Rejects with the reason `PROGRAM_TOO_OLD` if an older program has ignored the prefix, the labels or the amounts
+ * of the request. Such a program answers without `searched`. It also refuses the page token of a search, and a tenant's list without an account.
+ */
+export async function checkSearched(request: ListTransfersRequest, answer: Promise<ListTransfersResponse>): Promise<ListTransfersResponse> {
+  const { prefix, labels, amountMin, amountMax } = request;
+  if (!prefix && Object.keys(labels).length === 0 && amountMin === undefined && amountMax === undefined) return answer;
+  try {
+    const page = await answer;
+    if (page.searched) return page;
+  } catch (error) {
+    if (!(error instanceof BankError)) throw error;
+    const lacksAccount = prefix !== '' && error.metadata['needs'] === 'account';
+    if (!lacksAccount && (error.reason !== 'PAGE_TOKEN_INVALID' || 'searched' in error.metadata)) throw error;
+  }
+  throw tooOld('cannot search by a prefix, labels or amounts');
 }
 
 export function toKinds(kinds: readonly RowKind[] = []): RowKind[] {

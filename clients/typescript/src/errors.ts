@@ -44,6 +44,9 @@ export class InvalidArgumentError extends BankError {}
 /** The account does not exist. */
 export class AccountNotFoundError extends BankError {}
 
+/** No transfer or transaction has this id. Like every error with the code NOT_FOUND, it is an `AccountNotFoundError`. */
+export class TransferNotFoundError extends AccountNotFoundError {}
+
 /** No hold has this id. Like every error with the code NOT_FOUND, it is an `AccountNotFoundError`. */
 export class HoldNotFoundError extends AccountNotFoundError {}
 
@@ -217,6 +220,7 @@ const CLASS_BY_REASON: Readonly<Record<string, typeof BankError>> = {
   INVALID_REVERSAL: InvalidReversalError,
   LIMIT_EXCEEDED: LimitExceededError,
   NOT_A_TRANSFER: NotATransferError,
+  TRANSFER_NOT_FOUND: TransferNotFoundError,
   HOLD_NOT_FOUND: HoldNotFoundError,
 };
 // The further reasons of a recorded row.
@@ -268,6 +272,12 @@ export function outcomeUnknown(why: string, cause: unknown, id: Refusal['metadat
 /** The error of a read whose answer lacks something: a proxy may have made it up. */
 export function unreadable(what: string): BankError {
   return toError({ code: 'INTERNAL', reason: 'ANSWER_UNREADABLE', message: `the answer has no ${what}`, retryable: false, metadata: {} });
+}
+
+/** The error of a read that an older program does not know, or of which it ignores a part. `which` says what it lacks. */
+export function tooOld(which: string): BankError {
+  const message = `the gateway or node runs an older program, which ${which}: upgrade the nodes and the gateways`;
+  return toError({ code: 'FAILED_PRECONDITION', reason: 'PROGRAM_TOO_OLD', message, retryable: false, metadata: {} });
 }
 
 /** Why one try got no answer. */

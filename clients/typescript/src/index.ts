@@ -37,6 +37,7 @@ export {
   TooManyHoldPartsError,
   TooManyHoldsError,
   TooManyLabelsError,
+  TransferNotFoundError,
   TransferRefusedError,
   UnavailableError,
   UnknownCurrencyError,

@@ -5,7 +5,7 @@ import { inCurrency, toCurrency, toDate } from './answers.js';
 import * as check from './arguments.js';
 import type { Caller } from './calls.js';
 import { READ_FIELDS, toSelection, type SumConditions } from './conditions.js';
-import { BankError, unreadable } from './errors.js';
+import { tooOld, unreadable } from './errors.js';
 import { LedgerService, ListAccountsRequestSchema, SumBalancesRequestSchema } from './pb/bankd/pb/ledger_pb.js';
 import type { Account, Currency } from './results.js';
 
@@ -48,12 +48,12 @@ const PAGE_SIZE = 1000;
 export async function sumBalancesAt(caller: Caller, conditions: PastConditions): Promise<PastSums> {
   const { fields, limits } = toRequest(conditions);
   const found = await caller.call(LedgerService.method.sumBalances, create(SumBalancesRequestSchema, fields), limits);
-  if (found.atNs !== fields.atNs || found.sums.some(({ positive }) => positive === '')) throw tooOld();
+  if (found.atNs !== fields.atNs || found.sums.some(({ positive }) => positive === '')) throw tooOld('has ignored the moment');
   const sums = found.sums.map(({ currency, balance, accounts, positive }) => {
     if (currency === undefined) throw unreadable('currency');
     return { currency: toCurrency(currency), balance: BigInt(balance), accounts: Number(accounts), positive: BigInt(positive) };
   });
-  if (fields.atNs === 0n && found.index !== fields.atIndex) throw tooOld();
+  if (fields.atNs === 0n && found.index !== fields.atIndex) throw tooOld('has ignored the moment');
   return { sums, index: found.index, provisional: found.provisional };
 }
 
@@ -65,7 +65,7 @@ export async function trialBalance(caller: Caller, conditions: PastConditions): 
   for (let after = '', more = true; more; ) {
     const request = create(ListAccountsRequestSchema, { ...fields, atIndex: sums.index, after, limit: PAGE_SIZE });
     const page = await caller.call(LedgerService.method.listAccounts, request, limits);
-    if (page.atNs !== fields.atNs || page.index !== sums.index) throw tooOld();
+    if (page.atNs !== fields.atNs || page.index !== sums.index) throw tooOld('has ignored the moment');
     for (const one of page.accounts) {
       const { balance, initialBalance, createdIndex } = one;
       accounts.push({ account: one.account?.id ?? '', balance, initialBalance, createdIndex, createdAt: toDate(one.createdNs), ...inCurrency(one) });
@@ -81,9 +81,4 @@ function toRequest(conditions: PastConditions) {
   const atNs = at === undefined ? 0n : check.timeNs('at', at) || 1n; // 0 would mean that there is no time
   const moment = { atNs, atIndex: check.logIndex('atIndex', atIndex ?? 0n) };
   return { fields: { ...toSelection({ ...conditions, system: true }), ...moment, read: check.readOptions(read) }, limits: { timeoutMs, signal } };
-}
-
-function tooOld(): BankError {
-  const message = 'the node runs an older program, which has ignored the moment: upgrade the nodes and the gateways';
-  return new BankError({ code: 'FAILED_PRECONDITION', reason: 'PROGRAM_TOO_OLD', message, retryable: false, metadata: {} });
 }

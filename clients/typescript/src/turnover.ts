@@ -4,7 +4,7 @@ import { create } from '@bufbuild/protobuf';
 import * as check from './arguments.js';
 import type { Caller } from './calls.js';
 import { READ_FIELDS, type ReadCallOptions } from './conditions.js';
-import { BankError, unreadable } from './errors.js';
+import { BankError, tooOld, unreadable } from './errors.js';
 import { GetTurnoverRequestSchema, LedgerService, type GetTurnoverResponse, type TurnoverLine as LineMessage } from './pb/bankd/pb/ledger_pb.js';
 
 /** It needs `month`, or else `since`, `until` or both. */
@@ -190,6 +190,5 @@ function toLine(line: LineMessage, days: readonly number[]): TurnoverLine {
 
 function explainTooOld(error: unknown): never {
   if (!(error instanceof BankError && error.code === 'UNIMPLEMENTED')) throw error;
-  const message = 'the gateway or node runs an older program, which has no turnover: upgrade the nodes and the gateways';
-  throw new BankError({ code: 'FAILED_PRECONDITION', reason: 'PROGRAM_TOO_OLD', message, retryable: false, metadata: {} });
+  throw tooOld('has no turnover');
 }

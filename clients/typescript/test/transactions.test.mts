@@ -4,6 +4,7 @@ import { after, before, test } from 'node:test';
 import {
   AccountExistsError,
   AccountNotEmptyError,
+  AccountNotFoundError,
   BankClient,
   CeilingExceededError,
   CurrencyMismatchError,
@@ -12,6 +13,7 @@ import {
   legs,
   NO_FLOOR,
   NotATransferError,
+  TransferNotFoundError,
   type Leg,
 } from 'bank-cluster';
 import { FakeGateway } from './fake_gateway.mjs';
@@ -157,4 +159,24 @@ test('a gateway without turnover is called too old', async () => {
   await assert.rejects(older.turnover({ month: '2026-11' }), { reason: 'PROGRAM_TOO_OLD' });
   await older.close();
   gateway.stop();
+});
+
+test('an unknown transaction has an error of its own, which older handlers catch', async () => {
+  await assert.rejects(bank.reverseTransaction('never'), (error) => error instanceof TransferNotFoundError && error instanceof AccountNotFoundError);
+});
+
+test('a history is searched by a prefix, labels and amounts', async () => {
+  for (const account of ['eva:a', 'eva:b', 'evan']) await bank.createAccount(account, { initialBalance: 100n });
+  await bank.transfer({ from: 'eva:a', to: 'eva:b', amount: 10n, labels: { job: '7' } });
+  await bank.transfer({ from: 'evan', to: 'eva:b', amount: 20n, labels: { job: '70' } });
+  await bank.transfer({ from: 'evan', to: 'seller', amount: 30n, labels: { job: '7' } });
+  const amounts = async (conditions: object) => (await bank.getTransfersPage(conditions)).transfers.map(({ amount }) => amount);
+  assert.deepEqual(await amounts({ prefix: 'eva:' }), [10n, 20n]);
+  assert.deepEqual(await amounts({ labels: { job: '7' } }), [10n, 30n]);
+  assert.deepEqual(await amounts({ prefix: 'eva', amountMin: 11n, amountMax: 20n }), [20n]);
+  assert.deepEqual(await amounts({ amountMax: 0n }), []);
+  const { nextPageToken: pageToken } = await bank.getTransfersPage({ prefix: 'eva:', limit: 1 });
+  assert.deepEqual(await amounts({ prefix: 'eva:', pageToken }), [20n]);
+  await assert.rejects(amounts({ prefix: 'eva', pageToken }), { reason: 'PAGE_TOKEN_INVALID' });
+  for (const wrong of [{ amountMin: 5 }, { prefix: undefined }]) await assert.rejects(amounts(wrong), TypeError);
 });
