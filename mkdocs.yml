@@ -66,6 +66,7 @@ nav:
       - Batches: docs/batch.md
       - History: docs/history.md
       - Parquet: docs/parquet.md
+      - Reconcile: docs/reconcile.md
       - Seals: docs/seals.md
       - gRPC: docs/grpc.md
       - Several clusters: docs/several-clusters.md

@@ -12,7 +12,7 @@ from bankctl.command_context import HISTORY_S
 from bankctl.parsing.books_table import BOOKS_COMMANDS
 from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group
 from bankctl.parsing.operator_table import CONFIRMING, OPERATOR_COMMANDS, REMOTE
-from bankctl.parsing.read_flags import MONTH, ORDERS, PREFIX, READ, TIMEZONE
+from bankctl.parsing.read_flags import FILE, FILE_FLAGS, FILE_FORMATS, MONTH, ORDERS, PREFIX, READ, TIMEZONE
 from bankctl.parsing.transaction_table import (
     ACCOUNT,
     ADD_CURRENCY,
@@ -36,16 +36,12 @@ from bankctl.values import (
     KINDS,
     check_amount,
     one_of,
-    parse_columns,
     parse_count,
     parse_duration,
-    parse_encoding,
     parse_endpoints,
-    parse_heading,
     parse_id_prefix,
     parse_kinds,
     parse_run,
-    to_headings,
     to_kinds,
 )
 from bankd.money_text import parse_money
@@ -54,7 +50,6 @@ COMPLETE: Final = "__complete"  # called by the completion scripts
 
 FORMATS: Final = ("text", "table", "json", "jsonl", "csv")
 COLORS: Final = ("auto", "always", "never")
-FILE_FORMATS: Final = ("csv", "jsonl", "parquet")
 SHELLS: Final = ("bash", "zsh", "fish")
 
 OUTPUT_SUMMARY: Final = (
@@ -141,17 +136,6 @@ returned of it. All reversals of a transfer together never return more than it m
 
 For a whole transaction, one new transaction returns what is left of each of its transfers and captures, last first. Its other legs are not
 undone, and no hold opens again."""
-FILE: Final = Argument("file", "FILE", "a .csv, .tsv, .xlsx, .json, .jsonl or .parquet file, or - for stdin", takes_file=True)  # fmt: skip
-READ_FORMATS: Final = (*FILE_FORMATS, "xlsx")
-FILE_FLAGS: Final = (  # see bankctl/batch/source/loading.py
-    Flag("--format", "csv, jsonl, parquet or xlsx (default: by the name of the file)", "FORMAT", one_of(READ_FORMATS), offers=READ_FORMATS),
-    Flag("--sheet", "the sheet of a workbook that has several", "NAME"),
-    Flag("--encoding", "encoding of a file that is not Unicode, such as cp1252", "NAME", parse_encoding),
-    Flag("--column", "read the column with this heading as another one, such as Employee=to; may be repeated", "HEADING=COLUMN", parse_heading, collect=to_headings),
-    Flag("--ignore", "columns to ignore", "COLUMN,...", parse_columns, default=""),
-    Flag("--decimal-mark", "what stands before the decimals of amounts, . or , (decides 1.250)", "MARK", one_of((".", ","))),
-    Flag("--units", "what the amounts count: major (1250 is 1250.00) or minor (1250 is 12.50)", "UNITS", one_of(("major", "minor")), offers=("major", "minor")),
-)  # fmt: skip
 BATCH_DRY_RUN: Final = Flag("--dry-run", "say what would be refused, and why, and send nothing")
 BATCH_ABOUT: Final = """\
 CSV files name their columns (from, to, amount, and optionally tx_id, memo, reference, reverses, currency, value_date, labels and transaction).

@@ -50,6 +50,8 @@ class Layout:
     item: str  # what a row is, as in "a payment"
     advice: str = ""  # what an unknown column may have been meant for
     is_record: bool = False  # bankctl wrote the file, so its rows have ids, which may be nothing but spaces
+    # A bank or a processor wrote the file, and nothing of it is sent. It may have any title, other columns and totals.
+    is_foreign: bool = False
 
 
 @attrs.frozen
@@ -92,6 +94,8 @@ def find_unknown_columns(keys: Sequence[str], layout: Layout, ignored: Collectio
 
     A file without its ids pays all rows again once it is edited. So the advice never is to drop what may be the ids.
     """
+    if layout.is_foreign:
+        keys = [key for key in keys if key in layout.columns]
     if twice := next((key for key in keys if keys.count(key) > 1), None):
         return f"{twice} appears twice"
     unknown = [key for key in keys if key not in layout.columns and key not in ignored]

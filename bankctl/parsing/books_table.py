@@ -5,7 +5,7 @@ from typing import Final
 import attrs
 
 from bankctl.parsing.command_types import Argument, Command, Flag
-from bankctl.parsing.read_flags import MONTH, ORDERS, PREFIX, READ, TIMEZONE
+from bankctl.parsing.read_flags import FILE, FILE_FLAGS, MONTH, ORDERS, PREFIX, READ, TIMEZONE
 from bankctl.periods import parse_moment
 from bankctl.values import one_of, parse_count
 
@@ -22,6 +22,10 @@ REPORT_PERIOD: Final = (
 TURNOVER_ABOUT: Final = """\
 Debits are what an account paid, and credits what it received. The figures agree with its statement. The totals of each currency follow the list: in a
 table, under "totals" in JSON, and on stderr with CSV or tab-separated text."""
+SIGNS: Final = ("same", "opposite")
+RECONCILE_ABOUT: Final = """\
+The file has the columns reference and amount, or reference, debit and credit, and perhaps currency. It is read as by batch. All rows with one reference
+are added up, and a reversal counts under the reference of its original. The exit code is 8 if anything is open."""
 SEAL_CREATE_ABOUT: Final = """\
 Reads every account and every row that is recorded so far, and writes SHA-256 hashes of them. The seal has no names or amounts."""
 SEAL_CHECK_ABOUT: Final = """\
@@ -33,6 +37,20 @@ BOOKS_COMMANDS: Final = (
         ("report turnover --month 2026-11 --prefix shop:", "report turnover --since 2026-01-01 --until 2027-01-01 -o csv"), (),
         (*REPORT_PERIOD, PREFIX, Flag("--sum", "instead of the accounts, show their totals for each currency"), READ),
         about=TURNOVER_ABOUT, timeout_s=None,
+    ),
+    Command(
+        ("reconcile",), "compare the file of a bank or a processor with an account", "bankctl.commands.books.reconcile:reconcile",
+        ("reconcile payouts.csv --account ext:cards --month 2026-11", "reconcile bank.xlsx --account bank --month 2026-11 --signs opposite"),
+        (FILE,),
+        (
+            Flag("--account", "the account that the file is about (required)", "ACCOUNT"),
+            *REPORT_PERIOD,
+            Flag("--signs", "same if a plus or a credit in the file is money to the account, else opposite (default: as most references show)", "SIGNS", one_of(SIGNS), offers=SIGNS),
+            Flag("--only-open", "list only what is open; the totals still cover all"),
+            Flag("--skip-other-currencies", "leave out the rows whose column currency names another one than the account's"),
+            *FILE_FLAGS,
+        ),
+        about=RECONCILE_ABOUT, timeout_s=None,
     ),
     Command(
         ("seal", "create"), "write a file that proves later that the history is unchanged", "bankctl.commands.books.seal:create",

@@ -2,9 +2,9 @@
 
 from typing import Final
 
-from bankctl.parsing.command_types import Flag
+from bankctl.parsing.command_types import Argument, Flag
 from bankctl.periods import parse_month, parse_zone
-from bankctl.values import parse_read_mode
+from bankctl.values import one_of, parse_columns, parse_encoding, parse_heading, parse_read_mode, to_headings
 
 READS: Final = ("linearizable", "stale", "bounded:", "at-least:")
 ORDERS: Final = ("time", "value-date")
@@ -17,4 +17,42 @@ MONTH: Final = Flag("--month", "a month, such as 2026-11", "MONTH", parse_month)
 PREFIX: Final = Flag("--prefix", "only accounts whose id begins with this", "TEXT")
 TIMEZONE: Final = Flag(
     "--timezone", "time zone of the times that you give, such as Europe/Zurich", "ZONE", parse_zone, "UTC"
+)
+
+FILE_FORMATS: Final = ("csv", "jsonl", "parquet")
+FILE: Final = Argument(
+    "file", "FILE", "a .csv, .tsv, .xlsx, .json, .jsonl or .parquet file, or - for stdin", takes_file=True
+)
+READ_FORMATS: Final = (*FILE_FORMATS, "xlsx")
+FILE_FLAGS: Final = (  # see bankctl/batch/source/loading.py
+    Flag(
+        "--format",
+        "csv, jsonl, parquet or xlsx (default: by the name of the file)",
+        "FORMAT",
+        one_of(READ_FORMATS),
+        offers=READ_FORMATS,
+    ),
+    Flag("--sheet", "the sheet of a workbook that has several", "NAME"),
+    Flag("--encoding", "encoding of a file that is not Unicode, such as cp1252", "NAME", parse_encoding),
+    Flag(
+        "--column",
+        "read the column with this heading as another one, such as Employee=to; may be repeated",
+        "HEADING=COLUMN",
+        parse_heading,
+        collect=to_headings,
+    ),
+    Flag("--ignore", "columns to ignore", "COLUMN,...", parse_columns, default=""),
+    Flag(
+        "--decimal-mark",
+        "what stands before the decimals of amounts, . or , (decides 1.250)",
+        "MARK",
+        one_of((".", ",")),
+    ),
+    Flag(
+        "--units",
+        "what the amounts count: major (1250 is 1250.00) or minor (1250 is 12.50)",
+        "UNITS",
+        one_of(("major", "minor")),
+        offers=("major", "minor"),
+    ),
 )

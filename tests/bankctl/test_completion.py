@@ -25,6 +25,7 @@ TOP = [
     "history",
     "hold",
     "period",
+    "reconcile",
     "report",
     "reverse",
     "seal",

@@ -29,7 +29,7 @@ FAULTS_SHOWN: Final = 100  # JSON has them all
 
 
 class FileFlags(TypedDict):
-    """The values of `command_table.FILE_FLAGS`."""
+    """The values of `read_flags.FILE_FLAGS`."""
 
     format: str | None
     sheet: str | None
@@ -72,7 +72,7 @@ def converted(context: CommandContext, file: str, source: Source, layout: Layout
     except Unreadable as error:
         raise usage(f"{file} {error.args[0]}", f"nothing was sent; {error.args[1]}") from None
     except BatchInvalid as error:
-        raise refuse_file(context, file, error) from None
+        raise refuse_file(context, file, error, layout) from None
 
 
 def from_parquet(context: CommandContext, source: Source, layout: Layout) -> Source:
@@ -135,7 +135,7 @@ def format_of(file: str, content: bytes, stated: str | None) -> str:
     return form
 
 
-def refuse_file(context: CommandContext, file: str, error: BatchInvalid) -> CommandFailed:
+def refuse_file(context: CommandContext, file: str, error: BatchInvalid, layout: Layout | None = None) -> CommandFailed:
     """Print the faults of a file, and return the error that ends the command."""
     for fault in error.faults[:FAULTS_SHOWN]:
         context.printer.complain(f"{file}:{fault.line}: {fault.sentence}")
@@ -147,5 +147,7 @@ def refuse_file(context: CommandContext, file: str, error: BatchInvalid) -> Comm
     }
     count, hint = len(error.faults), "; ".join(filter(None, ("nothing was sent", error.warning)))
     message = f"{count} {'row' if count == 1 else 'rows'} of {file} cannot be sent"
+    if layout is not None and layout.is_foreign:
+        message, hint = f"{file} has {count} {'fault' if count == 1 else 'faults'}", "nothing was compared"
     failure = Failure(Exit.USAGE, Code.INVALID_ARGUMENT, "BATCH_INVALID", message, hint, metadata=faults)
     return CommandFailed(failure)

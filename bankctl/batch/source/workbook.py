@@ -219,7 +219,7 @@ class _Converter:
         """Return a cell as CSV has it. Raises ValueError."""
         value = cell.value
         summed = _SUM_OF_COLUMN.fullmatch(formula)
-        if summed and summed[1].upper() == get_column_letter(cell.column):
+        if summed and summed[1].upper() == get_column_letter(cell.column) and not self._layout.is_foreign:
             raise ValueError(TOTAL_ADVICE)
         if cell.data_type == "f":
             raise ValueError("has a formula without a stored value (calculate the workbook in a spreadsheet, and save)")

@@ -30,3 +30,11 @@ def check_whole_days(span: Period, hint: str) -> None:
 
 def for_people(time_ns: int, zone: tzinfo) -> str:
     return local_rfc3339(time_ns, zone, digits=3)
+
+
+def period_in_words(span: Period, by: str) -> str:
+    if by == "value-date":
+        end = "on" if span.until_ns is None else f"to {span.last_day}"
+        return f"by value date from {span.first_day} {end} ({span.zone})"
+    end = "now" if span.until_ns is None else for_people(span.until_ns, span.zone)
+    return f"by record time from {for_people(span.since_ns, span.zone)} to {end} ({span.zone})"

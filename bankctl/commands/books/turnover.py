@@ -5,7 +5,7 @@ from datetime import datetime, tzinfo
 from typing import Final, Literal
 
 from bankctl.command_context import HISTORY_S, PAGE_ROWS, CommandContext
-from bankctl.commands.books.period import for_people, period_of_flags
+from bankctl.commands.books.period import period_in_words, period_of_flags
 from bankctl.outcomes import named_values
 from bankctl.printing.columns import EXACT_TEXT, INT, MONEY, SMALL_INT, TIME, WORD, YES_NO, Column, Row
 from bankctl.printing.output import Format, Listing, Record
@@ -91,13 +91,8 @@ def total_in_words(row: Row) -> str:
 
 def head_of(context: CommandContext, span: Period, found: Turnover) -> Record | None:
     """Return what names the period and the log index, or print it as a note where the format has no head."""
-    if found.by == "value-date":
-        period = f"by value date from {span.first_day} {'on' if span.until_ns is None else f'to {span.last_day}'}"
-    else:
-        end = "now" if span.until_ns is None else for_people(span.until_ns, span.zone)
-        period = f"by record time from {for_people(span.since_ns, span.zone)} to {end}"
     state = "closed" if found.closed else f"repeat with --at-index {found.index}"
-    text = f"turnover {period} ({span.zone}){GAP}as of index {found.index} ({state})"
+    text = f"turnover {period_in_words(span, found.by)}{GAP}as of index {found.index} ({state})"
     if context.printer.has_fixed_columns or context.printer.format is Format.TABLE:
         context.printer.note(text)
         return None

@@ -1,0 +1,207 @@
+"""`reconcile`: compare the file of a bank or a processor with one account in one period.
+
+All amounts are shown with the signs of the file. The period and its neighbours are read at one log index.
+"""
+
+from collections.abc import Mapping, Sequence
+from datetime import UTC, date, datetime, timedelta, tzinfo
+from typing import Final, Literal, Unpack
+
+import attrs
+
+from bankctl.batch.layout import BatchInvalid, Naming, tidy, words
+from bankctl.batch.source.loading import FileFlags, read_source, refuse_file
+from bankctl.command_context import HISTORY_S, CommandContext
+from bankctl.commands.books.period import period_in_words, period_of_flags
+from bankctl.commands.books.reconcile_file import MOVEMENTS, FileReader, FileRow
+from bankctl.commands.books.reconcile_items import Booking, Item, Status, count_signs, explain, to_items
+from bankctl.errors import refusal, usage
+from bankctl.lookups import Lookups
+from bankctl.outcomes import named_values
+from bankctl.printing.columns import CURRENCY, EXACT_TEXT, INT, MONEY, TIME, WORD, Column, Row, currency_values
+from bankctl.printing.output import Format, Listing, Record
+from bankctl.printing.table import GAP
+from bankd.client.statements import Period
+from bankd.errors import AccountNotFound, Exit
+from bankd.types import LINEARIZABLE, Currency
+
+NEIGHBOUR: Final = timedelta(days=31)  # before and after the period; it covers a whole month on each side
+FIRST_DAY: Final = date(1970, 1, 2)  # no time of the ledger is earlier, in any zone
+
+SUMS: Final = (Column("file", MONEY), Column("ledger", MONEY), Column("difference", MONEY))
+ITEMS: Final = (
+    *(Column("status", WORD), Column("reference", EXACT_TEXT), *SUMS),
+    *(Column("line", INT), Column("tx_id", EXACT_TEXT, "TX ID", aside=True), Column("note", WORD, aside=True)),
+    *(Column("file_rows", INT, in_table=False), Column("ledger_rows", INT, in_table=False)),
+    *(Column("day", WORD, in_table=False), Column("other_day", WORD, in_table=False), *CURRENCY),
+)
+TOTALS: Final = (Column("status", WORD), Column("items", INT), *SUMS, *CURRENCY)
+HEAD: Final = (
+    *(Column("account", EXACT_TEXT), Column("since", TIME), Column("until", TIME), Column("timezone", WORD)),
+    *(Column("by", WORD), Column("index", INT), Column("signs", WORD), Column("open", INT)),
+)
+
+
+@attrs.frozen
+class Books:
+    """The payments of one account as of one log index."""
+
+    context: CommandContext
+    account: str
+    zone: tzinfo
+    by: Literal["time", "value-date"]
+    index: int
+
+    def bookings(self, since: int | date, until: int | date | None) -> list[Booking]:
+        try:
+            statement = self.context.bank.statement(
+                self.account,
+                since=since,
+                until=until,
+                timezone=self.zone,
+                by=self.by,
+                at_index=None if self.by == "time" else self.index,
+                timeout_s=self.context.left_s() or HISTORY_S,
+            )
+        except AccountNotFound:  # It was opened after these days.
+            return []
+        paid = [
+            (line, line.transfer)
+            for line in statement.lines
+            if line.amount and line.transfer is not None and line.transfer.index <= self.index
+        ]
+        known = {one.tx_id: one for _, one in paid}
+        earlier = {one.reverses for _, one in paid if one.reverses and one.reverses not in known}
+        known.update(Lookups(self.context).transfers(earlier, at_least=self.index))
+        originals = [known.get(one.reverses, one) for _, one in paid]
+        return [
+            Booking(one.tx_id, original.tx_id, tidy(original.reference), line.day, line.amount)
+            for (line, one), original in zip(paid, originals, strict=True)
+        ]
+
+    def before(self, span: Period) -> list[Booking]:
+        since = max(span.first_day - NEIGHBOUR, FIRST_DAY)
+        return self.bookings(since, span.since_ns) if since < span.first_day else []
+
+    def after(self, span: Period) -> list[Booking]:
+        return [] if span.until_ns is None else self.bookings(span.until_ns, span.day_of(span.until_ns) + NEIGHBOUR)
+
+
+def reconcile(
+    context: CommandContext,
+    *,
+    file: str,
+    account: str | None,
+    month: datetime | None,
+    since: datetime | None,
+    until: datetime | None,
+    timezone: tzinfo,
+    by: Literal["time", "value-date"],
+    at_index: int | None,
+    signs: str | None,
+    skip_other_currencies: bool,
+    only_open: bool,
+    **flags: Unpack[FileFlags],
+) -> Exit:
+    if account is None:
+        raise usage("reconcile needs the account that the file is about", "add --account, as in --account ext:cards")
+    span = period_of_flags("reconcile", month, since, until, timezone, by)
+    found = context.bank.get_account(account, read=LINEARIZABLE, timeout_s=context.left_s() or HISTORY_S)
+    if at_index is not None and at_index > found.index:
+        raise refusal("NOT_APPLIED", f"the log has not reached index {at_index}", f"it ends at {found.index}")
+    currency = Lookups(context).currencies_of([account])[account]
+    if skip_other_currencies and not currency.code:
+        raise usage(f"the currency of {account} needs a code before others can be skipped", "see bankctl currency add")
+    rows = read_rows(context, file, flags, FileReader(currency, skip_other_currencies))
+    books = Books(context, account, timezone, by, at_index or found.index)
+    items = to_items(rows, books.bookings(span.since_ns, span.until_ns))
+    signs = signs or find_signs(context, account, items)
+    sign = -1 if signs == "opposite" else 1
+    if unexplained := [item for item in items if item.reference and item.rows and item.difference(sign)]:
+        explain(unexplained, sign, books.before(span), books.after(span))
+    groups: dict[Status, list[Item]] = {status: [] for status in Status}
+    for item in items:
+        groups[item.status(sign)].append(item)
+    open_items = sum(len(group) for status, group in groups.items() if status.is_open)
+    head = head_of(books, span, signs, open_items)
+    context.printer.listing(attrs.evolve(listing_of(groups, sign, currency, only_open=only_open), head=head))
+    if span.until_ns is None or span.until_ns > datetime.now(UTC).timestamp() * 10**9:
+        context.printer.warn("this period is not over, and more transfers may follow")
+    return Exit.UNHEALTHY if open_items else Exit.OK
+
+
+def read_rows(context: CommandContext, file: str, flags: FileFlags, reader: FileReader) -> list[FileRow]:
+    """With --column net=amount, a column that the file itself calls `amount` is not read."""
+    stated = Naming(flags["ignore"], flags["column"])
+    replaced = {name: f"{name}_" for name in stated.renamed.values() if name in MOVEMENTS.columns}
+    columns, ignored = {**replaced, **stated.renamed}, [*stated.ignored, *replaced.values()]
+    source = read_source(context, file, MOVEMENTS, {**flags, "column": columns, "ignore": ignored})
+    try:
+        rows = reader.read(source)
+    except BatchInvalid as error:
+        raise refuse_file(context, file, error, MOVEMENTS) from None
+    for sentence in (*attrs.evolve(source, naming=stated).ignored_options(MOVEMENTS), *reader.warnings):
+        context.printer.warn(sentence)
+    if unread := sorted(set(source.keys(MOVEMENTS)).difference(MOVEMENTS.columns, ignored, [""])):
+        context.printer.note(f"columns that are not read: {words(unread)}")
+    return rows
+
+
+def find_signs(context: CommandContext, account: str, items: Sequence[Item]) -> str:
+    """Return the signs that most references show, and say so. Raises CommandFailed (usage) if there is a tie."""
+    same, opposite = count_signs(items)
+    if same == opposite != 0:
+        message = f"as many references have the signs of {account} as the opposite ones"
+        raise usage(message, f"add --signs same if a plus in the file is money to {account}, or else --signs opposite")
+    signs = "opposite" if opposite > same else "same"
+    why = f"as {max(same, opposite)} of {same + opposite} references show" if same or opposite else "without evidence"
+    direction = "from" if opposite > same else "to"
+    context.printer.warn(f"a plus in the file is read as money {direction} {account}, {why} (confirm: --signs {signs})")
+    return signs
+
+
+def listing_of(groups: Mapping[Status, Sequence[Item]], sign: int, currency: Currency, *, only_open: bool) -> Listing:
+    money = currency_values(currency.code, currency.exponent)
+
+    def total(name: str, items: Sequence[Item]) -> Row:
+        in_file, in_ledger = sum(item.in_file for item in items), sign * sum(item.in_ledger for item in items)
+        sums = {"file": in_file, "ledger": in_ledger, "difference": in_file - in_ledger}
+        return {"status": name, "items": len(items), **sums, **money}
+
+    def in_words(row: Row) -> str:
+        return GAP.join([f"{row['status']} {row['items']}", *named_values(SUMS, row)])
+
+    totals = [total(status, items) for status, items in groups.items() if items]
+    totals.append(total("total", [item for items in groups.values() for item in items]))
+    shown = [status for status in groups if status.is_open or not only_open]
+    rows = ({**row_of(item, status, sign), **money} for status in shown for item in groups[status])
+    return Listing("items", ITEMS, rows, is_wide=bool(money), foot=lambda: Listing("totals", TOTALS, totals, in_words))
+
+
+def row_of(item: Item, status: Status, sign: int) -> Row:
+    """`line`, `tx_id` and `day` are those of the first row on each side."""
+    row: Row = {"status": status, "reference": item.reference or None, "difference": item.difference(sign)}
+    row = {**row, "file_rows": len(item.rows), "ledger_rows": len(item.bookings)}
+    if item.rows:
+        row |= {"file": item.in_file, "line": item.rows[0].line}
+    if item.bookings:
+        row |= {"ledger": sign * item.in_ledger, "tx_id": item.bookings[0].tx_id, "day": str(item.bookings[0].day)}
+    notes = [
+        f"booked on {item.other_day}" if item.other_day else "",
+        f"{len(item.rows)} rows in the file" if len(item.rows) > 1 else "",
+        f"{len(item.bookings)} transfers" if len(item.bookings) > 1 else "",
+    ]
+    other_day = None if item.other_day is None else str(item.other_day)
+    return {**row, "other_day": other_day, "note": ", ".join(filter(None, notes)) or None}
+
+
+def head_of(books: Books, span: Period, signs: str, open_items: int) -> Record | None:
+    """Return what names the period and the log index, or print it as a note where the format has no head."""
+    printer = books.context.printer
+    parts = (f"{books.account} {period_in_words(span, books.by)}", f"as of index {books.index}", f"{signs} signs")
+    text = GAP.join([*parts, f"{open_items} open"])
+    if printer.has_fixed_columns or printer.format is Format.TABLE:
+        printer.note(text)
+        return None
+    row: Row = {"account": books.account, "since": span.since_ns, "until": span.until_ns, "timezone": str(span.zone)}
+    return Record(HEAD, {**row, "by": books.by, "index": books.index, "signs": signs, "open": open_items}, text)
