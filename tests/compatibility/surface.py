@@ -200,7 +200,8 @@ def reasons_and_events():
                     reasons[node.args[0].value].add("UNAVAILABLE")
                 if isinstance(node, ast.Call) and is_log_call(node.func) and isinstance(node.args[0], ast.Constant):
                     event, _, keys = node.args[0].value.partition(" ")
-                    events[event].update(re.findall(r"(\w+)=", keys))
+                    if "%" not in event:  # Such a call passes on a line that was worded elsewhere.
+                        events[event].update(re.findall(r"(\w+)=", keys))
     yield from ((f"reason {reason}", " ".join(sorted(codes))) for reason, codes in reasons.items())
     yield from ((f"event {event}", " ".join(["event", *sorted(keys)])) for event, keys in events.items())
 
