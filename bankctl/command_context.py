@@ -16,6 +16,7 @@ from bankctl.contexts import Target
 from bankctl.errors import CommandFailed, Failure, OutOfTime, Reached, exit_code, failure_of, usage
 from bankctl.parsing.parser import TOKEN_VARIABLE, Options
 from bankctl.printing.output import Host, Listing, Printer, Record
+from bankd.core.ledger.queries import PAGE_RECORDS_MAX
 from bankd.errors import BankError, Code, Exit, NotAllowed, OutcomeUnknown
 from bankd.types import LINEARIZABLE, ReadMode
 
@@ -32,7 +33,7 @@ ASKS_FOR_CONTEXT: Final = frozenset({Exit.UNAVAILABLE, Exit.NOT_ALLOWED})  # its
 ASK_S_MAX: Final = 1.0  # for each node
 LOOK_UP_S: Final = 30.0  # for one question to the ledger, when --timeout does not say: some failovers long
 HISTORY_S: Final = 60.0  # the same for a page of a history: the first takes some seconds for each million transfers
-PAGE_ROWS: Final = 1000  # the most accounts, transfers or changes that a node lists in one answer
+PAGE_ROWS: Final = PAGE_RECORDS_MAX  # the most accounts, transfers or changes that a node lists in one answer
 QUORUM_S: Final = 5.0  # for a quorum to answer: an election takes 1 to 2 s
 
 

@@ -167,6 +167,7 @@ MAY_IMPORT = {
         "client",
         "cluster_view",
         "commandline",
+        "core.ledger.queries.PAGE_RECORDS_MAX",
         "core.ledger.validation",
         "embedded",
         "export",

@@ -35,7 +35,7 @@ NEW_NODE_WAIT_S: Final = 30.0  # for a node to start and gossip to reach the mem
 NO_END_S: Final = 7 * 86_400.0  # a large state is copied for as long as it takes
 
 Watch = Callable[[MembershipReport], None]
-Change = Callable[..., MembershipReport]  # takes `watch` and `timeout_s` by name
+SendChange = Callable[..., MembershipReport]  # takes `watch` and `timeout_s` by name
 
 
 def add_node(context: CommandContext, *, node: str, address: str, learner: bool, dry_run: bool) -> Exit:
@@ -138,7 +138,7 @@ def is_seen(context: CommandContext, node: str) -> bool:
 
 
 def run_change(
-    context: CommandContext, what: str, node: str, change: Change, *, dry_run: bool = False, go_on: str = GO_ON
+    context: CommandContext, what: str, node: str, change: SendChange, *, dry_run: bool = False, go_on: str = GO_ON
 ) -> Exit:
     """Carry a change out, show its progress, and print the new members. `go_on`: the hint if it is interrupted."""
     stopwatch, progress = Stopwatch(), MembershipProgress(context.printer.progress, context.printer.note)

@@ -16,7 +16,7 @@ import attrs
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import FiledIds
 from bankd.core.ledger.frozen import FrozenState
-from bankd.core.ledger.queries import AccountsPage, ListAccounts
+from bankd.core.ledger.queries import PAGE_RECORDS_MAX, AccountsPage, ListAccounts
 from bankd.core.ledger.state.blocks import RequestRows, StateInvalid, TransferRows
 from bankd.errors import NodeError
 from bankd.offline.findings import DAMAGED, SOUND, FileLine, Finding
@@ -144,7 +144,7 @@ def _check_held(ledger: Ledger, state: FrozenState) -> None:
         incoming[ids[hold.target]] += hold.held
     page = AccountsPage((), more=True)
     while page.more:
-        found = ledger.read(ListAccounts(after=page.records[-1].account if page.records else "", limit=1000))
+        found = ledger.read(ListAccounts(page.records[-1].account if page.records else "", PAGE_RECORDS_MAX))
         assert isinstance(found, AccountsPage), f"{found!r} for a list of the present accounts"
         page = found
         for one in page.records:

@@ -6,13 +6,12 @@ unknown values are left out. `bankctl` asks every node, but this page has only w
 
 from collections.abc import Mapping
 
+from bankd.json_result import Json
 from bankd.status import CurrencySum, HoldsStatus, MemberStatus, MeshStatus, NodeStatus
 from bankd.types import NodeId
 
-Row = dict[str, object]
 
-
-def status_object(status: NodeStatus, mesh: MeshStatus) -> Row:
+def status_object(status: NodeStatus, mesh: MeshStatus) -> Json:
     versions = {member.node_id: member.version for member in mesh.members}
     return {
         "cluster": status.cluster,
@@ -30,7 +29,7 @@ def status_object(status: NodeStatus, mesh: MeshStatus) -> Row:
     }
 
 
-def _holds(holds: HoldsStatus) -> Row:
+def _holds(holds: HoldsStatus) -> Json:
     return {
         "open_holds": str(holds.open),
         "open_holds_max": str(holds.open_max),
@@ -40,12 +39,12 @@ def _holds(holds: HoldsStatus) -> Row:
     }
 
 
-def _sum(one: CurrencySum) -> Row:
+def _sum(one: CurrencySum) -> Json:
     numbers = {"exponent": str(one.exponent), "imbalance": str(one.imbalance), "accounts": str(one.accounts)}
     return {**_known(currency=one.currency), **numbers}
 
 
-def _row(status: NodeStatus, member: MemberStatus, versions: Mapping[NodeId, str]) -> Row:
+def _row(status: NodeStatus, member: MemberStatus, versions: Mapping[NodeId, str]) -> Json:
     is_self = member.node_id == status.node_id
     row = {
         "node": member.node_id,
@@ -77,7 +76,7 @@ def _role_of_other(status: NodeStatus, member: MemberStatus) -> str:
     return "follower" if member.voter else "learner"
 
 
-def _own_row(status: NodeStatus) -> Row:
+def _own_row(status: NodeStatus) -> Json:
     return {
         "applied_index": str(status.applied_index),
         "last_index": str(status.last_index),
@@ -109,6 +108,6 @@ def _own_row(status: NodeStatus) -> Row:
     }
 
 
-def _known(**values: str | int | None) -> Row:
+def _known(**values: str | int | None) -> Json:
     """Return the values as strings, without those that are 0, "" or None."""
     return {key: str(value) for key, value in values.items() if value}

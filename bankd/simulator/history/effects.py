@@ -12,8 +12,9 @@ from typing import Final
 
 import attrs
 
-from bankd.simulator.history.bank import ACCOUNT_EXISTED, OPENED
+from bankd.simulator.history.bank import ACCOUNT_EXISTED, OPENED, Asked
 from bankd.simulator.history.calls import HistoryCall, Part
+from bankd.simulator.history.real_time import NEVER
 from bankd.simulator.history.records import (
     Balance,
     BalanceFound,
@@ -30,12 +31,9 @@ from bankd.types import OPENING_ACCOUNT, ROW_ID_CONFLICT, AccountId, TransferSta
 BALANCE_READ: Final = 1003
 NO_ACCOUNT_READ: Final = 1004
 
-NEVER: Final = 2**100  # after every return
-
 Key = tuple[str, str | int]  # as in the names of a call; ("open", number) of an opening without a request id
-Asked = tuple[AccountId, AccountId, int]
 # What was asked, its status, the balance that fell short.
-Row = tuple[AccountId, AccountId, int, int | None, int | None]
+DecidedRow = tuple[AccountId, AccountId, int, int | None, int | None]
 
 
 @attrs.define(eq=False)
@@ -48,7 +46,7 @@ class Effect:
     number: int
     call: HistoryCall
     keys: tuple[Key, ...]
-    rows: tuple[Row, ...]
+    rows: tuple[DecidedRow, ...]
     called: int
     returned: int | None
     index: int | None
@@ -135,7 +133,7 @@ def effects_of(part: Part) -> list[Effect]:
             ids.setdefault(key, IdAnswers()).carriers.setdefault(asked, (call, row))  # the calls come in their order
     for call in part.calls:
         _learn(call, ids)
-    rows: dict[int, list[tuple[int, Key, Row]]] = {}  # by the call that decides them
+    rows: dict[int, list[tuple[int, Key, DecidedRow]]] = {}  # by the call that decides them
     for key, known in ids.items():
         if known.first is not None and known.absent is not None and known.absent.call_ns > known.returned:
             raise Contradiction("S1", f"{key[0]} {key[1]} had been answered, but a later read did not find it",
@@ -219,7 +217,9 @@ def _read(number: int, call: HistoryCall, account: AccountId) -> Effect:
     return Effect(number, call, (), (row,), call.call_ns, call.return_ns, call.index)
 
 
-def _write(number: int, call: HistoryCall, rows: Sequence[tuple[int, Key, Row]], ids: dict[Key, IdAnswers]) -> Effect:
+def _write(
+    number: int, call: HistoryCall, rows: Sequence[tuple[int, Key, DecidedRow]], ids: dict[Key, IdAnswers]
+) -> Effect:
     known = [ids[key] for _, key, _ in rows]
     for one in known:
         if one.first is not None and one.returned < call.call_ns:

@@ -22,6 +22,7 @@ from typing import Final
 
 import attrs
 
+from bankd.simulator.history.bank import Asked
 from bankd.simulator.history.decisions import (
     BALANCE_READ,
     NO_ACCOUNT_READ,
@@ -49,7 +50,6 @@ from bankd.types import (
     OPENING_ACCOUNT,
     ROW_ID_CONFLICT,
     ROW_MALFORMED,
-    AccountId,
     AtLeast,
     Bounded,
     LogIndex,
@@ -61,7 +61,6 @@ from bankd.types import (
 NS_PER_MS: Final = 1_000_000
 
 Key = TxId | tuple[str, object]  # a tx id; ("request", its id); ("open", number of the record) where it has none
-Asked = tuple[AccountId, AccountId, int]  # source, target, amount
 
 TRANSFER_FIELDS: Final = ("from", "to", "amount")
 OPENING_FIELDS: Final = ("", "account", "initial_balance")  # what pays is always `@opening`

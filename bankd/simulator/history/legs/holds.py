@@ -89,7 +89,7 @@ class Holds:
             self._limits.pop(leg.source, None)
 
     def apply(self, index: int, steps: Sequence[Step]) -> None:
-        """HistoryCall this for each index that has a call, in their order."""
+        """Call this for each index that has a call, in their order."""
         earliest, latest = self.times.at_index(index)
         settlements, setters = defaultdict[str, list[Step]](list), defaultdict[AccountId, list[Leg]](list)
         for step in steps:

@@ -42,7 +42,7 @@ UNKNOWN_ACCOUNT: Final = AccountId("nobody")
 
 assert max(ROWS_MAX) <= BATCH_TRANSFERS_MAX
 
-Row = tuple[TxId, AccountId, AccountId, int]
+DrawnTransfer = tuple[TxId, AccountId, AccountId, int]
 
 
 def draw_operations(
@@ -95,7 +95,7 @@ class Caller:
     def __init__(self, stream: Stream, accounts: list[AccountId]) -> None:
         self.stream = stream
         self.accounts = accounts
-        self._rows: list[Row] = []  # These rows were sent before.
+        self._rows: list[DrawnTransfer] = []  # These rows were sent before.
         self._ids = 0
         self.balance_max, self.rows_max = stream.pick(BALANCES), stream.pick(ROWS_MAX)
         self.move_ppm, self.reuses_id_ppm = stream.pick(MOVE_PPM), stream.pick(REUSES_ID_PPM)
@@ -120,7 +120,7 @@ class Caller:
         tx_ids, sources, targets, amounts = zip(*rows, strict=True)
         return Move(tx_ids, sources, targets, amounts)
 
-    def row(self) -> Row:
+    def row(self) -> DrawnTransfer:
         stream = self.stream
         source = self.account()
         fields = source, self.target(source), self.amount()
@@ -147,7 +147,7 @@ class Caller:
         self._ids += 1
         return TxId(f"t{self._ids}")
 
-    def _keep(self, row: Row) -> None:
+    def _keep(self, row: DrawnTransfer) -> None:
         if len(self._rows) < ROWS_REMEMBERED_MAX:
             self._rows.append(row)
         else:
