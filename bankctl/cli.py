@@ -10,6 +10,7 @@ import signal
 import sys
 from collections.abc import Sequence
 from importlib import import_module
+from types import FrameType
 
 from bankctl.command_context import CommandContext
 from bankctl.command_table import COMPLETE, GRAMMAR
@@ -18,9 +19,9 @@ from bankctl.parsing.ignored_flags import ignored_flags
 from bankctl.parsing.parser import HelpRequest, Invocation, parse, wants_json
 from bankctl.printing.columns import TEXT, Column
 from bankctl.printing.output import Format, Host, Printer, Record
-from bankctl.signals import EndSignals, die_of
 from bankd import __version__
 from bankd.commandline.output import discard_output, prepare_streams
+from bankd.commandline.terminal import END_SIGNALS
 from bankd.errors import Exit
 from bankd.tracing.setup import start_as_environment_says
 
@@ -134,3 +135,35 @@ def execute(asked: Invocation, context: CommandContext) -> Exit:
         result: Exit = command(context, **asked.values)
     context.printer.finish()
     return result
+
+
+class EndSignals:
+    """Lets SIGTERM and SIGHUP end a command as Ctrl-C does, so that it can say how far it came.
+
+    Afterwards the process dies of the signal, because shells and service managers expect that.
+
+    Handles the signals from its making on. Only for the main thread. A signal that is ignored stays so (`nohup`).
+    """
+
+    def __init__(self) -> None:
+        self.received: int | None = None
+        for number in END_SIGNALS:
+            if number != signal.SIGINT and signal.getsignal(number) is signal.SIG_DFL:
+                signal.signal(number, self._interrupt)
+        if signal.getsignal(signal.SIGINT) is signal.SIG_IGN and hasattr(signal, "pthread_sigmask"):
+            # A shell ignores SIGINT for jobs in the background. trio installs its handler only in place of Python's,
+            # so the signal is blocked instead.
+            signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
+            signal.signal(signal.SIGINT, signal.default_int_handler)
+
+    def _interrupt(self, number: int, frame: FrameType | None) -> None:
+        self.received = number
+        # While trio runs, its handler knows where KeyboardInterrupt can be raised safely.
+        handler = signal.getsignal(signal.SIGINT)
+        (handler if callable(handler) else signal.default_int_handler)(signal.SIGINT, frame)
+
+
+def die_of(number: int) -> None:
+    """End the process as this signal does by default. This returns only if the signal is blocked."""
+    signal.signal(number, signal.SIG_DFL)
+    os.kill(os.getpid(), number)

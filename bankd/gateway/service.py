@@ -3,7 +3,9 @@
 A gateway and a node must give the same answers, byte for byte. So a request is checked here by the functions that
 decode it on a node. Then its own bytes travel to a node, and the node's answer travels back. The client in between
 retries within the given time, follows leaders, and keeps the call's id. Single transfers and transactions are the
-exception: the client gathers those of many calls into one request (rows.py), and its answer is split as at a node.
+exception: the client gathers those of many calls into one request, and its answer is split as at a node.
+The rows here take the place of the client's own (client/core/batches.py). Their result is the answer to the gRPC call,
+so nothing that a node has said is lost on the way through the client's result objects.
 
 A server answers many calls at a time, so a call has no task of its own: the client calls back.
 
@@ -16,25 +18,29 @@ Limits: fields of a newer bank.v1 are dropped from a TransferRequest and its res
 """
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Final
+from itertools import accumulate
+from typing import Any, ClassVar, Final, Generic, Self, TypeVar
 
 import attrs
 import trio
 
-from bankd.client.core.batches import AnyRow
+from bankd.client.core.batches import AnyRow, BatchRow
 from bankd.client.core.pending import ClientCall, Pending
+from bankd.client.core.transactions import GATHERED_LEGS_MAX
 from bankd.client.core.transfers import needed_features
 from bankd.client.drivers.aio_driver import AioDriver
 from bankd.core.columns import needed_version
-from bankd.core.ledger.commands import CreateAccount, SubmitTransactions, SubmitTransfers
+from bankd.core.ledger.commands import CreateAccount, SubmitTransactions, SubmitTransfers, concatenate
 from bankd.errors import BankError, Code, OutcomeUnknown, Refusal
-from bankd.gateway.rows import GATHERED_BYTES_MAX, TransactionRow, TransferRow
 from bankd.grpc_api.backend import Answer, Forget, nothing, opening_unknown, our_fault, request_id_field
 from bankd.grpc_api.errors import to_refusal
+from bankd.grpc_api.shared_answers import transaction_answers, transfer_answers
 from bankd.pb import ledger_pb2
 from bankd.wire.call_table import RPCS
+from bankd.wire.client_codec import decode_submit_transfers, encode_submit_transfers
+from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.methods import NO_FEATURES, Feature, Method
 from bankd.wire.page_token import split_suffix
 from bankd.wire.reads import Read
@@ -44,6 +50,72 @@ from bankd.wire.transactions import version_of_legs
 HISTORY_CALLS: Final = frozenset({Method.LIST_TRANSFERS, Method.LIST_CHANGES})
 
 _log = logging.getLogger(__name__)
+
+T = TypeVar("T")
+
+GATHERED_BYTES_MAX: Final = REQUEST_BYTES_MAX // GATHERED_LEGS_MAX  # of one call, so that all fit into a request
+
+
+@attrs.define(eq=False)
+class SharedRequest(Generic[T]):
+    """The request for some valid rows. `split` makes the answer to each from the response."""
+
+    method: Method
+    body: bytes
+    split: Callable[[bytes], list[T]]
+    features: Feature
+
+    def validate(self) -> None:
+        return None
+
+    def call(self) -> ClientCall[list[T]]:
+        return ClientCall(self.method, self.body, self.split, write=True, features=self.features)
+
+    def failed(self, error: BankError) -> list[T]:
+        raise error
+
+
+@attrs.define(eq=False, kw_only=True)
+class TransferRow(BatchRow[bytes | Refusal]):
+    """One Transfer call. `command` has its only row."""
+
+    method: ClassVar[Method] = Method.SUBMIT_TRANSFERS
+    command: SubmitTransfers
+
+    @classmethod
+    def batch(cls, rows: Sequence[Self]) -> SharedRequest[bytes | Refusal]:
+        batch = concatenate([row.command for row in rows])
+        body, split = encode_submit_transfers(*batch.columns), partial(_split_transfers, batch)
+        return SharedRequest(cls.method, body, split, needed_features(batch))
+
+    def lone_call(self) -> ClientCall[list[bytes | Refusal]]:
+        return self.batch([self]).call()
+
+
+def _split_transfers(batch: SubmitTransfers, body: bytes) -> list[bytes | Refusal]:
+    return transfer_answers(batch, decode_submit_transfers(body, len(batch)))
+
+
+@attrs.define(eq=False, kw_only=True)
+class TransactionRow(BatchRow[bytes]):
+    """One SubmitTransactions call with a single transaction, which has so many legs."""
+
+    method: ClassVar[Method] = Method.SUBMIT_TRANSACTIONS
+    body: bytes
+    legs: int
+
+    @classmethod
+    def batch(cls, rows: Sequence[Self]) -> SharedRequest[bytes]:
+        bodies = [row.body for row in rows]
+        split, features = partial(transaction_answers, bodies), RPCS[cls.method].feature
+        return SharedRequest(cls.method, b"".join(bodies), split, features)
+
+    @classmethod
+    def fitting(cls, rows: Sequence[Self]) -> int:
+        return sum([legs <= GATHERED_LEGS_MAX for legs in accumulate([row.legs for row in rows])])
+
+    def lone_call(self) -> ClientCall[list[bytes]]:
+        return self.batch([self]).call()
 
 
 class BankGateway:

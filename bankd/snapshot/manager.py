@@ -60,8 +60,13 @@ from bankd.storage.snapshots.reader import SnapshotReader
 from bankd.storage.snapshots.store import SnapshotGone, SnapshotStore
 from bankd.storage.snapshots.writer import IncomingSnapshot, SnapshotWriter
 from bankd.types import ClusterId, LogIndex, Report, no_report
-from bankd.wire.operator_calls import ReadSnapshot
-from bankd.wire.snapshots.calls import PART_BYTES_MAX, snapshot_damaged, snapshot_not_found, snapshot_offset_wrong
+from bankd.wire.operator_calls import (
+    PART_BYTES_MAX,
+    ReadSnapshot,
+    snapshot_damaged,
+    snapshot_not_found,
+    snapshot_offset_wrong,
+)
 from bankd.wire.snapshots.rows import encode_block
 
 SENT_BYTES: Final = 512 << 10  # of a file in one message: a follower writes and syncs that in some milliseconds

@@ -38,8 +38,8 @@ from bankd.types import LegKind
 from bankd.wire import operator_calls, reads, turnover
 from bankd.wire.by_name import NOTHING, Converter
 from bankd.wire.methods import NO_FEATURES, Feature, Method
+from bankd.wire.operator_calls import PART_BYTES_MAX
 from bankd.wire.records import RECORDS
-from bankd.wire.snapshots.calls import PART_BYTES_MAX
 
 ANSWER_BYTES: Final = 128  # the size of most answers, with their frame
 ACCOUNT_BYTES: Final = 192  # the size of most accounts on a page; labels may make them five times as long

@@ -1,16 +1,24 @@
-"""What operators ask of one node, as plain values. The answers are in `bankd/status.py`."""
+"""What operators ask of one node, as plain values, and the checks of the answers, which are in `bankd/status.py`.
+
+A part of a snapshot is raw bytes of its file. Only the whole proves itself (bankd/storage/snapshots/format.py), so the
+reader of parts verifies the file that results. What is checked here is that a part belongs to the file that was asked
+for, and brings the reader on.
+"""
 
 from collections.abc import Iterable
+from typing import Final
 
 import attrs
 
 from bankd.core.versions import CLUSTER_VERSION_FIRST
-from bankd.errors import ProtocolError
+from bankd.errors import Code, ProtocolError, Refusal
 from bankd.pb import cluster_pb2 as pb
-from bankd.status import Newcomer, NodeStatus
+from bankd.status import Newcomer, NodeStatus, SnapshotPart, SnapshotTaken
 from bankd.types import EXPONENT_MAX, LogIndex, NodeId, Term
 from bankd.wire.by_name import to_value
 from bankd.wire.protobuf import parse
+
+PART_BYTES_MAX: Final = 1 << 20  # a quarter of a frame; on its own connection it delays no other answers
 
 
 @attrs.frozen
@@ -72,3 +80,40 @@ def decode_node_status(body: bytes) -> NodeStatus:
     if any(one.exponent > EXPONENT_MAX for one in message.sums):
         raise ProtocolError("the sum of a currency is no amount")
     return to_value(NodeStatus, message, cluster_version_max=message.cluster_version_max or CLUSTER_VERSION_FIRST)
+
+
+def decode_snapshot_taken(body: bytes, at_least: LogIndex) -> SnapshotTaken:
+    """The snapshot that was asked for with this index. Raises ProtocolError: it does not cover it."""
+    message = parse(pb.TriggerSnapshotResponse, body)
+    if message.index < at_least:
+        raise ProtocolError(f"a snapshot at {message.index}, asked for was one that covers {at_least}")
+    return to_value(SnapshotTaken, message)
+
+
+def decode_snapshot_part(body: bytes, index: LogIndex, term: Term, offset: int) -> SnapshotPart:
+    """The part that was asked for with these numbers. Raises ProtocolError: it is not, or leads nowhere."""
+    message = parse(pb.ReadSnapshotResponse, body)
+    if message.offset != offset or (index and (message.index, message.term) != (index, term)):
+        asked, found = f"{index}-{term} at {offset}", f"{message.index}-{message.term} at {message.offset}"
+        raise ProtocolError(f"a part of snapshot {found}, asked for was {asked}")
+    left = message.size_bytes - offset
+    if len(message.data) > min(left, PART_BYTES_MAX) or (left > 0 and not message.data):
+        raise ProtocolError(f"a part of {len(message.data)} bytes, where {left} are left")
+    return to_value(SnapshotPart, message)
+
+
+def snapshot_not_found(index: LogIndex, term: Term) -> Refusal:
+    """This node holds no such snapshot, or no more."""
+    which = f"snapshot of index {index} and term {term}" if index else "sound snapshot"
+    return Refusal(Code.NOT_FOUND, "SNAPSHOT_NOT_FOUND", f"this node holds no {which}", metadata={"index": str(index)})
+
+
+def snapshot_damaged(index: LogIndex, reason: str) -> Refusal:
+    """Its disk did not give the file back as it was written."""
+    return Refusal(Code.DATA_LOSS, "SNAPSHOT_DAMAGED", reason, metadata={"index": str(index)})
+
+
+def snapshot_offset_wrong(index: LogIndex, offset: int, size_bytes: int) -> Refusal:
+    """The file ends before that."""
+    message = f"the snapshot of index {index} has {size_bytes} bytes, byte {offset} was asked for"
+    return Refusal(Code.OUT_OF_RANGE, "OFFSET_OUT_OF_RANGE", message, metadata={"index": str(index)})

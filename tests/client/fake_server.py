@@ -43,6 +43,7 @@ from bankd.wire.frames import FRAME_BYTES_MAX, FrameDecoder, FrameKind, encode_f
 from bankd.wire.hello import Endpoint, Hello, PeerRole, check_hello, decode_hello, encode_hello
 from bankd.wire.methods import Feature, Method, features_of
 from bankd.wire.operator_calls import (
+    PART_BYTES_MAX,
     ChangeMembers,
     GetDigest,
     GetMembers,
@@ -51,12 +52,12 @@ from bankd.wire.operator_calls import (
     TransferLeadership,
     TriggerSnapshot,
     UpgradeCluster,
+    snapshot_not_found,
 )
 from bankd.wire.reads import Read
 from bankd.wire.refusal_codec import encode_refusal
 from bankd.wire.requests import Write, decode_request
 from bankd.wire.responses import encode_response
-from bankd.wire.snapshots.calls import PART_BYTES_MAX, snapshot_not_found
 from tests.client.snapshots import snapshot_of
 
 UNUSED_S_MAX = 20  # only a test that fails waits this long for a connection to end

@@ -58,6 +58,8 @@ from bankd.wire.operator_calls import (
     ReadSnapshot,
     TransferLeadership,
     decode_node_status,
+    decode_snapshot_part,
+    decode_snapshot_taken,
 )
 from bankd.wire.page_token import encode_token
 from bankd.wire.peers.raft_codec import decode_message, encode_message
@@ -65,10 +67,6 @@ from bankd.wire.refusal_codec import decode_refusal, encode_refusal
 from bankd.wire.requests import Write, decode_request
 from bankd.wire.responses import encode_response
 from bankd.wire.snapshots.block_reads import decode_blocks_found, encode_blocks_found
-from bankd.wire.snapshots.calls import (
-    decode_snapshot_part,
-    decode_snapshot_taken,
-)
 from bankd.wire.transactions import transactions_request
 from tests.snapshot.shop import shop
 from tests.wire.test_transactions import EVERY_FIELD, OF_HOLDS

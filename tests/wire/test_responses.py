@@ -37,17 +37,19 @@ from bankd.types import LINEARIZABLE, ROW_ID_CONFLICT, ROW_MALFORMED, TransferSt
 from bankd.wire import client_codec
 from bankd.wire.methods import Method
 from bankd.wire.operator_calls import (
+    PART_BYTES_MAX,
     GetDigest,
     GetNodeStatus,
     ReadSnapshot,
     TransferLeadership,
     TriggerSnapshot,
     decode_node_status,
+    decode_snapshot_part,
+    decode_snapshot_taken,
 )
 from bankd.wire.reads import Read
 from bankd.wire.requests import Write
 from bankd.wire.responses import encode_response
-from bankd.wire.snapshots.calls import PART_BYTES_MAX, decode_snapshot_part, decode_snapshot_taken
 from tests.wire.strategies import (
     account_records,
     accounts_created,

@@ -23,8 +23,8 @@ from bankd.wire.call_table import RPC_OF
 from bankd.wire.client_codec import decode_answer, encode_request
 from bankd.wire.hello import PROGRAM_TOO_OLD
 from bankd.wire.methods import Method
+from bankd.wire.operator_calls import decode_snapshot_part, decode_snapshot_taken, snapshot_not_found
 from bankd.wire.refusal_codec import to_error
-from bankd.wire.snapshots.calls import decode_snapshot_part, decode_snapshot_taken, snapshot_not_found
 
 
 def _call(request: object, decode: Callable[[bytes], T]) -> ClientCall[T]:

@@ -103,8 +103,7 @@ from bankd.core.ledger.reads.dry_runs import DryRuns
 from bankd.core.ledger.reads.history import History
 from bankd.core.ledger.reads.holds import find_hold, holds_page, prepare_holds
 from bankd.core.ledger.reads.marks import TIME_MS_MAX, Marks, mark_at
-from bankd.core.ledger.reads.past_accounts import PastAccounts
-from bankd.core.ledger.reads.past_balances import PastBalances
+from bankd.core.ledger.reads.past_balances import PastAccounts, PastBalances
 from bankd.core.ledger.reads.sums import Summation, Sums
 from bankd.core.ledger.reads.turnover import Turnovers
 from bankd.core.ledger.recording import Recorder

@@ -7,7 +7,7 @@ gRPC clients know nothing of leaders. So a call is tried again here, with the sa
 while there is no leader or after its answer was lost. The client's `RetryState` decides whether and when, and whether a
 call without a result ends as "not done" or as "unknown". This module only schedules the tries.
 
-Writes reach the node in groups (write_groups.py). The transfers, transactions or balances that one caller asks for
+Writes reach the node in groups (`WriteGroups`). The transfers, transactions or balances that one caller asks for
 together are one request (bundles.py). Later tries go alone, so a call that is refused gets a refusal of its own.
 
 A write that waits for a leader is not tried before there is one. The waiting calls are then tried in slices, and all
@@ -35,9 +35,8 @@ from bankd.grpc_api.backend import Answer, Forget, nothing, our_fault
 from bankd.grpc_api.errors import TOKEN_NEEDED
 from bankd.node.driver.node import Node
 from bankd.node.grpc.bundles import BUNDLE_CALLS_MAX, BUNDLED, BUNDLED_BYTES_MAX, Part
-from bankd.node.grpc.call import RetriedCall, late_error
+from bankd.node.grpc.call import RetriedCall, WriteGroups, late_error
 from bankd.node.grpc.caller import Caller, NodeAnswer
-from bankd.node.grpc.write_groups import WriteGroups
 from bankd.node.io.fair_queue import SLICE_S
 from bankd.node.io.sender import AutoResetEvent
 from bankd.node.monitor.health import STARTING, Health

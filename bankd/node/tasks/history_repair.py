@@ -27,8 +27,7 @@ from bankd.types import LogIndex, Term
 from bankd.wire.client_codec import encode_request
 from bankd.wire.frames import Frame, FrameKind
 from bankd.wire.methods import Method
-from bankd.wire.operator_calls import ReadSnapshot
-from bankd.wire.snapshots.calls import decode_snapshot_part
+from bankd.wire.operator_calls import ReadSnapshot, decode_snapshot_part
 
 log = logging.getLogger("bankd.node.history_repair")
 

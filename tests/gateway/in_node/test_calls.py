@@ -12,9 +12,9 @@ from bankd.auth.roles import Rights, Role
 from bankd.core.ledger.queries import ListTransfers
 from bankd.errors import Code, Refusal
 from bankd.node.grpc import server as node_server
+from bankd.node.grpc.call import GROUP_WRITES_MAX, GROUPS_MAX
 from bankd.node.grpc.calls import CALLERS_MAX, NodeCalls
 from bankd.node.grpc.server import ELECTION_SHARE, CallerTurns
-from bankd.node.grpc.write_groups import GROUP_WRITES_MAX, GROUPS_MAX
 from bankd.node.io.fair_queue import SLICE_S
 from bankd.node.monitor.health import Health
 from bankd.pb import bank_pb2

@@ -1,24 +1,84 @@
 """Cut columns into validated requests, whose answers stay as the node sent them: a byte for each row."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
+from datetime import date
 from typing import Final
 
 import attrs
 
+from bankd.client import legs
 from bankd.client.core.argument_types import IntLike
 from bankd.client.core.batches import Pace
-from bankd.client.core.columns.dated import DatedBatch, dated_batches
+from bankd.client.core.call_errors import in_row
 from bankd.client.core.pending import ClientCall
+from bankd.client.core.transactions import TransactionBatch, TransactionRow, gather, transaction_row
 from bankd.client.core.transfers import TransferBatch, check_batch_size, columns_of, judge_batch
 from bankd.core.columns import OPTIONAL
 from bankd.core.ledger import validation
-from bankd.core.ledger.commands import SubmitTransfers, TransfersDone
+from bankd.core.ledger.commands import RowDetail, SubmitTransfers, TransactionDone, TransfersDone
 from bankd.errors import BankError, InvalidArgument, Refusal
+from bankd.types import BATCH_LEGS_MAX, ROW_ID_CONFLICT
 from bankd.wire.refusal_codec import to_error
+from bankd.wire.transactions import decode_transactions_done
 
 PACE: Final = Pace(stops_at_failure=True)
 
 Answer = TransfersDone | BankError  # to one request
+
+
+@attrs.frozen
+class DatedBatch:
+    """Valid transfers with value dates that travel as one request.
+
+    A batch of transfers has no such column, so each row travels as a transaction of one leg, which the ledger records
+    as the same row (K23). The answer is turned into that of a batch of transfers.
+    `transfers` only makes their results, and is never sent.
+    """
+
+    transfers: TransferBatch
+    _sent: TransactionBatch
+
+    def validate(self) -> None:
+        return None
+
+    def call(self) -> ClientCall[list[TransfersDone | BankError]]:
+        sent = self._sent.call()
+        return ClientCall(sent.method, sent.body, self._decode, write=True, features=sent.features)
+
+    def failed(self, error: BankError) -> list[TransfersDone | BankError]:
+        return [error]
+
+    def _decode(self, body: bytes) -> list[TransfersDone | BankError]:
+        done = decode_transactions_done(body, len(self._sent.transactions))
+        last = max(done.outcomes, key=lambda one: one.index)
+        statuses = bytes([ROW_ID_CONFLICT if one.reason is None else one.reason.status for one in done.outcomes])
+        details = dict(enumerate(map(_detail, done.outcomes)))
+        return [TransfersDone(last.index, last.time_ns, statuses, details, done.currencies)]
+
+
+def dated_batches(part: SubmitTransfers, days: Sequence[str], first_row: int) -> Iterator[DatedBatch]:
+    """Yield the requests for valid transfers and their value dates, which may be empty. Raises InvalidArgument."""
+    rows = [_transaction(part, row, day, first_row) for row, day in enumerate(days)]
+    dates = [date.fromisoformat(day) if day else None for day in days]
+    part, first = attrs.evolve(part, optional={**part.optional, "value_date": dates}), 0
+    for sent in gather(rows, BATCH_LEGS_MAX):
+        end = first + len(sent.transactions)
+        yield DatedBatch(TransferBatch(part.slice(first, end)), sent)
+        first = end
+
+
+def _transaction(part: SubmitTransfers, row: int, day: str, first_row: int) -> TransactionRow:
+    tx_id, source, target, amount, values = part.row(row)
+    try:
+        return transaction_row([legs.transfer(source, target, amount, **values)], tx_id, "", "", day, None)
+    except InvalidArgument as error:
+        raise in_row(error, first_row + row) from None
+
+
+def _detail(done: TransactionDone) -> RowDetail:
+    return RowDetail(
+        done.index, done.time_ns, done.available, done.differs, done.missing, done.repeated, done.reason, done.exceeded
+    )
 
 
 @attrs.frozen

@@ -3,7 +3,7 @@
 A transfer is a row in a few columns, which an index finds by its id. There is no object for each transfer, so the
 garbage collector has nothing to visit. With an id of 36 characters, a transfer takes 175 to 200 bytes of memory: 96 for
 the id, 32 for the row number, 20 to 40 for the dict, 8 for the list of ids, and 18 for the columns. In a sorted run
-(`sorted_runs`) it needs neither row number nor dict. An entry takes 24 more.
+(`SortedRuns`) it needs neither row number nor dict. An entry takes 24 more.
 
 Invariants
 - Rows are in the order in which the transfers were decided, and never change. Those before `first_row` are in history
@@ -39,7 +39,6 @@ from bankd.core.ledger.state.blocks import TransferRows
 from bankd.core.ledger.state.currencies import currency_of_leg
 from bankd.core.ledger.state.entry_runs import EntryRuns
 from bankd.core.ledger.state.read_back import NOTHING_READ, ReadBack
-from bankd.core.ledger.state.rows_by_hold import RowsByHold
 from bankd.core.ledger.state.sparse_column import SparseColumn
 from bankd.core.ledger.state.transfer_index import TransferIndex, add_some
 from bankd.types import (
@@ -69,6 +68,31 @@ WITH_AVAILABLE: Final = (
 
 _OK: Final = int(TransferStatus.COMMITTED_OK)
 _DECIDED: Final = {int(reason): (reason, reason.status) for reason in Reason}  # by status byte
+
+
+class RowsByHold:
+    """The index by hold id: which rows in memory have captured, released or expired a hold. Only `GetHold` asks.
+
+    History files have an index of their own.
+    """
+
+    def __init__(self) -> None:
+        self._rows: dict[str, tuple[int, ...]] = {}  # a tuple is the smallest, and a hold has at most 101 (K39)
+
+    def find(self, hold_id: str) -> tuple[int, ...]:
+        return self._rows.get(hold_id, ())
+
+    def add(self, rows: Iterable[tuple[int, str]]) -> None:
+        """Add rows that took effect, in order, each with the id of its hold."""
+        known = self._rows
+        for row, hold_id in rows:
+            known[hold_id] = (*known[hold_id], row) if hold_id in known else (row,)
+
+    def forget(self, hold_ids: Iterable[str]) -> None:
+        """Forget the oldest row of each of these holds."""
+        for hold_id in hold_ids:
+            if later := self._rows.pop(hold_id)[1:]:
+                self._rows[hold_id] = later
 
 
 @attrs.define(eq=False)

@@ -34,10 +34,10 @@ from bankd.simulator.reference.validity import broken_rule
 from bankd.simulator.world.clocks import MS
 from bankd.simulator.world.judges.consensus.commits import Commits
 from bankd.simulator.world.judges.consensus.elections import Elections
-from bankd.simulator.world.judges.read_times import ReadTimes
 from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord, Violation
 from bankd.simulator.world.judges.state.bank import Bank
 from bankd.simulator.world.judges.state.states import States
+from bankd.simulator.world.judges.times import ReadTimes
 from bankd.simulator.world.judges.waiting_calls import WaitingCall, WaitingCalls
 from bankd.simulator.world.plans.plan import Plan, Request, Submit
 from bankd.status import ClusterVersion, DigestReport, LeadershipMoved, MembershipReport

@@ -32,13 +32,12 @@ from bankd.simulator.world.judges.consensus.refills import Refills
 from bankd.simulator.world.judges.consensus.sent_messages import SentMessages
 from bankd.simulator.world.judges.expiries import Expiries
 from bankd.simulator.world.judges.progress import Progress
-from bankd.simulator.world.judges.read_times import ReadTimes
 from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord, Violation
 from bankd.simulator.world.judges.state.bank import Bank
 from bankd.simulator.world.judges.state.history_files import HistoryFiles
 from bankd.simulator.world.judges.state.snapshots import Snapshots
 from bankd.simulator.world.judges.state.states import States
-from bankd.simulator.world.judges.times import Times
+from bankd.simulator.world.judges.times import ReadTimes, Times
 from bankd.simulator.world.judges.versions import Versions
 from bankd.simulator.world.judges.waiting_calls import WaitingCalls
 from bankd.simulator.world.plans.plan import Fault, Plan, Request, Wipe
