@@ -24,7 +24,7 @@ def json_result(cls: _Class) -> _Class:
     This is a decorator because the base classes of a public class are part of the released interface.
     """
     methods: dict[str, object] = {
-        "to_dict": getattr(cls, "to_dict", _to_dict),
+        "to_dict": getattr(cls, "to_dict", fields_json),
         "keys": lambda self: self.to_dict().keys(),  # with `__getitem__`, this makes `dict(result)` work
         "__getitem__": lambda self, key: self.to_dict()[key],
         "__iter__": None,  # otherwise Python would iterate with `__getitem__`, and `for x in page` would raise KeyError
@@ -68,12 +68,19 @@ def _json_schema(cls: type, _schema: object, _handler: object) -> dict[str, Any]
     return {"type": "object", "title": cls.__name__}
 
 
-def _to_dict(self: Any) -> Json:
-    """Return the fields, ready for JSON: numbers as text, bytes in hexadecimal, and none whose value is None."""
-    return {name: _to_json(value) for name, value in attrs.asdict(self, recurse=False).items() if value is not None}
+def fields_json(result: Any, *unless_empty: str) -> Json:
+    """Return the fields, ready for JSON: numbers as text, bytes in hexadecimal, and none whose value is None.
+
+    The fields that are named are also left out if they are 0, False or empty.
+    """
+    fields = attrs.asdict(result, recurse=False)
+    shown = [name for name, value in fields.items() if value is not None and (value or name not in unless_empty)]
+    return {name: _to_json(fields[name]) for name in shown}
 
 
 def _to_json(value: object) -> object:
+    if hasattr(value, "to_dict"):
+        return value.to_dict()
     match value:
         case tuple() | list():
             return [_to_json(one) for one in value]
@@ -84,4 +91,4 @@ def _to_json(value: object) -> object:
         case int() if not isinstance(value, bool):
             return str(value)
         case _:
-            return value.to_dict() if hasattr(value, "to_dict") else value
+            return value

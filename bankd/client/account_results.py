@@ -19,7 +19,7 @@ from bankd.client.result_parts import (
 )
 from bankd.core.ledger.commands import available
 from bankd.core.velocity import LimitUse
-from bankd.json_result import Json, json_result
+from bankd.json_result import Json, fields_json, json_result
 from bankd.types import (
     NO_CEILING,
     NO_FLOOR,
@@ -175,8 +175,4 @@ class AccountsPage:
 
     def to_dict(self) -> Json:
         """Return the fields ready for JSON, in the shape of `bankctl -o json`."""
-        accounts = [account.to_dict() for account in self.accounts]
-        page = {"accounts": accounts, "more": self.more, "index": str(self.index), "age_ms": str(self.age_ms)}
-        holds_index = str(self.holds_index) if self.holds_index else None
-        rest = {"next_after": self.next_after or None, "holds_index": holds_index}
-        return without_none({**page, **rest, "provisional": self.provisional or None})
+        return fields_json(self, "next_after", "holds_index", "provisional")

@@ -35,7 +35,7 @@ from bankd.client.result_parts import (
 from bankd.core.columns import values_of
 from bankd.core.velocity import LimitUse
 from bankd.errors import BankError
-from bankd.json_result import Json, json_result
+from bankd.json_result import Json, fields_json, json_result
 from bankd.types import (
     LegKind,
     Reason,
@@ -230,13 +230,7 @@ class Change:
 
     def to_dict(self) -> Json:
         """Return the fields ready for JSON, in the shape of `bankctl -o json`."""
-        return without_none(
-            {
-                "position": self.position,
-                "account": None if self.account is None else self.account.to_dict(),
-                "transfer": None if self.transfer is None else self.transfer.to_dict(),
-            }
-        )
+        return fields_json(self)
 
 
 @json_result
@@ -273,15 +267,7 @@ class TransfersPage:
 
     def to_dict(self) -> Json:
         """Return the fields ready for JSON, in the shape of `bankctl -o json`."""
-        return without_none(
-            {
-                "transfers": [transfer.to_dict() for transfer in self.transfers],
-                "next_page_token": self.next_page_token,
-                "index": str(self.index),
-                "age_ms": str(self.age_ms),
-                "balance": None if self.balance is None else str(self.balance),
-            }
-        )
+        return fields_json(self)
 
 
 @json_result
@@ -301,10 +287,4 @@ class ChangesPage:
 
     def to_dict(self) -> Json:
         """Return the fields ready for JSON, in the shape of `bankctl -o json`."""
-        return {
-            "changes": [change.to_dict() for change in self.changes],
-            "position": self.position,
-            "more": self.more,
-            "index": str(self.index),
-            "age_ms": str(self.age_ms),
-        }
+        return fields_json(self)
