@@ -10,7 +10,7 @@ account that is opened in the meantime cannot get an amount with the wrong decim
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Protocol
 
-from bankctl.batch.amounts import Written, name_of
+from bankctl.batch.amounts import Written, is_sign_of, name_of
 from bankctl.batch.layout import BatchInvalid, Fault, words
 from bankctl.batch.payment import Payment
 from bankd.shell import shell_word
@@ -46,6 +46,20 @@ def set_currencies(payments: Sequence[Payment], accounts: Accounts, ledger: Curr
             row.amount, row.currency = amount_in(row, currency, has_decimals=has_decimals), currency
         except ValueError as error:
             faults.append(Fault(row.line, str(error)))
+    if faults:
+        raise BatchInvalid(faults)
+
+
+def check_shown_signs(payments: Sequence[Payment], signs: Mapping[int, str]) -> None:
+    """Raise BatchInvalid if the format of a cell shows another currency than the accounts have. `signs` are by line.
+
+    Many sheets show all money with a sign. So unlike a sign in CSV, it is no fault while the currency has no code.
+    """
+    faults = [
+        Fault(row.line, f"amount: the sheet shows {sign}, and the accounts have {code} (correct the row or its format)")
+        for row in (payments if signs else ())
+        if (sign := signs.get(row.line)) and (code := row.currency.code) and not is_sign_of(sign, code)
+    ]
     if faults:
         raise BatchInvalid(faults)
 

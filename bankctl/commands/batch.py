@@ -13,6 +13,7 @@ from typing import Unpack
 import attrs
 
 from bankctl.batch.computed_ids import HASHED, NAMES_BYTES_MAX, EitherPrefix, refuse_ignored_columns
+from bankctl.batch.currencies import check_shown_signs
 from bankctl.batch.guard.checks import Wishes, check
 from bankctl.batch.layout import BatchInvalid
 from bankctl.batch.payment import PAYMENTS, Payment
@@ -59,7 +60,9 @@ def batch(
         fuller = with_ignored(source)
         refuse_ignored_columns(payments, fuller, run, EitherPrefix(ledger, context.id_prefix))
         has_decimals = source.has_decimals
-        return make_plan(payments, source.content, run, ledger, has_decimals=has_decimals, id_prefix=context.id_prefix)
+        plan = make_plan(payments, source.content, run, ledger, has_decimals=has_decimals, id_prefix=context.id_prefix)
+        check_shown_signs(payments, source.shown_signs)
+        return plan
 
     try:
         payments = read_batch(source)

@@ -27,6 +27,8 @@ from bankctl.batch.layout import Cells, Layout, Naming, find_unknown_columns, ho
 
 SEPARATORS: Final = (",", ";", "\t", "|")
 TITLE_ROWS_MAX: Final = 50
+# As ids, the numbers of rows would pay a file again that was sent without them, and stop the next file.
+UNNAMED_ADVICE: Final = " (if it only numbers the rows, delete it; if it has the ids, call it tx_id)"
 _ROW_NUMBERS: Final = "unnamed:_0"  # pandas writes them first and without a name, and reads them under this one
 _LINE: Final = re.compile(r"[^\r\n]*(?:\r\n|\r|\n)|[^\r\n]+")
 _NUMBER: Final = re.compile(r"[0-9]+(?:[., ][0-9]{3})*(?:[.,][0-9]+)?")
@@ -199,7 +201,7 @@ def misplaced(line: int, cells: Sequence[str], header: Header, layout: Layout) -
         count = f"{len(cells)} field{'' if len(cells) == 1 else 's'}"
         return f"{count}, and {named[-1] + 1} columns{why_miscounted(cells, len(keys), header.separator)}"
     stray = [place for place, cell in enumerate(cells) if place not in named and not is_blank(cell)]
-    advice = " (if it has the ids, call it tx_id)" if "tx_id" in layout.columns and "tx_id" not in keys else ""
+    advice = UNNAMED_ADVICE if "tx_id" in layout.columns and "tx_id" not in keys else ""
     return f"column {stray[0] + 1} has no name, and holds {cells[stray[0]]!r}{advice}" if stray else None
 
 

@@ -7,7 +7,7 @@ Limits: a file has at most FILE_BYTES_MAX, also after that conversion.
 """
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final, TypeVar
 
 import attrs
@@ -43,6 +43,7 @@ class Source:
     code_page: str | None = None  # the encoding of a file that is not Unicode
     mark: str = ""  # the decimal mark
     units: str | None = None  # "major" or "minor". Otherwise CSV has major units, and JSON has minor units.
+    shown_signs: Mapping[int, str] = attrs.Factory(dict)  # the currency that a workbook shows in a line's amount
 
     @property
     def is_csv(self) -> bool:

@@ -19,6 +19,7 @@ import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, suppress
 from datetime import date, datetime
+from functools import lru_cache
 from io import BytesIO
 from itertools import chain, islice
 from typing import Any, Final
@@ -27,9 +28,11 @@ from zipfile import ZipFile
 import attrs
 from openpyxl.cell.read_only import ReadOnlyCell
 from openpyxl.reader.excel import ExcelReader
+from openpyxl.styles.numbers import is_builtin
 from openpyxl.utils import get_column_letter
 from openpyxl.worksheet._reader import FORMULA_TAG, WorkSheetParser
 
+from bankctl.batch.amounts import is_known_sign
 from bankctl.batch.layout import TOTAL_ADVICE, BatchInvalid, Fault, Layout, Naming, words
 from bankctl.batch.source.csv_file import TITLE_ROWS_MAX, Header, find_header
 from bankctl.batch.source.numbers import FLOAT_DIGITS_MAX, UNITS, exact_text, is_whole
@@ -46,6 +49,8 @@ AS_TEXT: Final = "format the column as text, and type the value again"
 
 _LINE_BREAK: Final = re.compile(r"[\r\n]+")
 _ZEROS: Final = re.compile(r"0+")  # the number format that shows 101 as 000101
+# The parts of a number format: a currency with its locale, text in quotes, what shows no text, and other characters.
+_FORMAT_PART: Final = re.compile(r'\[\$([^]-]*)[^]]*]|"([^"]*)"|\[[^]]*]|[_*].|([^\s\\0#?.,()+-])')
 _AWAITS_CALCULATION: Final = re.compile(rb"""fullCalcOnLoad=["'](?:1|true)""")
 _SUM_OF_COLUMN: Final = re.compile(r"(?:SUM\(|SUBTOTAL\([0-9]+, *)\$?([A-Z]+)\$?[0-9]+:\$?\1\$?[0-9]+\)", re.IGNORECASE)
 
@@ -82,7 +87,7 @@ def to_csv(source: Source, layout: Layout, sheet_name: str | None, warn: Callabl
         raise Unreadable(f"cannot be read as a workbook: {why:.200}", "save it as .xlsx or as CSV") from None
     if converter.has_whole_amounts and not (source.units or converter.shows_decimals):
         raise Unreadable("does not say what its amounts count, because none is shown with decimals", UNITS)
-    return attrs.evolve(source, content=content, form="csv", units=source.units or "major")
+    return attrs.evolve(source, content=content, form="csv", units=source.units or "major", shown_signs=converter.signs)
 
 
 def _load(content: bytes) -> Any:
@@ -175,6 +180,7 @@ class _Converter:
     def __init__(self, sheet: Any, source: Source, layout: Layout) -> None:
         self.has_whole_amounts = False  # other than 0
         self.shows_decimals = False
+        self.signs: dict[int, str] = {}  # of the currency that the format of an amount shows, by row
         self._parser = _Parser(sheet)
         self._naming = source.naming
         self._mark = source.mark or "."
@@ -228,6 +234,8 @@ class _Converter:
         if isinstance(value, str) and _LINE_BREAK.search(value := value.strip("\r\n")):
             raise ValueError("has a line break")
         if name in self._layout.amounts:
+            if not isinstance(value, str) and (sign := _sign_of(cell.number_format)):
+                self.signs[cell.row] = sign
             return self._amount(value, cell.number_format)
         if name == "value_date" and isinstance(value, date):
             return value.isoformat(" ") if isinstance(value, datetime) else value.isoformat()
@@ -258,6 +266,16 @@ class _Converter:
             if names and self._header_line < cells.min_row < cells.max_row:
                 advice = "split them, and write the value in each row"
                 self._faults.append(Fault(cells.min_row, f"{names[0]}: the cells {cells.coord} are merged ({advice})"))
+
+
+@lru_cache
+def _sign_of(number_format: str) -> str:
+    """Return the currency that the format of an amount shows, or "". Raises ValueError: it shows a percentage."""
+    shown = "".join(map("".join, _FORMAT_PART.findall(number_format.partition(";")[0]))).strip()
+    if "%" in shown:
+        raise ValueError("shows a percentage, which is not an amount")
+    # In a built-in format, $ stands for the currency of the computer that shows the sheet.
+    return shown if is_known_sign(shown) and not is_builtin(number_format) else ""
 
 
 def _digits(value: object, number_format: str) -> str:

@@ -63,6 +63,7 @@ def test_file_has_the_rows_and_the_ids_of_the_clean_one(ask, send, name, content
         ),
         ("from,to,amount\nacct1,acct2,1.00\nSum,,1.00\n", "", ":3: amount: is the total of the other"),
         ("from,to,amount\nacct1,a,1.00\nacct1,b,2.00\nacct1,Total,3.00\n", "", ":4: amount: is the total of the"),
+        (",from,to,amount\n0,acct1,acct2,1.00\n", "", "if it only numbers the rows, delete it"),
         ("from,to,amount\n", "--column to=payee", "a payment has no column payee"),
         ("from,to,amount\n", "--column to", "write it as Employee=to"),
         ("from,to,amount\n", "--column a=to --column A=from", "is given two meanings"),

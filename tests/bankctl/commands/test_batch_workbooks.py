@@ -13,6 +13,7 @@ from zipfile import ZIP_DEFLATED, ZipFile
 
 import pytest
 
+from bankd.client import SyncBankClient
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 
@@ -100,6 +101,7 @@ def test_cell_that_is_not_certain_sends_nothing(ask, server, write, column, valu
         (lambda sheet: sheet.merge_cells("E2:E3"), "-:2: tx_id: the cells E2:E3 are merged"),
         (lambda sheet: sheet.cell(3, 5, "#REF!"), "-:3: tx_id: cell E3 has the error #REF!"),
         (lambda sheet: setattr(sheet.cell(3, 5, 7), "number_format", '"P-"0'), "-:3: tx_id: cell E3 has the number 7"),
+        (lambda sheet: setattr(sheet["C3"], "number_format", "0.00%"), "-:3: amount: cell C3 shows a percentage"),
         (lambda sheet: sheet.append(["Total", None, 5.0]), "-:4: amount: is the total of the other rows"),
         (lambda sheet: sheet.cell(3, 9, "x"), "-:3: cell I3 has a value, and its column has no name"),
     ],
@@ -116,6 +118,29 @@ def test_whole_numbers_need_units_unless_the_sheet_shows_decimals(ask):
     assert "  0.02  " in ask("batch - --units minor", stdin=with_openpyxl(rows)).out
     formatted = with_openpyxl(rows, lambda sheet: setattr(sheet["C2"], "number_format", "#,##0.00"))
     assert "  2.00  " in ask("batch -", stdin=formatted).out
+
+
+@pytest.mark.parametrize(
+    ("number_format", "other"),
+    [
+        ("[$$-409]#,##0.00;[RED]\\-[$$-409]#,##0.00", "$"),
+        ('_-* #,##0.00\\ "CHF"_-', "CHF"),
+        ("#,##0.00\\ \\z\\ł", "zł"),
+        ("[Blue]£0.00", "£"),
+        ("#,##0.00\\ [$€-407]", None),
+        ("[$-409]0.00_$", None),
+        ('0.00 "net"', None),
+        ('"$"#,##0.00_);("$"#,##0.00)', None),
+    ],
+)
+def test_currency_in_the_format_of_an_amount_must_fit_the_accounts(ask, server, number_format, other):
+    book = with_openpyxl([HEADER, ROW], lambda sheet: setattr(sheet["C2"], "number_format", number_format))
+    assert ask("batch - --dry-run", stdin=book).exit is Exit.OK
+    with SyncBankClient(server.address) as bank:
+        bank.add_currency("EUR", exponent=2, default=True)
+    ran = ask("batch -", stdin=book)
+    assert ran.exit is (Exit.USAGE if other else Exit.OK)
+    assert not other or f"-:2: amount: the sheet shows {other}, and the accounts have EUR" in ran.err
 
 
 def test_other_sheets_are_named(ask):
