@@ -150,8 +150,8 @@ performance: $(STAMP)  ## measure the figures of docs/performance.md and bench/R
 	$(PY) -m bench.trial_balance $(FIGURES)
 	$(PY) -m bench.turnover $(FIGURES)
 	$(PY) -m bench.beside_release $(FIGURES)
-	$(PY) -m bench.bulk_loads --page docs/batch.md
-	$(PY) -m bench.lookalikes --page docs/batch.md
+	$(PY) -m bench.bulk_loads --page docs/bulk-loads.md
+	$(PY) -m bench.lookalikes --page docs/bulk-loads.md
 	$(PY) -m bench.parquet_export --page docs/parquet.md
 	$(PY) -m bench.seals --page docs/seals.md
 	$(PY) -m bench.several_clusters --page docs/several-clusters.md

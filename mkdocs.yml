@@ -64,6 +64,7 @@ nav:
       - Transactions: docs/transactions.md
       - Holds: docs/holds.md
       - Batches: docs/batch.md
+      - Bulk loads: docs/bulk-loads.md
       - History: docs/history.md
       - Parquet: docs/parquet.md
       - Reconcile: docs/reconcile.md

@@ -199,4 +199,4 @@ def test_results_go_into_a_table_of_each_library(use, client):
 
 @pytest.mark.long
 def test_examples_of_the_manual_print_what_their_comments_say(capsys):
-    run_checked(python_of((ROOT / "docs" / "batch.md").read_text()), {}, capsys)
+    run_checked(python_of((ROOT / "docs" / "bulk-loads.md").read_text()), {}, capsys)
