@@ -1,4 +1,4 @@
-# A node, a gateway and bankctl: docker build --tag bank-cluster .
+# A node, a gateway, the web server and bankctl: docker build --tag bank-cluster .
 # It has Debian's Python, which is built with link-time optimisation.
 # Package versions are not pinned: Debian deletes the old ones.
 FROM debian:trixie-slim AS python
@@ -14,7 +14,7 @@ COPY pyproject.toml README.md LICENSE /src/
 COPY bankd /src/bankd
 COPY bankctl /src/bankctl
 RUN python3 -m venv /opt/bank-cluster \
-    && /opt/bank-cluster/bin/pip install --no-cache-dir "/src[otel,parquet,tls]" \
+    && /opt/bank-cluster/bin/pip install --no-cache-dir "/src[otel,parquet,tls,web,xlsx]" \
     && /opt/bank-cluster/bin/pip uninstall --yes pip
 
 FROM python
@@ -27,7 +27,7 @@ RUN groupadd --gid 10001 bank \
 USER 10001:10001
 WORKDIR /var/lib/bank-cluster
 VOLUME /var/lib/bank-cluster
-EXPOSE 7401 7402 50051 50052
+EXPOSE 7401 7402 7480 50051 50052
 STOPSIGNAL SIGTERM
 HEALTHCHECK --start-period=10m CMD ["bankd", "healthcheck", "bankd.toml"]
 ENTRYPOINT ["bankd"]

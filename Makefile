@@ -155,6 +155,7 @@ performance: $(STAMP)  ## measure the figures of docs/performance.md and bench/R
 	$(PY) -m bench.parquet_export --page docs/parquet.md
 	$(PY) -m bench.seals --page docs/seals.md
 	$(PY) -m bench.several_clusters --page docs/several-clusters.md
+	$(PY) -m bench.web --page docs/web.md
 	$(PY) -m bench.time_shares $(FIGURES)
 	$(PY) -m bench.grpc_load $(FIGURES)
 	$(PY) -m bench --rounds 2 $(FIGURES)

@@ -69,6 +69,7 @@ nav:
       - Parquet: docs/parquet.md
       - Reconcile: docs/reconcile.md
       - Seals: docs/seals.md
+      - The web server: docs/web.md
       - gRPC: docs/grpc.md
       - Several clusters: docs/several-clusters.md
   - Operate:

@@ -1,4 +1,4 @@
-# Three nodes, a gateway, Prometheus and Grafana on one machine, to try them: docs/deploy.md.
+# Three nodes, a gateway, the web server, Prometheus and Grafana on one machine, to try them: docs/deploy.md.
 name: bank
 
 x-bank: &bank
@@ -67,6 +67,17 @@ services:
       BANKD_TLS__CERTIFICATE: certs/gateway.pem
       BANKD_TLS__KEY: certs/gateway.key
     ports: ["127.0.0.1:50052:50052"]
+
+  web: # for HTTPS it borrows the gateway's certificate, which names localhost
+    <<: *node
+    command:
+      - web
+      - bank://n1,n2,n3/main?ca=certs/ca.pem
+      - --listen=0.0.0.0:7480
+      - --tls-certificate=certs/gateway.pem
+      - --tls-key=certs/gateway.key
+    healthcheck: {test: ["CMD", "python3", "-c", "import socket; socket.create_connection(('127.0.0.1', 7480))"]}
+    ports: ["127.0.0.1:7480:7480"]
 
   prometheus:
     image: prom/prometheus:v3.5.0

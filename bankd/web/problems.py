@@ -60,4 +60,4 @@ def problem(error: BankError, status: int | None = None, more: Mapping[str, obje
     if status in REPEATABLE:
         headers["retry-after"] = str(max(ceil(error.refusal.retry_after_ms / 1000), 1))
     # In ASCII, because a message may repeat what the caller sent, even half of a surrogate pair.
-    return Response(f"{json.dumps(fields)}\n", status, headers, PROBLEM_JSON)
+    return Response(f"{json.dumps(fields, separators=(',', ':'))}\n", status, headers, PROBLEM_JSON)

@@ -12,7 +12,9 @@ import pytest
 import yaml
 
 from bankd.auth.roles import PAGES
-from bankd.cli import main
+from bankd.cli import COMMANDS, main
+from bankd.client.options import parse_url
+from bankd.commandline.parser import Parser
 from bankd.config import Role, load_config
 from bankd.gateway.serve import load_files
 from bankd.grpc_api.health import HealthService
@@ -157,3 +159,23 @@ def test_pod_has_the_configuration_of_its_node(tmp_path):
     assert pods["template"]["spec"]["terminationGracePeriodSeconds"] > config.limits.drain_timeout_s
     for probe in ("readinessProbe", "livenessProbe"):
         assert PAGES[container[probe]["httpGet"]["path"]] is None, "a probe has no token"
+
+
+def web_commands():
+    unit = (DEPLOY / "systemd" / "bankd-web.service").read_text().replace("\\\n", " ")
+    _, deployment = yaml.safe_load_all((DEPLOY / "kubernetes" / "web.yaml").read_text())
+    return {
+        "compose": COMPOSE["services"]["web"]["command"],
+        "kubernetes": deployment["spec"]["template"]["spec"]["containers"][0]["args"],
+        "systemd": re.search(r"^ExecStart=\S+/bankd (.*)", unit, re.MULTILINE)[1].split(),
+    }
+
+
+@pytest.mark.parametrize("words", web_commands().values(), ids=web_commands())
+def test_web_server_has_tls_on_both_sides_and_serves_no_bank_without_tokens(words):
+    command = COMMANDS[words[0]]
+    command.declare(parser := Parser(command))
+    options = parser.parse(words[1:])
+    assert parse_url(options.bank)["ca"].endswith("/ca.pem")
+    assert options.tls_certificate.removesuffix(".pem") == options.tls_key.removesuffix(".key")
+    assert not options.allow_remote_anonymous

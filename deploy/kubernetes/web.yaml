@@ -1,0 +1,59 @@
+# The web server, for the nodes of bank-cluster.yaml: docs/deploy.md.
+apiVersion: v1
+kind: Service
+metadata:
+  name: web
+  namespace: bank
+spec:
+  selector: {app: bank-cluster-web}
+  sessionAffinity: ClientIP # A sign-in to the console is valid only at the pod that made it.
+  ports:
+    - {name: https, port: 7480}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: web
+  namespace: bank
+spec:
+  replicas: 2
+  selector:
+    matchLabels: {app: bank-cluster-web}
+  template:
+    metadata:
+      labels: {app: bank-cluster-web}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: web
+          image: bank-cluster
+          args:
+            - web
+            - bank://bank.bank.svc/main?ca=/etc/bank-cluster/web/ca.pem
+            - --listen=0.0.0.0:7480
+            - --allow-host=web.bank.svc
+            - --tls-certificate=/etc/bank-cluster/web/web.pem
+            - --tls-key=/etc/bank-cluster/web/web.key
+          ports:
+            - {name: https, containerPort: 7480}
+          readinessProbe:
+            httpGet: {path: /v1/openapi.json, port: https, scheme: HTTPS}
+            timeoutSeconds: 5
+          resources:
+            requests: {cpu: 500m, memory: 256Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: web, mountPath: /etc/bank-cluster/web}
+      volumes:
+        - name: web # not the secret `certs`, which has the keys of the nodes
+          secret: {secretName: web, defaultMode: 0440}

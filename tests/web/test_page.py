@@ -1,0 +1,91 @@
+"""What docs/web.md shows is what happens."""
+
+import hmac
+import json
+import os
+import re
+import subprocess
+import sys
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from threading import Thread
+
+import pytest
+from fastapi.testclient import TestClient
+
+from tests.requirements import needs
+from tests.test_docs import ROOT, blocks
+from tests.web.server import serving, wait_until
+from tests.web.test_api import without_moments
+
+PAGE = ROOT / "docs" / "web.md"
+
+
+def python_with(word):
+    [code] = [code for code in blocks(PAGE, "python") if word in code]
+    return code
+
+
+class Receiver(BaseHTTPRequestHandler):
+    """It first answers with each of its server's `failures`."""
+
+    def do_POST(self):
+        body = self.rfile.read(int(self.headers["content-length"]))
+        status = self.server.failures.pop() if self.server.failures else 204
+        if status == 204 and self.headers["signature-sha256"] == hmac.new(b"s3cret", body, "sha256").hexdigest():
+            self.server.changes.append(json.loads(body))
+        self.answer(status)
+
+    def do_GET(self):
+        self.answer(204)
+
+    def answer(self, status):
+        self.send_response(status)
+        self.send_header("location", "/moved")
+        self.end_headers()
+
+
+@pytest.mark.long
+@pytest.mark.processes
+def test_the_commands_answer_as_shown_and_the_webhook_gets_each_change(tmp_path):
+    needs("curl")
+    (tmp_path / "my-bank").mkdir()
+    (tmp_path / "webhook.py").write_text(python_with("WEBHOOK"))
+    saved = tmp_path / "webhook.position"
+    with (
+        serving(tmp_path, tmp_path / "my-bank", "--allow-writes") as server,
+        ThreadingHTTPServer(("127.0.0.1", 0), Receiver) as receiver,
+    ):
+        calls = re.findall(r"^\$ (curl .*)\n(.*)", PAGE.read_text(), re.MULTILINE)
+        for line, shown in calls:
+            command = line.replace("localhost:7480", server.process.address)
+            printed = subprocess.run(command, shell=True, capture_output=True, text=True, check=True).stdout
+            assert without_moments(json.loads(printed) | {"title": ""}) == without_moments(
+                json.loads(shown) | {"title": ""}
+            )
+
+        def push_until(count):
+            command = [sys.executable, "webhook.py", server.url, f"http://127.0.0.1:{receiver.server_port}"]
+            with subprocess.Popen(command, cwd=tmp_path, env={**os.environ, "WEBHOOK_SECRET": "s3cret"}) as program:
+                try:
+                    wait_until(lambda: len(receiver.changes) >= count and saved.exists())
+                finally:
+                    program.kill()
+
+        receiver.changes, receiver.failures = [], [500, 302]
+        Thread(target=receiver.serve_forever, daemon=True).start()
+        try:
+            push_until(3)
+            server.call("/v1/reversals", "refund-7", {"original": "order-7"})
+            push_until(4)
+        finally:
+            receiver.shutdown()
+        assert receiver.changes == server.call("/v1/changes?after=0")[1]["changes"]
+
+
+def test_the_mounted_application_answers(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    names = {}
+    exec(python_with("app.mount"), names)
+    with TestClient(names["app"], "http://shop.example") as http:
+        assert http.get("/bank/v1/accounts").json()["accounts"] == []
+        http.portal.call(names["app"].routes[-1].app.state.clients.aclose)
