@@ -302,6 +302,17 @@ def test_the_history_is_selected_to_the_nanosecond_and_paged(api):
     assert ids(limit=2, page_token=api.get("transfers", limit=2)["next_page_token"]) == ["3"]
 
 
+def test_the_history_is_searched_by_prefix_labels_and_amount(api):
+    for amount in (1, 2, 3):
+        api.post("transfers", str(amount), {**PAYMENT, "amount": amount, "labels": {"odd": f"={amount % 2}"}})
+    for query, ids in (
+        ({"prefix": "sh", "amount_min": 2}, ["2", "3"]),
+        ({"labels": "odd==1", "amount_max": 2}, ["1"]),
+        ({"prefix": "x"}, []),
+    ):
+        assert [row["tx_id"] for row in api.get("transfers", **query)["transfers"]] == ids
+
+
 def test_a_statement_has_a_limit(api, monkeypatch):
     monkeypatch.setattr(operations, "STATEMENT_LINES_MAX", 1)
     for key, reason in (("1", None), ("2", "STATEMENT_TOO_LONG")):

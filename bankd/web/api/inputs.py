@@ -259,6 +259,7 @@ _TEXTS: Final = {"type": "string"}
 Time = Annotated[date | int, *_read(_time, "A day such as 2026-11-30, or a time in RFC 3339.", type="string")]
 Limit = Annotated[int, *_read(_whole, "The most rows of a page.", type="integer", minimum=1, maximum=1000)]
 Index = Annotated[int, *_read(_whole, "A log index, such as the `index` of the first page.", type="integer", minimum=1)]
+Units = Annotated[int, *_read(_amount, "Minor units.", type="integer", format="int64", minimum=0)]
 After = Annotated[str, _about("The `next_after` of the page before.")]
 Prefix = Annotated[str, _about("Only accounts whose ids begin with this text.")]
 LabelPairs = Annotated[dict[str, str], *_read(_labels, "KEY=VALUE. All must match.", type="array", items=_TEXTS)]
@@ -295,6 +296,10 @@ class TransfersQuery(NoQuery, total=False):
     text: Annotated[str, _about("A part of the memo or of the reference, in upper or lower case.")]
     reference: Annotated[str, _about("Exactly this reference.")]
     caller: Annotated[str, _about("The name of the caller that sent it.")]
+    prefix: Annotated[str, _about("From or to an account whose id begins with this text.")]
+    labels: LabelPairs
+    amount_min: Units
+    amount_max: Units
     value_date_min: Day
     value_date_max: Day
     newest_first: bool
