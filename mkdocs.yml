@@ -63,6 +63,7 @@ nav:
       - A marketplace: examples/marketplace/README.md
       - Transactions: docs/transactions.md
       - Holds: docs/holds.md
+      - Model your money: docs/books.md
       - Batches: docs/batch.md
       - Bulk loads: docs/bulk-loads.md
       - History: docs/history.md

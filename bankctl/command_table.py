@@ -361,7 +361,7 @@ GROUPS: Final = (
     Group(
         ("report",),
         "reports for accountants",
-        ("report turnover --month 2026-11", "report turnover --since 2026-01-01 --sum"),
+        ("report turnover --month 2026-11", "report income --month 2026-11 --chart chart.toml"),
     ),
     Group(("seal",), "proof that the history is unchanged", ("seal create november.seal", "seal check november.seal")),
     Group(("bench",), "measurements", ("bench run --duration 10s", "bench run --concurrency 8 --batch 1000 --verify")),

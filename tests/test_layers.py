@@ -121,6 +121,7 @@ MAY_IMPORT = {
         "wire",
     },
     "export": VALUES | {"client", "core.ledger", "os_files", "snapshot", "storage", "wire"},
+    "books": VALUES | {"client", "file_errors", "textfile", "wire.turnover"},
     "seal": VALUES | {"core.ledger", "export.sources", "file_errors", "storage.history", "textfile"},
     # The reference bank takes values and their texts from the ledger, but no rule and no calendar.
     "simulator.reference": frozenset({"core.ledger.commands", "core.ledger.queries", "types"})
@@ -163,6 +164,7 @@ MAY_IMPORT = {
     "__main__": frozenset({"cli", "commandline.output"}),
     "bankctl": VALUES
     | {
+        "books",
         "causes",
         "client",
         "cluster_view",

@@ -7,7 +7,7 @@ import attrs
 from bankctl.parsing.command_types import Argument, Command, Flag
 from bankctl.parsing.read_flags import FILE, FILE_FLAGS, MONTH, ORDERS, PREFIX, READ, TIMEZONE
 from bankctl.periods import parse_moment
-from bankctl.values import one_of, parse_count
+from bankctl.values import one_of, parse_code, parse_count
 
 BACKUP: Final = Flag("--backup", "read this backup, and no cluster", "FILE")
 REPORT_PERIOD: Final = (
@@ -19,6 +19,13 @@ REPORT_PERIOD: Final = (
     Flag("--at-index", "only what was recorded up to this log index", "INDEX", parse_count),
 )  # fmt: skip
 
+CHART: Final = Flag("--chart", "the chart of accounts, which says in which class each account stands", "FILE")
+ONE_CURRENCY: Final = Flag("--currency", "only this currency (default: a report for each currency)", "CODE", parse_code)
+
+CHART_ABOUT: Final = """\
+A chart is a TOML file. Below the line `[accounts]` it has a line for each class, such as `"Liabilities:Customers" = ["wallet:*", "gifts"]`. A class
+begins with Assets, Liabilities, Equity, Income or Expenses. A pattern is an id, or a prefix that ends with `*`, and the longest wins."""
+SEE_CHART: Final = "`bankctl report balance-sheet --help` says how to write a chart."
 TURNOVER_ABOUT: Final = """\
 Debits are what an account paid, and credits what it received. The figures agree with its statement. The totals of each currency follow the list: in a
 table, under "totals" in JSON, and on stderr with CSV or tab-separated text."""
@@ -32,6 +39,24 @@ SEAL_CHECK_ABOUT: Final = """\
 Computes the hashes again, and says which rows differ from the seal. The exit code is 8 if any differ, and otherwise 5 if a node could not be read."""
 
 BOOKS_COMMANDS: Final = (
+    Command(
+        ("report", "balance-sheet"), "show assets, liabilities and equity at the end of a month", "bankctl.commands.books.reports:balance_sheet",
+        ("report balance-sheet --month 2026-11 --chart chart.toml", "report balance-sheet --until 2027-01-01 --chart chart.toml -o csv"), (),
+        (CHART, *REPORT_PERIOD, ONE_CURRENCY, Flag("--compare", "also show the balances at the beginning of the period"), READ),
+        about=CHART_ABOUT, timeout_s=None,
+    ),
+    Command(
+        ("report", "income"), "show income and expenses of a month", "bankctl.commands.books.reports:income",
+        ("report income --month 2026-11 --chart chart.toml --compare", "report income --since 2026-01-01 --until 2027-01-01 --chart chart.toml"), (),
+        (CHART, *REPORT_PERIOD, ONE_CURRENCY, Flag("--compare", "also show the period before, with as many months or days"), READ),
+        about=SEE_CHART, timeout_s=None,
+    ),
+    Command(
+        ("report", "journal"), "print the change of each class on each day, for beancount", "bankctl.commands.books.reports:journal",
+        ("report journal --month 2026-11 --chart chart.toml", "report journal --since 2026-01-01 --until 2027-01-01 --chart chart.toml"), (),
+        (CHART, *REPORT_PERIOD, READ),
+        about=SEE_CHART, timeout_s=None, ignores=("--output", "--excel"),
+    ),
     Command(
         ("report", "turnover"), "list the debits and credits of each account in a month", "bankctl.commands.books.turnover:turnover",
         ("report turnover --month 2026-11 --prefix shop:", "report turnover --since 2026-01-01 --until 2027-01-01 -o csv"), (),

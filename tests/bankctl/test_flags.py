@@ -34,6 +34,7 @@ FILES = {
     "bank.csv": b"reference,amount,currency\nr1,1.00,\nr2,0.00,\n",
     "bank.txt": b"reference,amount\nr1,1.00\n",
     "euro.csv": b"reference,amount,currency\ncaf\xe9,1.00,EUR\n",
+    "chart.toml": b'[accounts]\n"Income:Sales" = ["bob"]\n"Liabilities:Customers" = ["*"]\n',
     "new.txt": b"account\neve\n",
     "names.csv": b"account\nZo\xeb\n",
 }
@@ -181,6 +182,23 @@ EFFECTS = {
     f"reconcile bank.csv {ANN} [--decimal-mark ,]": "as --decimal-mark says",
     f"reconcile bank.csv {ANN} [--units minor]": "not in minor units",
     f"reconcile euro.csv {ANN} --encoding cp1252 [--skip-other-currencies]": "needs a code",
+    **{
+        f"report {report} {line}": seen
+        for report in ("balance-sheet", "income", "journal")
+        for line, seen in {
+            "--month 2023-11 [--chart chart.toml]": "log index",
+            "--chart chart.toml [--month 2023-11]": "log index",
+            "--chart chart.toml --until 2023-12-01 [--since 2023-12-02]": "is before",
+            "--chart chart.toml --since 2023-10-01 [--until 2023-11-02|--until 2023-12-01]": "2023-11-01",
+            f"--chart chart.toml --month 2023-11 {TOKYO}": "Asia/Tokyo",
+            "--chart chart.toml --month 2023-11 [--by time]": "value date",
+            "--chart chart.toml --month 2023-11 [--at-index 1]": "index 1",
+        }.items()
+    },
+    "report balance-sheet --chart chart.toml --month 2023-11 [--currency JPY]": "in JPY",
+    "report income --chart chart.toml --month 2023-11 [--currency JPY]": "in JPY",
+    "report balance-sheet --chart chart.toml --month 2023-11 [--compare]": "2023-10-31",
+    "report income --chart chart.toml --month 2023-11 [--compare]": "2023-10",
     "seal create new.seal [--backup pay.csv]": "SNAPSHOT_DAMAGED",
     "seal create new.seal [--node n9]": "no node n9",
     "seal check empty.seal [--backup pay.csv]": "SNAPSHOT_DAMAGED",
@@ -243,6 +261,7 @@ EFFECTS = {
                 "currency list",
                 "period list",
                 "report turnover --month 2023-11",
+                *(f"report {one} --month 2023-11 --chart chart.toml" for one in ("balance-sheet", "income", "journal")),
                 "hold list",
                 "hold show h1",
             ),
@@ -273,6 +292,7 @@ PLAIN = [
     *("hold create ann bob 1", "hold capture h1", "hold release h1", "hold release-all shop --yes"),
     *("hold list", "hold show h1"),
     *("reverse first", "status first", "batch pay.csv"),
+    *(f"report {report} --month 2023-11 --chart chart.toml" for report in ("balance-sheet", "income", "journal")),
     *("report turnover --month 2023-11", f"reconcile bank.csv {ANN}", "seal create new.seal", "seal check empty.seal"),
     *("cluster status", "cluster members", "cluster health"),
     *("cluster top --count 1", "cluster transfer-leader", "cluster upgrade", "cluster add-node n4"),

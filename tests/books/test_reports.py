@@ -1,8 +1,13 @@
 """Reports agree with DuckDB on the export, beancount accepts the journal, and the page shows what is printed."""
 
+import csv
+import re
+import subprocess
+import sys
 from collections import Counter
 from datetime import date
 from decimal import Decimal
+from pathlib import Path
 
 import pytest
 from beancount import loader
@@ -12,9 +17,13 @@ from bankd.books import Chart, UnmappedWarning, balance_sheet, income_statement,
 from bankd.books.beancount import account_names, journal_text
 from bankd.books.reports import make_balance_sheet
 from bankd.client import NO_FLOOR, legs
+from bankd.errors import Exit
 from bankd.types import DEFAULT_CURRENCY
+from tests.bankctl.harness import bankctl
 from tests.export.test_turnover import RandomBooks, day, questions, served
+from tests.manual.examples import ROOT, python_of, run_checked
 
+PAGE = (ROOT / "docs" / "books.md").read_text()
 AWKWARD = 'Assets:bank "Zürich" \\ 7%'
 CLASSES = {
     AWKWARD: ["ext", "yen:a"],
@@ -104,6 +113,21 @@ def totals_of_beancount(text):
     return {code: {name: one for name, one in amounts.items() if one} for code, amounts in totals.items()}
 
 
+def test_bean_check_accepts_a_journal_of_two_years_and_notices_one_wrong_cent(tmp_path):
+    chart, file = tmp_path / "chart.toml", tmp_path / "books.beancount"
+    chart.write_text("[accounts]\n" + "".join(f"'{name}' = {patterns}\n" for name, patterns in CLASSES.items()))
+    with RandomBooks(3, file_rows=16, rows_of_entry=3).nodes() as [server]:
+        period = ("--since", "2025-11-10", "--until", "2027-11-10", "--endpoints", server.address)
+        ran = bankctl("report", "journal", "--chart", str(chart), *period)
+    assert (ran.exit, "no class for big:b " in ran.err) == (Exit.OK, True), ran.err
+    assert {"2026-11-11", "2027-11-10"} == set(re.findall(r"^(\S+) balance", ran.out, re.MULTILINE))
+    file.write_text(ran.out)
+    checked = subprocess.run([Path(sys.executable).with_name("bean-check"), file], capture_output=True, text=True)
+    assert (checked.returncode, checked.stdout + checked.stderr) == (0, "")
+    wrong = re.sub(r"(\S+)(?= ~ 0 NO-CODE)", lambda found: str(Decimal(found[1]) + Decimal("0.01")), ran.out, count=1)
+    assert "Balance failed" in loader.load_string(wrong)[1][0].message
+
+
 def test_names_that_beancount_would_refuse_or_confuse_are_adapted():
     classes = ["Assets", "Assets:Other", "Income:a b", "Income:A-b", "Income:€", "Equity:Unmapped"]
     assert [*account_names(classes).values()] == [
@@ -179,3 +203,28 @@ async def test_async_client_gets_the_same_reports(async_bank):
     assert (await income_statement(async_bank, CHART, "2026-11")).total("Income:Fees") == 5
     assert (await balance_sheet(async_bank, CHART, "2026-11")).to_dict()["headings"] == ["2026-11-30"]
     assert "Income:Fees" in await journal(async_bank, CHART, "2026-11")
+
+
+def test_page_shows_what_its_programs_and_commands_print(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    Path("chart.toml").write_text(re.search(r"```toml\n(.*?)```", PAGE, re.DOTALL)[1])
+    run_checked(python_of(PAGE), {}, capsys)
+    shown = re.findall(r"```sh\nbankctl (report [^\n]*)\n```\n\n```text\n(.*?)```", PAGE, re.DOTALL)
+    assert len(shown) == 2
+    for command, text in shown:
+        assert re.sub(r"index \d+", "", bankctl(*command.split()).out) == re.sub(r"index \d+", "", text)
+
+
+def test_bankctl_prints_each_currency_on_its_own_as_csv_and_json(tmp_path):
+    chart = tmp_path / "chart.toml"
+    chart.write_text('[accounts]\n"Income:=Fees" = ["w:*", "yen:b"]\n"Assets:Rest" = ["*"]\n')
+    with RandomBooks(1, file_rows=0, rows_of_entry=3).nodes() as [server]:
+        command = ("report", "income", "--month", "2026-11", "--chart", str(chart), "--endpoints", server.address)
+        rows, found = list(csv.DictReader(bankctl(*command, "-o", "csv").lines)), bankctl(*command, "-o", "json").json
+        only_yen, unknown = bankctl(*command, "--currency", "JPY"), bankctl(*command, "--currency", "CHF")
+    fees = [(row["title"], row["currency"], Decimal(row["amount"])) for row in rows if row["kind"] == "class"]
+    cents, yen = [int(line["amount"]) for line in found["lines"] if line["kind"] == "class"]
+    assert fees == [("'=Fees", "", Decimal(cents).scaleb(-2)), ("'=Fees", "JPY", yen)]
+    assert (found["timezone"], found["by"], int(found["index"]) > 60) == ("UTC", "value-date", True)
+    assert re.findall("^Income statement.*", only_yen.out, re.MULTILINE) == ["Income statement in JPY"]
+    assert (unknown.exit, "no currency 'CHF'" in unknown.err) == (Exit.USAGE, True)

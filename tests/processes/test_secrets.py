@@ -62,6 +62,11 @@ cluster remove-node n1 --yes
 snapshot trigger
 snapshot save {folder}/bank.snap --force
 snapshot show {folder}/bank.snap
+report turnover --month 2026-01
+report balance-sheet --month 2026-01 --chart chart.toml
+report income --month 2026-01 --chart chart.toml
+report journal --month 2026-01 --chart chart.toml
+reconcile - --format csv --account a --month 2026-01
 seal create {folder}/bank.seal
 seal check {folder}/bank.seal
 audit
@@ -79,6 +84,7 @@ def cluster(tmp_path, monkeypatch):
     main(["cert", "ca", "local"])
     main(["cert", "node", "n1", "--host", "127.0.0.1"])
     (tmp_path / "tokens.toml").write_text(f'[admin]\nrole = "admin"\ntoken = "{hash_token(TOKEN)}"\n')
+    (tmp_path / "chart.toml").write_text('[accounts]\n"Assets" = ["*"]\n')
     certs = tmp_path / "certs"
     settings = {
         "listen": f'http = "127.0.0.1:{free_ports(1)[0]}"',

@@ -33,6 +33,9 @@ def for_people(time_ns: int, zone: tzinfo) -> str:
 
 
 def period_in_words(span: Period, by: str) -> str:
+    if span.since_ns == span.until_ns:
+        end = span.first_day if by == "value-date" else for_people(span.since_ns, span.zone)
+        return f"by {'value date' if by == 'value-date' else 'record time'} right before {end} ({span.zone})"
     if by == "value-date":
         end = "on" if span.until_ns is None else f"to {span.last_day}"
         return f"by value date from {span.first_day} {end} ({span.zone})"

@@ -89,10 +89,10 @@ def total_in_words(row: Row) -> str:
     return GAP.join(["total", *named_values((*FIGURES, Column("accounts", INT)), row)])
 
 
-def head_of(context: CommandContext, span: Period, found: Turnover) -> Record | None:
+def head_of(context: CommandContext, span: Period, found: Turnover, title: str = "turnover") -> Record | None:
     """Return what names the period and the log index, or print it as a note where the format has no head."""
     state = "closed" if found.closed else f"repeat with --at-index {found.index}"
-    text = f"turnover {period_in_words(span, found.by)}{GAP}as of index {found.index} ({state})"
+    text = f"{title} {period_in_words(span, found.by)}{GAP}as of index {found.index} ({state})"
     if context.printer.has_fixed_columns or context.printer.format is Format.TABLE:
         context.printer.note(text)
         return None

@@ -1,0 +1,175 @@
+"""`report balance-sheet`, `report income` and `report journal`: the books by the classes of a chart (bankd/books)."""
+
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from datetime import datetime, tzinfo
+from typing import Any, Final, Literal
+
+import attrs
+
+from bankctl.command_context import HISTORY_S, CommandContext
+from bankctl.commands.books.period import check_whole_days, period_of_flags
+from bankctl.commands.books.turnover import CURRENCY, head_of
+from bankctl.errors import usage
+from bankctl.printing.columns import MONEY, SMALL_INT, TEXT, WORD, Column, Row
+from bankctl.printing.output import Format, Listing, visible_lines
+from bankctl.printing.table import width
+from bankd.books.beancount import journal_text
+from bankd.books.chart import Chart, ChartInvalid
+from bankd.books.reading import PeriodOptions, read_balance_sheet, read_days, read_income_statement
+from bankd.books.reports import Report, ReportLine, unmapped_warning
+from bankd.client import Turnover
+from bankd.client.drivers.base import run_blocking
+from bankd.client.statements import Period
+from bankd.errors import Exit
+from bankd.types import ReadMode
+from bankd.units import format_money
+
+LINES: Final = (
+    *(Column("kind", WORD), Column("name", TEXT), Column("title", TEXT), Column("depth", SMALL_INT)),
+    *(Column("amount", MONEY), Column("previous", MONEY), *CURRENCY),
+)
+By = Literal["time", "value-date"]
+ReadReport = Callable[..., Coroutine[Any, Any, Report]]
+
+
+@attrs.frozen(kw_only=True)
+class Flags:
+    """What all three commands are given."""
+
+    chart: str | None
+    month: datetime | None
+    since: datetime | None
+    until: datetime | None
+    timezone: tzinfo
+    by: By
+    at_index: int | None
+    read: ReadMode
+
+    def period(self, report: str) -> Period:
+        return period_of_flags(report, self.month, self.since, self.until, self.timezone, self.by)
+
+    def options(self, context: CommandContext, span: Period) -> PeriodOptions:
+        return PeriodOptions(
+            since=span.since_ns,
+            until=span.until_ns,
+            timezone=self.timezone,
+            by=self.by,
+            at_index=self.at_index,
+            read=self.read,
+            timeout_s=context.left_s() or HISTORY_S,
+        )
+
+    def load_chart(self) -> Chart:
+        if self.chart is None:
+            raise usage(
+                "this report needs a chart of accounts",
+                "add --chart FILE; bankctl report balance-sheet --help says how to write one",
+            )
+        try:
+            return Chart.load(self.chart)
+        except ChartInvalid as error:
+            raise usage(str(error), "") from None
+
+
+def balance_sheet(context: CommandContext, *, currency: str | None, compare: bool, **given: Any) -> Exit:
+    flags = Flags(**given)
+    if flags.month is None and flags.since is None:
+        if flags.until is None or compare:
+            what = "--compare needs a period" if compare else "a balance sheet needs its day"
+            raise usage(what, "add --month 2026-11, or --since and --until" if compare else "add --month or --until")
+        flags = attrs.evolve(flags, since=flags.until)
+    return _report(context, read_balance_sheet, flags, flags.period("a balance sheet"), currency, compare)
+
+
+def income(context: CommandContext, *, currency: str | None, compare: bool, **given: Any) -> Exit:
+    flags = Flags(**given)
+    return _report(context, read_income_statement, flags, flags.period("an income statement"), currency, compare)
+
+
+def journal(context: CommandContext, **given: Any) -> Exit:
+    flags = Flags(**given)
+    span, chart = flags.period("a journal"), flags.load_chart()
+    check_whole_days(span, "give --since and --until as days, such as 2026-11-01")
+    if span.until_ns in (None, span.since_ns):
+        raise usage("a journal needs a period of at least one day", "add a later --until, or give --month")
+    parts = run_blocking(read_days(context.bank, chart, None, **flags.options(context, span)))
+    context.printer.raw(journal_text(chart, parts))
+    _warn(context, parts[-1])
+    return Exit.OK
+
+
+def _report(
+    context: CommandContext, read: ReadReport, flags: Flags, span: Period, currency: str | None, compare: bool
+) -> Exit:
+    """Without `currency`, print a report for each currency that has a figure. All are of one log index."""
+    chart = flags.load_chart()
+
+    def ask(code: str, at_index: int | None) -> Report:
+        options = attrs.evolve(flags, at_index=at_index).options(context, span)
+        try:
+            return run_blocking(read(context.bank, chart, None, currency=code, compare=compare, **options))
+        except ValueError as error:
+            raise usage(str(error)) from None
+
+    first = ask(currency or "", flags.at_index)
+    others = [] if currency else [line.currency for line in first.turnover.totals]
+    reports = [first, *(ask(code, first.turnover.index) for code in others if code != first.currency.code)]
+    reports = [report for report in reports if any(line.amount or line.previous for line in report.lines)] or [first]
+    if context.printer.format in (Format.TEXT, Format.TABLE):
+        context.printer.raw(visible_lines("\n".join(_as_text(report) for report in reports)))
+    else:
+        rows = [_row(report, line) for report in reports for line in report.lines]
+        head = head_of(context, span, first.turnover, first.title.lower())
+        context.printer.listing(Listing("lines", LINES, rows, head=head))
+    _warn(context, first.turnover)
+    return Exit.OK
+
+
+def _warn(context: CommandContext, turnover: Turnover) -> None:
+    if sentence := unmapped_warning(turnover):
+        context.printer.warn(sentence)
+    if turnover.provisional:
+        context.printer.warn("this period is not over, and more transfers may follow")
+
+
+def _row(report: Report, line: ReportLine) -> Row:
+    return {**attrs.asdict(line), "currency": report.currency.code, "exponent": report.currency.exponent}
+
+
+def _as_text(report: Report) -> str:
+    """Lay a report out as accountants print it: indented classes, a rule above each total, two below the result."""
+    headings, turnover = report.headings, report.turnover
+    cells = [[_amount(one, report) for one in (line.amount, line.previous)[: len(headings)]] for line in report.lines]
+    titles = ["  " * line.depth + line.title for line in report.lines]
+    left = max(map(width, titles)) + 2
+    right = max(len(cell) for row in (headings, *cells) for cell in row) + 1
+
+    def row(title: str, figures: Sequence[str]) -> str:
+        return (title + " " * (left - width(title)) + "".join(f"  {one:>{right}}" for one in figures)).rstrip() + "\n"
+
+    def rows() -> Iterator[str]:
+        result = next(line for line in reversed(report.lines) if line.kind == "total")
+        for number, (line, title, figures) in enumerate(zip(report.lines, titles, cells, strict=True)):
+            above = report.lines[number - 1]
+            if number and line.depth == above.depth == 0 and line.name != above.name:  # a section has ended
+                yield "\n"
+            elif line.kind == "total":
+                yield row("", ["-" * right] * len(figures))
+            yield row(title, figures)
+            if line is result:
+                yield row("", ["=" * right] * len(figures))
+
+    state = ", closed" if turnover.closed else ""
+    basis = f"by {'value date' if turnover.by == 'value-date' else 'record time'} in {turnover.timezone}"
+    head = f"{report.title}{f' in {report.currency.code}' if report.currency.code else ''}\n"
+    head += f"{basis}, at log index {turnover.index}{state}\n\n"
+    return head + row("", [f"{heading} " for heading in headings]) + "".join(rows())
+
+
+def _amount(minor_units: int | None, report: Report) -> str:
+    """Thousands are separated, and an amount below 0 stands in parentheses."""
+    if minor_units is None:
+        return ""
+    whole, point, fraction = format_money(abs(minor_units), report.currency.exponent).partition(".")
+    number = f"{int(whole):,}{point}{fraction}"
+    return f"({number})" if minor_units < 0 else f"{number} "
