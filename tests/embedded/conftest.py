@@ -20,12 +20,14 @@ def _with_history(tmp_path_factory):
     with open_bank(folder := tmp_path_factory.mktemp("with_history"), timeout_s=60) as bank:
         bank.create_account("ann", initial_balance=100)
         bank.create_account("bob")
-        bank.transfer_columns(["ann"] * FILE_ROWS, ["bob"] * FILE_ROWS, [10**6] * FILE_ROWS)
+        bank.create_account("rich", initial_balance=FILE_ROWS)
+        bank.create_account("shop")
+        bank.transfer_columns(["rich"] * FILE_ROWS, ["shop"] * FILE_ROWS, [1] * FILE_ROWS)
         bank.cluster.snapshot()
     return folder
 
 
 @pytest.fixture
 def folder_with_history(_with_history, tmp_path):
-    """The same with one history file, of refused transfers. It takes seconds to make."""
+    """The same with one history file, of transfers between two other accounts. It takes seconds to make."""
     return shutil.copytree(_with_history, tmp_path / "with_history")

@@ -40,6 +40,7 @@ def application(environ, respond):
 def gunicorn(directory, *flags):
     """Yield the master and its port. Requests wait in the backlog of the socket until a worker accepts them."""
     (directory / "shop.py").write_text(APPLICATION)
+    (directory / "gunicorn.conf.py").write_text("import bankd.embedded.shared")  # This saves each new worker a second.
     with socket.create_server(("127.0.0.1", 0)) as listening:
         command = [sys.executable, "-m", "gunicorn", "shop", "--workers=4", f"--bind=fd://{listening.fileno()}", *flags]
         environ = os.environ | {"HOME": str(directory), "XDG_RUNTIME_DIR": str(directory)}  # for its control socket
