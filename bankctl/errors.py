@@ -124,6 +124,7 @@ HINTS_BY_REASON: Final[Mapping[str, str]] = {
     "CHANGE_IN_PROGRESS": "wait for it; if it does not end, bankctl cluster status shows which node is missing",
     "CLUSTER_VERSION_TOO_LOW": "leave it out, or have an operator upgrade the cluster",
     "DISK_FULL": "nothing was changed; make room there, or let another lead: bankctl cluster transfer-leader",
+    "FOLDER_IS_SHARED": "nothing was changed",
     "FORMER_MEMBER": "stop the node, empty its data directory, and start it again",
     "HISTORY_DAMAGED": "nothing was changed; try again, or see bankctl cluster health: it names the file, to copy from a backup if no node has it",  # noqa: E501
     "LEADERSHIP_NOT_MOVED": "nothing was changed; bankctl cluster status shows which nodes can lead",

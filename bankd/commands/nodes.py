@@ -17,7 +17,7 @@ from bankd.commands.options import (
     warn_of_unused_overrides,
 )
 from bankd.config import Role
-from bankd.errors import CertificateUnusable, ConfigInvalid, Exit
+from bankd.errors import CertificateUnusable, ConfigInvalid, DataDirLocked, Exit
 
 
 def declare_serve(parser: Parser) -> None:
@@ -51,7 +51,12 @@ def serve(options: argparse.Namespace) -> int:
 
         require_shareable(config)
         serve_node = partial(serve_shared, serve_node)
-    return node_serve.run(config, serve_node, reload_log=partial(reload_logging, lambda: load_node(options).log))
+    try:
+        return node_serve.run(config, serve_node, reload_log=partial(reload_logging, lambda: load_node(options).log))
+    except DataDirLocked as locked:
+        from bankd.embedded.server import with_advice_to_share
+
+        raise locked if options.shared else with_advice_to_share(locked, Path(config.node.data_dir)) from None
 
 
 SERVE: Final = Command(

@@ -111,7 +111,9 @@ class FolderDisk(OsDisk):
             return forks.close_in_children(super()._open(path, flags))
 
 
-def guest_environment(disk: Disk, pairs: PairListener, *, listens: bool, clock_ns: Callable[[], int]) -> Environment:
+def guest_environment(
+    disk: Disk, pairs: PairListener, *, listens: bool, is_shared: bool, clock_ns: Callable[[], int]
+) -> Environment:
     """Return the environment for one run of trio. With `listens`, the node also has its port."""
     system = system_environment()
     return attrs.evolve(
@@ -122,8 +124,8 @@ def guest_environment(disk: Disk, pairs: PairListener, *, listens: bool, clock_n
         read_disk=_read_bank_of_one_node,
         read_supplies=partial(_read_supplies, disk),
         wall_ns=clock_ns,
-        # The limit says how many clients the node admits. Without a port there are only the program's own.
-        open_files_max=_open_files_max if listens else lambda: FILES_WANTED,
+        # The limit says how many clients the node admits. Without a port or a socket they are the program's own.
+        open_files_max=_open_files_max if listens or is_shared else lambda: FILES_WANTED,
         owns_process=False,
         service_manager=ServiceManager(),
     )

@@ -136,7 +136,7 @@ def also_listening(environment: Environment, listener: FolderListener) -> Enviro
         listener.listen()
         return [*others, listener]
 
-    return attrs.evolve(environment, listen=listen)
+    return attrs.evolve(environment, listen=listen, is_shared=True)
 
 
 def _is_at(path: Path, file: os.stat_result | None) -> bool:

@@ -9,6 +9,7 @@ and no other process competes with the server for the folder's lock. The kernel 
 
 import os
 import pwd
+import tempfile
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -16,10 +17,11 @@ from typing import Final
 from bankd.embedded import forks
 from bankd.embedded.environment import FolderDisk
 from bankd.errors import DataDirForeign, DataDirLocked, DataDirUnusable, DiskFailed
+from bankd.file_errors import explain
 from bankd.os_files import lock_file
 from bankd.shell import shell_word
 from bankd.storage.files.disk import OsDisk
-from bankd.storage.files.file_names import LOCK, META, SERVER
+from bankd.storage.files.file_names import LOCK, META, SERVER, WAL
 from bankd.storage.files.identity import Identity
 from bankd.storage.files.lock import OsLock
 from bankd.storage.install_data_dir import read_identity
@@ -31,10 +33,41 @@ class NotOwner(DataDirUnusable):
     """This process may not host the folder, because it belongs to another user."""
 
 
+class KnownBank:
+    """The bank that a process has opened. Raises NodeError if the folder holds none.
+
+    A copy of the folder has the same identity, but may lack acknowledged writes. It differs in the inode of its log's
+    directory. That directory stays open until `close`, so that the kernel cannot give its inode to a copy.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        self.identity = _identity_in(folder)
+        self._folder = folder
+        try:
+            self._descriptor = os.open(folder / WAL, os.O_RDONLY)
+            self._log = os.fstat(self._descriptor)
+        except OSError as error:
+            raise DataDirUnusable(f"{folder / WAL} cannot be opened: {explain(error)}") from error
+
+    def require_in_place(self) -> None:
+        """Raise NodeError unless the folder still holds this bank, and not a copy of it."""
+        if _identity_in(self._folder).directory_id == self.identity.directory_id:
+            with suppress(OSError):
+                if os.path.samestat((self._folder / WAL).stat(), self._log):
+                    return
+        raise bank_is_gone(self._folder)
+
+    def close(self) -> None:
+        """Calling this again does nothing."""
+        descriptor, self._descriptor = self._descriptor, -1
+        if descriptor >= 0:
+            os.close(descriptor)
+
+
 class HostDisk(FolderDisk):
     """The disk of a process that tries to host. For a takeover, `known` is the bank that it has used."""
 
-    def __init__(self, known: Identity | None) -> None:
+    def __init__(self, known: KnownBank | None) -> None:
         super().__init__()
         self._known = known
         self.has_locked = False
@@ -46,7 +79,7 @@ class HostDisk(FolderDisk):
           DataDirLocked, NotOwner: another process has to host.
           NodeError: the folder cannot be used, or no longer holds the known bank.
         """
-        self._require_known(directory)  # Taking the lock would create a missing folder.
+        self._require_known()  # Taking the lock would create a missing folder.
         require_owner(directory)
         if is_claimed(directory):
             raise without_socket(directory, SERVER)
@@ -55,19 +88,19 @@ class HostDisk(FolderDisk):
         except DataDirLocked:
             raise without_socket(directory, LOCK) from None
         try:
-            self._require_known(directory)
+            self._require_known()
         except BaseException:
             lock.close()
             raise
         self.has_locked = True
         return lock
 
-    def _require_known(self, folder: Path) -> None:
-        if self._known is not None and identity_in(folder).directory_id != self._known.directory_id:
-            raise bank_is_gone(folder)
+    def _require_known(self) -> None:
+        if self._known is not None:
+            self._known.require_in_place()
 
 
-def identity_in(folder: Path) -> Identity:
+def _identity_in(folder: Path) -> Identity:
     """Return which bank a folder holds. Raises NodeError if it holds none, or cannot be read."""
     try:
         identity = read_identity(OsDisk(), folder) if os.path.isdir(folder) else None
@@ -80,7 +113,7 @@ def identity_in(folder: Path) -> Identity:
 
 def require_owner(folder: Path) -> None:
     """Raise NotOwner if this process would create files that the folder's owner cannot open."""
-    if (owner := _owner_of(folder)) not in (None, os.geteuid()):
+    if (owner := _owner_of(folder)) not in (None, os.geteuid()) and owner != _owner_of_new_files(folder):
         raise NotOwner(
             f"the bank in {folder} belongs to the user {_user_name(owner)}, and only that user may run it "
             "(run this program as that user; root can also connect while the owner has it open with shared=True)"
@@ -94,6 +127,13 @@ def _owner_of(folder: Path) -> int | None:
     with suppress(OSError):
         owner = folder.stat().st_uid
         return None if owner == ROOT and os.access(folder, os.W_OK, effective_ids=True) else owner
+    return None
+
+
+def _owner_of_new_files(folder: Path) -> int | None:
+    """Some file systems give all files one owner, such as the shared folders of a virtual machine."""
+    with suppress(OSError), tempfile.TemporaryFile(prefix=".", dir=folder) as file:
+        return os.fstat(file.fileno()).st_uid
     return None
 
 

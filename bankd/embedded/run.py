@@ -175,7 +175,9 @@ class Run:
             if self.is_stopped:
                 return
         disk = MemoryDisk() if self._folder is None else self._host or FolderDisk()
-        environment = guest_environment(disk, self.listener, listens=self._listens, clock_ns=self._clock_ns)
+        environment = guest_environment(
+            disk, self.listener, listens=self._listens, is_shared=self._host is not None, clock_ns=self._clock_ns
+        )
         with ExitStack() as stack:
             if self._folder is not None and self._host is not None:
                 listener = FolderListener(self._folder, self._ready, partial(self._hand_over_if_claimed, self._folder))

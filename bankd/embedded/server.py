@@ -26,9 +26,10 @@ from bankd.file_errors import explain
 from bankd.node.driver.node import Node
 from bankd.node.io.environment import Environment
 from bankd.os_files import lock_file
+from bankd.shell import shell_word
 from bankd.snapshot.start import Opened
 from bankd.storage.files.disk import OsDisk
-from bankd.storage.files.file_names import LOCK, SERVER
+from bankd.storage.files.file_names import LOCK, SERVER, SOCKET
 from bankd.storage.files.lock import OsLock
 
 log = logging.getLogger("bankd.embedded")
@@ -46,6 +47,14 @@ def require_shareable(config: Config) -> None:
     if keys := [key for key, value in (given | {"cluster.join": config.cluster.join}).items() if value]:
         advice = "leave out --shared, and open the bank by its URL"
         raise ConfigInvalid([f"{key}: --shared is for a single node without tokens or TLS ({advice})" for key in keys])
+
+
+def with_advice_to_share(locked: DataDirLocked, folder: Path) -> DataDirLocked:
+    """Return the error of a server without --shared, which names that flag if the folder has a host."""
+    if not os.path.exists(folder / SOCKET):
+        return locked
+    command = f"bankd serve {shell_word(folder)} --shared"
+    return DataDirLocked(f"{locked} (programs share this folder: `{command}` takes it over)")
 
 
 async def serve_shared(

@@ -5,8 +5,10 @@ The *host* is the process that holds the folder's lock. It runs the node, and li
 connection and finds no host tries to become the host (hosting.py). If it loses that race, its connection closes, and
 it tries again after its usual backoff. Its calls are sent again with their ids, as after a change of the leader.
 
-Invariant: from `open` to `close`, a client speaks only to the bank that it saw first. Another bank at the same path
-does not know the ids of earlier tries, and would pay them again.
+Invariant: from `open` to `close`, a client speaks only to the bank that it saw first. Another bank at the same path,
+or an older copy, does not know the ids of earlier tries, and would pay them again.
+
+Limits: older files that are copied over those of the bank, within the same directories, are not recognized.
 """
 
 import os
@@ -23,9 +25,9 @@ from bankd.embedded.folder_socket import dial
 from bankd.embedded.hosting import (
     ROOT,
     HostDisk,
+    KnownBank,
     NotOwner,
     bank_is_gone,
-    identity_in,
     keep_running,
     pid_in,
     require_owner,
@@ -74,7 +76,7 @@ class SharedNode:
         self.clock_ns = time_of_day_ns
         self._folder, self._listens, self._timeout_s = folder, bool(listen), timeout_s
         self._is_open = False
-        self._identity: Identity | None = None  # It is known once `wait_ready` has returned.
+        self._known: KnownBank | None = None  # It is set once `wait_ready` has returned.
         self._run: Run | None = None  # the latest try to host
         self._disk = HostDisk(None)  # of that try
         self.host = f"the host of {folder}"
@@ -96,7 +98,7 @@ class SharedNode:
     def start(self) -> Self:
         with forks.guard:
             if not self._is_open:
-                self._is_open, self._identity, self._run = True, None, None
+                self._is_open, self._known, self._run = True, None, None
         return self
 
     def stop(self) -> Run | None:
@@ -104,6 +106,8 @@ class SharedNode:
             self._is_open = False
             if self._run is not None:
                 self._run.stop()
+            if self._known is not None:
+                self._known.close()
             return self._run
 
     def wait_ready(self) -> None:
@@ -115,7 +119,7 @@ class SharedNode:
           Unavailable: another thread has closed the bank.
         """
         give_up_at = real_monotonic() + self._timeout_s
-        while self._identity is None:
+        while self._known is None:
             try:
                 self._find_or_become_host()
             except _ANOTHER_MUST_HOST:
@@ -140,7 +144,7 @@ class SharedNode:
             run.wait_ready()
         with forks.guard:
             self.check()
-            self._identity = self._identity or identity_in(self._folder)
+            self._known = self._known or KnownBank(self._folder)
 
     # What the client calls
 
@@ -151,21 +155,21 @@ class SharedNode:
     def connect(self) -> socket:
         with forks.guard:
             self.check()
-            if self._identity is None:
+            if self._known is None:
                 raise Unavailable(_waiting(NO_HOST, f"the bank in {self._folder} is still being opened"))
             if (run := self._running()) is None:
-                if (connection := self._dial()) is not None:
+                if (connection := self._dial(self._known)) is not None:
                     return connection
                 self._raise_recent_failure()
                 try:
-                    run = self._try_to_host(self._identity)
+                    run = self._try_to_host(self._known.identity)
                 except RuntimeError as error:  # The system has no more threads, or Python is shutting down.
                     self._cause = _waiting(NO_HOST, f"this process cannot take over {self._folder}: {error}")
                     raise Unavailable(self._cause) from error
             return run.listener.connect()
 
     def check_host(self, directory_id: DirectoryId) -> None:
-        if self._identity is None or directory_id != self._identity.directory_id:
+        if self._known is None or directory_id != self._known.identity.directory_id:
             raise HandshakeRefused(_final(bank_is_gone(self._folder)))
 
     def explain_silence(self) -> Refusal:
@@ -188,7 +192,7 @@ class SharedNode:
     def _try_to_host(self, identity: Identity | None) -> Run:
         config = self._configure(identity)
         self._cause = self.explain_silence()
-        self._disk = HostDisk(self._identity)
+        self._disk = HostDisk(self._known)
         run = self._run = Run(config, self._folder, listens=self._listens, clock_ns=self.clock_ns, host=self._disk)
         try:
             run.start()
@@ -197,10 +201,13 @@ class SharedNode:
             raise
         return run
 
-    def _dial(self) -> socket | None:
+    def _dial(self, known: KnownBank) -> socket | None:
         """Return a connection to another process that hosts, or None if there is none. Raises Unavailable."""
         try:
+            known.require_in_place()
             connection = dial(self._folder)
+        except NodeError as error:
+            raise Unavailable(_final(error)) from error
         except BlockingIOError:
             self._run, self._cause = None, self._silent_host()
             raise Unavailable(self._cause) from None

@@ -224,9 +224,8 @@ async def _serve_once(process: _Process, restart: RestartState) -> None:
         undo.callback(opened.close)
         wal, identity = opened.wal, opened.identity
         replica = make_replica(config, opened, environment.random)
-        limits = _connection_limits(
-            config, open_files_max, len(replica.raft.possible_members.keys() - {identity.node_id})
-        )
+        peers = len(replica.raft.possible_members.keys() - {identity.node_id})
+        limits = _connection_limits(config, open_files_max, peers, warns=environment.owns_process)
         node = Node(
             config,
             environment,
@@ -305,11 +304,12 @@ def _log_opened(config: Config, opened: Opened) -> None:
         log.warning("peers_forgotten why=%r", opened.peers.damage)
 
 
-def _connection_limits(config: Config, open_files_max: int, peers: int) -> ConnectionLimits:
+def _connection_limits(config: Config, open_files_max: int, peers: int, *, warns: bool) -> ConnectionLimits:
+    """A node in another program cannot raise the limit, and would warn at each start under the usual one of 1,024."""
     own = config.listen
     grpc_max = grpc_connections_max(open_files_max) * sum(map(bool, (own.grpc, own.grpc_tls)))
     limits = connection_limits(open_files_max - grpc_max - (CONNECTIONS_MAX if own.http else 0), peers=peers)
-    if limits.clients < CLIENTS_MAX:
+    if warns and limits.clients < CLIENTS_MAX:
         log.warning(
             "open_files_few open_files_max=%d clients_max=%d "
             "why='fewer than %d clients can connect: raise ulimit -n to %d'",

@@ -1,4 +1,4 @@
-"""The released programs, out of the project's own history: version 0.1.0 (2fe6bbd), and an early 0.2.0 (526aefc).
+"""The released programs, out of the project's own history: 0.1.0 (2fe6bbd), an early 0.2.0 (526aefc), and 0.2.0.
 
 They run in the environment of this checkout, where one library is missing that 0.1.0 imports.
 """
@@ -15,6 +15,7 @@ import pytest
 
 COMMIT = "2fe6bbd61fb317f265a97517ddd456a112c4a3b6"
 EARLY_COMMIT = "526aefc54bddb7788a860d2400ebcae3ed382ea3"
+COMMIT_0_2_0 = "0dc212e365eaca1d34d486517b7d0c69f191703a"
 ROOT = Path(__file__).parents[2]
 
 # In the place of google-crc32c: the same checksums, by the library that has replaced it.

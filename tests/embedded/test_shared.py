@@ -1,6 +1,8 @@
 """A shared folder whose users are all in this process. Each `open_bank` competes for the lock as a process would."""
 
+import logging
 import os
+import re
 import shutil
 import socket
 import stat
@@ -8,12 +10,13 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from pathlib import Path
 
 import anyio
 import pytest
 
 from bankd.embedded import environment, folder_socket, hosting, open_bank, open_bank_async, shared
-from bankd.errors import DataDirLocked, OutcomeUnknown, Unavailable
+from bankd.errors import BankError, DataDirLocked, OutcomeUnknown, Unavailable
 from bankd.node.io.sender import FrameSender
 from bankd.storage.files.lock import OsLock
 from bankd.storage.log.wal import Wal
@@ -162,6 +165,38 @@ def test_deleted_folder_is_not_made_again_and_no_new_bank_gets_old_calls(then, f
         assert folder.exists() == (then != "nothing")
 
 
+@pytest.mark.parametrize("is_hosted", [False, True])
+def test_older_copy_in_the_place_of_the_bank_gets_no_calls(is_hosted, folder, tmp_path):
+    copy = shutil.copytree(folder, tmp_path / "copy")
+    with share(folder) as host, share(folder) as guest, ExitStack() as stack:
+        guest.transfer("ann", "bob", 100, tx_id="paid")
+        host.close()
+        for path in folder.iterdir():  # The folder itself stays, as a volume does.
+            shutil.rmtree(path) if path.is_dir() else path.unlink()
+        shutil.copytree(copy, folder, dirs_exist_ok=True)
+        if is_hosted:
+            stack.enter_context(share(folder))
+        with pytest.raises(Unavailable, match="deleted, moved or replaced"):
+            guest.transfer("ann", "bob", 100, tx_id="paid")
+        guest.close()
+        with guest:
+            assert balances(guest) == {"ann": 100, "bob": 0}
+
+
+def test_folder_that_is_moved_back_is_used_again(folder):
+    with share(folder) as host, share(folder) as guest:
+        host.close()
+        moved = folder.rename(folder.with_name("moved"))
+        assert guest.try_transfer("ann", "bob", 1).error.reason == "DATA_DIR_FOREIGN"
+        moved.rename(folder)
+        assert balances(guest) == {"ann": 100, "bob": 0}
+
+
+def test_closed_bank_keeps_no_descriptor(folder):
+    share(folder).close()
+    assert not [path for path in Path("/proc/self/fd").iterdir() if path.resolve().is_relative_to(folder)]
+
+
 def test_folder_that_is_deleted_under_its_host_takes_no_more_writes(folder):
     with share(folder) as host, share(folder) as guest:
         guest.transfer("ann", "bob", 1)
@@ -233,6 +268,12 @@ def test_path_may_be_longer_than_the_address_of_a_socket(descriptors, tmp_path, 
         assert (folder / "SOCKET").is_socket()
 
 
+def test_any_user_hosts_on_a_file_system_that_gives_all_files_one_owner(folder, monkeypatch):
+    monkeypatch.setattr(os, "geteuid", lambda: os.getuid() + 1)
+    with share(folder) as bank:
+        assert bank.get_balance("ann").balance == 100
+
+
 def test_bank_serves_its_own_process_where_no_socket_can_be_made(folder, caplog):
     (folder / "SOCKET").mkdir()
     with share(folder) as bank:
@@ -283,6 +324,22 @@ def test_calls_of_all_processes_name_bankd_serve_while_a_takeover_is_slow(folder
                 bank.transfer("ann", "bob", 1, timeout_s=0.1)
         may_read.set()
         assert balances(guest) == {"ann": 100, "bob": 0}
+
+
+# A single node
+
+
+def test_host_adds_no_node_because_no_process_could_take_over_from_it(folder):
+    with share(folder, listen=free_address()) as bank, pytest.raises(BankError, match="without --shared") as raised:
+        bank.cluster.add_node("n2", address=free_address(), learner=True, timeout_s=2)
+    assert raised.value.reason == "FOLDER_IS_SHARED"
+
+
+def test_host_admits_no_more_clients_than_its_process_can_open_files(folder, monkeypatch, caplog):
+    monkeypatch.setattr(environment, "_open_files_max", lambda: 256)
+    with caplog.at_level(logging.INFO, "bankd"), share(folder):
+        assert 0 < int(re.search(r"clients_max=(\d+)", caplog.text)[1]) < 256
+    assert "WARNING" not in caplog.text
 
 
 # Arguments

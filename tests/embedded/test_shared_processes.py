@@ -16,9 +16,10 @@ import pytest
 from bankd.client import legs
 from bankd.embedded import open_bank
 from bankd.embedded.folder_socket import dial
-from bankd.errors import BankError, Exit, OutcomeUnknown, Unavailable
+from bankd.errors import BankError, DataDirLocked, Exit, OutcomeUnknown, Unavailable
 from bankd.snapshot.start import Admission
 from tests.bankctl.harness import bankctl
+from tests.compatibility.program import COMMIT_0_2_0, unpack
 from tests.embedded.test_commands import config_of, start
 from tests.embedded.test_open_bank import balances, free_address
 from tests.embedded.test_shared import share, wait_until
@@ -38,8 +39,8 @@ with open_bank(sys.argv[1], shared=True):
 
 
 @contextmanager
-def running(*words):
-    command = [sys.executable, "-W", "ignore::DeprecationWarning", *map(str, words)]
+def running(*words, prefix=()):
+    command = [*prefix, sys.executable, "-W", "ignore::DeprecationWarning", *map(str, words)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         try:
             yield process
@@ -74,7 +75,8 @@ def test_stopped_host_is_named_and_its_death_ends_the_wait(folder):
         assert (balances(bank), host_of(folder)) == ({"ann": 97, "bob": 3}, os.getpid())
 
 
-# The child reports which files of the folder it still has open. It makes no call until it is told to.
+# The child reports which files of the folder it still has open, apart from the directory by which it knows the bank.
+# It makes no call until it is told to.
 FORKS = """
 import os, signal, sys
 from bankd.embedded import open_bank
@@ -85,7 +87,7 @@ input()
 if os.fork():
     signal.pause()
 kept = [os.path.realpath(f"/proc/self/fd/{number}") for number in os.listdir("/proc/self/fd")]
-print([path for path in kept if path.startswith(sys.argv[1])], flush=True)
+print([path for path in kept if path.startswith(sys.argv[1]) and not path.endswith("/wal")], flush=True)
 input()
 bank.transfer("ann", "bob", 2)
 print(os.getpid(), flush=True)
@@ -150,6 +152,30 @@ real = environment.system_environment
 environment.system_environment = lambda: attrs.evolve(real(), cluster_version_max=6)
 """
 
+RELEASE_CREATES = """
+import sys
+from bankd.embedded import open_bank
+
+with open_bank(sys.argv[1], timeout_s=30) as bank:
+    bank.create_account("ann", initial_balance=100)
+    bank.create_account("bob")
+"""
+
+RELEASE_OPENS = """
+import sys
+import bankd
+from bankd.embedded import open_bank
+
+try:
+    open_bank(sys.argv[1])
+except bankd.errors.DataDirLocked as locked:
+    print(locked, flush=True)
+input()
+open_bank(sys.argv[1], timeout_s=30).transfer("ann", "bob", 2)
+print(bankd.__version__, "has paid", flush=True)
+sys.stdin.read()
+"""
+
 OTHER_PROTOCOL = """
 import attrs, bankd
 bankd.__version__ = "9.0.0"
@@ -180,6 +206,24 @@ def test_host_with_no_protocol_in_common_is_named(folder):
         host.kill()
         host.wait()
         wait_until(lambda: bank.try_transfer("ann", "bob", 1, tx_id="once").error is None)
+
+
+@pytest.mark.long
+def test_release_that_cannot_share_and_a_host_keep_each_other_out(tmp_path):
+    release, folder = unpack(tmp_path / "release", COMMIT_0_2_0), tmp_path / "bank"
+    assert release.run("-c", RELEASE_CREATES, folder).stderr == ""
+    with share(folder) as host, share(folder) as guest:
+        guest.transfer("ann", "bob", 1, tx_id="before")
+        with running("-c", RELEASE_OPENS, folder, prefix=release.prefix) as old:
+            assert f"pid {os.getpid()}" in old.stdout.readline()
+            host.close()
+            print(file=old.stdin, flush=True)
+            assert old.stdout.readline() == "0.2.0 has paid\n"
+            with pytest.raises(DataDirLocked, match=f"pid {old.pid}, "):
+                share(folder, timeout_s=0.1)
+            with pytest.raises(Unavailable, match=f"pid {old.pid}, "):
+                guest.transfer("ann", "bob", 4, timeout_s=1)
+        assert balances(guest) == {"ann": 97, "bob": 3}
 
 
 # Other users
@@ -268,3 +312,9 @@ def test_server_refuses_what_the_other_processes_could_not_take_over(folder, tmp
         assert ran.returncode != 0
         assert said in ran.stderr
         assert "Traceback" not in ran.stderr
+
+
+@pytest.mark.long
+def test_server_without_the_flag_names_it(folder):
+    with share(folder):
+        assert f"`bankd serve {folder} --shared`" in python({}, "-m", "bankd", "serve", folder).stderr

@@ -184,6 +184,14 @@ def only_learns(node_id: NodeId) -> Refusal:
     )
 
 
+def folder_is_shared() -> Refusal:
+    message = (
+        "processes share the folder of this bank, and none could take over once it has a second node "
+        "(close the bank in every process, and run `bankd serve FOLDER` without --shared)"
+    )
+    return _change_refused("FOLDER_IS_SHARED", message, ())
+
+
 def opposite_wanted() -> Refusal:
     return _change_refused("OPPOSITE_WANTED", "a later call has requested the opposite change", ())
 

@@ -105,7 +105,7 @@ class Node:
         wrong_states: int,
     ) -> None:
         self.identity, self.data_dir, self.starts = opened.identity, opened.data_dir, opened.recovered.starts
-        self.replica, self.mesh = replica, mesh
+        self.replica, self.mesh, self.is_shared = replica, mesh, environment.is_shared
         self.encryption, self.access, self.add_plaintext = encryption, access, add_plaintext
         self.has_caught_up = False  # it has applied what was committed when it found a leader (tasks/readiness.py)
         self.counters = Counters(digest_differences=wrong_states)

@@ -66,6 +66,7 @@ class Environment:
     `new_u64` draws numbers that must never repeat, and `random` those that only have to differ between nodes.
     `cluster_version_max` is the newest cluster version that the node reads (`core.versions`). Without
     `owns_process` the node is a guest in another program, and leaves the garbage collector alone (process/heap.py).
+    With `is_shared`, other processes take over the data directory when the node ends, so it must stay the only member.
     """
 
     listen: Callable[[str], Awaitable[list[trio.abc.Listener[Transport]]]]
@@ -84,6 +85,7 @@ class Environment:
     cluster_version_max: int = CLUSTER_VERSION_NEWEST
     history_file_rows: int = FILE_ROWS  # must be the same on every node
     owns_process: bool = True
+    is_shared: bool = False
     service_manager: ServiceManager = ServiceManager()  # noqa: RUF009
     reload: AutoResetEvent = attrs.field(factory=AutoResetEvent)  # set on SIGHUP, to reload files
 

@@ -206,6 +206,8 @@ class Session:
                 calls.append(DigestCall(call, request.index, deadline_ns))
             case TransferLeadership():
                 calls.append(TransferLeadershipCall(call, request.target, deadline_ns))
+            case ChangeMembers() if node.is_shared and request.add:
+                node.answer(call, refusals.folder_is_shared())
             case ChangeMembers():
                 change = node.members.make_change_call(call, request, deadline_ns)
                 if isinstance(change, Refusal):
