@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from bankd.cli import main
 from bankd.client import legs
 from bankd.embedded import open_bank
 from bankd.embedded.folder_socket import dial
@@ -269,7 +270,7 @@ def server(folder):
 
 @pytest.mark.long
 @pytest.mark.parametrize("ending", [signal.SIGTERM, signal.SIGKILL])
-def test_server_takes_the_folder_from_its_busy_host_and_leaves_it_to_the_others(ending, folder):
+def test_server_takes_the_folder_from_its_busy_host_and_leaves_it_to_the_others(ending, folder, capsys):
     done = threading.Event()
 
     def pay(bank):
@@ -285,14 +286,16 @@ def test_server_takes_the_folder_from_its_busy_host_and_leaves_it_to_the_others(
         with running(*server(folder)) as serving:
             wait_until(lambda: host_of(folder) == serving.pid)
             assert bankctl("--data", str(folder), "--timeout", "30s", "transfer", "ann", "bob", "0.01").exit is Exit.OK
-            assert f"is served by the process with pid {serving.pid}" in python({}, *server(folder)).stderr
+            if ending == signal.SIGTERM:  # Once is enough.
+                assert f"is served by the process with pid {serving.pid}" in python({}, *server(folder)).stderr
             assert host_of(folder) == serving.pid
             serving.send_signal(ending)
             assert serving.wait() == (0 if ending == signal.SIGTERM else -ending)
         wait_until(lambda: host_of(folder) == os.getpid())
         done.set()
         assert sum(one.result() for one in paying) + 1 == guest.get_balance("bob").balance
-    assert python({}, "-m", "bankd", "verify", folder).stdout.endswith("verdict  sound\n")
+    assert main(["verify", str(folder)]) == 0
+    assert capsys.readouterr().out.endswith("verdict  sound\n")
 
 
 @pytest.mark.long
