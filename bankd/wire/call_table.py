@@ -328,7 +328,7 @@ _ROWS: Final = (
         queries.ListChanges,
         queries.ChangesPage,
         encode="responses.encode_changes_page",
-        checks={"account": reads.check_history_account, "limit": reads.page_of("changes"), "kinds": reads.check_kinds},
+        checks={"account": reads.check_history_account, "limit": reads.page_of("changes")},
         complete=reads.complete_list_changes,
         answer_bytes=_page_of(TRANSFER_BYTES),
         feature=Feature.HISTORY,

@@ -93,6 +93,8 @@ def complete_list_changes(query: ListChanges, request: ledger_pb2.ListChangesReq
     text = join_suffix(request.after, request.after_suffix)
     if isinstance(decoded := decode_position(text) if text else (None, None), Refusal):
         return decoded
+    if (refusal := check_kinds("kinds", query.kinds)) is not None:  # a wrong position is reported first, as in 0.2.0
+        return refusal
     after, mark = decoded
     query = ListChanges(after, query.account, query.limit, mark, _sorted_kinds(query.kinds))
     return Read(query, decode_read_mode(request.read), min(request.wait_ms, WAIT_MS_MAX), request.with_suffix)

@@ -112,6 +112,11 @@ def test_a_damaged_suffix_is_refused(fields):
     assert changes(bank(), **fields) == "POSITION_INVALID"
 
 
+def test_a_wrong_position_is_reported_before_an_unknown_kind():
+    assert changes(bank(), after="x", kinds=["y"]) == "POSITION_INVALID"
+    assert changes(bank(), after="3", kinds=["y"]) == "KIND_UNKNOWN"
+
+
 def test_a_position_stays_the_same_and_valid_while_the_bank_grows():
     ledger = Ledger()
     ledger.skip(1)
