@@ -53,7 +53,7 @@ async def read_balance_sheet(client: Client, chart: Chart, month: Month, **optio
 async def read_income_statement(client: Client, chart: Chart, month: Month, **options: Unpack[ReportOptions]) -> Report:
     code, compare, period = _split(options)
     span = _period(month, period, "an income statement")
-    earlier = _period_before(span) if compare else None
+    earlier = period_before(span) if compare else None
     turnover = await TurnoverOperations.turnover(client, month, groups=chart.groups, **period)
     before = None
     if earlier is not None:
@@ -89,7 +89,7 @@ def _period(month: Month, options: PeriodOptions, report: str) -> Period:
     return period_of(month, options.get("since"), options.get("until"), time_zone(options.get("timezone", UTC)), report)
 
 
-def _period_before(period: Period) -> PeriodOptions:
+def period_before(period: Period) -> PeriodOptions:
     """Return as many whole months as the period has, or else as much time on the clocks of its zone."""
     if period.until_ns is None:
         raise ValueError("compare needs a period with an end: give a month, or since and until")

@@ -2,6 +2,7 @@
 
 import argparse
 import os
+import secrets
 import socket
 from contextlib import nullcontext
 from importlib.util import find_spec
@@ -14,7 +15,7 @@ from bankd.errors import AddressUnusable, BankError, CertificateUnusable, Code, 
 
 LISTEN_DEFAULT: Final = "127.0.0.1:7480"
 WORKERS_MAX: Final = 64
-PACKAGES: Final = ("fastapi", "jinja2", "uvicorn")
+PACKAGES: Final = ("cryptography", "fastapi", "jinja2", "uvicorn")
 
 
 def declare(parser: Parser) -> None:
@@ -23,6 +24,7 @@ def declare(parser: Parser) -> None:
     )
     add = parser.flags.add_argument
     add("--listen", metavar="HOST:PORT", default=LISTEN_DEFAULT, help=f"default: {LISTEN_DEFAULT}")
+    add("--chart", metavar="FILE", help="a chart of accounts, for a balance sheet and an income statement")
     add("--workers", metavar="N", type=whole(1, WORKERS_MAX), default=1, help="the number of processes; default: 1")
     add("--tls-certificate", metavar="FILE", help="serve HTTPS with this certificate, followed by its chain")
     add("--tls-key", metavar="FILE", help="the key of that certificate")
@@ -39,9 +41,13 @@ def declare(parser: Parser) -> None:
     add("--access-log", action="store_true", help="print a line for each request")
 
 
-def web(options: argparse.Namespace) -> int:
+def require_packages() -> None:
     if missing := [name for name in PACKAGES if find_spec(name) is None]:
         raise UsageError(f"bankd web needs the package {missing[0]} (pip install 'bank-cluster[web]')")
+
+
+def web(options: argparse.Namespace) -> int:
+    require_packages()
     from bankd.embedded import is_url, open_bank
     from bankd.process.descriptors import raise_open_files_max
     from bankd.web.app import create_app
@@ -56,6 +62,7 @@ def web(options: argparse.Namespace) -> int:
     try:
         host, port = split_address(options.listen)
         arguments = {"bank": options.bank, "allowed_hosts": [host_name(options.listen), *options.allow_host]}
+        arguments |= {"chart": options.chart, "session_key": secrets.token_hex()}  # All workers get this key.
         create_app(**arguments, anonymous="read")
     except ValueError as error:
         raise UsageError(str(error)) from None

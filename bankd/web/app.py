@@ -8,14 +8,22 @@ from fastapi import FastAPI
 
 from bankd import __version__
 from bankd.address import host_name
+from bankd.books import Chart
 from bankd.client.options import FilePath
 from bankd.web.api.routes import add_routes
 from bankd.web.clients import Anonymous, Clients
+from bankd.web.console import add_console
 from bankd.web.guard import Guard
 
 
 def create_app(
-    bank: FilePath, *, anonymous: Anonymous = None, allowed_hosts: Collection[str] = (), **options: Any
+    bank: FilePath,
+    *,
+    anonymous: Anonymous = None,
+    allowed_hosts: Collection[str] = (),
+    chart: Chart | FilePath | None = None,
+    session_key: str | None = None,
+    **options: Any,
 ) -> FastAPI:
     """Return the web server of a bank as an ASGI application, which can be mounted below any path.
 
@@ -28,6 +36,9 @@ def create_app(
         By default such a bank is refused: a folder here, and a URL at each request.
       allowed_hosts: the names under which the application is reached, beside IP addresses and localhost. "*" allows
         every name.
+      chart: a chart of accounts, or its file. The console then has a balance sheet and an income statement.
+      session_key: a secret of at least 32 random characters, which encrypts the cookies of the console. Several
+        processes need the same one. By default each application makes its own.
       options: the arguments of `BankClient`, such as `ca` and `timeout_s`, but no token and no certificate.
 
     Raises:
@@ -50,4 +61,5 @@ def create_app(
     app.state.clients = clients
     app.add_middleware(Guard, allowed_hosts=names)
     add_routes(app)
+    add_console(app, chart if chart is None or isinstance(chart, Chart) else Chart.load(chart), session_key)
     return app

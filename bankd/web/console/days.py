@@ -1,0 +1,78 @@
+"""The period of a report, as an address names it."""
+
+from datetime import date, datetime, timedelta
+from typing import Final, Literal, Self
+
+import attrs
+
+from bankd.books.reading import PeriodOptions, period_before
+from bankd.client.core.arguments import time_zone
+from bankd.client.statements import next_month, period_of
+from bankd.web.console.page import HISTORY_S, Visit
+
+YEARS: Final = range(1971, 2261)  # Times are nanoseconds since 1970 in 64 bits.
+_DAY: Final = timedelta(days=1)
+
+
+@attrs.frozen
+class Days:
+    """The days from `first` to `last`, both included. By default they are the present month."""
+
+    first: date
+    last: date
+    timezone: str
+    by: Literal["time", "value-date"]
+    at_index: int | None
+
+    @classmethod
+    def of(cls, visit: Visit) -> Self:
+        zone = visit.text("timezone").strip() or "UTC"
+        last = _day(visit, "to")
+        first = _day(visit, "from") or (last or datetime.now(time_zone(zone)).date()).replace(day=1)
+        last = last or next_month(first) - _DAY
+        if last < first:
+            raise ValueError("the period ends before it begins (exchange the two days)")
+        return cls(first, last, zone, "time" if visit.text("by") == "time" else "value-date", visit.whole("at_index"))
+
+    @property
+    def options(self) -> PeriodOptions:
+        """The arguments for a report."""
+        return PeriodOptions(
+            since=self.first,
+            until=self.last + _DAY,
+            timezone=self.timezone,
+            by=self.by,
+            at_index=self.at_index,
+            timeout_s=HISTORY_S,
+        )
+
+    def query(self, at_index: int | None = None) -> dict[str, object]:
+        """Return the query of another page about these days. With `at_index`, that page has the same figures."""
+        zone, by = "" if self.timezone == "UTC" else self.timezone, "time" if self.by == "time" else ""
+        return {"from": self.first, "to": self.last, "timezone": zone, "by": by, "at_index": at_index}
+
+    def month_before(self) -> Self:
+        return self._month(self.first.replace(day=1) - _DAY)
+
+    def month_after(self) -> Self:
+        return self._month(next_month(self.last))
+
+    def before(self) -> Self:
+        """Return the days with which an income statement compares these."""
+        since = period_before(period_of(None, self.first, self.last + _DAY, time_zone(self.timezone), ""))["since"]
+        assert isinstance(since, date), "it is a date or a datetime"
+        return attrs.evolve(self, first=date(since.year, since.month, since.day), last=self.first - _DAY)
+
+    def _month(self, day: date) -> Self:
+        return attrs.evolve(self, first=day.replace(day=1), last=next_month(day) - _DAY)
+
+
+def _day(visit: Visit, name: str) -> date | None:
+    if not visit.text(name):
+        return None
+    try:
+        if (day := date.fromisoformat(visit.text(name))).year in YEARS:
+            return day
+    except ValueError:
+        pass
+    raise ValueError(f'"{name}" must be a day such as 2026-11-30, in the years {YEARS[0]} to {YEARS[-1]}')

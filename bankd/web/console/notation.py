@@ -1,0 +1,110 @@
+"""Write amounts, times, limits and rows as the console shows them."""
+
+from collections.abc import Iterator
+from datetime import date
+from functools import partial
+from typing import Final, Protocol
+
+from bankd.causes import NOTHING_KNOWN, Background, Wording, used_text
+from bankd.client import Transfer
+from bankd.types import NO_CEILING, NO_FLOOR, LegKind, Reason
+from bankd.units import format_money, to_datetime
+from bankd.velocity_limits import Limit, LimitUse
+
+_BOUNDS: Final = {
+    "floor": "floor",
+    "ceiling": "ceiling",
+    "balance_min": "balance at least",
+    "balance_max": "balance at most",
+    "available_min": "available at least",
+    "available_max": "available at most",
+}
+_KINDS: Final = {
+    LegKind.OPEN: "Opening",
+    LegKind.UPDATE: "Change of settings",
+    LegKind.CURRENCY: "New currency",
+    LegKind.CLOSE_PERIOD: "Closing of a period",
+    LegKind.EXPIRE: "Expiry",
+    LegKind.EMPTY: "Transfer",
+}
+
+
+class InCurrency(Protocol):
+    @property
+    def currency(self) -> str: ...
+    @property
+    def exponent(self) -> int: ...
+
+
+def number(minor_units: int, exponent: int) -> str:
+    whole, point, fraction = format_money(abs(minor_units), exponent).partition(".")
+    return f"{'−' if minor_units < 0 else ''}{int(whole):,}{point}{fraction}"
+
+
+def money(holder: InCurrency, minor_units: int) -> str:
+    return f"{number(minor_units, holder.exponent)} {holder.currency}".rstrip()
+
+
+def day(when: date) -> str:
+    return f"{when.day} {when:%b %Y}"
+
+
+def moment(time_ns: int) -> str:
+    when = to_datetime(time_ns)
+    return f"{day(when)}, {when:%H:%M:%S}"
+
+
+def moment_utc(time_ns: int) -> str:
+    return f"{moment(time_ns)} UTC"
+
+
+def limit_text(holder: InCurrency, limit: Limit) -> str:
+    """Return words such as `500.00 EUR out per day`."""
+    figures = used_text(LimitUse(limit, limit.amount or 0, limit.count or 0, 0), partial(money, holder))
+    return f"{figures} {limit.direction} per {limit.period}"
+
+
+WORDING: Final = Wording(
+    money=money,
+    limit=lambda holder, limit: f"of {limit_text(holder, limit)}",
+    use=lambda holder, use: f"of {limit_text(holder, use.limit)}",
+    time=moment_utc,
+)
+
+
+def kind(row: Transfer) -> str:
+    return "Reversal" if row.reverses else _KINDS.get(row.kind, row.kind.capitalize())
+
+
+def figure(row: Transfer) -> int:
+    """Return what a row moved, reserved or gave back, or what it was to. It is 0 for "all that is left"."""
+    if row.kind is LegKind.HOLD:
+        return (row.held or 0) if row.ok else row.asked
+    if row.kind in (LegKind.RELEASE, LegKind.EXPIRE):
+        return row.released or row.asked
+    return row.amount if row.ok or row.sweep else row.amount or row.asked
+
+
+def rule(reason: Reason) -> str:
+    return reason.name.lower().replace("_", " ")
+
+
+def cause(row: Transfer, known: Background = NOTHING_KNOWN) -> str:
+    return WORDING.cause(row, (), known)
+
+
+def settings_of(row: Transfer, holder: InCurrency) -> Iterator[str]:
+    """Yield what a leg with one account, or none, has named. Only `holder` knows the currency of an update."""
+    for name, value in row.settings.items():
+        if name in _BOUNDS:
+            yield f"no {name}" if value in (NO_FLOOR, NO_CEILING) else f"{_BOUNDS[name]} {money(holder, value)}"
+        elif name == "state":
+            yield f"state {value}"
+        elif name == "account_labels":
+            yield from (f"label {key}={text}" if text else f"label {key} removed" for key, text in value.items())
+        elif name == "velocity":
+            yield from [f"limit {limit_text(holder, limit)}" for limit in value] or ["no limits"]
+        elif name == "last_day":
+            yield f"all days up to {day(value)}"
+    if row.kind is LegKind.CURRENCY:
+        yield f"{row.currency} with {row.exponent} decimals"

@@ -1,0 +1,127 @@
+"""Answer the request for a page: lend it a client, say so if it takes long, and show what went wrong."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Final
+
+import anyio
+import attrs
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, Response
+from starlette.types import Receive, Scope, Send
+
+from bankd.books import Chart
+from bankd.client import BankClient
+from bankd.errors import BankError, Code
+from bankd.types import Currency
+from bankd.web.clients import clients_of
+from bankd.web.console.rendering import render
+from bankd.web.console.session import sign_in_form
+from bankd.web.problems import status_of
+
+WORKING_AFTER_S: Final = 0.7  # A page that takes longer sends its top ahead, with a note. Its status is then 200.
+HISTORY_S: Final = 300.0  # for a call that may read the whole history, as after the start of a node
+
+Values = Mapping[str, object]  # for a template
+
+_HEADINGS: Final = {403: "You may not see this", 404: "Not found", 422: "This cannot be shown"}
+# nginx would otherwise hold the note back until the page is complete.
+_AHEAD: Final = [(b"content-type", b"text/html; charset=utf-8"), (b"x-accel-buffering", b"no")]
+
+
+class NotFound(Exception):
+    """The address names something that does not exist."""
+
+
+@attrs.frozen
+class Visit:
+    """What a page is made from. A method raises ValueError if the address has an invalid value."""
+
+    bank: BankClient
+    query: Mapping[str, str]
+    currencies: tuple[Currency, ...]  # the default one first
+    chart: Chart | None
+
+    def text(self, name: str) -> str:
+        return self.query.get(name, "")
+
+    def id(self) -> str:
+        if not self.text("id"):
+            raise ValueError("the address has no id (check that you copied all of it)")
+        return self.text("id")
+
+    def whole(self, name: str) -> int | None:
+        text = self.text(name)
+        if text and not (text.isascii() and text.isdigit() and len(text) < 19):
+            raise ValueError(f"{name} must be a whole number")
+        return int(text) if text else None
+
+
+@attrs.frozen
+class Page:
+    """An ASGI application. Without a `template`, `read` returns a file to download."""
+
+    title: str
+    read: Callable[[Visit], Awaitable[Values | Response]]
+    template: str = ""
+    menu: str = ""  # the entry of the menu that it belongs to, if that is not its title
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        request, is_begun = Request(scope), False
+        token = request.app.state.sessions.token_of(request)
+        top = render("top.html", request, title=self.title, menu=self.menu or self.title, is_signed_in=bool(token))
+
+        async def say_working() -> None:
+            nonlocal is_begun
+            await anyio.sleep(WORKING_AFTER_S)
+            with anyio.CancelScope(shield=True):
+                is_begun = True
+                await send({"type": "http.response.start", "status": 200, "headers": _AHEAD})
+                note = top + render("working.html", request)
+                await send({"type": "http.response.body", "body": note.encode(), "more_body": True})
+
+        async def stop_if_reader_leaves() -> None:
+            while (await receive())["type"] != "http.disconnect":
+                pass
+            tasks.cancel_scope.cancel()
+
+        answer = None
+        async with anyio.create_task_group() as tasks:
+            tasks.start_soon(stop_if_reader_leaves)
+            if self.template:
+                tasks.start_soon(say_working)
+            answer = await self._answer(request, token)
+            tasks.cancel_scope.cancel()
+        if answer is None:
+            return
+        if isinstance(answer, Response):
+            await answer(scope, receive, send)
+        elif is_begun:
+            await send({"type": "http.response.body", "body": answer[1].encode()})
+        elif answer[0] == 401:
+            await sign_in_form(request)(scope, receive, send)
+        else:
+            await HTMLResponse(top + answer[1], answer[0])(scope, receive, send)
+
+    async def _answer(self, request: Request, token: str) -> tuple[int, str] | Response:
+        """Return a download, or the status and all of the page that follows its top."""
+        try:
+            async with clients_of(request).use(token) as bank:
+                # This call has the usual time limit, so no page waits HISTORY_S for a bank that is down.
+                currencies = await bank.list_currencies()
+                values = await self.read(Visit(bank, request.query_params, currencies, request.app.state.chart))
+        except BankError as error:
+            if error.code is Code.UNAUTHENTICATED:
+                return 401, render("sign_in_late.html", request, then="", message="")
+            return _failure(request, status_of(error), str(error))
+        except NotFound as error:
+            return _failure(request, 404, str(error))
+        except ValueError as error:
+            return _failure(request, 422, str(error))
+        if isinstance(values, Response):
+            return values
+        return 200, render(self.template, request, title=self.title, currencies=currencies, **values)
+
+
+def _failure(request: Request, status: int, message: str) -> tuple[int, str]:
+    heading = _HEADINGS.get(status, "The bank cannot answer now")
+    return status, render("failure.html", request, heading=heading, message=message, may_pass=status not in _HEADINGS)

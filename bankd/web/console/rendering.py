@@ -1,0 +1,50 @@
+"""Fill the templates. Everything that they print is escaped."""
+
+from typing import Final
+from urllib.parse import urlencode
+
+from jinja2 import Environment, PackageLoader, StrictUndefined
+from starlette.requests import Request
+
+from bankd import __version__
+from bankd.client.transaction_results import transaction_id
+from bankd.types import NO_CEILING, NO_FLOOR, PAYMENT_KINDS
+from bankd.web.console import notation
+
+
+def link(path: str, /, **query: object) -> str:
+    """Return the relative address of a page. Empty values are left out."""
+    given = {name: value for name, value in query.items() if value not in (None, "")}
+    return f"./{path}?{urlencode(given, doseq=True, safe=':@')}" if given else f"./{path}"
+
+
+def render(template: str, request: Request, /, **values: object) -> str:
+    def here(**changes: object) -> str:
+        return link(page_name(request), **{**request.query_params, **changes})
+
+    shared = {"query": request.query_params, "here": here, "has_chart": request.app.state.chart is not None}
+    return _TEMPLATES.get_template(template).render(shared | values)
+
+
+def page_name(request: Request) -> str:
+    return str(request.scope["path"]).rpartition("/")[2]
+
+
+_TEMPLATES: Final = Environment(
+    loader=PackageLoader("bankd.web.console"),
+    autoescape=True,
+    undefined=StrictUndefined,
+    trim_blocks=True,
+    lstrip_blocks=True,
+    auto_reload=False,
+)
+_TEMPLATES.globals.update(
+    link=link,
+    say=notation,
+    transaction_id=transaction_id,
+    version=__version__,
+    NO_CEILING=NO_CEILING,
+    NO_FLOOR=NO_FLOOR,
+    PAYMENT_KINDS=PAYMENT_KINDS,
+)
+_TEMPLATES.filters["grouped"] = "{:,}".format

@@ -1,0 +1,93 @@
+"""Sign in to the console with a token, which the browser then keeps in a cookie.
+
+A browser sends a cookie to all ports of a host, so other programs there see it. Therefore the token in it is encrypted,
+and is of no use for the API or at a node.
+"""
+
+import re
+import secrets
+from base64 import urlsafe_b64encode
+from hashlib import sha256
+from typing import Final
+from urllib.parse import parse_qsl
+
+from cryptography.fernet import Fernet, InvalidToken
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, RedirectResponse, Response
+
+from bankd.errors import BankError, Code
+from bankd.web.clients import clients_of
+from bankd.web.console.rendering import render
+from bankd.web.problems import status_of
+
+KEY_CHARS_MIN: Final = 32
+SESSION_S: Final = 12 * 3600  # a long working day
+
+_OWN_PAGE: Final = re.compile(r"\./[a-z.-]*(\?[!-~]*)?")
+_OTHER_ORIGIN: Final = "This form was sent from another site, or a proxy has changed the Host header. Try it here."
+
+
+class Sessions:
+    def __init__(self, key: str | None) -> None:
+        if key is not None and not (isinstance(key, str) and len(key) >= KEY_CHARS_MIN):
+            raise ValueError(f"session_key needs {KEY_CHARS_MIN} or more random characters (use secrets.token_hex())")
+        self._cipher = Fernet(urlsafe_b64encode(sha256((key or secrets.token_hex()).encode()).digest()))
+
+    def token_of(self, request: Request) -> str:
+        """Return the token of the session, or "" if there is none or it has ended."""
+        try:
+            return self._cipher.decrypt(request.cookies.get(_cookie_name(request), "").encode(), SESSION_S).decode()
+        except InvalidToken:
+            return ""
+
+    async def sign_in(self, request: Request) -> Response:
+        form = dict(parse_qsl((await request.body()).decode("latin-1")))
+        token, then = form.get("token", "").strip(), form.get("then", "")
+        then = then if _OWN_PAGE.fullmatch(then) else "./"
+        if not _is_own_origin(request):
+            return sign_in_form(request, then, _OTHER_ORIGIN, 403)
+        try:
+            async with clients_of(request).use(token) as bank:
+                await bank.list_currencies()
+        except BankError as error:
+            is_wrong = error.code is Code.UNAUTHENTICATED and error.reason != "TOKEN_NEEDS_TLS"
+            message = "The bank does not accept this token. Check that you copied all of it."
+            return sign_in_form(request, then, message if is_wrong else str(error), status_of(error))
+        return _with_cookie(request, then, self._cipher.encrypt(token.encode()).decode())
+
+    async def sign_out(self, request: Request) -> Response:
+        if not _is_own_origin(request):
+            return sign_in_form(request, "./", _OTHER_ORIGIN, 403)
+        return _with_cookie(request, "./", "")
+
+
+def sign_in_form(request: Request, then: str = "", message: str = "", status: int = 401) -> Response:
+    """After signing in, the browser goes to `then`, by default the page that it asked for."""
+    headers = {"www-authenticate": "Bearer"} if status == 401 else {}
+    return HTMLResponse(render("sign_in.html", request, then=then, message=message), status, headers)
+
+
+def _is_own_origin(request: Request) -> bool:
+    """The scheme may differ, because a proxy may end TLS."""
+    host = request.headers.get("host", "")
+    return request.headers.get("origin") in (f"https://{host}", f"{request.scope['scheme']}://{host}")
+
+
+def _cookie_name(request: Request) -> str:
+    """With the port in the name, two consoles on one host do not end each other's sessions."""
+    port = re.search(r":([0-9]{1,5})\Z", request.headers.get("host", ""))
+    return f"bankd_session_{port[1]}" if port else "bankd_session"
+
+
+def _with_cookie(request: Request, then: str, value: str) -> Response:
+    response = RedirectResponse(then, 303)
+    response.set_cookie(
+        _cookie_name(request),
+        value,
+        max_age=None if value else 0,
+        path=request.scope.get("root_path") or "/",
+        secure=request.headers["origin"].startswith("https:"),
+        httponly=True,
+        samesite="lax",
+    )
+    return response
