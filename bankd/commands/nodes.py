@@ -178,13 +178,17 @@ def declare_demo(parser: Parser) -> None:
         metavar="DIR",
         help="keep configuration, data and logs in this folder, and continue with them next time",
     )
+    flags.add_argument("--web", action="store_true", help="also serve the console, over a little marketplace")
     flags.add_argument("--tour", action="store_true", help="kill the leader under load, check all balances, then stop")
 
 
 def demo(options: argparse.Namespace) -> int:
+    from bankd.commands.web import require_packages
     from bankd.demo import run
 
-    return run(nodes=options.nodes, gateway=options.gateway, keep=options.keep, tour=options.tour)
+    if options.web:
+        require_packages()
+    return run(nodes=options.nodes, gateway=options.gateway, keep=options.keep, tour=options.tour, web=options.web)
 
 
 DEMO: Final = Command(

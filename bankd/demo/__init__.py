@@ -1,7 +1,8 @@
 """`bankd demo`: a whole cluster on this machine, as real processes.
 
 `run` starts the cluster (`local_cluster`). Then `tour` shows a killed leader and ends by itself, or `play` keeps the
-cluster running until Ctrl-C. `expected_balances` holds the balances that the cluster must have.
+cluster running until Ctrl-C. `expected_balances` holds the balances that the cluster must have. With `--web`,
+`marketplace` makes payments for the console to show.
 """
 
 import tomllib
@@ -27,7 +28,7 @@ class DemoFailed(NodeError):
     reason: ClassVar[str] = "DEMO_FAILED"
 
 
-def run(*, nodes: int, gateway: bool, keep: str | None, tour: bool) -> int:
+def run(*, nodes: int, gateway: bool, keep: str | None, tour: bool, web: bool = False) -> int:
     """Start a cluster, show it or keep it running, and end it; returns the exit code.
 
     Configuration, data and logs live in `keep`, and a later run continues with them; None: in a
@@ -36,6 +37,8 @@ def run(*, nodes: int, gateway: bool, keep: str | None, tour: bool) -> int:
     Raises:
       DemoFailed: there can be no such demo, or a process or the tour failed.
     """
+    if tour and web:
+        raise DemoFailed("--tour ends by itself, so there is no time to look at a console (leave out --tour or --web)")
     if tour and nodes < TOUR_NODES_MIN:
         raise DemoFailed(f"--tour kills the leader, which only {TOUR_NODES_MIN} or more nodes survive (raise --nodes)")
     if keep is not None and (kept := _kept_nodes(Path(keep))) not in (0, nodes):
@@ -51,7 +54,7 @@ def run(*, nodes: int, gateway: bool, keep: str | None, tour: bool) -> int:
             cluster.start()
             if gateway:
                 cluster.start_gateway()
-            show(cluster) if tour else play(cluster, kept=keep is not None)
+            show(cluster) if tour else play(cluster, kept=keep is not None, web=web)
     except (ClusterFailed, TourFailed, BankError) as error:
         raise DemoFailed(str(error)) from None
     if tour:

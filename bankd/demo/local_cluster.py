@@ -145,6 +145,7 @@ class LocalCluster:
         bootstrap = ", ".join(f'"{name}={address}"' for name, address in self.addresses.items())
         self.nodes = {node_id: self._node(node_id, f"bootstrap = [{bootstrap}]") for node_id in ids}
         self.gateway = self._gateway()
+        self.web: Process | None = None
 
     def __enter__(self) -> Self:
         return self
@@ -186,6 +187,17 @@ class LocalCluster:
         """Start the gateway and wait until its port answers."""
         self.gateway.start()
         self.wait_answers(self.gateway)
+
+    def start_web(self, chart: str) -> Process:
+        """Start `bankd web` with this text as its chart of accounts, and wait until its port answers."""
+        address = f"127.0.0.1:{free_ports(1)[0]}"
+        chart_path, url = self.directory / "chart.toml", f"bank://{','.join(self.endpoints)}/{self.name}"
+        chart_path.write_text(chart, encoding="utf-8")
+        arguments = ["web", url, "--listen", address, "--chart", str(chart_path), "--allow-writes"]
+        self.web = Process("web", arguments, chart_path, self.directory / "web.log", address)
+        self.web.start()
+        self.wait_answers(self.web)
+        return self.web
 
     def wait_answers(self, process: Process) -> None:
         """Wait until a process that was started accepts connections at its address.
@@ -230,8 +242,8 @@ class LocalCluster:
         return leader
 
     def stop(self) -> None:
-        """End every process in an orderly way, the gateway first; one that does not end in time is killed."""
-        self._stop([self.gateway])
+        """End every process in an orderly way, the nodes last; one that does not end in time is killed."""
+        self._stop([self.gateway, *filter(None, [self.web])])
         self._stop(list(self.nodes.values()))
 
     def _stop(self, processes: list[Process]) -> None:

@@ -3,18 +3,23 @@
 import shutil
 import sys
 import time
+from contextlib import suppress
+from itertools import count
 from pathlib import Path
 from typing import Final
 
 from bankd.demo.expected_balances import ExpectedBalances, sample_balances
 from bankd.demo.local_cluster import LocalCluster, Process
+from bankd.demo.marketplace import CHART, Marketplace
+from bankd.errors import BankError
 from bankd.shell import shell_word
 
 CALL_S_MAX: Final = 10.0
 WATCH_S: Final = 0.2
+TURNS_PER_ORDER: Final = 20
 
 
-def play(cluster: LocalCluster, *, kept: bool) -> None:
+def play(cluster: LocalCluster, *, kept: bool, web: bool = False) -> None:
     """Returns at Ctrl-C.
 
     Raises:
@@ -22,20 +27,25 @@ def play(cluster: LocalCluster, *, kept: bool) -> None:
     """
     with cluster.client(timeout_s=CALL_S_MAX) as client:
         accounts = sample_balances(ExpectedBalances.opened(client))
-    said = invitation(cluster, accounts, kept=kept)
-    try:  # from here on the user may press Ctrl-C
-        print(said, flush=True)
-        watch(cluster)
-    except KeyboardInterrupt:
-        print("\nending ...", flush=True)
+        market = Marketplace(client) if web else None
+        if market is not None:
+            market.open()
+            cluster.start_web(CHART)
+        said = invitation(cluster, accounts, kept=kept)
+        try:  # from here on the user may press Ctrl-C
+            print(said, flush=True)
+            watch(cluster, market)
+        except KeyboardInterrupt:
+            print("\nending ...", flush=True)
 
 
 def invitation(cluster: LocalCluster, accounts: str, *, kept: bool) -> str:
     leader = cluster.nodes[cluster.wait_leader()]
     bankctl = program("bankctl")
     gateway = f"gRPC through the gateway: {cluster.gateway.address}\n" if cluster.gateway.running else ""
+    console = f"The console, over a little marketplace: http://{cluster.web.address}/\n\n" if cluster.web else ""
     return f"""\
-{len(cluster.nodes)} nodes are running: {", ".join(f"{name} at {address}" for name, address in cluster.addresses.items())}
+{console}{len(cluster.nodes)} nodes are running: {", ".join(f"{name} at {address}" for name, address in cluster.addresses.items())}
 Dashboard, on each node: {" ".join(f"http://{address}/" for address in cluster.http_addresses.values())}
 gRPC (bank.v1, with reflection), on each node: {" ".join(cluster.grpc_addresses.values())}
 {gateway}Accounts: {accounts}
@@ -54,10 +64,13 @@ Type in another terminal:
 Ctrl-C here ends everything."""  # noqa: E501
 
 
-def watch(cluster: LocalCluster) -> None:
+def watch(cluster: LocalCluster, market: Marketplace | None = None) -> None:
     """Say once of each process that it ended, and how to bring it back. Ends by KeyboardInterrupt alone."""
-    running = [process for process in (*cluster.nodes.values(), cluster.gateway) if process.running]
-    while True:
+    running = [one for one in (*cluster.nodes.values(), cluster.gateway, cluster.web) if one and one.running]
+    for turn in count(1):
+        if market is not None and turn % TURNS_PER_ORDER == 0:
+            with suppress(BankError):  # The user may have killed nodes, or closed an account.
+                market.step()
         for process in [one for one in running if not one.running]:
             running.remove(process)
             print(

@@ -1,0 +1,102 @@
+"""A little marketplace for `bankd demo --web`: customers top up and buy, shops are paid out, and some payments fail.
+
+Orders of the past weeks are recorded at the start, with their value dates.
+"""
+
+from contextlib import suppress
+from datetime import UTC, date, datetime, timedelta
+from random import Random
+from typing import Final
+
+from bankd.client import NO_FLOOR, Limit, SyncBankClient, legs
+from bankd.errors import TransferRefused
+
+CHART: Final = """\
+[accounts]
+"Assets:Card processor" = ["ext:cards"]
+"Assets:Bank" = ["ext:bank"]
+"Liabilities:Customers" = ["wallet:*", "alice", "bob", "carol", "dave"]
+"Liabilities:Shops" = ["shop:*"]
+"Liabilities:Sales tax" = ["tax"]
+"Income:Fees" = ["fees"]
+"Expenses:Promotions" = ["promotions"]
+"""
+CUSTOMERS: Final = ("ann", "ben", "chloe", "diego", "emma", "farid", "greta", "hiro")
+GOODS: Final = {
+    "shop:bakery": (("Sourdough and rye", 9_40), ("Birthday cake", 38_00), ("Croissants for the office", 21_60)),
+    "shop:books": (("Two paperbacks", 24_90), ("Atlas of the oceans", 59_00), ("Cookbook", 32_50)),
+    "shop:cycles": (("Helmet", 74_00), ("Spring service", 89_00), ("Lights and a bell", 27_80)),
+    "shop:flowers": (("Tulips", 14_50), ("Wedding bouquet", 96_00), ("Olive tree", 45_00)),
+}
+PAST_DAYS: Final = 60
+ORDERS_A_DAY: Final = 2
+FIRST_ORDER: Final = 1001
+TOP_UP: Final = 150_00
+
+
+class Marketplace:
+    """Each step has ids that follow from its number, so a demo that is started again repeats nothing."""
+
+    def __init__(self, bank: SyncBankClient) -> None:
+        self._bank = bank
+        self._number = FIRST_ORDER
+
+    def open(self) -> None:
+        """Open the accounts and record the past, or continue after the last order of an earlier run."""
+        if self._bank.get_transaction("marketplace") is not None:
+            rows = self._bank.iter_transfers("fees", newest_first=True, text="INV-")
+            self._number = next((int(row.labels["order"]) + 10 for row in rows if "order" in row.labels), FIRST_ORDER)
+            return
+        self._open_accounts()
+        today = datetime.now(UTC).date()
+        for back in range(PAST_DAYS * ORDERS_A_DAY, 0, -1):
+            self.step(today - timedelta(days=back // ORDERS_A_DAY))
+        self._special_cases()
+
+    def step(self, day: date | None = None) -> None:
+        """Play one order, and what comes with it."""
+        number, self._number = self._number, self._number + 1
+        random, bank = Random(number), self._bank
+        wallet, shop = f"wallet:{random.choice(CUSTOMERS)}", random.choice([*GOODS])
+        memo, price = random.choice(GOODS[shop])
+        fee, tax = price * 6 // 100, price * 8 // 100
+        with suppress(TransferRefused):
+            if bank.get_balance(wallet).balance < 100_00 and random.random() < 0.85:
+                bank.transfer("ext:cards", wallet, TOP_UP, tx_id=f"top-up-{number}", memo="Top-up", value_date=day)
+            if number % 9 == 0:
+                bank.transfer("promotions", wallet, 5_00, tx_id=f"bonus-{number}", memo="Bonus", value_date=day)
+            if number % 7 == 0 and (earned := bank.get_balance(shop).balance * 3 // 4):
+                bank.transfer(shop, "ext:bank", earned, tx_id=f"payout-{number}", memo="Payout", value_date=day)
+            if number % 5 == 0 and (due := -bank.get_balance("ext:cards").balance * 4 // 5) > 0:
+                bank.transfer("ext:bank", "ext:cards", due, tx_id=f"settle-{number}", memo="Settlement", value_date=day)
+            shares = {shop: price - fee - tax, "fees": fee, "tax": tax}
+            bank.submit(
+                [legs.transfer(wallet, target, share) for target, share in shares.items()],
+                tx_id=f"order-{number}",
+                memo=memo,
+                reference=f"INV-{number}",
+                labels={"order": str(number), "channel": random.choice(("app", "web"))},
+                value_date=day,
+            )
+            if number % 13 == 0:
+                bank.reverse_transaction(f"order-{number}", tx_id=f"refund-{number}", memo="Refund", value_date=day)
+
+    def _open_accounts(self) -> None:
+        opened = [legs.currency("EUR", exponent=2, default=True), legs.open("fees"), legs.open("tax")]
+        opened += [legs.open(name, floor=NO_FLOOR) for name in ("ext:cards", "ext:bank", "promotions")]
+        opened += [legs.open(shop, labels={"kind": "shop"}) for shop in GOODS]
+        opened += [legs.open(f"wallet:{name}", labels={"kind": "customer"}) for name in CUSTOMERS]
+        self._bank.submit(opened, tx_id="marketplace", memo="The marketplace opens")
+
+    def _special_cases(self) -> None:
+        """Give wallet:ann holds and a limit, and freeze wallet:hiro."""
+        bank, ann, shop = self._bank, "wallet:ann", "shop:cycles"
+        bank.transfer("ext:cards", ann, 300_00, tx_id="top-up-ann", memo="Top-up")
+        limits = [Limit("out", "day", amount=250_00), Limit("out", "month", amount=2000_00, count=60)]
+        bank.update_account(ann, velocity=limits, labels={"tier": "plus"}, tx_id="limits-ann")
+        rental = bank.hold(ann, shop, 80_00, tx_id="rental-1", memo="Deposit for a cargo bike")
+        bank.capture(rental, 46_00, tx_id="rental-1-return", memo="Cargo bike, two days")
+        bank.hold(ann, shop, 120_00, tx_id="rental-2", memo="Deposit for a tandem")
+        bank.try_transfer(ann, "shop:flowers", 96_00, tx_id="gift-1", memo="Wedding bouquet")
+        bank.submit([legs.update("wallet:hiro", state="frozen")], tx_id="freeze-hiro", memo="Card reported stolen")
+        bank.try_transfer("wallet:hiro", "shop:books", 59_00, tx_id="gift-2", memo="Atlas of the oceans")

@@ -1,0 +1,34 @@
+"""A bank with tokens that has the demo's marketplace, a tenant, and names and memos that hold HTML."""
+
+import tomllib
+
+import pytest
+
+from bankd.books import Chart
+from bankd.client import NO_FLOOR, SyncBankClient, legs
+from bankd.demo import marketplace
+from tests.web.conftest import TOKENS, secured_url  # noqa: F401 - so these tests get a node of their own
+
+HTML = "\"'><img src=x onerror=alert(1)>"
+EVIL = f"acme:{HTML}"
+CHART = Chart(tomllib.loads(marketplace.CHART)["accounts"])
+
+
+@pytest.fixture(scope="session")
+def bank_url(secured_url):  # noqa: F811
+    with SyncBankClient.from_url(secured_url, token=TOKENS["admin"]) as bank, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(marketplace, "PAST_DAYS", 16)
+        marketplace.Marketplace(bank).open()
+        bank.add_currency("JPY", exponent=0)
+        bank.submit([legs.open("yen:in", currency="JPY", floor=NO_FLOOR), legs.open("yen:out", currency="JPY")])
+        bank.transfer("yen:in", "yen:out", 7777, currency="JPY", tx_id="yen")
+        bank.submit([legs.open(EVIL, labels={"note": HTML}), legs.open("acme:till"), legs.open("..")], tx_id="opening")
+        bank.transfer("ext:cards", EVIL, 77_77, tx_id=HTML, memo=HTML, reference=HTML, labels={"note": HTML})
+        bank.transfer(EVIL, "acme:till", 10_00, tx_id="acme-1", memo="=1+1")
+        bank.hold(EVIL, "acme:till", 5_00, tx_id=f"hold{HTML}", memo=HTML)
+        bank.try_submit([legs.transfer(EVIL, "acme:till", 1_00), legs.transfer(EVIL, "fees", 99_00)], tx_id="acme-2")
+        bank.try_submit([legs.transfer(EVIL, "acme:till", 1), legs.transfer("..", "fees", 1)], tx_id="mixed")
+        bank.try_submit([legs.capture(bank.get_hold("rental-1"))], tx_id="late")
+        bank.submit([legs.transfer("ext:cards", f"wallet:{name}", 1) for name in marketplace.CUSTOMERS[:7] * 4]
+                    + [legs.transfer("ext:cards", shop, 1) for shop in marketplace.GOODS], tx_id="wide")  # fmt: skip
+    return secured_url

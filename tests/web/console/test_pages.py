@@ -1,0 +1,352 @@
+"""What the pages of the console say, without a browser."""
+
+import csv
+import html
+import re
+from contextlib import contextmanager
+from itertools import count
+from urllib.parse import parse_qs, urlsplit
+
+import anyio
+import pytest
+from fastapi import FastAPI
+from starlette.testclient import TestClient
+
+from bankd.client import BankClient, TransfersPage
+from bankd.web import create_app
+from bankd.web.console import lists, page, session, statement
+from bankd.web.console.pictures import balance_chart
+from tests.web.conftest import TOKENS
+from tests.web.console.conftest import CHART, EVIL, HTML
+
+pytestmark = pytest.mark.processes
+
+HOME = "http://localhost"
+ALWAYS = {"from": "2020-01-01", "to": "2200-12-31"}
+
+
+@pytest.fixture(autouse=True)
+def patient(monkeypatch):
+    """On a busy machine, too, a page has its own status, and a list is full."""
+    monkeypatch.setattr(page, "WORKING_AFTER_S", 600)
+    monkeypatch.setattr(lists, "GLANCE_S", 600)
+    monkeypatch.setattr(lists, "SEARCH_PART_S", 600)
+
+
+def sign_in(web, token, origin=HOME, path="/sign-in", **form):
+    return web.post(path, data={"token": token, **form}, headers={"origin": origin}, follow_redirects=False)
+
+
+@contextmanager
+def console(url, caller=None, home=HOME, **options):
+    with TestClient(create_app(url, **options), home) as web:
+        if caller:
+            assert sign_in(web, TOKENS[caller]).status_code == 303
+        yield web
+
+
+@pytest.fixture(scope="module")
+def web(bank_url):
+    with console(bank_url, "reader", chart=CHART) as web:
+        yield web
+
+
+@pytest.fixture(scope="module")
+def tenant(bank_url):
+    with console(bank_url, "acme", chart=CHART) as web:
+        yield web
+
+
+def text_of(answer):
+    return " ".join(html.unescape(re.sub(r"<[^>]*>", " ", answer.text.partition("<main")[2])).split())
+
+
+def read(web, path, status=200, **query):
+    answer = web.get(path, params=query or None)
+    assert answer.status_code == status, text_of(answer)
+    return text_of(answer)
+
+
+def links(answer):
+    """Return the address and the text of each link."""
+    found = re.findall(r'<a [^>]*?href="\.(/[^"]*)"[^>]*>(.*?)</a>', answer.text, re.DOTALL)
+    return [(html.unescape(address), html.unescape(text)) for address, text in found]
+
+
+def follow(web, answer, text):
+    return web.get(next(address for address, shown in links(answer) if shown == text))
+
+
+def crawl(web):
+    """Follow the links from the overview, and take a few addresses of each page and set of parameters."""
+    waiting, seen, answers = ["/"], {}, {}
+    for address in waiting:
+        parts = urlsplit(address)
+        alike = seen.setdefault((parts.path, *sorted(parse_qs(parts.query))), set())
+        if address not in alike and (not alike or ("onerror" in address and len(alike) < 3)):
+            alike.add(address)
+            answers[address] = web.get(address)
+            waiting += [found for found, _ in links(answers[address])]
+    return answers
+
+
+def test_every_link_leads_to_a_page_on_which_html_stays_text(web):
+    answers = crawl(web)
+    assert {address: one.status_code for address, one in answers.items() if one.status_code not in (200, 404)} == {}
+    assert len({urlsplit(address).path for address in answers}) >= 13
+    pages = [one.text for one in answers.values() if "text/html" in one.headers["content-type"]]
+    assert not any("<img src=x" in one for one in pages)
+    assert sum("&lt;img src=x" in one for one in pages) > 10
+
+
+def test_tenant_sees_only_its_own(tenant):
+    pages = [text_of(answer) for answer in crawl(tenant).values()]
+    assert [one for one in pages if re.search("wallet:|shop:|yen:|Tulips", one)] == []
+    assert "This covers the accounts that begin with acme:" in read(tenant, "/payments")
+    assert "acme:till" in read(tenant, "/search", q="10.00")
+    assert "Nothing was found" in read(tenant, "/search", q="wallet:ann")
+    assert "You may not see this" in read(tenant, "/account", 403, id="wallet:ann")
+    assert "Not found" in read(tenant, "/transaction", 404, id="gift-1")
+    assert "names none of your accounts" in read(tenant, "/transaction", id="mixed")
+
+
+@pytest.mark.parametrize(
+    ("text", "found"),
+    [
+        (" wallet:a ", "Accounts that begin with this Account State Held Balance wallet:ann"),
+        ("gift-1", "The transaction with this id Payment Outcome Amount Time (UTC) Wedding bouquet"),
+        ("INV-1002", "Payments with this reference"),
+        ("order=1002", "Payments with this label"),
+        ("tier = plus", "Accounts with this label Account State Held Balance wallet:ann"),
+        ("77,77", "Paid 77.77 EUR"),
+        ("−77.77 eur", "Paid 77.77 EUR"),
+        ("7,777 JPY", "Paid 7,777 JPY"),
+        ("77.77 JPY", "Nothing was found"),
+        (HTML, "Payments with this reference"),
+        ("x" * 200, "Nothing was found"),
+        ("=", "Nothing was found"),
+        ("a\0", "Nothing was found"),
+        ("", "What are you looking for?"),
+    ],
+)
+def test_search_reads_a_text_in_every_way_that_fits(web, text, found):
+    assert found in read(web, "/search", q=text)
+
+
+def test_amount_is_not_found_in_a_currency_with_other_decimals(web):
+    assert "JPY" not in read(web, "/search", q="77.77").partition("Payment Outcome")[2]
+
+
+def test_search_that_has_not_reached_the_end_says_so_and_goes_on(web, monkeypatch):
+    list_transfers = BankClient.list_transfers
+
+    async def with_an_empty_first_page(self, account, *, page_token, **options):
+        if not page_token:
+            return TransfersPage((), "further", 1, 0)
+        return await list_transfers(self, account, **options)
+
+    monkeypatch.setattr(BankClient, "list_transfers", with_an_empty_first_page)
+    monkeypatch.setattr(lists, "SEARCH_PART_S", 0)
+    first = web.get("/search?q=INV-1002")
+    assert "The search has not reached the end" in text_of(first)
+    assert "Nothing was found" not in text_of(first)
+    assert "→ fees Paid" in text_of(follow(web, first, "Keep searching"))
+
+
+def test_pages_of_a_list_have_each_row_once(web):
+    answer, rows = web.get("/account?id=wallet:ann"), []
+    for _ in count():
+        rows += re.findall(r'data-name="Balance">(.*?)<', answer.text)
+        if 'rel="next"' not in answer.text:
+            break
+        answer = follow(web, answer, "Show more")
+    kinds = "&kinds=transfer&kinds=capture&kinds=hold"
+    listed = web.get(
+        f"/v1/transfers?account=wallet:ann{kinds}", headers={"authorization": f"Bearer {TOKENS['reader']}"}
+    )
+    assert [row.replace(".", "").lstrip("0") for row in reversed(rows)] == [
+        row["balance"].lstrip("0") for row in listed.json()["transfers"]
+    ]
+
+
+def test_account_has_its_figures_limits_holds_and_changes(web):
+    assert "Balance 67.77 EUR Held 5.00 EUR Available 62.77 EUR" in read(web, "/account", id=EVIL)
+    shown = read(web, "/account", id="wallet:ann")
+    assert "Outgoing per month 166.00 of 2,000.00 EUR used 2 of 60 payments used" in shown
+    assert "rental-2 wallet:ann → shop:cycles" in shown
+    assert "Changed by admin label tier=plus, limit 250.00 EUR out per day" in shown
+    assert "Opened by admin label kind=customer" in read(web, "/settings", id="wallet:ann")
+    assert "Paid" not in read(web, "/account", id="wallet:ann", show="refused")
+    assert "Balance 0.00 EUR" in read(web, "/account", id="..")
+
+
+@pytest.mark.parametrize(("span", "first"), [("", "0.00"), ("month", "0.00"), ("year", "0.00")])
+def test_chart_ends_at_the_balance(web, span, first):
+    assert f"went from {first} EUR to 67.77 EUR" in web.get("/account", params={"id": EVIL, "span": span}).text
+
+
+@pytest.mark.parametrize("balances", [(0, 0), (5, 5), (-7, 1), (99, 101), (-(2**63), 2**63 - 1), (-900, -20)])
+def test_chart_has_room_for_all_balances(balances):
+    top, _, bottom = balance_chart([("", balance) for balance in balances]).ticks
+    assert bottom <= min(balances) <= max(balances) <= top > bottom
+
+
+@pytest.mark.parametrize(
+    ("tx_id", "words"),
+    [
+        ("gift-1", "because wallet:ann had used 166.00 EUR of its limit of 250.00 EUR out per day, 96.00 EUR needed"),
+        ("gift-2", "to shop:books was refused because wallet:hiro allowed no debits."),
+        ("acme-2", f"Leg 2 of 2, the transfer of 99.00 EUR from {EVIL} to fees, was refused because {EVIL} had 61.77"),
+        ("late", "because hold rental-1 was captured by rental-1-return on"),
+        ("rental-1", "Capture of 46.00 EUR, which released 34.00 EUR rental-1-return"),
+        ("rental-1-return", "Capture of the hold rental-1"),
+        ("rental-2", "120.00 EUR is still held It expires on"),
+        ("order-1001", "of leg 1 was paid back by refund-1001#3"),
+        ("refund-1001#3", "Reversal of order-1001#1"),
+        ("acme-1", f"Where the money went {EVIL} 10.00 EUR acme:till 10.00 EUR"),
+        ("wide", "wallet:greta 0.04 EUR Further accounts 0.04 EUR"),
+        ("wide", "32 legs in all Show more"),
+        ("marketplace", "New currency, EUR with 2 decimals"),
+        ("yen", "Sent by admin"),
+    ],
+)
+def test_transaction_says_what_happened(web, tx_id, words):
+    assert words in read(web, "/transaction", id=tx_id)
+
+
+def test_statement_is_a_file_that_a_spreadsheet_does_not_run(web):
+    answer = web.get("/statement.csv", params={"id": EVIL, **ALWAYS})
+    assert re.fullmatch(r'attachment; filename="[\w.-]+"', answer.headers["content-disposition"])
+    lines = csv.DictReader(answer.content.decode("utf-8-sig").splitlines())
+    assert [(line["amount"], line["balance"], line["memo"]) for line in lines][2:] == [
+        ("77.77", "77.77", HTML),
+        ("-10.00", "67.77", "'=1+1"),
+        ("", "67.77", ""),
+    ]
+
+
+def test_statement_that_is_too_long_names_the_limit(web, monkeypatch):
+    monkeypatch.setattr(statement, "LINES_MAX", 3)
+    assert "more than 3 lines" in read(web, "/statement", 422, id="fees", **ALWAYS)
+
+
+@pytest.mark.parametrize("report", ["/balance-sheet", "/income-statement"])
+def test_each_figure_of_a_report_is_the_total_of_the_accounts_that_it_leads_to(web, report):
+    answer = web.get(report, params=ALWAYS)
+    assert "The chart has no class for .., acme:" in text_of(answer)
+    figures = [(address, text) for address, text in links(answer) if "at_index" in address and text != "0.00"]
+    assert len(figures) >= 5
+    for address, figure in figures:
+        total = re.search(r"Total of \d+ accounts? in EUR \S+ \S+ \S+ \S+ −?(\S+)", read(web, address))
+        assert total[1] == figure.lstrip("−"), address
+
+
+def test_account_of_the_turnover_leads_to_its_rows(web):
+    turnover = web.get("/turnover", params={"currency": "JPY", **ALWAYS})
+    assert "wallet:" not in text_of(turnover)
+    assert "Received 7,777 JPY Closing balance 7,777 JPY" in text_of(follow(web, turnover, "yen:out"))
+
+
+def test_totals_lead_to_their_accounts(web):
+    totals = web.get("/totals")
+    assert "JPY 2 7,777 −7,777 0 0" in text_of(totals)
+    assert text_of(follow(web, totals, "−7,777")).endswith("Balance yen:in Open −7,777 JPY")
+
+
+@pytest.mark.parametrize(
+    ("address", "status", "words"),
+    [
+        ("/account", 422, "has no id"),
+        ("/account?id=nobody", 404, "nobody"),
+        ("/account?id=fees&page=%ff", 422, "token"),
+        ("/transaction?id=wide&page=-1", 422, "whole number"),
+        ("/payments?amount=much", 422, "is no amount"),
+        ("/payments?label=x", 422, "name=value"),
+        ("/turnover?from=9999-12-31", 422, "must be a day"),
+        ("/turnover?from=2026-02-01&to=2026-01-01", 422, "ends before it begins"),
+        ("/turnover?timezone=Mars", 422, "Mars"),
+        ("/balance-sheet?currency=XXX", 422, "no currency"),
+        (f"/search?q={'x' * 1001}", 422, "at most 1,000"),
+    ],
+)
+def test_wrong_address_gets_a_page_that_says_why(web, address, status, words):
+    assert words in read(web, address, status)
+
+
+def test_slow_page_says_that_it_is_working_before_it_has_read_anything(web, monkeypatch):
+    monkeypatch.setattr(page, "WORKING_AFTER_S", 0)
+    turnover, sent = BankClient.turnover, []
+
+    async def only_after_the_note(self, *arguments, **options):
+        with anyio.fail_after(60):
+            while not any(b"Working on it" in message.get("body", b"") for message in sent):  # noqa: ASYNC110
+                await anyio.sleep(0.01)
+        return await turnover(self, *arguments, **options)
+
+    async def watched(scope, receive, send):
+        await web.app(scope, receive, lambda message: sent.append(message) or send(message))
+
+    monkeypatch.setattr(BankClient, "turnover", only_after_the_note)
+    with TestClient(watched, HOME, cookies=web.cookies) as slow:
+        assert re.search("Working on it.*Total Assets", read(slow, "/balance-sheet"))
+
+
+def test_bank_without_tokens_needs_no_signing_in_and_reports_need_a_chart():
+    with console(":memory:", anonymous="read") as web:
+        assert "No payments yet" in read(web, "/")
+        assert "Balance sheet" not in web.get("/").text
+        assert "--chart" in read(web, "/balance-sheet", 404)
+        assert web.post("/account?id=x").status_code == 405
+
+
+def test_signing_in_leads_back_to_the_page_and_keeps_the_token_secret(bank_url):
+    with console(bank_url) as web:
+        form = web.get("/account?id=fees")
+        assert form.status_code == 401
+        then = html.unescape(re.search(r'name="then" value="(.*?)"', form.text)[1])
+        assert "does not accept this token" in sign_in(web, TOKENS["reader"][:-1]).text
+        answer = sign_in(web, f" {TOKENS['reader']}\n", then=then)
+        assert answer.headers["location"] == "./account?id=fees"
+        cookie, *flags = answer.headers["set-cookie"].split("; ")
+        assert sorted(flags) == ["HttpOnly", "Path=/", "SameSite=lax"]
+        assert TOKENS["reader"] not in cookie
+        assert "Activity" in read(web, "/account", id="fees")
+        assert web.get("/v1/accounts").status_code == 401
+        web.post("/sign-out", headers={"origin": HOME})
+        assert "Sign in" in read(web, "/", 401)
+
+
+@pytest.mark.parametrize("origin", ["http://localhost:81", "http://example.com", "null", ""])
+def test_form_of_another_site_is_refused(web, origin):
+    for path in ("/sign-in", "/sign-out"):
+        answer = sign_in(web, TOKENS["admin"], origin, path)
+        assert (answer.status_code, answer.headers.get("set-cookie")) == (403, None)
+
+
+@pytest.mark.parametrize("then", ["//example.com", "https://example.com", ".//example.com", "./\r\nx: y"])
+def test_signing_in_leads_to_no_other_site(web, then):
+    assert sign_in(web, TOKENS["reader"], then=then).headers["location"] == "./"
+
+
+def test_session_needs_the_same_key_and_ends(bank_url, monkeypatch):
+    with console(bank_url, "reader", session_key="k" * 32) as first:
+        cookies = first.cookies
+        for key, status in (("k" * 32, 200), (None, 401)):
+            with console(bank_url, session_key=key) as other:
+                other.cookies = cookies
+                assert other.get("/holds").status_code == status
+        monkeypatch.setattr(session, "SESSION_S", -1)
+        assert first.get("/holds").status_code == 401
+    with pytest.raises(ValueError, match="32 or more"):
+        create_app(bank_url, session_key="secret")
+
+
+def test_mounted_console_keeps_its_cookie_below_its_path_and_under_tls(bank_url):
+    outer, inner = FastAPI(), create_app(bank_url)
+    outer.mount("/bank", inner)
+    with TestClient(outer, "https://localhost") as web:
+        cookie = sign_in(web, TOKENS["reader"], "https://localhost", "/bank/sign-in").headers["set-cookie"]
+        assert {"Path=/bank", "Secure"} <= set(cookie.split("; "))
+        assert "Latest payments" in read(web, "/bank")
+        assert web.get("/bank/static/console.css").status_code == 200
+        web.portal.call(inner.state.clients.aclose)
