@@ -24,7 +24,7 @@ def json_result(cls: _Class) -> _Class:
     This is a decorator because the base classes of a public class are part of the released interface.
     """
     methods: dict[str, object] = {
-        "to_dict": getattr(cls, "to_dict", fields_json),
+        "to_dict": getattr(cls, "to_dict", _to_dict),
         "keys": lambda self: self.to_dict().keys(),  # with `__getitem__`, this makes `dict(result)` work
         "__getitem__": lambda self, key: self.to_dict()[key],
         "__iter__": None,  # otherwise Python would iterate with `__getitem__`, and `for x in page` would raise KeyError
@@ -68,11 +68,13 @@ def _json_schema(cls: type, _schema: object, _handler: object) -> dict[str, Any]
     return {"type": "object", "title": cls.__name__}
 
 
-def fields_json(result: Any, *unless_empty: str) -> Json:
-    """Return the fields, ready for JSON: numbers as text, bytes in hexadecimal, and none whose value is None.
+def _to_dict(self: Any) -> Json:
+    """Return the fields, ready for JSON: numbers as text, bytes in hexadecimal, and none whose value is None."""
+    return fields_json(self)
 
-    The fields that are named are also left out if they are 0, False or empty.
-    """
+
+def fields_json(result: Any, *unless_empty: str) -> Json:
+    """Return what `_to_dict` does, but without the named fields if they are 0, False or empty."""
     fields = attrs.asdict(result, recurse=False)
     shown = [name for name, value in fields.items() if value is not None and (value or name not in unless_empty)]
     return {name: _to_json(fields[name]) for name in shown}
