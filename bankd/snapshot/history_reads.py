@@ -53,6 +53,7 @@ BLOCKS_STEP: Final = 8
 IDS_STEP: Final = 256  # looked up in the id index
 STORED_BYTES_MAX: Final = 256 << 10  # of blocks that are handed out as they are, for one answer
 BLOCKS_MAX: Final = 2_000  # for one page: an account's transfers may each be in another block
+COMPARED_BLOCK_COST: Final = 3  # To compare all rows of a block counts as so many more blocks.
 
 
 class Readers(Protocol):
@@ -304,6 +305,7 @@ def _rows_of_all(files: HistoryFiles, wanted: PageWanted, rows: range) -> Iterat
             yield from zip(of_block, repeat(0))
         else:
             read = files.block_of(block.start)
+            files.blocks_read += COMPARED_BLOCK_COST
             payments = zip(block, read.sources.values(), read.targets.values(), read.amounts.values(), strict=True)
             found = [(row, 0) for row in matching_payments(query, wanted.ids, payments) if row in of_block]
             yield from found[:: of_block.step]

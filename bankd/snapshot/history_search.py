@@ -27,6 +27,7 @@ from bankd.storage.history.reference_index import blocks_with
 
 SCANNED_BLOCKS: Final = 64  # read at once: one or two megabytes
 SCAN_COST: Final = 8  # That takes about as long as reading and decoding so many single blocks.
+LOOKUPS_PER_BLOCK: Final = 4  # So many accounts are found in a file's table in the time that one block takes.
 
 
 class Files(Protocol):
@@ -140,7 +141,7 @@ def rows_of_accounts(files: Files, accounts: Sequence[int], rows: range) -> Iter
         reader = files.reader_of(rows[0])
         count = _leading(rows, range(reader.first_row, reader.end_row))
         first, last = sorted((rows[0], rows[count - 1]))
-        files.blocks_read += len(accounts)
+        files.blocks_read += len(accounts) // LOOKUPS_PER_BLOCK + 1
         of_each = [reader.balances_of(account, first, last + 1, newest_first=newest_first) for account in accounts]
         yield from ((row, 0) for row, _ in groupby(merge(*of_each, reverse=newest_first), itemgetter(0)))
         if count < len(rows):

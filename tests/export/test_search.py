@@ -49,7 +49,7 @@ def short_pages(request, monkeypatch):
     monkeypatch.setattr(history, "ROWS_READ_MAX", 400)
     monkeypatch.setattr(history, "PAYMENTS_READ_MAX", 90)
     monkeypatch.setattr(history, "VALUES_READ_MAX", 40)
-    monkeypatch.setattr(history_reads, "BLOCKS_MAX", 3)
+    monkeypatch.setattr(history_reads, "BLOCKS_MAX", 10)
 
 
 def searches(random, count):
@@ -159,3 +159,19 @@ def test_a_page_token_belongs_to_its_search(changed):
         token = bank.list_transfers(prefix="a", limit=1).next_page_token
         with pytest.raises(InvalidArgument, match="belongs to another request"):
             bank.list_transfers(page_token=token, **{"prefix": "a", **changed})
+
+
+@pytest.mark.parametrize(("merged_max", "is_one_page"), [(2, True), (1, False)], ids=["few accounts", "many accounts"])
+def test_a_prefix_reads_only_the_blocks_of_few_accounts_and_a_bounded_part_for_many(
+    monkeypatch, merged_max, is_one_page
+):
+    monkeypatch.setattr(history, "MERGED_ACCOUNTS_MAX", merged_max)
+    monkeypatch.setattr(history_reads, "BLOCKS_MAX", 8)
+    books = Books(filed=True)
+    books.ledger.files.file_rows = 2048
+    others = [Transaction(f"t{number}", [pay("b", "c", 1)]) for number in range(2047)]
+    opened = [create(name, 10**6) for name in ("a:1", "a:2", "b", "c")]
+    books.add(opened, [submit(*others[:1000])], [submit(*others[1000:], Transaction("own", [pay("a:1", "a:2", 1)]))])
+    page = books.ledger.read(ListTransfers(prefix="a:"))
+    assert [row.tx_id for row in page.records] == ["own"] * is_one_page
+    assert (page.next is None) == is_one_page

@@ -47,7 +47,7 @@ from bankd.types import OPENING_ACCOUNT, LogIndex
 ROWS_READ_MAX: Final = 100_000  # for one page
 VALUES_READ_MAX: Final = 5_000  # the same if optional columns are compared, which takes twenty times as long
 PAYMENTS_READ_MAX: Final = 20_000  # the same if amounts and the ids of accounts are compared
-MERGED_ACCOUNTS_MAX: Final = 500  # To look up more accounts in a history file takes longer than to read its rows.
+MERGED_ACCOUNTS_MAX: Final = 1_000  # For each, a read of a history file keeps 10 KB of its table by account in memory.
 
 
 @attrs.define(eq=False)
