@@ -137,6 +137,10 @@ class Lookups:
         """The hold with this id, as of this index or later."""
         return self._context.bank.get_hold(hold_id, at_least=at_least, timeout_s=self._left_s())
 
+    def holds(self, hold_ids: Collection[str], *, at_least: int) -> Mapping[str, Hold]:
+        """Those of the ids that are holds, as of this index or later."""
+        return self._ask_each("get_hold", hold_ids, at_least=at_least)
+
     def _ask_each(self, call: str, ids: Collection[str], *, at_least: int | None) -> dict[str, Any]:
         """What a call of the client answers for each id. An id that the ledger does not know is left out."""
         ids = [id_ for id_ in ids if ids_well_formed((id_,))]

@@ -114,3 +114,26 @@ def test_everyday_commands_work_or_say_what_to_do(secured, line, code, text):
     assert (ran.exit, text in ran.out + ran.err) == (code, True), ran
     assert "7.77" not in ran.out + ran.err
     assert "all balances" not in ran.out
+
+
+def test_its_books_balance_and_have_only_its_own_accounts(secured, tmp_path):
+    chart, file = tmp_path / "chart.toml", tmp_path / "file.csv"
+    chart.write_text('[accounts]\n"Liabilities:Own" = ["acme:*"]\n"Assets:Others" = ["x:*"]\n')
+    file.write_text("reference,amount\nch_1,2.00\n")
+    with client_of(secured, TOKENS[Role.ADMIN]) as bank:
+        bank.submit([legs.open("acme:books"), legs.open("x:books", floor=-10_00)])
+        bank.submit([legs.hold("x:books", "acme:books", 3_00, reference="ch_1")], tx_id="x-card")
+        bank.submit([legs.capture(bank.get_hold("x-card"))], tx_id="x-paid", value_date="2020-01-31")
+        bank.reverse("x-paid", amount=1_00, value_date="2020-01-31")
+    environ = {"BANKCTL_ENDPOINTS": secured.node_address, "BANKCTL_CA": str(secured.ca), "BANKCTL_TOKEN": TENANT}
+
+    def run(*words):
+        return bankctl(*map(str, words), "--month", "2020-01", "-o", "json", environ=environ)
+
+    sheet = {
+        line["name"]: line.get("amount") for line in run("report", "balance-sheet", "--chart", chart).json["lines"]
+    }
+    assert [sheet[name] for name in ("Assets:Others", "Liabilities:Own", "Equity:Outside")] == ["0", "200", "-200"]
+    assert [line["account"] for line in run("report", "turnover").json["accounts"]] == ["acme:books"]
+    assert run("reconcile", file, "--account", "acme:books").exit == Exit.OK
+    assert bankctl("seal", "create", str(tmp_path / "seal"), environ=environ).exit == Exit.NOT_ALLOWED

@@ -74,9 +74,13 @@ class Books:
         earlier = {one.reverses for _, one in paid if one.reverses and one.reverses not in known}
         known.update(Lookups(self.context).transfers(earlier, at_least=self.index))
         originals = [known.get(one.reverses, one) for _, one in paid]
+        captured = {one.hold for one in originals if one.hold and not one.reference}
+        holds = Lookups(self.context).holds(captured, at_least=self.index)
+        of_hold = {hold_id: hold.rows[0].reference for hold_id, hold in holds.items()}
+        references = [tidy(one.reference or of_hold.get(one.hold, "")) for one in originals]
         return [
-            Booking(one.tx_id, original.tx_id, tidy(original.reference), line.day, line.amount)
-            for (line, one), original in zip(paid, originals, strict=True)
+            Booking(one.tx_id, original.tx_id, reference, line.day, line.amount)
+            for (line, one), original, reference in zip(paid, originals, references, strict=True)
         ]
 
     def before(self, span: Period) -> list[Booking]:

@@ -31,7 +31,10 @@ class Status(StrEnum):
 
 @attrs.frozen
 class Booking:
-    """A payment of the account. A reversal has the `reference` of its original, and that one's id in `original`."""
+    """A payment of the account. A reversal has the `reference` of its original, and that one's id in `original`.
+
+    A capture without a reference has that of its hold.
+    """
 
     tx_id: str
     original: str
@@ -73,8 +76,8 @@ class Item:
 def to_items(rows: Iterable[FileRow], bookings: Iterable[Booking]) -> list[Item]:
     """Return the items in the order of the file, and then in that of the ledger."""
     items: dict[object, Item] = {}
-    for row in rows:
-        items.setdefault(row.reference or row.line, Item(row.reference)).rows.append(row)
+    for place, row in enumerate(rows):  # In JSON, many rows may share a line.
+        items.setdefault(row.reference or place, Item(row.reference)).rows.append(row)
     for booking in bookings:
         items.setdefault(booking.reference or (booking.original,), Item(booking.reference)).bookings.append(booking)
     return [*items.values()]

@@ -11,9 +11,9 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from bankd.core.ledger.commands import Transaction
+from bankd.core.ledger.commands import Leg, Transaction
 from bankd.errors import Exit
-from bankd.types import NO_FLOOR
+from bankd.types import NO_FLOOR, LegKind
 from tests.bankctl.harness import bankctl
 from tests.export.banks import DAY_NS, NOVEMBER_NS, Books
 from tests.snapshot.shop import leg, pay, submit
@@ -138,6 +138,25 @@ def test_a_neighbouring_period_explains_only_exactly_the_difference(run, books):
         ("ch_8", "only-in-file", None),
         ("ch_9", "only-in-file", None),
     ]
+
+
+def test_a_capture_and_its_reversal_count_under_the_reference_of_the_hold(run, books):
+    def record(day, tx_id, kind, amount, **values):
+        command = submit(Transaction(tx_id, [Leg(LegKind(kind), "ext:cards", "ann", amount, values)]))
+        books.ledger.apply(books.ledger.applied_index + 1, NOVEMBER_NS + (day - 1) * DAY_NS, [command])
+
+    record(5, "h", "hold", 90_00, reference="ch_7")
+    record(6, "c1", "capture", 50_00, hold="h", keep_open=True)
+    record(6, "c2", "capture", 8_00, hold="h", reference="ch_8")
+    book(books, 7, "r1", -1_00, reverses="c1")
+    ran = run(f"{CLEAN}ch_7,49.00\nch_8,8.00\n", "-o", "json")
+    assert found(ran) == [*MATCHED, ("ch_7", "matched", "0"), ("ch_8", "matched", "0")]
+
+
+def test_rows_without_a_reference_do_not_offset_each_other_when_they_share_a_line(run):
+    rows = [{"reference": "", "amount": amount} for amount in (500, -500)]
+    ran = run(json.dumps(rows), "-o", "json", name="file.json")
+    assert found(ran)[:2] == [(None, "only-in-file", "500"), (None, "only-in-file", "-500")]
 
 
 def test_value_dates_count_unless_told_otherwise(run, books):
