@@ -216,6 +216,8 @@ def test_page_shows_what_its_programs_and_commands_print(tmp_path, monkeypatch, 
     Path("payouts.csv").write_text("reference,amount\nch_101,2000.00\n")
     compare = re.search(r"`bankctl (reconcile .*)`", PAGE)[1].replace("2026-11", "2026-10")  # the month of the top-up
     assert bankctl(*compare.split(), "--data", "my-bank").exit == Exit.OK
+    with_pattern = "report turnover --month 2026-11 --prefix user:* --data my-bank"
+    assert "takes no *" in bankctl(*with_pattern.split()).err
 
 
 def test_bankctl_prints_each_currency_on_its_own_as_csv_and_json(tmp_path):
