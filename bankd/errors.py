@@ -11,13 +11,15 @@ concerned. A `NodeError` ends a node process with one line and an exit code (nod
 import re
 from collections.abc import Mapping
 from enum import IntEnum, unique
-from typing import Any
+from typing import Any, Final
 
 import attrs
 
 from bankd.json_result import Json, json_result
 from bankd.node_errors import *  # noqa: F403 - this module offers all errors
 from bankd.velocity_limits import Limit, LimitUse
+
+_IDS_OF_WRITES: Final = ("client_tx_id", "request_id")  # keys of metadata
 
 
 @unique
@@ -98,13 +100,25 @@ def _without_init(kind: type[Exception], args: tuple[object, ...]) -> Exception:
 def without_tokens(text: str) -> str:
     """Replace what looks like a token. Messages repeat what users typed, also a token in the place of a file name.
 
-    A token is `bank_` and 43 random characters (auth/callers.py). Some messages show only the first 35 of these.
+    A token is `bank_` and 32 random bytes in base64 (auth/callers.py): 43 characters, the last with only 4 bits.
+    Some messages show only the first 35. The test is this exact because many ids of a bank begin with `bank_`, too.
     """
     if "bank_" not in text:
         return text
-    return re.sub(
-        r"bank_(?=[\w-]{35,43}(?![\w-]))(?=[\w-]*[A-Z])(?=[\w-]*[a-z])[\w-]+", "bank_[hidden]", text, flags=re.ASCII
-    )
+    token = r"bank_(?=[\w-]{35}(?:[\w-]{7}[AEIMQUYcgkosw048])?(?![\w-]))(?=[\w-]*[A-Z])(?=[\w-]*[a-z])[\w-]+"
+    return re.sub(token, "bank_[hidden]", text, flags=re.ASCII)
+
+
+def _with_hidden_tokens(refusal: Refusal) -> Refusal:
+    """Hide tokens in the message and the metadata. The id of a write stays, because a retry needs it."""
+    hidden = {
+        key: without_tokens(text)
+        for key, text in refusal.metadata.items()
+        if "bank_" in str(text) and key not in _IDS_OF_WRITES
+    }
+    if not hidden and "bank_" not in refusal.message:
+        return refusal
+    return attrs.evolve(refusal, message=without_tokens(refusal.message), metadata={**refusal.metadata, **hidden})
 
 
 @json_result
@@ -123,8 +137,8 @@ class BankError(Exception):
     def __init__(self, refusal: Refusal | str, fields: Mapping[str, Any] | None = None) -> None:
         if isinstance(refusal, str):
             refusal = _refusal_of(refusal, fields or {})
-        super().__init__(without_tokens(refusal.message), _fields_of(refusal))
-        self.refusal = refusal
+        self.refusal = _with_hidden_tokens(refusal)
+        super().__init__(self.refusal.message, _fields_of(self.refusal))
 
     def __str__(self) -> str:
         return str(self.args[0]) if self.args else ""

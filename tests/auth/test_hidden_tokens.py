@@ -7,7 +7,8 @@ import pytest
 from bankd.auth.callers import make_token
 from bankd.cli import main
 from bankd.client import SyncBankClient
-from bankd.errors import BankError, without_tokens
+from bankd.embedded import open_bank
+from bankd.errors import BankError, OutcomeUnknown, without_tokens
 from bankd.process.logging_setup import JsonFormatter, TextFormatter
 from tests.bankctl.harness import bankctl
 
@@ -43,12 +44,32 @@ def test_the_error_of_a_call_does_not_repeat_it():
     assert str(BankError(f"the cluster is not {TOKEN}")) == "the cluster is not bank_[hidden]"
 
 
+def test_no_field_of_an_error_has_a_token_that_was_given_as_an_account():
+    with open_bank(":memory:") as bank, pytest.raises(BankError) as caught:
+        bank.get_balance(TOKEN)
+    error = caught.value
+    assert error.metadata["account"] == "bank_[hidden]"
+    assert SECRET not in repr([error.args, error.refusal, error.to_dict()])
+
+
+def test_the_id_of_a_write_stays_for_its_retry():
+    assert OutcomeUnknown("no answer", {"metadata": {"client_tx_id": TOKEN}}).tx_id == TOKEN
+
+
+def test_every_token_is_hidden_whole_and_cut_short():
+    for last in range(256):
+        token = make_token(bytes([*range(200, 231), last]))
+        assert without_tokens(f"{token} {token[:40]}...") == "bank_[hidden] bank_[hidden]..."
+
+
 @pytest.mark.parametrize(
     "text",
     [
         "bank_certificate_expiry_timestamp_seconds",
         "bank_DE89370400440532013000",
         "bank_0b7e6f5c-1111-4222-8333-a44444444444",
+        "bank_0B7E6F5C-1111-4222-8333-A44444444444-fee",
+        "deutschebank_Settlement_Frankfurt_EUR_2026_November",
     ],
 )
 def test_metrics_and_ids_of_accounts_stay(text):
