@@ -106,6 +106,8 @@ def release_all(context: CommandContext, *, caller: str, memo: str, dry_run: boo
         for done in results:
             if done.error is not None and done.reason is not Reason.HOLD_NOT_OPEN:
                 raise done.error
+    if not released:
+        name_other_callers(context, caller)
     text = f"released {holds_text(released)} of {caller}" if released else f"{caller} has no open holds"
     context.conclude(Record(RELEASED, {"caller": caller, "released_holds": released}, text))
     return Exit.OK
@@ -117,6 +119,13 @@ def placed_by(context: CommandContext, caller: str) -> Iterator[Hold]:
         context.left_s()  # This raises when --timeout is over.
         if hold.caller == caller and hold.state is HoldState.OPEN:
             yield hold
+
+
+def name_other_callers(context: CommandContext, caller: str) -> None:
+    """The ledger has no list of callers, so a mistyped name looks like one without holds."""
+    some = islice(context.bank.iter_holds(timeout_s=context.at_most_s(LOOK_UP_S)), PAGE_ROWS)
+    if others := sorted({hold.caller for hold in some} - {"", caller}):
+        context.printer.warn(f"nothing was released; check the name (others have holds: {', '.join(others[:10])})")
 
 
 def released_so_far(caller: str, count: int) -> Reached:

@@ -38,6 +38,11 @@ def test_release_all_ends_the_holds_of_one_caller_and_frees_the_account(ask, pla
     assert ask("hold release-all shop -o json").json == {"caller": "shop", "released_holds": "0"}
 
 
+def test_a_name_without_holds_has_a_warning_that_names_the_callers_with_some(ask, placed):
+    ran = ask("hold release-all shpo")
+    assert (ran.exit, "check the name (others have holds: shop, web)" in ran.err) == (Exit.OK, True)
+
+
 def test_release_all_releases_nothing_in_a_dry_run_or_without_consent(ask, placed):
     assert [row["id"] for row in records(ask("hold release-all shop --dry-run -o csv").out)] == ["h1", "h3", "h4"]
     assert "add --yes" in ask("hold release-all shop").err
