@@ -5,6 +5,7 @@ import os
 import re
 import shutil
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from graphlib import TopologicalSorter
 from pathlib import Path
 
@@ -258,16 +259,23 @@ def test_it_works_with_the_oldest_dependencies_that_it_allows(tmp_path):
     for name, version in oldest.items():
         assert json.loads((package / "node_modules" / name / "package.json").read_text())["version"] == version
 
-    run("node", "--test", "build/client.test.mjs", cwd=package)
-    check_certificates(tmp_path, package)
-    for subject in ("transactions", "holds"):
+    def with_a_bank(subject):
         with LocalCluster(tmp_path / subject, name="main", nodes=1, grpc=True) as cluster:
             cluster.start()
             [address] = cluster.grpc_addresses.values()
             run("node", "--test", f"build/{subject}.test.mjs", cwd=package, BANK_GATEWAY=address)
-    with LocalCluster(tmp_path / "failover", name="main", grpc=True) as cluster:
-        cluster.start()
-        pay_while_killing([cluster.nodes[cluster.wait_leader()].pid], cluster.grpc_addresses.values(), package)
+
+    with ThreadPoolExecutor(4) as pool:  # They mostly wait: for time-outs, elections and processes that start.
+        others = [
+            pool.submit(run, "node", "--test", "build/client.test.mjs", cwd=package),
+            pool.submit(check_certificates, tmp_path, package),
+            *(pool.submit(with_a_bank, subject) for subject in ("transactions", "holds")),
+        ]
+        with LocalCluster(tmp_path / "failover", name="main", grpc=True) as cluster:
+            cluster.start()
+            pay_while_killing([cluster.nodes[cluster.wait_leader()].pid], cluster.grpc_addresses.values(), package)
+    for other in others:
+        other.result()
 
 
 @pytest.mark.long
