@@ -5,7 +5,7 @@ import select
 import sys
 from collections.abc import Callable
 from contextlib import ExitStack
-from datetime import datetime
+from datetime import date
 from functools import partial
 from types import TracebackType
 from typing import Final, Generic, Self, TypeVar
@@ -44,7 +44,7 @@ class Session:
     `command` is what runs the test again, if that is known. The other arguments are those of `open_faulty_bank`.
     """
 
-    def __init__(self, *, is_faulty: bool, start: datetime = START, seed: int | None = None, command: str = "") -> None:
+    def __init__(self, *, is_faulty: bool, start: date = START, seed: int | None = None, command: str = "") -> None:
         self._command = command
         self._has_failed = False
         self._cluster = Cluster(nodes=3 if is_faulty else 1, start=start, seed=_seed(seed))
@@ -106,7 +106,7 @@ def _seed(given: object) -> int:
 class Opening(Generic[C]):
     """A context manager that gives a client of a new bank. `with` and `async with` do the same."""
 
-    def __init__(self, client: Callable[[Session], C], *, is_faulty: bool, start: datetime, seed: int | None) -> None:
+    def __init__(self, client: Callable[[Session], C], *, is_faulty: bool, start: date, seed: int | None) -> None:
         self._new_session = partial(Session, is_faulty=is_faulty, start=start, seed=seed)
         self._client = client
         self._entered: list[Session] = []
@@ -129,17 +129,17 @@ class Opening(Generic[C]):
         self.__exit__(kind, error, trace)
 
 
-def open_memory_bank(*, start: datetime = START, seed: int | None = None) -> Opening[SyncMemoryBank]:
+def open_memory_bank(*, start: date = START, seed: int | None = None) -> Opening[SyncMemoryBank]:
     """Return a context manager for a new bank in memory, with one node. It gives a blocking client with a `clock`.
 
     Args:
-      start: what the bank's clock shows at first.
+      start: what the bank's clock shows at first: a datetime with a time zone, or a date for its start in UTC.
       seed: decides the ids that the client makes. The default is a new one each time. BANKD_SEED wins over both.
     """
     return Opening(Session.bank, is_faulty=False, start=start, seed=seed)
 
 
-def open_faulty_bank(*, start: datetime = START, seed: int | None = None) -> Opening[SyncFaultyBank]:
+def open_faulty_bank(*, start: date = START, seed: int | None = None) -> Opening[SyncFaultyBank]:
     """Do the same for three nodes. The client also has `faults`, and `seed` also decides which ones are drawn.
 
     An error that leaves the block gets a note with the faults that have happened, and with the seed.
@@ -150,11 +150,11 @@ def open_faulty_bank(*, start: datetime = START, seed: int | None = None) -> Ope
     return Opening(Session.faulty_bank, is_faulty=True, start=start, seed=seed)
 
 
-def open_memory_bank_async(*, start: datetime = START, seed: int | None = None) -> Opening[MemoryBank]:
+def open_memory_bank_async(*, start: date = START, seed: int | None = None) -> Opening[MemoryBank]:
     """This is `open_memory_bank` with an async client, which works in every event loop."""
     return Opening(Session.async_bank, is_faulty=False, start=start, seed=seed)
 
 
-def open_faulty_bank_async(*, start: datetime = START, seed: int | None = None) -> Opening[FaultyBank]:
+def open_faulty_bank_async(*, start: date = START, seed: int | None = None) -> Opening[FaultyBank]:
     """This is `open_faulty_bank` with an async client, which works in every event loop."""
     return Opening(Session.async_faulty_bank, is_faulty=True, start=start, seed=seed)

@@ -5,7 +5,7 @@ import subprocess
 import sys
 import threading
 import unittest
-from datetime import UTC, datetime, timedelta
+from datetime import date, datetime, timedelta
 
 import pytest
 from hypothesis import given, settings
@@ -15,7 +15,7 @@ from bankd.errors import OutcomeUnknown
 from bankd.testing import open_faulty_bank, open_faulty_bank_async, open_memory_bank, open_memory_bank_async
 from bankd.testing.stepper import THREAD
 
-MARCH = datetime(2026, 3, 31, tzinfo=UTC)
+MARCH = date(2026, 3, 31)
 
 
 def with_accounts(bank):
