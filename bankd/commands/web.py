@@ -158,7 +158,7 @@ def _announce(options: argparse.Namespace, port: int, anonymous: str | None) -> 
 
 WEB: Final = Command(
     "web",
-    "Serve a bank over HTTP, until SIGTERM or Ctrl-C.",
+    "Serve a JSON API and a console for a bank, until SIGTERM or Ctrl-C.",
     ("bankd web my-bank --allow-writes", "bankd web 'bank://h1:7401,h2:7401/main?ca=ca.pem' --workers 4"),
     declare,
     web,

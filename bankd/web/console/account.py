@@ -14,7 +14,7 @@ from bankd.web.console.page import HISTORY_S, Values, Visit
 from bankd.web.console.pictures import balance_chart
 
 FEW: Final = 5
-DAYS_APART: Final = {"month": 1, "year": 12}  # by the span of the chart, which has 31 points
+DAYS_BACK: Final = {"month": range(31), "year": range(0, 365, 28)}  # Each point of a chart may take a call.
 
 
 async def account(visit: Visit) -> Values:
@@ -30,7 +30,7 @@ async def account(visit: Visit) -> Values:
         statuses=REFUSED if only_refused else (),
         until_index=visit.whole("at_index") or found.index,  # so that the first row has the balance above it
     )
-    if days := DAYS_APART.get(visit.text("span") or ("month" if only_refused else "")):
+    if days := DAYS_BACK.get(visit.text("span") or ("month" if only_refused else "")):
         points = await _balances_by_day(bank, found, days)
     else:
         points = _balances_of_rows(found, activity)
@@ -71,16 +71,21 @@ def _balances_of_rows(account: Account, activity: Found[Transfer]) -> Sequence[t
     return points if activity.next else [(notation.moment(account.created_ns), account.initial_balance), *points]
 
 
-async def _balances_by_day(bank: BankClient, account: Account, days_apart: int) -> Sequence[tuple[str, int]]:
+async def _balances_by_day(bank: BankClient, account: Account, days_back: range) -> Sequence[tuple[str, int]]:
     """Return the balance at the end of days up to today. It is 0 before the account was opened."""
     today, opened = datetime.now(UTC).date(), to_datetime(account.created_ns).date()
-
-    async def balance_after(day: date) -> int:
-        if day < opened:
-            return 0
-        end = day + timedelta(days=1)
-        page = await bank.list_transfers(account.account, limit=1, until=end, newest_first=True, timeout_s=HISTORY_S)
-        return page.balance or 0
-
-    days = [today - timedelta(days=days_apart * back) for back in range(30, -1, -1)]
-    return [(notation.day(day), await balance_after(day)) for day in days]
+    points, balance, same_since = [], 0, date.max
+    for day in [today - timedelta(days=back) for back in days_back]:
+        if opened <= day < same_since:
+            end = day + timedelta(days=1)
+            page = await bank.list_transfers(
+                account.account,
+                limit=1,
+                until=end,
+                newest_first=True,
+                timeout_s=HISTORY_S,
+            )
+            balance = page.balance or 0
+            same_since = to_datetime(page.transfers[0].time_ns).date() if page.transfers else day
+        points.append((notation.day(day), balance if opened <= day else 0))
+    return points[::-1]

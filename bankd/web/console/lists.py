@@ -18,6 +18,7 @@ from bankd.web.console.page import Values, Visit
 T = TypeVar("T")
 
 LISTED_KINDS: Final = (*PAYMENT_KINDS, LegKind.HOLD)
+CAUSING_KINDS: Final = sorted(set(LegKind) - {LegKind.TRANSACTION})  # A check, too, can stop a payment.
 REFUSED: Final = sorted(set(TransferStatus) - {TransferStatus.UNKNOWN, TransferStatus.COMMITTED_OK})
 BY_BALANCE: Final[Mapping[str, Callable[[Account], bool]]] = {
     "above": lambda one: one.balance > 0,
@@ -111,9 +112,10 @@ async def _few_accounts(visit: Visit, query: Mapping[str, str]) -> Found[Account
 
 
 async def _find_payments(visit: Visit, query: Mapping[str, str], limit: int, limit_s: float) -> Found[Transfer]:
+    only_refused = query.get("show") == "refused"
     conditions = Conditions(
-        kinds=LISTED_KINDS,
-        statuses=REFUSED if query.get("show") == "refused" else (),
+        kinds=CAUSING_KINDS if only_refused else LISTED_KINDS,
+        statuses=REFUSED if only_refused else (),
         prefix=query.get("prefix", ""),
         reference=query.get("reference", ""),
         labels=_label(query.get("label", "")),

@@ -111,7 +111,7 @@ def total(legs: Sequence[Transfer]) -> str:
     for leg in legs:
         groups.setdefault((leg.currency, leg.kind is LegKind.HOLD), []).append(leg)
     return ", ".join(
-        money(rows[0], sum(map(figure, rows))) + (" on hold" if is_hold and rows[0].ok and len(groups) > 1 else "")
+        money(rows[0], sum(map(figure, rows))) + (" on hold" if is_hold and len(groups) > 1 else "")
         for (_, is_hold), rows in groups.items()
     )
 

@@ -8,7 +8,7 @@ from starlette.requests import Request
 
 from bankd import __version__
 from bankd.client.transaction_results import transaction_id
-from bankd.types import NO_CEILING, NO_FLOOR, PAYMENT_KINDS
+from bankd.types import NO_CEILING, NO_FLOOR, OPENING_ACCOUNT, PAYMENT_KINDS
 from bankd.web.console import notation
 
 
@@ -45,6 +45,7 @@ _TEMPLATES.globals.update(
     version=__version__,
     NO_CEILING=NO_CEILING,
     NO_FLOOR=NO_FLOOR,
+    OPENING_ACCOUNT=OPENING_ACCOUNT,
     PAYMENT_KINDS=PAYMENT_KINDS,
 )
 _TEMPLATES.filters["grouped"] = "{:,}".format

@@ -28,6 +28,7 @@ def bank_url(secured_url):  # noqa: F811
         bank.hold(EVIL, "acme:till", 5_00, tx_id=f"hold{HTML}", memo=HTML)
         bank.try_submit([legs.transfer(EVIL, "acme:till", 1_00), legs.transfer(EVIL, "fees", 99_00)], tx_id="acme-2")
         bank.try_submit([legs.transfer(EVIL, "acme:till", 1), legs.transfer("..", "fees", 1)], tx_id="mixed")
+        bank.try_submit([legs.transfer("fees", "tax", 1), legs.check("fees", balance_max=0)], tx_id="checked")
         bank.try_submit([legs.capture(bank.get_hold("rental-1"))], tx_id="late")
         bank.submit([legs.transfer("ext:cards", f"wallet:{name}", 1) for name in marketplace.CUSTOMERS[:7] * 4]
                     + [legs.transfer("ext:cards", shop, 1) for shop in marketplace.GOODS], tx_id="wide")  # fmt: skip

@@ -3,16 +3,19 @@
 import csv
 import html
 import re
+import time
 from contextlib import contextmanager
-from itertools import count
 from urllib.parse import parse_qs, urlsplit
 
 import anyio
+import attrs
 import pytest
 from fastapi import FastAPI
 from starlette.testclient import TestClient
 
-from bankd.client import BankClient, TransfersPage
+from bankd.client import BankClient, Transfer, TransfersPage
+from bankd.demo.local_cluster import free_ports
+from bankd.types import TransferStatus
 from bankd.web import create_app
 from bankd.web.console import lists, page, session, statement
 from bankd.web.console.pictures import balance_chart
@@ -21,6 +24,7 @@ from tests.web.console.conftest import CHART, EVIL, HTML
 
 pytestmark = pytest.mark.processes
 
+OK = TransferStatus.COMMITTED_OK
 HOME = "http://localhost"
 ALWAYS = {"from": "2020-01-01", "to": "2200-12-31"}
 
@@ -99,6 +103,11 @@ def test_every_link_leads_to_a_page_on_which_html_stays_text(web):
     assert sum("&lt;img src=x" in one for one in pages) > 10
 
 
+def test_every_listed_account_has_a_page(web):
+    listed = [address for address, _ in links(web.get("/accounts")) if address.startswith("/account?")]
+    assert {web.get(address).status_code for address in listed[:3]} == {200}
+
+
 def test_tenant_sees_only_its_own(tenant):
     pages = [text_of(answer) for answer in crawl(tenant).values()]
     assert [one for one in pages if re.search("wallet:|shop:|yen:|Tulips", one)] == []
@@ -153,9 +162,15 @@ def test_search_that_has_not_reached_the_end_says_so_and_goes_on(web, monkeypatc
     assert "→ fees Paid" in text_of(follow(web, first, "Keep searching"))
 
 
+def test_list_of_refusals_has_the_leg_with_the_cause(web):
+    shown = read(web, "/payments", show="refused")
+    assert "checked Check of fees Check failed" in shown
+    assert "Other leg refused" not in shown
+
+
 def test_pages_of_a_list_have_each_row_once(web):
     answer, rows = web.get("/account?id=wallet:ann"), []
-    for _ in count():
+    while True:
         rows += re.findall(r'data-name="Balance">(.*?)<', answer.text)
         if 'rel="next"' not in answer.text:
             break
@@ -180,9 +195,9 @@ def test_account_has_its_figures_limits_holds_and_changes(web):
     assert "Balance 0.00 EUR" in read(web, "/account", id="..")
 
 
-@pytest.mark.parametrize(("span", "first"), [("", "0.00"), ("month", "0.00"), ("year", "0.00")])
-def test_chart_ends_at_the_balance(web, span, first):
-    assert f"went from {first} EUR to 67.77 EUR" in web.get("/account", params={"id": EVIL, "span": span}).text
+@pytest.mark.parametrize("span", ["", "month", "year"])
+def test_chart_ends_at_the_balance(web, span):
+    assert "went from 0.00 EUR to 67.77 EUR" in web.get("/account", params={"id": EVIL, "span": span}).text
 
 
 @pytest.mark.parametrize("balances", [(0, 0), (5, 5), (-7, 1), (99, 101), (-(2**63), 2**63 - 1), (-900, -20)])
@@ -297,6 +312,33 @@ def test_bank_without_tokens_needs_no_signing_in_and_reports_need_a_chart():
         assert "Balance sheet" not in web.get("/").text
         assert "--chart" in read(web, "/balance-sheet", 404)
         assert web.post("/account?id=x").status_code == 405
+
+
+def test_chart_of_a_month_has_the_balance_of_each_day(web, monkeypatch):
+    now_ns, day_ns = time.time_ns(), 86_400 * 10**9
+    rows = [Transfer("t", "fees", "tax", 1, OK, 1, now_ns - back * day_ns, balance=back * 100) for back in (2, 5)]
+    get_account, list_transfers = BankClient.get_account, BankClient.list_transfers
+
+    async def opened_a_week_ago(self, name):
+        return attrs.evolve(await get_account(self, name), created_ns=now_ns - 7 * day_ns)
+
+    async def with_a_past(self, name, until=None, **options):
+        if until is None:
+            return await list_transfers(self, name, **options)
+        earlier = [row for row in rows if row.time.date() < until][:1]
+        return TransfersPage(tuple(earlier), "", 1, 0, earlier[0].balance if earlier else 900)
+
+    monkeypatch.setattr(BankClient, "get_account", opened_a_week_ago)
+    monkeypatch.setattr(BankClient, "list_transfers", with_a_past)
+    points = re.findall(r"<title>\d+ \w+ \d+: (\d)", web.get("/account?id=fees&span=month").text)
+    assert "".join(points) == "0" * 23 + "99555222"
+
+
+def test_bank_that_is_down_gets_a_page_to_try_again():
+    with console(f"bank://127.0.0.1:{free_ports(1)[0]}?timeout=200ms", anonymous="read") as web:
+        answer = web.get("/turnover")
+    assert answer.status_code in (503, 504)
+    assert re.search("The bank cannot answer now .* Try again", text_of(answer))
 
 
 def test_signing_in_leads_back_to_the_page_and_keeps_the_token_secret(bank_url):

@@ -1,0 +1,94 @@
+"""The console in Chromium, as `bankd web` serves it."""
+
+import subprocess
+from itertools import cycle
+from urllib.parse import urlencode
+
+import pytest
+from selenium.webdriver.common.by import By
+from selenium.webdriver.common.keys import Keys
+
+from bankd.demo import marketplace
+from tests.processes.test_dashboard import PHONE, page  # noqa: F401
+from tests.requirements import needs
+from tests.web.conftest import TOKENS
+from tests.web.console.conftest import EVIL, HTML
+from tests.web.server import serving
+
+pytestmark = [pytest.mark.processes, pytest.mark.long]
+
+AXE = "axe-core@4.14.1"
+FIND_VIOLATIONS = """
+axe.run({resultTypes: ["violations"]}).then(result => arguments[0](
+    result.violations.map(one => `${one.impact} ${one.id}: ${one.nodes[0].html}`)))
+"""
+DESKTOP = {"width": 1360, "height": 900, "deviceScaleFactor": 1, "mobile": False}
+LOOKS = [(DESKTOP, "light"), (PHONE, "dark"), (DESKTOP, "dark"), (PHONE, "light")]  # in turn, to save time
+ADDRESSES = [
+    *("", "accounts", "payments", "holds", "totals", "turnover", "balance-sheet", "account?id=wallet:ann"),
+    *(f"transaction?id={tx_id}" for tx_id in ("order-1001", "acme-2", "rental-1", "none")),
+    *(f"{path}?{urlencode({'id': EVIL})}" for path in ("account", "statement")),
+    f"search?{urlencode({'q': HTML})}",
+]
+
+
+@pytest.fixture(scope="module")
+def axe(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("axe")
+    install = [needs("npm"), "install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", folder, AXE]
+    subprocess.run(install, check=True, capture_output=True, timeout=300)
+    return (folder / "node_modules/axe-core/axe.min.js").read_text()
+
+
+@pytest.fixture(scope="module")
+def home(bank_url, tmp_path_factory):
+    """Two workers, so that a session must be valid in both."""
+    folder = tmp_path_factory.mktemp("console")
+    (folder / "chart.toml").write_text(marketplace.CHART)
+    with serving(folder, bank_url, "--chart", folder / "chart.toml", "--workers", 2) as server:
+        yield server.url
+
+
+@pytest.fixture
+def tab(page, home):  # noqa: F811
+    page.browser.get(home)
+    return page
+
+
+def sign_in(tab, caller):
+    tab.browser.find_element(By.NAME, "token").send_keys(TOKENS[caller], Keys.ENTER)
+    tab.wait("body", "Latest payments")
+
+
+def test_pages_are_accessible_and_fit_a_phone_and_run_no_html_of_users(tab, home, axe):
+    browser = tab.browser
+    browser.execute_cdp_cmd("Page.addScriptToEvaluateOnNewDocument", {"source": axe})
+    browser.refresh()
+    assert browser.execute_async_script(FIND_VIOLATIONS) == []
+    sign_in(tab, "reader")
+    for address, (screen, scheme) in zip(ADDRESSES, cycle(LOOKS)):
+        browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", screen)
+        features = [{"name": "prefers-color-scheme", "value": scheme}]
+        browser.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": features})
+        browser.get(f"{home}/{address}")
+        assert browser.find_elements(By.CSS_SELECTOR, "main img, script") == [], address
+        assert "onerror" not in address or HTML in tab.text("main")
+        assert browser.execute_async_script(FIND_VIOLATIONS) == [], (address, scheme)
+        browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", PHONE)
+        assert browser.execute_script("return document.documentElement.scrollWidth") <= PHONE["width"], address
+    assert tab.errors() == []
+
+
+def test_tenant_finds_its_refusal_by_keyboard_and_nothing_of_others(tab, home):
+    sign_in(tab, "acme")
+    assert "wallet:" not in tab.text("main")
+    tab.press(Keys.TAB * 3, "acme-2", Keys.ENTER)
+    tab.wait("body", "The transaction with this id")
+    assert tab.press(Keys.TAB, Keys.ENTER) == "main"
+    tab.press(Keys.TAB, Keys.ENTER)
+    tab.wait("body", "Leg 2 of 2", f"because {EVIL} had 61.77 EUR")
+    assert tab.browser.execute_script("return document.cookie") == ""
+    tab.browser.get(f"{home}/account?id=wallet:ann")
+    tab.wait("body", "You may not see this")
+    tab.browser.find_element(By.XPATH, "//button[.='Sign out']").click()
+    tab.wait("body", "Sign in to the console")

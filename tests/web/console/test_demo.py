@@ -1,0 +1,34 @@
+"""`bankd demo --web` as a process."""
+
+import re
+import signal
+import subprocess
+import sys
+from urllib.request import urlopen
+
+import pytest
+
+from bankd.demo import marketplace
+from tests.web.server import wait_until
+
+pytestmark = [pytest.mark.processes, pytest.mark.long]
+
+
+def test_demo_serves_a_marketplace_that_goes_on():
+    command = [sys.executable, "-m", "bankd", "demo", "--web", "--nodes", "1", "--no-gateway"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as demo:
+        try:
+            url = re.search(r"http://\S+", demo.stdout.readline())[0]
+
+            def read(path):
+                with urlopen(url + path, timeout=60) as answer:
+                    return answer.read().decode()
+
+            assert "Card processor" in read("balance-sheet")
+            assert "Unmapped" not in read("balance-sheet")
+            first_live = marketplace.FIRST_ORDER + marketplace.PAST_DAYS * marketplace.ORDERS_A_DAY
+            wait_until(lambda: "with this id" in read(f"search?q=order-{first_live}"))
+        finally:
+            demo.send_signal(signal.SIGINT)
+            demo.communicate(timeout=60)
+    assert demo.returncode == 0
