@@ -71,6 +71,7 @@ nav:
       - Reconcile: docs/reconcile.md
       - Seals: docs/seals.md
       - The web server: docs/web.md
+      - The console: docs/console.md
       - gRPC: docs/grpc.md
       - Several clusters: docs/several-clusters.md
   - Operate:
