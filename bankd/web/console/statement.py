@@ -57,10 +57,8 @@ def _records(made: Statement, days: Days) -> Iterator[tuple[object, ...]]:
     yield balance_line(days.first, "opening balance", made.opening_balance)
     for line in made.lines:
         row, time = line.transfer, local_rfc3339(line.time_ns, made.timezone)
-        other, *texts = map(
-            exactly_for_spreadsheet,
-            [""] * 4 if row is None else [line.other_account, row.tx_id, row.memo, row.reference],
-        )
+        of_row = ("", "", "") if row is None else (row.tx_id, row.memo, row.reference)
+        other, *texts = map(exactly_for_spreadsheet, (line.other_account, *of_row))
         figures = format_money(line.amount, made.exponent), format_money(line.balance, made.exponent)
         yield line.day, time, line.entry, other, *figures, made.currency, *texts
     yield balance_line(days.last, "closing balance", made.closing_balance)
