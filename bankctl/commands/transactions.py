@@ -11,6 +11,7 @@ from bankctl.causes import LOOK_S, cause, find_background
 from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.commands.legs import MadeLeg, TypedLeg, make_legs, parse_legs
 from bankctl.commands.sending import before_sending, begin, id_conflict, refused_before, was_sent
+from bankctl.confirmation import ask_user, wants_confirmation
 from bankctl.errors import CommandFailed, failure_of, usage
 from bankctl.outcomes import (
     STATUS,
@@ -89,12 +90,22 @@ def submit(
     reference: str,
     value_date: date | None,
     label: Mapping[str, str],
+    confirm: bool | None,
+    yes: bool,
 ) -> Exit:
     typed = parse_legs(leg)
     warn_of_value_dates(context.printer, [value_date, *(one.values["value_date"] for one in typed)])
-    return send_legs(
-        context, "submit", typed, tx_id, memo=memo, reference=reference, value_date=value_date, labels=label
-    )
+    with before_sending("transaction", tx_id):
+        made = make_legs(context, "submit", typed, tx_id)
+    lasting = [
+        f"Leg {number} cannot be undone: {text}"
+        for number, (text, one) in enumerate(zip(leg, typed, strict=True), 1)
+        if one.kind in (LegKind.CURRENCY, LegKind.CLOSE_PERIOD)
+    ]
+    if lasting and wants_confirmation(context, confirm=confirm, yes=yes):
+        ask_user(context, *lasting)
+    shared = {"memo": memo, "reference": reference, "value_date": value_date, "labels": label}
+    return send_transaction(context, tx_id, lambda sent_id: try_legs(context, made, sent_id, **shared))
 
 
 def update_account(context: CommandContext, *, tx_id: str | None, memo: str, **values: object) -> Exit:

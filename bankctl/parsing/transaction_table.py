@@ -10,7 +10,7 @@ import attrs
 
 from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group
 from bankctl.parsing.limits import parse_limit, to_limit_changes
-from bankctl.parsing.operator_table import IRREVERSIBLE, YES
+from bankctl.parsing.operator_table import CONFIRM, IRREVERSIBLE, YES
 from bankctl.values import (
     NO_EXPIRY,
     check_amount,
@@ -161,6 +161,7 @@ SUBMIT: Final = Command(
     (
         Flag("--leg", "one leg; repeat it for each, up to 1,000", "LEG", collect=tuple),
         TX_ID, attrs.evolve(MEMO, summary="text that is kept with each leg that has none of its own"), REFERENCE, VALUE_DATE, LABEL,
+        attrs.evolve(CONFIRM, summary="ask first if a leg adds a currency or closes a period; a context can make this the default"), YES,
     ),
     about=SUBMIT_ABOUT,
 )  # fmt: skip

@@ -84,6 +84,8 @@ EFFECTS = {
     "transfer ann bob 1 [--currency JPY]": "CURRENCY_MISMATCH",
     "transfer ann bob 99 [--up-to]": "7.00 (up to 99.00)",
     "transfer ann bob 99 [--force]": "99.00  forced",
+    "submit --leg 'close_period 2023-10' [--confirm]": "asks for",
+    "submit --leg 'close_period 2023-10' --confirm [--yes]": "asks for",
     "submit [--leg 'open eve']": "open eve",
     "submit --leg 'open eve' [--tx-id mine]": "id mine",
     "submit --leg 'open eve' [--memo hello]": "memo hello",

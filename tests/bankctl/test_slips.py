@@ -94,6 +94,17 @@ def test_a_flag_wins_over_the_variable_and_the_variable_over_the_context(ask, sa
     assert (ran.exit, "Type yes to continue" in ran.err) == (Exit.OK, asks)
 
 
+@pytest.mark.parametrize("leg", ["close_period 2020-11", "currency JPY --exponent 0"])
+def test_submit_asks_only_before_a_leg_that_cannot_be_undone(server, ask, leg):
+    payment = "submit --leg 'transfer acct1 acct2 1'"
+    assert ask(payment, BANKCTL_CONFIRM="1").exit is Exit.OK
+    before = state(server)
+    declined = ask(f"{payment} --leg '{leg}'", typed=b"no\n", BANKCTL_CONFIRM="1")
+    assert (declined.exit, state(server)) == (Exit.USAGE, before)
+    assert declined.err.startswith(f"Leg 2 cannot be undone: {leg}\n")
+    assert ask(f"{payment} --leg '{leg}' --yes", BANKCTL_CONFIRM="1").exit is Exit.OK
+
+
 def test_a_variable_that_is_neither_on_nor_off_is_refused(ask):
     assert "BANKCTL_CONFIRM: 'always' is neither on nor off" in ask(YEN, BANKCTL_CONFIRM="always").err
 
