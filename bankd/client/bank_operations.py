@@ -180,7 +180,7 @@ class BankOperations(Client, Protocol):
             alone = transaction_row([leg], tx_id, memo, reference, value_date, None)
             [done] = (await self._driver.run_row(alone, left_s())).legs
         if done.error is not None:
-            raise reversals.with_limit(first, done.error)
+            raise reversals.with_limit(first, done, done.error)
         return done
 
     async def get_transfer_status(

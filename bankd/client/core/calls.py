@@ -16,6 +16,7 @@ from bankd.client.core.argument_types import IntLike, TextLike
 from bankd.client.core.arguments import column, money, packed_labels, row_kinds, text, whole
 from bankd.client.core.pending import ClientCall, T
 from bankd.client.core.records import account_of, hold_of, past_account_of, transaction_of, transfer_of
+from bankd.client.core.refusals import repeat_note
 from bankd.client.core.transfers import TransferBatch, TransferRow, check_batch_size, columns_of, judge_batch
 from bankd.client.hold_results import Hold, HoldsPage
 from bankd.client.result_parts import EXPONENT, fast_maker
@@ -377,13 +378,11 @@ def past_balance(account: str, page: TransfersPage, index: int | None, mode: Rea
 
 
 def not_opened(account: str, created: AccountCreated) -> Refusal:
-    repeat_note = f" (recorded at index {created.index}, nothing moved now)" if created.repeated else ""
+    note = repeat_note(f"index {created.index}") if created.repeated else ""
     if created.limit_exceeded:
-        message = (
-            f"account {account!r} was not opened: all opening balances together would leave their range{repeat_note}"
-        )
+        message = f"account {account!r} was not opened: all opening balances together would leave their range{note}"
         return Refusal(Code.FAILED_PRECONDITION, "LIMIT_EXCEEDED", message, metadata={"account": account})
-    message = f"account {account!r} was opened before, by another request{repeat_note}"
+    message = f"account {account!r} was opened before, by another request{note}"
     return Refusal(Code.ALREADY_EXISTS, "ACCOUNT_EXISTS", message, metadata={"account": account})
 
 

@@ -24,6 +24,7 @@ from bankd.types import (
 )
 from bankd.wire.refusal_codec import to_error
 
+_REPEATED_END: Final = ", nothing moved now)"
 _WITH_NEEDED: Final = (
     Reason.INSUFFICIENT_FUNDS,
     Reason.INVALID_REVERSAL,
@@ -54,13 +55,18 @@ def recorded_error(row: Transfer, reason: Reason) -> BankError:
         ids |= {"client_tx_id": row.tx_id.rpartition("#")[0], "leg": str(row.leg)}
         message = f"leg {row.leg} of {row.legs}: {message}"
     if row.repeated:
-        message += f" (recorded at {rfc3339(row.time_ns)}, nothing moved now)"
+        message += repeat_note(rfc3339(row.time_ns))
     return to_error(Refusal(Code.FAILED_PRECONDITION, reason.name, message, metadata=ids))
+
+
+def repeat_note(when: str) -> str:
+    """Return the end of the message of a repeated refusal. It must come last, for `is_repeated`."""
+    return f" (recorded at {when}{_REPEATED_END}"
 
 
 def is_repeated(error: BankError) -> bool:
     """Return whether an error repeats a refusal that was recorded before. Only its message says so."""
-    return error.refusal.message.endswith(", nothing moved now)")
+    return error.refusal.message.endswith(_REPEATED_END)
 
 
 def id_conflict(tx_id: str, differs: Sequence[str], row: Transfer | None) -> BankError:

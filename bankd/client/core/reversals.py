@@ -11,8 +11,8 @@ from collections.abc import Sequence
 
 import attrs
 
-from bankd.client.core.refusals import nothing_to_reverse
-from bankd.client.results import Transfer
+from bankd.client.core.refusals import nothing_to_reverse, repeat_note
+from bankd.client.results import Transfer, rfc3339
 from bankd.client.transaction_results import Transaction
 from bankd.errors import BankError, Code, IdConflict, InvalidReversal, Refusal
 from bankd.types import PAYMENT_KINDS, REVERSALS_MAX, LegKind
@@ -59,12 +59,14 @@ def check_left(original: Transfer, amount: int) -> None:
         raise nothing_to_reverse(original.tx_id, f"transfer {original.tx_id} {moved}", amount)
 
 
-def with_limit(original: Transfer, error: BankError) -> BankError:
+def with_limit(original: Transfer, refused: Transfer, error: BankError) -> BankError:
     """Name the limit if that is why a reversal was refused. The ledger records only that nothing could be returned."""
     rest = original.amount - original.reversed
     if not isinstance(error, InvalidReversal) or error.left or not rest or len(original.reversals) < REVERSALS_MAX:
         return error
     message = f"transfer {original.tx_id} has {REVERSALS_MAX} reversals already, which is the limit for one transfer"
+    if refused.repeated:
+        message += repeat_note(rfc3339(refused.time_ns))
     metadata = {**error.metadata, "limit": str(REVERSALS_MAX)}
     return InvalidReversal(attrs.evolve(error.refusal, message=message, metadata=metadata))
 
