@@ -1,12 +1,15 @@
-"""Check the `Host` and the size of every request, and add the security headers to every answer.
+"""Check the `Host`, the sender and the size of every request, and add the security headers to every answer.
 
 bankd/http/hosts.py explains why `Host` matters. No answer has a CORS header, so a browser lets no other site read it.
+But a page could still start reports, and learn from the status or the duration of an answer whether an account exists
+or when it is paid. So a request that a browser marks as another site's is refused, unless it opens a page in a window.
 """
 
 from collections.abc import Collection
 from functools import lru_cache
 from typing import Final
 
+from starlette.datastructures import Headers
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from bankd.errors import BankError, Code, Refusal
@@ -23,6 +26,7 @@ _POLICY: Final = (
 _HEADERS: Final = {
     b"content-security-policy": _POLICY,
     b"x-content-type-options": b"nosniff",
+    b"cross-origin-resource-policy": b"same-origin",
     b"referrer-policy": b"same-origin",
     b"cache-control": b"no-store",
 }
@@ -31,6 +35,11 @@ _HOST_NOT_ALLOWED: Final = Refusal(
     "HOST_NOT_ALLOWED",
     "the bank is not served under this host name (use an IP address; or start `bankd web` with --allow-host NAME, or "
     "add the name to allowed_hosts of create_app)",
+)
+_OTHER_SITE: Final = Refusal(
+    Code.PERMISSION_DENIED,
+    "OTHER_SITE",
+    "a web page of another origin may not use the bank (call the API from your server)",
 )
 
 
@@ -75,9 +84,16 @@ class Guard:
             for name, value in scope["headers"]:
                 if name == b"host" and not (self._allows_all or self._is_allowed(value.decode("latin-1"))):
                     return await problem(BankError(_HOST_NOT_ALLOWED))(scope, receive, send_with_headers)
+                if name == b"sec-fetch-site" and value not in (b"same-origin", b"none") and not _opens_window(scope):
+                    return await problem(BankError(_OTHER_SITE))(scope, receive, send_with_headers)
                 if name == b"content-length" and value.isdigit() and int(value[:20]) > BODY_BYTES_MAX:
                     raise _TooLarge
             await self._app(scope, receive_within_limit, send_with_headers)
         except _TooLarge:
             error = invalid("BODY_TOO_LARGE", f"the body has more than {BODY_BYTES_MAX:,} bytes, which is the limit")
             await problem(error, 413)(scope, receive, send_with_headers)
+
+
+def _opens_window(scope: Scope) -> bool:
+    """Whether someone follows a link, as from a ticket, or sends a form."""
+    return Headers(scope=scope).get("sec-fetch-dest") == "document"

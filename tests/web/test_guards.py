@@ -92,6 +92,23 @@ def test_host_must_be_an_allowed_name(http, host, status):
     assert "access-control-allow-origin" not in answer.headers
 
 
+@pytest.mark.parametrize("path", ["/v1/accounts", "/accounts"])
+@pytest.mark.parametrize(
+    ("site", "destination", "status"),
+    [
+        ("cross-site", "image", 403),
+        ("cross-site", "object", 403),
+        ("same-site", "empty", 403),  # a script at another port of localhost
+        ("cross-site", "document", 200),  # a link in a ticket
+        ("same-origin", "empty", 200),
+        ("none", "empty", 200),
+    ],
+)
+def test_a_page_of_another_site_may_only_link_here(http, path, site, destination, status):
+    answer = http.get(path, headers={"sec-fetch-site": site, "sec-fetch-dest": destination})
+    assert (answer.status_code, answer.headers["cross-origin-resource-policy"]) == (status, "same-origin")
+
+
 @pytest.mark.parametrize("send", [bytes, lambda size: iter([bytes(size)])], ids=["with a length", "chunked"])
 def test_a_body_is_limited(http, send):
     assert http.post("/length", content=send(BODY_BYTES_MAX)).json() == BODY_BYTES_MAX
