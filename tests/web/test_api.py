@@ -6,13 +6,16 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from functools import cache
 from urllib.parse import quote
 
+import anyio
 import jsonschema_rs
 import pytest
 from fastapi import FastAPI
 from fastapi.testclient import TestClient
 
+from bankd.client import BankClient
 from bankd.core.columns import STORED
 from bankd.embedded import open_bank
+from bankd.types import REVERSALS_MAX
 from bankd.web import create_app
 from bankd.web.api import operations, routes
 from bankd.web.api.openapi import EXAMPLES, document
@@ -137,6 +140,15 @@ def test_a_refusal_has_its_status_also_when_it_is_repeated(api, path, body, stat
     assert api.get("accounts/ann")["balance"] == "1000"
 
 
+def test_a_reversal_beyond_their_limit_is_marked_when_it_is_repeated(api):
+    api.post("transfers", "t", {**PAYMENT, "amount": 500})
+    back = {"source": "shop", "target": "ann", "amount": 1, "reverses": "t"}
+    assert api.post("transactions", "r", {"legs": [back] * REVERSALS_MAX})[0] == 201
+    for repeated in (None, True):
+        status, answer = api.post("reversals", "k", {"original": "t", "amount": 1})
+        assert (status, answer["metadata"]["limit"], answer.get("repeated")) == (402, str(REVERSALS_MAX), repeated)
+
+
 def test_a_key_with_other_fields_is_a_conflict(api):
     api.post("transfers", "k", PAYMENT)
     status, answer = api.post("transfers", "k", {**PAYMENT, "amount": "101"})
@@ -189,7 +201,7 @@ def test_an_amount_keeps_all_its_64_bits(api):
         ("holds", {**PAYMENT, "expires_in_ms": 10**19}, "expires_in_ms must be 1 to"),
         ("transactions", {"legs": [PAYMENT, {**PAYMENT, "amount": 1.0}]}, "leg 2: amount must be"),
         ("transactions", {"legs": [PAYMENT, {"kind": "check", "account": "ann"}]}, "leg 2: a check must name"),
-        ("transactions", {"legs": [{"kind": "expire"}]}, "leg 1"),
+        ("transactions", {"legs": [{"kind": "expire"}]}, "leg 1 has an unknown kind"),
         ("transactions", {"legs": [PAYMENT] * 1001}, "at most 1000"),
     ],
 )
@@ -211,6 +223,10 @@ def test_an_invalid_body_is_refused_with_its_cause(unchanged, path, body, detail
         ("transfers?since=2026-13-01", "since"),
         ("transfers?statuses=OK", "COMMITTED_OK"),
         ("transfers?limit=1001", "1 to 1000"),
+        ("turnover?month=2026-11&limit=1001", "1 to 1000"),
+        ("transfers?reference=", "reference is empty"),
+        ("transfers?caller=", "caller is empty"),
+        ("transactions?id=", "id is empty"),
         ("accounts?labels=tier", "KEY=VALUE"),
         ("accounts?id=ann&limit=1", "limit is not known here"),
         ("accounts/ann?id=shop", "id is not known here"),
@@ -321,6 +337,37 @@ def test_a_statement_has_a_limit(api, monkeypatch):
             assert api.call("GET", f"statement?account=ann&since=2020-01-01&by={by}")[1].get("reason") == reason
 
 
+def test_a_trial_balance_has_a_limit(unchanged, monkeypatch):
+    for limit, reason in ((3, None), (2, "TOO_MANY_ACCOUNTS")):  # The third is @opening.
+        monkeypatch.setattr(operations, "TRIAL_BALANCE_ACCOUNTS_MAX", limit)
+        assert unchanged.call("GET", "trial-balance")[1].get("reason") == reason
+    assert [one["account"] for one in unchanged.get("trial-balance", prefix="a")["accounts"]] == ["ann"]
+
+
+def test_only_a_few_reports_are_made_at_once(unchanged, monkeypatch):
+    read, may_go_on = BankClient.trial_balance, unchanged.http.portal.call(anyio.Event)
+
+    async def read_late(*arguments, **named):
+        with anyio.move_on_after(30):
+            await may_go_on.wait()
+        return await read(*arguments, **named)
+
+    monkeypatch.setattr(BankClient, "trial_balance", read_late)
+    monkeypatch.setattr(routes, "REPORTS_MAX", 1)
+    with ThreadPoolExecutor() as threads:
+        answers = as_completed([threads.submit(unchanged.call, "GET", "trial-balance") for _ in range(2)])
+        first = next(answers).result()[0]
+        unchanged.http.portal.call(may_go_on.set)
+        assert (first, next(answers).result()[0]) == (429, 200)
+    assert unchanged.call("GET", "trial-balance")[0] == 200
+
+
+@pytest.mark.parametrize("body", [{}, {"labels": {}}])
+def test_an_update_must_name_a_setting(unchanged, body):
+    status, answer = unchanged.call("PATCH", "accounts/ann", "k", json=body)
+    assert (status, answer["detail"]) == (422, "an update must name floor, ceiling, state, labels or velocity")
+
+
 def test_a_long_poll_ends_with_the_next_change_and_their_number_is_limited(api, monkeypatch):
     monkeypatch.setattr(routes, "WAITING_MAX", 1)
     query = {"after": api.get("changes")["position"], "wait_s": 30}
@@ -343,7 +390,8 @@ def test_each_caller_has_the_rights_of_its_token(secured_url):
         assert [api.post("transfers", "acme-api", payment, token=token)[0] for token in tokens] == [401, 401, 403, 201]
         assert api.get("transactions/acme-api", admin)["caller"] == "acme"
         assert api.call("GET", "accounts/other:api", token=acme)[0] == 403
-        assert "other:api" not in json.dumps(api.get("accounts", acme))
+        for path in ("accounts", "trial-balance"):
+            assert "other:api" not in json.dumps(api.get(path, acme))
         assert (
             api.http.get("/v1/accounts", headers={"cookie": f"token={admin}"}).headers["www-authenticate"] == "Bearer"
         )

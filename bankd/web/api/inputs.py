@@ -15,6 +15,7 @@ from bankd.client.core.arguments import moment
 from bankd.types import EXPIRES_IN_MS_MAX, LEGS_MAX, NO_CEILING, NO_FLOOR, AccountState, LegKind, TransferStatus
 
 WAIT_S_MAX: Final = 30  # A node waits no longer.
+ROWS_MAX: Final = 1000  # of a page
 
 _DIGITS: Final = "^-?[0-9]{1,20}$"
 _TIME: Final = re.compile(
@@ -30,6 +31,12 @@ def _whole(value: object, what: str = "a whole number") -> int:
 
 def _amount(value: object) -> int:
     return _whole(value, 'a whole number of minor units, such as 1200 or "1200" for 12.00')
+
+
+def _limit(value: object) -> int:
+    if not 0 < (rows := _whole(value)) <= ROWS_MAX:
+        raise ValueError(f"must be 1 to {ROWS_MAX}")
+    return rows
 
 
 def _time(value: str) -> date | int:
@@ -257,7 +264,7 @@ class NewTransaction(_Notes, total=False):
 
 _TEXTS: Final = {"type": "string"}
 Time = Annotated[date | int, *_read(_time, "A day such as 2026-11-30, or a time in RFC 3339.", type="string")]
-Limit = Annotated[int, *_read(_whole, "The most rows of a page.", type="integer", minimum=1, maximum=1000)]
+Limit = Annotated[int, *_read(_limit, "The most rows of a page.", type="integer", minimum=1, maximum=ROWS_MAX)]
 Index = Annotated[int, *_read(_whole, "A log index, such as the `index` of the first page.", type="integer", minimum=1)]
 Units = Annotated[int, *_read(_amount, "Minor units.", type="integer", format="int64", minimum=0)]
 After = Annotated[str, _about("The `next_after` of the page before.")]
@@ -294,8 +301,9 @@ class TransfersQuery(NoQuery, total=False):
     ]
     kinds: Kinds
     text: Annotated[str, _about("A part of the memo or of the reference, in upper or lower case.")]
-    reference: Annotated[str, _about("Exactly this reference.")]
-    caller: Annotated[str, _about("The name of the caller that sent it.")]
+    # The client takes an empty text for "any". A caller that looks for the payment of an order would get all payments.
+    reference: Annotated[str, Field(min_length=1, description="Exactly this reference.")]
+    caller: Annotated[str, Field(min_length=1, description="The name of the caller that sent it.")]
     prefix: Annotated[str, _about("From or to an account whose id begins with this text.")]
     labels: LabelPairs
     amount_min: Units

@@ -10,13 +10,13 @@ from typing import Any, Final, TypeVar, get_type_hints
 import attrs
 
 from bankd.client import NEVER, BankClient, Leg, Limit, legs
-from bankd.errors import Code, HoldNotFound, Refusal, TransferNotFound
+from bankd.errors import Code, HoldNotFound, InvalidArgument, Refusal, TransferNotFound
 from bankd.json_result import Json
 from bankd.web.api import answers, inputs
 
 HISTORY_S: Final = 60.0  # for a page of the history: the first may take some seconds for each million transfers
 STATEMENT_LINES_MAX: Final = 50_000  # about 20 MB of JSON
-TURNOVER_LINES_DEFAULT: Final = 1000
+TRIAL_BALANCE_ACCOUNTS_MAX: Final = 200_000  # about as much
 
 Function = TypeVar("Function", bound=Callable[..., Awaitable[Any]])
 
@@ -80,7 +80,11 @@ def _leg(number: int, given: Mapping[str, Any]) -> Leg:
 
 @_operation("POST /v1/accounts", answers.Account)
 async def create_account(bank: BankClient, given: inputs.NewAccount, key: str) -> object:
-    """Open an account."""
+    """Open an account.
+
+    Without a currency and settings it is no transaction. Then its key is compared only with those of other such
+    openings, and cannot be read as a transaction.
+    """
     return await bank.create_account(**_arguments(given), request_id=key)
 
 
@@ -105,6 +109,8 @@ async def update_account(bank: BankClient, given: inputs.AccountUpdate, key: str
 
     Settings that are not named stay as they are.
     """
+    if given in ({}, {"labels": {}}):  # The client's message would speak of Python's None and NO_FLOOR.
+        raise ValueError("an update must name floor, ceiling, state, labels or velocity")
     return await bank.update_account(id, **_arguments(given), tx_id=key)
 
 
@@ -201,8 +207,17 @@ async def get_statement(bank: BankClient, given: inputs.StatementQuery) -> objec
 async def get_trial_balance(bank: BankClient, given: inputs.TrialBalanceQuery) -> object:
     """Read the balances of all accounts at one moment, and their sums.
 
-    The answer has no pages. For a large bank, list the accounts with `at`. `by` is `time` by default.
+    The answer has no pages, so the bank, or the `prefix`, may have at most 200,000 accounts. For more, list the
+    accounts with `at`, or read the turnover. `by` is `time` by default.
     """
+    # Accounts are never deleted, so no past moment has more. By value date, all are read before labels select any.
+    now = await bank.sum_balances(prefix=given.get("prefix", ""), system=True, timeout_s=HISTORY_S)
+    if (count := sum(one.accounts for one in now.sums)) > TRIAL_BALANCE_ACCOUNTS_MAX:
+        message = (
+            f"a trial balance reads at most {TRIAL_BALANCE_ACCOUNTS_MAX:,} accounts, and there are {count:,} (give a "
+            "prefix, or read the pages of /v1/accounts with at)"
+        )
+        raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "TOO_MANY_ACCOUNTS", message))
     return await bank.trial_balance(**given, timeout_s=HISTORY_S)
 
 
@@ -212,7 +227,7 @@ async def get_turnover(bank: BankClient, given: inputs.TurnoverQuery) -> object:
 
     `by` is `value-date` by default. For the next page, pass `next_after` as `after`, and `index` as `at_index`.
     """
-    return await bank.turnover(**_arguments({"limit": TURNOVER_LINES_DEFAULT, **given}), timeout_s=HISTORY_S)
+    return await bank.turnover(**_arguments({"limit": inputs.ROWS_MAX, **given}), timeout_s=HISTORY_S)
 
 
 @_operation("GET /v1/currencies", answers.Currencies)

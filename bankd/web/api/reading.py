@@ -20,7 +20,13 @@ PARAMETERS_MAX: Final = 100
 KEY_PATTERN: Final = "^(?:[ -$&-~]|%[0-9A-Fa-f]{2})+$"
 
 _KEY: Final = re.compile(KEY_PATTERN.encode())
-_FAULTS: Final = {"missing": "is missing", "extra_forbidden": "is not known here", "dict_type": "must be an object"}
+_FAULTS: Final = {
+    "missing": "is missing",
+    "extra_forbidden": "is not known here",
+    "dict_type": "must be an object",
+    "string_too_short": "is empty",
+    "union_tag_invalid": "has an unknown kind (/v1/docs lists the kinds of legs)",
+}
 
 
 def read_key(values: list[bytes]) -> str:

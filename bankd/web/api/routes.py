@@ -29,11 +29,9 @@ from bankd.web.problems import invalid, problem, status_of
 
 # For each worker. A client has room for 256 calls, and those that wait for changes must leave room for payments.
 WAITING_MAX: Final = 128
+REPORTS_MAX: Final = 4  # statements, and as many trial balances: each is kept in memory as a whole
 
 _REPEATABLE: Final = frozenset({"labels", "statuses", "kinds"})  # parameters of a query
-_TOO_MANY_WAITING: Final = Refusal(
-    Code.RESOURCE_EXHAUSTED, "OVERLOADED", f"{WAITING_MAX} requests wait for changes already, which is the limit", True
-)
 _encode: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 
@@ -52,7 +50,7 @@ class _Endpoint:
 
     operations: list[Operation]
     _adapters: dict[type, TypeAdapter[Any]] = attrs.field(factory=dict)
-    _waiting: int = 0
+    _long_calls: int = 0  # long polls or reports that are under way
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         try:
@@ -72,6 +70,8 @@ class _Endpoint:
                 break
         else:
             return self._no_operation(request, method, has_id=bool(arguments))
+        if arguments.get("id") == "":
+            raise invalid("FIELD_INVALID", "id is empty")
         headers = request.headers
         if operation.writes and headers.get("content-type", "").partition(";")[0].strip().lower() != "application/json":
             return problem(invalid("CONTENT_TYPE_INVALID", "a write needs Content-Type: application/json"), 415)
@@ -101,16 +101,17 @@ class _Endpoint:
         return checked(self._adapters[operation.given], read_body(await request.body()))
 
     async def _call(self, operation: Operation, bank: BankClient, given: Any, arguments: dict[str, str]) -> object:
-        waits = bool(given.get("wait_s"))
-        if waits and self._waiting >= WAITING_MAX:
-            raise Overloaded(_TOO_MANY_WAITING)
-        self._waiting += waits
+        is_long = operation.may_be_large or bool(given.get("wait_s"))
+        if is_long and self._long_calls >= (REPORTS_MAX if operation.may_be_large else WAITING_MAX):
+            message = f"{self._long_calls} requests for {operation.path} are under way already, which is the limit"
+            raise Overloaded(Refusal(Code.RESOURCE_EXHAUSTED, "OVERLOADED", message, retryable=True))
+        self._long_calls += is_long
         try:
             return await operation.function(bank, given, **arguments)
         except ValueError as error:  # The client has refused an argument, and has sent nothing.
             raise invalid("FIELD_INVALID", str(error)) from None
         finally:
-            self._waiting -= waits
+            self._long_calls -= is_long
 
     def _no_operation(self, request: Request, method: str, *, has_id: bool) -> Response:
         if not self.operations:
