@@ -1,11 +1,15 @@
 """`history`: the transfers and captures of an account, or of all, and other kinds of rows if they are asked for."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from datetime import datetime, tzinfo
 from itertools import chain, islice
 from typing import Final, Unpack
 
+import attrs
+
 from bankctl.command_context import HISTORY_S, PAGE_ROWS, CommandContext
+from bankctl.currencies import Currencies, read_amount
+from bankctl.errors import usage
 from bankctl.outcomes import STATUS, WORDS, optional_columns, row_of
 from bankctl.periods import period
 from bankctl.printing.columns import EXACT_TEXT, INT, MONEY, TEXT, TIME, Column
@@ -14,7 +18,8 @@ from bankctl.rows import AMOUNT, OTHER_KINDS, leg_columns, needs_wide
 from bankd.client import TransfersPage
 from bankd.client.history_operations import Conditions
 from bankd.errors import Exit
-from bankd.types import LegKind, ReadMode
+from bankd.money_text import parse_money
+from bankd.types import Currency, LegKind, ReadMode
 
 HISTORY: Final = (
     Column("time", TIME),
@@ -49,6 +54,11 @@ def history(
     text: str,
     reference: str | None,
     caller: str | None,
+    prefix: str | None,
+    label: Mapping[str, str],
+    amount_min: str | None,
+    amount_max: str | None,
+    currency: str | None,
     kind: tuple[LegKind, ...],
     wide: bool,
     newest_first: bool,
@@ -57,6 +67,8 @@ def history(
 ) -> Exit:
     since_ns, until_ns = period(since, until, timezone)
     kind = kind or (tuple(LegKind) if caller else ())
+    only = _currency(context, account, currency) if currency or amount_min or amount_max else None
+    least, most = _amounts(amount_min, amount_max, only) if only else (None, None)
     found = pages(
         context,
         account,
@@ -66,10 +78,16 @@ def history(
         text=text,
         reference=reference or "",
         caller=caller or "",
+        prefix=prefix or "",
+        labels=label,
+        amount_min=least,
+        amount_max=most,
         kinds=kind,
         newest_first=newest_first,
         read=read,
     )
+    if only is not None and currency:  # a node compares the amounts of all currencies
+        found = (_in_currency(page, only) for page in found)
     first = next(found)
     transfers = islice(chain.from_iterable(page.transfers for page in chain([first], found)), limit)
     more = bool(first.next_page_token)
@@ -78,6 +96,33 @@ def history(
     if caller:
         context.printer.note(WITHOUT_CALLER)
     return Exit.OK
+
+
+def _currency(context: CommandContext, account: str | None, code: str | None) -> Currency:
+    """Return the currency in which the amounts of a search are meant."""
+    if code:
+        return Currencies(context).named(code)
+    if account is not None:
+        balance = context.bank.get_balance(account, timeout_s=context.left_s())
+        return Currency(balance.currency, balance.exponent)
+    if (only := Currencies(context).only()) is None:
+        hint = "add --currency or an account; see bankctl currency list"
+        raise usage("the bank has several currencies, so an amount needs one", hint)
+    return only
+
+
+def _amounts(least: str | None, most: str | None, currency: Currency) -> tuple[int | None, int | None]:
+    low, high = (
+        None if text is None else read_amount(flag, text, parse_money, currency, command="history")
+        for flag, text in (("--amount-min", least), ("--amount-max", most))
+    )
+    if low is not None and high is not None and low > high:
+        raise usage(f"--amount-min {least} is above --amount-max {most}", "see bankctl history --help")
+    return low, high
+
+
+def _in_currency(page: TransfersPage, currency: Currency) -> TransfersPage:
+    return attrs.evolve(page, transfers=tuple([row for row in page.transfers if row.currency == currency.code]))
 
 
 def pages(context: CommandContext, account: str | None, **conditions: Unpack[Conditions]) -> Iterator[TransfersPage]:

@@ -121,7 +121,15 @@ def is_invalid(source: str, target: str, tx_id: str | None, **texts: str) -> boo
 
 
 def reverse(
-    context: CommandContext, *, original: str, amount: str | None, tx_id: str | None, memo: str, reference: str
+    context: CommandContext,
+    *,
+    original: str,
+    amount: str | None,
+    tx_id: str | None,
+    memo: str,
+    reference: str,
+    value_date: date | None,
+    force: bool,
 ) -> Exit:
     bank, minor_units = context.bank, None
 
@@ -139,13 +147,26 @@ def reverse(
 
     def send_all(sent_id: str) -> Transaction:
         return bank.reverse_transaction(
-            original, tx_id=sent_id, timeout_s=context.left_s(), memo=memo, reference=reference
+            original,
+            tx_id=sent_id,
+            timeout_s=context.left_s(),
+            memo=memo,
+            reference=reference,
+            value_date=value_date,
+            force=force,
         )
 
     def send(sent_id: str) -> Transfer:
         try:
             return bank.reverse(
-                original, minor_units, tx_id=sent_id, timeout_s=context.left_s(), memo=memo, reference=reference
+                original,
+                minor_units,
+                tx_id=sent_id,
+                timeout_s=context.left_s(),
+                memo=memo,
+                reference=reference,
+                value_date=value_date,
+                force=force,
             )
         except TransferRefused as error:
             refused = was_sent(error) and bank.get_transfer_status(sent_id, timeout_s=context.left_s())
@@ -153,6 +174,7 @@ def reverse(
                 raise
             return attrs.evolve(refused, error=error)
 
+    warn_of_value_dates(context.printer, [value_date])
     if amount is not None:
         minor_units = read_amount("--amount", amount, parse_amount, find_currency(), command="reverse")
         return send_once(context, tx_id, send)

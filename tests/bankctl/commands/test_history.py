@@ -102,10 +102,31 @@ def test_the_first_statement_begins_with_the_opening_of_the_account(ask):
         ("--status insufficient-funds", ["t3"]),
         ("acct2 --text INV", ["t2"]),
         ("acct2 --text rent --status committed", ["t1"]),
+        ("--prefix acct --amount-min 2.00 --amount-max 4", ["t2", "t5"]),
+        ("acct2 --amount-min 0 --amount-max 0.50", ["t4"]),
+        ("--prefix other", []),
     ],
 )
 def test_a_history_is_searched_by_account_time_outcome_and_text(ask, words, found):
     assert [one["tx_id"] for one in ask(f"history {words} -o json").json["transfers"]] == found
+
+
+def test_the_amounts_of_a_search_are_those_of_one_currency(ask, server):
+    server.bank.version = CLUSTER_VERSION_NEWEST
+    ask("currency add JPY --exponent 0")
+    for account in ("yen1", "yen2"):
+        ask(f"account create {account} --currency JPY --floor none")
+    ask("transfer acct1 acct2 5.00 --tx-id default --label job=7")
+    ask("transfer yen1 yen2 500 --tx-id yen --label job=7")
+
+    def found(words):
+        return [one["tx_id"] for one in ask(f"history {words} -o json").json["transfers"]]
+
+    assert found("--label job=7") == ["default", "yen"]
+    assert found("--amount-min 500 --currency JPY") == found("yen1 --amount-min 500") == ["yen"]
+    assert found("acct1 --amount-min 500") == []
+    ran = ask("history --amount-min 500")
+    assert (ran.exit, "add --currency" in ran.err) == (Exit.USAGE, True)
 
 
 @pytest.mark.usefixtures("paid")
@@ -120,6 +141,8 @@ def test_a_history_for_people_has_the_balance_after_each_transfer(ask):
         ("statement acct1", "add --month 2026-11, or --since and perhaps --until"),
         ("statement acct1 --month 2025-11 --since 2025-11-15", "--month and --since name two periods"),
         ("statement acct1 --month 2025-13", "'2025-13' is not a month: write it as 2026-11"),
+        ("history --amount-min 5 --amount-max 4", "--amount-min 5 is above --amount-max 4"),
+        ("history --amount-min=-5", "an amount has no sign"),
         ("history --since yesterday", "'yesterday' is not a time: write it as 2026-11-01"),
         ("history --timezone Mars/Base", "'Mars/Base' is not a time zone that this machine knows"),
         ("balance acct1 --at 2025-11-01 --at-index 3", "name two balances"),

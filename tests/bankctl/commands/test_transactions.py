@@ -283,6 +283,18 @@ def test_ctrl_c_reports_a_transaction_in_progress_with_its_id(ask, monkeypatch):
     assert (error["reason"], error["metadata"]) == ("OUTCOME_UNKNOWN", {"client_tx_id": "order"})
 
 
+@pytest.mark.parametrize("words", ["paid", "paid#1", "paid#1 --amount 0.50"])
+def test_a_reversal_may_be_forced_and_have_a_value_date(ask, words):
+    for account in ("payer --initial 2.00", "gone"):
+        ask(f"account create {account}")
+    ask("submit --tx-id paid --leg 'transfer payer gone 1.00' --leg 'transfer payer gone 1.00'")
+    ask("account update gone --state frozen")
+    assert ask(f"reverse {words}").exit is Exit.REFUSED
+    assert ask(f"reverse {words} --force --value-date 2023-11-30").exit is Exit.OK
+    [back] = ask("history gone --newest-first --limit 1 -o json").json["transfers"]
+    assert (back["from"], back["value_date"]) == ("gone", "2023-11-30")
+
+
 def test_a_whole_transaction_is_reversed_in_one_or_not_at_all(ask):
     ask(ORDER)
     ask("reverse order#1 --amount 0.70")
