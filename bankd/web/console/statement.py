@@ -6,7 +6,9 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
+import anyio
 import anyio.to_thread
+from anyio.lowlevel import RunVar
 from starlette.responses import Response
 
 from bankd.client import Statement
@@ -18,6 +20,9 @@ from bankd.web.console.page import Values, Visit
 
 LINES: Final = 100  # on one page
 LINES_MAX: Final = 50_000  # A statement is kept in memory. `bankctl statement` prints one of any length.
+AT_ONCE: Final = 4  # Further statements wait, and their pages say that they are working.
+
+_TURNS: Final = RunVar[anyio.Semaphore]("turns")  # one for each event loop
 
 
 async def statement(visit: Visit) -> Values:
@@ -46,7 +51,10 @@ async def _read(visit: Visit, days: Days) -> Statement:
     options = days.options
     if days.by == "time":
         options["at_index"] = None  # By time, rows are only ever added at the end.
-    return await visit.bank.statement(visit.id(), lines_max=LINES_MAX, **options)
+    if (turns := _TURNS.get(None)) is None:
+        _TURNS.set(turns := anyio.Semaphore(AT_ONCE))
+    async with turns:
+        return await visit.bank.statement(visit.id(), lines_max=LINES_MAX, **options)
 
 
 def _records(made: Statement, days: Days) -> Iterator[tuple[object, ...]]:

@@ -4,6 +4,7 @@ import csv
 import html
 import re
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from urllib.parse import parse_qs, urlsplit
 
@@ -243,6 +244,24 @@ def test_statement_is_a_file_that_a_spreadsheet_does_not_run(web):
 def test_statement_that_is_too_long_names_the_limit(web, monkeypatch):
     monkeypatch.setattr(statement, "LINES_MAX", 3)
     assert "more than 3 lines" in read(web, "/statement", 422, id="fees", **ALWAYS)
+
+
+def test_statements_beyond_a_few_wait_for_their_turn(bank_url, monkeypatch):
+    make, steps = BankClient.statement, []
+
+    async def make_slowly(*arguments, **named):
+        steps.append("begin")
+        await anyio.sleep(0.2)
+        made = await make(*arguments, **named)
+        steps.append("end")
+        return made
+
+    monkeypatch.setattr(BankClient, "statement", make_slowly)
+    monkeypatch.setattr(statement, "AT_ONCE", 1)
+    with console(bank_url, "reader") as web, ThreadPoolExecutor() as threads:
+        answers = threads.map(web.get, ["/statement?id=fees", "/statement.csv?id=fees"])
+        assert [answer.status_code for answer in answers] == [200, 200]
+    assert steps == ["begin", "end"] * 2
 
 
 @pytest.mark.parametrize("report", ["/balance-sheet", "/income-statement"])
