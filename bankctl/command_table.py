@@ -145,7 +145,7 @@ Amounts have the decimals of their accounts' currency, and may have its sign or 
 and a value with two possible meanings is refused. Rows with the same value in the column transaction take effect together, or not at all.
 Workbooks need the extra bank-cluster[xlsx], and Parquet files bank-cluster[parquet].
 
-An id moves money once. A row without an id gets one that is computed from all payments of the file. So the same file, saved in any form, can be
+An id moves money once. A row without an id gets one that is computed from all payments of the file. So the same file can be
 sent again after a crash: it continues, and nothing is paid twice. To pay the same payments again, such as next month's salaries, name the run:
 --run february. A file that was edited is a new batch, and pays all its rows: send refused or corrected rows in a file of their own.
 
