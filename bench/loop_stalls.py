@@ -28,8 +28,8 @@ from bankd.core.ledger.core import Ledger
 from bankd.core.raft.messages import Configuration
 from bankd.core.replica.effects import Effects, SnapshotDue
 from bankd.core.replica.events import Event, SnapshotFailed
-from bankd.node.driver.snapshots import run_jobs
 from bankd.node.io.environment import TrioWorkerThread
+from bankd.node.replica_driver.snapshots import run_jobs
 from bankd.process.heap import freeze_state, tune_heap
 from bankd.snapshot.jobs import Work
 from bankd.snapshot.manager import SnapshotEvent, SnapshotManager

@@ -38,7 +38,7 @@ PARTS: Final = {
     "bankd/node/grpc/": "`gateway`: gRPC methods",
     "bankd/client/": "`client`: calls to nodes",
     "bankd/node/": "`node`: connections, the loop",
-    "bankd/driver/": "`node`: connections, the loop",
+    "bankd/pure_driver/": "`node`: connections, the loop",
     "bankd/wire/": "`wire`: encoding, decoding",
     "bankd/core/replica/": "`core/replica`, `core/raft`",
     "bankd/core/raft/": "`core/replica`, `core/raft`",

@@ -58,14 +58,14 @@ MAY_IMPORT = {
     "config": frozenset({"address", "errors", "file_errors", "textfile", "types", "units"}),
     "commandline": VALUES | {"file_errors"},
     "snapshot": VALUES | CORE | {"config", "file_errors", "os_files", "temporary", "wire", "storage"},
-    "driver": VALUES | CORE | {"auth.limits", "wire"},
+    "pure_driver": VALUES | CORE | {"auth.limits", "wire"},
     "node": VALUES
     | CORE
     | {
         "auth",
         "cluster_view",
         "config",
-        "driver",
+        "pure_driver",
         "file_errors",
         "http",
         "process",
@@ -81,7 +81,7 @@ MAY_IMPORT = {
     | {"auth", "core.ledger", "grpc_server", "http", "pb", "process.memory", "tls", "tracing", "wire"},
     "node.grpc": VALUES
     | CORE
-    | {"client", "config", "driver", "grpc_api", "grpc_server", "node", "pb", "process", "tracing", "wire"},
+    | {"client", "config", "pure_driver", "grpc_api", "grpc_server", "node", "pb", "process", "tracing", "wire"},
     "gateway": VALUES
     | {
         "auth",
@@ -132,7 +132,7 @@ MAY_IMPORT = {
     | CORE
     | {
         "config",
-        "driver",
+        "pure_driver",
         "node.peers.address_book",
         "node.peers.data_loss",
         "simulator.history",
@@ -188,7 +188,7 @@ MAY_IMPORT = {
 FOLDERS = {
     "bankd.storage": ("snapshots", "history", "log", "files"),
     "bankd.client": ("drivers", "core"),
-    "bankd.node": ("grpc", "serve", "folder", "monitor", "tasks", "driver", "peers", "admission", "io"),
+    "bankd.node": ("grpc", "serve", "folder", "monitor", "tasks", "replica_driver", "peers", "admission", "io"),
     "bankd.core.ledger": ("core", "reads", "state"),
     "bankd.simulator.world": ("gossip", "judges", "draw", "plans"),
     "bankd.simulator.world.judges": ("judges", "consensus", "state"),
@@ -197,7 +197,16 @@ FOLDERS = {
 FILES_MAX = 22  # in a folder
 PURE = (
     frozenset({"types", "errors", "json_result", "status", "cluster_view", "core.versions", "auth", "simulator.world"})
-    | {"core.columns", "core.days", "core.labels", "core.velocity", "driver", "node_errors", "velocity_limits", "shell"}
+    | {
+        "core.columns",
+        "core.days",
+        "core.labels",
+        "core.velocity",
+        "pure_driver",
+        "node_errors",
+        "velocity_limits",
+        "shell",
+    }
     | {"simulator.reference"}
     | CORE
 )

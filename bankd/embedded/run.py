@@ -31,10 +31,10 @@ from bankd.embedded.folder_socket import FolderListener, also_listening
 from bankd.embedded.hosting import HostDisk, is_claimed
 from bankd.embedded.memory_disk import MemoryDisk
 from bankd.errors import Code, NodeError, OutOfMemory, Refusal, Unavailable
-from bankd.node.driver.node import Node
 from bankd.node.io.environment import Environment
 from bankd.node.io.error_text import innermost, only_error
 from bankd.node.monitor.health import Health
+from bankd.node.replica_driver.node import Node
 from bankd.node.serve import serve
 from bankd.node.tasks.readiness import can_read
 

@@ -23,8 +23,8 @@ from bankd.embedded.hosting import pid_in, require_owner
 from bankd.embedded.run import settle
 from bankd.errors import ConfigInvalid, DataDirLocked, DataDirUnusable
 from bankd.file_errors import explain
-from bankd.node.driver.node import Node
 from bankd.node.io.environment import Environment
+from bankd.node.replica_driver.node import Node
 from bankd.os_files import lock_file
 from bankd.shell import shell_word
 from bankd.snapshot.start import Opened

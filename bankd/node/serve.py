@@ -19,13 +19,13 @@ from bankd.config import Config
 from bankd.errors import Exit, MustJoin, MustRefill, MustRestart, NodeError
 from bankd.http.pages import CONNECTIONS_MAX
 from bankd.node.admission.access import Access
-from bankd.node.driver.node import Node
 from bankd.node.io.encryption import Encryption
 from bankd.node.io.environment import Environment, system_environment
 from bankd.node.io.error_text import only_error
 from bankd.node.monitor.health import Health, reporting_health
 from bankd.node.peers.gossip_sender import GossipSender
 from bankd.node.peers.joining import wait_admission
+from bankd.node.replica_driver.node import Node
 from bankd.node.tasks.gossiper import KEPT_INTERVALS, Gossiper, make_mesh
 from bankd.node.tasks.progress import logging_progress
 from bankd.node.tasks.run import Listeners, run_tasks

@@ -180,7 +180,7 @@ sys.stdin.read()
 OTHER_PROTOCOL = """
 import attrs, bankd
 bankd.__version__ = "9.0.0"
-from bankd.node.driver.node import Node
+from bankd.node.replica_driver.node import Node
 real = Node.hello
 Node.hello = lambda node: attrs.evolve(real(node), version_min=99, version_max=99)
 """

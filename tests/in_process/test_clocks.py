@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from bankd.cluster_view import checks_of, view_of
-from bankd.node.driver.view import node_status
+from bankd.node.replica_driver.view import node_status
 from bankd.testing.in_process.host import EPOCH_NS
 from bankd.testing.in_process.world import ELECTION_TIMEOUT_S, address_of
 from tests.in_process.harness.client import open_two

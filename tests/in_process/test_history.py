@@ -5,7 +5,7 @@ import trio
 
 from bankd.core.versions import CLUSTER_VERSION_NEWEST, HISTORY_SINCE
 from bankd.errors import BankError, DiskFailed, IdConflict
-from bankd.node.driver.view import node_status
+from bankd.node.replica_driver.view import node_status
 from bankd.node.tasks import history_repair
 from bankd.node.tasks import run as tasks
 from bankd.simulator.history.records import BalanceFound, Moved

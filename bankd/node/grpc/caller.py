@@ -12,16 +12,16 @@ from bankd.core.ledger.commands import TransfersDone
 from bankd.core.replica import refusals
 from bankd.core.replica.core import Replica
 from bankd.core.replica.effects import ReadDone
-from bankd.driver.forwarding import CallCount
 from bankd.errors import ProtocolError, Refusal
 from bankd.grpc_api.shared_answers import transfer_answers
 from bankd.node.admission.access import PresentRights
 from bankd.node.admission.audit import AuditTrail
-from bankd.node.driver.node import Node
 from bankd.node.grpc.bundles import BALANCES_WAITING_MAX, Bundle, Part, balance_answers, make_bundle, write_answers
 from bankd.node.grpc.call import RetriedCall
 from bankd.node.io.replies import CallResult, Replies, encode_result
+from bankd.node.replica_driver.node import Node
 from bankd.node.tasks.session import DEADLINE_S_DEFAULT, IncomingCall, Session
+from bankd.pure_driver.forwarding import CallCount
 from bankd.wire.frames import RESPONSE, Frame
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal

@@ -29,17 +29,17 @@ from bankd.client.core.call_errors import ErrorFor, closed_error, final_error
 from bankd.client.core.ids import IdSource
 from bankd.client.retry import Backoff, RetryPolicy
 from bankd.core.replica import refusals
-from bankd.driver.forwarding import CallCount
 from bankd.errors import Refusal
 from bankd.grpc_api.backend import Answer, Forget, nothing, our_fault
 from bankd.grpc_api.errors import TOKEN_NEEDED
-from bankd.node.driver.node import Node
 from bankd.node.grpc.bundles import BUNDLE_CALLS_MAX, BUNDLED, BUNDLED_BYTES_MAX, Part
 from bankd.node.grpc.call import RetriedCall, WriteGroups, late_error
 from bankd.node.grpc.caller import Caller, NodeAnswer
 from bankd.node.io.fair_queue import SLICE_S
 from bankd.node.io.sender import AutoResetEvent
 from bankd.node.monitor.health import STARTING, Health
+from bankd.node.replica_driver.node import Node
+from bankd.pure_driver.forwarding import CallCount
 from bankd.tracing.setup import is_on
 from bankd.wire.client_codec import without_repeats
 from bankd.wire.methods import WRITES, Method

@@ -29,12 +29,12 @@ from bankd.grpc_api.server import listen, make_server
 from bankd.grpc_server.rights import Standing
 from bankd.grpc_server.server import GrpcServer
 from bankd.node.admission import audit
-from bankd.node.driver.node import Node
 from bankd.node.grpc.calls import NodeCalls
 from bankd.node.io.environment import Environment
 from bankd.node.io.fair_queue import FairQueue
 from bankd.node.io.sender import AutoResetEvent
 from bankd.node.monitor.health import Health
+from bankd.node.replica_driver.node import Node
 from bankd.node.serve import serve
 from bankd.process.audit_log import AuditLog
 from bankd.process.descriptors import grpc_connections_max

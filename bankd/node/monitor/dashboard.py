@@ -25,10 +25,10 @@ import trio
 from bankd.cluster_view import Check, ClusterView, checks_of, unfinished_change, view_of
 from bankd.errors import Code, Refusal
 from bankd.http.pages import Page, Request, Response
-from bankd.node.driver.timeline import TimelineEvent
-from bankd.node.driver.view import mesh_status, node_status
 from bankd.node.monitor.health import Health
 from bankd.node.monitor.status_page import status_object
+from bankd.node.replica_driver.timeline import TimelineEvent
+from bankd.node.replica_driver.view import mesh_status, node_status
 from bankd.node.tasks.peer_status import peer_statuses
 from bankd.status import MeshStatus, NodeStatus
 

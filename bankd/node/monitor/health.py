@@ -13,8 +13,8 @@ from trio_util import periodic
 
 from bankd.config import Config
 from bankd.errors import Code, Refusal
-from bankd.node.driver.loop import monotonic_ns
-from bankd.node.driver.node import Node
+from bankd.node.replica_driver.loop import monotonic_ns
+from bankd.node.replica_driver.node import Node
 from bankd.node.tasks.progress import LongSteps
 from bankd.process.service_manager import SIGNS_PER_WATCHDOG, WORKS, ServiceManager
 from bankd.snapshot.start import tick_s

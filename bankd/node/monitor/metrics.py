@@ -1,4 +1,6 @@
-"""The figures of a node for /metrics. They are read from the node on each request; driver/counters.py has the counts.
+"""The figures of a node for /metrics. They are read from the node on each request.
+
+`node/replica_driver/counters.py` has the counts.
 
 Names follow the rules of Prometheus: base units, and `_total` for what only grows. docs/monitor.md explains the ones
 to watch.
@@ -12,9 +14,9 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, InfoM
 
 from bankd.core.gossip.messages import MemberState
 from bankd.http.metrics import certificate_metrics, histogram_family
-from bankd.node.driver.counters import Counters
-from bankd.node.driver.node import Node
-from bankd.node.driver.view import UNSEEN, holds_status, mesh_status, node_status
+from bankd.node.replica_driver.counters import Counters
+from bankd.node.replica_driver.node import Node
+from bankd.node.replica_driver.view import UNSEEN, holds_status, mesh_status, node_status
 from bankd.status import ClockStatus, ClockVerdict, HoldsStatus, MeshStatus, NodeStatus
 from bankd.tls.chain import Certificate
 from bankd.types import Reason

@@ -22,13 +22,13 @@ from bankd.http.metrics import metrics_page
 from bankd.http.pages import Page, Request, Response, json_response, refuse, text_response
 from bankd.http.server import HttpServer
 from bankd.node.admission.access import Access
-from bankd.node.driver.view import mesh_status, node_status
 from bankd.node.io.encryption import Encryption
 from bankd.node.io.error_text import peer_host
 from bankd.node.monitor.dashboard import Dashboard, static_pages
 from bankd.node.monitor.health import STARTING, Health
 from bankd.node.monitor.metrics import node_metrics
 from bankd.node.monitor.status_page import status_object
+from bankd.node.replica_driver.view import mesh_status, node_status
 from bankd.node.tasks.run import Listeners
 from bankd.tls.names import CertificateName
 

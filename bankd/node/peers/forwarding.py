@@ -1,4 +1,4 @@
-"""Pass the answer to a forwarded call on to its caller. `bankd/driver/forwarding.py` decides which answer that is."""
+"""Pass the answer to a forwarded call on to its caller. `pure_driver/forwarding.py` decides which answer that is."""
 
 from collections.abc import Callable
 from typing import Protocol

@@ -5,7 +5,7 @@ The peer's own messages arrive on the connection that the peer dialled.
 
 Rules
 - Raft messages may be lost. While there is no connection they are dropped, and Raft gets one report of that.
-- A forwarded call is never lost. It gets the leader's answer, or "unknown" (bankd/driver/forwarding.py).
+- A forwarded call is never lost. It gets the leader's answer, or "unknown" (bankd/pure_driver/forwarding.py).
 - Both share one outbox, but forwarding may fill only a part of it, because Raft must not lose its connection to a flood
   of calls. Beyond that part, a call is refused before it is sent.
 - A connection whose TLS keys have carried much data is replaced as soon as no forwarded call waits on it. Until then it
@@ -26,7 +26,6 @@ from typing import Final
 import trio
 
 from bankd.core.replica import refusals
-from bankd.driver.forwarding import CallCount, ForwardedCalls
 from bankd.errors import HandshakeRefused, ProtocolError, Refusal
 from bankd.node.admission.audit import Note
 from bankd.node.io.environment import Environment
@@ -41,6 +40,7 @@ from bankd.node.io.transport import Transport
 from bankd.node.peers.address_book import AddressBook
 from bankd.node.peers.forwarding import AsSeen, Caller, ForwardedCall
 from bankd.process.logging_setup import RateLimitedLog
+from bankd.pure_driver.forwarding import CallCount, ForwardedCalls
 from bankd.types import NodeId, Start
 from bankd.wire.frames import FLAG_HOPPED, FRAME_BYTES_MAX, Frame, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import Hello, check_program

@@ -16,7 +16,6 @@ from bankd.auth.callers import name_for_log
 from bankd.errors import Code, HandshakeRefused, ProtocolError, Refusal, TlsFailed
 from bankd.node.admission.audit import AuditTrail
 from bankd.node.admission.supplies import MEMORY_LEFT_SHARE, clients_shortage
-from bankd.node.driver.node import Node
 from bankd.node.io.encryption import AcceptedStream
 from bankd.node.io.error_text import describe_error, peer_host
 from bankd.node.io.fair_queue import Work
@@ -26,6 +25,7 @@ from bankd.node.io.sender import FrameSender
 from bankd.node.io.tls_stream import TlsStream
 from bankd.node.io.transport import Transport
 from bankd.node.peers.gossip_receiver import GossipReceiver
+from bankd.node.replica_driver.node import Node
 from bankd.node.tasks.gossiper import Gossiper
 from bankd.node.tasks.requests import Connection
 from bankd.process.logging_setup import RateLimitedLog, quoted

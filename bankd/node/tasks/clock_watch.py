@@ -11,8 +11,8 @@ from typing import Final
 from trio_util import periodic
 
 from bankd.cluster_view import clock_warning, log_time_warning
-from bankd.node.driver.node import Node
-from bankd.node.driver.timeline import EventKind
+from bankd.node.replica_driver.node import Node
+from bankd.node.replica_driver.timeline import EventKind
 from bankd.status import ClockStatus, ClockVerdict
 
 log = logging.getLogger("bankd.node.clock_watch")

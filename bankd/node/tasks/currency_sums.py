@@ -10,7 +10,7 @@ import trio
 
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.queries import BalanceSum, SumBalances
-from bankd.node.driver.node import Node
+from bankd.node.replica_driver.node import Node
 from bankd.status import CurrencySum
 from bankd.types import DEFAULT_CURRENCY
 

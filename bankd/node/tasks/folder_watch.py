@@ -12,8 +12,8 @@ from typing import Final
 
 import trio
 
-from bankd.node.driver.node import Node
 from bankd.node.io.environment import WorkerThread
+from bankd.node.replica_driver.node import Node
 
 CHECK_INTERVAL_S: Final = 1.0
 

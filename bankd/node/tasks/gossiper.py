@@ -29,11 +29,11 @@ from bankd.core.gossip.ready import (
     StateChanged,
 )
 from bankd.errors import Code, Refusal
-from bankd.node.driver.loop import monotonic_ns
-from bankd.node.driver.node import Node
-from bankd.node.driver.view import role_in
 from bankd.node.io.environment import Random
 from bankd.node.peers.gossip_sender import GossipSender
+from bankd.node.replica_driver.loop import monotonic_ns
+from bankd.node.replica_driver.node import Node
+from bankd.node.replica_driver.view import role_in
 from bankd.process.logging_setup import RateLimitedLog
 from bankd.storage.files.identity import Identity
 from bankd.types import NodeId

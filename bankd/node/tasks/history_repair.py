@@ -13,9 +13,9 @@ import trio
 from trio_util import periodic
 
 from bankd.errors import DataDirForeign, DiskFailed, ProtocolError
-from bankd.node.driver.node import Node
-from bankd.node.driver.snapshots import Block
 from bankd.node.peers.links import PeerLink
+from bankd.node.replica_driver.node import Node
+from bankd.node.replica_driver.snapshots import Block
 from bankd.node.tasks.peer_status import ThisNode
 from bankd.process.logging_setup import RateLimitedLog
 from bankd.status import SnapshotPart

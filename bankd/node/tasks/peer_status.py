@@ -5,8 +5,8 @@ from typing import Final
 import trio
 
 from bankd.errors import ProtocolError, Refusal
-from bankd.node.driver.node import Node
 from bankd.node.peers.links import PeerLink
+from bankd.node.replica_driver.node import Node
 from bankd.status import NodeStatus
 from bankd.wire.frames import Frame, FrameKind
 from bankd.wire.methods import Method

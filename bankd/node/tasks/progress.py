@@ -15,7 +15,7 @@ import attrs
 import trio
 from trio_util import periodic
 
-from bankd.node.driver.node import Node
+from bankd.node.replica_driver.node import Node
 from bankd.types import NodeId
 
 log = logging.getLogger("bankd.node.progress")

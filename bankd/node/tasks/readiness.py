@@ -15,9 +15,9 @@ import trio
 from bankd.core.ledger.queries import GetBalance
 from bankd.core.replica.effects import ReadDone
 from bankd.core.replica.events import ReadCall
-from bankd.node.driver.calls import InternalCall
-from bankd.node.driver.loop import monotonic_ns
-from bankd.node.driver.node import Node
+from bankd.node.replica_driver.calls import InternalCall
+from bankd.node.replica_driver.loop import monotonic_ns
+from bankd.node.replica_driver.node import Node
 from bankd.process.service_manager import STARTED, ServiceManager
 from bankd.types import LINEARIZABLE, OPENING_ACCOUNT
 

@@ -28,9 +28,9 @@ from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.errors import ProtocolError
 from bankd.node.admission.access import PresentRights
 from bankd.node.admission.audit import AuditTrail
-from bankd.node.driver.node import Node
 from bankd.node.io.receiver import Reader
 from bankd.node.io.sender import FrameSender
+from bankd.node.replica_driver.node import Node
 from bankd.node.tasks.session import IncomingCall, Session
 from bankd.types import NodeId
 from bankd.wire.frames import CHECKED, FLAG_SKIPPED, ITEM, REQUEST, TRACE, Frame, FrameDecoder, FrameKind, encode_frame

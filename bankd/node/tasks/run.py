@@ -21,11 +21,11 @@ from trio_util import periodic
 
 from bankd.config import Config
 from bankd.core.replica.events import AgeWanted
-from bankd.node.driver.loop import monotonic_ns
-from bankd.node.driver.node import Node
-from bankd.node.driver.snapshots import run_jobs
 from bankd.node.io.environment import Environment, WorkerThread
 from bankd.node.io.transport import Transport
+from bankd.node.replica_driver.loop import monotonic_ns
+from bankd.node.replica_driver.node import Node
+from bankd.node.replica_driver.snapshots import run_jobs
 from bankd.node.tasks.acceptor import Acceptor
 from bankd.node.tasks.clock_watch import watch_clock
 from bankd.node.tasks.currency_sums import add_up_currencies

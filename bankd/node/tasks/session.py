@@ -20,16 +20,16 @@ from bankd.core.ledger.reads.within import Within
 from bankd.core.replica import refusals
 from bankd.core.replica.events import DigestCall, ReadCall, SnapshotCall, TransferLeadershipCall, UpgradeCall, WriteCall
 from bankd.core.versions import TRANSACTIONS_SINCE, versions_under
-from bankd.driver.forwarding import LEADER_ONLY, check_forwarding
 from bankd.errors import Refusal
 from bankd.node.admission.access import PresentRights
 from bankd.node.admission.audit import FOLLOWED, AuditTrail, Note
 from bankd.node.admission.tenants import authorize_read, forwarded_as_seen
 from bankd.node.admission.writes import authorize_write, with_rights
-from bankd.node.driver.calls import PendingCall
-from bankd.node.driver.node import SHUTTING_DOWN, Node
-from bankd.node.driver.view import mesh_status, node_status
 from bankd.node.io.replies import Replies
+from bankd.node.replica_driver.calls import PendingCall
+from bankd.node.replica_driver.node import SHUTTING_DOWN, Node
+from bankd.node.replica_driver.view import mesh_status, node_status
+from bankd.pure_driver.forwarding import LEADER_ONLY, check_forwarding
 from bankd.types import NodeId, frozen
 from bankd.wire.call_table import RPCS
 from bankd.wire.frames import CHECKED, FLAG_HOPPED, REQUEST, Frame

@@ -17,9 +17,9 @@ from bankd.core.replica.events import RoomForWrites
 from bankd.core.versions import HISTORY_SINCE
 from bankd.errors import Refusal
 from bankd.node.admission.supplies import REFUSALS, Supply, refusal_of_writes
-from bankd.node.driver.node import Node
-from bankd.node.driver.timeline import EventKind
 from bankd.node.io.environment import Environment
+from bankd.node.replica_driver.node import Node
+from bankd.node.replica_driver.timeline import EventKind
 from bankd.types import NodeId
 
 log = logging.getLogger("bankd.node.supply_watch")

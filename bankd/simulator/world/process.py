@@ -1,4 +1,4 @@
-"""One process of a simulated node. It runs the product's own turns, ticks and forwarding (`bankd/driver`).
+"""One process of a simulated node. It runs the product's own turns, ticks and forwarding (`bankd/pure_driver`).
 
 This module gives them what trio, sockets and threads give them in a real node: timers, a network and a disk. A turn
 takes no simulated time, but an event may wait for others, which then join its turn (`NodeTraits.turn_ns`).
@@ -32,11 +32,11 @@ from bankd.core.replica.events import (
     WriteCall,
 )
 from bankd.core.versions import HISTORY_SINCE
-from bankd.driver.forwarding import LEADER_ONLY, CallCount, ForwardedCalls, check_forwarding
-from bankd.driver.ticks import NEVER_NS
-from bankd.driver.turns import Turns
 from bankd.errors import NodeRemoved, Refusal
 from bankd.node.peers.data_loss import end_refill
+from bankd.pure_driver.forwarding import LEADER_ONLY, CallCount, ForwardedCalls, check_forwarding
+from bankd.pure_driver.ticks import NEVER_NS
+from bankd.pure_driver.turns import Turns
 from bankd.simulator.world.bundles import bundled
 from bankd.simulator.world.clocks import Clock
 from bankd.simulator.world.context import Context

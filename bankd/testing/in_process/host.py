@@ -11,10 +11,10 @@ import trio
 from bankd.config import Config
 from bankd.core.ledger.filed import FILE_ROWS
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
-from bankd.node.driver.node import Node
 from bankd.node.io.disk import Committer, OnDurable, OnFailed
 from bankd.node.io.environment import Environment
 from bankd.node.io.error_text import innermost
+from bankd.node.replica_driver.node import Node
 from bankd.node.serve import serve
 from bankd.process.memory import Memory
 from bankd.simulator.world.disk import SimDisk

@@ -16,7 +16,7 @@ from bankd.core.ledger.commands import SubmitTransfers
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import ConfigInvalid
 from bankd.node.admission.access import FILE_BYTES_MAX, Access
-from bankd.node.driver.view import node_status
+from bankd.node.replica_driver.view import node_status
 from bankd.node.tasks.watched_files import CHECK_INTERVAL_S
 from bankd.testing.in_process.world import CLUSTER, LIMITS
 from bankd.types import LINEARIZABLE

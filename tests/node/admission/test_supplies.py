@@ -6,8 +6,8 @@ import pytest
 import trio
 
 from bankd.node.admission.supplies import RELIEF, Supplies, Supply, clients_shortage
-from bankd.node.driver.view import node_status
 from bankd.node.monitor.health import Health
+from bankd.node.replica_driver.view import node_status
 from bankd.node.tasks.supply_watch import TRANSFER_INTERVAL_S
 from bankd.process.memory import Memory
 from bankd.snapshot.manager import Fit
@@ -16,7 +16,7 @@ from bankd.wire import client_codec as codec
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
 from tests.node.admission.test_access import reason
-from tests.node.driver.test_node import create
+from tests.node.replica_driver.test_node import create
 from tests.node.scenarios import in_world
 
 RESOURCES = pytest.mark.parametrize(("resource", "why"), [("disk", "DISK_FULL"), ("memory", "OUT_OF_MEMORY")])

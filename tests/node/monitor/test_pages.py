@@ -16,10 +16,10 @@ from bankd.cluster_view import check_sum, view_of
 from bankd.config import Config
 from bankd.core.ledger.reads import sums
 from bankd.http.pages import Request
-from bankd.node.driver.view import node_status
 from bankd.node.monitor.dashboard import Dashboard
 from bankd.node.monitor.health import WRITE_S_MAX, Health
 from bankd.node.monitor.pages import TrioStream, node_pages
+from bankd.node.replica_driver.view import node_status
 from bankd.testing.in_process.world import CLUSTER as CLUSTER_NAME
 from bankd.testing.in_process.world import address_of
 from tests.http.asking import Asker

@@ -7,7 +7,6 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from bankd.driver.forwarding import CallCount
 from bankd.errors import Code
 from bankd.node.io.environment import system_environment
 from bankd.node.io.pool import UNANSWERED_PINGS_MAX
@@ -15,6 +14,7 @@ from bankd.node.io.receiver import Receiver
 from bankd.node.io.sender import FrameSender
 from bankd.node.peers.address_book import AddressBook
 from bankd.node.peers.links import FORWARDING_BYTES_MAX, REDIAL_S, PeerLink
+from bankd.pure_driver.forwarding import CallCount
 from bankd.simulator.world.random import Stream
 from bankd.testing.in_process.network import MemoryPoller, make_pair
 from bankd.types import Start

@@ -3,8 +3,8 @@
 import attrs
 import trio
 
-from bankd.node.driver.view import node_status
 from bankd.node.monitor.health import Health
+from bankd.node.replica_driver.view import node_status
 from bankd.node.tasks.readiness import LEADER_S_MAX, report_readiness
 from tests.node.scenarios import in_world
 

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from bankd.node.driver.snapshots import LONG_REST_S, URGENT_REST_S, run_jobs
+from bankd.node.replica_driver.snapshots import LONG_REST_S, URGENT_REST_S, run_jobs
 from bankd.snapshot.jobs import JobQueue, rest
 
 

@@ -7,8 +7,8 @@ from bankd.core.raft.messages import HeartbeatRequest
 from bankd.core.raft.ready import AcknowledgedEntriesLost
 from bankd.core.replica.comparison import Diverged
 from bankd.core.replica.effects import Effects
-from bankd.driver.turns import Turns
 from bankd.errors import MustRefill
+from bankd.pure_driver.turns import Turns
 from tests.core.replica.group import Group
 
 EVERYTHING = Effects(

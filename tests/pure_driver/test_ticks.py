@@ -1,6 +1,6 @@
 import pytest
 
-from bankd.driver.ticks import Ticks
+from bankd.pure_driver.ticks import Ticks
 
 MS = 1_000_000
 PERIOD_MS = 50

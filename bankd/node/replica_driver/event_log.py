@@ -17,8 +17,8 @@ from bankd.core.raft.ready import (
 )
 from bankd.core.replica.comparison import DigestsDiffer
 from bankd.core.replica.effects import ReplicaEvent
-from bankd.node.driver.counters import Counters
-from bankd.node.driver.timeline import Timeline
+from bankd.node.replica_driver.counters import Counters
+from bankd.node.replica_driver.timeline import Timeline
 from bankd.process.logging_setup import RateLimitedLog
 from bankd.snapshot.jobs import SnapshotEvent
 from bankd.types import LogIndex, NodeId

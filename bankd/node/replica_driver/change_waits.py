@@ -18,7 +18,7 @@ from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.queries import ChangePosition, ChangesPage, ListChanges
 from bankd.core.replica.effects import ReadDone, Result
 from bankd.core.replica.events import ReadCall
-from bankd.node.driver.calls import PendingCall
+from bankd.node.replica_driver.calls import PendingCall
 from bankd.types import AtLeast, Linearizable, LogIndex, ReadMode, Stale
 
 NS_PER_MS: Final = 1_000_000

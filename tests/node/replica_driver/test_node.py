@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from bankd.errors import Code, Refusal
-from bankd.node.driver.view import node_status
+from bankd.node.replica_driver.view import node_status
 from bankd.node.tasks.run import AGE_REFRESH_S
 from bankd.process.heap import collect_frozen_objects
 from bankd.storage.log.records import SECTOR_BYTES

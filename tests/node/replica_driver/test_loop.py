@@ -5,7 +5,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from bankd.core.replica.events import TICKED, Calls, DigestCall, Persisted, WriteCall
 from bankd.errors import DiskFailed
-from bankd.node.driver.loop import SYNC_S_MAX_ALONE, SYNC_S_MAX_BUSY, ReplicaLoop, monotonic_ns
+from bankd.node.replica_driver.loop import SYNC_S_MAX_ALONE, SYNC_S_MAX_BUSY, ReplicaLoop, monotonic_ns
 from tests.core.replica.group import ELECTION_TICKS, Group, create, raw_of
 
 CALL = Calls((DigestCall("caller", 0, deadline_ns=2**62),))  # answered in the very turn that takes it

@@ -8,7 +8,7 @@ from bankd.core.gossip.ready import StateChanged
 from bankd.core.raft.messages import Configuration
 from bankd.core.raft.ready import ConfigurationChanged, Role, RoleChanged
 from bankd.core.replica.comparison import DigestsDiffer
-from bankd.node.driver.timeline import EVENTS_MAX, EventKind, Timeline
+from bankd.node.replica_driver.timeline import EVENTS_MAX, EventKind, Timeline
 
 FIRST = Configuration(frozenset({"n1", "n2", "n3"}))
 

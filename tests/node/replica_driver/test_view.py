@@ -4,8 +4,8 @@ import trio
 
 from bankd.core.ledger.core import Ledger
 from bankd.core.raft.messages import Configuration
-from bankd.node.driver.counters import IMBALANCE_INTERVAL_S, RECENT_NS, RecentDurations
-from bankd.node.driver.view import change_of, node_status
+from bankd.node.replica_driver.counters import IMBALANCE_INTERVAL_S, RECENT_NS, RecentDurations
+from bankd.node.replica_driver.view import change_of, node_status
 from tests.node.scenarios import in_world
 
 N1 = "n1"

@@ -11,8 +11,8 @@ from bankd.core.raft.messages import Configuration
 from bankd.core.raft.ready import Role
 from bankd.core.replica.core import Replica
 from bankd.node.admission.supplies import clients_shortage, history_shortage
-from bankd.node.driver.loop import monotonic_ns
-from bankd.node.driver.node import Node
+from bankd.node.replica_driver.loop import monotonic_ns
+from bankd.node.replica_driver.node import Node
 from bankd.status import HoldsStatus, MemberStatus, MeshMember, MeshStatus, NodeStatus, SecurityStatus, Shortage
 from bankd.types import HOLDS_MAX, DirectoryId, LogIndex, NodeId
 

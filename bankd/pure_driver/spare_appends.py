@@ -16,7 +16,7 @@ from typing import Final
 
 from bankd.core.raft.messages import AppendRequest
 from bankd.core.replica.events import PeerMessage
-from bankd.driver.ticks import NEVER_NS
+from bankd.pure_driver.ticks import NEVER_NS
 from bankd.types import NodeId
 
 GATHER_NS: Final = 8_000_000  # A spare member gets at most one small append in this time.

@@ -9,7 +9,7 @@ from bankd.core.ledger.commands import Leg
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.queries import ChangePosition, ListChanges
 from bankd.core.ledger.reads import history
-from bankd.node.driver.change_waits import ChangeWait, ChangeWaits
+from bankd.node.replica_driver.change_waits import ChangeWait, ChangeWaits
 from bankd.node.tasks.watched_files import CHECK_INTERVAL_S
 from bankd.pb.ledger_pb2 import ListChangesRequest
 from bankd.types import LINEARIZABLE, AtLeast, LegKind, Stale

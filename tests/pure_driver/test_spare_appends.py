@@ -2,8 +2,8 @@ import attrs
 import pytest
 
 from bankd.core.raft.messages import AppendRequest, Entry, EntryType, HeartbeatRequest
-from bankd.driver.spare_appends import GATHER_NS, HELD_BYTES_MAX, HOLD_NS_MAX, SpareAppends
-from bankd.driver.ticks import NEVER_NS
+from bankd.pure_driver.spare_appends import GATHER_NS, HELD_BYTES_MAX, HOLD_NS_MAX, SpareAppends
+from bankd.pure_driver.ticks import NEVER_NS
 
 
 def append(to, first, last=None, *, term=2, body=b"pay"):

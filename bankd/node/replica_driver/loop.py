@@ -1,4 +1,4 @@
-"""Run the replica's turns on trio. `bankd/driver/turns.py` says what a turn does; this module says when one is taken.
+"""Run the replica's turns on trio. `pure_driver/turns.py` says what a turn does; this module says when one is taken.
 
 A turn has no await, and whatever it hands on is queued without blocking, within a limit (docs/architecture.md). One
 task takes the turns, and sleeps while there are no events.
@@ -25,13 +25,13 @@ from bankd.core.raft.messages import Message
 from bankd.core.replica.core import Replica
 from bankd.core.replica.effects import NO_EFFECTS, Effects
 from bankd.core.replica.events import Event, Persisted
-from bankd.driver.forwarding import CallCount
-from bankd.driver.ticks import NEVER_NS
-from bankd.driver.turns import EffectHandler, Turns
 from bankd.http.histogram import Histogram
-from bankd.node.driver.counters import RecentDurations
 from bankd.node.io.disk import DiskWriter
 from bankd.node.io.sender import AutoResetEvent
+from bankd.node.replica_driver.counters import RecentDurations
+from bankd.pure_driver.forwarding import CallCount
+from bankd.pure_driver.ticks import NEVER_NS
+from bankd.pure_driver.turns import EffectHandler, Turns
 
 LONE_CALLS_MAX: Final = 1
 # These limits say how long a sync may hold up the event loop. The alternative is a hand-over to the thread and back,

@@ -16,9 +16,9 @@ from bankd.core.raft.ready import AcknowledgedEntriesLost
 from bankd.core.replica.core import Replica
 from bankd.core.replica.effects import NO_EFFECTS, Effects, ReplicaEvent, Reply
 from bankd.core.replica.events import TICKED, Event, PeerMessage
-from bankd.driver.spare_appends import SpareAppends
-from bankd.driver.ticks import Ticks
 from bankd.errors import MustRefill
+from bankd.pure_driver.spare_appends import SpareAppends
+from bankd.pure_driver.ticks import Ticks
 
 
 class EffectHandler(Protocol):

@@ -44,12 +44,6 @@ from bankd.errors import Code, NodeRemoved, Refusal
 from bankd.node.admission.access import Access
 from bankd.node.admission.supplies import Supplies
 from bankd.node.admission.tenants import result_as_seen
-from bankd.node.driver.calls import InternalCall, PendingCall
-from bankd.node.driver.change_waits import NS_PER_MS, ChangeWait, ChangeWaits
-from bankd.node.driver.counters import Counters
-from bankd.node.driver.event_log import EventLog, log_start_not_saved
-from bankd.node.driver.loop import ReplicaLoop, monotonic_ns
-from bankd.node.driver.timeline import Timeline
 from bankd.node.io.encryption import Encryption
 from bankd.node.io.environment import Environment
 from bankd.node.io.pool import CHECK_INTERVAL_S, UNANSWERED_PINGS_MAX, Connections
@@ -59,6 +53,12 @@ from bankd.node.peers.address_book import AddressBook
 from bankd.node.peers.data_loss import KnownPeers, end_refill
 from bankd.node.peers.links import PeerLink
 from bankd.node.peers.members import Members
+from bankd.node.replica_driver.calls import InternalCall, PendingCall
+from bankd.node.replica_driver.change_waits import NS_PER_MS, ChangeWait, ChangeWaits
+from bankd.node.replica_driver.counters import Counters
+from bankd.node.replica_driver.event_log import EventLog, log_start_not_saved
+from bankd.node.replica_driver.loop import ReplicaLoop, monotonic_ns
+from bankd.node.replica_driver.timeline import Timeline
 from bankd.process.descriptors import ConnectionLimits
 from bankd.process.heap import freeze_live_objects
 from bankd.snapshot.jobs import JobQueue
@@ -207,7 +207,7 @@ class Node:
         return self._change_waits.begin(wait, self.replica.ledger, now_ns)
 
     def tick(self) -> None:
-        """Do what depends on the time. This is called when a tick is due (bankd/driver/ticks.py)."""
+        """Do what depends on the time. This is called when a tick is due (bankd/pure_driver/ticks.py)."""
         if due := self._take_waits():
             self.submit([], due)
         ticks, now_s = self.loop.turns.ticks.count - self._links_ticked, trio.current_time()
