@@ -1,4 +1,4 @@
-"""Look up what a refused row does not say itself, and give the words of bankd/causes.py the notation of bankctl.
+"""Look up what a refused row does not say itself, and give the words of bankd/text/causes.py the notation of bankctl.
 
 An older node does not say which account was missing. The log shows it: an account that was opened after the transfer
 did not exist then. Accounts never disappear.
@@ -14,9 +14,9 @@ from bankctl.lookups import Lookups
 from bankctl.printing.columns import currency_values, to_the_millisecond
 from bankctl.printing.limits import limit_text, use_text
 from bankctl.rows import money_of
-from bankd.causes import BY_SETTINGS, NOTHING_KNOWN, Background, Wording
 from bankd.client import Transfer
 from bankd.errors import BankError
+from bankd.text.causes import BY_SETTINGS, NOTHING_KNOWN, Background, Wording
 from bankd.types import Reason
 
 LOOK_S: Final = 1.0  # for each account: the refusal stands, and is printed without the name if this takes longer

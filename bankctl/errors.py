@@ -15,9 +15,9 @@ import attrs
 
 from bankd import errors
 from bankd.errors import BankError, Code, Exit, FileUnusable, NodeError, Refusal
-from bankd.shell import shell_command
+from bankd.text.shell import shell_command
+from bankd.text.units import format_money
 from bankd.types import DEFAULT_CURRENCY, REVERSALS_MAX
-from bankd.units import format_money
 
 NOTHING_CHANGED: Final = "nothing was changed"
 EXTRAS: Final = {"parquet": "pyarrow", "xlsx": "openpyxl"}  # the package that each brings

@@ -30,8 +30,8 @@ from bankctl.printing.columns import (
 from bankctl.printing.limits import LIMITS, USE
 from bankd.client import Account, Hold, Transfer
 from bankd.client.transaction_results import transaction_id
+from bankd.text.units import format_money
 from bankd.types import BALANCE_MAX, PAYMENT_KINDS, LegKind
-from bankd.units import format_money
 
 HOLD_KINDS: Final = (LegKind.HOLD, LegKind.CAPTURE, LegKind.RELEASE, LegKind.EXPIRE)
 

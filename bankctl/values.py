@@ -13,7 +13,8 @@ from unicodedata import normalize
 
 from bankd.client.core.arguments import last_day
 from bankd.commandline.output import suggestion
-from bankd.money_text import parse_amount, parse_signed
+from bankd.text.money_text import parse_amount, parse_signed
+from bankd.text.units import SECONDS_PER_UNIT, parse_quantity
 from bankd.types import (
     CURRENCY_BYTES_MAX,
     EXPIRES_IN_MS_MAX,
@@ -26,7 +27,6 @@ from bankd.types import (
     ReadMode,
     Stale,
 )
-from bankd.units import SECONDS_PER_UNIT, parse_quantity
 
 RUN_BYTES_MAX: Final = 60  # an id of 128 bytes also holds "batch", 32 digits and a number
 INDEX_MAX: Final = 2**64 - 1  # a log index is a u64 on the wire

@@ -25,7 +25,7 @@ from bankd.commands.nodes import CHECK, DEMO, GATEWAY, INIT, SERVE
 from bankd.commands.services import HEALTHCHECK, UNIT
 from bankd.commands.web import WEB
 from bankd.errors import ConfigInvalid, Exit, FileUnusable, NodeError, OutOfMemory
-from bankd.file_errors import explain
+from bankd.files.file_errors import explain
 from bankd.simulator.campaign import command as simulator
 
 # Other errors that name no file, such as EBADF and EINVAL, point to a mistake of ours.

@@ -15,9 +15,9 @@ from typing import Any, Final
 
 import attrs
 
-from bankd.json_result import Json, json_result
 from bankd.node_errors import *  # noqa: F403 - this module offers all errors
-from bankd.velocity_limits import Limit, LimitUse
+from bankd.values.json_result import Json, json_result
+from bankd.values.velocity_limits import Limit, LimitUse
 
 _IDS_OF_WRITES: Final = ("client_tx_id", "request_id")  # keys of metadata
 

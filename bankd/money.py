@@ -13,9 +13,9 @@ from math import lcm
 from typing import Final
 
 from bankd.client.core.arguments import money, whole
-from bankd.money_text import parse_signed
+from bankd.text.money_text import parse_signed
+from bankd.text.units import format_money
 from bankd.types import EXPONENT_MAX
-from bankd.units import format_money
 
 __all__ = ["split", "to_decimal", "to_minor", "to_text"]
 

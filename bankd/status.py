@@ -6,8 +6,8 @@ from enum import StrEnum, unique
 
 import attrs
 
-from bankd.json_result import json_result
 from bankd.types import ClusterId, Incarnation, LogIndex, NodeId, Term
+from bankd.values.json_result import json_result
 
 
 @json_result

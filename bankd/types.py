@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, NewType
 
 import attrs
 
-from bankd.json_result import Json, json_result
+from bankd.values.json_result import Json, json_result
 
 # For values of which every call makes some. mypy sees `attrs.frozen`, and refuses each assignment to a field. At run
 # time nothing checks that again, because the check makes the creation of an object four times as slow.

@@ -2,11 +2,11 @@
 
 import pytest
 
-from bankd.address import is_loopback, is_unspecified, join_address, overlap, split_address
 from bankd.client import SyncBankClient
 from bankd.client.options import parse_endpoints, parse_url
 from bankd.config import kinds
 from bankd.provision.init import UsageError, read_members
+from bankd.text.address import is_loopback, is_unspecified, join_address, overlap, split_address
 from bankd.wire.protobuf import is_address
 
 LONGEST = ".".join(("h" * 63, "h" * 63, "h" * 63, "h" * 61))

@@ -16,25 +16,35 @@ import pytest
 ROOT = Path(__file__).resolve().parent.parent
 
 VALUES = frozenset(
-    {"types", "errors", "json_result", "status", "address", "units", "core.columns", "core.labels", "core.versions"}
-) | {"core.days", "core.velocity", "velocity_limits", "shell"}
+    {
+        "types",
+        "errors",
+        "values.json_result",
+        "status",
+        "text.address",
+        "text.units",
+        "core.columns",
+        "core.labels",
+        "core.versions",
+    }
+) | {"core.days", "core.velocity", "values.velocity_limits", "text.shell"}
 CORE = frozenset({"core.ledger", "core.raft", "core.gossip", "core.replica"})
 MAY_IMPORT = {
-    "types": frozenset({"json_result"}),
-    "address": frozenset(),
-    "shell": frozenset(),
-    "units": frozenset({"types"}),
-    "money_text": frozenset({"types", "units"}),
-    "money": VALUES | {"client.core.arguments", "money_text"},
-    "json_result": frozenset(),
-    "errors": frozenset({"json_result", "node_errors", "velocity_limits"}),
-    "velocity_limits": frozenset({"json_result", "units"}),
+    "types": frozenset({"values.json_result"}),
+    "text.address": frozenset(),
+    "text.shell": frozenset(),
+    "text.units": frozenset({"types"}),
+    "text.money_text": frozenset({"types", "text.units"}),
+    "money": VALUES | {"client.core.arguments", "text.money_text"},
+    "values.json_result": frozenset(),
+    "errors": frozenset({"values.json_result", "node_errors", "values.velocity_limits"}),
+    "values.velocity_limits": frozenset({"values.json_result", "text.units"}),
     "node_errors": frozenset(),
-    "status": frozenset({"json_result", "types"}),
-    "cluster_view": VALUES,
+    "status": frozenset({"values.json_result", "types"}),
+    "values.cluster_view": VALUES,
     "core.columns": frozenset({"core.velocity", "types"}),
     "core.days": frozenset(),
-    "core.velocity": frozenset({"core.days", "types", "velocity_limits"}),
+    "core.velocity": frozenset({"core.days", "types", "values.velocity_limits"}),
     "core.labels": frozenset({"types"}),
     "core.versions": frozenset({"core.columns", "types"}),
     "core.ledger": VALUES,
@@ -43,30 +53,31 @@ MAY_IMPORT = {
     "core.replica": VALUES | {"core.ledger", "core.raft"},
     "pb": frozenset(),
     "wire": VALUES | CORE | {"pb"},
-    "storage": VALUES | {"core.ledger", "core.raft.messages", "core.raft.ready", "file_errors", "os_files", "pb"},
-    "textfile": frozenset(),
-    "spreadsheet": frozenset(),
-    "causes": VALUES | {"client"},
-    "os_files": frozenset(),
-    "file_errors": frozenset({"errors", "units"}),
-    "temporary": frozenset({"errors", "file_errors", "os_files"}),
+    "storage": VALUES
+    | {"core.ledger", "core.raft.messages", "core.raft.ready", "files.file_errors", "files.os_files", "pb"},
+    "text.textfile": frozenset(),
+    "text.spreadsheet": frozenset(),
+    "text.causes": VALUES | {"client"},
+    "files.os_files": frozenset(),
+    "files.file_errors": frozenset({"errors", "text.units"}),
+    "files.temporary": frozenset({"errors", "files.file_errors", "files.os_files"}),
     "process": VALUES | {"config"},
-    "tls": VALUES | {"file_errors"},
+    "tls": VALUES | {"files.file_errors"},
     "auth": VALUES | {"core.ledger", "core.replica.refusals", "wire.call_table", "wire.methods"},
     "http": VALUES | {"auth", "tls"},
     "tracing": VALUES | {"core.ledger", "core.raft", "core.replica", "grpc_server", "pb", "wire"},
-    "config": frozenset({"address", "errors", "file_errors", "textfile", "types", "units"}),
-    "commandline": VALUES | {"file_errors"},
-    "snapshot": VALUES | CORE | {"config", "file_errors", "os_files", "temporary", "wire", "storage"},
+    "config": frozenset({"text.address", "errors", "files.file_errors", "text.textfile", "types", "text.units"}),
+    "commandline": VALUES | {"files.file_errors"},
+    "snapshot": VALUES | CORE | {"config", "files.file_errors", "files.os_files", "files.temporary", "wire", "storage"},
     "pure_driver": VALUES | CORE | {"auth.limits", "wire"},
     "node": VALUES
     | CORE
     | {
         "auth",
-        "cluster_view",
+        "values.cluster_view",
         "config",
         "pure_driver",
-        "file_errors",
+        "files.file_errors",
         "http",
         "process",
         "snapshot",
@@ -76,7 +87,7 @@ MAY_IMPORT = {
         "storage",
     },
     "client": VALUES | {"core.ledger", "tls", "tracing", "wire"},
-    "grpc_server": frozenset({"address", "errors", "process.selector", "tls"}),
+    "grpc_server": frozenset({"text.address", "errors", "process.selector", "tls"}),
     "grpc_api": VALUES
     | {"auth", "core.ledger", "grpc_server", "http", "pb", "process.memory", "tls", "tracing", "wire"},
     "node.grpc": VALUES
@@ -98,31 +109,42 @@ MAY_IMPORT = {
         "wire",
     },
     "embedded": VALUES
-    | {"client", "config", "core.replica", "file_errors", "node", "os_files", "process", "snapshot", "storage"},
+    | {
+        "client",
+        "config",
+        "core.replica",
+        "files.file_errors",
+        "node",
+        "files.os_files",
+        "process",
+        "snapshot",
+        "storage",
+    },
     "testing": VALUES
     | CORE
     | {"auth", "client", "config", "node", "process", "simulator.world", "snapshot", "storage", "wire"},
-    "demo": VALUES | {"commandline", "config", "client", "temporary"},
+    "demo": VALUES | {"commandline", "config", "client", "files.temporary"},
     "temporal": VALUES | {"client", "core.ledger.validation", "wire.refusal_codec"},
-    "web": VALUES | {"books", "causes", "spreadsheet", "client", "embedded", "http.hosts", "money", "money_text"},
+    "web": VALUES
+    | {"books", "text.causes", "text.spreadsheet", "client", "embedded", "http.hosts", "money", "text.money_text"},
     "local": frozenset({"demo"}),
-    "provision": VALUES | {"auth", "commandline", "config", "file_errors", "temporary", "tls", "wire"},
+    "provision": VALUES | {"auth", "commandline", "config", "files.file_errors", "files.temporary", "tls", "wire"},
     "offline": VALUES
     | CORE
     | {
         "client",
         "config",
         "commandline",
-        "file_errors",
+        "files.file_errors",
         "node",
         "snapshot",
         "storage",
-        "temporary",
+        "files.temporary",
         "wire",
     },
-    "export": VALUES | {"client", "core.ledger", "os_files", "snapshot", "storage", "wire"},
-    "books": VALUES | {"client", "file_errors", "textfile", "wire.turnover"},
-    "seal": VALUES | {"core.ledger", "export.sources", "file_errors", "storage.history", "textfile"},
+    "export": VALUES | {"client", "core.ledger", "files.os_files", "snapshot", "storage", "wire"},
+    "books": VALUES | {"client", "files.file_errors", "text.textfile", "wire.turnover"},
+    "seal": VALUES | {"core.ledger", "export.sources", "files.file_errors", "storage.history", "text.textfile"},
     # The reference bank takes values and their texts from the ledger, but no rule and no calendar.
     "simulator.reference": frozenset({"core.ledger.commands", "core.ledger.queries", "types"})
     | {f"core.labels.{name}" for name in ("pack_labels", "unpack_labels")}
@@ -141,7 +163,7 @@ MAY_IMPORT = {
         "storage",
         "wire",
     },
-    "simulator.campaign": VALUES | {"commandline", "file_errors", "simulator.history", "simulator.world"},
+    "simulator.campaign": VALUES | {"commandline", "files.file_errors", "simulator.history", "simulator.world"},
     "commands": VALUES
     | {
         "client",
@@ -149,7 +171,7 @@ MAY_IMPORT = {
         "commandline",
         "demo",
         "embedded",
-        "file_errors",
+        "files.file_errors",
         "gateway",
         "grpc_api",
         "node",
@@ -160,27 +182,27 @@ MAY_IMPORT = {
         "tracing",
         "web",
     },
-    "cli": VALUES | {"commandline", "commands", "file_errors", "simulator"},
+    "cli": VALUES | {"commandline", "commands", "files.file_errors", "simulator"},
     "__main__": frozenset({"cli", "commandline.output"}),
     "bankctl": VALUES
     | {
         "books",
-        "causes",
+        "text.causes",
         "client",
-        "cluster_view",
+        "values.cluster_view",
         "commandline",
         "core.ledger.queries.PAGE_RECORDS_MAX",
         "core.ledger.validation",
         "embedded",
         "export",
-        "file_errors",
-        "money_text",
-        "os_files",
+        "files.file_errors",
+        "text.money_text",
+        "files.os_files",
         "seal",
         "snapshot",
-        "spreadsheet",
-        "temporary",
-        "textfile",
+        "text.spreadsheet",
+        "files.temporary",
+        "text.textfile",
         "tracing.setup",
     },
 }
@@ -196,7 +218,18 @@ FOLDERS = {
 }
 FILES_MAX = 22  # in a folder
 PURE = (
-    frozenset({"types", "errors", "json_result", "status", "cluster_view", "core.versions", "auth", "simulator.world"})
+    frozenset(
+        {
+            "types",
+            "errors",
+            "values.json_result",
+            "status",
+            "values.cluster_view",
+            "core.versions",
+            "auth",
+            "simulator.world",
+        }
+    )
     | {
         "core.columns",
         "core.days",
@@ -204,8 +237,8 @@ PURE = (
         "core.velocity",
         "pure_driver",
         "node_errors",
-        "velocity_limits",
-        "shell",
+        "values.velocity_limits",
+        "text.shell",
     }
     | {"simulator.reference"}
     | CORE
@@ -219,7 +252,7 @@ PURE_MODULES = frozenset({
 ALSO_PURE = {
     "simulator.reference": {"copy", "datetime"},
     "simulator.world": {"pathlib", "datetime"},
-    "velocity_limits": {"datetime"},
+    "values.velocity_limits": {"datetime"},
     "auth": {"base64", "tomllib"},
 }
 IMPURE_CALLS = frozenset({"open", "print", "input", "hash", "id", "exec", "eval", "__import__"})
@@ -295,9 +328,9 @@ def violations(unit, package, source, excused=()):
 def modules():
     for file in sorted([*ROOT.glob("bankd/**/*.py"), *ROOT.glob("bankctl/**/*.py")]):
         top, *rest = file.relative_to(ROOT).with_suffix("").parts
-        depth = 2 if rest[0] in ("core", "simulator") or rest[:2] == ["node", "grpc"] else 1
+        depth = 2 if rest[0] in ("core", "simulator", "text", "files", "values") or rest[:2] == ["node", "grpc"] else 1
         unit = top if top == "bankctl" else ".".join(rest[:depth])
-        if unit not in ("pb", "__init__", "core.__init__", "simulator.__init__"):
+        if unit != "pb" and not unit.endswith("__init__"):
             yield unit, file
 
 

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from bankd.shell import shell_command, shell_word
+from bankd.text.shell import shell_command, shell_word
 
 NAMES = (
     "ann", "", "a b", "a:$(touch${IFS}ran)", "`touch ran`", "a;touch ran", "it's", "'", '"', "a\\", "\\'; touch ran #",

@@ -7,9 +7,9 @@ import sys
 
 import pytest
 
-from bankd import temporary
 from bankd.errors import FileUnusable
-from bankd.temporary import replace_files, temporary_folder, temporary_path
+from bankd.files import temporary
+from bankd.files.temporary import replace_files, temporary_folder, temporary_path
 from tests.bankctl.harness import bankctl
 from tests.client.fake_server import Answer, FakeServer, NeverAnswer
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from bankd.textfile import NotText, decode
+from bankd.text.textfile import NotText, decode
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])

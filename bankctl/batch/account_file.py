@@ -32,7 +32,7 @@ from bankctl.batch.source.table import Source, Table
 from bankd.client import Account, Leg, legs
 from bankd.core.labels import unpack_labels
 from bankd.core.ledger.validation import validate_account_id
-from bankd.shell import shell_word
+from bankd.text.shell import shell_word
 from bankd.types import BALANCE_MAX, DEFAULT_CURRENCY, NO_CEILING, NO_FLOOR, AccountState, Currency, frozen
 
 HASH_DIGITS: Final = 32  # 128 bits: no two rows meet

@@ -16,9 +16,9 @@ from typing import Final
 import attrs
 
 from bankctl.batch.layout import tidy
-from bankd.money_text import SHOWN_CHARS_MAX, parse_money
+from bankd.text.money_text import SHOWN_CHARS_MAX, parse_money
+from bankd.text.units import format_money
 from bankd.types import DEFAULT_CURRENCY, EXPONENT_MAX, Currency
-from bankd.units import format_money
 
 # The codes that each sign can stand for.
 SIGNS: Final[Mapping[str, str]] = {

@@ -43,7 +43,7 @@ from bankd.client.core.transfers import columns_of
 from bankd.core.columns import NO_VALUES, Column, Kind
 from bankd.core.labels import pack_labels
 from bankd.core.ledger.validation import ids_well_formed, rows_well_formed
-from bankd.money_text import parse_amount
+from bankd.text.money_text import parse_amount
 from bankd.types import BALANCE_MAX, ID_BYTES_MAX
 
 CHECKED_ROWS: Final = 8192  # in one step

@@ -11,7 +11,7 @@ import attrs
 
 from bankctl.batch.layout import tidy
 from bankd.core.ledger.validation import SYSTEM_PREFIX
-from bankd.spreadsheet import from_spreadsheet, has_at_sign, is_shortened
+from bankd.text.spreadsheet import from_spreadsheet, has_at_sign, is_shortened
 
 
 @attrs.frozen

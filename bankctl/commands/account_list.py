@@ -31,8 +31,8 @@ from bankd.client import AccountsPage, BalanceSum, Sums, TrialBalance
 from bankd.client.statements import Period, local_time
 from bankd.client.transaction_results import RunningSums
 from bankd.errors import BankError, Code, Exit
+from bankd.text.units import format_money
 from bankd.types import DEFAULT_CURRENCY, OPENING_ACCOUNT, ReadMode
-from bankd.units import format_money
 
 if TYPE_CHECKING:
     from datetime import datetime, tzinfo

@@ -40,7 +40,7 @@ from bankctl.rows import money_of
 from bankd.client import Account, Balance, BalanceSum
 from bankd.client.results import read_name, rfc3339
 from bankd.errors import BankError, Exit
-from bankd.shell import shell_command
+from bankd.text.shell import shell_command
 from bankd.types import NO_CEILING, AccountState, AtLeast, Linearizable, ReadMode
 
 if TYPE_CHECKING:

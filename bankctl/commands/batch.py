@@ -34,7 +34,7 @@ from bankctl.parsing.slips import warn_of_value_dates
 from bankctl.printing.output import Listing, Printer
 from bankd.client.results import rfc3339
 from bankd.errors import BankError, Exit, Unavailable
-from bankd.shell import shell_word
+from bankd.text.shell import shell_word
 from bankd.types import ReadMode
 
 

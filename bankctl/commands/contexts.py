@@ -13,7 +13,7 @@ from bankctl.parsing.parser import TOKEN_VARIABLE
 from bankctl.printing.columns import TEXT, YES_NO, Column, Row
 from bankctl.printing.output import Listing, Record
 from bankd.errors import Exit
-from bankd.shell import shell_command
+from bankd.text.shell import shell_command
 
 COLUMNS: Final = (
     Column("context", TEXT),

@@ -18,7 +18,7 @@ from bankctl.rows import AMOUNT, OTHER_KINDS, leg_columns, needs_wide
 from bankd.client import TransfersPage
 from bankd.client.history_operations import Conditions
 from bankd.errors import Exit
-from bankd.money_text import parse_money
+from bankd.text.money_text import parse_money
 from bankd.types import Currency, LegKind, ReadMode
 
 HISTORY: Final = (

@@ -24,7 +24,7 @@ from bankctl.parsing.transaction_table import LEGS
 from bankctl.values import NO_BOUND
 from bankd.client import NEVER, Account, Leg, Limit, Transfer, legs
 from bankd.errors import BankError, Code, Exit
-from bankd.money_text import parse_amount, parse_money, parse_signed
+from bankd.text.money_text import parse_amount, parse_money, parse_signed
 from bankd.types import (
     DEFAULT_CURRENCY,
     LEGS_MAX,

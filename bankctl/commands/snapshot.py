@@ -31,12 +31,12 @@ from bankctl.errors import CommandFailed, Reached, failure_of, usage
 from bankctl.printing.columns import BYTES, INT, TEXT, TIME, YES_NO, Column, Row, to_the_millisecond
 from bankctl.printing.output import Record, one_line
 from bankd.client.results import read_name
-from bankd.cluster_view import ClusterView, NodeView
 from bankd.errors import BankError, Code, Exit, FileUnusable, NotAllowed, Refusal
-from bankd.shell import shell_command
 from bankd.status import SnapshotTaken
+from bankd.text.shell import shell_command
+from bankd.text.units import byte_size
 from bankd.types import LINEARIZABLE, Stale
-from bankd.units import byte_size
+from bankd.values.cluster_view import ClusterView, NodeView
 
 if TYPE_CHECKING:
     from bankd.snapshot.files import Found

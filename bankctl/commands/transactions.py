@@ -37,10 +37,10 @@ from bankctl.printing.columns import (
 )
 from bankctl.printing.output import Listing, Record
 from bankctl.rows import AMOUNT, OTHER_KINDS, leg_columns
-from bankd.causes import refused_words
 from bankd.client import Transaction, Transfer
 from bankd.errors import BankError, Exit, IdConflict, TransferRefused
-from bankd.shell import shell_command
+from bankd.text.causes import refused_words
+from bankd.text.shell import shell_command
 from bankd.types import LegKind, ReadMode, Reason
 
 # What a transaction gives to all its legs.

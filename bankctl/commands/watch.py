@@ -24,7 +24,7 @@ from bankctl.printing.output import Format, Listing
 from bankctl.rows import AMOUNT, OTHER_KINDS, leg_columns, money_of, needs_wide
 from bankd.client import Change, ChangesPage
 from bankd.errors import BankError, Exit
-from bankd.shell import shell_word
+from bankd.text.shell import shell_word
 from bankd.types import OPENING_ACCOUNT, LegKind, ReadMode
 
 CHANGES: Final = (

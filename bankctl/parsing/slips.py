@@ -5,7 +5,7 @@ from datetime import UTC, date, datetime
 from typing import Final
 
 from bankctl.printing.output import Printer
-from bankd.shell import shell_command
+from bankd.text.shell import shell_command
 from bankd.types import Currency
 
 # The currencies of ISO 4217 by their decimals, as published on 2026-01-01. Those without a minor unit, such as XAU for

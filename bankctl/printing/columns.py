@@ -14,9 +14,9 @@ import attrs
 
 from bankd.client.results import rfc3339
 from bankd.core.velocity import Limit, LimitUse
-from bankd.spreadsheet import exactly_for_spreadsheet, for_spreadsheet
+from bankd.text.spreadsheet import exactly_for_spreadsheet, for_spreadsheet
+from bankd.text.units import byte_size, format_money
 from bankd.types import AGE_UNKNOWN_MS, DEFAULT_CURRENCY, NO_CEILING, NO_FLOOR
-from bankd.units import byte_size, format_money
 
 Labels = tuple[tuple[str, str], ...]
 Velocity = tuple[Limit, ...] | tuple[LimitUse, ...] | LimitUse

@@ -14,8 +14,8 @@ from typing import Final
 from bankd.books.chart import EQUITY, SECTIONS, Chart
 from bankd.books.reports import OUTSIDE, UNMAPPED, Amounts, by_class
 from bankd.client import Turnover
+from bankd.text.units import format_money
 from bankd.types import Currency
-from bankd.units import format_money
 
 # Our codes have no hyphen, so these names are free. Beancount would read the last three codes as values.
 COMMODITIES: Final = {"": "NO-CODE", "TRUE": "TRUE-X", "FALSE": "FALSE-X", "NULL": "NULL-X"}

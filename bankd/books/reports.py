@@ -14,8 +14,8 @@ import attrs
 from bankd.books.chart import ASSETS, EQUITY, EXPENSES, INCOME, LIABILITIES, Chart
 from bankd.client import Turnover, TurnoverLine
 from bankd.client.statements import next_month
-from bankd.json_result import Json, json_result
 from bankd.types import Currency
+from bankd.values.json_result import Json, json_result
 
 EARNINGS: Final = "Equity:Earnings"  # all income so far, less all expenses
 OUTSIDE: Final = "Equity:Outside"  # what a tenant's accounts have exchanged with accounts that it cannot see

@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     )
     from bankd.client.turnover import Turnover, TurnoverLine
     from bankd.core.ledger.commands import Leg
-    from bankd.velocity_limits import Limit, LimitUse
+    from bankd.values.velocity_limits import Limit, LimitUse
 
 _HOMES = {
     "Account": "results",

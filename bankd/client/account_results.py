@@ -19,7 +19,7 @@ from bankd.client.result_parts import (
 )
 from bankd.core.ledger.commands import available
 from bankd.core.velocity import LimitUse
-from bankd.json_result import Json, fields_json, json_result
+from bankd.text.units import to_datetime
 from bankd.types import (
     NO_CEILING,
     NO_FLOOR,
@@ -28,7 +28,7 @@ from bankd.types import (
     ReadMode,
     Stale,
 )
-from bankd.units import to_datetime
+from bankd.values.json_result import Json, fields_json, json_result
 
 
 @json_result

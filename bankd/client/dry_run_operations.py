@@ -20,8 +20,8 @@ from bankd.client.transaction_results import Transaction, TransactionRequest
 from bankd.core.ledger.commands import SubmitTransactions
 from bankd.core.ledger.excerpt import Write
 from bankd.errors import BankError, InvalidArgument
-from bankd.json_result import json_result
 from bankd.types import LEGS_MAX, ReadMode
+from bankd.values.json_result import json_result
 
 Request = TransferRequest | TransactionRequest | AccountRequest
 

@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, runtime_checkable
 
 import attrs
 
-from bankd import address
-from bankd.address import join_address
 from bankd.client.core.arguments import read_mode, seconds
 from bankd.client.core.ids import check_id_prefix
 from bankd.client.retry import RetryPolicy
 from bankd.errors import CertificateUnusable, Refusal, without_tokens
+from bankd.text import address
+from bankd.text.address import join_address
+from bankd.text.units import SECONDS_PER_UNIT, parse_quantity
 from bankd.types import LINEARIZABLE, ClusterId, DirectoryId, ReadMode
-from bankd.units import SECONDS_PER_UNIT, parse_quantity
 
 FilePath = str | PathLike[str]
 

@@ -9,7 +9,6 @@ import attrs
 
 from bankd.core.velocity import LimitUse
 from bankd.errors import BankError, TransferRefused
-from bankd.json_result import Json
 from bankd.types import (
     DEFAULT_CURRENCY,
     NO_CEILING,
@@ -20,6 +19,7 @@ from bankd.types import (
     Reason,
     TransferStatus,
 )
+from bankd.values.json_result import Json
 
 T = TypeVar("T")
 

@@ -6,7 +6,7 @@ and can be passed as the `at_least` of a later read.
 
 `to_dict` returns a result ready for JSON, in the shape of `bankctl -o json`. There 64-bit numbers are text, because
 JavaScript and others would round them. Statuses are names, times are RFC 3339 in UTC, and unknown values are left out.
-A FastAPI route can return a result as it is, and answers in the same shape (bankd/json_result.py).
+A FastAPI route can return a result as it is, and answers in the same shape (bankd/values/json_result.py).
 """
 
 from collections.abc import Mapping
@@ -35,13 +35,13 @@ from bankd.client.result_parts import (
 from bankd.core.columns import values_of
 from bankd.core.velocity import LimitUse
 from bankd.errors import BankError
-from bankd.json_result import Json, fields_json, json_result
+from bankd.text.units import to_datetime
 from bankd.types import (
     LegKind,
     Reason,
     TransferStatus,
 )
-from bankd.units import to_datetime
+from bankd.values.json_result import Json, fields_json, json_result
 
 # Programs and stored pickles find some names here that are defined elsewhere.
 __all__ = [

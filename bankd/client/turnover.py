@@ -14,8 +14,8 @@ from bankd.client.result_parts import currency_json, fast_maker, rfc3339, withou
 from bankd.client.statements import Period, is_utc, local_time, period_of
 from bankd.core.ledger import queries
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, AccountGroup, Boundary, GetTurnover, TurnoverPage
-from bankd.json_result import Json, json_result
 from bankd.types import LINEARIZABLE, AtLeast, LogIndex, ReadMode
+from bankd.values.json_result import Json, json_result
 from bankd.wire.turnover import PARTS_MAX
 
 

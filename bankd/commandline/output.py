@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import ClassVar, ParamSpec, TextIO
 
 from bankd.errors import Exit, FileUnusable, NodeError, without_tokens
-from bankd.file_errors import unwritable
+from bankd.files.file_errors import unwritable
 
 P = ParamSpec("P")
 

@@ -14,7 +14,7 @@ from typing import BinaryIO, ClassVar, Final, Self, TextIO
 
 from bankd.errors import Exit, NodeError
 from bankd.status import MembershipReport
-from bankd.units import byte_size
+from bankd.text.units import byte_size
 
 CLEAR_LINE: Final = "\r\x1b[K"
 REDRAW_S: Final = 0.2

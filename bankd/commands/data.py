@@ -16,7 +16,7 @@ from bankd.commands.options import (
     warn_of_unused_overrides,
 )
 from bankd.config import Role
-from bankd.file_errors import read_small_file, unreadable
+from bankd.files.file_errors import read_small_file, unreadable
 
 INDEX_MAX: Final = 2**63 - 1
 TOKEN_FILE_BYTES_MAX: Final = 4096

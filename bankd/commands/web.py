@@ -8,10 +8,10 @@ from contextlib import nullcontext
 from importlib.util import find_spec
 from typing import Final
 
-from bankd.address import host_name, is_loopback, is_unspecified, join_address, split_address
 from bankd.commandline.output import tell, warn_ignored
 from bankd.commandline.parser import Command, Parser, UsageError, whole
 from bankd.errors import AddressUnusable, BankError, CertificateUnusable, Code, Exit
+from bankd.text.address import host_name, is_loopback, is_unspecified, join_address, split_address
 
 LISTEN_DEFAULT: Final = "127.0.0.1:7480"
 WORKERS_MAX: Final = 64

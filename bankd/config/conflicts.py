@@ -7,8 +7,8 @@ from collections.abc import Collection, Iterator
 
 import attrs
 
-from bankd.address import is_loopback, is_unspecified, overlap
 from bankd.config.settings import SETTINGS, Config, Role, TlsSection
+from bankd.text.address import is_loopback, is_unspecified, overlap
 
 # Two lost heartbeats are survivable when three fit into the shortest wait.
 HEARTBEATS_PER_ELECTION_TIMEOUT = 3

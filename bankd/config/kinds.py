@@ -12,9 +12,9 @@ from typing import Final, Generic, TypeVar
 
 import attrs
 
-from bankd.address import host_name, join_address, split_address
+from bankd.text.address import host_name, join_address, split_address
+from bankd.text.units import BYTES_PER_UNIT, SECONDS_PER_UNIT, parse_quantity
 from bankd.types import NodeId
-from bankd.units import BYTES_PER_UNIT, SECONDS_PER_UNIT, parse_quantity
 
 T_co = TypeVar("T_co", covariant=True)
 

@@ -20,8 +20,8 @@ from bankd.config.conflicts import Conflict, conflicts
 from bankd.config.kinds import InvalidValue, quoted
 from bankd.config.settings import SETTINGS, Config, Role, build
 from bankd.errors import ConfigInvalid
-from bankd.file_errors import explain
-from bankd.textfile import NotText, decode
+from bankd.files.file_errors import explain
+from bankd.text.textfile import NotText, decode
 
 ENVIRON_PREFIX: Final = "BANKD_"
 FILE_BYTES_MAX: Final = 1024 * 1024  # all keys with their help take 10 KiB

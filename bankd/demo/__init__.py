@@ -15,7 +15,7 @@ from bankd.demo.local_cluster import ClusterFailed, LocalCluster
 from bankd.demo.play import play, program
 from bankd.demo.tour import TourFailed, show
 from bankd.errors import BankError, Exit, NodeError
-from bankd.temporary import temporary_folder
+from bankd.files.temporary import temporary_folder
 
 # Small segments start fast and keep the temporary directory small. A short timeout ends the demo fast.
 SETTINGS: Final = {"storage": 'segment_size = "8MiB"\nmin_free = "64MiB"', "limits": 'drain_timeout = "3s"'}

@@ -11,8 +11,8 @@ from typing import Final
 import attrs
 
 from bankd.client import SyncBankClient, Transfer
+from bankd.text.units import format_money
 from bankd.types import PAYMENT_KINDS, LegKind
-from bankd.units import format_money
 
 # Opening balances in minor units. Fixed request ids make it harmless to open the accounts again.
 SAMPLE_ACCOUNTS: Final = {"alice": 1_000_00, "bob": 500_00, "carol": 250_00, "dave": 0}

@@ -12,7 +12,7 @@ from bankd.demo.expected_balances import ExpectedBalances, sample_balances
 from bankd.demo.local_cluster import LocalCluster, Process
 from bankd.demo.marketplace import CHART, Marketplace
 from bankd.errors import BankError
-from bankd.shell import shell_word
+from bankd.text.shell import shell_word
 
 CALL_S_MAX: Final = 10.0
 WATCH_S: Final = 0.2

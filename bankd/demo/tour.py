@@ -17,8 +17,8 @@ from bankd.core.versions import HOLDS_SINCE, TRANSACTIONS_SINCE
 from bankd.demo.expected_balances import SAMPLE_ACCOUNTS, ExpectedBalances, sample_balances
 from bankd.demo.local_cluster import LocalCluster, Process
 from bankd.errors import BankError
+from bankd.text.units import format_money
 from bankd.types import Reason, TransferStatus
-from bankd.units import format_money
 
 TRANSFERS_BEFORE: Final = 300  # acknowledged before the leader is killed
 TRANSFERS_AFTER: Final = 300

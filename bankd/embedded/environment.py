@@ -34,10 +34,10 @@ from bankd.node.tasks.run import Listeners
 from bankd.process.descriptors import FILES_WANTED
 from bankd.process.memory import Memory, read_memory
 from bankd.process.service_manager import ServiceManager
-from bankd.shell import shell_command
 from bankd.snapshot.start import Opened
 from bankd.storage.files.disk import Disk, OsDisk, OsFile
 from bankd.storage.files.lock import OsLock
+from bankd.text.shell import shell_command
 
 BUFFER_BYTES: Final = 256 * 1024  # of each socket of a pair; with less, a batch takes many turns of the two threads
 

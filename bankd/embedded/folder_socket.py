@@ -17,7 +17,7 @@ import attrs
 import trio
 
 from bankd.embedded import forks
-from bankd.file_errors import explain
+from bankd.files.file_errors import explain
 from bankd.node.io.environment import Environment
 from bankd.node.io.transport import TcpTransport, Transport
 from bankd.node.tasks.run import Listeners

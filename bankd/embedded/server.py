@@ -22,15 +22,15 @@ from bankd.embedded.folder_socket import FolderListener, also_listening, dial
 from bankd.embedded.hosting import pid_in, require_owner
 from bankd.embedded.run import settle
 from bankd.errors import ConfigInvalid, DataDirLocked, DataDirUnusable
-from bankd.file_errors import explain
+from bankd.files.file_errors import explain
+from bankd.files.os_files import lock_file
 from bankd.node.io.environment import Environment
 from bankd.node.replica_driver.node import Node
-from bankd.os_files import lock_file
-from bankd.shell import shell_word
 from bankd.snapshot.start import Opened
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.files.file_names import LOCK, SERVER, SOCKET
 from bankd.storage.files.lock import OsLock
+from bankd.text.shell import shell_word
 
 log = logging.getLogger("bankd.embedded")
 

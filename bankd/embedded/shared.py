@@ -35,7 +35,7 @@ from bankd.embedded.hosting import (
 from bankd.embedded.node import configure, identity_if_any
 from bankd.embedded.run import CLOSED, Run
 from bankd.errors import Code, DataDirLocked, DataDirUnusable, HandshakeRefused, NodeError, Refusal, Unavailable
-from bankd.file_errors import explain
+from bankd.files.file_errors import explain
 from bankd.storage.files.file_names import LOCK, SOCKET
 from bankd.storage.files.identity import Identity
 from bankd.types import DirectoryId

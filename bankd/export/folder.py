@@ -26,7 +26,7 @@ import pyarrow.parquet as pq
 
 from bankd.errors import FileUnusable
 from bankd.export.history import BATCH_ROWS, HISTORY, with_all_columns
-from bankd.os_files import lock_file, sync_directory, sync_file
+from bankd.files.os_files import lock_file, sync_directory, sync_file
 
 FILE_ROWS: Final = 1_000_000  # A file ends with the log entry that reaches this. A run may write so many again.
 ACCOUNTS_FILE: Final = "accounts.parquet"

@@ -22,7 +22,6 @@ from typing import Final, Self
 import attrs
 import trio
 
-from bankd.address import is_loopback
 from bankd.client.core import cluster_calls
 from bankd.client.core.call_errors import closed_error, deadline_error
 from bankd.client.drivers.aio_driver import AioDriver, Together
@@ -32,6 +31,7 @@ from bankd.gateway.service import BankGateway
 from bankd.grpc_api.backend import Answer, Forget, nothing
 from bankd.grpc_api.errors import TOKEN_NEEDED, to_refusal
 from bankd.grpc_server.rights import Standing
+from bankd.text.address import is_loopback
 from bankd.wire.methods import Method
 
 TOKEN_CHARS_MAX: Final = 512  # ten times as many as `bankd token add` makes; a Hello has room for them

@@ -8,7 +8,6 @@ from typing import Final
 import anyio
 from anyio.abc import SocketListener
 
-from bankd.address import split_address
 from bankd.auth.roles import Rights, Role
 from bankd.errors import Code, Refusal
 from bankd.gateway.connections import CallerConnections
@@ -19,6 +18,7 @@ from bankd.grpc_api.rpc_handlers import RpcHandlers
 from bankd.http.metrics import certificate_metrics, metrics_page
 from bankd.http.pages import Page, Request, Response, text_response
 from bankd.http.server import HttpServer
+from bankd.text.address import split_address
 from bankd.tls.chain import Certificate, why_expired
 from bankd.tls.names import CertificateName
 from bankd.types import OPENING_ACCOUNT, Stale

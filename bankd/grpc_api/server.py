@@ -10,7 +10,6 @@ from typing import Final
 
 import attrs
 
-from bankd.address import is_loopback
 from bankd.auth.callers import LogDenial, name_for_log
 from bankd.errors import Code, Refusal
 from bankd.grpc_api.certificate import ServerCertificate
@@ -26,6 +25,7 @@ from bankd.grpc_server.server import GrpcServer
 from bankd.grpc_server.stream import REQUEST_S_MAX
 from bankd.grpc_server.transport import NoTurns, Turns
 from bankd.process.memory import SHARE_BYTES_MAX
+from bankd.text.address import is_loopback
 from bankd.tracing.setup import is_on
 from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.requests import too_large

@@ -25,13 +25,13 @@ from typing import Any, Final
 import attrs
 import trio
 
-from bankd.address import is_loopback, join_address
 from bankd.errors import AddressUnusable
 from bankd.grpc_server.calls import HOST_SHARE, Call, Service
 from bankd.grpc_server.connection import Http2Connection
 from bankd.grpc_server.holdings import Holdings
 from bankd.grpc_server.transport import NoTurns, Transport, Turns
 from bankd.process.selector import READ, make_selector
+from bankd.text.address import is_loopback, join_address
 from bankd.tls.session import TlsSession
 
 BACKLOG: Final = 1024  # after a restart all clients connect at once

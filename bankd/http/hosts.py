@@ -11,8 +11,8 @@ from collections.abc import Collection
 from ipaddress import ip_address
 from typing import Final
 
-from bankd.address import host_name
 from bankd.errors import Code, Refusal
+from bankd.text.address import host_name
 
 HOST_NOT_ALLOWED: Final = Refusal(
     Code.PERMISSION_DENIED,

@@ -14,7 +14,7 @@ from typing import Final
 import attrs
 
 from bankd.errors import FileUnusable
-from bankd.file_errors import unreadable
+from bankd.files.file_errors import unreadable
 from bankd.snapshot.files import open_read_only
 
 # Only Linux has EUCLEAN, with which a file system reports damage of its own structures.

@@ -36,7 +36,6 @@ from bankd.offline.replay import LedgerSummary
 from bankd.offline.restore import base_index_after, create_with_state
 from bankd.offline.start_forecast import Outcome
 from bankd.offline.verify import examine, require_data_dir
-from bankd.shell import shell_command
 from bankd.snapshot.history_reads import HistoryFiles
 from bankd.snapshot.start import wal_options
 from bankd.status import NodeStatus
@@ -45,6 +44,7 @@ from bankd.storage.files.file_names import HISTORY, NEXT
 from bankd.storage.files.identity import Identity
 from bankd.storage.install_data_dir import finish_replacement, replaced_path
 from bankd.storage.snapshots.format import SnapshotHeader
+from bankd.text.shell import shell_command
 from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId, Start, Term
 from bankd.wire.entries import decode_configuration, encode_configuration
 from bankd.wire.snapshots.rows import encode_block

@@ -35,7 +35,6 @@ from bankd.node.io.environment import Environment
 from bankd.node.serve import run as run_node
 from bankd.node.serve import serve
 from bankd.offline.verify import verify
-from bankd.shell import shell_command
 from bankd.snapshot.start import as_joining
 from bankd.status import MembershipReport, MemberStatus, NodeStatus
 from bankd.storage.files.disk import Disk, OsDisk
@@ -45,6 +44,7 @@ from bankd.storage.files.lock import shared_lock
 from bankd.storage.install_data_dir import read_identity
 from bankd.storage.log.recovery import FIRST_INDEX
 from bankd.storage.snapshots.format import place_in_log
+from bankd.text.shell import shell_command
 
 LEADER_ELECTION_TIMEOUTS: Final = 10  # by then a quorum that is well has elected one (V1)
 STATUS_S: Final = 3.0

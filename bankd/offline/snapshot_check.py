@@ -17,6 +17,7 @@ from bankd.core.ledger.frozen import FrozenState
 from bankd.core.ledger.state.blocks import ROWS_MAX, Block
 from bankd.core.raft.messages import Configuration
 from bankd.core.versions import CLUSTER_VERSION_FIRST
+from bankd.files.temporary import temporary_folder
 from bankd.offline.findings import Finding
 from bankd.offline.rows import held_configuration
 from bankd.snapshot.backup_history import BackupHistory
@@ -32,7 +33,6 @@ from bankd.storage.history.format import file_name as history_name
 from bankd.storage.history.reader import HistoryReader
 from bankd.storage.history.store import HistoryStore
 from bankd.storage.snapshots.format import SnapshotHeader, file_name, place_in_log
-from bankd.temporary import temporary_folder
 from bankd.types import ClusterId, LogIndex, Term
 from bankd.wire.entries import decode_configuration
 

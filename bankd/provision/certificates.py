@@ -20,14 +20,14 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from bankd.address import split_address
 from bankd.commandline.output import show_outcome, tell, warn_ignored
 from bankd.commandline.parser import UsageError
 from bankd.config.kinds import InvalidValue, parse_name
 from bankd.errors import Exit, FileUnusable
-from bankd.file_errors import read_small_file, unwritable
-from bankd.shell import shell_word
-from bankd.temporary import replace_files
+from bankd.files.file_errors import read_small_file, unwritable
+from bankd.files.temporary import replace_files
+from bankd.text.address import split_address
+from bankd.text.shell import shell_word
 from bankd.tls.credentials import FILE_BYTES_MAX
 from bankd.tls.names import SCHEME, CertificateName, Holder
 

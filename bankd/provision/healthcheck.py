@@ -10,8 +10,8 @@ from socket import create_connection
 from ssl import CERT_NONE, PROTOCOL_TLS_CLIENT, SSLContext
 from typing import Final
 
-from bankd.address import is_unspecified, split_address
 from bankd.config import Config, Role
+from bankd.text.address import is_unspecified, split_address
 from bankd.wire.hello import Hello, PeerRole, encode_hello
 
 ANSWER_S_MAX: Final = 5.0

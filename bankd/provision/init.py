@@ -8,14 +8,14 @@ its certificate.
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from bankd.address import is_loopback, is_unspecified, join_address, split_address
 from bankd.commandline.output import show_outcome
 from bankd.commandline.parser import UsageError
 from bankd.config.kinds import MEMBERS_MAX, InvalidValue, parse_name
 from bankd.config.render import annotated_file
 from bankd.errors import Exit
-from bankd.shell import shell_command
-from bankd.temporary import write_new_files
+from bankd.files.temporary import write_new_files
+from bankd.text.address import is_loopback, is_unspecified, join_address, split_address
+from bankd.text.shell import shell_command
 
 FILE: Final = "bankd.toml"
 PORT: Final = 7401

@@ -27,8 +27,8 @@ from bankd.commandline.output import OutputUnusable, discard_output, tell
 from bankd.commandline.parser import UsageError
 from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.errors import Exit, FileUnusable
-from bankd.file_errors import read_small_file
-from bankd.temporary import replace_files, replacing, write_new_files
+from bankd.files.file_errors import read_small_file
+from bankd.files.temporary import replace_files, replacing, write_new_files
 from bankd.types import OPENING_ACCOUNT
 
 HEAD: Final = "# The callers of this cluster, written by `bankd token`. Copy this file to every node.\n"

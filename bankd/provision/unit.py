@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from bankd.config import Config, Role
-from bankd.shell import shell_command, shell_word
+from bankd.text.shell import shell_command, shell_word
 
 STATE: Final = Path("/var/lib")  # systemd creates a StateDirectory here, owned by the service's user
 HOMES: Final = (Path("/home"), Path("/root"), Path("/run/user"))  # hidden by ProtectHome

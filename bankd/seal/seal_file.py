@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import Any, Final
 
 from bankd.errors import FileUnusable
-from bankd.file_errors import read_small_file
+from bankd.files.file_errors import read_small_file
 from bankd.seal.chains import START, Chain, Checkpoint
 from bankd.seal.seals import Seal
-from bankd.textfile import decode
+from bankd.text.textfile import decode
 from bankd.types import TIME_NS_MAX
 
 FORMAT: Final = 1

@@ -10,8 +10,8 @@ import attrs
 from bankd.core.ledger.commands import is_due
 from bankd.core.ledger.frozen import FrozenState
 from bankd.core.ledger.state.blocks import AccountRows, SettingsRows
+from bankd.text.units import format_money
 from bankd.types import DEFAULT_CURRENCY, AccountState, Currency
-from bankd.units import format_money
 
 
 @attrs.define

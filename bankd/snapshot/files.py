@@ -24,8 +24,9 @@ from bankd.core.ledger.filed import Filed
 from bankd.core.ledger.state.blocks import Block
 from bankd.core.raft.messages import Configuration
 from bankd.errors import DiskFailed, DiskFull, FileUnusable, ProtocolError
-from bankd.file_errors import unreadable, unwritable
-from bankd.os_files import O_BINARY
+from bankd.files.file_errors import unreadable, unwritable
+from bankd.files.os_files import O_BINARY
+from bankd.files.temporary import temporary_path
 from bankd.snapshot.account_totals import AccountTotals, add_up_accounts
 from bankd.snapshot.backup_history import BackupHistory, find_history
 from bankd.snapshot.restore import State, StateBuilder, blocks_of
@@ -36,7 +37,6 @@ from bankd.storage.files.pending_file import PendingFile
 from bankd.storage.snapshots.format import HEADER_BYTES_MAX, SnapshotHeader, decode_header
 from bankd.storage.snapshots.format import SnapshotTooNew as SnapshotTooNew  # for those who call `verify`
 from bankd.storage.snapshots.reader import SnapshotReader
-from bankd.temporary import temporary_path
 from bankd.wire.entries import decode_configuration
 
 # Called with the bytes of a chunk that was restored, or of a history file, and with those of the whole content.

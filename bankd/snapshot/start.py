@@ -53,8 +53,8 @@ from bankd.storage.log.state_file import NewStart
 from bankd.storage.log.wal import Wal, WalOptions
 from bankd.storage.peer_starts import PeerStarts
 from bankd.storage.snapshots.store import SnapshotStore
+from bankd.text.units import byte_size
 from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId, Report, Term, no_report
-from bankd.units import byte_size
 from bankd.wire.entries import decode_batch, decode_configuration, encode_batch_head, encode_configuration
 
 TICKS_PER_HEARTBEAT: Final = 2  # finer than a heartbeat, so that timeouts are not rounded to whole ones

@@ -6,7 +6,7 @@ from typing import Any, Final
 import pytest
 
 from bankd.errors import CannotEmbed
-from bankd.shell import shell_word
+from bankd.text.shell import shell_word
 
 try:
     from bankd.testing.session import SeedInvalid, Session, UnusedFault

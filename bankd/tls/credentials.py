@@ -25,7 +25,7 @@ from typing import Final
 import attrs
 
 from bankd.errors import CertificateUnusable, TlsFailed
-from bankd.file_errors import explain
+from bankd.files.file_errors import explain
 from bankd.tls.chain import Certificate, find_first_expiry, load_known_cas
 from bankd.tls.names import CertificateName
 from bankd.tls.session import TlsSession, require_node

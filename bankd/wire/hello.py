@@ -18,7 +18,7 @@ from bankd.core.versions import (
 )
 from bankd.errors import Code, HandshakeRefused, ProtocolError, Refusal
 from bankd.pb import wire_pb2 as pb
-from bankd.shell import shell_command
+from bankd.text.shell import shell_command
 from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId, Start
 from bankd.wire.by_name import to_message, to_value
 from bankd.wire.frames import HELLO_BYTES_MAX, Frame, FrameKind, encode_frame

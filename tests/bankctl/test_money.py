@@ -2,9 +2,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from bankd.money_text import parse_amount, parse_money, parse_signed
+from bankd.text.money_text import parse_amount, parse_money, parse_signed
+from bankd.text.units import format_money
 from bankd.types import BALANCE_MAX, BALANCE_MIN
-from bankd.units import format_money
 
 
 @pytest.mark.parametrize(

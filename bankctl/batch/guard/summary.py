@@ -9,8 +9,8 @@ from bankctl.batch.plan import Plan
 from bankctl.batch.report import Result, Sums, kind_of
 from bankctl.batch.source.table import Source
 from bankctl.lookups import Lookups
+from bankd.text.units import format_money
 from bankd.types import Currency
-from bankd.units import format_money
 
 PAYERS_MAX: Final = 10  # Those that pay the most are shown.
 EXAMPLE: Final = 1250

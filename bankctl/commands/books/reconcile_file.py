@@ -14,8 +14,8 @@ from bankctl.batch.layout import TOTAL, BatchInvalid, Fault, Layout, tidy, words
 from bankctl.batch.reader import to_text
 from bankctl.batch.reading import Reading
 from bankctl.batch.source.table import Source, Table
+from bankd.text.units import format_money
 from bankd.types import Currency
-from bankd.units import format_money
 
 MONEY: Final = ("amount", "debit", "credit")
 MOVEMENTS: Final = Layout(("reference", *MONEY, "currency"), ("reference",), MONEY, "a row", is_foreign=True)

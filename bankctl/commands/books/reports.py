@@ -21,8 +21,8 @@ from bankd.client import Turnover
 from bankd.client.drivers.base import run_blocking
 from bankd.client.statements import Period
 from bankd.errors import Exit
+from bankd.text.units import format_money
 from bankd.types import ReadMode
-from bankd.units import format_money
 
 LINES: Final = (
     *(Column("kind", WORD), Column("name", TEXT), Column("title", TEXT), Column("depth", SMALL_INT)),

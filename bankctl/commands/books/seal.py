@@ -11,15 +11,15 @@ from bankctl.commands.export.stored_rows import nodes_to_read, open_nodes
 from bankctl.errors import usage
 from bankctl.printing.columns import INT, TEXT, TIME, WORD, YES_NO, Column, Row, to_the_millisecond
 from bankctl.printing.output import Listing, Record
-from bankd.cluster_view import NodeView
 from bankd.errors import BankError, Exit, FileUnusable, NotAllowed
 from bankd.export.sources import BackupSource, Source
-from bankd.file_errors import unwritable
+from bankd.files.file_errors import unwritable
+from bankd.files.temporary import temporary_path, write_new_files
 from bankd.seal.chains import Stretch, end_of
 from bankd.seal.seal_file import read_seal, seal_text
 from bankd.seal.seals import Comparison, ReportProgress, Seal, check_seal, make_seal
-from bankd.temporary import temporary_path, write_new_files
 from bankd.types import LINEARIZABLE
+from bankd.values.cluster_view import NodeView
 
 SEAL: Final = (
     Column("file", TEXT),

@@ -26,7 +26,7 @@ from bankctl.printing.output import Record
 from bankd.client import Change, ChangesPage
 from bankd.client.transaction_results import transaction_id
 from bankd.errors import BankError, Exit
-from bankd.os_files import sync_file
+from bankd.files.os_files import sync_file
 from bankd.types import DEFAULT_CURRENCY, PAYMENT_KINDS, LegKind, ReadMode
 
 SUFFIXES: Final = {".csv": "csv", ".jsonl": "jsonl", ".ndjson": "jsonl"}

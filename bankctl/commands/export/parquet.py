@@ -11,7 +11,7 @@ from bankctl.errors import Reached, needing_extra, usage
 from bankctl.printing.columns import INT, TEXT, Column, Row
 from bankctl.printing.output import Record
 from bankd.errors import Exit, FileUnusable
-from bankd.file_errors import explain
+from bankd.files.file_errors import explain
 from bankd.types import ReadMode
 
 DONE: Final = (

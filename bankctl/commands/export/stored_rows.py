@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Final
 from bankctl.command_context import CommandContext
 from bankctl.commands.cluster import ask_nodes, node_named
 from bankctl.errors import CommandFailed, Failure, refusal
-from bankd.cluster_view import NodeView
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import BankError, Code, Exit
 from bankd.types import ReadMode
+from bankd.values.cluster_view import NodeView
 
 if TYPE_CHECKING:
     from bankd.export.sources import Source

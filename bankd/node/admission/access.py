@@ -22,7 +22,7 @@ from bankd.auth.roles import UNAUTHENTICATED, Rights, Role
 from bankd.config import Config
 from bankd.core.versions import CALLS_CHECKED_SINCE
 from bankd.errors import ConfigInvalid, Refusal
-from bankd.file_errors import explain
+from bankd.files.file_errors import explain
 from bankd.node.admission import audit
 from bankd.node.io.tls_stream import TlsStream
 from bankd.process.audit_log import AuditLog

@@ -36,8 +36,8 @@ from bankd.snapshot.manager import Fit
 from bankd.snapshot.start import LOG_SHARE
 from bankd.status import Shortage
 from bankd.storage.files.file_names import HISTORY
+from bankd.text.units import byte_size
 from bankd.types import NodeId
-from bankd.units import byte_size
 
 # The next four are multiples of `Supply.min_bytes`, below which a node is short.
 DISK_LOW: Final = 2.0

@@ -20,7 +20,6 @@ import attrs
 import trio
 from trio_util import periodic
 
-from bankd.address import is_loopback
 from bankd.config import Config
 from bankd.grpc_api.certificate import GRPC, ServerCertificate
 from bankd.grpc_api.health import PROBE_INTERVAL_S, HealthService
@@ -40,6 +39,7 @@ from bankd.process.audit_log import AuditLog
 from bankd.process.descriptors import grpc_connections_max
 from bankd.process.memory import read_share_bytes
 from bankd.status import SecurityStatus
+from bankd.text.address import is_loopback
 
 SLICE_S: Final = 0.01  # a tenth of a heartbeat
 RECEIVE_BYTES: Final = 8 * 1024  # the size of one read: some eighty calls, which take a few milliseconds

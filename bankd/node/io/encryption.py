@@ -19,11 +19,11 @@ from typing import Final
 import attrs
 import trio
 
-from bankd.address import is_loopback
 from bankd.config import Config
 from bankd.errors import Code, HandshakeRefused, Refusal
 from bankd.node.io.tls_stream import DoWork, TlsStream, check_certificate, do_now
 from bankd.node.io.transport import Transport
+from bankd.text.address import is_loopback
 from bankd.tls.chain import Certificate, ExpiryWarnings
 from bankd.tls.credentials import CertificateFiles, Credentials
 from bankd.tls.names import CertificateName, Holder

@@ -7,10 +7,10 @@ from typing import Any, Final
 
 import trio
 
-from bankd.address import split_address
 from bankd.errors import AddressUnusable
 from bankd.node.io.error_text import os_error_text
 from bankd.node.io.transport import TcpListener, TcpTransport, Transport
+from bankd.text.address import split_address
 
 LISTEN_BACKLOG: Final = 128
 

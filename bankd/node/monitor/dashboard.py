@@ -22,7 +22,6 @@ from typing import Final, NamedTuple, TypeVar
 
 import trio
 
-from bankd.cluster_view import Check, ClusterView, checks_of, unfinished_change, view_of
 from bankd.errors import Code, Refusal
 from bankd.http.pages import Page, Request, Response
 from bankd.node.monitor.health import Health
@@ -31,6 +30,7 @@ from bankd.node.replica_driver.timeline import TimelineEvent
 from bankd.node.replica_driver.view import mesh_status, node_status
 from bankd.node.tasks.peer_status import peer_statuses
 from bankd.status import MeshStatus, NodeStatus
+from bankd.values.cluster_view import Check, ClusterView, checks_of, unfinished_change, view_of
 
 log = logging.getLogger("bankd.node.dashboard")
 

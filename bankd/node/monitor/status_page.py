@@ -6,9 +6,9 @@ unknown values are left out. `bankctl` asks every node, but this page has only w
 
 from collections.abc import Mapping
 
-from bankd.json_result import Json
 from bankd.status import CurrencySum, HoldsStatus, MemberStatus, MeshStatus, NodeStatus
 from bankd.types import NodeId
+from bankd.values.json_result import Json
 
 
 def status_object(status: NodeStatus, mesh: MeshStatus) -> Json:

@@ -10,10 +10,10 @@ from typing import Final
 
 from trio_util import periodic
 
-from bankd.cluster_view import clock_warning, log_time_warning
 from bankd.node.replica_driver.node import Node
 from bankd.node.replica_driver.timeline import EventKind
 from bankd.status import ClockStatus, ClockVerdict
+from bankd.values.cluster_view import clock_warning, log_time_warning
 
 log = logging.getLogger("bankd.node.clock_watch")
 

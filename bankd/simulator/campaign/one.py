@@ -11,8 +11,7 @@ import attrs
 from bankd.commandline.output import Output, require_writable, show, tell
 from bankd.commandline.terminal import CLEAR_LINE, end_signals_interrupt
 from bankd.errors import Exit, FileUnusable
-from bankd.file_errors import read_small_file, unwritable
-from bankd.shell import shell_command, shell_word
+from bankd.files.file_errors import read_small_file, unwritable
 from bankd.simulator.campaign.run import CLUSTERS, GAP, GOSSIP, NS, Broken, Result, Seed, Simulator, sizes_of, work_of
 from bankd.simulator.history.json_lines import line_of
 from bankd.simulator.history.records import Record
@@ -20,6 +19,7 @@ from bankd.simulator.world.gossip.plan import GossipPlan
 from bankd.simulator.world.judges import drift_ppm_max
 from bankd.simulator.world.plans.plan import Plan
 from bankd.simulator.world.plans.shrink import Shrinking
+from bankd.text.shell import shell_command, shell_word
 
 P = TypeVar("P", bound=Plan | GossipPlan)
 

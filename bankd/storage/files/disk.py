@@ -21,8 +21,8 @@ from pathlib import Path
 from typing import Final, ParamSpec, Protocol, TypeVar
 
 from bankd.errors import DiskFailed, DiskFull
-from bankd.file_errors import remedy
-from bankd.os_files import O_BINARY, pread, pwrite, sync_data, sync_directory
+from bankd.files.file_errors import remedy
+from bankd.files.os_files import O_BINARY, pread, pwrite, sync_data, sync_directory
 from bankd.storage.files.lock import OsLock, changed_meanwhile, require_same_file
 
 LAST_BYTES: Final = 512  # of a write, which are read again before the next one; a batch of the log ends with a sector

@@ -20,8 +20,8 @@ from pathlib import Path
 from typing import Final
 
 from bankd.errors import DataDirLocked, DataDirUnusable, DiskFailed
-from bankd.file_errors import explain
-from bankd.os_files import lock_file, sync_directory, unlock_file
+from bankd.files.file_errors import explain
+from bankd.files.os_files import lock_file, sync_directory, unlock_file
 from bankd.storage.files.file_names import LOCK
 
 CHECK_ALL: Final = "check the path, its owner and its mode"

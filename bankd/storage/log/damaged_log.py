@@ -35,7 +35,6 @@ import attrs
 from bankd.core.raft.messages import HardState
 from bankd.errors import LogDamaged
 from bankd.pb import storage_pb2
-from bankd.shell import shell_command
 from bankd.storage.files.disk import Disk
 from bankd.storage.files.file_names import DAMAGED_SUFFIX, LOG_SEGMENT, REFILL, SNAPSHOT, SNAPSHOTS, WAL
 from bankd.storage.files.framed_file import framed, read_framed, read_if_there, replace_file, require_format
@@ -44,6 +43,7 @@ from bankd.storage.log.recovery import segment_names
 from bankd.storage.log.segment import sequence_in
 from bankd.storage.log.state_file import read_state
 from bankd.storage.log.wal import WalOptions, create_log
+from bankd.text.shell import shell_command
 
 FORMAT_VERSION: Final = 1
 REASON_CHARS_MAX: Final = 500  # enough for an error message with its paths

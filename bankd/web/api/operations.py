@@ -11,7 +11,7 @@ import attrs
 
 from bankd.client import NEVER, BankClient, Leg, Limit, legs
 from bankd.errors import Code, HoldNotFound, InvalidArgument, Refusal, TransferNotFound
-from bankd.json_result import Json
+from bankd.values.json_result import Json
 from bankd.web.api import answers, inputs
 
 HISTORY_S: Final = 60.0  # for a page of the history: the first may take some seconds for each million transfers

@@ -20,7 +20,7 @@ from starlette.types import Receive, Scope, Send
 from bankd.client import BankClient
 from bankd.client.core.refusals import is_repeated
 from bankd.errors import BankError, Code, Overloaded, Refusal
-from bankd.json_result import Json
+from bankd.values.json_result import Json
 from bankd.web.api.openapi import DOCUMENT_ROUTES
 from bankd.web.api.operations import OPERATIONS, Operation
 from bankd.web.api.reading import checked, only_value, read_body, read_key, read_query

@@ -5,11 +5,11 @@ from datetime import date
 from functools import partial
 from typing import Final, Protocol
 
-from bankd.causes import NOTHING_KNOWN, Background, Wording, used_text
 from bankd.client import Transfer
+from bankd.text.causes import NOTHING_KNOWN, Background, Wording, used_text
+from bankd.text.units import format_money, to_datetime
 from bankd.types import NO_CEILING, NO_FLOOR, LegKind, Reason
-from bankd.units import format_money, to_datetime
-from bankd.velocity_limits import Limit, LimitUse
+from bankd.values.velocity_limits import Limit, LimitUse
 
 _BOUNDS: Final = {
     "floor": "floor",

@@ -13,8 +13,8 @@ from starlette.responses import Response
 
 from bankd.client import Statement
 from bankd.client.statements import local_rfc3339
-from bankd.spreadsheet import exactly_for_spreadsheet
-from bankd.units import format_money
+from bankd.text.spreadsheet import exactly_for_spreadsheet
+from bankd.text.units import format_money
 from bankd.web.console.days import Days
 from bankd.web.console.page import Values, Visit
 

@@ -14,7 +14,7 @@ from bankctl.lookups import ONE_BY_ONE_MAX
 from bankd.core.ledger.commands import SubmitTransfers
 from bankd.core.versions import REVERSALS_SINCE
 from bankd.errors import Code, Exit, Refusal
-from bankd.spreadsheet import for_spreadsheet, from_spreadsheet
+from bankd.text.spreadsheet import for_spreadsheet, from_spreadsheet
 from bankd.types import AccountId, TxId
 from tests.client.fake_server import Answer, DropAfter, NeverAnswer, Refuse
 

@@ -17,7 +17,7 @@ from bankctl.printing.columns import TEXT, Column
 from bankd.client import SyncBankClient, TransferRequest
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
-from bankd.spreadsheet import exactly_for_spreadsheet, for_spreadsheet, from_spreadsheet
+from bankd.text.spreadsheet import exactly_for_spreadsheet, for_spreadsheet, from_spreadsheet
 from bankd.types import Stale
 from tests.bankctl.harness import bankctl, read_modes
 from tests.client.fake_server import FakeServer

@@ -8,11 +8,11 @@ import attrs
 import h11
 import trio
 
-from bankd.cluster_view import view_of
 from bankd.node.monitor.dashboard import FILES, LAG_ENTRIES_MAX, SAMPLE_S, Dashboard, cluster_object
 from bankd.node.monitor.health import Health
 from bankd.node.replica_driver.timeline import EventKind
 from bankd.node.replica_driver.view import mesh_status, node_status
+from bankd.values.cluster_view import view_of
 from tests.node.monitor.test_pages import show_pages, visit
 from tests.node.scenarios import in_world
 

@@ -7,10 +7,10 @@ import pytest
 import trio
 
 from bankctl.commands.cluster import summary
-from bankd.cluster_view import HOLDS_SHARE_MAX, OVERDUE_MS_MAX, check_holds, checks_of, view_of
 from bankd.node.replica_driver.view import node_status
 from bankd.status import HoldsStatus
 from bankd.types import HOLDS_MAX, HOLDS_RESERVED
+from bankd.values.cluster_view import HOLDS_SHARE_MAX, OVERDUE_MS_MAX, check_holds, checks_of, view_of
 from tests.in_process.harness.client import open_two
 from tests.node.monitor.test_alerts import RULES
 from tests.node.monitor.test_pages import figures, show_pages, visit

@@ -12,7 +12,6 @@ from bankctl.commands.cluster import CLUSTER, NODES, node_row, summary
 from bankctl.printing.columns import to_json
 from bankd.auth.roles import Role
 from bankd.client import NO_FLOOR, legs
-from bankd.cluster_view import check_sum, view_of
 from bankd.config import Config
 from bankd.core.ledger.reads import sums
 from bankd.http.pages import Request
@@ -22,6 +21,7 @@ from bankd.node.monitor.pages import TrioStream, node_pages
 from bankd.node.replica_driver.view import node_status
 from bankd.testing.in_process.world import CLUSTER as CLUSTER_NAME
 from bankd.testing.in_process.world import address_of
+from bankd.values.cluster_view import check_sum, view_of
 from tests.http.asking import Asker
 from tests.node.admission.test_access import TOKENS, certificates, protect, tokens  # noqa: F401
 from tests.node.scenarios import in_world

@@ -11,8 +11,8 @@ from bankd.client.core.transfers import TransferBatch
 from bankd.client.result_parts import warn_of_truth
 from bankd.client.results import Transfer
 from bankd.errors import BankError, Unavailable
-from bankd.json_result import Json, json_result
 from bankd.types import Reason, TransferStatus
+from bankd.values.json_result import Json, json_result
 
 _OK: Final = TransferStatus.COMMITTED_OK
 _UNKNOWN: Final = TransferStatus.UNKNOWN.name

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from bankd.errors import FileUnusable
-from bankd.units import byte_size
+from bankd.text.units import byte_size
 
 CHECK_PATH: Final = "check the path"
 

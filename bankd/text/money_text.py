@@ -11,8 +11,8 @@ amount, with a sentence that says what would be right: a guess about money is a 
 import re
 from typing import Final
 
+from bankd.text.units import format_money
 from bankd.types import BALANCE_MAX, DEFAULT_CURRENCY
-from bankd.units import format_money
 
 SHOWN_CHARS_MAX: Final = 40  # of a faulty amount in a message
 

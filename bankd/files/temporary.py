@@ -21,8 +21,8 @@ from pathlib import Path
 from typing import Final
 
 from bankd.errors import FileUnusable
-from bankd.file_errors import unwritable
-from bankd.os_files import O_BINARY, lock_file, sync_file
+from bankd.files.file_errors import unwritable
+from bankd.files.os_files import O_BINARY, lock_file, sync_file
 
 LOCKS: Final = f"*.bankd-{'[0-9a-f]' * 8}.lock"
 NAME_CHARS_MAX: Final = 50  # With the rest, a name stays within the 255 bytes that file systems allow.

@@ -24,7 +24,7 @@ from bankd.types import (
     HoldState,
     Reason,
 )
-from bankd.velocity_limits import Limit, LimitUse
+from bankd.values.velocity_limits import Limit, LimitUse
 
 # The refusals that the settings of an account can explain.
 BY_SETTINGS: Final = (

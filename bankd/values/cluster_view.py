@@ -11,7 +11,7 @@ import attrs
 
 from bankd.errors import BankError, Code, NotAllowed, Refusal, Unavailable
 from bankd.status import ClockStatus, ClockVerdict, HoldsStatus, MemberStatus, NodeStatus
-from bankd.units import byte_size, format_money, rough_duration
+from bankd.text.units import byte_size, format_money, rough_duration
 
 NOT_ASKED: Final = Refusal(Code.UNAVAILABLE, "NO_ENDPOINT", "there was no time to ask it", retryable=True)
 WRONG_SUMS_SHOWN: Final = 5  # so many currencies fit on a line

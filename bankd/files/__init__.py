@@ -1,0 +1,1 @@
+"""Calls on files that all programs share: those that differ between systems, temporary files, and their errors."""
