@@ -40,7 +40,7 @@ Key = tuple[str, str, int]  # a source, a target and an amount
 Ask = Callable[[str], Transfer | None]  # returns what is recorded under an id
 
 
-class Row(NamedTuple):
+class Lookalike(NamedTuple):
     """A row that would be sent for the first time, and the payments that look like it, the newest first."""
 
     payment: Payment
@@ -66,14 +66,14 @@ class Lookalikes:
         for other in self._others:
             twins[key_of(other)].append(other)
         self.rows = [
-            Row(payment, row_id, twins[key])
+            Lookalike(payment, row_id, twins[key])
             for payment, key, row_id in zip(plan.payments, map(key_of, plan.requests), self.row_ids, strict=True)
             if key in twins and row_id not in recent
         ]
         # Equal rows share their list, so what is done for each payment is done once.
         self.payments = [one for same in {id(row.twins): row.twins for row in self.rows}.values() for one in same]
 
-    def find_respelled(self) -> tuple[Row, Transfer] | None:
+    def find_respelled(self) -> tuple[Lookalike, Transfer] | None:
         """Return a row and a payment whose ids differ only in the way a number is written. Raises BankError."""
         named = [row for row in self.rows if row.payment.tx_id]
         if not named:
@@ -84,13 +84,13 @@ class Lookalikes:
         found = ((row, twin) for row, twin in pairs if twin is not None)
         return next(((row, twin) for row, twin in islice(found, ASKED_MAX) if self._ask(row.row_id) is None), None)
 
-    def find_repeated_file(self, run: str | None) -> tuple[Row, Transfer] | None:
+    def find_repeated_file(self, run: str | None) -> tuple[Lookalike, Transfer] | None:
         """Return a row, and its payment on the same value date in a file that this one repeats. Raises BankError.
 
         With `run`, only a file that was sent under the same name counts.
         """
         dated = {(key_of(row.twins[0]), row.payment.value_date): row for row in self.rows if row.payment.value_date}
-        files: dict[str | int, tuple[Row, Transfer]] = {}
+        files: dict[str | int, tuple[Lookalike, Transfer]] = {}
         for twin in self.payments if dated else ():
             row = dated.get((key_of(twin), day_of(twin)))
             if row and not row.payment.tx_id and (run is None or run_of(twin) == run):

@@ -51,7 +51,7 @@ _WHOLE_NUMBER: Final = re.compile(r"\s*[-+]?[0-9]+\s*")
 _EXPORTED_AMOUNTS: Final = frozenset({"amount", "initial_balance", "balance", "floor", "ceiling"})
 _EXPORTED_COUNTS: Final = frozenset({"exponent", "leg", "legs"})
 
-Row = dict[str, Any]
+ParquetRow = dict[str, Any]
 ReadColumn = Callable[[str, pa.Array], list[Any]]  # returns the values for JSON of a column with this name
 
 
@@ -165,19 +165,19 @@ def _not_as_exported() -> Unreadable:
     return Unreadable("is from an export, whose amounts are integers of minor units", "send it as it was written")
 
 
-def _payment(row: Row) -> Row:
+def _payment(row: ParquetRow) -> ParquetRow:
     """Any refusal will do for a row that took no effect, since it is not sent."""
     status = TransferStatus.COMMITTED_OK if row["ok"] is True else TransferStatus.COMMITTED_LIMIT_EXCEEDED
     own = {name: row[name] for name in _OF_PAYMENT if row.get(name) is not None}
     return {"status": status.name, "from": row["source"], "to": row["target"], **own}
 
 
-def _account(row: Row) -> Row:
+def _account(row: ParquetRow) -> ParquetRow:
     del row["log_index"]
     return row | {bound: "none" for bound in ("floor", "ceiling") if bound in row and row[bound] is None}
 
 
-def _joined(rows: Iterable[Row]) -> bytes:
+def _joined(rows: Iterable[ParquetRow]) -> bytes:
     """A row without any value becomes an empty line, so that each line has the number of its row."""
     lines, encode = BytesIO(), json.JSONEncoder(separators=(",", ":"), default=_text).encode
     for row in rows:
@@ -188,7 +188,7 @@ def _joined(rows: Iterable[Row]) -> bytes:
     return lines.getvalue()
 
 
-def _rows(file: pq.ParquetFile, read: ReadColumn, skipped: Collection[str]) -> Iterator[Row]:
+def _rows(file: pq.ParquetFile, read: ReadColumn, skipped: Collection[str]) -> Iterator[ParquetRow]:
     """Yield each row with values for JSON."""
     ranges, first = _named_ranges(file), 0
     for batch in file.iter_batches(CONVERTED_ROWS, use_threads=False):
