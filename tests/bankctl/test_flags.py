@@ -113,7 +113,7 @@ EFFECTS = {
     },
     "hold release-all shop [--yes]": "released 2 holds",
     "hold release-all shop --yes [--dry-run]": "h1\t",
-    f"hold release-all shop --yes [--memo {'m' * 2000}]": "memo",
+    f"hold release-all shop --yes [--memo {'m' * 2000}]": "MEMO_INVALID",
     "hold list [--after h1]": "h1\t",
     "hold list [--limit 1]": "h2\t",
     "balance ann [--available]": "available 7.00",

@@ -526,5 +526,6 @@ ELSEWHERE = {
     "K47": "tests/snapshot/test_references.py",
     "K48": "tests/core/ledger/reads/test_past_balances.py",
     **dict.fromkeys(("K49", "K50"), "tests/node/admission/test_tenants.py"),
+    "K51": "tests/export/test_turnover.py",
     "K40": "test_holds.py, and tests/core",
 }

@@ -16,6 +16,7 @@ from bankd.simulator.campaign import one
 from bankd.simulator.campaign.run import CLUSTERS, GOSSIP, Broken, Seed
 from bankd.simulator.world.gossip import plan as gossip_plan
 from bankd.simulator.world.plans.plan import Crash, Freeze, Move, Open, Operation, Plan
+from bankd.text.shell import shell_word
 from bankd.types import AccountId, NodeId, TxId
 
 S = 10**9
@@ -77,7 +78,7 @@ def test_json_has_the_released_keys_and_the_command_repeats_the_run(file, capsys
         "unjudged": str(ran.counts["unjudged"]),
         "letters": "0",
         "trace": ran.digest,
-        "replay": f"bankd sim --plan {shlex.quote(str(file))}",
+        "replay": f"bankd sim --plan {shell_word(file)}",
         "violation": None,
     }
     assert main([*shlex.split(found["replay"])[1:], "--json"]) == 0
@@ -100,7 +101,7 @@ def test_violation_is_reported_and_its_plan_shrunk_to_what_it_needs(file, tmp_pa
     out, err = capsys.readouterr()
     head, *_, verdict, replay = out.splitlines()
     found = re.fullmatch(r"S4 violated on n\d at \d+\.\d{6} s, step \d+: (votes for n\d, whose log ends at .*)", head)
-    assert (verdict, replay) == (f"S4 broke: {found[1]}", f"To see it again: bankd sim --plan {shlex.quote(str(file))}")
+    assert (verdict, replay) == (f"S4 broke: {found[1]}", f"To see it again: bankd sim --plan {shell_word(file)}")
     assert re.search(r"^3 nodes, 5 faults, 10 calls became 3, \d and \d in \d+ runs; nothing more can go$", err, re.M)
     text = saved.read_text()
     assert text.startswith("# S4: votes for ")
