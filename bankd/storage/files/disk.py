@@ -206,7 +206,7 @@ class LockedFile(OsFile):
     def __init__(self, path: Path, descriptor: int, lock: OsLock) -> None:
         super().__init__(path, descriptor)
         self._lock = lock
-        self._name = os.fsencode(path)
+        self._folder, self._name = os.path.split(os.fsencode(path.absolute()))
         self._opened = os.fstat(descriptor)
         self._last: bytes | bytearray = b""  # the end of the last write
         self._last_offset = 0
@@ -222,7 +222,19 @@ class LockedFile(OsFile):
 
     def sync(self) -> None:
         super().sync()
-        require_same_file(self._name, self._opened)
+        if not self._is_listed():
+            require_same_file(os.fsencode(self.path), self._opened)
+
+    def _is_listed(self) -> bool:
+        """Whether the folder lists this very file. On some file systems, such as overlays, only `stat` can tell.
+
+        Since Linux 6.13, a `stat` of the file makes its next write update the inode, which slows every sync down.
+        """
+        with suppress(OSError), os.scandir(self._folder) as entries:
+            for entry in entries:
+                if entry.name == self._name:
+                    return entry.inode() == self._opened.st_ino
+        return False
 
     def truncate(self, size: int) -> None:
         self._lock.check()
