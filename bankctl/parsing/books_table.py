@@ -52,8 +52,8 @@ BOOKS_COMMANDS: Final = (
         about=SEE_CHART, timeout_s=None,
     ),
     Command(
-        ("report", "journal"), "print the change of each class on each day, for beancount", "bankctl.commands.books.reports:journal",
-        ("report journal --month 2026-11 --chart chart.toml", "report journal --since 2026-01-01 --until 2027-01-01 --chart chart.toml"), (),
+        ("report", "journal"), "print the books day by day, for beancount", "bankctl.commands.books.reports:journal",
+        ("report journal --month 2026-11 --chart chart.toml", "report journal --month 2026-11 --by time --chart chart.toml"), (),
         (CHART, *REPORT_PERIOD, READ),
         about=SEE_CHART, timeout_s=None, ignores=("--output", "--excel"),
     ),
