@@ -48,7 +48,9 @@ def test_commands_of_the_page_open_an_account_pay_and_read_a_balance(bank, gatew
     assert json.loads(paid)["status"] == "COMMITTED_OK"
     assert json.loads(balance)["balance"] == json.loads(same_balance)["balance"] == "3000"
     assert set(methods.split()) >= METHODS
-    submitted, found, currencies, sums, *of_holds, then, sums_then = map(json.loads, of_transactions)
+    submitted, found, currencies, sums, *of_holds, searched, then, sums_then, turnover = map(
+        json.loads, of_transactions
+    )
     assert submitted["outcomes"][0]["status"] == "COMMITTED_OK"
     assert [row.get("kind") for row in found["rows"]] == ["transaction", "open", None, None]
     assert currencies["currencies"][0]["exponent"] == 2
@@ -58,6 +60,8 @@ def test_commands_of_the_page_open_an_account_pay_and_read_a_balance(bank, gatew
     assert (reserved["held"], reserved["available"], listed["holds"][0]["id"]) == ("600", "400", "stay-4")
     assert [ended["hold"][name] for name in ("state", "captured", "released")] == ["captured", "450", "150"]
     assert (then["accounts"][0]["account"]["id"], sums_then["sums"][0]["balance"]) == ("@opening", "0")
+    assert searched["searched"]
+    assert [line["closing_balance"] for line in turnover["totals"]] == ["0"]
 
 
 @pytest.mark.parametrize("door", ["tls_address", "node_tls_address"])
