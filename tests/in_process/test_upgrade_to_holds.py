@@ -1,4 +1,4 @@
-"""A cluster of version 6 or 7 gets holds and velocity limits with the raise, and not before."""
+"""A cluster of version 6 gets holds and velocity limits with the raise, and not before."""
 
 from datetime import timedelta
 
@@ -12,6 +12,7 @@ from bankd.types import HoldState
 from tests.in_process.harness.world import World, run
 from tests.in_process.test_upgrades import N1, N2, N3, install
 
+OLD = 6  # the last released program without holds
 WRITES = {
     "brief": [legs.hold("a", "b", 5, expires_in=timedelta(seconds=5))],
     "stay": [legs.hold("a", "b", 20)],
@@ -29,8 +30,7 @@ async def reasons_of_refusal(bank):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("old", [6, 7])
-def test_holds_are_refused_until_the_raise_and_then_kept_beside_the_old_history_files(old):
+def test_holds_are_refused_until_the_raise_and_then_kept_beside_the_old_history_files():
     async def scenario(world):
         await world.start()
         async with world.client() as client:
@@ -44,7 +44,7 @@ def test_holds_are_refused_until_the_raise_and_then_kept_beside_the_old_history_
             assert await reasons_of_refusal(bank) == {"PROGRAM_TOO_OLD"}
             await install(world, NEW)
             assert await reasons_of_refusal(bank) == {"CLUSTER_VERSION_TOO_LOW"}
-            await install(world, old, N1)  # a node can still go back
+            await install(world, OLD, N1)  # a node can still go back
             await install(world, NEW, N1)
             assert (await bank.cluster.upgrade(timeout_s=10.0)).version == NEW
             for tx_id, steps in WRITES.items():
@@ -67,4 +67,4 @@ def test_holds_are_refused_until_the_raise_and_then_kept_beside_the_old_history_
             reports = [await bank.cluster.digest(index, endpoint=address_of(name)) for name in world.node_ids]
             assert len({report.digest for report in reports}) == 1
 
-    run(World(Settings(reads=old, history_file_rows=4)), scenario)
+    run(World(Settings(reads=OLD, history_file_rows=4)), scenario)
