@@ -23,6 +23,12 @@ from bankd.storage.log.wal import Wal
 from tests.embedded.test_open_bank import balances, fail_syncs, free_address, on_both_loops
 
 
+def delete(folder):
+    """A running host may add a file meanwhile, or notice the loss and remove its socket itself."""
+    while folder.exists():
+        shutil.rmtree(folder, ignore_errors=True)
+
+
 def share(folder, **options):
     return open_bank(folder, shared=True, **{"timeout_s": 30, **options})
 
@@ -151,7 +157,7 @@ def test_deleted_folder_is_not_made_again_and_no_new_bank_gets_old_calls(then, f
     with share(folder) as host, share(folder) as guest, ExitStack() as stack:
         guest.get_balance("ann")
         host.close()
-        shutil.rmtree(folder)
+        delete(folder)
         if then != "nothing":
             new = stack.enter_context(share(folder))
             new.create_account("ann", initial_balance=5)
@@ -200,7 +206,7 @@ def test_closed_bank_keeps_no_descriptor(folder):
 def test_folder_that_is_deleted_under_its_host_takes_no_more_writes(folder):
     with share(folder) as host, share(folder) as guest:
         guest.transfer("ann", "bob", 1)
-        shutil.rmtree(folder)
+        delete(folder)
         for bank in (guest, host):
             with pytest.raises((OutcomeUnknown, Unavailable), match="deleted, moved or replaced"):
                 bank.transfer("ann", "bob", 1)
@@ -249,7 +255,7 @@ def test_socket_that_is_deleted_under_its_host_is_made_again(folder, monkeypatch
 @pytest.mark.parametrize("has_bank", [True, False])
 def test_socket_of_a_crashed_host_is_replaced(has_bank, folder, monkeypatch):
     if not has_bank:
-        shutil.rmtree(folder)
+        delete(folder)
         folder.mkdir()
     monkeypatch.chdir(folder)
     with socket.socket(socket.AF_UNIX) as crashed:
