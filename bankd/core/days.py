@@ -6,7 +6,7 @@ The ledger may not use `datetime`, which has a clock.
 import re
 from typing import Final
 
-FIRST_DAY: Final = "1970-01-01"  # of the log's time
+FIRST_DAY: Final = "1970-01-01"  # log time begins on this day
 
 _DAY: Final = re.compile(r"([0-9]{4})-([0-9]{2})-([0-9]{2})")
 _MONTH_DAYS: Final = (31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31)

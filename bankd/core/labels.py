@@ -17,7 +17,7 @@ def pack_labels(labels: Mapping[str, str]) -> str:
     """Return the text for these labels, which need not be valid. It is empty if there are none."""
     packed = PAIR_END.join([key + KEY_END + labels[key] for key in sorted(labels)])
     if packed.count(KEY_END) + packed.count(PAIR_END) >= 2 * len(labels) > 0:
-        return packed.replace(KEY_END, "\0")  # a key or a value has a separator: it must make no valid pair
+        return packed.replace(KEY_END, "\0")  # A key or a value contains a separator, so make the text invalid.
     return packed
 
 

@@ -17,9 +17,9 @@ from bankd.values.velocity_limits import LimitUse as LimitUse
 
 DIRECTIONS: Final = ("out", "in")
 PERIODS: Final = ("day", "week", "month")
-UTC_OFFSETS_MINUTES: Final = range(-12 * 60, 14 * 60 + 1)  # those of the world's time zones
+UTC_OFFSETS_MINUTES: Final = range(-12 * 60, 14 * 60 + 1)  # the range of the world's time zones
 NO_LIMITS: Final = "none"  # the text for an empty list, because no column has an empty text
-TEXT_BYTES_MAX: Final = 256  # of both kinds of text
+TEXT_BYTES_MAX: Final = 256  # for a packed list of limits, and for a packed `LimitUse`
 
 _MINUTE_NS: Final = 60 * 10**9
 _DAY_NS: Final = 24 * 60 * _MINUTE_NS
@@ -45,7 +45,10 @@ def period_end_ns(limit: Limit, time_ns: int) -> int:
 
 @lru_cache(maxsize=4)
 def _first_day_of_next_month(day: int) -> int:
-    """Days count from 1 January 1970. This takes a step for each month since then, a few times a day."""
+    """Return the first day of the month after `day`. Both count days from 1 January 1970.
+
+    The loop takes a step for each month since 1970, which is cheap enough for a few calls a day.
+    """
     first = month = 0
     while first <= day:
         first += month_days(1970 + month // 12, 1 + month % 12)

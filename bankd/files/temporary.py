@@ -39,7 +39,7 @@ def temporary_path(target: Path) -> Iterator[Path]:
     lock = target.parent / f"{target.name[:NAME_CHARS_MAX]}.bankd-{secrets.token_hex(4)}.lock"
     try:
         with open(lock, "xb") as held:
-            with suppress(OSError):  # On a file system without locks no other process gets it, either.
+            with suppress(OSError):  # If the file system has no locks, no other process can get the lock either.
                 lock_file(held.fileno())
             yield lock.with_suffix(".tmp")
     finally:
@@ -93,7 +93,7 @@ def replacing(files: Mapping[Path, tuple[bytes, int | None]]) -> Iterator[None]:
 
 
 def replace_files(files: Mapping[Path, tuple[bytes, int | None]]) -> None:
-    """Do as `replacing` does, with nothing in between."""
+    """Replace files as `replacing` does, without a block to run in between."""
     with replacing(files):
         pass
 
@@ -126,7 +126,7 @@ def _remove_leftovers(folder: Path) -> None:
         with suppress(OSError):  # It is in use, or it belongs to another user.
             if not stat.S_ISREG(lock.lstat().st_mode):
                 continue
-            # This is asked first: an owner that is just about to take its lock has made nothing else yet.
+            # Check this before the lock: an owner that is about to take its lock has not made the temporary file yet.
             is_made = os.path.lexists(lock.with_suffix(".tmp"))
             with open(lock, "r+b") as held:
                 lock_file(held.fileno())

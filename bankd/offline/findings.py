@@ -82,7 +82,7 @@ def counted(number: int, one: str, many: str | None = None) -> str:
 
 
 def holdings(accounts: int, transfers: int, other_rows: int) -> str:
-    """Say in a few words what a ledger has."""
+    """Describe the contents of a ledger in a few words."""
     others = f", {counted(other_rows, 'other row')}" if other_rows else ""
     return f"{counted(accounts, 'account')}, {counted(transfers, 'transfer')}{others}"
 

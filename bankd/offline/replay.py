@@ -37,7 +37,7 @@ class LedgerSummary:
     index: LogIndex
     accounts: int
     transfers: int
-    other_rows: int  # of the history, such as those that open an account
+    other_rows: int  # rows of the history that are not transfers, such as those that open an account
     totals: AccountTotals
     digest: bytes
 

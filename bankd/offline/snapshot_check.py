@@ -144,10 +144,10 @@ def difference(found: SnapshotCheck, ledger: Ledger, configuration: bytes | None
 
     Return None if they agree, and otherwise a description of what was expected.
 
-    `configuration`: the body of its entry. Where the members listen is not compared: a node may have learnt better.
-    Neither is the cluster version: a program that reads only version 1 leaves it out.
+    `configuration` is the body of the CONFIG entry. The members' addresses are not compared, because a node may have
+    learned newer ones. Nor is the cluster version, because a program that reads only version 1 leaves it out.
 
-    Raises SnapshotDamaged: the disk returned other bytes before.
+    Raises SnapshotDamaged: the file has changed since it was checked.
     """
     assert found.header is not None, f"{found.file} is compared, and it is damaged"
     if found.header.digest != ledger.digest:

@@ -80,7 +80,7 @@ def row_records(block: HistoryBlock, account_ids: Mapping[int, str]) -> Iterator
         "time_ns": times,
     }
     for name, column in block.optional.items():
-        if name != "undone":  # No list shows it, but it decides what `missing` has.
+        if name != "undone":  # This column is not sealed itself. It only decides what `missing` has.
             columns[name] = _spread(block, _sealed_values(STORED[name].kind, column.by_row()))
     fields = [_fields(name, columns[name]) for name in sorted(columns)]
     return map(Record, times, map(b"".join, zip(*fields, strict=True)))
@@ -103,7 +103,7 @@ def _accounts(
 
 
 def _sealed_values(kind: Kind, by_row: Mapping[int, Any]) -> Mapping[int, Any]:
-    """A flag is the number 1. A 0 is a value only where negative numbers are, as in a floor."""
+    """Return the values as they are sealed: a flag as 1, and a 0 only in signed columns, such as a floor."""
     if kind in (Kind.FLAG, Kind.NUMBER):
         return {row: int(value) for row, value in by_row.items() if value}
     return by_row

@@ -60,7 +60,7 @@ def make_seal(source: Source, report_progress: ReportProgress) -> Seal:
 
 
 def check_seal(seal: Seal, source: Source, report_progress: ReportProgress) -> Verdict:
-    """Compare the source with a seal. What was recorded after the seal plays no part. Raises as the source does."""
+    """Compare the source with a seal. What was recorded after the seal is ignored. Raises as the source does."""
     accounts, head = _read_accounts(source)
     rows = _rows(source, accounts, min(end_of(seal.rows).count + 1, head.transfers), report_progress)
     return Verdict(
@@ -71,7 +71,7 @@ def check_seal(seal: Seal, source: Source, report_progress: ReportProgress) -> V
 
 def _compare(chain: Chain, sealed_ns: int, records: Iterator[Record], present: int) -> Comparison:
     differing = differing_stretches(chain, records)
-    # A record that was slipped in right after the sealed ones moves none of them. Only its time gives it away.
+    # A record that was inserted right after the sealed ones changes none of their hashes. Only its time reveals it.
     following = next(records, None)
     is_added_to = following is not None and following.time_ns <= sealed_ns
     return Comparison(end_of(chain).count, present, differing, is_added_to)

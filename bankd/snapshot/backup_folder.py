@@ -24,8 +24,8 @@ from bankd.types import ClusterId
 PIECE_BYTES: Final = 1 << 20
 FIRST_PART: Final = 1  # asking for the first byte gives a whole part, which has the header
 
-# Reads the stream of a snapshot (storage/snapshots/format.py) from `begin` on, and passes it on,
-# up to the byte `end` or the end of a part.
+# A function of (begin, end, take). It reads the stream of a snapshot (storage/snapshots/format.py) from `begin` up to
+# `end` or the end of a part, and passes the bytes to `take`.
 Fetch = Callable[[int, int, Callable[[bytes], object]], None]
 
 

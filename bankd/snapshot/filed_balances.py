@@ -1,4 +1,4 @@
-"""Take the balances of all accounts through the rows of a history file, forwards or backwards.
+"""Compute past balances of all accounts by applying or undoing the rows of a history file.
 
 numpy adds up some blocks at a time, so no row becomes an object.
 """
@@ -17,7 +17,7 @@ from bankd.storage.history.columns import Numbers
 from bankd.storage.history.reader import HistoryReader
 from bankd.types import TransferStatus
 
-BLOCKS_STEP: Final = 32  # 2 to 4 ms
+BLOCKS_STEP: Final = 32  # blocks that are added up in one step of 2 to 4 ms
 
 _OK: Final = int(TransferStatus.COMMITTED_OK)
 
@@ -33,7 +33,10 @@ def balances_before(reader: HistoryReader, goal: int, balances: "array[int]", ro
 
 
 def _move(reader: HistoryReader, rows: range, balances: "array[int]", sign: int) -> None:
-    """A balance may pass 64 bits on the way. It wraps around, and is right in the end."""
+    """Apply these rows to the balances, or undo them if `sign` is -1.
+
+    A balance may overflow 64 bits on the way. It wraps around, and is correct in the end.
+    """
     first = reader.block_rows(rows.start).start
     blocks = reader.transfer_blocks(first, -(-(rows.stop - first) // ROWS_MAX))
     part = slice(rows.start - first, rows.stop - first)

@@ -1,7 +1,8 @@
 """Read from history files the rows that may count for the turnover of a period.
 
-These are the rows that were recorded in it. By value date, others count too, but the directory of a file says which
-blocks may have such dates. So a month of a long history reads little more than that month. No row becomes an object.
+These are the rows that were recorded in the period. By value date, other rows count too, but the directory of a file
+says which blocks may have such dates. So a month of a long history reads little more than that month. No row becomes an
+object.
 """
 
 from collections.abc import Mapping, Sequence
@@ -21,7 +22,10 @@ from bankd.storage.history.reader import HistoryReader
 
 
 def read_payments(reader: HistoryReader, wanted: PaymentsWanted, period: range, end: int) -> PaymentsRead:
-    """Read some blocks of one file. `period` has the rows that were recorded in it, and no row from `end` on counts."""
+    """Read some blocks of one file.
+
+    `period` is the range of rows recorded in the period. Rows from `end` on are ignored.
+    """
 
     def may_count(first: int) -> bool:
         if first + ROWS_MAX > period.start and first < period.stop:

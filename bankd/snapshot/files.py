@@ -35,7 +35,7 @@ from bankd.storage.files.disk import OsDisk, OsFile
 from bankd.storage.files.file_names import SNAPSHOT_SUFFIXES
 from bankd.storage.files.pending_file import PendingFile
 from bankd.storage.snapshots.format import HEADER_BYTES_MAX, SnapshotHeader, decode_header
-from bankd.storage.snapshots.format import SnapshotTooNew as SnapshotTooNew  # for those who call `verify`
+from bankd.storage.snapshots.format import SnapshotTooNew as SnapshotTooNew  # Re-exported for the callers of `verify`.
 from bankd.storage.snapshots.reader import SnapshotReader
 from bankd.wire.entries import decode_configuration
 

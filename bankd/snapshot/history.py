@@ -36,7 +36,7 @@ from bankd.storage.snapshots.reader import SnapshotReader
 from bankd.storage.snapshots.store import SnapshotStore
 from bankd.types import Report, no_report
 
-PAGES_STEP: Final = 8  # of the table by account, in one step of a millisecond
+PAGES_STEP: Final = 8  # pages of the account table that are encoded in one step of a millisecond
 BLOCKS_STEP: Final = 256  # written at once: 5 MB, or more with memos
 
 Written = tuple[HistoryFile, TableBuilder]  # a new file, and its ids
@@ -89,7 +89,7 @@ def _rows_due(state: FrozenState, kind: RowKind, files: int, file_rows: int) -> 
 
 
 def _write_transfers(store: HistoryStore, state: FrozenState, balances: Balances, rows: range) -> Work[Written]:
-    """`balances`: before the first row. Afterwards they are those behind the last one.
+    """Write one history file. `balances` are those before the first row, and are updated to those after the last.
 
     This goes through the rows twice, because a file begins with its format, which depends on all of them.
     """

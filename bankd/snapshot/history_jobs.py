@@ -5,9 +5,9 @@ for rows alone. `checking` reads all files and the indexes from time to time, so
 merges segments of the id index, and makes damaged ones again. `indexing_references` does all work on the index by
 reference.
 
-A history file that is damaged, or cannot be read, costs nothing but what needs it: the node keeps its log and its vote,
-names the file (`unusable`), and gets it from another node (node/tasks/history_repair.py). Other snapshots would list
-the same file, so none is taken for that.
+A history file that is damaged, or cannot be read, affects only the work that needs it: the node keeps its log and its
+vote, names the file (`unusable`), and gets it from another node (node/tasks/history_repair.py). Other snapshots would
+list the same file, so the damage causes no new snapshot.
 """
 
 from collections.abc import Callable
@@ -32,7 +32,7 @@ from bankd.storage.history.store import HistoryStore
 from bankd.types import LogIndex
 
 READS_WAITING_MAX: Final = 2**31  # the replica limits them
-REFERENCE_SLICES: Final = 512  # that indexing the references of a file may take: one for each block
+REFERENCE_SLICES: Final = 512  # the slices that indexing one file's references takes: one for each block
 
 
 @attrs.define(eq=False)
@@ -137,7 +137,7 @@ class HistoryJobs:
             self._index_has_failed = False
 
     def _index_references(self) -> Work[None]:
-        """If new files come faster than they are indexed, the work takes more of the event loop."""
+        """Update the index by reference. If new files come faster than they are indexed, the work pauses less."""
         listed, index = self._files, self._references.index
         for segment in index.failed:
             words = f"{segment.contents.name} is damaged or cannot be read; the node makes it again"

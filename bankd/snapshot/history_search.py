@@ -26,8 +26,8 @@ from bankd.storage.history.reader import HistoryReader
 from bankd.storage.history.reference_index import blocks_with
 
 SCANNED_BLOCKS: Final = 64  # read at once: one or two megabytes
-SCAN_COST: Final = 8  # That takes about as long as reading and decoding so many single blocks.
-LOOKUPS_PER_BLOCK: Final = 4  # So many accounts are found in a file's table in the time that one block takes.
+SCAN_COST: Final = 8  # one scan takes about as long as reading and decoding this many single blocks
+LOOKUPS_PER_BLOCK: Final = 4  # this many lookups in a file's account table take as long as reading one block
 
 
 class Files(Protocol):
@@ -42,7 +42,7 @@ class Files(Protocol):
 
 
 class Passed(NamedTuple):
-    """No other row up to this one matches, so a page may end here."""
+    """Marks that a search has passed `row` without a further match, so a page may end there."""
 
     row: int
 

@@ -92,7 +92,7 @@ class HoldCheck:
             raise _fault(row.tx_id, "to move nothing, and to reserve at most what it asked for")
         if not 0 <= values.get("expires_in_ms", 0) <= EXPIRES_IN_MS_MAX:
             raise _fault(row.tx_id, f"to expire within {EXPIRES_IN_MS_MAX} ms, or never")
-        if held:  # otherwise it had `up_to`, and found nothing
+        if held:  # otherwise it had `up_to` or `continues`, and nothing to reserve
             expires_ns = expiry_ns(row.time_ns, values)
             hold = _HoldFigures(
                 row.source,

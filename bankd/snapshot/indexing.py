@@ -5,7 +5,7 @@ start; one call waits for another. `tidy` replaces segments that are there alrea
 So a merge that takes a minute delays no snapshot.
 
 A long merge would slow down the node while it lasts. So it is spread: each new history file, and each further `tidy`,
-does a share of it. Short merges go on meanwhile, and other long ones wait.
+does a share of it. Short merges go on meanwhile, and other long ones wait. After a restart a merge begins again.
 
 A segment is complete and durable once it has its name, and says which history files it has the ids of. Those that it
 replaces are deleted later. So after a crash there may be too many, and a start takes the longest ones that fit
@@ -169,7 +169,7 @@ class Indexer:
         return builder
 
     def _merge_and_load(self, segments: Sequence[Segment], draft_name: str) -> Work[list[Segment]]:
-        """Merge the new segments before their filters are loaded.
+        """Merge the new segments, and only then load their filters.
 
         The filters of single files would take three times the memory.
         """
@@ -227,9 +227,10 @@ class Indexer:
         return [group for run in runs for group in merges(run) if len(group) > 1]
 
     def _merge_or_begin(self, index: IdIndex, group: Sequence[Segment]) -> Work[None]:
-        """The last segments of a long merge are merged into one first.
+        """Merge a group of segments now if it is short, and otherwise begin a long merge.
 
-        Until the long merge ends, each of them costs every new id a lookup in a filter.
+        Before a long merge, the small segments at its end are merged into one. Otherwise every new id would be looked
+        up in each of their filters until the long merge ends.
         """
         last = group[-1].contents.files[-1].number
         short = group

@@ -56,9 +56,9 @@ def next_step(work: Work[T], error: Exception | None = None) -> Step:
 
 
 def keeping_pace(work: Work[T], slices_due: Callable[[], int]) -> Work[T]:
-    """Skip the pauses of work that has done fewer slices than are due.
+    """Run `work`, and skip its pauses while it has done fewer slices than `slices_due` returns.
 
-    Only a few are skipped in a row, so that heartbeats are not late.
+    Only a few pauses are skipped in a row, so that heartbeats are not late.
     """
     error: Exception | None = None
     done = in_a_row = 0

@@ -91,10 +91,11 @@ class _HistoryUnusable(Exception):
 
 @attrs.define(eq=False)
 class SnapshotManager:
-    """`post` hands an event to the replica. `log_event` logs a `SnapshotEvent`, with its index and details.
+    """Takes, sends, receives and restores the snapshots of a node.
 
-    `prune` deletes what of the log is covered up to an index, and returns how many files.
-    `sent_bytes` of a snapshot go into one message.
+    `post` hands an event to the replica. `log_event` logs a `SnapshotEvent`, with its index and details. `prune`
+    deletes the log segments up to an index, and returns their number. `sent_bytes` is how much of a snapshot goes into
+    one message.
     """
 
     _store: SnapshotStore
@@ -114,7 +115,7 @@ class SnapshotManager:
     sending: JobQueue = attrs.field(init=False, factory=lambda: JobQueue(jobs_max=CHUNKS_WAITING_MAX))
     receiving: JobQueue = attrs.field(init=False, factory=lambda: JobQueue(jobs_max=CHUNKS_WAITING_MAX, urgent=True))
     sealed_bytes: int = attrs.field(init=False, default=0)  # the room that sealed snapshots take
-    # Of the last entry in the newest snapshot; 0: there is none.
+    # The time of the last entry in the newest snapshot, or 0 if there is no snapshot.
     newest_time_ns: int = attrs.field(init=False, default=0)
     _readers: dict[SnapshotRef, SnapshotReader] = attrs.field(init=False, factory=dict)
     _received_index: LogIndex = attrs.field(init=False, default=LogIndex(0))
@@ -164,7 +165,10 @@ class SnapshotManager:
     # Files that another program has deleted
 
     def check_history_for_start(self) -> None:
-        """Raise DiskFailed if history files are missing without which the newest snapshot does not count. Blocks."""
+        """Raise DiskFailed if the next start could not use the newest snapshot because history files are missing.
+
+        Blocks.
+        """
         self._store.history.require_ids(self._store.newest_files)
 
     def replace_missing_later(self) -> None:

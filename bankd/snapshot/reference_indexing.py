@@ -62,7 +62,10 @@ class ReferenceIndexer:
         return files_read
 
     def check(self, file: HistoryFile) -> None:
-        """Read as much of the index as one history file adds. Blocks. Raises SegmentUnusable."""
+        """Verify a part of this file's segment, so that checking all files covers the whole index.
+
+        Blocks. Raises SegmentUnusable.
+        """
         if (segment := self.index.segment_of(file)) is not None:
             segment.part(segment.contents.files.index(file), len(segment.contents.files))
 

@@ -63,7 +63,8 @@ SHORT_SEGMENT_BYTES_MAX: Final = 1 << 20  # about 1 ms of zeros while a commit w
 LOG_SHARE: Final = 0.5
 MIN_FREE_SHARE: Final = 10  # of the volume, one in so many, where storage.min_free is "auto"
 MIN_FREE_BYTES_MAX: Final = 2**30
-START_BYTES: Final = 2 * SHORT_SEGMENT_BYTES_MAX  # of room for a start: a short segment, and a few small files
+# The disk space that a start needs: a short segment, and a few small files.
+START_BYTES: Final = 2 * SHORT_SEGMENT_BYTES_MAX
 FIRST_TERM: Final = Term(1)
 
 
@@ -99,7 +100,7 @@ class Opened:
 
     @property
     def is_first_start_after_restore(self) -> bool:
-        """A restore counts as the first start of its log, which has no entry until a node has run on it."""
+        """Whether the node starts for the first time since `bankd restore`, which itself counts as start number 1."""
         return self.restored is not None and self.recovered.starts.boots == 2 and not self.recovered.entries
 
     @property
@@ -204,7 +205,7 @@ def open_disk(
 
 @contextmanager
 def _saying_room_needed(config: Config, disk: Disk) -> Iterator[None]:
-    """Add to the error of a start on a full disk how much room would help."""
+    """If the block fails on a full disk, add to the error how much space a start needs."""
     try:
         yield
     except NodeError as error:

@@ -135,7 +135,7 @@ def _conversion(kind: Any, default: object, field: FieldDescriptor, by_hand: Map
 
 
 def _is_map(field: Any) -> bool:
-    """The options of its descriptor would tell, too, but they load a module that delays the start of every client."""
+    """Whether a field is a map. The descriptor's options would load a module that slows every client's start."""
     return isinstance(getattr(GetMessageClass(field.containing_type)(), field.name), Mapping)
 
 

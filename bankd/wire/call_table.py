@@ -45,7 +45,7 @@ ANSWER_BYTES: Final = 128  # the size of most answers, with their frame
 ACCOUNT_BYTES: Final = 192  # the size of most accounts on a page; labels may make them five times as long
 TRANSFER_BYTES: Final = 256  # the size of most transfers or holds on a page; texts may make them nine times as long
 OUTCOME_BYTES: Final = 32  # the size of most outcomes of a transaction
-# A batch is so many times larger than its answer, which takes a byte a row, and more for refused rows.
+# A batch is about this many times larger than its answer, which takes one byte for a row, or more if it is refused.
 WRITE_SHRINKS: Final = 16
 
 _ONLY_TRANSFERS: Final = (LegKind.TRANSFER,)  # a node without other kinds of rows may ignore this condition
@@ -77,11 +77,11 @@ class Rpc:
         package. It is only a name so that clients, which must start fast, do not load the code of a node.
       encode: the same for the answer.
       checks: the function that validates each attribute of `request`, in the order in which they run.
-      complete: adds to a read what is no plain field, such as the position in its page token.
+      complete: adds to a read whatever is not a plain field, such as the position in its page token.
       is_slow: says whether a read takes so long that the age of its answer says too little. A bounded read is then
         linearizable.
-      has_rows: the request has limits of its own. Any other is short.
-      needs_leader: a follower forwards the call. That is so for every write.
+      has_rows: the request may be long, and has size limits of its own. All other requests must be short.
+      needs_leader: a follower forwards the call. This is true for every write.
       answer_bytes: about how long the answer is, or a function that says so for a decoded request.
       feature: what a node must announce to get this call.
       later_fields: what it must also announce if one of these attributes is set. An older node would ignore them.

@@ -33,10 +33,11 @@ FRAME_BYTES_MAX: Final = 4 * 1024 * 1024
 # with the longest memos fewer rows fit.
 REQUEST_BYTES_MAX: Final = 3584 * 1024
 HELLO_BYTES_MAX: Final = 4096  # the longest frame before a valid Hello
-SMALL_FRAME_BYTES_MAX: Final = 16 * 1024  # a node always has room for such a frame, also from a caller without rights
+# A node always has room for a frame this small, even from a caller without rights.
+SMALL_FRAME_BYTES_MAX: Final = 16 * 1024
 
 FLAG_HOPPED: Final = 1  # forwarded once by a node: never forwarded again
-FLAG_SKIPPED: Final = 0x100  # beyond the byte on the wire: the decoder has dropped the body of this request
+FLAG_SKIPPED: Final = 0x100  # never sent on the wire: the decoder has dropped the body of this request
 
 _PREFIX: Final = Struct("<II")  # length, crc
 _COVERED: Final = Struct("<BBHIQ")  # what the CRC covers of the header

@@ -286,9 +286,9 @@ def directory_in_use(name: NodeId) -> Refusal:
 
 
 def _is_later(theirs: Hello, known: Start) -> bool:
-    """Whether the other node is in its known start, or in a later one.
+    """Whether the other node's current start is the last one that this node knows of, or a later one.
 
-    If it no longer remembers the known start, it is believed.
+    If the other node no longer remembers the known start, its claim is accepted.
     """
     since = theirs.boots - known.boots
     return since >= len(theirs.nonces) or (since >= 0 and theirs.nonces[since] == known.nonce)

@@ -1,8 +1,8 @@
 """What operators ask of one node, as plain values, and the checks of the answers, which are in `bankd/status.py`.
 
-A part of a snapshot is raw bytes of its file. Only the whole proves itself (bankd/storage/snapshots/format.py), so the
-reader of parts verifies the file that results. What is checked here is that a part belongs to the file that was asked
-for, and brings the reader on.
+A part of a snapshot is raw bytes of its file. Only the whole file can be verified (bankd/storage/snapshots/format.py),
+which the reader does at the end. This module checks that a part belongs to the requested file, and that the reader
+makes progress.
 """
 
 from collections.abc import Iterable

@@ -53,7 +53,11 @@ def decode_token(query: ListTransfers, token: str) -> tuple[Position, Mark | Non
 
 
 def refuse_token(query: ListTransfers, why: str) -> Refusal:
-    """An older program refuses every token of a search. `searched` tells a client that this is not the cause here."""
+    """Return the refusal of a page token.
+
+    An older node refuses every token of a search. `searched` in the metadata tells a client that this node is new
+    enough, so the token itself is wrong.
+    """
     metadata = {"searched": "true"} if query.is_search else {}
     return Refusal(Code.INVALID_ARGUMENT, "PAGE_TOKEN_INVALID", f"this page_token {why}", metadata=metadata)
 

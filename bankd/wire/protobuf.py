@@ -1,8 +1,7 @@
-"""Parse protobuf messages from other machines, and write the few pieces of protobuf's encoding that are put together
-by hand.
+"""Parse protobuf messages from other machines, and encode a few pieces of protobuf by hand.
 
-By hand go messages around bytes that need no further copy. The generated classes first copy what they build into
-freshly mapped memory: 2.4 ms for a message of one MiB, which `b"".join` puts together in 0.05 ms.
+Messages that only wrap large byte strings are written by hand, to avoid a copy. The generated classes first copy what
+they build into freshly mapped memory: 2.4 ms for a message of one MiB, which `b"".join` puts together in 0.05 ms.
 """
 
 import re

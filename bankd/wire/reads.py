@@ -1,4 +1,4 @@
-"""Validate the fields of reads, and make of a read what the ledger must answer (K5, K22, K35, K36).
+"""Validate the fields of reads, and turn a read into a query for the ledger (K5, K22, K35, K36).
 
 The rows of `call_table.py` say which read uses which of these functions.
 """
@@ -68,7 +68,7 @@ def decode_read_mode(options: bank_pb2.ReadOptions) -> ReadMode:
 
 def needed_mode(asked: ReadMode, at_index: int, is_slow: bool) -> ReadMode:
     """Return the mode in which a node answers a read. `at_index` is that of a past state, or 0."""
-    if at_index and not isinstance(asked, Linearizable):  # any node that has applied as much has the same answer
+    if at_index and not isinstance(asked, Linearizable):  # every node that has applied this index gives the same answer
         return AtLeast(LogIndex(at_index))
     return LINEARIZABLE if is_slow and isinstance(asked, Bounded) else asked
 

@@ -90,7 +90,7 @@ def apply_transfers(recorder: Recorder, batches: Sequence[SubmitTransfers]) -> l
 
 
 def _decide_well_formed(recorder: Recorder, rows: SubmitTransfers, batches: Sequence[SubmitTransfers] = ()) -> Answers:
-    """`batches` are those of which `rows` consists, if it has all their rows."""
+    """Decide rows that are well formed. `batches` are the batches that make up `rows`, if no row was left out."""
     large = recorder.accounts.large_batch_rows
     if len(batches) > 1 and len(rows) >= large and max(map(len, batches)) >= large:
         is_new = recorder.transfers.add_each([batch.tx_ids for batch in batches])
@@ -158,8 +158,9 @@ def move(
 ) -> Iterator[int]:
     """Move money row after row, where both balances stay within their bounds. Yield each other row when its turn comes.
 
-    Sources and targets are account numbers, which differ in each row, unless both are NO_ACCOUNT. No row passes the
-    bounds of that number, or those of an account whose state forbids the transfer, or whose limits must count it.
+    Sources and targets are account numbers, which differ in each row, unless both are NO_ACCOUNT. Some bounds are set
+    so that no row passes them: those of NO_ACCOUNT, of an account whose state forbids the transfer, and of an account
+    with velocity limits.
     """
     for row, source, target, amount in zip(range(len(amounts)), sources, targets, amounts, strict=True):
         source_balance, target_balance = balances[source] - amount, balances[target] + amount
@@ -172,7 +173,7 @@ def move(
 def _plain_sources(
     recorder: Recorder, rows: SubmitTransfers, sources: Sequence[int], targets: Sequence[int]
 ) -> Sequence[int]:
-    """Return the sources for `move`, with NO_ACCOUNT in the rows for which more counts than bounds."""
+    """Return the sources for `move`, with NO_ACCOUNT in the rows that need other rules besides the bounds."""
     currencies, currency_of = recorder.accounts.currencies, recorder.accounts.settings.currencies
     if len(currencies.by_number) > 1 or "currency" in rows.optional:
         named = map(currencies.numbers.get, rows.optional.get("currency", repeat("")))

@@ -24,13 +24,13 @@ AccountCopy = tuple[int, str, "Bounds", str, int, int, tuple["Usage", ...]]
 HoldCopy = tuple[AccountId, AccountId, "OpenHold"]  # with its source and its target, whose numbers in it mean nothing
 Opening = tuple[str, int, int, int]  # the fields of a `filed.RecordedRequest`
 
-LEG_WEIGHT: Final = BATCH_TRANSFERS_MAX // BATCH_LEGS_MAX  # a leg takes the place of so many transfers (K16)
+LEG_WEIGHT: Final = BATCH_TRANSFERS_MAX // BATCH_LEGS_MAX  # a leg counts as this many transfers (K16)
 
-# A dry run numbers its holds from here on. So they follow all real ones, also those that others place meanwhile.
+# A dry run numbers its holds from here on. So they follow all real holds, even those placed during the run.
 FIRST_DRY_HOLD: Final = 2**62
 
-# Clients name the parts of an excerpt by keys. All but the first are followed by an id. The first also stands for the
-# `Totals`, because clients of every age carry it.
+# Clients name the parts of an excerpt by keys. Every key except this one ends with an id. This key also stands for the
+# `Totals`, because clients of every version carry it.
 CURRENCIES_KEY: Final = "currencies"
 ACCOUNT_KEY: Final = "account "
 ROW_KEY: Final = "row "
@@ -98,7 +98,7 @@ class RecordedRow:
 
 @attrs.frozen
 class Totals:
-    """The time at which commands are decided, and what the whole bank then has of holds (K42) and periods (K45)."""
+    """The time at which commands are decided, and the bank's hold counts (K42) and closed period (K45) then."""
 
     time_ns: int = 0
     next_hold: int = FIRST_DRY_HOLD  # its number
@@ -122,7 +122,7 @@ class Excerpt:
     totals: Totals = Totals()
 
     def overwrite(self, newer: "Excerpt", names: Names) -> None:
-        """Take over what a newer excerpt has under these names. Currencies that only this one has stay."""
+        """Copy what a newer excerpt has under these names. Currencies that only this excerpt has are kept."""
         if newer.currencies:
             codes = {currency.code for currency in newer.currencies}
             self.currencies = (*newer.currencies, *[one for one in self.currencies[1:] if one.code not in codes])
@@ -145,7 +145,7 @@ def weight(command: Write) -> int:
 
 
 def slices(command: Write, legs_max: int) -> Iterator[Write]:
-    """Cut a command into one or more with at most so many legs or transfers each, or with a single transaction."""
+    """Cut a command into one or more with at most this many legs or transfers each, or with a single transaction."""
     if isinstance(command, CreateAccount):
         yield command
     elif isinstance(command, SubmitTransfers):

@@ -96,8 +96,8 @@ class RowsWanted:
     """The ledger cannot go on before it knows what these files have under some ids. The answer is a `RowsRead`."""
 
     filed: Filed
-    # The log indexes of those that need them. Empty: a read does, and wants the reversals of these transfers, too,
-    # and the rows that captured, released or expired these holds.
+    # The log indexes of the entries that need the rows. It is empty if a read needs them. A read also wants the
+    # reversals of these transfers, and the rows that captured, released or expired these holds.
     entries: range
     ids: tuple[str, ...]  # of transfers
     request_ids: tuple[str, ...] = ()
@@ -117,8 +117,8 @@ class RowsRead:
 class PageWanted:
     """A page of a history, all of it in files. The answer is a `PageRead`.
 
-    A page never mixes files and memory: it may be short, and its token leads on. `since_ns`, `until_ns` and
-    `until_index` of the query may cut the range further. It can be empty, even on the first page, which has a
+    A page never mixes files and memory: it may be short, and its token points to the next page. `since_ns`, `until_ns`
+    and `until_index` of the query may cut the range further. It can be empty, even on the first page, which has a
     balance nevertheless.
     """
 
@@ -137,18 +137,18 @@ class PageWanted:
 
 @attrs.frozen(eq=False)
 class BalancesWanted:
-    """The balances of all accounts, one file nearer to a moment in the files. The answer is a `BalancesRead`."""
+    """A request to move all balances across one history file, towards a past moment. It gets a `BalancesRead`."""
 
     moment: Moment
     balances: "array[int]"  # by account number; they must not be changed
-    row: int  # they are those before this row, which may come before or after the moment
+    row: int  # the balances are those before this row, which may be before or after the moment
 
 
 @attrs.frozen(eq=False)
 class BalancesRead:
     wanted: BalancesWanted
     balances: "array[int]"
-    row: int  # they are those before this row
+    row: int  # the balances are those before this row
     goal: int  # the first row that was recorded after the moment
     goal_index: int  # the log index of that row
 
@@ -163,7 +163,7 @@ class Payments:
     statuses: bytes
     first_rows: Sequence[int]  # of each run of rows that were recorded at one time
     times: Sequence[int]  # of each run
-    dated_rows: Sequence[int] = ()  # that count on a value date
+    dated_rows: Sequence[int] = ()  # the rows that count on a value date
     days: Sequence[int] = ()  # of these rows (`day_number`)
 
 
@@ -202,8 +202,8 @@ class PageRead:
     balance: int | None  # if it was wanted: before row `begin` if the oldest come first, otherwise before row `end`
     next_row: int | None  # `Position.row` of the next page; None: no other row from `begin` to `end` can match
     rows_read: int  # as in `TransfersPage`
-    # For a page of changes: how many transfers of its log entry come before each one; and the same for the row behind
-    # the page, with the log index of the last row before that.
+    # For a page of changes: how many transfers of the same log entry come before each row. `behind` has the log index
+    # of the last row before the next page, and how many transfers of that entry come up to and including that row.
     places: tuple[int, ...] = ()
     behind: tuple[LogIndex, int] | None = None
     blocks: tuple[bytes, ...] = ()

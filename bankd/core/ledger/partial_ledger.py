@@ -42,14 +42,14 @@ from bankd.types import OPENING_ACCOUNT, AccountId, LogIndex, TimeNs, TxId
 T = TypeVar("T")
 Steps = Generator[None, Any, T]  # it yields after each step
 
-STEP_ROWS: Final = 256  # that are copied or decided in one step: 1 to 5 ms
+STEP_ROWS: Final = 256  # rows that are copied or decided in one step, which takes 1 to 5 ms
 STEP_ACCOUNTS: Final = 2048
 
 _OTHER_ACCOUNT: Final = AccountId("@other")  # stands for the accounts of recorded rows that no command names
 
 
 class Applier(Protocol):
-    """What is needed of a `Ledger`, whose module imports this one."""
+    """The methods of `Ledger` that are needed here. Importing the class would be circular."""
 
     applied_index: LogIndex
 

@@ -35,5 +35,5 @@ class Reversals:
         return original
 
     def forget(self, tx_id: TxId) -> None:
-        """A new row that had taken effect was undone with its transaction."""
+        """Forget a new row that took effect, and was then undone with its transaction."""
         self._originals.pop(tx_id, None)

@@ -6,7 +6,7 @@ message (paper figure 2, "all servers"), and passes each message to the module t
     election              terms, votes, pre-vote, check quorum          paper 5.2, 5.4.1; thesis 6.2, 9.6
     replication           the leader sends entries and commits them     paper 5.3, 5.4.2; thesis 10.2.1
     follower              a follower receives entries and snapshots     paper 5.3, 7
-    snapshots             the leader sends snapshots                    paper 7
+    snapshot_sender       the leader sends snapshots                    paper 7
     read_index            linearizable reads                            thesis 6.4
     leadership_transfer   the leader makes another voter the leader     thesis 3.10
     membership            learners, joint consensus                     paper 6; thesis 4.2

@@ -224,8 +224,8 @@ class Election:
 
         The campaign starts immediately, or as soon as the backlog is applied.
 
-        An election timeout after the leader began, it continues to lead. It began earlier than its message came, so
-        this node waits for half of that.
+        The leader aborts the transfer one election timeout after it began, which was before this message arrived. So
+        this node waits for its backlog for half an election timeout at most.
         """
         state = self._state
         if state.leads or not self._may_campaign():

@@ -86,7 +86,7 @@ class State:
     election_timeout_ticks: int = 0  # drawn again with every change of role
     read_round: int = 0  # the newest one in a leader's heartbeat
     read_round_tick: int = -(2**62)  # when it was new, or this node forwarded a read; long ago: never
-    read_rounds_in_row: int = 0  # up to that one, each within a heartbeat of the one before
+    read_rounds_in_row: int = 0  # consecutive rounds up to `read_round`, each within a heartbeat of the last
     quick_until_tick: int = 0  # while there is no leader, election timeouts are short until then
     writes: DiskWrites = attrs.field(factory=DiskWrites)
     outbox: Outbox = attrs.field(factory=Outbox)

@@ -132,9 +132,9 @@ class RaftStatus:
 
     @property
     def confirms_reads(self) -> bool:
-        """Whether one read after another has recently waited for this node, to be confirmed or forwarded.
+        """Whether this node has recently confirmed or forwarded a steady stream of reads.
 
-        A few do not count: each member starts a round once a second, only to learn the age of its state.
+        Occasional reads do not count: each member starts a round once a second, only to learn the age of its state.
         """
         state = self._state
         is_recent = state.now_tick - state.read_round_tick <= state.options.heartbeat_ticks

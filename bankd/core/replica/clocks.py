@@ -1,4 +1,4 @@
-"""Compare wall clocks with the other nodes, so that one wrong clock cannot date the bank (K15).
+"""Compare wall clocks with the other nodes, so that one wrong clock cannot set the bank's time (K15).
 
 Log time never goes back. So one entry from a clock that is ten years ahead would date all later transfers, and a
 clock that is behind would book into a month whose statements are already sent.
@@ -38,13 +38,19 @@ from bankd.status import ClockStatus, ClockVerdict
 from bankd.types import NodeId, Term, TimeNs
 
 NS_PER_MS: Final = 1_000_000
-TOLERANCE_NS: Final = 2_000_000_000  # far more than clocks under NTP differ by, and too little to matter in a statement
-ASK_NS: Final = 1_000_000_000  # between two requests to a voter
+TOLERANCE_NS: Final = 2_000_000_000  # far more than clocks under NTP differ, and too little to matter in a statement
+ASK_NS: Final = 1_000_000_000  # the interval between two requests to a voter
 ASKS_PER_ELECTION_TIMEOUT: Final = 10  # while a leader waits for readings, since requests can be lost
-READING_NS_MAX: Final = 10_000_000_000  # outlasts a failover, so the clock of a leader that has just died still counts
-ROUND_TRIP_NS_MAX: Final = 1_000_000_000  # or two election timeouts: on a slower network no election can be won
-JUMP_NS_MIN: Final = 500_000_000  # the two clocks are not read at the same instant, so they always differ a little
-LOG_AHEAD_NS_MIN: Final = 10_000_000_000  # less can follow from a change between leaders whose clocks agree
+# A reading stays valid this long. That outlasts a failover, so the clock of a leader that has just died still counts.
+READING_NS_MAX: Final = 10_000_000_000
+# A slower response is ignored. The limit is two election timeouts if that is longer, because no election can be won on
+# a slower network.
+ROUND_TRIP_NS_MAX: Final = 1_000_000_000
+# The wall clock has jumped if it moves this far against the monotonic clock. Small differences are normal, because the
+# two clocks are not read at the same instant.
+JUMP_NS_MIN: Final = 500_000_000
+# A smaller lead of the log's time is not reported, because a change between leaders whose clocks agree can cause it.
+LOG_AHEAD_NS_MIN: Final = 10_000_000_000
 
 
 @attrs.frozen
@@ -70,7 +76,7 @@ ClockMessage = ClockRequest | ClockResponse
 
 
 class Reading(NamedTuple):
-    """The least and the most that a wall clock shows when this node's monotonic clock shows 0."""
+    """Another node's wall clock, as the interval of times that it shows when this node's monotonic clock shows 0."""
 
     earliest_ns: int
     latest_ns: int
@@ -80,9 +86,9 @@ class Reading(NamedTuple):
 def judge(
     configuration: Configuration, node_id: NodeId, readings: Mapping[NodeId, Reading]
 ) -> tuple[ClockVerdict, int]:
-    """Return the verdict on the clock of `node_id`, and the time to use in its place, on the scale of the readings."""
+    """Return the verdict on the clock of `node_id`, and the time to use, as an offset like the readings."""
     own_ns = readings[node_id].earliest_ns
-    groups = {  # of clocks that agree, by a time that one of them has certainly reached
+    groups = {  # For each clock's earliest time, the clocks that agree with it.
         time_ns: {
             node for node, (earliest, latest, _) in readings.items() if earliest <= time_ns <= latest + TOLERANCE_NS
         }
@@ -105,16 +111,16 @@ class Clocks:
         self.time_ns: TimeNs | None = None  # for entries that are proposed in this turn; None: they must wait
         self._raft = raft
         self._election_timeout_ns = election_timeout_ns
-        self._tells_clock: dict[NodeId, bool] = {}  # of each connected peer
+        self._tells_clock: dict[NodeId, bool] = {}  # for each connected peer, whether it reports its clock
         self._readings: dict[NodeId, Reading] = {}
-        self._requests: list[ClockRequest] = []  # to answer
-        self._configuration = raft.configuration  # of the last verdict
+        self._requests: list[ClockRequest] = []  # requests that are not answered yet
+        self._configuration = raft.configuration  # the configuration at the last verdict
         self._verdict = ClockVerdict.UNCHECKED
         self._is_settled = False
         self._wall_ns = 0  # at the last update
-        self._own_ns: int | None = None  # this node's wall clock at the last verdict, on the scale of the readings
+        self._own_ns: int | None = None  # this node's wall clock at the last verdict, as an offset like a Reading
         self._error_ns = 0  # how far this node's clock is ahead of the time that it uses
-        self._checked_ns: int | None = None  # the last time that was fit for entries, on the scale of the readings
+        self._checked_ns: int | None = None  # the last time that was valid for entries, as an offset like a Reading
         self._valid_from_ns = 0  # responses to earlier requests are ignored
         self._patient_until_ns = 0
         self._ask_ns = 0  # when the next requests are due

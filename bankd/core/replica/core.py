@@ -150,7 +150,10 @@ class Replica:
 
     @property
     def clock_ns(self) -> int:
-        """The checked time of the last turn, by which reads show holds and limits (K41); 0: it was never checked."""
+        """The time by which reads judge holds and limits (K41).
+
+        It is the last turn's checked time, or 0 if unchecked.
+        """
         return self.clocks.time_ns or self.clocks.checked_time_ns(self._now_ns)
 
     @property

@@ -35,7 +35,7 @@ COMMAND_NS: Final = 4_000
 FILED_ROW_NS: Final = 3_000  # a row from a history file that an entry needed: found again, and compared
 BYTE_NS: Final = 25  # a row of 65 bytes takes about 1.6 us, decoding included
 REVERSAL_NS: Final = 5_000  # more than another transfer: the original and its earlier reversals are looked up
-LEG_NS: Final = 12_000  # a leg of a transaction, or one of its values, is decoded and decided on its own; an expiry too
+LEG_NS: Final = 12_000  # to decode and decide one leg of a transaction, one of a leg's values, or one expiry
 
 READ_NS: Final = 5_000
 PAGE_ACCOUNT_NS: Final = 5_500  # found among a million, and written into the response by the node

@@ -26,7 +26,7 @@ def not_leader(leader_id: NodeId | None) -> Refusal:
 
 
 def first_raise_pending() -> Refusal:
-    """For a write that needs the newest version. Clients handle it like an election that has not ended yet."""
+    """Refuse a write that needs the newest cluster version. Clients retry it, as they do during an election."""
     message = "this new cluster takes this write once all of its members are connected (start them all)"
     return _can_be_repeated(Code.UNAVAILABLE, "NO_LEADER", message)
 

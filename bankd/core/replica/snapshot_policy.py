@@ -9,16 +9,18 @@ total reaches the next whole number. So one is due after `entries` entries at th
 bytes at the latest. Two separate counters would do the same, but their snapshots would often follow each other
 closely. The log is kept from the last snapshot but one, and would then be very short.
 
-In a cluster with history files a snapshot costs little more than the accounts. There one is also due
-- after each entry that brings the transfers, or the requests, to a multiple of `rows`, half a file of transfers. Only a
-  snapshot lets rows leave the memory, and at the end of a file it has nearly none of them itself. So memory and the log
-  stay near the size of one file. The one in the middle is for a start, which reads a row from a snapshot faster than it
-  applies it again;
-- after each `rows` / ENTRY_ROWS entries, which a start applies in about the same time as so many rows;
-- after the entry that raises the cluster to this version, if it has so many of either already.
-With more than `rows` accounts every second of these is left out, and so on. That would never let the rows that
-open these accounts leave the memory, so a snapshot is also due after each file's worth of new accounts. Open holds
-count as accounts, but never put off the snapshot at the end of a file: the rows would take more memory than the holds.
+In a cluster with history files, a snapshot costs little more than writing the accounts. There a snapshot is also due:
+- after each entry that brings the transfers, or the requests, to a multiple of `rows`, which is half a history file.
+  Rows leave the memory only with a snapshot, and a snapshot at the end of a file contains almost no rows itself. So
+  the memory and the log stay near the size of one file. The snapshot in the middle of a file speeds up a start, which
+  reads a row from a snapshot faster than it applies the row again.
+- after every `rows` / ENTRY_ROWS entries, which a start applies in about the same time as `rows` rows.
+- after the entry that raises the cluster to the version with history files, if it has that many rows or entries.
+
+More accounts make snapshots larger, and so rarer: with more than `rows` accounts, every second one is skipped, and so
+on. The rows that open these accounts must leave the memory too, so a snapshot is also due after each file's worth of
+new accounts. Open holds count as accounts, but never delay the snapshot at the end of a file, because the rows would
+take more memory than the holds.
 
 CONFIG entries do not count by size: each node writes its first one itself, and the addresses in it can differ.
 

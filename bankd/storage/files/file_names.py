@@ -8,7 +8,7 @@ import re
 from typing import Final
 
 LOCK: Final = "LOCK"
-SOCKET: Final = "SOCKET"  # of a shared folder, while it has a host
+SOCKET: Final = "SOCKET"  # the Unix socket of a shared folder, while the folder has a host
 SERVER: Final = "SERVER"  # locked by `bankd serve --shared`
 META: Final = "META"
 META_RESTORING: Final = "META.restoring"
@@ -34,7 +34,8 @@ SNAPSHOT_SUFFIXES: Final = (SNAPSHOT_SUFFIX, STATE_SUFFIX)
 HISTORY_SUFFIX: Final = ".rows"
 REQUESTS_SUFFIX: Final = ".requests"  # of a history file with requests to open an account
 IDS_SUFFIX: Final = ".ids"  # of a segment of the id index
-# Of a segment of the index by reference. Programs without that index take it for an unused segment, and delete it.
+# The suffix of a segment of the index by reference. Older programs take such a file for an unused segment, and delete
+# it.
 REFERENCES_SUFFIX: Final = f".references{IDS_SUFFIX}"
 DAMAGED_SUFFIX: Final = ".damaged"  # added to the name of a segment or a snapshot that was set aside
 TEMPORARY_SUFFIX: Final = ".tmp"  # no start reads such a file

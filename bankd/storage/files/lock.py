@@ -7,7 +7,8 @@ There are two locks, both with flock, so the kernel releases them when the proce
 - The directory itself, whose lock still holds after someone has deleted LOCK. NFS has no such lock.
 
 Neither helps if the directory is moved away and another one takes its path. So the holder checks before each write that
-the path still leads to its own LOCK (disk.py). That also ends it before an older program gets in through a new LOCK.
+the path still leads to its own LOCK (disk.py). This check also stops the holder if LOCK was deleted and an older
+program locks a new one.
 
 Commands that only read a directory take shared locks, and do not change the file. A node that starts meanwhile is
 refused, and its message names the last process that held the exclusive lock.
@@ -41,7 +42,7 @@ class OsLock:
         try:
             new_parents = [parent for parent in directory.parents if not os.path.exists(parent)]
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-            for parent in new_parents:  # A power loss could take them, with all that they hold.
+            for parent in new_parents:  # Otherwise a power loss could remove them, with everything inside.
                 sync_directory(parent.parent)
             descriptor = os.open(directory / LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         except FileExistsError as error:

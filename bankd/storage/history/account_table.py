@@ -47,7 +47,7 @@ class AccountColumns:
     _targets: list[bytes] = attrs.field(factory=list)
     _amounts: list[bytes] = attrs.field(factory=list)
     _statuses: list[bytes] = attrs.field(factory=list)
-    _format: int = 1  # that the rows need
+    _format: int = 1  # the lowest format that can hold the rows
 
     def add(self, rows: TransferRows) -> None:
         self._sources.append(rows.sources.tobytes())

@@ -16,9 +16,9 @@ from bankd.core.ledger.filed import RowKind
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.storage.history.columns import ColumnReader, Numbers, encode_numbers
 
-FORMATS: Final = (1, 2)  # another one needs a new cluster version: all nodes must be able to write the same files
+FORMATS: Final = (1, 2)  # a new format needs a new cluster version, because all nodes must write the same files
 MAGICS: Final[Mapping[RowKind, bytes]] = {RowKind.TRANSFERS: b"BANKHIS\n", RowKind.REQUESTS: b"BANKREQ\n"}
-BLOCK_BYTES_MAX: Final = 1792 << 10  # with the longest values in all columns it has 1.6 MB
+BLOCK_BYTES_MAX: Final = 1792 << 10  # a block with the longest values in all columns has 1.6 MB
 DIRECTORY_BYTES_MAX: Final = 1 << 20  # 262,144 transfers: 40 KB
 PARTS_MAX: Final = 1 << 14  # 262,144 transfers have 512 blocks and as many pages
 _END_MAGIC: Final = b"HISTEND\n"
@@ -70,7 +70,7 @@ class ValueDates:
     latest: Numbers
 
     def may_have(self, block: int, date_min: str, date_max: str) -> bool:
-        """Whether a row of this block may have a value date within these bounds. An empty bound is none."""
+        """Whether a row of this block may have a value date within these bounds. An empty bound sets no limit."""
         earliest, latest = self.earliest[block], self.latest[block]
         return latest > 0 and _date(latest) >= date_min and (not date_max or _date(earliest) <= date_max)
 

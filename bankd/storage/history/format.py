@@ -6,25 +6,30 @@ the same bank, and in every later version of this program. So a file contains no
 nothing that a library encodes.
 
     head       magic · u32 format · u32 transfers · u64 row of the first one
-    block      of up to 512 transfers; see `encode_block`
+    block      of up to 512 transfers: log indexes and times, ids, accounts by number, amounts, statuses, and then the
+               fields that few transfers have; see `encode_block`
     ...
-    page       of the table by account; see `AccountPage`
+    page       of up to 1,024 entries of the table by account: account, row, and its balance after that row;
+               see `AccountPage`
     ...
     directory  columns: bytes, checksums, first log indexes and first times of the blocks;
                bytes, checksums, first accounts and first rows of the pages;
                in format 2: the earliest and the latest value date of each block
     footer     u32 bytes of the directory · u32 CRC32C of the head and the directory · magic
 
+The magic of the head is "BANKHIS", and that of the footer "HISTEND", each with a newline. The format is 1 or 2.
+
 The module `columns` encodes each column, and `directory` the head, the directory and the footer. Rows are counted from
 the bank's first one. The content id is a BLAKE2b hash of all bytes.
 
-Format 2 extends format 1 by what came with cluster version 7: negative numbers, the reasons after the first five, and
-numbered columns. Later versions only add columns and reasons to it. A file has format 1 whenever its content fits it.
-The cluster version must not choose the format, because one node may write a file before the version is raised, and
-another node the same file afterwards.
+Format 2 extends format 1 by what came with cluster version 7: negative numbers, the reasons after the first five (in
+the byte of the status), and numbered columns (core/columns.py). Later versions only add columns and reasons to it.
 
-A file of requests to open an account has another magic and other blocks (`encode_requests`). It has no times and no
-table.
+A file has format 1 whenever its content fits it. The cluster version must not choose the format, because one node may
+write a file before the version is raised, and another node the same file afterwards.
+
+A file of requests to open an account has the magic "BANKREQ" and other blocks (`encode_requests`). It has no times and
+no table.
 
 A file is called `<number>-<content id>.rows`, or `.requests`. The number has 10 decimal digits, and starts at 0 for
 each kind.
@@ -172,7 +177,7 @@ class HistoryBlock:
     available: Numbers
     named: list[int]  # the rows of this block that have their two ids in `unknown`
     unknown: Texts
-    optional: Mapping[str, SparseColumn]  # those in which a row has a value, by name
+    optional: Mapping[str, SparseColumn]  # the columns in which some row has a value, by name
 
     def __len__(self) -> int:
         return len(self.statuses)

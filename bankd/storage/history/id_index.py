@@ -15,6 +15,8 @@ list is replaced as a whole.
 
 The same segments find the reversals of a transfer, and the rows that changed a hold (id_table.py).
 
+Deciding a transfer needs at most two old ones: the one with its id, and the one that it reverses.
+
 Limits: row numbers have 32 bits. The filters take 3 bytes per id at first, and less than 2 beyond 45 million
 ids (`filter_bits`).
 """

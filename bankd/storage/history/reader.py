@@ -111,7 +111,7 @@ class HistoryReader:
             yield self.block(row)
 
     def transfer_blocks(self, row: int, count: int) -> list[HistoryBlock]:
-        """Do what `blocks_from` does, for a file of transfers."""
+        """Like `blocks_from`, for a file of transfers."""
         return self._blocks(row, count, decode_block)
 
     def blocks_from(self, row: int, count: int) -> Sequence[HistoryBlock | RequestsBlock]:

@@ -33,7 +33,7 @@ from bankd.storage.history.id_segment import is_indexed
 from bankd.storage.history.reader import HistoryReader
 
 ID_BYTES: Final = 15  # the disk space of one id in the index
-LINK_BYTES: Final = 28  # what the index takes besides to list a capture, a release or an expiry under its hold
+LINK_BYTES: Final = 28  # the extra disk space in the index for a capture, a release or an expiry
 ROW_BYTES: Final = 55 + ID_BYTES  # the disk space of a transfer without texts
 
 

@@ -29,7 +29,7 @@ from bankd.storage.log.records import Write
 from bankd.storage.log.wal import Wal, log_write
 
 GROUP_WRITES_MAX: Final = 1024  # further writes wait for the next sync
-GROUP_BYTES_MAX: Final = 8 << 20  # of entry bodies; reached only at hundreds of MB/s
+GROUP_BYTES_MAX: Final = 8 << 20  # the entry bodies of one group; reached only at hundreds of MB/s
 # The limit for header and records of a write in the caller's thread. A larger write takes long enough to be worth
 # a hand-over.
 NOW_BYTES_MAX: Final = 64 << 10

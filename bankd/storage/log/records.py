@@ -6,13 +6,23 @@ after a snapshot, and that all earlier entries are void.
 A **batch** is the result of one write: a header, records, and zeros up to the end of its last 512-byte sector. A batch
 begins on a sector boundary and shares no sector with another batch, so a durable sector is never written again. The
 first and last byte of each sector, its **edges**, are 0xFF; they show whether the batch was written completely
-(scan.py). Header and records are contiguous, except that the bytes displaced by edges are stored after them, those from
-back edges first. All numbers are little-endian.
+(scan.py). Header and records are contiguous from byte 1 on, except that the bytes displaced by edges are stored after
+them: first those from back edges, then those from front edges. These bytes skip the edges in their own way. All numbers
+are little-endian.
 
     sector of a batch   0xFF · 510 bytes · 0xFF
     batch header        u32 data bytes · u32 sector in the file · u64 segment nonce · u64 batch number
                         · u32 running CRC so far · u32 CRC32C of these 28 bytes
     record              u32 body bytes · u32 CRC32C · u64 index · u64 term · u8 type · body
+
+    type                        index                           body
+    1, 2, 3 (`EntryType`)       of the entry                    the entry's body (proto/entry.proto)
+    64, hard state              0                               the node voted for, or empty
+    65, seal                    the log's next one              empty
+    66, base                    the snapshot's last one         empty
+
+The data bytes are those of header and records. Batches are numbered from 1, through all segments. In a batch, the hard
+state comes before the entries. A record's CRC covers all its other fields.
 
 A running CRC chains everything in order. Each batch header contains the CRC so far, so the header's own CRC continues
 the chain, and each record's CRC is seeded with the previous one. So a valid record fails its check if it is in another

@@ -133,7 +133,7 @@ class LogReader:
         self.torn: TornTail | None = None
         self.last_batch: LastBatch | None = None
         self.unused: Path | None = None
-        self.end: SegmentEnd | None = None  # of the last segment; None if there is none, or damage hides it
+        self.end: SegmentEnd | None = None  # the last segment's end; None if there is none, or damage hides it
         self.last_sequence = 0
         self._base_term = Term(0)  # 0 if unknown
 

@@ -8,6 +8,9 @@ no metadata to write, and so that a sector which is still zero was never written
                           · u64 first batch · u64 nonce · u64 capacity · u32 running CRC so far
                           · u16 length of node id · node id · zeros · u32 CRC32C of all that
 
+The magic is "BANKWAL" and a newline, the version is 2, and all numbers are little-endian. The nonce is random. It is in
+every batch of this segment, and is never sent anywhere. The capacity says how far the zeros reach.
+
 The first index is the log's next index at the time the segment was created. The segment may still hold lower indexes,
 because a new leader's entries can replace a suffix that began in an earlier segment.
 

@@ -10,6 +10,9 @@ All numbers are little-endian.
            · u8 starts remembered · their nonces, u64 each, the present one first · zeros
            · u32 CRC32C of all that · u8 edge
 
+The magic is "BANKVOT" and a newline, and the version is 1. The edge is 0xAA and 0x55 in turn. A vote of 0 bytes is no
+vote.
+
 `sequence` counts the writes to the file from 0; even ones go to the first slot, odd ones to the second. `boots` counts
 the starts of the node, and each start draws a nonce. A directory and an older copy of it can reach the same count, but
 never with the same nonce, so a peer that has met one of them recognises the other. If a peer has seen more starts than

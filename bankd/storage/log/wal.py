@@ -17,6 +17,9 @@ entries. The oldest is deleted first. The last two are always kept, because the 
 
 A second copy of term and vote is kept next to the log (state_file.py). It costs a second sync only when they change,
 that is, in elections.
+
+If no preallocated file is ready, at the first start or when the load outruns the disk, a roll makes a short segment on
+the spot. A segment ends early after SEGMENT_BATCHES_MAX batches, if the next one is ready.
 """
 
 import secrets
@@ -131,7 +134,7 @@ class Wal:
         self._preallocated = PreallocatedSegment(disk, directory / _SPARE_NAME, options.segment_bytes)
         self._bytes_written = 0
         self._bytes_filled_for = 0
-        self.sequence = read.header.sequence  # of the segment being written; each change calls for a new spare
+        self.sequence = read.header.sequence  # the current segment's number; each change calls for a new spare
 
     @classmethod
     def create(cls, disk: Disk, directory: Path, identity: Identity, options: WalOptions) -> None:

@@ -11,6 +11,9 @@ is compressed separately, so reading and writing hold only one in memory. All nu
     footer   magic · u64 chunks · u64 content bytes, before compression · u64 bytes of the file
              · 16 bytes content id · u32 CRC32C of all that
 
+The magic of the header is "BANKSNP", and that of the footer "SNAPEND", each with a newline. The bytes of the header
+include its CRC. A node ends a chunk before its content passes 1 MiB.
+
 Each chunk's CRC is seeded with the previous one, and the first with the header's. So an intact chunk fails its check at
 another position or in another snapshot. The content id is a BLAKE2b hash of everything before the footer.
 
@@ -22,8 +25,8 @@ bytes and the content id may differ too. The transfer then starts again, and not
 A snapshot has the format of the cluster version at its index (`core.versions`), and says so in its header: the format
 is the cluster version plus 1, because format 1 was never released. A program refuses formats that are newer than it
 knows. Format 3 added the memos of transfers, format 4 nothing, format 5 their references and reversals, format 6
-history files, format 7 those of requests, format 8 transactions, currencies and the settings of accounts, and format 9
-holds and velocity limits.
+history files, format 7 those of requests, format 8 transactions, currencies and the settings of accounts, format 9
+holds and velocity limits, format 10 closed periods, and format 11 chains of legs and `spend_until`.
 
 The oldest transfers and requests are in history files (history/format.py), which the snapshot lists. Nodes and backups
 treat a snapshot and its history files as one *stream*: the snapshot's file, then each history file in order. The
@@ -52,7 +55,7 @@ from bankd.storage.files.damage import damaged
 from bankd.storage.files.file_names import SNAPSHOT, SNAPSHOT_SUFFIX, STATE_SUFFIX
 from bankd.types import ClusterId, LogIndex, Term, TimeNs
 
-CHUNK_BYTES: Final = 1 << 20  # of content, where a node cuts; this bounds the time and the memory that one step takes
+CHUNK_BYTES: Final = 1 << 20  # the content of a chunk that a node writes; it bounds a step's time and memory
 # A block of rows is never cut. Since format 8 the largest one has about CHUNK_BYTES, and this leaves a safe margin.
 CHUNK_BYTES_MAX: Final = 2 << 20
 CONFIGURATION_BYTES_MAX: Final = 64 << 10  # hundreds of members with their addresses
@@ -89,7 +92,7 @@ class SnapshotHeader:
     index: LogIndex
     term: Term
     time_ns: TimeNs
-    commands_bytes: int  # in all entries up to `index`; this decides where the next snapshot is due
+    commands_bytes: int  # the size of all commands up to `index`; it decides when the next snapshot is due
     digest: bytes
     configuration: bytes  # the newest one at `index`, as the body of its entry; opaque here
     cluster_version: int = CLUSTER_VERSION_FIRST

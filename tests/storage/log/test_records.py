@@ -1,4 +1,4 @@
-"""The bytes of the log, read by hand as docs/storage.md describes them: the format is a promise."""
+"""The bytes of the log, read by hand as the header of records.py describes them: the format is a promise."""
 
 import struct
 

@@ -1,1 +1,1 @@
-"""The reads that return pages: histories, changes, and accounts at a past moment."""
+"""The reads that take more than a lookup: histories, changes, holds, past balances, sums, turnover and dry runs."""

@@ -98,7 +98,7 @@ class Changes:
         return ChangesPage(tuple(found), ChangePosition(index, self._openings_at(index) + decided_there), more=True)
 
     def accounts_behind(self, position: ChangePosition) -> set[AccountId] | None:
-        """Return the accounts of the changes behind a position, or None if that needs history files."""
+        """Return the accounts of the changes after a position, or None if that needs history files."""
         if self._is_filed(position):
             return None
         first_number, first_row = self._behind(position)
@@ -122,7 +122,7 @@ class Changes:
     def _first_row_behind(self, index: int) -> int:
         """Return the first row that was recorded after this log index.
 
-        It is right if the entry after that has a row in memory.
+        The result is correct only if the next entry has a row in memory.
         """
         row = self._transfers.runs.first_row_behind(LogIndex(index))
         return len(self._transfers) if row is None else row

@@ -28,7 +28,8 @@ class ExactValue(NamedTuple):
 def exact_value(query: ListTransfers) -> ExactValue | None:
     """Return the value to search for, if the query names one. A reference is usually the rarest, then a label.
 
-    A tenant's query reads the rows of its accounts instead, or the ends of its pages would show where others have it.
+    A tenant's query reads the rows of its own accounts instead. Otherwise the points at which its pages end would
+    reveal other tenants' rows with that value.
     """
     if query.within:
         return None

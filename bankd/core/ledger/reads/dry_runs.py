@@ -4,8 +4,8 @@
 2. Copy the currencies, the accounts and the holds in one step. That fixes the log index and the time.
 3. Copy the recorded rows and requests, step by step. They never change, so later ones only have to be left out.
 4. End the holds that the next entry would end first, on a copy of their own. That may free money of the accounts.
-5. Lay over this what the client carries from its earlier requests, and decide (`partial_ledger`). For a tenant,
-   first remove all that it does not see.
+5. Overwrite the copy with what the client carries from its earlier requests, and decide (`partial_ledger`). For a
+   tenant, first remove all that it does not see.
 
 The ledger applies further entries between any two steps. If it gets a new history file during the first three, rows may
 have left the memory that were not asked for, so these steps begin again.
@@ -30,7 +30,7 @@ from bankd.core.ledger.state.accounts import OPENING_NUMBER
 from bankd.core.ledger.state.read_back import NOTHING_READ, ReadBack
 from bankd.types import EXPIRIES_MAX, LogIndex, TimeNs
 
-# To begin with an earlier state, the rows since then are taken back in one step. So many take about 10 ms.
+# To begin with an earlier state, the rows since then are undone in one step. This many rows take about 10 ms.
 UNDONE_ROWS_MAX: Final = 50_000
 
 T = TypeVar("T")
@@ -76,7 +76,7 @@ class DryRuns:
         clock_ns = query.progress.setdefault("clock_ns", clock_ns)
         run: _Run | None = query.progress.get("run")
         if run is None or run.owner is not self:  # a snapshot may have replaced the ledger
-            # The steps get a copy of the query. In a circle of references, their memory would be freed much later.
+            # The steps get a copy of the query. Otherwise a reference cycle would delay freeing their memory.
             run = query.progress["run"] = _Run(self, self._steps(attrs.evolve(query), clock_ns))
         if run.result is None or run.result == supplied:
             self._index, self._time_ns = index, time_ns
@@ -106,7 +106,7 @@ class DryRuns:
         return DryRunDone(index, *(yield from steps))
 
     def _copy(self, query: DryRun, names: Names, clock_ns: int) -> Work[_Copy | None]:
-        """Return the copy, or None if a history file came in between."""
+        """Return the copy, or None if a new history file was written meanwhile."""
         state = self._state
         filed = state.transfers.filed
         read_back = NOTHING_READ if filed is None else (yield from _read_files(filed, names))
@@ -136,7 +136,7 @@ class DryRuns:
             numbers = [number for number in numbers if number < count]
             transfers.undo(gains, end)
             gains[OPENING_NUMBER] = sum(accounts.initial_balances(count))
-        # A run keeps its time for as long as it keeps its state.
+        # A run keeps the time of its first request, unless it had to move on to a newer state.
         kept_ns = query.carried.totals.time_ns if index == at_index else 0
         time_ns = kept_ns or max(clock_ns, self._time_ns)
         callers = {command.caller for command in query.commands if isinstance(command, SubmitTransactions)}
@@ -152,7 +152,7 @@ class DryRuns:
         )
 
     def _can_go_back(self, index: LogIndex, numbers: Sequence[int]) -> bool:
-        """Whether these accounts can be had as of this log index. Earlier settings, holds and usages are not kept."""
+        """Whether these accounts can be rebuilt as of this log index. Past settings, holds and usages are not kept."""
         accounts, transfers = self._state.accounts, self._state.transfers
         row, count = transfers.first_row_behind(index), accounts.first_opened_at(index + 1)
         existing = {number for number in numbers if number < count}

@@ -1,4 +1,4 @@
-"""Say how a hold stands, and list the open ones (K41).
+"""Read the state of a hold, and list the open holds (K41).
 
 One hold is read from its rows, so that an open one and an ended one are read in the same way. A list is read from the
 open holds alone, and needs no history file.

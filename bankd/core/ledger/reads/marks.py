@@ -4,8 +4,8 @@ A position alone is a log index, and every bank has those. So it comes with a `M
 
 - Which bank it is from: a hash of the id, log index and time of the bank's first account. The cluster's id would not
   do, because a restore changes it, and a cluster that is set up again with the same members gets the same one.
-- A time that no change before the position is younger than. Two clusters that were restored from backups of one bank
-  have the same first account, and may use the same log indexes. If this ledger has a younger change before the
+- A time that is at least that of the newest change before the position. Two clusters that were restored from backups of
+  one bank have the same first account, and may use the same log indexes. If this ledger has a newer change before the
   position, the reader has never seen that change, and would skip it.
 
 Both follow from the recorded state, so they are the same on every node. A position from before a restore still fits if
@@ -28,7 +28,7 @@ from bankd.types import LogIndex
 # Programs store marks, so these numbers and the hash never change.
 BANK_UNKNOWN: Final = 0
 BANK_MAX: Final = 26**6 - 1  # six letters
-TIME_MS_MAX: Final = 26**9 - 1  # nine letters, enough until the year 2142; no change is younger than this
+TIME_MS_MAX: Final = 26**9 - 1  # nine letters, enough until the year 2142; no change is newer than this
 NS_PER_MS: Final = 1_000_000
 
 
@@ -52,7 +52,7 @@ class Marks:
         return int.from_bytes(hashed.digest(), "little") % BANK_MAX + 1
 
     def fits(self, query: ListChanges | ListTransfers) -> bool:
-        """Whether the position in a query may be one of this ledger. One without a mark always may."""
+        """Whether the position in a query can belong to this ledger. A position without a mark always can."""
         if query.mark is None:
             return True
         own = mark_at(self.bank, self._newest_before_ns(query))

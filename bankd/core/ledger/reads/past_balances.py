@@ -1,16 +1,16 @@
 """Find what all accounts held at a past moment (K48), and list them as they were then.
 
-Mostly few rows were recorded since, and they are undone. Otherwise a *walk* takes a column of all balances from a row
-where they are known to the row of the moment. They are known before the bank's first row, and before the first row in
-memory, and the walk begins at the nearer one. So it reads at most half of the history, and for a recent month only the
-rows since. It goes in steps: some rows in memory, or one history file, which the driver reads (`BalancesWanted`). Other
-reads take their turns in between.
+Usually few rows were recorded since that moment, and they are simply undone. Otherwise a *walk* starts at a row where
+all balances are known, and replays or undoes rows until it reaches the moment. The balances are known before the bank's
+first row, and before the first row in memory, and the walk begins at the nearer one. So it reads at most half of the
+history, and for a recent month only the rows since. It goes in steps: some rows in memory, or one history file, which
+the driver reads (`BalancesWanted`). Other reads take their turns in between.
 
 The columns of the last moments are kept, so all pages of a list and its sums share one walk. A call that is repeated
-after a timeout goes on where the walk stands.
+after a timeout continues the same walk.
 
-Limits: MOMENTS_MAX columns, each with 8 bytes for an account. While so many walks are unfinished, the question for a
-further moment helps to finish one.
+Limits: MOMENTS_MAX columns, each with 8 bytes for an account. If that many walks are unfinished, a query for another
+moment first helps to finish one of them.
 """
 
 from array import array
@@ -83,7 +83,7 @@ class PastBalances:
         return self._past(walk.index, walk.row, walk.balances) if walk.is_done else self._advance(walk)
 
     def supply(self, read: BalancesRead) -> None:
-        """Take what the driver has read. It may be for a walk that has gone on since, or for one of an older ledger."""
+        """Take what the driver has read. It may be outdated, if the walk has moved on or the ledger was replaced."""
         for walk in self._walks:
             if walk.wanted is read.wanted:
                 walk.balances, walk.row, walk.goal, walk.wanted = read.balances, read.row, read.goal, None
@@ -103,7 +103,7 @@ class PastBalances:
         return found
 
     def all_balances(self, past: Past) -> Sequence[int]:
-        """Return what all accounts of then held, by number. The result is a copy."""
+        """Return a copy of the balances of all accounts that existed at that moment, by number."""
         balances = (self._accounts.balances if past.walked is None else past.walked)[: past.count]
         for number, gain in self._undone(past.row).items() if past.walked is None else ():
             if number < past.count:
@@ -136,7 +136,7 @@ class PastBalances:
         return LogIndex(min(last, moment.index or last))
 
     def _begin(self, moment: Moment, row: int) -> _Walk | None:
-        """Begin a walk, in place of the finished one that was not used for the longest time. None: all are busy."""
+        """Begin a walk, replacing the least recently used finished one. Return None if all walks are unfinished."""
         if len(self._walks) >= MOMENTS_MAX:
             unused = next((walk for walk in self._walks if walk.is_done), None)
             if unused is None:

@@ -21,7 +21,7 @@ from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.types import LogIndex
 
 STEP_ACCOUNTS: Final = 8_192  # 2 to 5 ms
-FINISHED_MAX: Final = 1_024  # sums that were not fetched yet; the call of an older one has probably given up
+FINISHED_MAX: Final = 1_024  # sums that were not fetched yet; the caller of an older one has probably given up
 
 
 class Summation:

@@ -12,7 +12,7 @@ Rows and accounts never change up to a log index, so a tally needs no copy of th
 further pages, and for a call that is repeated after a timeout.
 
 Limits: a tally takes 41 bytes for each account, or up to 73 with value dates and large amounts. So at most TALLIES_MAX
-are kept, and fewer in a large bank. While so many are unfinished, a further question helps to finish one.
+are kept, and fewer in a large bank. If that many are unfinished, a new query first helps to finish one of them.
 """
 
 from array import array
@@ -330,7 +330,7 @@ class Turnovers:
         return closings[place] if place < len(closings) and until.time_ns <= closings[place].time_ns else None
 
     def _tally_for(self, question: GetTurnover) -> Tally | None:
-        """Find the tally, or begin it in place of the finished one that was unused for longest. None: all are busy."""
+        """Find the tally, or begin one in place of the least recently used finished one. None: all are unfinished."""
         tally = next((tally for tally in self._tallies if tally.question == question), None)
         if tally is not None:
             self._tallies.remove(tally)

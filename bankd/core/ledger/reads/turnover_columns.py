@@ -18,7 +18,7 @@ from bankd.core.ledger.filed import Payments
 from bankd.core.ledger.queries import Boundary
 from bankd.types import Reason
 
-CARRY_AFTER: Final = 2**30  # so many lower halves fit into 63 bits, with room to spare
+CARRY_AFTER: Final = 2**30  # the sum of this many lower halves fits into 63 bits, with room to spare
 
 _LOW_BITS: Final = 32
 _LOW_MASK: Final = 2**_LOW_BITS - 1

@@ -63,7 +63,7 @@ class AccountIndex:
         return rows
 
     def _store_balances(self, number: int, stores_max: int) -> int:
-        """Store at most so many of the missing balances of an account. Return how many were missing."""
+        """Store at most the given number of an account's missing balances. Return how many were missing."""
         rows, first = self._rows(number), self._first.get(number, 0)
         wanted = (len(rows) - first) // BALANCE_EVERY + 1
         if wanted == 1:

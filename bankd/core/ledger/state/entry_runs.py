@@ -72,8 +72,9 @@ class EntryRuns:
         return self._first_rows[run] if run < len(self._first_rows) else None
 
     def forget(self, end: int) -> None:
-        """Forget the entries before the one that recorded row `end - 1`, if they are at least half of all:
-        the others must move.
+        """Forget the entries before the one that recorded row `end - 1`.
+
+        This happens only if they are at least half of all entries, because the others must be moved in memory.
         """
         forgotten = bisect_left(self._indexes, self.moment(end - 1)[0])
         if 2 * forgotten >= len(self._first_rows):

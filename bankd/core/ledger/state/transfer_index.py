@@ -161,7 +161,7 @@ class TransferIndex:
         return True
 
     def add_without_ids(self, rows: int) -> list[TxId]:
-        """Add so many rows that have no id. Return their column of ids."""
+        """Add this many rows that have no id. Return their column of ids."""
         ids = [_NO_ID] * rows
         self.ids += ids
         return ids

@@ -3,8 +3,8 @@
 An account's `Usages` are replaced and never changed, so undoing a leg and freezing the state only keep the old ones.
 Nothing happens when a period ends: a usage of a past period counts as 0, and the next payment replaces it.
 
-A hold may give back only what a usage has counted. That is so if the hold is no older than the usage, which
-`first_hold` says exactly, even if a limit was removed and set again within one log entry.
+A hold may give back only what a usage has counted. A usage has counted every hold that is no older than the usage
+itself. `first_hold` records that exactly, even if a limit was removed and set again within one log entry.
 """
 
 from collections.abc import Iterable
@@ -17,7 +17,7 @@ Usages = tuple[Usage, ...]
 
 
 def with_limits(old: Usages, limits: Iterable[Limit], time_ns: int, next_hold: int) -> Usages:
-    """Return the usages for new limits. One that has the calendar of an old one keeps what that has counted."""
+    """Return the usages for new limits. A limit keeps its counts if its direction, period and offset are unchanged."""
     kept = {_calendar(usage.limit): usage for usage in old}
     return tuple(
         [kept.get(_calendar(limit), _unused(limit, time_ns, next_hold))._replace(limit=limit) for limit in limits]
@@ -42,7 +42,7 @@ def allowance(usages: Usages, time_ns: int) -> int:
 
 
 def counted(usages: Usages, direction: str, amount: int, time_ns: int, next_hold: int) -> Usages | LimitUse | None:
-    """Return the usages after one more payment, or the first limit that it would pass, or None if that is 64 bits."""
+    """Return the usages after one more payment, or the first limit that it would exceed, or None on an overflow."""
     after = []
     for usage in usages:
         if usage.limit.direction != direction:
