@@ -3,8 +3,8 @@
 The ledger counts in integers of the minor unit, such as cents. `exponent` is the number of decimals of the currency: 2
 for EUR, 0 for JPY and 3 for KWD. Accounts, balances and transfers have it as their `exponent`.
 
-These functions are exact, whatever the context of `decimal` is. They refuse a float, which cannot hold 0.10 exactly,
-and no conversion rounds.
+These functions are exact, regardless of the `decimal` context. They refuse a float, which cannot hold 0.10 exactly, and
+no conversion rounds.
 """
 
 from collections.abc import Iterable, Mapping, Set
@@ -26,7 +26,8 @@ def to_minor(amount: Decimal | str | int, exponent: int = 2) -> int:
     """Return an amount in minor units: `to_minor("12.50")` is 1250, and `to_minor(12)` is 1200.
 
     A text is read as `bankctl` reads it, and may begin with a minus. So "12,50" and "1,250.00" work, and "1,250" is
-    refused because it has two meanings. To round, call `quantize` on a `Decimal` first.
+    refused because its comma could separate either decimals or thousands. To round, call `quantize` on a `Decimal`
+    first.
 
     Raises:
       TypeError: the amount is a float, or has another wrong type.
@@ -64,9 +65,9 @@ def to_text(minor: int, exponent: int = 2) -> str:
 def split(minor: int, shares: Iterable[int | Decimal]) -> list[int]:
     """Split minor units in proportion to `shares`, so that the parts add up: `split(100, [1, 1, 1])` is [34, 33, 33].
 
-    Each part is first rounded down. The units that are then left go to the parts with the largest remainders, and among
-    equal ones to the first. So each part is less than one unit from its exact value. A part may be 0, which is not a
-    valid amount for a leg. A negative amount has the parts of the positive one, with their signs changed.
+    Each part is first rounded down. The units that are then left go to the parts with the largest remainders, and
+    earlier parts win a tie. So each part is less than one unit from its exact value. A part may be 0, which is not a
+    valid amount for a leg. A negative amount is split like the positive amount, and each part is negated.
 
     Raises:
       TypeError: `minor` is not an int, or a share is neither an int nor a `Decimal`.

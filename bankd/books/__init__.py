@@ -41,7 +41,7 @@ Pending = Coroutine[Any, Any, T]
 
 
 class UnmappedWarning(UserWarning):
-    """Some accounts match no pattern of the chart. A report has them in its line "Unmapped"."""
+    """Warns that some accounts match no pattern of the chart. The report has them in its line "Unmapped"."""
 
 
 @overload
@@ -57,11 +57,13 @@ def balance_sheet(
 ) -> Report | Pending[Report]:
     """Return the assets, the liabilities and the equity at the end of a month such as "2026-11", or before `until`.
 
-    The earnings so far stand in "Equity:Earnings", so both sides are equal. A report has one `currency`: by default the
-    bank's default currency. With `compare=True` it also has the balances at the beginning of the period.
+    The line "Equity:Earnings" shows the earnings so far, so assets equal liabilities plus equity. A report has one
+    `currency`: by default the bank's default currency. With `compare=True` the report also shows the balances at the
+    beginning of the period.
 
     `since`, `until`, `timezone`, `by`, `at_index`, `read` and `timeout_s` work as in a client's `turnover`. So the
-    report goes by value date unless you pass `by="time"`. Accounts without a class cause an `UnmappedWarning`.
+    report assigns transfers to periods by their value date, unless you pass `by="time"`. Accounts without a class cause
+    an `UnmappedWarning`.
 
     Raises:
       ValueError: the period is missing or invalid, or the bank has no such currency.
@@ -82,8 +84,8 @@ def income_statement(
 ) -> Report | Pending[Report]:
     """Return the income and the expenses of a month such as "2026-11", or of the time from `since` to before `until`.
 
-    With `compare=True` it also has the period before, which has as many months or days. The other arguments and the
-    errors are those of `balance_sheet`.
+    With `compare=True` the report also shows the previous period of the same length in months or days. The other
+    arguments and the errors are those of `balance_sheet`.
     """
     return _finish(bank, _warning(read_income_statement(bank, chart, month, **options)))
 
@@ -97,8 +99,8 @@ def journal(
 ) -> str | Pending[str]:
     """Return the text of a beancount file for a month, or for the days from `since` to before `until`.
 
-    It has all currencies. It begins with the balances before the period, has one entry for each day and currency, and
-    ends with balance assertions. The other arguments and the errors are those of `balance_sheet`.
+    The journal covers all currencies. It begins with the balances before the period, has one entry for each day and
+    currency, and ends with balance assertions. The other arguments and the errors are those of `balance_sheet`.
     """
 
     async def read() -> str:

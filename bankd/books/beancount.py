@@ -1,7 +1,8 @@
 """Write the turnover of a chart's classes as a journal in the language of beancount.
 
-Beancount counts a debit as positive, so every sign is turned. The journal has one entry for each day and currency. Its
-balance assertions come from the ledger's own balances, and not from these entries, so `bean-check` tests the entries.
+Beancount counts a debit as positive, so every sign is reversed. The journal has one entry for each day and currency.
+Its balance assertions come from the ledger's own balances, and not from these entries, so `bean-check` tests the
+entries.
 """
 
 import re
@@ -17,7 +18,8 @@ from bankd.client import Turnover
 from bankd.text.units import format_money
 from bankd.types import Currency
 
-# Our codes have no hyphen, so these names are free. Beancount would read the last three codes as values.
+# Our currency codes have no hyphen, so these names cannot collide with one. The last three codes need other names
+# because they are literals in beancount.
 COMMODITIES: Final = {"": "NO-CODE", "TRUE": "TRUE-X", "FALSE": "FALSE-X", "NULL": "NULL-X"}
 
 
@@ -66,7 +68,10 @@ class Journal:
                 yield f"  {self._posting(name, amounts[name], currency)} {_commodity(currency)}"
 
     def _assertions(self, part: Turnover) -> Iterator[str]:
-        """An assertion is about the beginning of its day. Without `~ 0`, it would allow one minor unit too many."""
+        """Return the balance assertions. Beancount checks an assertion at the beginning of its day.
+
+        `~ 0` sets the tolerance to zero. By default, beancount would accept a difference of one minor unit.
+        """
         yield ""
         for currency in self._currencies:
             for name, balance in by_class(part, currency, lambda line: line.closing_balance).items():
@@ -80,7 +85,7 @@ class Journal:
 def account_names(classes: Iterable[str]) -> dict[str, str]:
     """Return a name that beancount accepts for each class, and for UNMAPPED. No two names are equal.
 
-    An assertion includes the accounts below its own. So a class that has classes below it gets an account `Other`.
+    An assertion includes the subaccounts of its account. So a class with subclasses books into a subaccount `Other`.
     """
     paths = {name: tuple(name.split(":")) for name in classes}
     parents = {path[:length] for path in paths.values() for length in range(1, len(path))}

@@ -1,7 +1,7 @@
-"""A chart of accounts, which says in which class of the books each account stands, and the file that holds it.
+"""The chart of accounts, which assigns each account to a class of the books, and its TOML file.
 
 A chart is not stored in the bank, and selects accounts only by their ids. Labels can change, and the reports of a
-closed period must not.
+closed period must not change.
 """
 
 import json
@@ -18,11 +18,11 @@ from bankd.text import textfile
 from bankd.types import ID_BYTES_MAX, OPENING_ACCOUNT
 
 ASSETS, LIABILITIES, EQUITY, INCOME, EXPENSES = SECTIONS = ("Assets", "Liabilities", "Equity", "Income", "Expenses")
-OPENING_CLASS: Final = "Equity:Opening"  # of `@opening`, unless the chart names that account
+OPENING_CLASS: Final = "Equity:Opening"  # the class of `@opening`, unless the chart names that account
 
-PATTERNS_MAX: Final = 4_000  # A node takes 5,000, but we add one.
+PATTERNS_MAX: Final = 4_000  # A node accepts 5,000 patterns, and `Chart.groups` may add one for `@opening`.
 CLASS_BYTES_MAX: Final = 256
-FILE_BYTES_MAX: Final = 2 << 20  # room for the most patterns, each in a class of its own
+FILE_BYTES_MAX: Final = 2 << 20  # room for PATTERNS_MAX patterns, each in a class of its own
 EXAMPLE: Final = '"Income:Fees" = ["fees"]'
 
 
@@ -32,7 +32,7 @@ class ChartInvalid(ValueError):
 
 class Mistake(NamedTuple):
     message: str
-    near: tuple[str, ...]  # the class, and perhaps a pattern, by which its line is found
+    near: tuple[str, ...]  # the class, and perhaps a pattern, to search for when the file's line number is needed
 
 
 class Chart:
@@ -40,10 +40,10 @@ class Chart:
 
     A class is a path such as "Liabilities:Customers". Its first word is Assets, Liabilities, Equity, Income or
     Expenses. A pattern is the id of an account, or a prefix that ends with `*`. If several patterns match an account,
-    its id wins, and otherwise the longest prefix.
+    an exact id wins over a prefix, and a longer prefix wins over a shorter one.
 
     Raises:
-      ChartInvalid: a class or a pattern is invalid, or a pattern stands in two classes.
+      ChartInvalid: a class or a pattern is invalid, or a pattern appears in two classes.
     """
 
     def __init__(self, classes: Mapping[str, list[str] | tuple[str, ...]]) -> None:
@@ -76,7 +76,7 @@ class Chart:
 
     @property
     def groups(self) -> Mapping[str, tuple[str, ...]]:
-        """The classes as `turnover` takes them, with one for `@opening`."""
+        """The classes in the form that `turnover` takes as `groups`. They include a class for `@opening`."""
         if any(OPENING_ACCOUNT in patterns for patterns in self.classes.values()):
             return self.classes
         return {**self.classes, OPENING_CLASS: (*self.classes.get(OPENING_CLASS, ()), OPENING_ACCOUNT)}

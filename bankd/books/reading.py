@@ -71,7 +71,8 @@ async def read_days(client: Client, chart: Chart, month: Month, **options: Unpac
     days = (span.last_day - span.first_day).days + 1
     bounds = [span.first_day + timedelta(days=number) for number in (*range(0, days, PARTS_MAX), days)]
     parts: list[Turnover] = []
-    # The last part comes first: an earlier one may be closed, and would then choose the older index of its closing.
+    # Read the last part first, because all parts use the log index of the first read. An earlier part may be a closed
+    # period, and reading it first would choose the older index at which it was closed.
     for since, until in reversed(list(pairwise(bounds))):
         part: PeriodOptions = {**options, "since": since, "until": until}
         if parts:
@@ -90,7 +91,7 @@ def _period(month: Month, options: PeriodOptions, report: str) -> Period:
 
 
 def period_before(period: Period) -> PeriodOptions:
-    """Return as many whole months as the period has, or else as much time on the clocks of its zone."""
+    """Return the previous period: the same number of whole months, or else the same length in local time."""
     if period.until_ns is None:
         raise ValueError("compare needs a period with an end: give a month, or since and until")
     since, until = local_time(period.since_ns, period.zone), local_time(period.until_ns, period.zone)

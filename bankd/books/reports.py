@@ -1,7 +1,7 @@
 """A balance sheet or an income statement: the turnover of a chart's classes, arranged as accountants expect it.
 
 In the ledger a balance is what an account received less what it paid, so assets and expenses are below 0. These reports
-turn the sign of both. This module reads nothing: it makes reports from a `Turnover`.
+reverse the sign of both. This module reads nothing: it makes reports from a `Turnover`.
 """
 
 from collections import Counter
@@ -28,14 +28,14 @@ Amounts = Mapping[str, int]  # by class, with the signs of the ledger
 
 @attrs.frozen
 class ReportLine:
-    """One line of a report as it is printed. Amounts are in minor units, and `previous` is that of the period before.
+    """One printed line of a report. Amounts are in minor units. `previous` is the amount in the previous period.
 
-    | `kind` | the line |
+    | `kind` | what the line shows |
     |---|---|
-    | "heading" | begins a class that has classes below it. It has no amounts |
-    | "class" | has the accounts of the class `name`. `turnover` lists them if it gets that name as its `group` |
-    | "computed" | has a figure without accounts of its own: the earnings, or what a tenant cannot see |
-    | "total" | ends a heading with its subtotal, or has the result of the report |
+    | "heading" | the title of a class that has subclasses, without amounts |
+    | "class" | the sum of the accounts in the class `name`. To list them, pass `name` as `group` to `turnover` |
+    | "computed" | a figure without accounts of its own: the earnings, or what a tenant cannot see |
+    | "total" | the subtotal of a heading, or the result of the report |
     """
 
     kind: Literal["heading", "class", "computed", "total"]
@@ -56,8 +56,9 @@ class ReportLine:
 class Report:
     """A balance sheet or an income statement in one currency. `lines` are in the order in which they are printed.
 
-    `headings` name the day or the period of each column: of `amount`, and with `compare` also of `previous`. `turnover`
-    has the figures that the report was made of, with their period, time zone and log index.
+    `headings` are the titles of the columns, each a day or a period. The first belongs to `amount`, and with `compare`
+    a second belongs to `previous`. `turnover` holds the figures behind the report, with their period, time zone and log
+    index.
     """
 
     title: str
@@ -105,7 +106,7 @@ def unmapped_warning(turnover: Turnover) -> str:
 
 
 def make_balance_sheet(chart: Chart, turnover: Turnover, currency: Currency, *, compare: bool) -> Report:
-    """With `compare`, the balances at the beginning of the period stand beside those at its end."""
+    """Return the balance sheet at the end of the period. `compare` adds a column for the beginning of the period."""
     columns = [_with_earnings(by_class(turnover, currency, lambda line: line.closing_balance))]
     if compare:
         columns.append(_with_earnings(by_class(turnover, currency, lambda line: line.opening_balance)))
@@ -117,7 +118,7 @@ def make_balance_sheet(chart: Chart, turnover: Turnover, currency: Currency, *, 
 
 
 def make_income_statement(chart: Chart, turnover: Turnover, before: Turnover | None, currency: Currency) -> Report:
-    """Unmapped accounts may be of any section, so their line stands apart from the net income."""
+    """Return the income statement. The net income excludes unmapped accounts, because their section is unknown."""
     periods = [turnover] if before is None else [turnover, before]
     tree = Tree(chart, [by_class(period, currency, lambda line: line.change) for period in periods])
     net_income = tree.result(NET_INCOME, NET_INCOME, (INCOME, EXPENSES))
@@ -162,7 +163,9 @@ def _sum_below(amounts: Amounts, name: str) -> int:
 
 
 class Tree:
-    """Arranges the classes as lines with subtotals. `columns` has the amounts of the period, and of the one before.
+    """Arranges the classes as lines with subtotals.
+
+    `columns` has the amounts of the period, and of the previous period.
 
     Each class of the chart gets a line, also with the amount 0, so that the reports of all periods look alike. The
     class of `@opening`, which we add, gets one only if it has an amount.

@@ -36,7 +36,7 @@ T = TypeVar("T")
 STEP_S: Final = 5.0  # the timeout of one request of a change; it covers finding the leader and the new node
 STATUS_S_MAX: Final = 2.0  # a running node answers for itself immediately
 CALL_S_MIN: Final = 0.001  # with less time left no request is sent, since a clock may not even move by this much
-LAST_CALL_S_MIN: Final = 0.1  # the timeout of the second of two calls, if the first has used up the time
+LAST_CALL_S_MIN: Final = 0.1  # the timeout of a second call, if the first call has used up the time
 
 Watch = Callable[[MembershipReport], object]
 Answers = list[tuple[str, NodeStatus | BankError]]
@@ -153,8 +153,8 @@ class ClusterOperations(Client, Protocol):
     async def upgrade(self, *, dry_run: bool = False, timeout_s: float | None = None) -> ClusterVersion:
         """Raise the cluster version to the newest one that all nodes support, and return it.
 
-        The nodes then use the formats of that version. Before the upgrade every node can go back to its former program,
-        and after it none can. Calling this again returns the version that the cluster has.
+        The nodes then use the formats of that version. Before the upgrade you can downgrade any node to its previous
+        release. After the upgrade you cannot. Calling this again returns the version that the cluster has.
 
         With `dry_run` nothing is changed. The result has the version that the cluster would get, and the present index.
 
@@ -184,9 +184,9 @@ class ClusterOperations(Client, Protocol):
     ) -> SnapshotTaken:
         """Make one node, of any role, take a snapshot, and return its description once it is durable.
 
-        The snapshot holds everything that was acknowledged before the call, which a linearizable read finds out. With
-        `at_least` it covers that log index instead, and needs no quorum. `at_least=0` takes what the node has applied,
-        which may lack the last acknowledged writes right after an election.
+        The snapshot holds every write that was acknowledged before the call. Finding that log index needs a quorum.
+        With `at_least`, the snapshot covers that log index instead, and needs no quorum. `at_least=0` takes what the
+        node has applied, which may lack the last acknowledged writes right after an election.
 
         If the node's last snapshot covers the index, that one is returned. A million transfers take seconds, so give
         this a large `timeout_s`. If the time runs out, the node continues: call again with the same `at_least`.
@@ -217,7 +217,7 @@ class ClusterOperations(Client, Protocol):
         connection or a restart of the node, and reads on.
 
         Raises:
-          SnapshotNotFound: the node no longer has this very file. Take another snapshot.
+          SnapshotNotFound: the node no longer has this file. Take another snapshot.
         """
         limit_s = self._options.limit_s(timeout_s)
         async with self._driver.pinned_to(endpoint, self._options.retry) as driver:

@@ -1,7 +1,7 @@
 """Make a dry run of transfers in this process, for nodes that are too old to make one.
 
-Their banks have neither currencies nor settings, so balances and recorded transfers are all that counts. The small
-ledger that decides is the one that a node would use.
+Their banks have neither currencies nor settings, so balances and recorded transfers are all that matters. The transfers
+are decided by the same partial ledger that a newer node uses for a dry run.
 """
 
 from collections import defaultdict

@@ -29,20 +29,21 @@ Request = TransferRequest | TransactionRequest | AccountRequest
 @json_result
 @attrs.frozen
 class DryRunResult:
-    """What some writes would answer.
+    """The results that the writes of a dry run would have.
 
     `results` has a `Transfer` for each `TransferRequest` and a `Transaction` for each `TransactionRequest`. For an
     `AccountRequest` it has the `Account`, or the error that `create_account` would raise. The index and the time of a
     result mean something only if it is `repeated` from the real ledger.
 
-    The run began with the state after the log index `index`. If `last_index` is greater, the bank changed too much
-    during a long run, and accounts that only later writes name are of a later state, up to that one.
+    The run began with the state after the log index `index`. `last_index` is usually the same. It is greater if the
+    bank changed so much during a long run that the node could not go back to `index`. Accounts that first appear late
+    in the run were then read from a newer state, at most that of `last_index`.
     """
 
     results: tuple[Transfer | Transaction | Account | BankError, ...]
     index: int
     last_index: int
-    denied: bool = False  # this caller may not send all of the writes; the results are those for a caller that may
+    denied: bool = False  # the caller lacks the rights for some writes; the results ignore that
 
     def __bool__(self) -> bool:
         """Return True, with a RuntimeWarning if one of the writes would fail."""
@@ -62,11 +63,11 @@ class DryRunOperations(Client, Protocol):
         at_index: IntLike | None = None,
         timeout_s: float | None = None,
     ) -> DryRunResult:
-        """Return what these writes would answer, one after the other. Nothing is recorded, and no id is used up.
+        """Return the results that these writes would have, in order. Nothing is recorded, and no id is used up.
 
-        A node decides them by the ledger's own rules, on a copy of what they name. Each write sees what those before it
-        have changed, however many there are. All are decided at the moment when the run begins, so no hold expires and
-        no velocity limit starts again between them. Every caller that may read can make a dry run.
+        A node applies the ledger's own rules to a copy of the accounts and holds that the writes name. Each write sees
+        the changes of all earlier writes. All writes are decided at the moment when the run begins, so no hold expires
+        and no velocity limit resets between them. Every caller that may read can make a dry run.
 
         `read` says how fresh the state must be. With `at_index`, the run begins with the state right after that log
         index, if the node can still go back to it. `timeout_s` is for the whole run. Without it, each request of 1,000

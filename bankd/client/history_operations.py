@@ -25,7 +25,7 @@ class Conditions(TypedDict, total=False):
     A time is a datetime with a time zone, nanoseconds since 1970 UTC, or a date, which means its start in UTC.
     """
 
-    prefix: str  # of the accounts whose ids begin with this
+    prefix: str  # only transfers of accounts whose ids begin with this
     since: TimeLike | None  # recorded at this time or later
     until: TimeLike | None  # recorded before this time
     until_index: int  # recorded up to this log index
@@ -33,9 +33,9 @@ class Conditions(TypedDict, total=False):
     text: str  # a part of the memo or of the reference, in upper or lower case
     reference: TextLike  # exactly this reference
     caller: str  # sent by the caller of this name
-    labels: Mapping[str, str] | None  # whose transaction has all of these labels
-    amount_min: IntLike | None  # of at least so many minor units
-    amount_max: IntLike | None  # of at most so many
+    labels: Mapping[str, str] | None  # only transfers whose transaction has all of these labels
+    amount_min: IntLike | None  # at least this many minor units
+    amount_max: IntLike | None  # at most this many minor units
     value_date_min: date | str | None  # with a value date on this day or later
     value_date_max: date | str | None  # with a value date on this day or earlier
     kinds: Collection[LegKind | str]  # only rows of one of these kinds; if empty, transfers and captures
@@ -64,18 +64,20 @@ class HistoryOperations(Client, Protocol):
         The conditions are keyword arguments. A time is a datetime with a time zone, nanoseconds since 1970 UTC, or a
         date, which means the start of that day in UTC.
 
-        - `prefix` selects the transfers of all accounts whose ids begin with it, each once. They have no `balance`,
-          unless `account` is given too: then it selects those transfers of `account` in which either side has it.
+        - `prefix` selects the transfers of all accounts whose ids begin with it, each transfer once and without a
+          `balance`. Together with `account`, it selects the transfers of that account whose source or target has the
+          prefix.
         - `since` selects transfers recorded at this time or later, and `until` those recorded before this time.
         - `until_index` selects transfers recorded up to this log index.
-        - `statuses` selects transfers with one of these statuses.
+        - `statuses` selects transfers with one of these statuses. `[TransferStatus.COMMITTED_OK]`, from `bankd.types`,
+          leaves out the refused ones.
         - `text` selects transfers whose memo or reference contains this text, in upper or lower case.
         - `reference` selects transfers with exactly this reference. Nodes have an index for it.
-        - `caller` selects transfers that the caller of this name sent. Add `kinds` to see its other rows.
+        - `caller` selects transfers that the caller of this name sent. Add `kinds` to see the caller's other rows.
         - `labels` selects transfers whose transaction has all of these labels.
-        - `amount_min` and `amount_max` select transfers whose `amount` is at least and at most so many minor units,
-          in any currency.
-        - `value_date_min` and `value_date_max` select transfers with a value date from and up to these days.
+        - `amount_min` and `amount_max` select transfers whose `amount` is in this range of minor units, in any
+          currency.
+        - `value_date_min` and `value_date_max` select transfers with a value date in this range, including both days.
         - `kinds` selects rows of these kinds, in place of transfers and captures. `list(LegKind)` selects all rows.
         - `newest_first` reverses the order. By default the oldest transfer comes first.
         - `read` and `at_least` work as in `get_balance`. Without them the first page is linearizable, whatever the

@@ -42,14 +42,14 @@ class HoldOperations(Client, Protocol):
         """Reserve `amount` minor units of the account `source` for `target`, and return the hold. Its id is `tx_id`.
 
         No balance changes, but the source cannot spend this money until the hold is captured, released or has expired.
-        `currency`, `expires_in`, `up_to` and `force` work as in `legs.hold`, and the others as in `submit`. With
-        `up_to`, the hold's `amount` says how much was reserved. If that is 0, its state is "empty".
+        `currency`, `expires_in`, `up_to` and `force` work as in `legs.hold`, and the other arguments as in `submit`.
+        With `up_to`, the hold's `amount` says how much was reserved. If that is 0, its state is "empty".
 
         A repeated call returns the hold as it was placed, with `repeated` set, even if it has ended since. `get_hold`
         returns it as it is now.
 
         Raises:
-          InsufficientFunds: the source has too little available. The id is used up, as with the next three.
+          InsufficientFunds: the source has too little available. This error and the next three use up the id.
           VelocityExceeded: a velocity limit of one of the accounts does not allow it.
           TooManyHolds: the bank, or this caller, has too many open holds.
           TransferRefused: another rule of `transfer` refused it.
@@ -83,18 +83,19 @@ class HoldOperations(Client, Protocol):
         labels: Mapping[str, TextLike] | None = None,
         timeout_s: float | None = None,
     ) -> Transfer:
-        """Move `amount` minor units of a hold to its target, or without one all that is held, and return the capture.
+        """Move `amount` minor units of a hold to its target, by default all that is held, and return the capture.
 
-        `hold` is a `Hold`, or its id, which costs a read. What is left is released, unless `final` is false. `force`
-        skips a freeze. The other arguments work as in `submit`.
+        `hold` is a `Hold` or its id. An id costs an extra read. The rest of the hold is released, unless `final` is
+        false. `force` skips a freeze. The other arguments work as in `submit`.
 
         The capture has an id of its own, `tx_id`. A repeated call gets the first answer, even after the hold has ended.
         `reverse` pays a capture back.
 
         Raises:
-          HoldNotOpen: the hold has ended or is due, or it never opened. The id is used up, as with the next three.
-          HoldExceeded: it has less than `amount` left.
-          TooManyHoldParts: it would stay open, and has 100 captures and releases already.
+          HoldNotOpen: the hold has ended or is past its expiry, or it never opened. This error and the next three use
+            up the id.
+          HoldExceeded: the hold has less than `amount` left.
+          TooManyHoldParts: the hold would stay open, but has had 100 captures and releases already.
           AccountFrozen: the source allows no debits, or the target no credits.
           HoldNotFound: no hold has this id. Nothing was sent.
           IdConflict: `tx_id` is recorded with other fields. That first outcome stands.
@@ -121,7 +122,7 @@ class HoldOperations(Client, Protocol):
         labels: Mapping[str, TextLike] | None = None,
         timeout_s: float | None = None,
     ) -> Transfer:
-        """Give `amount` minor units of a hold back to its source, or without one all that is held.
+        """Give `amount` minor units of a hold back to its source, by default all that is held.
 
         The hold ends if nothing is left. The result is a row of the kind "release", whose `released` says how much it
         was. The arguments and errors are those of `capture`, but a freeze does not stop a release.
@@ -161,10 +162,11 @@ class HoldOperations(Client, Protocol):
         at_least: IntLike | None = None,
         timeout_s: float | None = None,
     ) -> HoldsPage:
-        """Return a page of at most `limit` holds (1 to 1,000) that have not ended, from or to one account or of all.
+        """Return a page of at most `limit` holds (1 to 1,000) that have not ended.
 
-        Their ids follow `after`, in byte order. For the next page, pass this page's `next_after`, as `iter_holds` does
-        for you. `read` and `at_least` work as in `get_balance`.
+        With `account`, the page has only holds from or to that account. Their ids follow `after`, in byte order. For
+        the next page, pass this page's `next_after`, as `iter_holds` does for you. `read` and `at_least` work as in
+        `get_balance`.
 
         Raises:
           AccountNotFound: the account does not exist.
@@ -174,10 +176,11 @@ class HoldOperations(Client, Protocol):
     async def iter_holds(
         self, account: TextLike | None = None, *, read: ReadMode | None = None, timeout_s: float | None = None
     ) -> AsyncIterator[Hold]:
-        """Yield all holds that have not ended, from or to one account or of all, in byte order of their ids.
+        """Yield all holds that have not ended, in byte order of their ids.
 
-        Each page is of its own moment, and has `timeout_s` seconds. A hold that stays open meanwhile comes exactly
-        once. The errors are those of `list_holds`.
+        With `account`, it yields only holds from or to that account. Each page is read at its own moment, and has
+        `timeout_s` seconds. A hold that stays open the whole time is yielded exactly once. The errors are those of
+        `list_holds`.
         """
         after = ""
         while True:
@@ -192,6 +195,6 @@ class HoldOperations(Client, Protocol):
 
 
 async def _look_up(client: Client, hold_id: TextLike, timeout_s: float | None) -> tuple[Hold, float]:
-    """Return a hold, and the seconds that are left. Its state is for the ledger to judge, since this may be a retry."""
+    """Return a hold, and the seconds that are left. The hold may have ended, since this call may be a retry."""
     left_s = countdown(client, timeout_s)
     return await run(client, calls.get_hold(hold_id, LINEARIZABLE), left_s()), left_s()

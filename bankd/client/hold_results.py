@@ -16,12 +16,16 @@ from bankd.values.json_result import Json, json_result
 class Hold:
     """Money of the account `source` that is or was reserved for `target`, as of the log index `index`.
 
-    `amount` is what it reserved. That is the sum of what is still `held`, and of what was `captured`, `released` or has
-    `expired` since. Its `state` is "open", "due" (past its expiry, and still counted as held), "captured", "released"
-    or "expired" (by the row that ended it), or "refused" or "empty" (it never opened).
+    `amount` is what the hold reserved. It equals the sum of `held`, `captured`, `released` and `expired`. `state` is
+    one of these:
 
-    Only `get_hold` fills `rows`: with the hold's own row, and then the captures, releases and the expiry that took
-    effect.
+    - "open": the hold can be captured or released.
+    - "due": the hold is past its expiry, but its money still counts as held.
+    - "captured", "released" or "expired": the hold has ended, and this is what ended it.
+    - "refused" or "empty": the hold never opened.
+
+    Only `get_hold` fills `rows`. The hold's own row comes first, followed by the captures, releases and the expiry that
+    took effect.
     """
 
     id: str
@@ -50,7 +54,7 @@ class Hold:
 
     @property
     def expires_at(self) -> datetime | None:
-        """When it is due, in UTC. It is None if it never expires."""
+        """When the hold expires, in UTC, or None if it never does."""
         return None if self.expires_ns is None else to_datetime(self.expires_ns)
 
     def to_dict(self) -> Json:

@@ -83,7 +83,7 @@ def _load_credentials(options: "ClientOptions") -> "Credentials | None":
         return Credentials(CertificateFiles(*[str(path or "") for path in (ca, certificate, key)]))
     except CertificateUnusable as error:
         why = without_tokens(str(error))
-    raise ValueError(why)  # Within the handler, the first error would stay attached to it.
+    raise ValueError(why)  # Raised inside the `except` block, it would keep the first error as its context.
 
 
 def _wall_clock(options: "ClientOptions") -> Callable[[], int]:

@@ -23,8 +23,9 @@ class RetryPolicy:
     Each wait is random, between zero and a ceiling that doubles with every try. `RetryPolicy(tries_max=1)` never sends
     a call twice.
 
-    A call that never left the client, because its connection had ended, does not count as a try. Nor does a request
-    that a transfer shared with others, if the node refused it for a cause that may be theirs.
+    A call that never left the client, because its connection had ended, does not count as a try. Several transfers may
+    share one request. If the node refuses that request, perhaps because of only one of them, this does not count as a
+    try either.
 
     Attributes:
       delay_s_first: the ceiling before the first retry, in seconds.

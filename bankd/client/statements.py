@@ -38,7 +38,7 @@ def local_time(time_ns: int, zone: tzinfo) -> datetime:
 
 
 def local_rfc3339(time_ns: int, zone: tzinfo, digits: int = 9) -> str:
-    """Format a time as RFC 3339 with the offset of the zone, and with so many decimals of the second."""
+    """Format a time as RFC 3339 with the offset of the zone, and with the given number of decimals for the seconds."""
     text, decimals = local_time(time_ns, zone).isoformat(timespec="seconds"), f"{time_ns % 10**9:09}"[:digits]
     return f"{text[:19]}.{decimals}{'Z' if is_utc(zone) else text[19:]}"
 
@@ -48,8 +48,9 @@ def local_rfc3339(time_ns: int, zone: tzinfo, digits: int = 9) -> str:
 class StatementLine:
     """One change of an account's balance. An `amount` below 0 was paid to `other_account`.
 
-    `entry` is "transfer", "capture", "reversal" or "account opened". The last has the opening balance as its amount,
-    and no `transfer`. `day` is the day on which the line counts, and `balance` is the balance after it.
+    `entry` is "transfer", "capture", "reversal" or "account opened". A line for "account opened" has the opening
+    balance as its amount, and no `transfer`. `day` is the day on which the line counts, and `balance` is the balance
+    after it.
     """
 
     entry: str
@@ -85,10 +86,11 @@ class StatementLine:
 @json_result
 @attrs.frozen
 class Statement:
-    """All that changed the balance of an account from `since` to right before `until`, as of the log index `index`.
+    """Every change to an account's balance from `since` to right before `until`, as of the log index `index`.
 
     `opening_balance` and the amounts of the `lines` add up to `closing_balance`. `provisional` says that the period was
-    not over by this machine's clock, so more lines may follow. If the period is closed, `index` is that of its closing.
+    not over by this machine's clock, so more lines may follow. If the period is closed, `index` is the log index at
+    which it was closed.
     """
 
     account: str
@@ -150,8 +152,8 @@ class StatementOperations(Client, Protocol):
     ) -> Statement:
         """Return the opening balance of an account in a period, all that changed it, and the closing balance.
 
-        A statement is of one moment, however many pages of the history it takes. All its lines are kept in memory, so
-        `iter_transfers` is better for millions of them.
+        A statement shows the bank at one log index, even if it takes many pages of the history. All its lines are kept
+        in memory, so `iter_transfers` is better for millions of them.
 
         Args:
           month: the period, as a text such as "2026-11", or as any date in that month.
@@ -161,8 +163,9 @@ class StatementOperations(Client, Protocol):
             of the statement are in this zone.
           by: with "time", a transfer counts when it was recorded. With "value-date", it counts on its value date if it
             has one, and the period must consist of whole days.
-          at_index: by value date, leave out what was recorded after this log index. A later transfer may be dated back
-            into any period that is not closed, so pass the `index` of a statement to make the same one again.
+          at_index: with `by="value-date"`, leave out what was recorded after this log index. A later transfer may be
+            dated back into any period that is not closed, so pass the `index` of a statement to make the same one
+            again.
           read: by default the statement is linearizable, whatever the client's read mode is.
           timeout_s: the time limit for each page of 1,000 transfers, as in `list_transfers`.
           lines_max: give up after reading more transfers than this, so that memory stays bounded.
@@ -282,8 +285,8 @@ class StatementReader:
         """Return the whole statement as of a log index, by default that of the period's closing, or the latest.
 
         A transfer without a value date counts when it was recorded. The statement begins with the balance that was
-        recorded before the period. So of the transfers that were recorded outside the period, it reads only those whose
-        value date differs from that.
+        recorded before the period. Transfers recorded outside the period are read only if their value date moves them
+        across the period's start or end.
         """
         account, period = self._account, self._period
         index = at_index or min(await self._find_closing() or account.index, account.index)

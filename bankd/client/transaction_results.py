@@ -62,7 +62,7 @@ class Transaction:
     time_ns: int
     legs: tuple[Transfer, ...]
     error: BankError | None = attrs.field(default=None, eq=beyond_status)
-    leg: int = 0  # the one that has the cause, from 1 on; 0: none, or the transaction as a whole
+    leg: int = 0  # the number of the leg that was refused, counted from 1; 0 if no single leg was
     memo: str = ""
     reference: str = ""
     value_date: date | None = None
@@ -77,7 +77,10 @@ class Transaction:
 
     @property
     def ok(self) -> bool:
-        """Whether it is known to have taken effect. If not, `error` says why. After `OutcomeUnknown` it may have."""
+        """Whether the transaction is known to have taken effect.
+
+        If not, `error` says why. If `error` is an `OutcomeUnknown`, the transaction may still have taken effect.
+        """
         return self.status is TransferStatus.COMMITTED_OK
 
     @property
@@ -129,9 +132,10 @@ def transaction_id(row: Transfer) -> str:
 @json_result
 @attrs.frozen
 class BalanceSum:
-    """The sum of the balances of so many `accounts` of one currency, in minor units. It may pass 64 bits.
+    """The sum of the balances in one currency, in minor units. It may exceed 64 bits.
 
-    At a past moment and in a trial balance, `held` and `incoming` are None, and `positive` is known.
+    `accounts` is the number of accounts that were added up. In a trial balance or a sum for a past moment, `held` and
+    `incoming` are None, and `positive` is set.
     """
 
     currency: Currency
@@ -154,7 +158,7 @@ class BalanceSum:
 class Sums:
     """A sum for each currency that one of the accounts has, as of the log index `index`.
 
-    `provisional` says that `at` has not come by the node's clock. The sums are then the present ones.
+    `provisional` says that `at` is in the future by the node's clock. The result then has the current sums.
     """
 
     sums: tuple[BalanceSum, ...]
@@ -172,7 +176,7 @@ class Sums:
 class TrialBalance:
     """The balances of accounts as of the log index `index`, and what they add up to in each currency.
 
-    `provisional` says that `at` has not come by the node's clock. The balances are then the present ones.
+    `provisional` says that `at` is in the future by the node's clock. The result then has the current balances.
     """
 
     accounts: tuple[Account, ...]  # in byte order of their ids
@@ -223,7 +227,7 @@ class RunningSums:
 @json_result
 @attrs.frozen
 class ClosedPeriod:
-    """All days up to `last_day` are closed since the log entry with this `index` and time."""
+    """A closed period: the log entry with this `index` and time closed all days up to `last_day`."""
 
     last_day: date
     index: int

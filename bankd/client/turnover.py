@@ -22,10 +22,10 @@ from bankd.wire.turnover import PARTS_MAX
 @json_result
 @attrs.frozen
 class TurnoverLine:
-    """The figures of one account in a period, or the sums of so many `accounts` of one currency.
+    """The figures of one account in a period, or their sums over a number of `accounts` in one currency.
 
     `debits` is what was paid and `credits` what was received, in minor units, and `count` says how many payments these
-    were. `opening_balance` less `debits` plus `credits` is `closing_balance`. All may pass 64 bits.
+    were. `opening_balance` less `debits` plus `credits` is `closing_balance`. Each figure may exceed 64 bits.
 
     `days` is filled only for groups, with `daily`. It has the credits less the debits of each day on which they differ.
     """
@@ -78,10 +78,11 @@ class Turnover:
       groups: a line for each group and each currency in which it has an account, in the order of the groups.
       unmatched: with `groups`, a line for each currency that has accounts which match no pattern.
       unmatched_accounts: the first 10 of those accounts.
-      totals: a line for each currency, of all accounts that `prefix` selects, also of those that are not listed.
+      totals: a line for each currency, summed over all accounts that `prefix` selects, including those that are not
+        listed.
       provisional: the period was not over by the node's clock, so more may follow.
       closed: the period is closed, so these figures never change.
-      next_after: with `limit`, the `after` of the next accounts. It is empty if all were listed.
+      next_after: pass this as `after` to list the accounts that `limit` cut off. It is empty if all were listed.
     """
 
     accounts: tuple[TurnoverLine, ...]
@@ -164,17 +165,17 @@ class TurnoverOperations(Client, Protocol):
             days. With "time", it counts when it was recorded.
           prefix: only the accounts whose ids begin with it.
           groups: names, each with its patterns, such as `{"Customers": ["wallet:*"], "Fees": ["fees"]}`. The node then
-            adds up the accounts of each group. A pattern is an id, or a prefix followed by `*`. An id wins, and
-            otherwise the longest prefix. There may be 5,000 patterns.
+            adds up the accounts of each group. A pattern is an id, or a prefix followed by `*`. If several patterns
+            match an account, an exact id wins, and otherwise the longest prefix. There may be at most 5,000 patterns.
           group: with `groups`, list the accounts of this group instead, or with "" those that match no pattern.
-          daily: with `groups`, also return the change of each day. The period may have 366 days.
+          daily: with `groups`, also return the change of each day. The period may have at most 366 days.
           after: list only the accounts whose ids follow this one.
-          limit: list at most so many accounts. To go on, pass the result's `next_after` as `after`, and its `index` as
-            `at_index`.
+          limit: list at most this many accounts. To continue, pass the result's `next_after` as `after`, and its
+            `index` as `at_index`.
           at_index: leave out what was recorded after this log index. The default is the index of the period's closing,
             or else the latest one.
           read: by default the read is linearizable, whatever the client's read mode is.
-          timeout_s: the time limit for each page of 1,000 lines. For the first one the node reads the whole period.
+          timeout_s: the time limit for each page of 1,000 lines. For the first page the node reads the whole period.
 
         Raises:
           ValueError: the period is missing or invalid, or there is no such time zone.
@@ -255,7 +256,7 @@ def _groups(groups: Mapping[str, Iterable[str]]) -> tuple[AccountGroup, ...]:
 
 
 def _days(period: Period, query: GetTurnover) -> list[date]:
-    """Return the days that have a part in the period."""
+    """Return the days that overlap the period."""
     if not query.lists_groups or query.since is None or query.until is None:
         raise ValueError("daily needs groups, no group, and a period with a beginning and an end")
     count = (date.fromisoformat(query.until.date) - period.first_day).days

@@ -3,9 +3,9 @@
     with open_bank("my-bank") as bank:
         bank.create_account("ann")
 
-The bank is an ordinary client, and behind it an ordinary node, which runs in a thread (run.py). A pair of sockets
-connects the two. So the calls, the errors, the files and the syncs are those of a cluster with one node. If several
-processes share the folder, one of them runs the node for all (shared.py).
+`open_bank` returns an ordinary client, and starts an ordinary node in a thread (run.py). A pair of sockets connects the
+two. So the calls, the errors, the files and the syncs are those of a cluster with one node. If several processes share
+the folder, one of them runs the node for all (shared.py).
 """
 
 import os
@@ -77,12 +77,16 @@ def open_bank(
 
     Args:
       where: a folder, which is made if it is missing; or ":memory:" for a bank that keeps nothing; or the URL of a
-        server or a cluster, such as "bank://h1:7401,h2:7401/main".
-      listen: an address such as "127.0.0.1:7401", at which other processes can use the bank while it is open.
+        server or a cluster, such as "bank://h1:7401,h2:7401/main". A folder with other files is refused.
+      listen: an address such as "127.0.0.1:7401", at which other processes can use the bank while it is open. The
+        port has neither TLS nor tokens. So an address beyond loopback needs the setting
+        `listen.allow_remote_plaintext`, and 0.0.0.0 also needs `listen.advertise`. Without `listen` no port is open,
+        although the bank's status shows an address.
       settings: values for the keys `storage.*` and `limits.*` of a node's configuration, and for `listen.advertise`
         and `listen.allow_remote_plaintext`. An example is `{"storage.min_free": "100MiB"}`.
       shared: whether other processes may have the folder open, too. One of them runs the bank, with its own `listen`
-        and `settings`, and another takes over when it ends. A URL is always shared.
+        and `settings`, and another takes over when it ends. A URL is always shared. If the folder is deleted or
+        replaced, calls raise `Unavailable` until you open it again.
       options: the arguments of `SyncBankClient`, such as `timeout_s`. `cluster` also gives a new bank its name.
 
     Raises:
@@ -104,11 +108,12 @@ def open_bank_async(
     shared: bool = False,
     **options: Unpack[AsyncOptions],
 ) -> "BankClient":
-    """Return an async client of a bank, for trio and asyncio. `async with` opens the bank, and so does `open`.
+    """Return an async client of a bank, for trio and asyncio.
 
-    The arguments and errors are those of `open_bank`. The disk never blocks the event loop once this has returned.
+    Open the client with `async with`, or call its `open` method. The arguments and errors are those of `open_bank`.
+    After this function returns, disk I/O never blocks the event loop.
     """
-    from bankd.client.aio import BankClient  # A blocking program loads neither anyio nor asyncio.
+    from bankd.client.aio import BankClient  # Imported here, so a blocking program loads no anyio or asyncio.
     from bankd.embedded.aio import EmbeddedBank
 
     if is_url(where, listen, settings):
@@ -129,7 +134,7 @@ def make_node(
     `clock_ns` is the bank's clock, in nanoseconds since 1970 UTC. The other arguments are those of `open_bank`.
     """
     folder = _folder_of(where)
-    from bankd.embedded.node import EmbeddedNode  # This takes ten times as long as the client, so a URL does without.
+    from bankd.embedded.node import EmbeddedNode  # A URL needs no node, whose import takes ten times as long.
 
     return EmbeddedNode(folder, listen=listen, settings=settings or {}, cluster=cluster, clock_ns=clock_ns)
 
@@ -152,7 +157,10 @@ def make_shared_node(
 
 
 def _folder_of(where: FilePath) -> Path | None:
-    """Return None for ":memory:". Raises CannotEmbed if this process can run no node, and ValueError for a bad name."""
+    """Return the folder that `where` names, or None for ":memory:".
+
+    Raises CannotEmbed if this process cannot run a node, and ValueError for an invalid name.
+    """
     if sys.platform == "win32":
         raise CannotEmbed("an embedded bank needs Linux or macOS (on Windows use WSL, or the URL of a server)")
     if not (hasattr(select, "epoll") or hasattr(select, "kqueue")):  # trio needs one, and monkey patching removes both.

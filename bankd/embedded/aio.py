@@ -1,4 +1,4 @@
-"""The async client of an embedded node, which opens and closes the node with itself.
+"""The async client of an embedded node, whose `open` and `aclose` also start and stop the node.
 
 The node has its own thread even if the program runs on trio. So a sync of its log never blocks the program's tasks, and
 a task that blocks does not hold up the node's other clients.

@@ -39,11 +39,11 @@ from bankd.storage.files.disk import Disk, OsDisk, OsFile
 from bankd.storage.files.lock import OsLock
 from bankd.text.shell import shell_command
 
-BUFFER_BYTES: Final = 256 * 1024  # of each socket of a pair; with less, a batch takes many turns of the two threads
+BUFFER_BYTES: Final = 256 * 1024  # for each socket of a pair; with less, a batch needs many thread switches
 
 
 class RealClock(trio.abc.Clock):
-    """The clock of the node's event loop. freezegun would stop the one that trio brings."""
+    """The clock of the node's event loop. It replaces trio's default clock, which freezegun would stop."""
 
     def start_clock(self) -> None:
         pass
@@ -87,7 +87,7 @@ class PairListener(trio.abc.Listener[Transport]):
         return TcpTransport(trio.SocketStream(trio.socket.from_stdlib_socket(self._waiting.popleft())))
 
     async def aclose(self) -> None:
-        """Connections that arrive from now on wait for the next start, or for `close_waiting`."""
+        """Stop accepting. New connections wait for the node's next start, or for `close_waiting`."""
 
     def close_waiting(self) -> None:
         while self._waiting:
@@ -95,7 +95,7 @@ class PairListener(trio.abc.Listener[Transport]):
 
 
 class FolderDisk(OsDisk):
-    """The real disk, whose lock and files no forked child keeps. Its refusal says how to share a bank."""
+    """The real disk. A forked child closes its lock and files, and the error for a locked folder suggests sharing."""
 
     def take_lock(self, directory: Path) -> OsLock:
         serve = shell_command("bankd serve", directory)
@@ -124,7 +124,8 @@ def guest_environment(
         read_disk=_read_bank_of_one_node,
         read_supplies=partial(_read_supplies, disk),
         wall_ns=clock_ns,
-        # The limit says how many clients the node admits. Without a port or a socket they are the program's own.
+        # The limit of open files decides how many clients the node admits. Without a port or a shared folder, all
+        # clients belong to this program, so the real limit is ignored.
         open_files_max=_open_files_max if listens or is_shared else lambda: FILES_WANTED,
         owns_process=False,
         service_manager=ServiceManager(),
@@ -145,7 +146,7 @@ async def _dial_nothing(address: str) -> Never:
 
 
 async def _read_bank_of_one_node(open_disk: Callable[[], Opened], _shutdown: trio.Event) -> Opened:
-    """Read the disk in the node's own thread. A thread that was abandoned would keep the folder locked.
+    """Read the disk in the node's own thread, because an abandoned worker thread would keep the folder locked.
 
     Raises:
       CannotEmbed: the node is not the only member of its cluster.

@@ -27,7 +27,7 @@ log = logging.getLogger("bankd.embedded")
 
 ADDRESS_BYTES_MAX: Final = 103  # `sun_path` has 104 bytes on macOS and 108 on Linux, with the closing zero
 DESCRIPTORS: Final = "/proc/self/fd"
-CHECK_S: Final = 1.0  # between two looks at a socket that no client connects to
+CHECK_S: Final = 1.0  # how often an idle listener checks that its socket still exists
 
 
 def dial(folder: Path) -> socket | None:
@@ -58,7 +58,7 @@ class FolderListener(trio.abc.Listener[Transport]):
     def __init__(self, folder: Path, ready: trio.Event, on_wake: Callable[[], None] = lambda: None) -> None:
         self._folder, self._ready, self._on_wake = folder, ready, on_wake
         self._socket: socket | None = None
-        self._file: os.stat_result | None = None  # that `_socket` is bound to
+        self._file: os.stat_result | None = None  # the file that `_socket` is bound to
         self._directory: os.stat_result | None = None
 
     def listen(self) -> None:
@@ -114,14 +114,17 @@ class FolderListener(trio.abc.Listener[Transport]):
             undo.pop_all()
 
     def _accept_now(self) -> socket | None:
-        """A child that kept the host's end open would hide the host's death from the client."""
+        """Accept a connection, and close it in forked children.
+
+        Otherwise the client would not notice the host's death.
+        """
         with forks.guard, suppress(BlockingIOError, ConnectionAbortedError):
             if self._socket is not None:
                 return forks.close_in_children(self._socket.accept()[0])
         return None
 
     def _replace_if_deleted(self) -> None:
-        """Without its socket, a host would keep the lock and could not be reached."""
+        """Create the socket again if it was deleted. Otherwise the host would keep the lock, but be unreachable."""
         with suppress(OSError):
             is_ours = _is_at(self._folder, self._directory) and (self._folder / META).exists()
             if is_ours and not (self._folder / SOCKET).exists():

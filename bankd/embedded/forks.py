@@ -1,8 +1,8 @@
 """Keep a forked child from holding what belongs to the nodes of its parent.
 
-A child has no thread but the one that forked, and copies of all descriptors. With these it would keep a folder locked
-and a port taken after its parent has died, and keep connections open that a node has closed, and the room of deleted
-files in use. So it closes them first.
+A forked child inherits all file descriptors, but not the node's thread. These descriptors would keep the folder locked
+and the port taken after the parent dies. They would also keep closed connections open, and keep deleted files on the
+disk. So the child closes them right after the fork.
 """
 
 import os
@@ -24,7 +24,10 @@ _parents_own: Final[WeakSet[Closable]] = WeakSet()
 
 
 def close_in_children(resource: C) -> C:
-    """Register a lock, a file or a socket, and return it. The caller has held `guard` since before it was opened."""
+    """Register a lock, a file or a socket to be closed in forked children, and return it.
+
+    The caller must hold `guard` from before it opens the resource until this function returns.
+    """
     _parents_own.add(resource)
     return resource
 

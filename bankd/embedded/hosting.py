@@ -34,7 +34,7 @@ class NotOwner(DataDirUnusable):
 
 
 class KnownBank:
-    """The bank that a process has opened. Raises NodeError if the folder holds none.
+    """Identifies the bank that a process has opened. Raises NodeError if the folder holds no bank.
 
     A copy of the folder has the same identity, but may lack acknowledged writes. It differs in the inode of its log's
     directory. That directory stays open until `close`, so that the kernel cannot give its inode to a copy.
@@ -121,7 +121,10 @@ def require_owner(folder: Path) -> None:
 
 
 def _owner_of(folder: Path) -> int | None:
-    """Return None if any user may create the bank: the folder is missing, or root's and writable, as a volume is."""
+    """Return the user id of the folder's owner, or None if any user may create the bank.
+
+    Any user may do so if the folder is missing, or belongs to root and is writable, as a container's volume is.
+    """
     with suppress(OSError):
         return (folder / META).stat().st_uid
     with suppress(OSError):

@@ -1,4 +1,4 @@
-"""The disk of a bank in memory. The node writes the same files as ever, and they end with it.
+"""The disk of a bank in memory. The node writes its usual files, which are lost when the node stops.
 
 The node's threads share the disk. Each file has one writer at a time, and each operation is a single step on a
 bytearray or a dictionary, so there is no lock.
@@ -11,7 +11,7 @@ from typing import Final
 from bankd.errors import DiskFailed
 from bankd.storage.files.disk import DiskLock
 
-SIZE_BYTES: Final = 1 << 50  # The disk is never full: the node watches the memory itself.
+SIZE_BYTES: Final = 1 << 50  # so large that it never fills up; the node checks free memory instead
 
 
 class MemoryFile:

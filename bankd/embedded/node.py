@@ -20,7 +20,8 @@ from bankd.storage.files.identity import Identity
 # The log has a first segment of 1 MiB and a spare one, so a server's 64 MiB would be most of a small bank's folder.
 SEGMENT_SIZE: Final = "2MiB"
 SEGMENT_SIZE_IN_MEMORY: Final = "256KiB"
-# The beginnings of the keys that a program may set. The others are for a server, or follow from the arguments.
+# Prefixes of the configuration keys that a program may set. The other keys are for a server, or follow from the
+# arguments.
 SETTABLE: Final = ("storage.", "limits.", "listen.advertise", "listen.allow_remote_plaintext")
 
 

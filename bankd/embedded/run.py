@@ -40,8 +40,8 @@ from bankd.node.tasks.readiness import can_read
 
 log = logging.getLogger("bankd.embedded")
 
-POLL_S: Final = 0.001  # between two looks at a node that begins or ends
-FLAG_POLL_S: Final = 0.05  # One thread that waits for a flag wakes at once. Others notice it after this time.
+POLL_S: Final = 0.001  # how often to check on a node that is starting or stopping
+FLAG_POLL_S: Final = 0.05  # Setting a flag wakes one waiting thread at once. The others poll at this interval.
 
 CLOSED: Final = Refusal(Code.UNAVAILABLE, "CLIENT_CLOSED", "the bank is closed")
 
@@ -65,9 +65,9 @@ class _Flag:
 
 
 class Run:
-    """One start of a node: its thread, and the way in which that ended.
+    """One run of a node: its thread, and how the thread ended.
 
-    With `host`, the node uses that disk, and shares its folder until a server claims it.
+    If `host` is given, the node uses it as its disk, and shares the folder until a server claims it.
     """
 
     def __init__(
@@ -86,7 +86,7 @@ class Run:
         self._process = os.getpid()
         self._stop_asked = trio.Event()
         self._token: trio.lowlevel.TrioToken | None = None
-        self._has_begun = False  # The thread runs, and has seen no `stop` before.
+        self._has_begun = False  # The thread has started, and `stop` was not called before that.
         self.is_stopped = False
         self._settled = _Flag()  # It is set when the node is ready, or has ended.
         self._ended = _Flag()
@@ -105,7 +105,7 @@ class Run:
 
     @property
     def is_ours(self) -> bool:
-        """Whether this process has made the run, and not the one that it was forked from."""
+        """Whether this process created the run. It is False in a forked child."""
         return self._process == os.getpid()
 
     @property
@@ -203,9 +203,10 @@ class Run:
             self._stop_asked.set()
 
     async def _shut_down_when_asked(self, health: Health, shutdown: trio.Event) -> None:
-        """Finish a snapshot first, which a server would give up.
+        """Wait for `stop`, and let a snapshot finish before the shutdown. A server would abandon the snapshot.
 
-        Otherwise a bank that is only ever open for a moment would never have one, and each start would take longer.
+        Otherwise a bank that is only ever open for a moment would never get a snapshot, and each start would take
+        longer.
         """
         await self._stop_asked.wait()
         with trio.move_on_after(self._config.limits.drain_timeout_s):
@@ -220,7 +221,7 @@ class Run:
 
 
 async def settle(node: Node, clock_ns: Callable[[], int]) -> None:
-    """Make a single node lead, and wait until it has done what it would have done while it was closed."""
+    """Make a single node the leader, and wait until it has done overdue work, such as expiring holds."""
     node.replica.raft.campaign_if_alone()
     node.loop.wake()
     await _wait_until(node, lambda: True)
@@ -235,7 +236,10 @@ async def _wait_until(node: Node, is_reached: Callable[[], bool]) -> None:
 
 
 def _is_up_to_date(node: Node, time_ns: int) -> bool:
-    """Whether the cluster version is in effect, and no hold is due. A node without room cannot end holds."""
+    """Whether the cluster version is in effect, and no hold is due.
+
+    Due holds are ignored if the node is short of disk space or memory, because it cannot expire them then.
+    """
     raft, expiry_ns = node.replica.raft, node.replica.ledger.next_expiry_ns
     is_due = expiry_ns is not None and expiry_ns <= time_ns and not node.supplies.short_of
     return raft.committed_version == raft.configuration.version and not is_due
@@ -268,7 +272,7 @@ def _forked(folder: Path | None, parent: int) -> Refusal:
     return Refusal(Code.UNAVAILABLE, "FORKED", message)
 
 
-_runs: Final[set[Run]] = set()  # whose threads have not ended
+_runs: Final[set[Run]] = set()  # the runs whose threads are still alive
 
 
 @atexit.register

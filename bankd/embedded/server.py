@@ -34,7 +34,7 @@ from bankd.text.shell import shell_word
 
 log = logging.getLogger("bankd.embedded")
 
-POLL_S: Final = 0.02  # between two tries to get a lock
+POLL_S: Final = 0.02  # the pause between two attempts to get a lock
 CLAIM_TRIES: Final = 50  # Other processes lock SERVER for a moment to see whether it is claimed.
 
 ReadDisk = Callable[[Callable[[], Opened], trio.Event], Awaitable[Opened | None]]

@@ -40,7 +40,7 @@ from bankd.storage.files.file_names import LOCK, SOCKET
 from bankd.storage.files.identity import Identity
 from bankd.types import DirectoryId
 
-OPEN_POLL_S: Final = 0.05  # between two tries of `open`
+OPEN_POLL_S: Final = 0.05  # the pause between two attempts of `open`
 # For this long after a start has failed, calls get its error. A start that reads a large bank is too costly to repeat.
 FAILURE_KEPT_S: Final = 1.0
 
@@ -77,8 +77,8 @@ class SharedNode:
         self._folder, self._listens, self._timeout_s = folder, bool(listen), timeout_s
         self._is_open = False
         self._known: KnownBank | None = None  # It is set once `wait_ready` has returned.
-        self._run: Run | None = None  # the latest try to host
-        self._disk = HostDisk(None)  # of that try
+        self._run: Run | None = None  # the latest attempt to host the bank
+        self._disk = HostDisk(None)  # the disk of `_run`
         self.host = f"the host of {folder}"
         self._cause = _waiting(NO_HOST, f"no process has answered for the bank in {folder}")
 
@@ -146,7 +146,7 @@ class SharedNode:
             self.check()
             self._known = self._known or KnownBank(self._folder)
 
-    # What the client calls
+    # Methods that the client calls
 
     def check(self) -> None:
         if not self._is_open:
@@ -183,10 +183,10 @@ class SharedNode:
             return _waiting(run.failure.reason, str(run.failure))
         return self._cause
 
-    # The caller of these holds `forks.guard`.
+    # Callers of the following methods hold `forks.guard`.
 
     def _running(self) -> Run | None:
-        """Return the try to host that has not ended. A forked child has none."""
+        """Return the attempt to host the bank that is still running, if any. A forked child has none."""
         return self._run if self._run is not None and self._run.refusal is None else None
 
     def _try_to_host(self, identity: Identity | None) -> Run:
@@ -218,7 +218,10 @@ class SharedNode:
         return connection
 
     def _raise_recent_failure(self) -> None:
-        """Raise Unavailable if the last try got as far as to fail by itself, so that calls end without waiting."""
+        """Raise Unavailable if the node failed to start within the last FAILURE_KEPT_S, so that calls fail at once.
+
+        It is no failure if another process has to host the bank.
+        """
         run = self._run
         if run is None or not run.is_ours or run.is_ready or isinstance(run.failure, _ANOTHER_MUST_HOST):
             return

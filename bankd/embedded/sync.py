@@ -1,4 +1,4 @@
-"""The blocking client of an embedded node, which opens and closes the node with itself."""
+"""The blocking client of an embedded node. Opening the client starts the node, and closing the client stops it."""
 
 from typing import TYPE_CHECKING, Any, Self
 
@@ -26,6 +26,8 @@ class SyncEmbeddedBank(SyncBankClient):
 
     def close(self) -> None:
         """Close the bank and release its folder, once no other thread is in a call.
+
+        This waits for a snapshot that is being written, at most for `limits.drain_timeout`.
 
         Closing a closed bank does nothing. A `with` block opens it again; a bank in memory is then empty. After
         Ctrl-C this still waits until the folder is free. A second Ctrl-C ends the wait, and the bank closes by itself.

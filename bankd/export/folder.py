@@ -28,7 +28,8 @@ from bankd.errors import FileUnusable
 from bankd.export.history import BATCH_ROWS, HISTORY, with_all_columns
 from bankd.files.os_files import lock_file, sync_directory, sync_file
 
-FILE_ROWS: Final = 1_000_000  # A file ends with the log entry that reaches this. A run may write so many again.
+# A file ends with the log entry that reaches this many rows. A run may rewrite that many rows of the last file.
+FILE_ROWS: Final = 1_000_000
 ACCOUNTS_FILE: Final = "accounts.parquet"
 CURRENCIES_FILE: Final = "currencies.parquet"
 OTHER_FOLDER: Final = "export to an empty folder"
@@ -38,7 +39,8 @@ _LOCK: Final = "_lock"
 _DRAFT: Final = "_draft"
 _MONTH: Final = re.compile(r"month=\d{4}-\d\d", re.ASCII)
 _FILE: Final = re.compile(r"\d{12}\.parquet", re.ASCII)
-_MARK: Final = b"bank-cluster.default_currency"  # in the metadata of every file: the code that this currency had then
+# The key in every file's metadata for the code that the default currency had when the file was written.
+_MARK: Final = b"bank-cluster.default_currency"
 # A dictionary of these values would be as long as the column, and the writer would give it up after much work.
 _MOSTLY_DISTINCT: Final = ("seq", "tx_id", "transaction_id", "reference")
 
@@ -60,7 +62,7 @@ class ExportFolder:
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        self.rows = 0  # of the history, as far as they are durable
+        self.rows = 0  # the rows of the history that are durable
         self._files: list[HistoryFile] = []
         self._metadata: dict[bytes, bytes] = {}
         self._held = ExitStack()
@@ -155,7 +157,7 @@ class ExportFolder:
     # Writing
 
     def begin(self, default_code: str) -> None:
-        """Give all files the columns of this program, and the code that the default currency has got since."""
+        """Update existing files to this program's columns, and to the default currency's current code."""
         self._metadata = {_MARK: default_code.encode()}
         for place, file in enumerate(self._files):
             if file.schema.names != HISTORY.names or file.schema.metadata[_MARK] != self._metadata[_MARK]:

@@ -45,12 +45,13 @@ _FIRST: Final = {
     "available": pa.int64(),
     "transaction_id": pa.string(),
 }
-_OPTIONAL: Final = [column for column in STORED.values() if column.name != "undone"]  # That one only serves retries.
+_OPTIONAL: Final = [column for column in STORED.values() if column.name != "undone"]  # `undone` only serves retries.
 HISTORY: Final = pa.schema(_FIRST | {column.name: arrays.type_of(column) for column in _OPTIONAL})
 
 _STATUSES: Final = pa.array([Reason(number).name if number else None for number in range(max(Reason) + 1)])
 _PAYMENTS: Final = pa.array(PAYMENT_KINDS, pa.string())
-_OF_ONE_ACCOUNT: Final = pa.array([LegKind.UPDATE, LegKind.CHECK], pa.string())  # They store no currency.
+# These kinds of rows store no currency.
+_OF_ONE_ACCOUNT: Final = pa.array([LegKind.UPDATE, LegKind.CHECK], pa.string())
 
 
 def with_all_columns(columns: Mapping[str, pa.Array], count: int) -> pa.Table:

@@ -14,7 +14,7 @@ from bankd.export.history import OPENING, History
 from bankd.export.sources import Source
 from bankd.storage.history.format import HistoryBlock
 
-# A row is compared by these. Its currency may have got a code since.
+# The columns by which a row is compared. The currency is left out, because it may have been given a code since.
 _COMPARED: Final = ["seq", "log_index", "time", "kind", "tx_id", "source", "target", "amount", "status"]
 
 Watch = Callable[[int, int], None]  # gets how many of the new rows are written, and how many there are
@@ -25,7 +25,7 @@ class Exported:
     added: int
     rows: int
     accounts: int  # without `@opening`
-    index: int  # of the log entry that the accounts and the rows end with
+    index: int  # the last log entry that the accounts and the rows include
 
 
 def export(source: Source, folder: ExportFolder, watch: Watch) -> Exported:
@@ -63,8 +63,8 @@ def _check_accounts(folder: ExportFolder, accounts: Accounts) -> None:
 def _new_tables(source: Source, folder: ExportFolder, accounts: Accounts, history: History) -> Iterator[pa.Table]:
     """Return the rows that the folder lacks.
 
-    Its last row is read from the source, too, and compared before this returns. A row has the time of its log entry,
-    so two histories that have parted have no equal row afterwards.
+    Its last row is read from the source, too, and compared before this returns. A row has the time of its log entry, so
+    two histories that have diverged share no later row.
     """
     end = accounts.head.transfers
     if not folder.rows:

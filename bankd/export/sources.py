@@ -34,7 +34,10 @@ class Source(Protocol):
     """A bank to export."""
 
     def read_accounts(self, take: TakeAccounts) -> StateHead:
-        """Pass on all accounts in order. Return the head of the newest state that was read, which has no others."""
+        """Pass on all accounts in order.
+
+        Return the head of the newest state that was read, which has no further ones.
+        """
 
     def blocks(self, begin: int, end: int) -> Iterator[HistoryBlock]:
         """Yield the blocks that have these rows. The first and the last block may have further ones."""
@@ -56,7 +59,7 @@ class NodeSource:
         timeout_s: Callable[[], float],
         on_failure: Callable[[str, BankError], None],
     ) -> None:
-        """Find a node that hands out blocks to this caller. `on_failure` learns of each one that is given up."""
+        """Find a node that hands out blocks to this caller. `on_failure` is called for each node that fails."""
         self._drivers = [(endpoint, bank._driver.pinned_to(endpoint, RetryPolicy())) for endpoint in endpoints]
         self._index = LogIndex(index)
         self._timeout_s = timeout_s

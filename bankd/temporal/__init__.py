@@ -1,7 +1,7 @@
 """Pay between several clusters, with Temporal as the coordinator (docs/several-clusters.md). All of it needs asyncio.
 
-`clusters` maps accounts to clusters, `steps` has what a payment does in the ledgers, and `reconciliation` compares
-these. Only `payments` knows Temporal, and it is imported when `Payments` is first used.
+`clusters` maps accounts to clusters, `steps` has what a payment does in the ledgers, and `reconciliation` compares the
+ledgers. Only `payments` knows Temporal, and it is imported when `Payments` is first used.
 """
 
 from typing import TYPE_CHECKING

@@ -14,7 +14,7 @@ from bankd.errors import AccountNotFound, InvalidArgument
 
 SETTLEMENT_PREFIX: Final = "settlement:"
 CLUSTERS_MAX: Final = 1000  # one transaction opens a cluster's settlement accounts of a currency
-ID_BYTES_MAX: Final = 100  # of a payment; with "#credit-" and the longest name of a cluster, an id has 128
+ID_BYTES_MAX: Final = 100  # for a payment's id; with "#credit-" and the longest cluster name, that makes 128
 
 _NAME: Final = re.compile(r"[A-Za-z0-9_-]{1,20}")
 
@@ -45,7 +45,7 @@ class Payment:
 
     @property
     def labels(self) -> dict[str, str]:
-        """The labels of its rows. With them the hold has the whole payment, and a retry that differs is a conflict."""
+        """The labels of the payment's rows. They store the whole payment in the hold, so a changed retry conflicts."""
         return {"from": self.source, "to": self.target, "from_cluster": self.source_cluster}
 
     @classmethod
@@ -90,9 +90,9 @@ class Payment:
 class Clusters:
     """Several clusters, and which accounts each of them has.
 
-    `banks` has a client for each cluster, which the caller opens and closes. Its keys are the names of the clusters:
-    1 to 20 letters, digits, `-` and `_`. They become part of ids, so they can never change. `prefixes` maps the
-    beginnings of account ids to these names. The longest prefix that fits wins, and "" fits every account.
+    `banks` has a client for each cluster, which the caller opens and closes. Its keys are the names of the clusters: 1
+    to 20 letters, digits, `-` and `_`. They become part of ids, so they can never change. `prefixes` maps prefixes of
+    account ids to cluster names. The longest matching prefix wins, and "" matches every account.
 
     Raises:
       ValueError: a name is invalid or has no client, or there are more than 1,000 clusters.
@@ -121,9 +121,9 @@ class Clusters:
         raise InvalidArgument(refuse("NO_CLUSTER", message, account=account))
 
     async def open_settlement_accounts(self, currency: str) -> None:
-        """Open an account without a floor for each other cluster, in all clusters that have this currency.
+        """In each cluster that has this currency, open one settlement account, without a floor, for each other cluster.
 
-        Accounts that exist stay as they are. So call it again after an error, and after adding a cluster.
+        Accounts that exist stay as they are. So call this method again after an error, and after adding a cluster.
 
         Raises:
           InvalidArgument: fewer than two clusters have this code, or its exponents differ. Nothing was opened.
@@ -148,7 +148,7 @@ class Clusters:
         """Return the exponent of a currency in two clusters. It is read only once, because it cannot change.
 
         Raises:
-          InvalidArgument: one of them lacks its settlement account for the other, or the exponents differ.
+          InvalidArgument: one cluster lacks its settlement account for the other, or the exponents differ.
         """
         if (one, other, currency) not in self._exponents:
             exponents = {}

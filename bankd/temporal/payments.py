@@ -1,7 +1,8 @@
 """Run the steps of payments as Temporal workflows: start them, wait for them, and work on them.
 
 Temporal forgets a workflow some time after its end, and the ledgers forget nothing. So a repeated payment is a new run
-of its workflow, whose steps get their first answers. Temporal only repeats each step until it has an outcome.
+of its workflow, and the ledgers answer each step with its recorded outcome. Temporal only repeats each step until it
+has an outcome.
 """
 
 import asyncio
@@ -30,7 +31,7 @@ from bankd.wire.refusal_codec import to_error
 
 WORKFLOW: Final = "bankd.payment"
 ACTIVITY: Final = "bankd.step"
-STEP_TIMEOUT: Final = timedelta(seconds=10)  # after which another worker repeats the step of one that has died
+STEP_TIMEOUT: Final = timedelta(seconds=10)  # After this time, another worker repeats a dead worker's step.
 # The number of attempts has no limit. They add no events to the workflow's history, so it stays small.
 RETRY: Final = RetryPolicy(initial_interval=timedelta(seconds=0.5), maximum_interval=timedelta(seconds=30))
 PAUSE_S: Final = 0.5  # before a caller asks Temporal again
@@ -144,9 +145,9 @@ class Payments:
         Any number of workers may run, if each has its own Temporal client. Temporal's SDK refuses a second worker for
         the same task queue on one client with a RuntimeError, so call `Client.connect` for each.
 
-        At its start and then every `resume_every_s` seconds, it starts the workflow of each open hold again, unless
-        that is running. So a payment also ends if it was terminated or Temporal has lost it, and its caller is gone.
-        `options` are passed to `temporalio.worker.Worker`.
+        At its start and then every `resume_every_s` seconds, the worker restarts the workflow of each open hold, unless
+        that workflow is running. So a payment finishes even if its caller is gone and its workflow was terminated or
+        lost. `options` are passed to `temporalio.worker.Worker`.
         """
         if seconds("resume_every_s", resume_every_s) <= 0:
             raise ValueError(f"resume_every_s must be more than 0, not {resume_every_s}")
@@ -221,7 +222,7 @@ class Payments:
         """Return the id of a payment's workflow. It ends with a hash of all fields and of the task queue.
 
         Otherwise a call with another amount, or for other clusters of the same names, would join the running workflow
-        and take that outcome for its own. With a workflow of its own, the ledgers answer it.
+        and take that outcome for its own. With the hash, such a call gets its own workflow, and the ledgers decide it.
         """
         digest = hashlib.sha256(json.dumps([self._task_queue, payment.to_dict()], sort_keys=True).encode()).hexdigest()
         return f"{payment.source_cluster}/{payment.tx_id}/{digest[:24]}"

@@ -1,12 +1,13 @@
 """Check that the settlement accounts of each pair of clusters cancel out, except for payments under way.
 
-Two clusters have no common moment, so the two balances are read one after the other while payments flow. Each balance
-has its log index, and a payment counts in it if its row there is not later. Some payments count in only one balance:
+Two clusters cannot be read at one moment, so the two balances are read one after the other while payments continue.
+Each balance has a log index, and includes the rows up to that index. So some payments are in only one balance:
 
-- The credit counts, and the capture does not. The hold was placed before the credit. So it is still open when the holds
-  are listed after both balances, or its capture is among the rows that have followed the balance by the end of that.
-- The capture counts, and the credit does not. The credit came before the capture, so it is among the rows that have
-  followed its balance.
+- The credit is included, but the capture is not. The hold was placed before the credit. So the list of open holds,
+  which is read after both balances, has the hold. Or else its capture is among the rows after the source's balance,
+  which are read last.
+- The capture is included, but the credit is not. The credit came before the capture, so it is among the rows after
+  the target's balance.
 
 These payments are looked up in both ledgers. What they do not explain is a real difference.
 """
@@ -24,14 +25,17 @@ from bankd.temporal.clusters import Clusters, Payment, credit_id, parse_settleme
 from bankd.temporal.steps import Step
 from bankd.types import LegKind
 
-LOOKUPS_MAX: Final = 200  # at the same time
+LOOKUPS_MAX: Final = 200  # the limit of concurrent lookups
 
 log = logging.getLogger(__name__)
 
 
 @attrs.frozen
 class UnderWay:
-    """A payment whose hold has been open `since` this time. Its next `step` is "credit", "capture" or "release"."""
+    """A payment that has not finished.
+
+    `since` is the time at which its hold was placed. `step` is its next step: "credit", "capture" or "release".
+    """
 
     payment: Payment
     step: Step
@@ -40,9 +44,10 @@ class UnderWay:
 
 @attrs.frozen
 class Settlement:
-    """The `balances` of the settlement accounts that two `clusters` have for each other, in minor units.
+    """The two settlement accounts that a pair of `clusters` keep for each other. Amounts are in minor units.
 
-    `in_transit` is what payments had taken from one account and not yet added to the other when these were read.
+    `balances` are the balances of these accounts. `in_transit` is the money that payments had booked to only one of the
+    two accounts when the balances were read.
     """
 
     clusters: tuple[str, str]
@@ -52,19 +57,26 @@ class Settlement:
 
     @property
     def difference(self) -> int:
-        """What no payment explains. Above 0, more was taken from payers than was paid out, and below 0 less."""
+        """The amount that no payment explains, which should be 0.
+
+        It is positive if more was taken from payers than was paid out, and negative if less was taken.
+        """
         return sum(self.balances) + self.in_transit
 
 
 @attrs.frozen
 class Reconciliation:
-    """A settlement for each pair of clusters and each currency, and the payments under way, the oldest first."""
+    """The result of `reconcile`.
+
+    `settlements` has one item for each pair of clusters and each currency. `under_way` lists the unfinished payments,
+    oldest first.
+    """
 
     settlements: tuple[Settlement, ...]
     under_way: tuple[UnderWay, ...]
 
     def __bool__(self) -> bool:
-        """Return True, with a RuntimeWarning if it is not `ok`."""
+        """Always return True, and emit a RuntimeWarning if there is a difference. Test `ok` instead."""
         if not self.ok:
             warn_of_truth("this reconciliation has found a difference", "`.ok`")
         return True

@@ -7,11 +7,16 @@
 | capture | source | `ID#capture-1` | after the credit: moves the money to the settlement account |
 | release | source | `ID#release-1` | after a refused credit: gives the money back |
 
-The target's ledger decides the payment, by what it records under the credit's id. It remembers that forever, so every
-run of a payment comes to the same end, even two runs at the same time. The coordinator only keeps the steps going.
+The target's ledger decides the payment, by what it records under the credit's id. The ledger keeps that record forever,
+so every run of a payment comes to the same end, even two runs at the same time. The coordinator only keeps the steps
+going.
 
 A step returns an outcome that is final, or raises and must then be repeated. An id conflict at the target, a missing
 right and a lost answer all leave open whether the credit took effect, so none of them leads to a release.
+
+The capture is forced, because the source may be frozen by then. A refused capture is tried again as `ID#capture-2`, and
+so on. If another caller releases the hold before the credit, a refusal is recorded under the credit's id, and the
+payment ends with HoldNotOpen.
 """
 
 from collections.abc import Awaitable, Callable
@@ -89,7 +94,7 @@ async def _credit(clusters: Clusters, payment: Payment) -> Outcome:
     """Pay the target. Its rules apply, so this is not forced."""
     bank, tx_id = clusters.banks[payment.target_cluster], credit_id(payment.tx_id, payment.source_cluster)
     settlement = settlement_account(payment.source_cluster, payment.currency)
-    # A repeated hold gets its first answer even after a release, so only a read shows that the money is still there.
+    # A repeated hold returns its recorded outcome even after a release. Only a read shows that the money is still held.
     hold = await _get_hold(clusters.banks[payment.source_cluster], payment)
     if hold.released and await _block(bank, settlement, tx_id):
         message = f"the hold of payment {payment.tx_id} was released before the credit, so nothing was paid"
@@ -103,7 +108,10 @@ async def _credit(clusters: Clusters, payment: Payment) -> Outcome:
 
 
 async def _block(bank: BankClient, settlement: str, tx_id: str) -> bool:
-    """Record a refusal under the credit's id, since a credit may still be on its way. Return False if it came first."""
+    """Record a refusal under the credit's id, so that a delayed credit cannot take effect.
+
+    Return False if the credit was recorded first.
+    """
     try:
         await bank.submit([legs.check(settlement, available_max=-1)], tx_id=tx_id, memo="the hold was released")
     except IdConflict:

@@ -33,7 +33,10 @@ HOST: Final = "c1"  # `FaultSequence` knows a client by this name.
 
 @attrs.define(eq=False)
 class SteppingDriver:
-    """The `Driver` of a test's client. With `blocks` its coroutines never suspend, as a blocking client needs it."""
+    """The `Driver` of a test's client.
+
+    With `blocks`, its coroutines never suspend, which a blocking client requires.
+    """
 
     _cluster: Cluster
     _options: ClientOptions

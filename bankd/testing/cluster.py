@@ -33,7 +33,7 @@ class Cluster:
 
     def __init__(self, *, nodes: int, start: date, seed: int) -> None:
         self.now = checked_time("start", start)
-        self.seed = seed  # of the clients' ids and pauses, and of the faults
+        self.seed = seed  # decides the clients' ids and retry pauses, and the faults
         self.world = World(Settings(nodes=nodes, latency_s_max=0.0, disk=AT_ONCE))
         self.options = ClientOptions([address_of(node_id) for node_id in self.world.node_ids], clock_ns=self._clock_ns)
         self.disturbed = trio.Lock()  # It is held while a fault lasts, and while the clock moves.
@@ -60,8 +60,8 @@ class Cluster:
 
     async def move_clock(self, time: datetime) -> None:
         async with self.disturbed:
-            # Each entry is a nanosecond later than the one before. Without that lead, a hold that was made for a day
-            # would not be due after the clock has advanced by a day.
+            # Each entry is a nanosecond later than the one before. Unless the clock catches up with the log first, a
+            # hold that was made for a day would not be due after the clock has advanced by a day.
             log_ns = max(node.replica.ledger.last_time_ns for node in self.world.running())
             lead_ns = max(log_ns, self._now_ns) - moment("time", self.now)
             self.now = max(self.now, time)
@@ -108,16 +108,19 @@ class _Clock:
 
 
 class SyncClock(_Clock):
-    """The clock of a test's bank. It stands still between the calls of `advance` and `set`."""
+    """The clock of a test's bank. It stands still between the calls of `advance` and `set`.
+
+    Each write is recorded a nanosecond after the one before. Timeouts and retries keep running.
+    """
 
     def advance(self, duration: timedelta) -> None:
         """Move the clock forward, and return when the holds that became due have expired."""
         self.set(self._after(duration))
 
     def set(self, time: date) -> None:
-        """Do the same up to a time, or to the start of a date in UTC.
+        """Move the clock to a time, or to the start of a date in UTC, and return when due holds have expired.
 
-        Raises ValueError if that is before `now`, or has no time zone.
+        Raises ValueError if the time is before `now`, or has no time zone.
         """
         self._cluster.stepper.run(partial(self._cluster.move_clock, self._not_earlier(time)))
 

@@ -28,13 +28,15 @@ __tracebackhide__ = True  # pytest leaves this module out of the traceback of a 
 T = TypeVar("T")
 Send = Callable[[AioDriver], Awaitable[T]]  # makes a call with the given driver
 
-VICTIM: Final = "victim"  # the host of a call with a named fault, whose lost messages then concern no other call
-COMMIT_S: Final = 0.05  # Wires and disks take no time here, so a write is committed long before.
+# A call with a named fault comes from this host, so that dropping its messages affects no other call.
+VICTIM: Final = "victim"
+COMMIT_S: Final = 0.05  # ample time for a commit, because the network and the disks take no time here
 FAULT_S_MAX: Final = 60.0  # Without this limit, a call without a timeout would never return.
-HIT_PPM: Final = 500_000  # of the calls under `at_random`
-NAMED_PPM: Final = 700_000  # of the drawn faults; the others are those of `FaultSequence`
+HIT_PPM: Final = 500_000  # the share of calls that get a fault under `at_random`, in parts per million
+NAMED_PPM: Final = 700_000  # the share of random faults that come from DRAWN; the rest come from `FaultSequence`
 HITS_IN_A_ROW_MAX: Final = 2  # so that a program which tries three times always succeeds
-HEAD_START_MS_MAX: Final = 1500  # of a fault of `FaultSequence`, so that some calls meet the election that follows it
+# A fault of `FaultSequence` begins up to this long before the call, so that some calls meet the election after it.
+HEAD_START_MS_MAX: Final = 1500
 # A lost answer is drawn twice as often, because it finds the most bugs.
 DRAWN: Final = ("lose_answer", "lose_answer", "lose_request", "kill_leader", "lose_quorum", "overload")
 
@@ -51,13 +53,17 @@ class _Planned:
 class FaultPlan:
     """The faults that the next calls of a faulty bank meet. It is the bank's attribute `faults`.
 
-    Each method that names a fault only plans it, so it is never awaited. Faults happen in the order of these calls.
+    Each method that names a fault only plans the fault, so it needs no `await`. Faults happen in the order in which you
+    plan them.
 
-    They all take these arguments:
+    All these methods take the same arguments:
 
     - `times`: how many writes in a row meet the fault.
-    - `after`: how many writes pass unharmed before that.
-    - `reads`: whether reads count and are hit, too.
+    - `after`: how many writes meet no fault before the first one that does.
+    - `reads`: whether reads count as well as writes, and can meet the fault.
+
+    A fault lasts until its call ends, and at most a minute. The cluster has recovered when the call returns. Watches,
+    and the calls of `bank` and `async_bank`, are not counted, but they meet a dead node like any other client.
 
     Attributes:
       log: one line for each fault that has happened, with the number of the call and how the call ended.
@@ -73,7 +79,7 @@ class FaultPlan:
         self._calls = self._hits_in_a_row = 0
 
     def lose_answer(self, *, times: int = 1, after: int = 0, reads: bool = False) -> None:
-        """The next write takes effect, but no answer arrives, and it raises `OutcomeUnknown`."""
+        """The next write takes effect, but no answer arrives. The call raises `OutcomeUnknown`."""
         self._plan("lose_answer", times, after, reads)
 
     def lose_request(self, *, times: int = 1, after: int = 0, reads: bool = False) -> None:
@@ -81,7 +87,7 @@ class FaultPlan:
         self._plan("lose_request", times, after, reads)
 
     def kill_leader(self, *, times: int = 1, after: int = 0, reads: bool = False) -> None:
-        """The leader commits the next write and dies before it answers. The client gets the answer from the next."""
+        """The leader commits the next write and dies before it answers. The client's retry gets the outcome."""
         self._plan("kill_leader", times, after, reads)
 
     def lose_quorum(self, *, times: int = 1, after: int = 0, reads: bool = False) -> None:
@@ -89,15 +95,15 @@ class FaultPlan:
         self._plan("lose_quorum", times, after, reads)
 
     def overload(self, *, times: int = 1, after: int = 0, reads: bool = False) -> None:
-        """The nodes have no room for the next write. It has no effect, and raises `Overloaded`."""
+        """The nodes refuse the next write as overloaded. It has no effect, and raises `Overloaded`."""
         self._plan("overload", times, after, reads)
 
     @contextmanager
     def at_random(self) -> Iterator[None]:
         """Within the block, nearly half of all calls meet a fault that is drawn from the test's seed.
 
-        At most two calls in a row do. Besides the named faults there are partitions, delays, damaged bytes, stopped
-        processes, power losses, and disks that hang, fail or are full.
+        At most two calls in a row meet a fault. Besides the named faults there are partitions, delays, damaged bytes,
+        stopped processes, power losses, and disks that hang, fail or are full.
         """
         was_random, self._is_random = self._is_random, True
         try:
@@ -227,7 +233,7 @@ class FaultPlan:
         await self._recover(faults)
 
     async def _recover(self, faults: Faults) -> None:
-        faults.drop(VICTIM)  # What the wires have held back must never arrive.
+        faults.drop(VICTIM)  # Messages that the network has held back must never arrive.
         await faults.end_all()
 
 

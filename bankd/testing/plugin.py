@@ -15,7 +15,8 @@ if TYPE_CHECKING:
     from bankd.testing.clients import FaultyBank, MemoryBank, SyncFaultyBank, SyncMemoryBank
     from bankd.testing.setup import Setup
 
-# The banks of the tests that are running. This is no `StashKey`, because pytest 6 has none and could then not start.
+# The banks of the tests that are running. A `StashKey` would keep pytest 6 from starting, because that version lacks
+# the class.
 _setups: dict[pytest.Item, Setup] = {}
 
 

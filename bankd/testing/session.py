@@ -27,11 +27,11 @@ __tracebackhide__ = True  # pytest leaves this module out of the traceback of a 
 C = TypeVar("C")
 
 SEED_VARIABLE: Final = "BANKD_SEED"
-LINES_MAX: Final = 20  # of the faults' log, in the report of a failure
+LINES_MAX: Final = 20  # lines of the faults' log that the report of a failure shows
 
 
 class UnusedFault(AssertionError):
-    """A test has planned a fault in vain, so it has not tested what it says."""
+    """A test has planned a fault that no call met, so it has not tested what it claims."""
 
 
 class SeedInvalid(ValueError):
@@ -140,7 +140,9 @@ def open_memory_bank(*, start: date = START, seed: int | None = None) -> Opening
 
 
 def open_faulty_bank(*, start: date = START, seed: int | None = None) -> Opening[SyncFaultyBank]:
-    """Do the same for three nodes. The client also has `faults`, and `seed` also decides which ones are drawn.
+    """Return a context manager for a new bank in memory, with three nodes and a client that has `faults`.
+
+    The arguments are those of `open_memory_bank`. `seed` also decides the random faults.
 
     An error that leaves the block gets a note with the faults that have happened, and with the seed.
 

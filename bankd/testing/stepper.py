@@ -28,8 +28,8 @@ __tracebackhide__ = True  # pytest leaves this module out of the traceback of a 
 T = TypeVar("T")
 
 THREAD: Final = "bank of a test"
-STEP_S: Final = 0.1  # of the world's time; then the program's other tasks and threads have their turn
-IDLE_S: Final = 0.01  # of real time, between two steps for a job that may wait forever
+STEP_S: Final = 0.1  # simulated seconds per step; between steps, the program's other tasks and threads run
+IDLE_S: Final = 0.01  # real seconds between two steps, for a job that may wait forever
 
 _one_world_at_a_time: Final = threading.Lock()  # A world's scheduler replaces a global variable of trio.
 
@@ -83,7 +83,10 @@ class Stepper:
         return job.take()
 
     async def run_async(self, function: Callable[[], Awaitable[T]], *, is_idle: bool = False) -> T:
-        """Do the same in any event loop. Cancellation reaches the function at the world's next step."""
+        """Like `run`, but for a caller in any event loop.
+
+        Cancellation reaches the function at the world's next step.
+        """
         job = self._submit(function)
         try:
             await anyio.lowlevel.checkpoint()  # Concurrent tasks submit their jobs, too.

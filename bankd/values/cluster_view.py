@@ -14,8 +14,10 @@ from bankd.status import ClockStatus, ClockVerdict, HoldsStatus, MemberStatus, N
 from bankd.text.units import byte_size, format_money, rough_duration
 
 NOT_ASKED: Final = Refusal(Code.UNAVAILABLE, "NO_ENDPOINT", "there was no time to ask it", retryable=True)
-WRONG_SUMS_SHOWN: Final = 5  # so many currencies fit on a line
-HOLDS_SHARE_MAX: Final = 0.75  # of the limit, as in the alert BankHoldsNearlyTooMany; refusals begin at 0.9 (K42)
+WRONG_SUMS_SHOWN: Final = 5  # as many currencies as fit on a line
+# Warn above this part of the limit on open holds, as the alert BankHoldsNearlyTooMany does. Refusals begin at 0.9
+# (K42).
+HOLDS_SHARE_MAX: Final = 0.75
 OVERDUE_MS_MAX: Final = 60_000  # as in the alert BankHoldsOverdue
 
 Answer = tuple[str, NodeStatus | BankError]  # the address asked, and what came back
@@ -115,7 +117,7 @@ class ClusterView:
 
     @property
     def shows_bank(self) -> bool:
-        """Whether the nodes have told their figures of the bank. They do not tell a caller with read prefixes."""
+        """Whether the statuses include bank-wide figures. Nodes hide these from a caller with read prefixes."""
         return all(status.digest for status in self.reached)
 
     @property
@@ -133,9 +135,9 @@ class ClusterView:
 
 
 def view_of(answers: Sequence[Answer], not_asked: Refusal = NOT_ASKED) -> ClusterView:
-    """`not_asked`: what is said of members that are not among the answers.
+    """Combine the nodes' answers into one view. Members without an answer get `not_asked` as their error.
 
-    Raises BankError: no node told its status. It is the first refusal of the caller, or else the first error.
+    If no node returned a status, raise the first NotAllowed, or else the first BankError.
     """
     statuses = [status for _, status in answers if isinstance(status, NodeStatus)]
     if not statuses:
@@ -207,13 +209,13 @@ def problem_of(node: NodeView) -> str:
 
 
 def warning_of(node: NodeView) -> str:
-    """What a node soon runs out of, and what is wrong with its clock; empty: nothing."""
+    """Return a warning about the node's resources and its clock, or "" if there is none."""
     clock = None if node.status is None else node.status.clock
     return "; ".join(filter(None, (_shortages(node, refuses_writes=False), clock_warning(clock))))
 
 
 def clock_warning(clock: ClockStatus | None) -> str:
-    """What is wrong with a node's wall clock, in words that follow the node's name; empty: nothing that is known."""
+    """Describe a problem of the node's wall clock in words that follow the node's name, or return ""."""
     if clock is None:
         return ""
     amount = rough_duration(abs(clock.offset_ms) / 1000)
@@ -227,7 +229,7 @@ def clock_warning(clock: ClockStatus | None) -> str:
 
 
 def log_time_warning(clock: ClockStatus | None) -> str:
-    """Say that the log is ahead of the clocks, in words that follow "the time"; empty: it is not known to be."""
+    """Say that the log is ahead of the clocks in words that follow "the time", or return "" if that is not known."""
     if clock is None or not clock.log_ahead_ms:
         return ""
     return (

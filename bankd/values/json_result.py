@@ -40,7 +40,7 @@ def json_result(cls: _Class) -> _Class:
 
 
 def short_repr(self: Any) -> str:
-    """Return the repr of a value: its first field, and the others unless they are None, empty texts or defaults."""
+    """Return a repr with the first field, and with every other field that is not None, "" or its default."""
     first, *others = [(field, getattr(self, field.name)) for field in attrs.fields(type(self)) if field.repr]
     shown = [(field, value) for field, value in others if not _says_nothing(value, field.default)]
     return f"{type(self).__name__}({', '.join(f'{field.name}={_repr(value)}' for field, value in [first, *shown])})"

@@ -13,8 +13,9 @@ from bankd.values.json_result import json_result
 class Limit:
     """How much money may leave or reach an account, or in how many payments, in each calendar period.
 
-    `direction` is "out" or "in", and `period` is "day", "week" or "month". `amount` is in minor units. It or `count`
-    may be None, which sets no limit. A period begins at midnight, `utc_offset_minutes` ahead of UTC.
+    `direction` is "out" or "in", and `period` is "day", "week" or "month". `amount` is in minor units. `count` limits
+    the number of legs. Either may be None, which sets no limit. A period begins at midnight in the time zone that is
+    `utc_offset_minutes` ahead of UTC.
     """
 
     direction: str
@@ -27,7 +28,7 @@ class Limit:
 @json_result
 @attrs.frozen
 class LimitUse:
-    """How much of a limit is used in the period that ends at `resets_ns`. From then on nothing of it is used."""
+    """How much of a limit is used in the current period. The use returns to 0 at `resets_ns`."""
 
     limit: Limit
     amount: int

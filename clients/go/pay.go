@@ -1,4 +1,25 @@
 // Pay a bill once, however often this program is run: pay ADDRESS FROM TO AMOUNT ID
+//
+// The amount is in minor units, and both accounts must exist: pay 127.0.0.1:50051 dora emil 3000 invoice-1042
+// It prints "paid" (exit code 0), "refused" or "not paid" (1), or "perhaps paid" (6). After "perhaps paid", run the
+// same command again.
+//
+// To build it, install protoc, protoc-gen-go and protoc-gen-go-grpc. Copy proto/ and this file into a folder, and run:
+//
+//	go mod init pay
+//	protoc -I proto --go_out=. --go-grpc_out=. bank.proto
+//	go mod tidy
+//	go build
+//
+// It uses grpc.Dial and WithInsecure, which work with old versions of the library, too. New versions prefer
+// grpc.NewClient and insecure.NewCredentials.
+//
+// If you also need LedgerService, the generated packages import each other as bankcluster/... So make them a module of
+// their own, and import bankcluster/bankv1 in place of pay/bankcluster/bankv1:
+//
+//	protoc -I proto --go_out=. --go-grpc_out=. bank.proto ledger.proto bankd/pb/bank.proto
+//	(cd bankcluster && go mod init bankcluster && go mod tidy)
+//	go work init . ./bankcluster
 package main
 
 import (

@@ -1,3 +1,14 @@
+// Pay a bill once, however often this program is run: Pay ADDRESS FROM TO AMOUNT ID
+//
+// The amount is in minor units, and both accounts must exist: Pay 127.0.0.1:50051 dora emil 3000 invoice-1042
+// It prints "paid" (exit code 0), "refused" or "not paid" (1), or "perhaps paid" (6). After "perhaps paid", run the
+// same command again.
+//
+// It needs grpc-netty-shaded, grpc-protobuf and grpc-stub from io.grpc. Add javax.annotation-api if the compiler cannot
+// find javax.annotation.Generated. The protobuf plugins of Gradle and Maven generate the stubs. Without a build tool:
+//
+//   protoc -I proto --java_out=. --grpc-java_out=. --plugin=protoc-gen-grpc-java=/usr/bin/grpc_java_plugin bank.proto
+
 import bank.v1.Bank.AccountId;
 import bank.v1.Bank.ClientTxId;
 import bank.v1.Bank.TransferRequest;
@@ -13,7 +24,6 @@ import java.time.Duration;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 
-/** Pay a bill once, however often this program is run: Pay ADDRESS FROM TO AMOUNT ID */
 public final class Pay {
     private static final long TIME_LIMIT_MS = 20_000; // for all tries together
     private static final long TRY_LIMIT_MS = 5_000;

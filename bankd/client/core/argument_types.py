@@ -11,8 +11,8 @@ if TYPE_CHECKING:
 
     TextLike: TypeAlias = str | UUID
 
-    # As the converters of a request's fields, these widen what its constructor accepts. The fields keep their plain
-    # types, so code that adds up the amounts of requests still passes a type check.
+    # These functions are the converters of a request's fields, so a type checker lets its constructor take more types.
+    # The fields keep their plain types, so code that adds up the amounts of requests still passes a type check.
     def takes_text(value: TextLike) -> str: ...
     def takes_id(value: TextLike | None) -> str | None: ...
     def takes_int(value: IntLike) -> int: ...

@@ -24,7 +24,7 @@ class Pace(NamedTuple):
     """How `send_batches` sends the requests of one call."""
 
     ahead_max: int = BATCHES_AHEAD_MAX
-    written_together: int = 1  # requests; for small ones, a write to the socket costs more than to make them
+    written_together: int = 1  # requests per write to the socket; writing a small request costs more than building it
     stops_at_failure: bool = False  # once a request has failed as a whole, no further one starts
 
 

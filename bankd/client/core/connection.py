@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 CONNECT_S_MAX: Final = 1.0  # to connect and get the Hello; after that the next endpoint is tried
 GREETING_S_MAX: Final = 5.0  # for the Hello of a node that is busy, while other endpoints are tried
-OPENING_CHECK_S: Final = 0.25  # the wait is counted in such steps, so a stall of our own counts as only one
+OPENING_CHECK_S: Final = 0.25  # the wait is counted in these steps, so a stall of this process costs only one
 PING_AFTER_S: Final = 0.75
 SILENCE_S_MAX: Final = 2.0  # well under the default timeout: a second node can still answer
 DEADLINE_MS_MAX: Final = 2**32 - 1

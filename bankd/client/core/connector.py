@@ -255,7 +255,8 @@ class Connector:
             idle = connection.is_idle and self.failure is None
             untried = connection.is_resolving or connection.has_more_addresses
             self._endpoints.failed(connection.address, excused=idle or untried)
-            # A refusal says more than later failures, unless it came from a former host of a shared folder.
+            # Keep a refusal, which explains more than later failures do, unless a former host of a shared folder sent
+            # it.
             if self.failure is None or self.failure.retryable or self._shared_folder is not None:
                 self.failure = failure
         requests = list(connection.calls.values())

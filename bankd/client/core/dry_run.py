@@ -1,8 +1,8 @@
-"""Cut a dry run into requests, and carry from one to the next what its writes have changed (K37).
+"""Split a dry run into requests, and pass the changes of each request on to the next one (K37).
 
-A node remembers nothing between two requests. So each request asks it to return the accounts, holds and rows that later
-ones name, and brings those along that earlier ones have returned. Each also names the log index of the one before, so
-that all begin with the same state, whichever node answers.
+A node remembers nothing between two requests. So each request asks the node to return the accounts, holds and rows that
+later requests name, and the client sends these along with the later requests. Each request also names the log index of
+the previous answer, so that all requests begin with the same state, whichever node answers.
 """
 
 from collections.abc import Iterator, Sequence
@@ -33,7 +33,7 @@ class DryRunRequests:
 
     def __init__(self, steps: Sequence[Step], mode: ReadMode, at_index: int = 0) -> None:
         self.results: list[Any] = []
-        self.indexes: list[int] = []  # that each request began with
+        self.indexes: list[int] = []  # the log index of the state that each request began with
         self.is_denied = False
         self._parts = list(_parts(steps))
         self._mode = mode
@@ -50,7 +50,7 @@ class DryRunRequests:
             yield ClientCall(Method.DRY_RUN, body, partial(self._take, steps), features=features)
 
     def _take(self, steps: Sequence[Step], body: bytes) -> LogIndex:
-        """Take over an answer, and return its index. Raises ProtocolError, and then nothing has changed."""
+        """Record an answer, and return its log index. Raises ProtocolError before it changes anything."""
         response = decode_dry_response(body, [step.call.method for step in steps])
         answers = zip(steps, response.answers, strict=True)
         self.results += [result for step, answer in answers for result in _results(step, answer)]
@@ -82,7 +82,7 @@ def _parts(steps: Sequence[Step]) -> Iterator[list[Step]]:
 
 
 def _keys_to_keep(parts: Sequence[Sequence[Step]]) -> list[list[str]]:
-    """Return for each request the keys that a later one names, too."""
+    """Return, for each request, those of its keys that a later request names, too."""
     if len(parts) == 1:
         return [[]]
     later: set[str] = set()

@@ -1,10 +1,10 @@
-"""Make the ids of writes. They are UUIDv7 (RFC 9562, 5.7), and those of one source rise.
+"""Make the ids of writes. They are UUIDv7 (RFC 9562, 5.7), and the ids of one source increase.
 
 An id stands for one intended write, so it is made once and kept over every retry. It begins with the time, which keeps
 the ids of one moment together. Within a millisecond a counter goes up (RFC 9562, 6.2, method 2), which also makes an id
 cheap. The counter starts at a random value in every millisecond, and in every forked child.
 
-A client's `id_prefix` stands before each id, for a caller whose token allows only such ids.
+A client's `id_prefix` is put in front of each id, for a caller whose token allows only such ids.
 """
 
 from collections.abc import Callable
@@ -64,7 +64,7 @@ class IdSource:
         made, self._made = self._made, self._made + count
         prefix, first = self._prefix, int(self._start, 16) + made + 1
         ids: list[str] = []
-        while len(ids) < count:  # to format each number would take five times as long
+        while len(ids) < count:  # formatting each number on its own would take five times as long
             high, low = divmod(first + len(ids), len(_LAST_DIGITS))
             head = f"{prefix}{high:010x}"
             ids += [head + last for last in _LAST_DIGITS[low : low + count - len(ids)]]

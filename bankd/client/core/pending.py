@@ -85,9 +85,8 @@ class Request(RetryState):
     call: ClientCall[Any]
     pendings: Sequence[AnyPending]
     deadline: float
-    rebuild: Callable[[], tuple[Sequence[AnyPending], ClientCall[Any]]] | None = (
-        None  # leaves out callers that are done
-    )
+    # Builds the call again without the callers that are done.
+    rebuild: Callable[[], tuple[Sequence[AnyPending], ClientCall[Any]]] | None = None
     passed_over: tuple[str, ...] = ()  # addresses of nodes that lack `call.features`
 
     @property

@@ -32,7 +32,7 @@ _FIELDS: Final = attrgetter("idempotency_key", "source", "target", "amount", "op
 _OK: Final = TransferStatus.COMMITTED_OK
 _UNKNOWN: Final = TransferStatus.UNKNOWN
 _DETAILS: Final = ("index", "time_ns", "available", "missing", "repeated", "exceeded")  # of RowDetail and of Transfer
-_FIELD_BYTES_MAX: Final = 12  # of a number, or of what stands before a text, in protobuf
+_FIELD_BYTES_MAX: Final = 12  # the most that protobuf needs for a number, or for the tag and length of a text
 _ROW_BYTES_MAX: Final = sum(_FIELD_BYTES_MAX + (0 if one.kind.is_number else one.limit) for one in REQUIRED + OPTIONAL)
 _set: Final = object.__setattr__  # changes a result, which is frozen, before any caller has seen it
 
@@ -94,7 +94,7 @@ class TransferBatch:
         return ClientCall(Method.SUBMIT_TRANSFERS, body, decode, write=True, features=features)
 
     def read(self, done: TransfersDone) -> list[Transfer]:
-        """Return each row's result. All are made as successes of this log entry, and the exceptions are corrected."""
+        """Return each row's result. All are first made as successes, and other outcomes are then corrected."""
         outcomes, details = done.outcomes, done.details
         results = self._results(_OK, done.index, done.time_ns)
         if done.currencies:

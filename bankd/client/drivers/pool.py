@@ -20,9 +20,9 @@ from bankd.client.drivers.clocks import real_monotonic
 from bankd.client.drivers.sockets import Sockets
 from bankd.client.options import ClientOptions
 
-CONNECTIONS_MAX: Final = 16  # One interpreter cannot keep more of them busy, and a node takes 1,024.
-# A thread that waits tries out of turn this often. An interrupt may have swallowed the signal for it, or a signal
-# handler may hold up the thread before it.
+CONNECTIONS_MAX: Final = 16  # One interpreter cannot keep more connections busy. A node accepts 1,024.
+# A waiting thread tries again this often, even if it is not its turn. An interrupt may have swallowed its wake-up, or a
+# signal handler may block the thread ahead of it.
 RETRY_S: Final = 0.25
 
 
@@ -83,7 +83,7 @@ class Pool:
             sockets.close_inherited()
 
     def _is_in_call(self) -> bool:
-        """Whether this thread holds sockets already. It must not wait behind threads that wait for these."""
+        """Whether this thread holds sockets already. If so, it must not queue behind threads that wait for them."""
         return any(sockets.lock._is_owned() for sockets in list(self._members.values()))  # type: ignore[attr-defined]
 
     def _try(self, turn: Turn) -> bool:

@@ -1,4 +1,4 @@
-"""The surroundings of the product's own client in a world."""
+"""Connect the real client to a simulated world."""
 
 import trio
 from anyio import BrokenResourceError, ClosedResourceError, EndOfStream
@@ -12,7 +12,7 @@ from bankd.testing.in_process.scheduler import Process
 
 
 class WireStream(ByteStream):
-    """An end of a wire as the client's driver wants it."""
+    """Adapts one end of a simulated connection to the stream interface of the client's driver."""
 
     def __init__(self, end: End) -> None:
         self._end = end

@@ -1,12 +1,14 @@
 """Write a node's log in the event loop, in the time that its simulated disk takes.
 
-What `GroupCommit` does with threads: writes that come while one is under way join in the next, a write
-and its sync take time, a roll has the next segment filled. A power loss between the two loses any part of the
-write (`SimDisk`). The steps are those of a thread: a process that stands still takes none, one whose loop is
-busy does, and tells of them later.
+`LoopCommitter` imitates `GroupCommit` without threads. Writes that arrive during a commit join the next group, each
+write and sync takes time, and a new segment starts the preallocation of the next. A power loss between a write and its
+sync can lose any part of the write (`SimDisk`).
 
-`hang` holds a sync back; `inline` makes small writes in the loop's own task as the product does on a fast disk,
-and a disk that hangs then holds up the loop.
+The steps behave like those of a thread. A stopped process takes no steps. A process with a blocked event loop still
+takes them, and gets the results later.
+
+`hang` makes syncs block. With `inline`, small writes run in the loop's own task, as they do on a real fast disk. A
+hanging disk then blocks the event loop.
 """
 
 from collections.abc import Callable, Iterator
@@ -45,32 +47,32 @@ class LoopCommitter:
         self._timers = timers
         self._inline = inline
         self._waiting: list[Persist] = []
-        self._group: list[Persist] = []  # under way: written, and not yet synced
+        self._group: list[Persist] = []  # the current group: written, but not yet synced
         self._group_began_s = 0.0
         self._sync_s = 0.0  # how long the next sync will take
         self._hangs = False
-        self._stuck = False  # in a sync that would have returned, but for the disk that hangs
-        self._ended = False  # closed or failed: no step is taken any more
-        self.failed = False  # the disk did, under this very process
+        self._stuck = False  # A sync is blocked, because the disk hangs.
+        self._ended = False  # closed, killed or failed, so no further step runs
+        self.failed = False  # The disk failed while this process was using it.
         self._filled_for = 0
-        disk.take_elapsed()  # what start-up took is past
+        disk.take_elapsed()  # Discard the disk time of the start-up.
 
     def hang(self) -> None:
-        """No sync returns any more."""
+        """Make all syncs block until `release`."""
         self._hangs = True
 
     def release(self) -> None:
-        """The disk continues where it hung."""
+        """End `hang`, and let a blocked sync continue."""
         self._hangs = False
         if self._stuck:
             self._stuck = False
             self._then(self._sync)
 
     def abandon(self) -> None:
-        """The process was killed: no further step is taken."""
+        """Take no further step, because the process was killed."""
         self._ended = True
 
-    # The product's side
+    # Methods that the node calls
 
     def commit_now(self, persist: Persist, wait_s_max: float) -> float | None:
         if not self._inline or self._group or self._ended or not self._wal.has_room(_size(persist)):
@@ -80,7 +82,7 @@ class LoopCommitter:
             return None
         if writes := _writes([persist]):
             self._commit_inline(writes)
-        return self._disk.take_elapsed() / NS_PER_S  # a moment that the world's clock does not notice
+        return self._disk.take_elapsed() / NS_PER_S  # The world's clock does not advance by this time.
 
     def _commit_inline(self, writes: list[Write]) -> None:
         try:
@@ -95,7 +97,7 @@ class LoopCommitter:
         self._begin()
 
     def close(self) -> None:
-        """Finish what was submitted and close the log; what a disk that hangs has not done stays undone."""
+        """Write and sync what was submitted, unless the disk hangs or has failed. Then close the log."""
         if not self._hangs and not self._ended:
             self._wal.sync()
             if writes := _writes(self._waiting):
@@ -104,7 +106,7 @@ class LoopCommitter:
         self._ended = True
         self._wal.close()
 
-    # The writer's side
+    # The steps of the simulated writer thread
 
     def _begin(self) -> None:
         if self._waiting and not self._group:
@@ -118,9 +120,10 @@ class LoopCommitter:
         self._then(self._sync, self._sync_s)
 
     def _sync(self) -> None:
-        """The end of a sync: until here, the write may be lost.
+        """Finish a sync. Until then, a power loss can lose the write.
 
-        The disk says afterwards how long one took, so that is what the next one takes.
+        The disk reports the duration of a sync only afterwards, so each sync takes as long as the previous one
+        reported.
         """
         if self._hangs:
             self._stuck = True
@@ -139,12 +142,12 @@ class LoopCommitter:
         self._begin()
 
     def _fill(self, steps: Iterator[object]) -> None:
-        """The second thread's work: zeros for the next segment, a step at a time."""
+        """Fill the next segment with zeros step by step, as the second thread of `GroupCommit` does."""
         if next(steps, self) is not self:
             self._then(lambda: self._fill(steps))
 
     def _then(self, step: Callable[[], None], more_s: float = 0.0) -> None:
-        """Take a step once what the disk was asked to do is done, or so much later."""
+        """Run `step` after the time that the last disk operations take, plus `more_s`."""
         elapsed_s = self._disk.take_elapsed() / NS_PER_S + more_s
         self._timers.after(elapsed_s, lambda: self.process.in_thread(self._take, step))
 

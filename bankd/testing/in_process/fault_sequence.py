@@ -1,4 +1,4 @@
-"""Faults one after the other, drawn from a stream: what, to whom, and for how long."""
+"""Inject random faults one after another. A seeded stream chooses the kind, the victim and the duration of each."""
 
 from collections.abc import Awaitable, Callable
 
@@ -33,11 +33,12 @@ class FaultSequence:
             self._busy, self._hang_disk, self._slow_disk, self._fail_disk, self._fill_disk, self._terminate,
             *([self._jump_clock] if clocks_jump else []),
         )  # fmt: skip
-        # Each run has its own mix; the loss of all power is in each, for nothing else shows what was not durable.
+        # Each run uses a random subset of the kinds. A blackout is always included, because no other fault reveals data
+        # that was not durable.
         self._kinds = [*(kind for kind in every if stream.chance(400_000)), self._blackout]
 
     async def run(self) -> None:
-        """Until cancelled; what is under way then is left for `Faults.end_all`."""
+        """Inject faults until cancelled. The caller ends the last fault with `Faults.end_all`."""
         while True:
             await trio.sleep(self._stream.below(GAP_MS_MAX) / 1000)
             await self.inject(self.draw())
@@ -82,7 +83,7 @@ class FaultSequence:
         self._faults.heal()
 
     async def _bridge(self) -> None:
-        """All but one node in two halves that only that one reaches."""
+        """Split the nodes into two halves, except for one node that still reaches both."""
         _, *rest = self._stream.shuffled(self._world.node_ids)
         half = len(rest) // 2
         self._faults.partition(rest[:half], rest[half:])

@@ -1,9 +1,9 @@
-"""What can go wrong in a world, one method each.
+"""The faults that can be injected into a world, with one method for each.
 
-What is begun here is ended by `end_all`, whatever else happened meanwhile.
+`end_all` ends every fault that these methods have begun.
 
-Groups are of hosts: nodes, and clients by the names of their processes. Where a second group is left out, it is
-all other nodes: clients reach all nodes unless they are named.
+A group is a set of hosts: nodes, or clients by the names of their processes. If the second group is left out, it means
+all other nodes. So a fault affects a client's links only if a group names that client.
 """
 
 from collections.abc import Sequence
@@ -18,7 +18,7 @@ from bankd.testing.in_process.world import World
 from bankd.types import NodeId
 from bankd.wire.methods import Method
 
-END_S_MAX = 1.0  # from the failure of its disk to the end of a process
+END_S_MAX = 1.0  # the time within which a process must exit after its disk has failed
 
 Group = Sequence[str] | str
 
@@ -32,49 +32,49 @@ class Faults:
         self._standing: list[NodeId] = []
         self._hanging: list[NodeId] = []
         self._places: list[tuple[Places, str]] = []
-        self._failing: list[NodeId] = []  # perhaps not yet
+        self._failing: list[NodeId] = []  # nodes given to `fail_disk`, whose failure may still be pending
 
     # Links
 
     def partition(self, group: Group, others: Group = ()) -> None:
-        """Nothing passes between the groups, either way, and no connection closes."""
+        """Block all traffic between the groups in both directions, without closing any connection."""
         self.partition_one_way(group, others)
         self.partition_one_way(self._rest(group, others), group)
 
     def partition_one_way(self, senders: Group, receivers: Group = ()) -> None:
-        """Nothing passes from the one group to the other."""
+        """Block all traffic from the senders to the receivers."""
         for path in self._paths(senders, receivers):
             path.blocked += 1
             self._blocked.append(path)
 
     def heal(self) -> None:
-        """End every partition; what was sent meanwhile comes late."""
+        """End every partition. Data that was sent in the meantime arrives late."""
         blocked, self._blocked = self._blocked, []
         for path in blocked:
             path.blocked -= 1
         self._world.network.release(*blocked)
 
     def stall(self, senders: Group, receivers: Group = ()) -> None:
-        """Connections stand and can be made, but what the one group sends never reaches the other."""
+        """Hold back all data from the senders to the receivers. Unlike in a partition, new connections succeed."""
         for path in self._paths(senders, receivers):
             path.stalled += 1
             self._stalled.append(path)
 
     def unstall(self) -> None:
-        """Everything that was held back arrives together."""
+        """End every stall, and deliver the data that was held back."""
         stalled, self._stalled = self._stalled, []
         for path in stalled:
             path.stalled -= 1
         self._world.network.release(*stalled)
 
     def delay(self, senders: Group, receivers: Group = (), *, by_s: float) -> None:
-        """What is sent from now on takes longer."""
+        """Add `by_s` to the latency from the senders to the receivers."""
         for path in self._paths(senders, receivers):
             path.added_s = by_s
             self._delayed.append(path)
 
     def end_delays(self) -> None:
-        """Everything takes its own time again."""
+        """Restore the normal latency of all paths."""
         delayed, self._delayed = self._delayed, []
         for path in delayed:
             path.added_s = 0.0
@@ -86,47 +86,47 @@ class Faults:
                 self._world.network.reset(one, other)
 
     def cut(self, sender: str, receiver: str, *, after_bytes: int) -> None:
-        """Break the connection that carries this byte, counted from now, in front of it."""
+        """Break a connection after `after_bytes` more bytes have passed from the sender to the receiver."""
         self._world.network.path(sender, receiver).cut_after = after_bytes
 
     def flip(self, sender: str, receiver: str, *, after_bytes: int) -> None:
-        """Turn over a bit of this byte, counted from now."""
+        """Flip one bit after `after_bytes` more bytes have passed from the sender to the receiver."""
         self._world.network.path(sender, receiver).flip_after = after_bytes
 
     # Processes
 
     async def kill(self, *node_ids: NodeId) -> None:
-        """SIGKILL."""
+        """Kill these nodes, as SIGKILL does."""
         for node_id in node_ids:
             await self._world.hosts[node_id].kill()
 
     async def lose_power(self, *node_ids: NodeId) -> None:
-        """Their machines lose power together."""
+        """Cut the power of these nodes' machines at the same moment."""
         for node_id in node_ids:
             self._world.hosts[node_id].process.kill()
         for node_id in node_ids:
             await self._world.hosts[node_id].lose_power()
 
     def freeze(self, *node_ids: NodeId) -> None:
-        """SIGSTOP."""
+        """Stop these nodes, as SIGSTOP does."""
         for node_id in node_ids:
             self._world.hosts[node_id].process.stop()
             self._standing.append(node_id)
 
     def keep_busy(self, *node_ids: NodeId) -> None:
-        """Their event loops are held up; their disks' threads go on."""
+        """Block the event loops of these nodes. Their disk threads keep running."""
         for node_id in node_ids:
             self._world.hosts[node_id].process.block()
             self._standing.append(node_id)
 
     async def thaw(self) -> None:
-        """SIGCONT, and the end of what held the loops up."""
+        """End `freeze` and `keep_busy` for all nodes."""
         standing, self._standing = self._standing, []
         for node_id in standing:
             await self._world.hosts[node_id].process.resume()
 
     def overload(self, *node_ids: NodeId) -> None:
-        """Other callers hold all places for waiting calls, so the nodes refuse reads and writes."""
+        """Take all places for waiting calls, so that these nodes refuse reads and writes as overloaded."""
         for node_id in node_ids:
             for places in map(
                 self._world.node(node_id).places_for, (Method.TRANSFER, Method.GET_BALANCE, Method.DRY_RUN)
@@ -143,44 +143,44 @@ class Faults:
     # Disks
 
     def hang_disk(self, node_id: NodeId) -> None:
-        """Its syncs do not return."""
+        """Make the node's syncs block until `release_disk`."""
         self._world.hosts[node_id].committer.hang()
         self._hanging.append(node_id)
 
     async def release_disk(self) -> None:
-        """Disks that hung go on."""
+        """End `hang_disk` for all nodes."""
         hanging, self._hanging = self._hanging, []
         for node_id in hanging:
             self._world.hosts[node_id].committer.release()
             await self._world.hosts[node_id].process.resume()
 
     def slow_disk(self, node_id: NodeId, *, by_s: float) -> None:
-        """Every operation takes so much longer; 0.0: no more."""
+        """Add `by_s` to every operation of the node's disk. 0 restores the normal speed."""
         self._world.hosts[node_id].disk.added_ns = int(by_s * 1e9)
 
     def fail_disk(self, node_id: NodeId, operation: str = "sync", error: DiskFailed | None = None) -> None:
-        """The next operation of that name fails, and with it the node."""
+        """Make the next disk operation of this name fail, which ends the node."""
         host = self._world.hosts[node_id]
         host.may_fail = True
         host.disk.fail_next(operation, error)
         self._failing.append(node_id)
 
     def fill_disk(self, node_id: NodeId, *, noticed: bool) -> None:
-        """Whatever needs room fails. `noticed`: the node is told in time."""
+        """Make every operation that needs disk space fail. With `noticed`, the node's check of free space sees it."""
         host = self._world.hosts[node_id]
         host.may_fail = True
         host.disk.full = True
         host.free_bytes = 0 if noticed else FREE_BYTES
 
     def empty_disk(self, node_id: NodeId) -> None:
-        """There is room again."""
+        """End `fill_disk` for this node."""
         self._world.hosts[node_id].disk.full = False
         self._world.hosts[node_id].free_bytes = FREE_BYTES
 
-    # The end of it all
+    # Ending all faults
 
     async def end_all(self) -> None:
-        """End whatever was begun, and start every node that does not run."""
+        """End every fault, and start every node that is down and not lost."""
         self.heal()
         self.unstall()
         self.end_delays()
@@ -188,18 +188,18 @@ class Faults:
         await self.thaw()
         await self.release_disk()
         await self._see_failed_end()
-        await self.kill(*self._failing)  # whatever is still to fail does so with its process
+        await self.kill(*self._failing)  # Killing the process also discards a disk failure that is still pending.
         for node_id, host in self._world.hosts.items():
             host.disk.added_ns = 0
             self._world.network.heal(node_id)
             self.empty_disk(node_id)
             if host.shutdown.is_set():
-                await host.stopped.wait()  # it was asked to end: without this it would not be started again
+                await host.stopped.wait()  # The node is shutting down. It cannot be started until it has stopped.
             if node_id not in self._world.lost:
                 await self._world.start(node_id)
 
     async def _see_failed_end(self) -> None:
-        """D2: a disk that failed, or was full, ends its process."""
+        """Assert that every process whose disk has failed exits within END_S_MAX (D2)."""
         for node_id, host in self._world.hosts.items():
             if host.runs_on_a_failed_disk:
                 with trio.move_on_after(END_S_MAX):

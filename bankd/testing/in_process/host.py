@@ -1,6 +1,6 @@
-"""One node's place in the world: its machine, its disk, and the process that runs on it or does not.
+"""A simulated machine: its disk, and the node's process if one is running.
 
-The process is the product's own `serve`, whole, in an `Environment` of in-memory wires and a simulated disk.
+The process runs the real `serve`, in an `Environment` with a simulated network and a simulated disk.
 """
 
 from collections.abc import Awaitable, Callable
@@ -32,7 +32,7 @@ MEMORY = Memory(used_bytes=2**26, left_bytes=2**32)
 
 
 class SideLoop:
-    """In the place of a thread: the event loop itself, in the time that the disk takes."""
+    """Replaces a worker thread: runs each call in the event loop, and waits as long as the disk takes."""
 
     def __init__(self, disk: SimDisk) -> None:
         self._disk = disk
@@ -44,24 +44,24 @@ class SideLoop:
             await trio.sleep(self._disk.take_elapsed() / NS_PER_S)
 
     async def close(self) -> None:
-        """There is no call under way when the process ends: the loop itself would be in it."""
+        """Do nothing. Calls run in the event loop, so none can be in progress when the process ends."""
 
 
 class Host:
-    """`network` and the clock are the world's, the rest is this machine's own.
+    """One machine of a world. It shares `network` and the clock with the other hosts.
 
     Attributes that a test sets:
-      wall_offset_ns: how far its wall clock is off.
-      wall_ns: another wall clock, in the place of the one that follows the world's time.
-      owns_process: whether its node may tune the garbage collector.
-      inline: on this disk small writes are made in the event loop's own task.
-      free_bytes: what its file system says; an exception is raised instead.
-      memory: what its process uses, and can still get.
-      reads: the newest cluster version that its program reads; another one is installed by starting it again.
+      wall_offset_ns: how far the machine's wall clock is ahead.
+      wall_ns: a wall clock that replaces the default, which follows the world's time.
+      owns_process: whether the node may tune the garbage collector.
+      inline: whether small writes run in the event loop's own task.
+      free_bytes: the free space that the file system reports, or an exception to raise instead.
+      memory: how much memory the process uses, and how much more it can get.
+      reads: the newest cluster version that the program can read. A change takes effect at the next start.
       history_file_rows: how many transfers a history file has.
-      may_fail: a node that ends by an error does not fail the test; see `failure`.
-      close_fails_with: what closing the log raises.
-      serve_node: what its process does in the place of `serve`; it is up when that has ended.
+      may_fail: if true, a node that ends with an error does not fail the test. The error is in `failure`.
+      close_fails_with: an exception that closing the log raises.
+      serve_node: a function to run instead of `serve`. `start` waits until it has ended.
     """
 
     def __init__(self, config: Config, network: Network, seed: int, disk_odds: DiskOdds) -> None:
@@ -86,21 +86,21 @@ class Host:
         self.may_fail = False
         self.close_fails_with: Exception | None = None
         self.serve_node: Callable[[Config, Environment, trio.Event], Awaitable[object]] | None = None
-        self.let_go_of_its_directory = False  # the last process did, before its end
+        self.let_go_of_its_directory = False  # The last process released its lock before it ended.
         self._network = network
         self._committer: LoopCommitter | None = None
         self._random = Stream(seed, f"node {self.name}")
         self._scopes: list[tuple[Process, trio.CancelScope]] = []
-        self._up = trio.Event()  # it serves, or has ended
+        self._up = trio.Event()  # set once the node serves or has ended
 
     @property
     def running(self) -> bool:
-        """Whether it serves."""
+        """Whether the node is serving."""
         return self.node is not None
 
     @property
     def runs_on_a_failed_disk(self) -> bool:
-        """Whether its process continues, and is not held up, although the disk failed under it."""
+        """Whether the process is still running, and is not blocked, although its disk has failed."""
         committer = self._committer
         failed = committer is not None and committer.failed and committer.process is self.process
         return failed and not self.down and self.process.loop_runs
@@ -110,7 +110,7 @@ class Host:
         assert self._committer is not None, f"{self.name} never ran"
         return self._committer
 
-    # What the world does with it
+    # Methods that the world calls
 
     async def start(self, nursery: trio.Nursery) -> None:
         """Start the process, if none runs, and wait until it serves or has ended."""
@@ -130,24 +130,24 @@ class Host:
         self._up.set()
 
     async def kill(self) -> None:
-        """SIGKILL: its files stay as written, and the kernel closes its connections."""
+        """Kill the process, as SIGKILL does. Its files keep all writes, and the kernel closes its connections."""
         await self._end()
         self.disk.end_process()
         self._network.process_died(self.process)
 
     async def lose_power(self) -> None:
-        """Its disk keeps what was synced and any part of the rest, and its connections stay open."""
+        """Cut the power. The disk may lose any part of the unsynced writes, and peers see no connection close."""
         await self._end()
         self.disk.lose_power()
         self._network.power_lost(self.process)
 
     async def shut_down(self) -> None:
-        """SIGTERM; returns when the process has ended, in whatever way."""
+        """Ask the node to shut down, as SIGTERM does, and wait until its process has ended."""
         self.shutdown.set()
         await self.stopped.wait()
 
     def flip_bit_in_log(self) -> None:
-        """Of a record in the first segment, behind which there are others. No process may run."""
+        """Flip a bit in a record of the first log segment that other records follow. The node must be down."""
         files = self.disk.copy()
         path = min(path for path in files if path.suffix == ".wal")
         data = bytearray(files[path])
@@ -155,7 +155,7 @@ class Host:
         self.disk.restore({**files, path: bytes(data)})
 
     def clear_away(self) -> None:
-        """The world ends: let every process that ever ran here unwind."""
+        """Cancel every process that ever ran on this host, killed ones included, because the world ends."""
         for process, scope in self._scopes:
             process.clear_away()
             scope.cancel()
@@ -167,7 +167,7 @@ class Host:
             self._committer.abandon()
         self.node = None
         self._up.set()
-        await trio.lowlevel.checkpoint()  # the pass under way is the last in which it gets time
+        await trio.lowlevel.checkpoint()  # The process may still run in the scheduler's current pass.
         self.stopped.set()
 
     # The process
@@ -179,7 +179,7 @@ class Host:
                 self._scopes.append((process, scope))
                 serve_node = self.serve_node or partial(serve, on_started=self.started)
                 await serve_node(self.config, self._environment(process), self.shutdown)
-        except* Exception as failures:  # maybe beside the Cancelled of a world that ends
+        except* Exception as failures:  # The group may also hold a Cancelled, if the world is ending.
             if process is self.process:
                 self.failure = innermost(failures)
                 if not self.may_fail:
@@ -225,7 +225,7 @@ class Host:
 
     async def _close(self, process: Process, committer: Committer) -> None:
         if process is not self.process:
-            return  # killed long ago, and cleared away only now
+            return  # This process was killed earlier, and unwinds only now that the world ends.
         if self.close_fails_with is not None:
             raise self.close_fails_with
         committer.close()

@@ -1,15 +1,15 @@
-"""Wires between the programs of a world: in memory, with latency, bounded, and breakable in every way that TCP is.
+"""A simulated network between the programs of a world. It has latency, bounded buffers, and the failures of TCP.
 
-A wire is two `End`s; what one end sends travels along the `Path` from its host to the other's. A path is one
-direction between two hosts, shared by all their wires, and what is wrong with it is set there.
+A *wire* is a connection with two `End`s. A `Path` is one direction between two hosts. All wires between these hosts
+share the path, and faults are set on it.
 
-What TCP does, and so do these:
-- bytes come in order, whole or not at all; a path that loses everything (`blocked`) delays them until it is
-  repaired, and reports nothing; new connections wait too, until the dialling side gives up;
-- what the reader has not taken counts against WINDOW_BYTES, beyond which the sender waits;
-- the kernel accepts connections, and takes bytes in, for a process that stands still;
-- a process that ends has its ends closed by the kernel, unless its machine lost power: then the other side is not told,
-  and what arrives is answered with a reset once the machine is back.
+Wires behave like TCP:
+- Bytes arrive in order. A `blocked` path delays them until it is repaired, and reports no error. New connections
+  wait, too, until the connecting side gives up.
+- A sender waits once its peer has WINDOW_BYTES of unread data.
+- The kernel accepts connections and receives data for a stopped process.
+- The kernel closes the connections of a process that ends. After a power loss, peers are not told. Once the machine is
+  back, it answers their data with a reset.
 """
 
 from collections import Counter, deque
@@ -28,7 +28,7 @@ from bankd.testing.in_process.trace import Trace
 
 WINDOW_BYTES = 64 * 1024
 BACKLOG = 128
-LATENCY_S_MAX = 0.002  # of a path's typical delay; single pieces take up to three times as long
+LATENCY_S_MAX = 0.002  # the limit of a path's base delay; a single chunk takes up to three times the base delay
 
 _FIN = "fin"
 _RESET = "reset"
@@ -40,10 +40,10 @@ class Path:
     def __init__(self, name: str, stream: Stream, latency_s_max: float) -> None:
         self.name = name
         self.added_s = 0.0
-        self.blocked = 0  # by so many partitions: nothing passes
-        self.stalled = 0  # by so many: connections are made, but no byte is delivered
-        self.cut_after: int | None = None  # bytes from now on; with the next one its connection breaks
-        self.flip_after: int | None = None  # bytes from now on; a bit of the next one is turned over
+        self.blocked = 0  # the number of partitions that block this path
+        self.stalled = 0  # the number of stalls, which allow new connections but hold back all data
+        self.cut_after: int | None = None  # the connection breaks after this many more bytes
+        self.flip_after: int | None = None  # a bit is flipped after this many more bytes
         self.opened = ParkingLot()
         self._stream = stream
         self._delay_us = int(stream.between(0, 1_000_000) * latency_s_max)
@@ -53,7 +53,7 @@ class Path:
         return self.blocked > 0 or self.stalled > 0
 
     def delay_s(self) -> float:
-        """Drawn for each piece."""
+        """Return a random delay for one chunk of data."""
         if not self._delay_us:
             return self.added_s
         return self.added_s + (self._delay_us + self._stream.below(2 * self._delay_us)) / 1e6
@@ -66,11 +66,11 @@ class End(Transport):
 
     def __init__(self, network: "Network", process: Process, path: Path) -> None:
         self.process = process
-        self.path = path  # of what is sent here
-        self.gone = False  # its process died and the machine with it
+        self.path = path  # the path of the data that this end sends
+        self.gone = False  # Its machine has lost power.
         self._network = network
         self._arrived = bytearray()
-        self._ended = False  # the other side has finished
+        self._ended = False  # No more data will arrive.
         self._broken = False
         self._closed = False
         self._under_way: deque[tuple[float, bytes | str]] = deque()
@@ -79,9 +79,9 @@ class End(Transport):
         self._reader = ParkingLot()
         self._writer = ParkingLot()
         self._sending = False
-        self.poller: MemoryPoller | None = None  # that it was added to
+        self.poller: MemoryPoller | None = None  # the poller that watches this end
 
-    # The program's side
+    # Methods that the program calls
 
     def receive_now(self, bytes_max: int) -> bytes | None:
         return self._take(bytes_max) if self.is_ready and self._check() else None
@@ -101,7 +101,7 @@ class End(Transport):
         return not self._closed and (bool(self._arrived) or self._ended or self._broken)
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
-        """Cancellation: part of it may have been sent."""
+        """Send all of `data`. If the call is cancelled, a part may have been sent."""
         if self._sending:
             raise trio.BusyResourceError("two tasks send at the same time")
         self._sending = True
@@ -144,20 +144,20 @@ class End(Transport):
         await checkpoint()
 
     def close(self) -> None:
-        """As the kernel does it: in order when everything was read, otherwise by a reset."""
+        """Close this end as the kernel does: with a FIN if all received data was read, and otherwise with a reset."""
         if not self._closed:
             self._closed = True
             self._dispatch(_RESET if self._arrived else _FIN)
             self._wake()
 
     def break_off(self) -> None:
-        """This end learns that the connection is no more."""
+        """Reset this end, and discard the data that it has not read."""
         self._broken = True
         self._arrived.clear()
         self._wake()
 
     def break_off_behind(self) -> None:
-        """The connection is no more, but what has arrived can still be read."""
+        """End the connection, but let this end read the data that has arrived."""
         self._ended = True
 
     def _check(self) -> bool:
@@ -177,7 +177,7 @@ class End(Transport):
         if self.poller is not None:
             self.poller.wake()
 
-    # The wire's side
+    # Delivery
 
     def _dispatch(self, item: bytes | str) -> None:
         delay_s = self.path.delay_s()
@@ -193,7 +193,7 @@ class End(Transport):
             self._deliver(self._under_way.popleft()[1])
 
     def release(self) -> None:
-        """The path is open again: what waited is sent once more."""
+        """Send the data that was held back again, now that the path is open."""
         if self._under_way:
             delay_s = self.path.delay_s()
             again = trio.current_time() + delay_s
@@ -227,7 +227,7 @@ class End(Transport):
             peer.break_off_behind()
 
     def _harm(self, piece: bytes) -> tuple[bytes, bool]:
-        """What becomes of a piece on this path, and whether the connection outlives it."""
+        """Apply the path's `flip_after` and `cut_after`. Return the bytes to deliver, and whether the wire survives."""
         path, size = self.path, len(piece)
         if path.flip_after is not None:
             if path.flip_after < size:
@@ -245,7 +245,7 @@ class End(Transport):
 
 
 class MemoryPoller:
-    """What the kernel does for a process that waits for many connections at once."""
+    """Lets a process wait for many simulated connections at once, as epoll does."""
 
     def __init__(self) -> None:
         self._added: dict[End, Receive] = {}
@@ -309,13 +309,13 @@ class Network:
         self.timers = timers
         self.trace = trace
         self.listeners: dict[str, Listener] = {}
-        self.dials = Counter[str]()  # by path
+        self.dials = Counter[str]()  # the number of connection attempts on each path
         self._seed = seed
         self._latency_s_max = latency_s_max
         self._paths: dict[tuple[str, str], Path] = {}
         self._ends: dict[End, None] = {}
         self._refusing: set[str] = set()
-        self._walls: set[frozenset[str]] = set()  # pairs of hosts
+        self._walls: set[frozenset[str]] = set()  # the pairs of hosts that `wall_off` has separated
         self._off: set[str] = set()
 
     def path(self, sender: str, receiver: str) -> Path:
@@ -330,7 +330,7 @@ class Network:
         return host not in self._off
 
     def dials_by(self, host: str) -> int:
-        """How often it has dialled."""
+        """Return how many connection attempts this host has made."""
         return sum(count for path, count in self.dials.items() if path.startswith(f"{host}>"))
 
     async def listen(self, address: str, *, process: Process) -> list[trio.abc.Listener[Transport]]:
@@ -339,7 +339,7 @@ class Network:
         return [self.listeners[address]]
 
     async def connect(self, address: str, *, process: Process) -> End:
-        """Dial. A host that is off, and one that cannot be reached, never answers.
+        """Connect to an address. The call blocks while the host is unreachable, and forever if it is off.
 
         Raises:
           ConnectionRefusedError: no process listens there.
@@ -363,12 +363,12 @@ class Network:
         return ours
 
     def forget(self, address: str, listener: Listener) -> None:
-        """A listener was closed."""
+        """Remove a listener that was closed."""
         if self.listeners.get(address) is listener:
             del self.listeners[address]
 
     def wall_off(self, one: str, other: str) -> None:
-        """From now on each is refused by the other, as by a firewall."""
+        """Refuse new connections between these two hosts, as a firewall does."""
         self._walls.add(frozenset({one, other}))
 
     def tear_down_wall(self, one: str, other: str) -> None:
@@ -400,13 +400,13 @@ class Network:
     # Processes
 
     def process_died(self, process: Process) -> None:
-        """The kernel closes what the process held."""
+        """Close the connections and listeners of a dead process, as the kernel does."""
         self._close_listeners(process)
         for end in self._ends_where(lambda end: end.process is process):
             end.close()
 
     def power_lost(self, process: Process) -> None:
-        """The machine is off: its connections stay open."""
+        """Turn off the machine of this process. Its peers see no connection close."""
         self._off.add(process.name)
         self._close_listeners(process)
         for end in self._ends_where(lambda end: end.process is process):
@@ -427,7 +427,7 @@ class Network:
 
 
 def make_pair() -> list[End]:
-    """Two ends of a wire without latency, outside a world."""
+    """Return the two ends of a wire without latency, for use outside a world."""
     network = Network(Timers(), Trace(), seed=1, latency_s_max=0.0)
     ends = [End(network, Process(name), network.path(name, name)) for name in ("ours", "theirs")]
     for end, peer in zip(ends, reversed(ends), strict=True):
@@ -440,7 +440,7 @@ def peer_host(address: str) -> str:
 
 
 async def _travel(path: Path) -> None:
-    """Get a first packet through, however long that takes."""
+    """Wait until the first packet of a connection has passed along this path."""
     while path.blocked:
         await path.opened.park()
     await trio.sleep(path.delay_s())

@@ -1,14 +1,14 @@
-"""Decide which task runs next, by a seed; and which programs get no time at all.
+"""Choose the order of trio's tasks from a seed, and keep the tasks of stopped processes from running.
 
-trio draws the order in which the tasks of one pass run. In its deterministic mode it sorts them by birth and
-has its generator shuffle them; ours draws from a stream of its own seed, so the same seed gives the same run.
+trio shuffles the tasks of each pass of its scheduler. In its deterministic mode, it first sorts them by age, and then
+calls its random generator. `Scheduler` replaces that generator with a seeded stream, so the same seed gives the same
+run.
 
-The same call is where a program can be stopped honestly: the tasks of a process that stands still are taken
-out of the batch and put back later. Nothing else about them changes. Their timers go on and are all due at
-once when they wake, what is sent to them waits, no `finally` runs: what SIGSTOP does. A process that is never
-woken was killed: SIGKILL does no more, but for what the kernel does with its connections (network.py).
+The same call simulates SIGSTOP: the tasks of a stopped process are removed from the batch, and put back later. Nothing
+else about these tasks changes. Their timers keep running, data that is sent to them waits, and no `finally` block runs.
+A killed process is one that is never resumed, and whose connections the kernel closes (network.py).
 
-Limits: a stop takes effect at the end of the scheduler's present pass.
+Limits: a stop takes effect at the end of the scheduler's current pass.
 """
 
 import random
@@ -27,14 +27,14 @@ _CURRENT: ContextVar["Process | None"] = ContextVar("process", default=None)
 
 
 class Process:
-    """One run of a program: tasks in the event loop, and threads that only its disk knows of."""
+    """A simulated process. It has tasks in the event loop, and simulated threads for its disk."""
 
     def __init__(self, name: str) -> None:
         self.name = name
         self.alive = True
         self._stopped = False
         self._busy = False
-        self._later: list[Callable[[], None]] = []  # what its threads would have done meanwhile
+        self._later: list[Callable[[], None]] = []  # callbacks that are deferred until `resume`
 
     @property
     def loop_runs(self) -> bool:
@@ -45,15 +45,15 @@ class Process:
         return self.alive and not self._stopped
 
     def enter(self) -> None:
-        """Make the calling task, and every task that it begets, one of this process."""
+        """Make the calling task, and every task that it starts, part of this process."""
         _CURRENT.set(self)
 
     def in_loop(self, callback: Callable[..., object], *arguments: object) -> None:
-        """Call when the loop runs: now or later, never if the process dies first."""
+        """Call `callback` as soon as the process's event loop runs, or never if the process dies first."""
         self._call(self.loop_runs, lambda: self.in_loop(callback, *arguments), callback, *arguments)
 
     def in_thread(self, callback: Callable[..., object], *arguments: object) -> None:
-        """The same for one of its threads, which a busy loop does not hold up."""
+        """Call `callback` as soon as the process's threads run. A blocked event loop does not delay it."""
         self._call(self.threads_run, lambda: self.in_thread(callback, *arguments), callback, *arguments)
 
     def _call(self, runs: bool, again: Callable[[], None], callback: Callable[..., object], *arguments: object) -> None:
@@ -63,28 +63,28 @@ class Process:
             self._later.append(again)
 
     def stop(self) -> None:
-        """SIGSTOP."""
+        """Stop the process, as SIGSTOP does."""
         self._stopped = True
 
     def block(self) -> None:
-        """Its event loop is held up by something that does not return."""
+        """Block the event loop until `resume`. The threads keep running."""
         self._busy = True
 
     async def resume(self) -> None:
-        """SIGCONT, and the end of what held up the loop."""
+        """End `stop` and `block`, and run the deferred callbacks."""
         self._stopped = self._busy = False
         later, self._later = self._later, []
         for again in later:
             again()
-        await trio.lowlevel.checkpoint()  # so that there is a pass for its tasks before time moves
+        await trio.lowlevel.checkpoint()  # Give the process's tasks a pass before the clock jumps.
 
     def kill(self) -> None:
-        """SIGKILL."""
+        """Kill the process, as SIGKILL does."""
         self.alive = False
         self._later.clear()
 
     def clear_away(self) -> None:
-        """The world ends: let the tasks of a killed process unwind."""
+        """Let the tasks of a killed process run again, so that they can unwind when the world ends."""
         self.alive = True
         self._stopped = self._busy = False
 
@@ -96,7 +96,7 @@ class Scheduler(random.Random):
         super().__init__(seed)
         self._stream = Stream(seed, "scheduler")
         self._held: dict[Process, list[trio.lowlevel.Task]] = {}
-        self.thread = threading.current_thread()  # which runs the world
+        self.thread = threading.current_thread()  # the thread that runs the world
 
     def shuffle(self, x: MutableSequence[Any]) -> None:
         """Called by trio with the tasks of one pass, the oldest first."""

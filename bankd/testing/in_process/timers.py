@@ -1,8 +1,8 @@
-"""Call things at their time: what travels on a wire, and what a disk works at.
+"""Run callbacks at simulated times, for network deliveries and disk operations.
 
-One task for all of it, so that a message under way costs an entry in a heap and no task. Calls due at the same
-moment come in the order in which they were asked for; moments are rounded up, so that one pass of the scheduler
-serves what happens next to each other.
+One task runs all callbacks, so a message in flight costs a heap entry instead of a task. Callbacks that are due at the
+same time run in the order in which they were scheduled. Times are rounded up, so that one pass of the scheduler handles
+events that are close together.
 """
 
 from collections.abc import Callable
@@ -11,7 +11,7 @@ from math import ceil, inf
 
 import trio
 
-MOMENTS_PER_S = 4096  # a power of two: the sums are exact
+MOMENTS_PER_S = 4096  # the resolution of timers; a power of two, so that sums of times are exact floats
 
 
 class Timers:
@@ -21,7 +21,7 @@ class Timers:
         self._sleep = trio.CancelScope()
 
     def after(self, delay_s: float, callback: Callable[..., object]) -> None:
-        """Call after so many seconds, or up to a quarter of a millisecond more; with none, immediately."""
+        """Call `callback` after `delay_s`, rounded up by at most 0.25 ms. Without a delay, call it immediately."""
         if delay_s <= 0:
             callback()
             return

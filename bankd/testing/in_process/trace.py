@@ -1,4 +1,4 @@
-"""Note what happens in a world, as one number for comparing runs and as last lines for reading."""
+"""Record the events of a world: as a checksum for comparing runs, and as the latest lines for debugging."""
 
 import hashlib
 from collections import deque
@@ -15,7 +15,7 @@ class Trace:
         self.count = 0
 
     def note(self, *what: object) -> None:
-        """One thing that happened. `what` must read the same in every run: no address, no order of a set."""
+        """Record one event. `what` must be the same in every run, so it may contain no memory address and no set."""
         line = f"{trio.current_time():10.6f} {' '.join(map(str, what))}"
         self._hash.update(line.encode())
         self._lines.append(line)

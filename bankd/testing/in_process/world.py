@@ -1,7 +1,7 @@
-"""A cluster of whole nodes, and its clients, in one event loop: time, wires, disks and chance are simulated.
+"""A cluster of whole nodes, and its clients, in one event loop: time, network, disks and randomness are simulated.
 
-Everything between is the product's own code: `serve`, `BankClient`, and all that they use. Time jumps when
-every task sleeps, so a minute of the cluster's life costs what its work costs. A run is a function of its seed.
+Everything else is the real code: `serve`, `BankClient`, and all that they use. The clock jumps whenever all tasks
+sleep, so waiting takes no real time. The same seed gives the same run.
 """
 
 from collections.abc import AsyncIterator, Callable, Mapping
@@ -34,7 +34,7 @@ SEGMENT_BYTES = 64 * 1024
 NEVER = 1_000_000_000
 HEARTBEAT_S = 0.1
 ELECTION_TIMEOUT_S = 1.0
-PATIENCE_S = 10 * ELECTION_TIMEOUT_S  # V1
+PATIENCE_S = 10 * ELECTION_TIMEOUT_S  # Commits must resume within this time (V1).
 
 LIMITS = LimitsSection(max_in_flight=1000, drain_timeout_s=5.0)
 AT_ONCE = DiskOdds(write_ns_max=0, sync_ns_max=0)
@@ -42,10 +42,10 @@ AT_ONCE = DiskOdds(write_ns_max=0, sync_ns_max=0)
 
 @attrs.frozen
 class Settings:
-    """What a world is like.
+    """The parameters of a world.
 
-    `clock_rates`: how fast the nodes' monotonic clocks run, 1.0 where none is given. `reads`: the newest cluster
-    version that the nodes' programs read.
+    `clock_rates` says how fast each node's monotonic clock runs; the default is 1.0. `reads` is the newest cluster
+    version that the nodes' programs can read.
     """
 
     seed: int = 0
@@ -60,9 +60,9 @@ class Settings:
 
 
 class World:
-    """`hosts` by node id. It may be made before the run in which it lives."""
+    """A simulated cluster. `hosts` has its machines by node id. A world may be created before `trio.run`."""
 
-    _nursery: trio.Nursery  # while it is open
+    _nursery: trio.Nursery  # set by `open`
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
@@ -77,15 +77,15 @@ class World:
         for host in self.hosts.values():
             host.reads = settings.reads
             host.history_file_rows = settings.history_file_rows
-        self.joiners: dict[NodeId, Host] = {}  # nodes that the cluster did not begin with, and that no judge looks at
-        self.lost: set[NodeId] = set()  # nodes that nothing brings back: the rest must do without
+        self.joiners: dict[NodeId, Host] = {}  # nodes that were added later; the tests' checks ignore them
+        self.lost: set[NodeId] = set()  # nodes that are never started again
 
     # Nodes
 
     async def start(self, *node_ids: NodeId) -> None:
         """Start these nodes, or all of them; return when they serve or have ended.
 
-        Those that join are not waited for: they may have to wait for the others.
+        This does not wait for joining nodes, because they may need the other nodes first.
         """
         for node_id in node_ids or self.node_ids:
             host = self.hosts[NodeId(node_id)]
@@ -95,11 +95,11 @@ class World:
                 await self.start_host(host)
 
     async def start_host(self, host: Host) -> None:
-        """Start the process of one that may be no member; return when it serves or has ended."""
+        """Start a host, which need not be a member, and wait until its node serves or has ended."""
         await host.start(self._nursery)
 
     async def crash(self, node_id: NodeId) -> None:
-        """End a node without notice."""
+        """Kill a node, as SIGKILL does."""
         await self.hosts[node_id].kill()
 
     def node(self, node_id: NodeId) -> Node:
@@ -126,7 +126,7 @@ class World:
                 await self.pause()
 
     async def wait_until(self, holds: Callable[[], object], *, within_s: float = PATIENCE_S) -> None:
-        """Wait for something that causes no event."""
+        """Poll until `holds` returns true. Raises trio.TooSlowError after `within_s`."""
         with trio.fail_after(within_s):
             while not holds():
                 await self.pause()
@@ -139,7 +139,7 @@ class World:
 
     @asynccontextmanager
     async def open(self) -> AsyncIterator[None]:
-        """Let things happen; whatever still runs at the end is ended with it."""
+        """Run the world for the length of the block. At its end, cancel everything that is still running."""
         async with trio.open_nursery() as self._nursery:
             self._nursery.start_soon(self.timers.run)
             try:
@@ -155,7 +155,7 @@ def address_of(node_id: NodeId) -> str:
 
 
 def config_of(node_id: NodeId, settings: Settings) -> Config:
-    """A clock that runs fast by a tenth ticks every 45 ms, and so counts shorter heartbeats and timeouts."""
+    """Return a node's configuration. A fast clock is simulated by a shorter heartbeat and election timeout."""
     names = [NodeId(f"n{number}") for number in range(1, settings.nodes + 1)]
     rate = settings.clock_rates.get(node_id, 1.0)
     return Config(

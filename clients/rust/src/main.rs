@@ -1,4 +1,11 @@
 //! Pay a bill once, however often this program is run: pay ADDRESS FROM TO AMOUNT ID
+//!
+//! The amount is in minor units, and both accounts must exist: pay 127.0.0.1:50051 dora emil 3000 invoice-1042
+//! It prints "paid" (exit code 0), "refused" or "not paid" (1), or "perhaps paid" (6). After "perhaps paid", run the
+//! same command again.
+//!
+//! It works with tonic 0.12. To build it, install protoc, copy the folder clients/rust, put proto/ into the copy, and
+//! run `cargo build` there.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};

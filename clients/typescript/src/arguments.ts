@@ -23,7 +23,7 @@ const TIME_MS_MIN = Date.UTC(1971); // a time in seconds, taken for one in milli
 const TIME_NS_MAX = 2n ** 64n - 1n;
 /** What `bankd token add` prints. */
 export const TOKEN = /bank_[\w-]{43}/;
-// Or a field or a parameter with that name, or a URL with a password.
+// Matches a token, a field or parameter named "token", or a URL with a password.
 const MAY_HOLD_TOKEN = new RegExp(`${TOKEN.source}|\\btoken'?[:=]|//.*@`);
 // What a text has in place of a value that was not there. All payments with such an id would count as the same one.
 const NOT_A_VALUE = /(?<![A-Za-z])(undefined|null|NaN)(?![A-Za-z])|\[object \w+\]/;
@@ -158,13 +158,16 @@ function ageMs(value: unknown): bigint {
   return BigInt(Math.floor(value));
 }
 
-/** As people find it in their program, unless it may hold a token: errors end up in logs. */
+/** Returns a value as it looks in a program, unless it may hold a token, because errors end up in logs. */
 export function shown(value: unknown): string {
   const whole = inspect(value, { depth: 0, breakLength: Infinity, maxStringLength: 1000, maxArrayLength: 3 });
   return MAY_HOLD_TOKEN.test(whole) ? `a value of type ${typeof value} (not shown: it may hold a token)` : whole.slice(0, 100);
 }
 
-/** The prefix and a UUIDv7 (RFC 9562, 5.7): the time, and 74 random bits. A bank with a long history sees at once that a bare one is new. */
+/**
+ * The prefix and a UUIDv7 (RFC 9562, 5.7): the time, and 74 random bits. Without a prefix, even a bank with a long
+ * history sees at once that the id is new.
+ */
 export function makeId(idPrefix: string): string {
   const ms = Date.now().toString(16).padStart(12, '0');
   return `${idPrefix}${ms.slice(0, 8)}-${ms.slice(8)}-7${randomUUID().slice(15)}`;

@@ -12,8 +12,8 @@ import type { AsOf, InCurrency, SentTransfer, Transfer } from './results.js';
 import type { TransactionRequest } from './transactions.js';
 
 /**
- * 'due' is past its expiry, and still counted as held. 'captured', 'released' and 'expired' say which row ended it. 'refused' and 'empty' (`upTo`
- * found nothing) never opened.
+ * A 'due' hold is past its expiry, but its money still counts as held. 'captured', 'released' and 'expired' say what
+ * ended the hold. A 'refused' or 'empty' hold never opened. 'empty' means that `upTo` found nothing to reserve.
  */
 export type HoldState = 'open' | 'due' | 'captured' | 'released' | 'expired' | 'refused' | 'empty';
 
@@ -23,7 +23,7 @@ export interface Hold extends InCurrency {
   readonly from: string;
   readonly to: string;
   readonly state: HoldState;
-  /** What it reserved: the sum of the next four. */
+  /** What the hold reserved: the sum of `held`, `captured`, `released` and `expired`. */
   readonly amount: bigint;
   /** What is still reserved. */
   readonly held: bigint;
@@ -31,7 +31,7 @@ export interface Hold extends InCurrency {
   readonly released: bigint;
   readonly expired: bigint;
   readonly createdAt: Date;
-  /** `undefined`: never. */
+  /** When the hold expires, or `undefined` if it never does. */
   readonly expiresAt: Date | undefined;
   /** The authenticated caller that placed it. It is empty in the answer to a write. */
   readonly caller: string;

@@ -10,7 +10,10 @@ export interface BankClientOptions {
   tls?: boolean | { ca: string | Buffer } | undefined;
   /** The token that `bankd token add` prints, or a function that returns the current one. White space around it is ignored. */
   token?: string | (() => string) | undefined;
-  /** What every id that the client makes begins with, at most 64 bytes: for a token that allows only such ids. Your own ids are sent as they are. */
+  /**
+   * A prefix of at most 64 bytes for every id that the client makes. Set it if the token allows only ids with this
+   * prefix. Your own ids are sent as they are.
+   */
   idPrefix?: string | undefined;
 }
 
@@ -69,7 +72,9 @@ export function parseSignal(signal: AbortSignal | undefined): AbortSignal | unde
   return signal;
 }
 
-/** Returns the token without the line end of its file. Throws a TypeError that does not show it, as that of gRPC would. */
+/**
+ * Returns the token without the line end of its file. Throws a TypeError that, unlike gRPC's, does not show the token.
+ */
 export function parseToken(value: unknown): string {
   if (typeof value !== 'string') throw new TypeError(`the token must be a string, not ${typeof value}`);
   const token = value.trim();

@@ -34,8 +34,8 @@ function withCas(cas: true | Buffer, checks?: VerifyOptions): ChannelCredentials
 }
 
 /**
- * Node.js 18 lacks `allowPartialTrustChain`, and trusts an intermediate CA only with this mark. The file follows unchanged,
- * for what else it may hold.
+ * Node.js 18 lacks `allowPartialTrustChain`, and trusts an intermediate CA only with this mark. The original file is
+ * appended, in case it holds anything else.
  */
 function markAsTrusted(pem: Buffer): Buffer {
   const marked = [...pem.toString().matchAll(CERTIFICATE)].map(([, base64]) => {

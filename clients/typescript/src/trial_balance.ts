@@ -1,4 +1,4 @@
-/** The balances of a past moment, and their sums. Settings and holds of then are not known, so these results have none. */
+/** The balances of a past moment, and their sums. Past settings and holds are not known, so these results have none. */
 
 import { create } from '@bufbuild/protobuf';
 import { inCurrency, toCurrency, toDate } from './answers.js';
@@ -19,7 +19,7 @@ export interface PastConditions extends Omit<SumConditions, 'system'> {
 
 export type PastAccount = Pick<Account, 'account' | 'balance' | 'initialBalance' | 'createdIndex' | 'createdAt' | 'currency' | 'exponent'>;
 
-/** The sum of the balances of so many accounts of one currency. */
+/** The sum of the balances in one currency. `accounts` is the number of accounts that were added up. */
 export interface PastSum {
   readonly currency: Currency;
   readonly balance: bigint;
@@ -33,12 +33,12 @@ export interface PastSums {
   readonly sums: readonly PastSum[];
   /** The last place in the log that counts. */
   readonly index: bigint;
-  /** `at` has not come yet: the balances are the present ones, and may still change. */
+  /** `at` is in the future. The balances are the current ones, and may still change. */
   readonly provisional: boolean;
 }
 
 export interface TrialBalance extends PastSums {
-  /** Those that were open then, with `@opening`, in the order of their ids. */
+  /** The accounts that existed at that moment, including `@opening`, in the order of their ids. */
   readonly accounts: readonly PastAccount[];
 }
 

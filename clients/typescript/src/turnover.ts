@@ -20,11 +20,14 @@ export interface TurnoverConditions extends ReadCallOptions {
   /** By default a transfer counts on its value date, if it has one. With 'time' it counts when it was recorded. */
   by?: 'value-date' | 'time';
   prefix?: string;
-  /** Add up the accounts of each group. A pattern is an id, or a prefix followed by `*`. An id wins, and otherwise the longest prefix. */
+  /**
+   * Add up the accounts of each group. A pattern is an id, or a prefix followed by `*`. If several patterns match an
+   * account, an exact id wins, and otherwise the longest prefix.
+   */
   groups?: Readonly<Record<string, readonly string[]>>;
   /** With `groups`, list the accounts of this group instead, or with '' those that match no pattern. */
   group?: string;
-  /** With `groups`, also return the change of each day. The period may have 366 days. */
+  /** With `groups`, also return the change of each day. The period may have at most 366 days. */
   daily?: boolean;
   /** Leave out what was recorded later. The default is the index of the period's closing, or else the latest one. */
   atIndex?: bigint;
@@ -32,7 +35,7 @@ export interface TurnoverConditions extends ReadCallOptions {
 
 /** The figures of an account, or the sums of several with one currency. */
 export interface TurnoverLine {
-  /** Of the account or the group. It is empty in `totals` and `unmatched`. */
+  /** The name of the account or the group. It is empty in `totals` and `unmatched`. */
   readonly name: string;
   readonly currency: string;
   readonly exponent: number;
@@ -41,11 +44,11 @@ export interface TurnoverLine {
   readonly debits: bigint;
   /** What was received. */
   readonly credits: bigint;
-  /** Of debits and credits. */
+  /** The number of debits and credits. */
   readonly count: number;
   readonly closingBalance: bigint;
   readonly accounts: number;
-  /** Of a group, with `daily`: the credits less the debits of each day on which they differ. */
+  /** For a group, with `daily`: the credits minus the debits of each day. Days on which they are equal are left out. */
   readonly days: Readonly<Record<string, bigint>>;
 }
 

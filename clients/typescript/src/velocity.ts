@@ -11,13 +11,13 @@ export interface Limit {
   readonly period: 'day' | 'week' | 'month';
   /** In minor units. */
   readonly amount?: bigint;
-  /** Of transfers and holds. */
+  /** The number of transfers and holds. */
   readonly count?: bigint;
-  /** A period begins at midnight, so many minutes ahead of UTC: -720 to 840, and 0 without it. */
+  /** Periods begin at midnight in the time zone with this offset from UTC: -720 to 840. The default is 0. */
   readonly utcOffsetMinutes?: number;
 }
 
-/** How much of a limit is used in the period that ends at `resetsAt`. From then on nothing of it is used. */
+/** How much of a limit is used in the current period. The counts start from 0 again at `resetsAt`. */
 export interface LimitUse {
   readonly limit: Limit;
   readonly amount: bigint;

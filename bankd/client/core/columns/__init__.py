@@ -1,1 +1,1 @@
-"""Rows as columns: `transfer_columns`, from the caller's arrays to a column of statuses, and frames of results."""
+"""Convert between rows and columns: the arguments and results of `transfer_columns`, and DataFrames of results."""

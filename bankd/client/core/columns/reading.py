@@ -90,7 +90,7 @@ def _count_rows(lists: Mapping[str, list[Any]]) -> int:
 
 
 def _check_indexes(given: Mapping[str, Any]) -> None:
-    """Refuse Series that pandas would pair by their labels in another way than we do by position."""
+    """Refuse Series with different indexes. pandas would pair their values by label, but we pair them by position."""
     series = getattr(sys.modules.get("pandas"), "Series", ())
     indexes = [(name, one.index) for name, one in given.items() if isinstance(one, series)]
     for name, index in indexes[1:]:

@@ -16,7 +16,7 @@ from bankd.values.json_result import Json, json_result
 
 _OK: Final = TransferStatus.COMMITTED_OK
 _UNKNOWN: Final = TransferStatus.UNKNOWN.name
-# The name of a status by the byte of a row's outcome. An id conflict has a byte that is no status.
+# Maps the outcome byte of a row to the name of its status. An id conflict has a byte of its own, but no status.
 _STATUS_NAMES: Final = [status.name for status in TransferStatus] + [_UNKNOWN] * (256 - len(TransferStatus))
 
 assert list(TransferStatus) == list(range(len(TransferStatus)))
@@ -26,7 +26,7 @@ assert list(TransferStatus) == list(range(len(TransferStatus)))
 class TransferResults:
     """The outcomes of `transfer_columns`. Each column is a list in the order of the rows, which count from 0.
 
-    A row has moved its money, or is in `refused`, or is in `undecided`.
+    Every row that is neither in `refused` nor in `undecided` has moved its money.
     """
 
     def __init__(self, batches: Sequence[TransferBatch], answers: Sequence[Answer]) -> None:
@@ -53,7 +53,7 @@ class TransferResults:
 
     @cached_property
     def tx_ids(self) -> list[str]:
-        """The id of each row, also where the client made it. With these ids, rows can safely be sent again."""
+        """The id of each row, including the ids that the client made. With these ids, rows can safely be sent again."""
         return list(chain.from_iterable([batch.command.tx_ids for batch in self._batches]))
 
     @cached_property
@@ -103,7 +103,7 @@ class TransferResults:
     def undecided(self) -> list[int]:
         """The rows that got no outcome from the ledger. Send them again with their `tx_ids`.
 
-        Those with the reason "OUTCOME_UNKNOWN" may have moved their money. This call has not moved that of the others.
+        Rows with the reason "OUTCOME_UNKNOWN" may have moved their money. For the other rows, this call moved nothing.
         """
         return [
             row
