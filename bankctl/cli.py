@@ -142,7 +142,7 @@ class EndSignals:
 
     Afterwards the process dies of the signal, because shells and service managers expect that.
 
-    Handles the signals from its making on. Only for the main thread. A signal that is ignored stays so (`nohup`).
+    The constructor installs the handlers, and must run in the main thread. An ignored signal stays ignored (`nohup`).
     """
 
     def __init__(self) -> None:

@@ -102,7 +102,7 @@ def charts(history: History, room: int, bars: str) -> Iterator[Line]:
 def chart(name: str, newest: str, values: Iterable[float | None], room: int, bars: str) -> Line:
     """The newest value in words, then a bar for each one that fits.
 
-    The greatest has the highest bar, and an unknown one none.
+    The greatest value has the highest bar, and an unknown value has no bar.
     """
     label = f"{name:<11}{newest:>10}{GAP}"
     shown = [*values][-max(room - len(label), 1) :]

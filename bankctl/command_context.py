@@ -174,7 +174,7 @@ class CommandContext:
     def last_index(self, limit_s: float = LOOK_UP_S, read: ReadMode = LINEARIZABLE) -> int:
         """Return the log index of a read.
 
-        That of a linearizable one covers every write that was acknowledged before the call.
+        The index of a linearizable read covers every write that was acknowledged before the call.
 
         Raises BankError: no quorum answers.
         """

@@ -2,9 +2,9 @@
 
 The shells ask bankctl itself, so they always offer its current commands and flags.
 
-Each script hands the words before the cursor and the word under it to `bankctl __complete`, which prints
-one candidate a line, or the one line :files where a file's name is wanted. Like this the knowledge is in
-one tested place, and a script is as short as its shell allows.
+Each script hands the words before the cursor and the word under it to `bankctl __complete`, which prints one candidate
+a line, or the one line :files where a file's name is wanted. This keeps the logic in one tested place, and a script is
+as short as its shell allows.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

@@ -44,8 +44,8 @@ class Target:
     def completed(self, given: Set[str], saved: "Target") -> "Target":
         """Return this target, with the saved one's values for all fields but the `given` ones.
 
-        Who you are is one thing, and is told only to nodes that the saved CA vouches for. So if a CA or a part of an
-        identity is given, the saved identity is left out.
+        The parts of an identity belong together, and the saved identity is sent only to nodes that the saved CA has
+        signed. So if a CA or a part of an identity is given, the saved identity is left out.
         """
         from_saved = {"endpoints", "cluster", "ca", "id_prefix", "confirm"} - given
         if not given & (IDENTITY | {"ca"}):
@@ -59,7 +59,7 @@ class Contexts:
     targets: Mapping[str, Target] = attrs.field(factory=dict)  # by name
 
     def find(self, name: str) -> Target | None:
-        """Return the target of a context; None: it is DEFAULT.
+        """Return the target of a context, or None for DEFAULT.
 
         Raises CommandFailed (usage): there is none of this name.
         """

@@ -156,17 +156,17 @@ def check_amount(text: str) -> str:
 
 
 def check_balance(text: str) -> str:
-    """The same for an amount that may be 0 or negative."""
+    """Like `check_amount`, for an amount that may be 0 or negative."""
     return _in_some_currency(text, parse_signed)
 
 
 def check_bound(text: str) -> str:
-    """The same for a floor or a ceiling, which may be `none`."""
+    """Like `check_balance`, for a floor or a ceiling, which may be `none`."""
     return text if text == NO_BOUND else check_balance(text)
 
 
 def _in_some_currency(text: str, parse: Callable[..., int]) -> str:
-    """Let 1,250 pass, too: it is refused later, with advice that fits its currency."""
+    """Check that some currency could have this amount. 1,250 passes, and is refused later with better advice."""
     for exponent, mark in product(range(EXPONENT_MAX + 1), ".,"):
         with suppress(ValueError):
             parse(text, exponent, decimal_mark=mark)
@@ -220,7 +220,7 @@ def to_labels(pairs: Iterable[tuple[str, str]]) -> dict[str, str]:
 
 
 def parse_kinds(text: str) -> tuple[LegKind, ...]:
-    """Kinds of rows with commas between, or `all`."""
+    """Kinds of rows, separated by commas, or `all`."""
     words = [*map(one_of(KINDS), text.split(","))]
     return tuple(LegKind) if "all" in words else tuple(map(LegKind, words))
 

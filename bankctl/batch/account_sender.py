@@ -6,7 +6,7 @@
 | others, and no opening balance | a transaction that opens the account; a whole chunk goes in one request |
 | settings and an opening balance | `CreateAccount`, because no leg has an opening balance, and then an update |
 
-If the command ends between these two writes, the next run makes the update. It updates only an account that this very
+If the command ends between these two writes, the next run makes the update. It updates only an account that this same
 row has opened, and that has had no update since. So no import changes the settings of an account that others manage.
 """
 
@@ -34,7 +34,7 @@ _NOT_SENT: Final = Unavailable(NOT_SENT)
 
 @attrs.define
 class Opening:
-    """A row, and what has come of it so far. `update` is the outcome of its second write, if one is due."""
+    """A row, and its outcome so far. `update` is the outcome of its second write, if it needs one."""
 
     row: NewAccount
     may_update: bool = True  # the account has had no update, or does not exist
@@ -82,7 +82,8 @@ def _note(openings: Sequence[Opening], results: Sequence[object]) -> None:
 def _create(context: CommandContext, openings: Sequence[Opening], rows: Sequence[NewAccount]) -> bool:
     """Send `CreateAccount` for each row, and note its outcome in the opening at the same place.
 
-    Return whether all were answered. After a failure no further rows begin: they would wait as long again.
+    Return whether all were answered. After a failure no further rows are sent, because each would wait for another
+    timeout.
     """
     for start in range(0, len(rows), CREATED_TOGETHER):
         timeout_s, part = context.left_s() or CHUNK_S, openings[start : start + CREATED_TOGETHER]
@@ -99,7 +100,7 @@ def _create(context: CommandContext, openings: Sequence[Opening], rows: Sequence
 
 
 def _find_formers(context: CommandContext, openings: Sequence[Opening]) -> bool:
-    """Note which rows have opened their accounts under their former names: the money must not exist twice.
+    """Note which rows opened their accounts under former names, so that no opening balance is paid twice.
 
     Return whether all questions were answered.
     """
@@ -123,10 +124,10 @@ def _find_formers(context: CommandContext, openings: Sequence[Opening]) -> bool:
 
 @attrs.define
 class DrySender:
-    """Asks what `send` would note, as of a log index. Each method raises BankError and OutOfTime."""
+    """Finds out by a dry run what `send` would do, as of a log index. Each method raises BankError and OutOfTime."""
 
     _context: CommandContext
-    index: int  # a later one, if the node could not go back to the first
+    index: int  # it moves forward if the node could not go back to the first index
     is_denied: bool = False
     _paid: int = 0  # the opening balances of earlier chunks
 

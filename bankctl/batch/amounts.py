@@ -1,9 +1,9 @@
 """Read the amounts of a CSV file, with the sign or code of a currency beside them. This module does no I/O.
 
 It takes two steps. `Amounts.read` finds the number that a cell means, from the file alone. `Written.minor_units` then
-checks it against the currency of its account. So a currency can get an amount refused, but never changes the number.
+checks it against the currency of its account. So the currency can make an amount invalid, but never changes its value.
 
-1.250 and 1,250 have two meanings. They are read if the user states the decimal mark. They are also read if two signs
+1.250 and 1,250 have two meanings. They are read if the user states the decimal mark. They are also read if two clues
 agree: the other amounts of the file show which mark is the decimal one, and the result is how that currency is usually
 written. That is 1.250 for a currency with three decimals or more, and 1,250 for one without decimals.
 """
@@ -30,13 +30,13 @@ SIGNS: Final[Mapping[str, str]] = {
     "₿": "BTC", "kr": "SEK NOK DKK ISK", "zł": "PLN", "Kč": "CZK", "Ft": "HUF", "lei": "RON MDL", "Fr": "CHF",
     "R": "ZAR", "Rp": "IDR", "RM": "MYR", "KD": "KWD", "BD": "BHD",
 }  # fmt: skip
-GROUP_DIGITS: Final = 3  # between two marks that set thousands apart
+GROUP_DIGITS: Final = 3  # between two thousands separators
 EXPONENTS: Final = range(EXPONENT_MAX + 1)
-AMOUNT_CHARS_MAX: Final = 100  # of a cell in which a sign is looked for
+AMOUNT_CHARS_MAX: Final = 100  # longer cells are not searched for a currency sign
 
 _SIGN: Final = "(?:{})\\.?".format("|".join(map(re.escape, sorted(SIGNS, key=len, reverse=True))))
 _CODE: Final = "[A-Za-z][A-Za-z0-9]{1,11}"
-# A code touches the number only if it has three letters: 12E5 is not an amount in the currency E5.
+# A code may touch the number without a space only if it has three letters, so that 12E5 is not 12 of a currency E5.
 _WITH_SIGNS: Final = re.compile(
     rf"(?P<minus>[-−]?)(?:(?P<before>{_SIGN}|{_CODE}(?= )|[A-Za-z]{{3}}) *)?(?P<number>[-−]?[0-9](?:.*?[0-9])??)"
     rf"(?: *(?P<after>{_SIGN}|[A-Za-z]{{3}}|(?<= ){_CODE}))?"
@@ -52,15 +52,15 @@ class Written:
     """An amount as a cell has it. Its value is `units` * 10 ** -`decimals`."""
 
     text: str
-    number: str  # the same without signs, in a form with one meaning
+    number: str  # the number without currency signs, in an unambiguous spelling
     units: int
     decimals: int
-    signs: tuple[str, ...] = ()  # or codes
-    exponents: range = EXPONENTS  # of the currencies in which the number is certain
+    signs: tuple[str, ...] = ()  # the currency signs or codes beside the number
+    exponents: range = EXPONENTS  # the number is unambiguous in currencies with these exponents
 
     @classmethod
     def of_default(cls, minor_units: int) -> "Written":
-        """Return the amount that has so many minor units in the default currency."""
+        """Return the amount of this many minor units in the default currency."""
         text = format_money(minor_units)
         return cls(text, text, minor_units, DEFAULT_CURRENCY.exponent)
 
@@ -170,7 +170,7 @@ def decimals_of(number: str) -> int:
 
 
 def without_zeros(number: str, decimals: int) -> str:
-    """Remove the zeros after so many decimals. A column of several currencies shows 1630 yen as 1630.00."""
+    """Remove zeros beyond the given decimals. A column of several currencies shows 1630 yen as 1630.00."""
     mark = mark_of(number)
     whole, _, fraction = number.partition(mark or "\0")
     if not fraction.isdecimal() or len(fraction) <= decimals or fraction[decimals:].strip("0"):

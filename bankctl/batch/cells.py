@@ -27,7 +27,7 @@ _NEXT_PAIR: Final = re.compile(r"[;|\n][^;|=]+=")
 
 
 def read_date(cell: object) -> str:
-    """Return a day as 2026-11-30, or "" for an empty cell. A day that could also be another one is refused."""
+    """Return a day as 2026-11-30, or "" for an empty cell. An ambiguous day, such as 01/02/2026, is refused."""
     if not isinstance(cell, str):
         raise ValueError(f'must be text, as in "2026-11-30", not {json.dumps(cell)[:DATE_CHARS_MAX]}')
     shown = tidy(cell).removeprefix("'")

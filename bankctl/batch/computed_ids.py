@@ -4,16 +4,19 @@ An id is "batch-", 32 hex digits from all payments of the file, and a number. Th
 encoding, with any separators, and in any order of rows or columns. So a file that was cut short is sent again to
 continue, and a file that was sent before moves nothing. Two equal rows of one file have two numbers and are two
 payments. The ids belong to the file as a whole: with one row changed, all are new. Otherwise an ordinary payment of
-another day, in another file, would be taken for this one. `run` names a run that pays on purpose what was paid before.
+another day, in another file, would be taken for this one. To pay the same file again on purpose, the user names a
+`run`.
 
-An id prefix stands before all that. A file that was begun without one keeps its ids, so a caller who gets a prefix
-pays nothing twice. The ids under another prefix cannot be guessed, so with it the file is a new batch.
+An id prefix is put in front of the whole id. A file that was begun without one keeps its ids, so a caller who gets a
+prefix pays nothing twice. The ids under another prefix cannot be guessed, so under a different prefix the file is a new
+batch.
 
 What the digits cover is a stored format:
 - Accounts, amounts, written ids, and the HASHED columns. An amount counts as the file has it: CSV in hundredths, JSON
   in minor units. So the ids do not depend on the accounts' currencies, or on whether the accounts exist yet.
 - No other column, and no future one. With or without its value dates and labels a file has the same ids, and the ledger
-  itself prevents a second payment. So the forms to ask for are at most the 15 without some of HASHED.
+  itself prevents a second payment. So a file can have been sent in at most 15 other forms, one for each set of HASHED
+  columns that is left out.
 - There is one exception. If these ids are on record with value dates that the file does not have, it is the same
   payments for another day. Then the digits cover the value dates, too.
 """
@@ -44,7 +47,7 @@ PAY_AGAIN: Final = "to pay it again, name a new run with --run NAME"
 
 class Records(Protocol):
     def transfers(self, tx_ids: Collection[str]) -> Mapping[str, Transfer]:
-        """Those on record, by id. Raises BankError: then nothing is sent."""
+        """Return the recorded transfers among these ids, by id. Raises BankError, and then nothing is sent."""
 
 
 @attrs.frozen
@@ -88,7 +91,7 @@ class Ids:
         self._like_first = next((place for place in order if lines[place] == lines[self._first]), 0)
 
     def _order(self, lines: Sequence[str]) -> list[int]:
-        """Sort the places by their lines.
+        """Sort the positions of the rows by their hashed lines.
 
         Equal lines are sorted by value date and labels, and equal transactions do not mix. So each of them has the same
         number in any order of the file's rows.
@@ -113,16 +116,16 @@ class Ids:
         return f"{self[place]}#{leg}" if leg else self[place]
 
     def of_first(self) -> set[str]:
-        """Return ids of which one is on record if the file was begun.
+        """Return the ids to look up to learn whether the file was begun. If it was, at least one of them is recorded.
 
-        They are those of the first row that needs an id, and of the row that had its number before value dates and
+        They belong to the first row that needs an id, and to the row that had the same number before value dates and
         labels were added.
         """
         return {self.of_row(self._first), self.of_row(self._like_first)}
 
 
 def line_of(row: Payment, without: Collection[str], *, dated: bool) -> str:
-    """No value contains the control characters that separate them. Empty columns at the end are left out."""
+    """Return the hashed line of a row. No value contains its separators. Empty columns at the end are left out."""
     texts = [f"\0{'' if name in without else row.optional.get(name, '')}" for name in TEXTS] if row.optional else ()
     day = f"\2{row.value_date}" if dated else ""
     return f"{row.source}\0{row.target}\0{row.id_amount}\0{row.tx_id}{''.join(texts).rstrip(chr(0))}{day}\n"
@@ -140,7 +143,7 @@ def first_without_id(payments: Sequence[Payment]) -> int | None:
 
 
 def former_payments(payments: Sequence[Payment]) -> list[Payment]:
-    """Return the payments with the accounts, ids and texts of the former reading (`reading`), from which ids come."""
+    """Return the payments as early builds of 0.2.0 read them (`reading`). Ids are computed from these values."""
 
     def former(row: Payment, old: Payment) -> Payment:
         return attrs.evolve(
@@ -188,12 +191,13 @@ def unprefixed_ids(payments: Sequence[Payment], run: str | None, ledger: Records
 def spelling_on_record(
     payments: Sequence[Payment], former: list[Payment], run: str | None, ledger: Records
 ) -> tuple[list[Payment], Ids]:
-    """Return the payments as a file spelled them that was sent before, or else as this one does, and their ids."""
+    """Return the payments and their ids in the spelling in which the file was sent before, or else in its own."""
     own = former, Ids(former, run)
     others = [(rows, Ids(rows, run)) for rows in spellings(payments) if rows != former]
     if not others:
         return own
-    # 100 yen in JSON counts as 1 yen in CSV does. So a row in such a currency shows whether it is another file.
+    # 100 yen in JSON hashes like 1 yen in CSV. So a row in such a currency is compared with the recorded amount, to
+    # tell whether the ids belong to another file.
     unusual = [place for place, row in enumerate(payments) if not row.tx_id and not has_two_decimals(row)][:1]
     asked = {id_ for _, ids in (own, *others) for id_ in (*ids.of_first(), *map(ids.of_row, unusual))}
     recorded = ledger.transfers(asked)
@@ -255,7 +259,7 @@ def refuse_forgotten_columns(payments: Sequence[Payment], run: str | None, ledge
 def refuse_ignored_columns(
     payments: Sequence[Payment], fuller: Mapping[tuple[str, ...], Sequence[Payment]], run: str | None, ledger: Records
 ) -> None:
-    """Refuse a file that was sent before with columns that `--ignore` names now. `fuller` has it with some of them.
+    """Refuse a file that was sent before with columns that `--ignore` names now. `fuller` has some of them.
 
     Raises:
       BatchInvalid: it is such a file.
@@ -271,7 +275,7 @@ def refuse_ignored_columns(
 
 
 def recorded_details(payments: Sequence[Payment], ids: Ids, ledger: Records) -> dict[int, Transfer]:
-    """Return, by place, what is on record for the first and the last row with a value date, and with labels."""
+    """Return the recorded transfers of the first and last rows that have a value date or labels, by position."""
     dated = [place for place, row in enumerate(payments) if row.value_date and not row.tx_id]
     labelled = [place for place, row in enumerate(payments) if row.labels and not row.tx_id]
     asked = {place: ids.of_row(place) for place in (*dated[:1], *dated[-1:], *labelled[:1], *labelled[-1:])}
@@ -280,7 +284,7 @@ def recorded_details(payments: Sequence[Payment], ids: Ids, ledger: Records) -> 
 
 
 def differing_details(payments: Sequence[Payment], recorded: Mapping[int, Transfer]) -> dict[str, bool]:
-    """Return which of `value_date` and `labels` are recorded otherwise, and for each whether the record has none."""
+    """Return which of `value_date` and `labels` differ from the record, and for each whether the record lacks it."""
     differing: dict[str, bool] = {}
     for place, first in recorded.items():
         row = payments[place]

@@ -1,6 +1,6 @@
 """Give each payment the currency of its accounts, and its amount in the minor units of that currency.
 
-A bank with one currency is asked one question, and none about its accounts.
+If the bank has only one currency, a single read shows that, and no account is looked up.
 
 If only one account of a row exists, its currency counts. If neither does, the row must name its currency, unless the
 bank has only one. The ledger then refuses the row. The request names the currency that the amount was read in, so an
@@ -20,13 +20,13 @@ Accounts = Callable[[Payment], tuple[str, str]]  # the source and the target, as
 
 
 class Currencies(Protocol):
-    """Each raises BankError: then nothing is sent."""
+    """The lookups that this module needs. Each may raise BankError, and then nothing is sent."""
 
     def currencies(self) -> Sequence[Currency]:
-        """All that the bank has, the default one first."""
+        """Return all currencies of the bank, the default one first."""
 
     def currencies_of(self, names: Collection[str]) -> Mapping[str, Currency]:
-        """That of each account that exists."""
+        """Return the currency of each of these accounts that exists."""
 
 
 def set_currencies(payments: Sequence[Payment], accounts: Accounts, ledger: Currencies, *, has_decimals: bool) -> None:
@@ -53,7 +53,8 @@ def set_currencies(payments: Sequence[Payment], accounts: Accounts, ledger: Curr
 def check_shown_signs(payments: Sequence[Payment], signs: Mapping[int, str]) -> None:
     """Raise BatchInvalid if the format of a cell shows another currency than the accounts have. `signs` are by line.
 
-    Many sheets show all money with a sign. So unlike a sign in CSV, it is no fault while the currency has no code.
+    Many sheets format all money with a currency sign. So if the currency has no code, any sign is accepted, unlike in
+    CSV.
     """
     faults = [
         Fault(row.line, f"amount: the sheet shows {sign}, and the accounts have {code} (correct the row or its format)")

@@ -5,8 +5,8 @@ programs gave it. These programs knew no transactions, so legs are not looked fo
 
 Version 0.1.0 made ids from the bytes of the file, and took account names and ids with the spaces around them. What it
 recorded still counts:
-- Its id of the first row without one shows whether it sent this very file. It sent rows in order, a thousand in one
-  request, so that row was decided before any later one, if only by a refusal. If it is on record, the whole file goes
+- Its id of the first row without one shows whether it sent this same file. It sent rows in order, a thousand in one
+  request, so that row was decided before any later one, even if it was refused. If it is on record, the whole file goes
   out under the old ids, and the ledger prevents a second payment.
 - An id that `tidy` changed is asked for as it was typed. If it is on record, the row goes out as it was recorded.
 - An id without spaces may have been recorded with one in front, which was removed from the file since. The program that
@@ -42,7 +42,7 @@ OPEN_FIRST: Final = "open the accounts first, with bankctl account import: a ref
 
 class Ledger(Records, Protocol):
     def accounts(self, names: Collection[str]) -> Collection[str]:
-        """Those that exist. Raises BankError: then nothing is sent."""
+        """Return those of the accounts that exist. Raises BankError, and then nothing is sent."""
 
 
 def find_accounts(payments: Sequence[Payment], ledger: Ledger) -> Accounts:
@@ -81,7 +81,7 @@ def requests_for(
     old_prefix = None if run else prefix_on_record(payments, content, ledger)
     originals = former_originals(payments, ledger)
     requests: list[TransferRequest] = []
-    old_ids: dict[int, list[str]] = {}  # of the rows whose values an earlier program took otherwise, by place
+    old_ids: dict[int, list[str]] = {}  # the old ids of the rows that an earlier version read differently, by position
     for place, payment in enumerate(payments):
         typed = payment.typed
         tx_id = payment.tx_id or (f"{old_prefix}-{payment.number}" if old_prefix else own_ids[place])
@@ -103,7 +103,7 @@ def requests_for(
 
 
 def request_of(payment: Payment, accounts: tuple[str, str], tx_id: str, optional: Values) -> TransferRequest:
-    """The default currency is not named, so that a file which needs nothing new does without it."""
+    """Return the request for a payment. It does not name the default currency, so older clusters accept it."""
     code = "" if payment.currency.is_default else payment.currency.code
     return TransferRequest(*accounts, payment.amount, tx_id, currency=code, **optional)
 
@@ -114,10 +114,10 @@ def recorded_under(
     requests: Sequence[TransferRequest],
     ledger: Ledger,
 ) -> dict[int, Transfer]:
-    """Return, by place, what is on record for the rows of which an old id is. The newest of them is listed first.
+    """Return the recorded transfer of each row that has a recorded old id, by position. `old_ids` are newest first.
 
-    Several ids of a row can be on record: each program may have sent it again after a refusal, or one is the id of
-    another transfer. The newest that names this payment counts.
+    Several ids of a row can be on record: each version may have sent the row again after a refusal, or an id may belong
+    to another transfer. The newest id whose transfer matches the payment wins.
     """
     recorded = {**ledger.transfers({tx_id for ids in old_ids.values() for tx_id in ids})} if old_ids else {}
     found = {
@@ -152,7 +152,8 @@ def recorded_with_space(payments: Sequence[Payment], ledger: Ledger) -> dict[int
 def again(payment: Payment, request: TransferRequest, first: Transfer, new_id: str) -> TransferRequest:
     """Return the request for a payment whose old id is on record. `first` is what was recorded."""
     if not is_same_payment(payment, request, first):
-        # The ledger says so, unless the id was nothing but spaces, and so is none.
+        # The id belongs to another payment, so let the ledger report the conflict. An id of only spaces counts as no
+        # id.
         return attrs.evolve(request, tx_id=first.tx_id) if payment.tx_id else request
     misnamed = (first.source, first.target) != (request.source, request.target)
     if first.status is TransferStatus.COMMITTED_INVALID_ACCOUNT and misnamed and new_id != first.tx_id:
@@ -174,7 +175,7 @@ def is_same_payment(payment: Payment, request: TransferRequest, first: Transfer)
 
 
 def former_originals(payments: Sequence[Payment], ledger: Ledger) -> Mapping[str, str]:
-    """Return the former ids of the transfers to reverse that are on record under these alone, by their present ids."""
+    """Map the id of each transfer to reverse to its former spelling, if only that spelling is recorded."""
     ids = {row.reverses: row.former.reverses for row in payments if row.former and row.former.reverses != row.reverses}
     recorded = ledger.transfers({*ids, *ids.values()}) if ids else {}
     return {now: former for now, former in ids.items() if former in recorded and now not in recorded}

@@ -92,7 +92,7 @@ def to_key(heading: str) -> str:
 def find_unknown_columns(keys: Sequence[str], layout: Layout, ignored: Collection[str]) -> str | None:
     """Return what is wrong with these names of columns.
 
-    A file without its ids pays all rows again once it is edited. So the advice never is to drop what may be the ids.
+    A file without its ids pays all rows again once it is edited. So never advise dropping a column that may hold ids.
     """
     if layout.is_foreign:
         keys = [key for key in keys if key in layout.columns]

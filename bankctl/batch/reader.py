@@ -74,7 +74,8 @@ def read_payments(table: Table) -> list[Payment]:
         advice = "leave it out of --ignore; to pay otherwise, write another file"
         raise BatchInvalid([Fault(1, f"{needed}: decides what is paid, so it cannot be ignored ({advice})")])
     layout = RECORDED if is_recorded else PAYMENTS
-    if is_recorded or (source.is_csv and "exponent" in ignored):  # The latter is a Parquet export, saved as CSV.
+    # A CSV file with `exponent` is a Parquet export that was saved as CSV.
+    if is_recorded or (source.is_csv and "exponent" in ignored):
         table.require_units(layout)
     reading = Reading(source.is_csv, is_exact=is_recorded, has_decimals=source.has_decimals)
     former = reading.former(table.text)
@@ -100,7 +101,7 @@ def read_payments(table: Table) -> list[Payment]:
             payments.append(payment)
         except ValueError as error:
             faults.append(Fault(line, str(error)))
-    if is_recorded and not faults:  # a faulty row may be the leg that is lacking
+    if is_recorded and not faults:  # otherwise the missing leg may just be a faulty row
         faults += incomplete(payments, unpaid_ids)
     if not is_recorded and not faults:
         faults += unpaid_rows(table)
@@ -131,7 +132,7 @@ def find_total(payments: Sequence[Payment], *, has_payer: bool) -> Fault | None:
 
 
 def likely_faults(payments: Sequence[Payment]) -> Iterator[Fault]:
-    """Yield the amounts with two meanings, unless other rows show that the file is not just in the default currency.
+    """Yield a fault for each ambiguous amount, unless other rows show that the file may have other currencies.
 
     They are listed with the faults of a file that is refused before the ledger is asked for its currencies.
     """
@@ -192,8 +193,8 @@ def to_payment(number: int, line: int, cells: Cells, reading: Reading, amounts: 
 def require_value(column: str, text: str) -> None:
     """Raise ValueError for a word such as NULL.
 
-    As an id it would stop the next payment that has it. It is not read as an empty cell either: an earlier bankctl took
-    it for an id, and the computed ids of the other rows depend on it.
+    As an id, NULL would block the next payment with that word. It is not read as an empty cell either: an earlier
+    bankctl took it for an id, and the computed ids of the other rows depend on it.
     """
     if text.lower() in _NO_VALUE:
         raise ValueError(f"{column}: {text!r} is what a tool writes for no value (leave the cell empty)")
@@ -240,7 +241,7 @@ def with_former(payment: Payment, cells: Cells, reading: Reading, amounts: Amoun
         return payment
     try:
         former = to_payment(payment.number, payment.line, cells, reading, amounts)
-    except ValueError:  # the file was refused, so nothing of it is on record
+    except ValueError:  # early builds refused the file, so nothing of it is recorded
         return payment
     return payment if former == payment else attrs.evolve(payment, former=former)
 
@@ -264,7 +265,7 @@ def to_text(column: str, cell: object) -> str:
 
 
 def csv_amount(cell: object, amounts: Amounts) -> tuple[int, Written | None]:
-    """Return the minor units as if the currency were the default one, and what the real currency must know besides."""
+    """Return the minor units as if the currency were the default one, and what is needed to correct them later."""
     cell = "" if cell is None else to_text("amount", cell)
     try:
         if not amounts.stated and _ORDINARY_AMOUNT.fullmatch(cell):
@@ -303,7 +304,7 @@ def check(payments: Sequence[Payment]) -> Iterator[Fault]:
 
 
 def repeated_ids(payments: Sequence[Payment]) -> Iterator[Fault]:
-    """A leg takes its own id, and together with the other legs that of its transaction."""
+    """Yield a fault for each id that is used twice. A leg uses its own id, and shares that of its transaction."""
     owners: dict[str, Payment] = {}
     for payment in payments:
         for tx_id in dict.fromkeys((payment.tx_id, payment.row_id)) if payment.tx_id else ():

@@ -3,8 +3,8 @@
 What people type is tidied: `ann ` is `ann`. What bankctl itself wrote is taken exactly, because `ann ` and `ann` can be
 two accounts.
 
-Each reading has a former one: that of the first builds of 0.2.0, which kept the apostrophe of `'@ann`, and tidied the
-accounts of every file. What they sent is on record in that form, and must not take effect again.
+The "former reading" is how the first builds of 0.2.0 read a file. They kept the apostrophe of `'@ann`, and tidied the
+accounts of every file. What they sent is recorded in that form, and must not take effect again.
 """
 
 import attrs

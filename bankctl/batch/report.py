@@ -73,7 +73,7 @@ def unanswered(step: Step, error: BankError) -> Result:
 
 
 def transfers_of(step: Step, result: Result) -> Sequence[Transfer]:
-    """Return the result of each payment of a step. A refused one has its payment's currency, to word the cause with."""
+    """Return the result of each payment of a step. A refused result gets its payment's currency, for the message."""
     rows = [result] if isinstance(result, Transfer) else [result.legs[(one.leg or 1) - 1] for one in step.payments]
     if result.error is None:
         return rows
@@ -112,7 +112,7 @@ def refusal_of(transfer: Transfer, missing: tuple[str, ...], result: Result, cau
     if reason is Reason.OTHER_LEG_REFUSED:
         where = f"row {cause_row}: " if cause_row else ""
         return f"refused with its transaction ({where}{error_words(result.reason.name)})"
-    # Scripts know the lines of plain transfers, which name no other cause than missing accounts.
+    # Scripts parse the lines of plain transfers, so these lines name no cause other than missing accounts.
     why = f"{','.join(missing)} did not exist" if missing else ""
     why = cause(transfer, missing) if transfer.leg or reason > Reason.INVALID_REVERSAL else why
     return f"{refused_words(reason)} ({why})" if why else refused_words(reason)
@@ -128,7 +128,7 @@ def word_of(result: Result, *, is_repeated: bool) -> str:
 
 
 def kind_of(result: Result) -> str:
-    """Return the outcome of a dry run in a few words that are counted."""
+    """Return the outcome of a dry run in a few words, by which the summary counts the rows."""
     if result.reason is None:
         return "would be an id conflict"
     if result.repeated:

@@ -209,7 +209,8 @@ def trial_balance(
 ) -> Exit:
     """Print the accounts, and then their sums. These are added up here, so they check what was printed.
 
-    `is_all` says that the flags leave no id out. Labels, and the rights of a tenant, show by the lack of `@opening`.
+    `is_all` says that no flag filters by id. If labels or a tenant's rights filter the list, `@opening` is missing from
+    it.
     """
     running, sums, has_opening, is_whole = RunningSums(), list[BalanceSum](), False, False
 
@@ -270,7 +271,7 @@ def add_up_past(context: CommandContext, selection: Selection, moment: PastMomen
         is_whole = is_whole and any(one.account == OPENING_ACCOUNT for one in found.accounts)
     else:
         found = ask(moment.after_index, system=True)
-        # The sums of a tenant are those of its own accounts, and so the same without `@opening`.
+        # A tenant sees only its own accounts. So if leaving out `@opening` changes nothing, the sums are not complete.
         is_whole = is_whole and found.sums != ask(found.index or None, system=False).sums
     rows = [row_of_sum(one, found.index) for one in found.sums]
     head = head_of(context, moment, found.index, provisional=found.provisional)
@@ -279,7 +280,7 @@ def add_up_past(context: CommandContext, selection: Selection, moment: PastMomen
 
 
 def head_of(context: CommandContext, moment: PastMoment, index: int, *, provisional: bool) -> Record | None:
-    """Return what says which moment the balances are of, or print it as a note where the format has no head."""
+    """Return the heading that names the moment of the balances. In a format without headings, print it as a note."""
     if provisional:
         assert moment.before is not None, "a log index is never in the future"
         when = to_the_millisecond(moment.before)

@@ -41,7 +41,8 @@ CLUSTER: Final = (
     Column("imbalance", MONEY),
     Column("cluster_version", INT),  # absent: no node reports it
 )
-HOLDS: Final = (Column("open_holds", INT), Column("open_holds_max", INT), Column("overdue_holds", INT))  # once placed
+# Shown once the bank has had a hold.
+HOLDS: Final = (Column("open_holds", INT), Column("open_holds_max", INT), Column("overdue_holds", INT))
 NODES: Final = (
     Column("node", TEXT),
     Column("address", TEXT),
@@ -318,7 +319,7 @@ def diagnose_until_healthy(context: CommandContext) -> Diagnosis:
         try:
             found = diagnose(context)
         except NotAllowed as error:  # The nodes may not have read a new file of callers yet.
-            if not context.has_time(NODE_S_MAX):  # With less time a try may fail for that reason, and hide this one.
+            if not context.has_time(NODE_S_MAX):  # With less time, a try could time out and hide this error.
                 raise
             if told != [error.reason]:
                 context.stop_explaining()

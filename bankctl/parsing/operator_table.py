@@ -7,7 +7,7 @@ import attrs
 from bankctl.parsing.command_types import Argument, Command, Flag
 from bankctl.values import parse_context, parse_count, parse_duration, parse_switch
 
-# What a command ignores that asks no node.
+# The global flags that have no effect on a command that contacts no node.
 REMOTE: Final = (
     "--context",
     "--endpoints",

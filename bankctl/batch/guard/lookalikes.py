@@ -1,7 +1,7 @@
 """Find the rows of a file that look like recent payments, and decide whether the file was plainly paid before.
 
 A row looks like a payment that has its source, its target and its amount. Payments under the ids of the file never
-count, and neither do rows whose id is on record, because these move nothing. So a file that was begun continues.
+count, and neither do rows whose id is on record, because these move nothing. So an interrupted file can be sent again.
 
 A file was plainly paid in two cases:
 - The id of a row differs from that of its look-alike only in the way a number is written, as 101 and 000101 do.
@@ -26,7 +26,7 @@ from bankctl.batch.plan import Plan
 from bankctl.batch.source.numbers import FLOAT_DIGITS_MAX
 from bankd.client import Transfer, TransferRequest
 
-ASKED_MAX: Final = 200  # numbers of an earlier file. If all these payments are repeated, the others hardly differ.
+ASKED_MAX: Final = 200  # lookups of an earlier file's ids; if this many payments match, the rest are assumed to
 GAP_MAX: Final = 10  # Transactions and rows with ids leave gaps in the numbers. After a longer one, the file has ended.
 FORMS_MAX: Final = 4  # of one id: as it is, and as three tools round it
 
@@ -115,7 +115,10 @@ class Lookalikes:
         return files
 
     def _repeats(self, file: str | int) -> bool:
-        """Whether this file has all payments of an earlier one. A payment that stands alone in its entry is no file."""
+        """Whether this file has all payments of an earlier file.
+
+        A payment that is alone in its log entry counts as a file only if this file has a single row, too.
+        """
         known = self._files[file]
         keys = Counter(map(key_of, known))
         if any(number > self._own_keys[key] for key, number in keys.items()):
@@ -129,7 +132,7 @@ class Lookalikes:
         return True
 
     def _further_payments(self, file: str, known: Collection[Transfer]) -> Iterator[Transfer]:
-        """Yield the payments of an earlier file that the search has not met. Their ids count from 1."""
+        """Yield the payments of an earlier file that the search did not find. Their ids count from 1."""
         known_ids = {one.tx_id for one in known}
         numbers = {int(tx_id.rpartition("-")[2].partition("#")[0]) for tx_id in known_ids}
         whole, last = {one.tx_id for one in known if not one.legs}, max(numbers)
@@ -149,7 +152,7 @@ def key_of(payment: Transfer | TransferRequest) -> Key:
 
 
 def file_of(payment: Transfer) -> str | int:
-    """Return the common part of the computed ids of its file, or else the log index of a payment."""
+    """Return what identifies a payment's file: the common part of its computed id, or else its log index."""
     computed = _COMPUTED.fullmatch(payment.tx_id)
     return computed["file"] if computed else payment.index
 

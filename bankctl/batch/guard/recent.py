@@ -28,10 +28,11 @@ LIMIT_S: Final = 10.0  # for the whole search
 SHARE_OF_TIMEOUT: Final = 1 / 3  # The rest of --timeout is for the payments.
 LISTED_PER_ROW: Final = 0.3
 LISTED_ROWS_MIN: Final = 3000
-QUESTION_ROWS: Final = 300  # In a long history, a page with few rows takes as long as one with so many.
-ENTRY_ROWS: Final = 10  # The same for each log entry of an account, whose block the node reads from a file.
+QUESTION_ROWS: Final = 300  # In a long history, a page costs at least as much as listing this many rows.
+# Each log entry of an account costs this many rows, because the node reads its block from a file.
+ENTRY_ROWS: Final = 10
 SHORT_PAGE_ROWS: Final = 100  # until an account is known to have many rows in each entry
-ACCOUNTS_PER_PAGE: Final = 50  # In a short history, so many accounts are listed in the time of one full page.
+ACCOUNTS_PER_PAGE: Final = 50  # In a short history, listing this many accounts takes as long as one full page.
 FEW_ACCOUNTS: Final = 4
 SAMPLE_PAGES: Final = 2
 
@@ -42,8 +43,9 @@ class Recent:
     """The search for one file. `at_least` is the log index that a node must have applied."""
 
     def __init__(self, context: CommandContext, requests: Sequence[TransferRequest], at_least: int) -> None:
-        self.found: dict[str, Transfer] = {}  # by id, also refused ones and those of other pairs
-        self.unchecked = Counter((row.source, row.target) for row in requests)  # pairs that may have more, with rows
+        self.found: dict[str, Transfer] = {}  # by id, including refused transfers and those of other pairs
+        # The pairs that are not fully searched, with their numbers of rows.
+        self.unchecked = Counter((row.source, row.target) for row in requests)
         self.failure: BankError | None = None
         self._context = context
         self._at_least = at_least
@@ -103,7 +105,7 @@ class Recent:
                     yield account
 
     def _list_page(self, account: str | None) -> None:
-        """Raises BankError, or TimeoutError at the limit."""
+        """Read the next page of an account's history. Raises BankError, or TimeoutError at the time limit."""
         if (left_s := self._limit_s - self._elapsed_s) <= 0:
             raise TimeoutError
         self._rows_left -= QUESTION_ROWS

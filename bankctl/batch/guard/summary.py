@@ -1,4 +1,4 @@
-"""Sum a file up for the person who confirms it. A dry run ends with the same lines."""
+"""Summarize a file for the person who confirms it. A dry run ends with the same lines."""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -76,7 +76,7 @@ def payers(paid: Counter[str], received: Counter[str], ledger: Lookups) -> Itera
 
 
 def how_read(source: Source, payments: Sequence[Payment]) -> str:
-    """Give an example. It is from the file if that has an amount with marks or signs."""
+    """Show by an example how amounts were read. It comes from the file if an amount there has marks or signs."""
     row = next((one for one in payments if one.written), payments[0])
     if row.written:
         example = f"{row.written.text} in line {row.line} is {money(row.amount, row.currency)}"

@@ -27,9 +27,11 @@ from bankctl.batch.layout import Cells, Layout, Naming, find_unknown_columns, ho
 
 SEPARATORS: Final = (",", ";", "\t", "|")
 TITLE_ROWS_MAX: Final = 50
-# As ids, the numbers of rows would pay a file again that was sent without them, and stop the next file.
+# Row numbers must not become ids. They would pay a file again that was sent without them, and conflict with the next
+# file's numbers.
 UNNAMED_ADVICE: Final = " (if it only numbers the rows, delete it; if it has the ids, call it tx_id)"
-_ROW_NUMBERS: Final = "unnamed:_0"  # pandas writes them first and without a name, and reads them under this one
+# Pandas writes row numbers in a first column without a name, and reads it under this name.
+_ROW_NUMBERS: Final = "unnamed:_0"
 _LINE: Final = re.compile(r"[^\r\n]*(?:\r\n|\r|\n)|[^\r\n]+")
 _NUMBER: Final = re.compile(r"[0-9]+(?:[., ][0-9]{3})*(?:[.,][0-9]+)?")
 _REST_OF_AMOUNT: Final = re.compile(r"\d\d|\d{3}\.\d\d")  # of 12,50 and of 1,250.00

@@ -83,7 +83,7 @@ def to_cells(value: object, layout: Layout, naming: Naming) -> Cells | ValueErro
             return ValueError(wrong)
         value = dict(zip(keys, value.values(), strict=True))
     missing = naming.missing(value, layout)
-    # A recorded row of another kind has no accounts and no amount, and a bank's fee has no reference.
+    # In an export, a row that is not a payment has no accounts and no amount. In a bank's file, a fee has no reference.
     if missing and not (layout.is_record or layout.is_foreign):
         return ValueError(f"{' and '.join(missing)} {'is' if len(missing) == 1 else 'are'} missing")
     if isinstance(tx_id := value.get("tx_id"), str) and not tx_id.strip() and not layout.is_record:

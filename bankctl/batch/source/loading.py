@@ -120,7 +120,7 @@ def read_file(context: CommandContext, file: str) -> bytes:
 
 
 def format_of(file: str, content: bytes, stated: str | None) -> str:
-    """The first bytes count before the name of the file, and those of a workbook also before --format."""
+    """Return the format of a file. Its first bytes win over its name, and those of a workbook also over --format."""
     if content.startswith(OLD_WORKBOOK_MARK):
         what = "an .xls workbook, or a workbook with a password"
         raise usage(f"{file} is {what}", "nothing was sent; save it as .xlsx without a password, or as CSV")

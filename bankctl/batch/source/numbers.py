@@ -6,8 +6,8 @@ from typing import Final
 
 from bankctl.batch.amounts import GROUP_DIGITS
 
-FLOAT_DIGITS_MAX: Final = 15  # a float64 gives back every decimal number of so many digits (DBL_DIG of C)
-FLOAT_MAX: Final = 10 ** (FLOAT_DIGITS_MAX - 2)  # a larger one may have lost its cents
+FLOAT_DIGITS_MAX: Final = 15  # a float64 keeps every decimal number of this many digits exactly (DBL_DIG of C)
+FLOAT_MAX: Final = 10 ** (FLOAT_DIGITS_MAX - 2)  # a larger amount may have lost its cents as a float
 UNITS: Final = "add --units major if 1250 means 1250.00, or --units minor if it means 12.50"
 
 _WHOLE: Final = re.compile(r"\s*'?[-+]?[0-9]+(?:[, ][0-9]{3})*(?:\.0)?\s*")
@@ -39,6 +39,6 @@ def exact_text(number: int | float | Decimal) -> str:
         raise ValueError(f"the float {number!r} may not be the amount that was meant (round it, or write it as text)")
     whole, _, fraction = f"{exact:f}".partition(".")
     fraction = fraction.rstrip("0")
-    if len(fraction) == GROUP_DIGITS:  # 1.255 could also be a number with its thousands set apart
+    if len(fraction) == GROUP_DIGITS:  # 1.255 could also be read as 1255 with a thousands separator
         fraction += "0"
     return f"{whole}.{fraction}" if fraction else whole

@@ -2,7 +2,7 @@
 
 So a Parquet file has the same checks, ids and results as the same rows in another format. It needs pyarrow.
 
-The type of a column of amounts says what they count:
+The type of a column of amounts decides their units:
 
 | type | 1250 is |
 |---|---|
@@ -37,7 +37,7 @@ from bankd.types import TransferStatus
 CONVERTED_ROWS: Final = 1024  # in one step
 EXACT_FLOAT_MAX: Final = 2**53  # From here on, a float64 stands for several integers.
 
-# The columns by which the files of `bankctl export` are known, also after another tool has joined or filtered them.
+# These columns identify a file of `bankctl export`, even after another tool has joined or filtered it.
 HISTORY: Final = frozenset({"seq", "kind", "ok", "source", "target", "amount", "exponent"})
 ACCOUNTS: Final = frozenset({"account", "exponent", "initial_balance", "created_index", "log_index"})
 NO_VELOCITY: Final = "an export has no velocity limits of accounts: set them with bankctl account update --velocity"
@@ -101,13 +101,13 @@ def to_lines(
 
 
 def _index_warning(indexes: Iterable[pa.Field], ignored: Collection[str]) -> str:
-    """An index of pandas without a name is not read. If it has integers, it only numbers the rows."""
+    """Warn that an unnamed pandas index is not read, unless it has integers, which only number the rows."""
     lost = [field.name for field in indexes if not pa.types.is_integer(field.type) and field.name not in ignored]
     return f"the index of the DataFrame has no name, and is not read (its column is {lost[0]})" if lost else ""
 
 
 def _named_ranges(file: pq.ParquetFile) -> dict[str, range]:
-    """Return each index of pandas that has a name and counts evenly. The file has it only in its metadata."""
+    """Return each pandas RangeIndex that has a name. The file stores such an index only in its metadata."""
     try:
         indexes = (file.schema_arrow.pandas_metadata or {}).get("index_columns", ())
         named = [one for one in indexes if isinstance(one, dict) and one["name"] is not None]
@@ -204,10 +204,10 @@ def _rows(file: pq.ParquetFile, read: ReadColumn, skipped: Collection[str]) -> I
 
 
 def _values(column: pa.Array) -> list[Any]:
-    """Return the cells of a column as JSON has them. A number stays one, so that no 007 is taken for the account 7."""
+    """Return the cells of a column as JSON values. Numbers stay numbers, so 007 is never taken for the account 7."""
     if pa.types.is_date(column.type) or pa.types.is_timestamp(column.type):
         return column.cast(pa.string()).to_pylist()  # type: ignore[no-any-return]
-    if pa.types.is_temporal(column.type):  # Python has no value for nanoseconds, and no column is of such a type
+    if pa.types.is_temporal(column.type):  # Python has no type for nanoseconds, and no column of ours needs this type
         return column.is_valid().to_pylist()  # type: ignore[no-any-return]
     if pa.types.is_map(column.type):
         return [_map(pairs) if pairs else None for pairs in column.to_pylist()]

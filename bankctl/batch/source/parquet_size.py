@@ -1,7 +1,8 @@
 """Measure what a Parquet file holds without unpacking it all. This module does no I/O.
 
-The metadata has the size of the pages before compression. But a page can still stand for much more: a dictionary has a
-text once for all its rows, a delta encoding has a common beginning once, and a run has one value for many.
+The metadata has the size of the pages before compression. But a page can still expand to much more: dictionary encoding
+stores a text once for all its rows, delta encoding stores a common prefix once, and run-length encoding stores one
+value for many rows.
 """
 
 from typing import Any, Final

@@ -1,7 +1,7 @@
 """The rows of a file as named cells, whatever its format. This module does no I/O.
 
-A `Table` has one of two forms: CSV, or JSON lines. A workbook has become CSV before, and a Parquet file JSON lines, in
-such a way that each line has the number of its row.
+A `Table` has one of two forms: CSV, or JSON lines. A workbook is first converted to CSV, and a Parquet file to JSON
+lines. Line numbers then equal the original row numbers.
 
 Limits: a file has at most FILE_BYTES_MAX, also after that conversion.
 """

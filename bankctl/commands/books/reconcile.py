@@ -152,7 +152,7 @@ def read_rows(context: CommandContext, file: str, flags: FileFlags, reader: File
 
 
 def find_signs(context: CommandContext, account: str, items: Sequence[Item]) -> str:
-    """Return the signs that most references show, and say so. Raises CommandFailed (usage) if there is a tie."""
+    """Return "same" or "opposite", as most references show, and warn of it. Raises CommandFailed (usage) on a tie."""
     same, opposite = count_signs(items)
     if same == opposite != 0:
         message = f"as many references have the signs of {account} as the opposite ones"
@@ -200,7 +200,7 @@ def row_of(item: Item, status: Status, sign: int) -> Row:
 
 
 def head_of(books: Books, span: Period, signs: str, open_items: int) -> Record | None:
-    """Return what names the period and the log index, or print it as a note where the format has no head."""
+    """Return the heading with the period and the log index. In a format without headings, print it as a note."""
     printer = books.context.printer
     parts = (f"{books.account} {period_in_words(span, books.by)}", f"as of index {books.index}", f"{signs} signs")
     text = GAP.join([*parts, f"{open_items} open"])

@@ -135,7 +135,7 @@ class FileReader:
 def find_wrong_columns(table: Table) -> Fault | None:
     keys = set(table.keys(MOVEMENTS))
     money = [name for name in MONEY if name in keys and name not in table.source.naming.ignored]
-    if "reference" not in keys:  # For CSV, the reader has a better sentence.
+    if "reference" not in keys:  # For CSV, the reader gives a better message.
         advice = "map a key with --column HEADING=reference"
         return None if table.source.is_csv else Fault(1, f"no row has a reference; {advice}")
     if "amount" in money and len(money) > 1:

@@ -31,7 +31,7 @@ class Status(StrEnum):
 
 @attrs.frozen
 class Booking:
-    """A payment of the account. A reversal has the `reference` of its original, and that one's id in `original`.
+    """A payment of the account. A reversal has the `reference` of its original, whose id is in `original`.
 
     A capture without a reference has that of its hold.
     """
@@ -59,7 +59,7 @@ class Item:
         return sum(booking.amount for booking in self.bookings)
 
     def difference(self, sign: int) -> int:
-        """Return what the file has more than the ledger. `sign` is -1 if the file has opposite signs, and else 1."""
+        """Return the file's sum minus the ledger's. `sign` is -1 if the file has opposite signs, and otherwise 1."""
         return self.in_file - sign * self.in_ledger
 
     def status(self, sign: int) -> Status:

@@ -91,7 +91,7 @@ def total_in_words(row: Row) -> str:
 
 
 def head_of(context: CommandContext, span: Period, found: Turnover, title: str = "turnover") -> Record | None:
-    """Return what names the period and the log index, or print it as a note where the format has no head."""
+    """Return the heading with the period and the log index. In a format without headings, print it as a note."""
     state = "closed" if found.closed else f"repeat with --at-index {found.index}"
     text = f"{title} {period_in_words(span, found.by)}{GAP}as of index {found.index} ({state})"
     if context.printer.has_fixed_columns or context.printer.format is Format.TABLE:

@@ -15,7 +15,7 @@ from bankd.values.cluster_view import NodeView
 if TYPE_CHECKING:
     from bankd.export.sources import Source
 
-NODE_S: Final = 10.0  # for one answer, before the next node is asked: a node's restart fits in
+NODE_S: Final = 10.0  # the wait for one answer before the next node is asked; long enough for a restart
 
 
 def nodes_to_read(context: CommandContext, name: str | None) -> list[NodeView]:

@@ -25,7 +25,7 @@ class Forecast:
 def may_go_on(
     context: CommandContext, foresee: Callable[[], Forecast], *, dry_run: bool, confirm: bool | None, yes: bool
 ) -> bool:
-    """Print the forecast of a dry run and return False, or else ask the user if that is wanted.
+    """Return whether to go on. A dry run prints the forecast and returns False. With --confirm, the user is asked.
 
     Raises CommandFailed or BankError: the command would be refused, or the user did not agree.
     """
