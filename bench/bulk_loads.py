@@ -22,11 +22,14 @@ from bench.table import markdown, with_spread
 ROWS: Final = 50_000
 ROUNDS: Final = 3
 
-Figures = tuple[float, float]  # seconds of the processor, and of the wall clock
+Figures = tuple[float, float]  # processor time and wall time, in seconds
 
 
 def processor_s() -> float:
-    """Return the time of this process and of its children that have ended, which the nodes have not."""
+    """Return the processor time of this process and of its ended children.
+
+    The nodes still run, so they do not count.
+    """
     children = resource.getrusage(resource.RUSAGE_CHILDREN)
     return time.process_time() + children.ru_utime + children.ru_stime
 

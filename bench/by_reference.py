@@ -34,10 +34,10 @@ from bench.table import markdown, number
 NODE: Final = NodeId("n1")
 ACCOUNTS: Final = 1000
 IN_MEMORY: Final = FILE_ROWS - 20_000  # transfers; the rest of the file is room for those during the rebuild
-MEMORY_FILES: Final = 3  # so many fill the two new nodes
+MEMORY_FILES: Final = 3  # the history files that each of the two new nodes is filled with
 REPEATS: Final = 9
 SENT_AT_ONCE: Final = 8 * workloads.BATCH
-PAUSE_S: Final = 0.01  # between two transfers of the one caller
+PAUSE_S: Final = 0.01  # the pause between two transfers of the one caller
 REBUILT: Final = "references_indexed"  # in the node's log
 
 Rows = list[list[str]]
@@ -108,7 +108,7 @@ def _median_s(search: Search, expected: int, repeats: int = REPEATS, **condition
 
 
 def _scans(client: SyncBankClient) -> Rows:
-    """A search by text tests each row, as one by reference would without its own ways."""
+    """Time searches without an index. One by text tests every row, as a naive search by reference would."""
     search, began = partial(_with_client, client), time.perf_counter()
     token = ""
     for _ in range(20):

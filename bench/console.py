@@ -18,7 +18,8 @@ from bankd.client import Transfer
 from bankd.demo.local_cluster import answers, free_ports
 from bankd.embedded import open_bank
 
-PATHS = {"account?": "source", "account?span=month&": "target", "transaction?": "tx_id"}  # and the field with the id
+# The console's paths, each with the field of a payment that has the id to ask for.
+PATHS = {"account?": "source", "account?span=month&": "target", "transaction?": "tx_id"}
 PAGES = 40
 WARM_UP = 10
 SLOW_S = 300

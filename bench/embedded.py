@@ -30,7 +30,7 @@ from bench.threads import ACCOUNTS, THREADS, WARM_UP_S, Transfer, add_loads, mea
 from bench.workloads import OPENING, account, pair
 
 WARM_UP: Final = 200
-LOAD_S: Final = 2.0  # of each in a round
+LOAD_S: Final = 2.0  # how long each side is loaded in a round
 TAKEOVER_LOAD_S: Final = 0.5
 BUSY_S_MAX: Final = 60.0
 

@@ -28,7 +28,7 @@ ROUNDS: Final = 7
 PROGRAM: Final = "from bankctl import __main__; from bankctl.batch.guard import checks; {}; exit(__main__.main())"
 WITH_CHECK: Final = PROGRAM.format("pass")
 WITHOUT_CHECK: Final = PROGRAM.format("checks.check = lambda *_: checks.Verdict()")
-# How many files the payer has paid before. None: each row has another payer.
+# For each kind of file, how many files its payer has paid before. With None, each row has another payer.
 KINDS: Final = {
     "a new payer": 0,
     "a payer with the same file last month": 1,

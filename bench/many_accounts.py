@@ -23,7 +23,7 @@ from bench.cpu import status_of
 from bench.table import markdown, number
 
 TIERS: Final = ("gold", "silver", "bronze")
-CHUNK: Final = 1000  # accounts of one request
+CHUNK: Final = 1000  # accounts in one request
 MEASURED_S: Final = 5.0
 CALL_S_MAX: Final = 120.0
 

@@ -29,7 +29,7 @@ from bench.workloads import BATCH, Rate, account, pair
 
 AMOUNT: Final = 25_00
 SENDERS: Final = 2  # a batch that waits behind many others would be due that much later
-CALLERS: Final = 4  # of transfers, and as many of reads
+CALLERS: Final = 4  # this many callers make transfers, and as many make reads
 ROUND_S: Final = 0.5
 CALL_S_MAX: Final = 120.0
 # The time until the holds are due, unless an option says otherwise. Placing them and the restart must fit into it.
@@ -54,10 +54,10 @@ class Run:
     random_ids: bool = False
     _expiries_ns: dict[str, int] = attrs.field(init=False, factory=dict)  # by the id of the hold
     _before_mb: dict[str, float] = attrs.field(init=False, factory=dict)  # by node
-    _elections: int = attrs.field(init=False, default=0)  # that the logs had when they were last read
+    _elections: int = attrs.field(init=False, default=0)  # the elections in the logs when they were last read
 
     async def measure(self) -> Figures:
-        """Raises Failed."""
+        """Run the measurement. Raises Failed if its figures would not be valid."""
         async with BankClient(self.cluster.endpoints, timeout_s=CALL_S_MAX) as client:
             await workloads.open_accounts(client, self.accounts)
             self._new_elections()  # a start may take several
@@ -158,12 +158,12 @@ class Run:
         return {"holds that expired exactly once": expired}
 
     def _new_elections(self) -> int:
-        """Return how many there were since the last call."""
+        """Return the number of elections since the last call."""
         before, self._elections = self._elections, len(elections(self.cluster))
         return self._elections - before
 
     def _more_mb(self, field: str, *names: str) -> float:
-        """How far this figure is above the memory before the holds: the most of these nodes, or of all."""
+        """Return how far a memory figure has grown since before the holds, on the node where it grew most."""
         nodes = [node for node in self.cluster.nodes.values() if node.name in names or not names]
         return max(megabytes(node.pid, field) - self._before_mb[node.name] for node in nodes)
 

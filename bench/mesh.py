@@ -2,11 +2,11 @@
 
     news      periods until all members know of one that joined, left or died
     bytes     what a member sends in a second, by the size of the mesh
-    trouble   who is wrongly held for dead while one member stands still in every minute, or is late,
+    trouble   members falsely declared dead while one member pauses once a minute, or is slow,
               with Lifeguard and without
 
-Letters are lost at random, 5 in 100 on each way. Times are simulated, so the machine has no part in these figures, and
-the same seed gives the same ones. docs/gossip.md says what they mean.
+In each direction, 5% of the messages are lost. Times are simulated, so these figures do not depend on the machine, and
+the same seed gives the same ones. bench/README.md has the tables.
 """
 
 import argparse

@@ -30,7 +30,7 @@ from bench.long_history.generated import History, running_bank
 from bench.table import markdown, number
 
 CSV_ROWS: Final = 200_000  # at most
-ROUNDS: Final = 2  # of each kind
+ROUNDS: Final = 2  # rounds of each kind
 SAMPLE_S: Final = 0.02
 
 
@@ -39,7 +39,7 @@ class Run:
     rows: int
     seconds: float
     cpu_s: float
-    peaks_kib: Sequence[int]  # so far, at even times
+    peaks_kib: Sequence[int]  # the peak memory so far, sampled at regular intervals
     size_bytes: int
 
     def cells(self, baseline: "Run") -> list[str]:

@@ -25,7 +25,7 @@ from bench import page
 from bench.cpu import process_cpu_s
 from bench.table import markdown
 
-PAUSE_S: Final = 0.05  # between two transfers
+PAUSE_S: Final = 0.05  # the pause between two transfers
 
 Pay = Callable[[], Awaitable[object]]
 Watch = Callable[[str], AsyncIterable[object]]

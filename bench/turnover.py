@@ -29,7 +29,7 @@ from bench.trial_balance import READ_PAUSE_S, START_S_MAX
 MONTH: Final = "2026-11"
 END_NS: Final = int(datetime(2026, 12, 1, tzinfo=UTC).timestamp()) * 10**9
 GROUPS: Final = {f"class {one}": [f"{workloads.account(one)}*"] for one in range(100)}
-COMMANDS: Final = {  # with the column that must add up to 0
+COMMANDS: Final = {  # each command, with the column of its output that must add up to 0
     "the present balances": ("account list --system", "balance"),
     "turnover by value date": (f"report turnover --month {MONTH}", "closing_balance"),
     "turnover by record time": (f"report turnover --month {MONTH} --by time", "closing_balance"),

@@ -108,7 +108,7 @@ async def hot_transfers(client: BankClient, *, callers: int, seconds: float, acc
 
 
 async def checkouts(client: BankClient, *, callers: int, seconds: float, accounts: int = ACCOUNTS) -> Rate:
-    """One transaction a call: a buyer pays a seller, the one fee account and the one tax account, the last two."""
+    """One transaction a call: a buyer pays a seller, a fee and a tax. The last two accounts get all fees and taxes."""
     from bankd.client import legs  # not at the top: `beside_release` runs this module with a client that has none
 
     fees, tax = account(accounts - 2), account(accounts - 1)
@@ -149,9 +149,9 @@ async def card_payments(
 def started_cluster(
     prepare: Callable[[LocalCluster], None] | None = None, *, nodes: int = 3, grpc: bool = False
 ) -> Iterator[LocalCluster]:
-    """Nodes with fsync, in a folder of their own.
+    """Start nodes with fsync, in a new folder.
 
-    BENCH_DIR: where that is. `prepare` runs before their first start.
+    The variable BENCH_DIR says where that folder is made. `prepare` runs before their first start.
     """
     settings = {"storage": 'min_free = "0B"'}
     with (

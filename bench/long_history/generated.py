@@ -56,9 +56,9 @@ class History:
 
     transfers_min: int  # The last file is filled.
     accounts: int = 100_000  # An even number. They are opened before the first transfer.
-    days: int = 0  # The transfers are spread evenly over so many days. 0: they follow each other closely.
+    days: int = 0  # The transfers are spread evenly over this many days. With 0 they follow each other closely.
     references: bool = False  # Each transfer has a reference of its own: see `reference`.
-    callers: int = 0  # So many callers take turns, one log entry each: see `caller`.
+    callers: int = 0  # This many callers take turns, one log entry each: see `caller`.
     amount_max: int = 1  # The amounts count from 1 to this one, again and again.
     value_dates: bool = False  # Each transfer is dated back by 0 to 2 days.
     file_rows: int = FILE_ROWS

@@ -163,7 +163,7 @@ class Postgres:
         return meter.measured(len(latencies_ms), statistics.median(latencies_ms))
 
     def _pgbench(self, script: str, seconds: int, rows: int = 1) -> Measured:
-        """What is done between two of pgbench's reports, once each connection has its process and its plans.
+        """Measure the work between two of pgbench's reports, after each connection has warmed up.
 
         Each busy account of the script is split into `rows` rows.
         """

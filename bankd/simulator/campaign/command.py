@@ -1,4 +1,8 @@
-"""The flags of `bankd sim`, and which of them can be combined."""
+"""The flags of `bankd sim`, and which of them can be combined.
+
+The exit code is 0 if nothing failed, 8 if something did, 130 after Ctrl-C, SIGTERM and SIGHUP, and 2 if the output or a
+file cannot be written.
+"""
 
 import argparse
 import os

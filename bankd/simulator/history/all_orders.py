@@ -31,8 +31,9 @@ from bankd.simulator.history.real_time import NEVER
 
 @attrs.frozen
 class State:
-    """`ordered` are calls in progress, by number, that were put in order; `guessed` the answers of those
-    without one.
+    """A bank, and the calls in progress that it has run already.
+
+    `ordered` has their numbers. `guessed` has the bank's answers to those of them whose outcome is unknown.
     """
 
     bank: Bank | FullBank
@@ -61,7 +62,7 @@ class AllOrders:
     _calls: dict[int, HistoryCall] = attrs.field(factory=dict)
 
     def has_right_order(self) -> bool:
-        """Whether some way leads past every return. Raises WorkExhausted."""
+        """Whether some order gives every call its recorded answer. Raises WorkExhausted."""
         if self._passes_all():
             return True
         bank = self.last.bank
@@ -70,7 +71,7 @@ class AllOrders:
         return False
 
     def _latest_ns(self) -> int:
-        """The latest time that the log can have had at the return that was never passed."""
+        """Return the latest time that the log can have had at the first return that no order has passed."""
         return self.part.times.latest_at_return(self.part.returns[self.farthest].return_ns or 0)
 
     def _passes_all(self) -> bool:
@@ -93,7 +94,7 @@ class AllOrders:
         return False
 
     def _ways(self, number: int, state: State) -> Iterator[State]:
-        """The states in which this return can be passed, those that order fewest calls first."""
+        """Yield the states in which this return can be passed. Those that have run the fewest calls come first."""
         call = self.part.returns[number]
         if number > self.farthest:
             self.farthest, self.last = number, state
@@ -116,9 +117,9 @@ class AllOrders:
                     queue.append(after)
 
     def _covers(self, left: State, state: State) -> bool:
-        """Whether a state is another one with more calls put in order. Then all that follows was tried from there.
+        """Whether running more calls turns `left` into `state`. If so, the search need not enter `state`.
 
-        Calls are put in order as they come: a yes is sure, a no may be wrong and costs only time.
+        Only one order of these calls is tried. So True is certain, and a wrong False only costs time.
         """
         if not (left.ordered <= state.ordered and left.guessed <= state.guessed):
             return False
@@ -135,7 +136,7 @@ class AllOrders:
         return left.bank.fingerprint == state.bank.fingerprint
 
     def _idle_ordered(self, state: State, in_progress: Sequence[HistoryCall]) -> State:
-        """With every call in order that changes nothing and gets its answer here."""
+        """Return the state after every call that changes nothing and gets its recorded answer here."""
         for call in in_progress:
             if call.result is not None and call.number not in state.ordered:
                 after = self._ordered(state, call)
@@ -144,7 +145,7 @@ class AllOrders:
         return state
 
     def _ordered(self, state: State, call: HistoryCall) -> State | None:
-        """With this call put in order, if it can be."""
+        """Return the state after this call, or None if the bank's answer is not the recorded one."""
         if call.number in state.ordered:
             return state
         self.work_left -= 1
@@ -164,5 +165,5 @@ class AllOrders:
         return State(bank, state.ordered | {call.number}, state.guessed)
 
     def _without(self, call: HistoryCall, state: State) -> State:
-        """Past its return, a call is in every state: it need not be remembered."""
+        """Forget a call that has returned, because every later state includes it."""
         return State(state.bank, state.ordered - {call.number}, state.guessed)

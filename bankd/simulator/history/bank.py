@@ -51,7 +51,7 @@ class Bank:
     _moved: dict[AccountId, int] = attrs.field(factory=dict)
 
     def answer(self, operation: Operation) -> tuple[Answer, "Bank"]:
-        """The answer, and the bank after it: this one if the command changed nothing."""
+        """Return the answer, and the bank after the command. That is this bank if the command changed nothing."""
         match operation:
             case Balance(account, _):
                 return None if (balance := self.balance(account)) is None else BalanceFound(balance), self
@@ -63,7 +63,7 @@ class Bank:
         return facts, self if len(after._facts) == len(self._facts) else after._compact()
 
     def balance(self, account: AccountId) -> int | None:
-        """None: no such account."""
+        """Return the balance of an account, or None if it does not exist."""
         if account != OPENING_ACCOUNT and self._fact(("account", account)) is None:
             return None
         return self._moved.get(account, 0) + (self._under._moved.get(account, 0) if self._under else 0)

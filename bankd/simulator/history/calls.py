@@ -75,7 +75,7 @@ class HistoryCall:
         return len(self.operation.tx_ids) if isinstance(self.operation, Move) else 1
 
     def put_to(self, bank: Bank | FullBank, latest_ns: int = NEVER) -> tuple[Answer, Bank | FullBank]:
-        """The bank's answer, and the bank after it. Holds may expire before a read, up to this time of the log."""
+        """Return the bank's answer, and the bank after it. Before a read, holds may expire up to `latest_ns`."""
         if isinstance(bank, FullBank) and isinstance(self.operation, Balance) and isinstance(self.result, BalanceFound):
             bank = bank.waited_for(self.operation.account, self.result, latest_ns)
         return bank.answer(self.operation)
@@ -88,7 +88,7 @@ class HistoryCall:
 
 @attrs.define(eq=False)
 class Part:
-    """Connected calls in the order of time. `returns`: the calls that returned, by return."""
+    """Calls that share accounts or ids, directly or through other calls, in the order of their times."""
 
     calls: list[HistoryCall]
     times: Times  # of the whole history
@@ -98,7 +98,7 @@ class Part:
         return all(map(is_plain, self.calls))
 
     def bank(self) -> Bank | FullBank:
-        """An empty bank that knows the rules which these calls need."""
+        """Return an empty bank that knows the rules which these calls need."""
         return Bank() if self.is_plain else FullBank(self.times)
 
     @cached_property
@@ -108,9 +108,9 @@ class Part:
         )
 
     def related(self, number: int) -> list[HistoryCall]:
-        """The calls in progress at this return that are connected with it. The others can be put in order later.
+        """Return the calls that are in progress at this return and connected with it. The others can run later.
 
-        Those that return first come first, which is often their order.
+        The calls are sorted by their returns, which is often the order in which they took effect.
         """
         names = set(self.returns[number].names)
         left, related = self._in_progress[number], list[HistoryCall]()
@@ -138,7 +138,7 @@ class Part:
 
 
 def is_plain(call: HistoryCall | Record) -> bool:
-    """Whether only balances decide it, as long as all other calls of its part are plain, too."""
+    """Whether balances alone decide this call, provided that all other calls of its part are plain, too."""
     operation, result = call.operation, call.result
     if type(result) is BalanceFound:
         return not (result.held or result.incoming)
@@ -148,9 +148,9 @@ def is_plain(call: HistoryCall | Record) -> bool:
 
 
 def parts_of(records: Sequence[Record], *, all_reads: bool = False) -> tuple[list[Part], int]:
-    """The parts, and how many records have no place in an order: refused, unanswered reads, reads of older states.
+    """Return the parts of a history, and the number of records that are in none.
 
-    With `all_reads`, the reads of older states are in the parts.
+    Left out are refused calls, reads without an answer and, without `all_reads`, reads that may see older states.
     """
     calls = [call for number, record in enumerate(records) if (call := _call(number, record, all_reads)) is not None]
     if not all(map(is_plain, calls)):
@@ -191,7 +191,7 @@ def _some_rows(operation: Move, result: Moved, rows: Sequence[int]) -> tuple[Mov
 
 
 def rows_of(call: HistoryCall, rows: Sequence[int]) -> HistoryCall:
-    """An answered batch with only these rows, and without the indexes at which they were decided."""
+    """Return an answered batch with only these rows, and without the indexes at which they were decided."""
     assert isinstance(call.operation, Move)
     assert isinstance(call.result, Moved)
     operation, result = _some_rows(call.operation, call.result, rows)
@@ -200,7 +200,7 @@ def rows_of(call: HistoryCall, rows: Sequence[int]) -> HistoryCall:
 
 
 def _names(operation: Operation) -> Iterable[Name]:
-    """Accounts and ids: two operations that share none of them cannot tell in which order they came."""
+    """Yield the accounts and ids of an operation. The order of two operations that share none makes no difference."""
     match operation:
         case Open(account, _, request_id):
             yield from (("account", account), ("account", OPENING_ACCOUNT))
@@ -232,7 +232,7 @@ def _names(operation: Operation) -> Iterable[Name]:
 
 
 def _with_codes_of_their_ids(calls: Sequence[HistoryCall]) -> list[HistoryCall]:
-    """Whether a retry is a conflict can depend on a code that only the first try named (K25). So all tries get it."""
+    """Give each call the currency codes of all calls with its ids, because they decide what is a conflict (K25)."""
     codes: dict[Name, set[Name]] = defaultdict(set)
     for call in calls:
         if isinstance(call.operation, Move | Transact):
@@ -256,7 +256,7 @@ def _asked_again(calls: Iterable[HistoryCall]) -> list[HistoryCall]:
 
 
 def connected(names: Iterable[Collection[object]]) -> list[list[int]]:
-    """The places of those that share a name, directly or through others, in parts; union by the smaller part."""
+    """Group the positions of items that share a name, directly or through others. This is a union-find by size."""
     parts: dict[object, list[int]] = {}
     names_of: dict[int, set[object]] = {}  # of a part, by its identity
     for place, own in enumerate(names):
@@ -275,10 +275,7 @@ def connected(names: Iterable[Collection[object]]) -> list[list[int]]:
 
 
 def agrees(operation: Operation, result: Result, answer: Answer) -> bool:
-    """Whether the bank's answer is the recorded one.
-
-    Log indexes do not count, nor what the recorded answer leaves out.
-    """
+    """Whether the bank's answer is the recorded one. Log indexes and values that were not recorded are ignored."""
     match result:
         case Moved():
             assert isinstance(operation, Move)

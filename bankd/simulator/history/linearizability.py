@@ -13,6 +13,10 @@ There are three steps:
 Finding an order is NP-hard. So the work is bounded, and there is a third verdict, undecided. That is also the verdict
 where an expiry depends on a time that no answer gives. Reads that need not be linearizable (stale, bounded, at least)
 are skipped and counted.
+
+At any size, the search finds an id, an account or an outcome that a later answer contradicts. It also finds a balance
+that no writes add up to, if at most 12 writes may or may not have come before it. It finds other wrong answers only if
+few calls are in progress at the same time, and few outcomes stay unknown.
 """
 
 from collections.abc import Sequence

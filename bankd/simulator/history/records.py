@@ -18,7 +18,8 @@ Rules
   closes periods, and then each leg has its own or that of its transaction. An id conflict in these four alone is
   recorded as an unknown outcome.
 - `times` has the `time_ns` of each log entry that an answer to a write or to `OutcomeOf` names, by its index. That is
-  the log's clock, which need not agree with the history's. Only holds, velocity limits and closings need it.
+  the log's clock, which need not agree with the history's. Holds, velocity limits, closings and `spend_until`
+  need it.
 
 Which index an answer of the product carries, and where it is recorded:
 
@@ -30,7 +31,7 @@ Which index an answer of the product carries, and where it is recorded:
 | `TransactionDone`, the client's `Transaction` | None | `Transacted.decided`: its index |
 | reads | the index of the state | `OutcomeFound.decided`: where the transfer was decided |
 
-How they look as JSON is `json_lines.py`. docs/testing.md shows an example of each.
+How they look as JSON is `json_lines.py`. examples/history.jsonl has examples.
 """
 
 from collections.abc import Iterator, Mapping

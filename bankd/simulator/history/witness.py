@@ -6,6 +6,13 @@ index, it finds that only if an answer fits no log.
 
 The package's header lists the steps. Answers without an index are judged by the order of real time. Parts of the
 history that have transactions are judged by `legs`, and only real time connects them with the rest.
+
+It finds wrong balances and statuses, one id with two outcomes (M3), an acknowledged id that is missing (S1), a log
+order that real time forbids (R1), and states that are older than requested.
+
+Limits: it misses wrong money on an account that no client reads or debits. A payment without an index is not compared
+with the balances of its time, and counts as not judged. No answer shows the order of the commands within one entry, so
+any order that fits is accepted. `hypotheses` says what writes of unknown outcome can hide.
 """
 
 from collections.abc import Container, Sequence
@@ -27,7 +34,7 @@ DRIFT_PPM_MAX: Final = 1_000  # of a node's clock against the history's: ten tim
 
 
 def check(records: Sequence[Record], *, drift_ppm_max: int = DRIFT_PPM_MAX) -> list[Finding]:
-    """What is wrong with this history; finding nothing proves no more than docs/testing.md says."""
+    """What is wrong with this history; the module's header says what finding nothing does not prove."""
     return list(examine(records, drift_ppm_max=drift_ppm_max).findings)
 
 

@@ -143,7 +143,7 @@ class Claims:
             self._exact.append((2 * index, claim, origin))
 
     def _decide(self, key: Name, index: int, call: HistoryCall, called: int) -> None:
-        """The answer to this call says that an id, which was first sent at `called`, was decided at this index."""
+        """Note that an answer gives this index for an id. `called` is when the id was first sent."""
         first_index, first = self._decided.setdefault(key, (index, call))
         if index != first_index:
             self._find("M3", f"{key[0]} {key[1]} has two outcomes, at index {first_index} and at {index}", first, call)
@@ -154,7 +154,7 @@ class Claims:
         self.real_time.add(2 * index, called, call.return_ns, call.number)
 
     def _add(self, call: HistoryCall, origin: HistoryCall) -> None:
-        """Add what claims nothing: an id conflict, or an answer that does not show where its fields decided."""
+        """Add an answer that is no claim: an id conflict, or an answer that does not say where its id was decided."""
         if call.index is not None:
             self._exact.append((2 * call.index + isinstance(call.operation, Balance | OutcomeOf), call, origin))
         else:
@@ -186,7 +186,7 @@ class Claims:
 
 
 def _keys(call: HistoryCall) -> Sequence[Name]:
-    """The id of each row or transaction that a call writes."""
+    """Return the id of each row or transaction that a call writes."""
     match call.operation:
         case Open(request_id=request_id):
             return [("opening", str(call.number)) if request_id is None else ("request", request_id)]
@@ -203,7 +203,7 @@ def _is_conflict(call: HistoryCall, row: int) -> bool:
 
 
 def _answers(call: HistoryCall) -> Iterator[tuple[int, HistoryCall]]:
-    """For each id of an answered write: the index at which it was decided, and a call of that id alone."""
+    """Yield for each id of an answered write the index at which it was decided, and a call with only that id."""
     match call.result:
         case Moved(statuses=statuses, decided=decided):
             for row, status in enumerate(statuses):
@@ -216,16 +216,16 @@ def _answers(call: HistoryCall) -> Iterator[tuple[int, HistoryCall]]:
 
 
 def _first_with(claim: HistoryCall, carriers: Sequence[Carrier]) -> HistoryCall:
-    """The first of these calls that asked for what the claim has."""
+    """Return the first of these calls that has the same fields as the claim."""
     [own] = _units(claim.operation)
     return next(call for call, asked in carriers if asked == own)
 
 
 def _differ_in_codes(answered: HistoryCall, carriers: Sequence[Carrier]) -> bool:
-    """Whether its id was also sent with other codes alone.
+    """Whether the id of this call was also sent with fields that differ only in currency codes.
 
-    That is a retry once the default currency has such a code (K25). Before, the two are decided differently, and no
-    answer says which of them it was.
+    Such a call is a retry once the default currency has that code (K25). Before, the two calls are decided differently,
+    and no answer says which of them came first.
     """
     if len(carriers) == 1 or isinstance(answered.operation, Open):
         return False

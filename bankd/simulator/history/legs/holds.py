@@ -42,7 +42,7 @@ class _Used:
     count: int = 0
 
     def replace(self, before: int, after: int) -> None:
-        """A payment now counts with another amount, or with 0 not at all."""
+        """Change the amount with which a payment counts. With the amount 0 it does not count as a payment."""
         self.amount += after - before
         self.count += bool(after) - bool(before)
 
@@ -76,7 +76,7 @@ class Holds:
     _doubtful_limits: set[AccountId] = attrs.field(factory=set)
 
     def doubt(self, id_: str, leg: Leg) -> None:
-        """This leg may take effect at any index from now on."""
+        """Note a leg that may take effect at any index from now on, or never."""
         if leg.kind is LegKind.HOLD:
             self._doubtful.add(id_)
             self.most.update(dict.fromkeys(_sides(leg), max(leg.amount, 0)))
@@ -125,7 +125,7 @@ class Holds:
                 self.findings.setdefault(("account", account), Finding("M8", text, (record,)))
 
     def not_open(self, index: int, leg: Leg, record: int) -> None:
-        """This leg was refused with HOLD_NOT_OPEN, and no earlier leg of its transaction names its hold."""
+        """Check a leg that was refused with HOLD_NOT_OPEN. No earlier leg of its transaction may name its hold."""
         hold = self._holds.get(leg.hold)
         if hold is not None and hold.index < index and hold.booked[0] and _sides(leg) == _sides(hold.step.leg):
             text = f"was not open at index {index}, before its expiry time and with {hold.left} left"
@@ -139,7 +139,7 @@ class Holds:
             heappush(self._surely_due, (hold.due_max_ns, hold.step.id))
 
     def _settle(self, id_: str, index: int, earliest_ns: int, steps: Sequence[Step]) -> None:
-        """These are the captures and releases of one hold in one entry."""
+        """Apply the captures and releases that one entry has for one hold."""
         hold, records = self._holds.get(id_), [step.record for step in steps]
         taken, ends = sum([step.leg.amount for step in steps]), sum([step.leg.ends_hold for step in steps])
         if hold is None:
@@ -177,7 +177,7 @@ class Holds:
             used.replace(before[2], hold.booked[2])
 
     def _counting(self, leg: Leg, time_ns: int) -> list[_Used]:
-        """The limits that count this leg (K44). A new period gets a new `_Used`, which earlier holds do not change."""
+        """Return the limits that count this leg (K44). A new period gets a new `_Used`, which old holds leave alone."""
         if leg.kind not in (LegKind.TRANSFER, LegKind.HOLD) or leg.force or leg.reverses or not leg.amount:
             return []
         counting = []

@@ -86,10 +86,11 @@ def _is_refusal(call: HistoryCall) -> bool:
 
 
 def _certain_places(part: Part) -> Iterator[int]:
-    """The places of the entries before which every order leaves the same state.
+    """Yield the places of the entries before which every order leaves the same state.
 
-    There are none after a write with a range, or after an entry in which two calls configure one account, or one sets
-    its velocity limits and another names it. Where holds can expire, a balance with a range counts as a write.
+    They end at the first write whose place is only known as a range. They also end at an entry in which two calls
+    configure one account, or one call sets its velocity limits and another names it. If holds can expire, a read of a
+    balance with a range counts as a write.
     """
     in_progress_until, configured = -1, Counter[tuple[int, str]]()
     reads = OutcomeOf if part.times.matter else Balance | OutcomeOf
@@ -118,7 +119,7 @@ def _limits_depend_on_order(calls: Sequence[HistoryCall]) -> bool:
 
 
 def witnessed(claims: Claims, bounds: Bounds) -> tuple[list[Finding], int]:
-    """What is wrong in a part, and how many of its answers could not be judged."""
+    """Return the findings in a part, and the number of its answers that could not be judged."""
     placed = claims.placed(bounds)
     if findings := claims.findings or broken_bounds(placed):
         return findings, claims.unindexed
@@ -131,7 +132,7 @@ def witnessed(claims: Claims, bounds: Bounds) -> tuple[list[Finding], int]:
 
 
 def _finding(placed: Placed, number: int) -> Finding:
-    """The calls of the place that no order passes, and first the one that did not fit."""
+    """Describe the calls of the place at which every order fails. The call that did not fit comes first."""
     stuck = placed.part.returns[number]
     calls = [stuck] + [
         one for one in placed.part.related(number) if one is not stuck and one.call_ns == stuck.return_ns
@@ -149,7 +150,7 @@ def _finding(placed: Placed, number: int) -> Finding:
 
 
 def proposed_order(part: Part, work_max: int) -> list[HistoryCall]:
-    """The real calls in an order that the log indexes suggest. It may be wrong or incomplete."""
+    """Return the real calls in the order that the log indexes suggest. It may be wrong or incomplete."""
     real_time = RealTime()
     placed = Claims(part, real_time).placed(real_time.bounds())
     orders = LogOrders(placed, work_max)
@@ -168,7 +169,7 @@ def proposed_order(part: Part, work_max: int) -> list[HistoryCall]:
 
 
 def _with_other_calls(part: Part, writes: Sequence[HistoryCall]) -> Iterator[HistoryCall]:
-    """The writes in their order. Each other answered call comes as early as real time and its answer allow."""
+    """Yield the writes in their order, and each other answered call as early as real time and its answer allow."""
     bank, known, done = part.bank(), set(writes), set[HistoryCall]()
     returns, ready = deque(part.returns), list[HistoryCall]()
     waiting = deque([call for call in part.calls if call.result is not None and call not in known])
@@ -195,6 +196,6 @@ def _with_other_calls(part: Part, writes: Sequence[HistoryCall]) -> Iterator[His
 
 
 def _decided_ns(write: HistoryCall, part: Part) -> int:
-    """The time of the log at which a write has decided its last id, or 0 if that is not known."""
+    """Return the time of the log at which a write decided its last id, or 0 if that is not known."""
     transactions = transactions_of(write.operation) if isinstance(write.operation, Move | Transact) else ()
     return max([part.times.of_transaction(one) or 0 for one in transactions], default=0)

@@ -14,6 +14,8 @@ Clients send some transfers with a memo, which the first cluster version does no
 have a reference, or reverse an earlier transfer. Runs with transactions have calls of their own (`transactions.py`).
 
 Seeds below `FIRST_SEED` draw no upgrades, because tests and reports refer to their runs.
+
+In a run without any new program, old programs compare their clocks as new ones do, so that most runs check K15.
 """
 
 from collections.abc import Iterable, Iterator, Sequence

@@ -17,6 +17,17 @@ plan. `loads(dumps(plan)) == plan` for every plan. Every setting is written, als
 same run when a default changes. Only `old-version` and `idle` are left out if they have their defaults. What a text
 leaves out has its default.
 
+`EVERY_LINE` in tests/simulator/world/plans/test_text.py is a plan with every kind of line.
+
+- Times are in s, ms, us or ns. `at` counts from the start, and `for` is a duration. A wall clock without an offset
+  begins at 22:13:20 UTC on Tuesday, 14 November 2023.
+- Requests of an operator (`hand-over`, `add-node`, `remove-node`, `replace-node`, `raise-version`) may be refused, or
+  not finish within their duration.
+- `old-version` is the newest cluster version that the old program reads. Nodes run the old program unless the plan
+  lists them as `upgraded`, or upgrades them later.
+- `idle` is how long the cluster runs on after the last call. Another node is asked to lead for that time.
+- `transaction_text` explains the calls `submit` and `ask`.
+
 The word of a fault and its fields follow from its class (`words`), so a new fault needs nothing here. Plans of gossip
 clusters are written in the same way (`gossip/plan.py`).
 """
