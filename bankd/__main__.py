@@ -9,8 +9,8 @@ INTERRUPTED: Final = 130  # as bankd.errors.Exit has it, which is not imported y
 
 def main() -> int:
     """Return the exit code."""
-    # When numpy is imported, its OpenBLAS starts a thread with buffers for each core. bankd does no linear algebra.
-    # This is the place because a program that imports our modules keeps its own setting.
+    # When numpy is imported, its OpenBLAS starts a thread with buffers for each core. bankd does no linear algebra. The
+    # variable is set only here, so that a program that imports our modules keeps its own setting.
     os.environ["OPENBLAS_NUM_THREADS"] = "1"
     try:
         from bankd.commandline.output import prepare_streams

@@ -28,7 +28,7 @@ from bankd.errors import ConfigInvalid, Exit, FileUnusable, NodeError, OutOfMemo
 from bankd.files.file_errors import explain
 from bankd.simulator.campaign import command as simulator
 
-# Other errors that name no file, such as EBADF and EINVAL, point to a mistake of ours.
+# These errors come from the system. Other errors that name no file, such as EBADF and EINVAL, are our own bugs.
 FAULTS_OF_THE_SYSTEM: Final = frozenset(
     {errno.ENOENT, errno.EACCES, errno.EPERM, errno.EROFS, errno.EIO}
     | {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EMFILE, errno.ENFILE}

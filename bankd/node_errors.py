@@ -22,7 +22,7 @@ class Exit(IntEnum):
 
 
 class NodeError(Exception):
-    """A node cannot start or go on. `bankd` prints it as one line and ends, and `open_bank` raises it.
+    """A node cannot start or continue. `bankd` prints the error as one line and exits. `open_bank` raises it.
 
     `reason` is UPPER_SNAKE_CASE; the message says what happened and what to do next.
     """

@@ -97,7 +97,7 @@ class ClockVerdict(StrEnum):
     AGREES = "agrees"  # with a majority of the voters
     WRONG = "wrong"  # a majority agrees on another time, which the node uses instead
     DISPUTED = "disputed"  # the clocks differ and no majority agrees, so the node uses the earliest one
-    UNCHECKED = "unchecked"  # too few voters tell their clocks, so the node uses its own
+    UNCHECKED = "unchecked"  # too few voters report their clocks, so the node uses its own
 
 
 @json_result
@@ -106,8 +106,11 @@ class ClockStatus:
     """What a node has found out about its wall clock, and about the time of the log."""
 
     verdict: str  # a ClockVerdict, or one of a later version
-    offset_ms: int = 0  # how far its clock is ahead of the time that it uses for entries; negative: behind
-    log_ahead_ms: int | None = None  # how far the last entry is ahead of that time; 0: less than 10 s; None: unknown
+    # How far the node's clock is ahead of the time that it gives to entries; negative if it is behind.
+    offset_ms: int = 0
+    # How far the last entry's time is ahead of the time that the node gives to entries. It is 0 below 10 s, and None if
+    # unknown.
+    log_ahead_ms: int | None = None
 
 
 @json_result
@@ -115,9 +118,9 @@ class ClockStatus:
 class CurrencySum:
     """The sum of all balances of one currency, as a node last found it."""
 
-    currency: str  # its code; empty: the default currency, which has none yet
+    currency: str  # its code; empty for a default currency that has no code yet
     exponent: int
-    imbalance: int  # 0, or something is very wrong
+    imbalance: int  # the sum; anything but 0 means that money was created or lost
     accounts: int  # without `@opening`
 
 
@@ -126,11 +129,12 @@ class CurrencySum:
 class HoldsStatus:
     """The holds of the bank, as of a node's applied index."""
 
-    open: int  # those that have not ended
-    open_max: int  # the limit for them (K42)
-    overdue: int  # of these: past their expiry time, by the node's checked clock or the log's time, whichever is later
-    overdue_ms: int  # how long ago the first of those was due
-    placed: int  # ever
+    open: int  # the number of holds that have not ended
+    open_max: int  # the limit of open holds (K42)
+    # Open holds that are past their expiry time, by the later of the node's checked clock and the log's time.
+    overdue: int
+    overdue_ms: int  # how long ago the oldest overdue hold was due
+    placed: int  # the number of holds that were ever placed
 
 
 @json_result
@@ -147,7 +151,7 @@ class NodeStatus:
     last_index: LogIndex
     commit_index: LogIndex
     applied_index: LogIndex
-    digest: bytes  # 16 bytes, of the state at applied_index; empty for a tenant, who gets no figures of the bank
+    digest: bytes  # 16 bytes that hash the state at applied_index; empty for a tenant, who sees no bank-wide figures
     imbalance: int  # sum of all balances: 0, or something is very wrong
     accounts: int
     transfers: int
@@ -167,7 +171,7 @@ class NodeStatus:
     disk_nearly_full: bool = False  # less is free than storage.min_free: while this node leads, writes are refused
     data_dir: str = ""  # full path; empty: unknown, as a node of an earlier version does not report it
     data_dir_is_new: bool = False  # this process made it
-    # As far as this node knows (core/versions.py); 0: unknown, as a node of an earlier version does not report it.
+    # The cluster version as this node knows it (core/versions.py). It is 0 for an older node, which does not report it.
     cluster_version: int = 0
     cluster_version_max: int = 1  # the newest that its program reads
     security: SecurityStatus | None = None  # None: unknown, as a node of an earlier version does not report it
@@ -178,7 +182,7 @@ class NodeStatus:
     commit_p50_us: int = 0
     commit_p99_us: int = 0
     clock: ClockStatus | None = None  # None: unknown, as a node of an earlier version does not report it
-    # For each currency that an account has. None: no currency has a code, or the node is of an earlier version.
+    # One sum for each currency that accounts use. It is None if no currency has a code, or if the node is too old.
     sums: tuple[CurrencySum, ...] | None = None
     holds: HoldsStatus | None = None  # None: no hold was ever placed, or the node is of an earlier version
 

@@ -12,8 +12,8 @@ import attrs
 from bankd.core.replica import refusals
 from bankd.errors import Code, Refusal
 
-# A caller may hold this many times as many places as are still free. One caller alone gets 8 of 9 places, two get 8 of
-# 17 each, and there is always room for another caller.
+# A caller may hold up to this many times the number of free places. So one caller alone gets 8 of 9 places, two callers
+# get 8 of 17 each, and there is always room for another caller.
 TIMES_LEFT: Final = 8
 BURST_S: Final = 1.0  # a caller that was quiet may make this many seconds' worth of calls at once
 

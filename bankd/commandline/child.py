@@ -3,8 +3,9 @@
 `python -P child.py COMMAND ...` does what `python -m bankd COMMAND ...` does, and ends when the process that started it
 has ended, for whatever reason.
 
-Its stdin is a pipe into which nothing is written. When no process has the other end any more, reading it returns.
-(Linux can send a signal when the parent ends, but does so already when the thread ends that started the child.)
+Its stdin is a pipe into which nothing is written. Reading it returns once the parent has ended, because that closes the
+other end. (Linux can send a signal when the parent ends, but sends it as soon as the thread that started the child
+ends.)
 """
 
 import os

@@ -55,7 +55,10 @@ def prepare_streams(*, needs_stdout: bool) -> None:
 if sys.platform == "win32":
 
     def _enable_escape_sequences(console: TextIO) -> None:
-        """Let a console obey colors and movements of the cursor. That of cmd.exe shows them as text otherwise."""
+        """Enable colors and cursor movements in a Windows console.
+
+        Otherwise cmd.exe shows the escape sequences as text.
+        """
         import ctypes
         import msvcrt
 
@@ -156,7 +159,7 @@ def show(text: str, *, end: str = "\n") -> None:
 
 
 def show_outcome(text: str) -> None:
-    """Show what a command has changed. If that raises OutputUnusable, the error says that the change is made."""
+    """Show what a command has changed. If that raises OutputUnusable, the error says that the change was made."""
     try:
         show(text)
     except OutputUnusable as error:

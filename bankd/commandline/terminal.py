@@ -127,7 +127,7 @@ class MembershipProgress:
 
 
 def size_of(terminal: TextIO) -> os.terminal_size:
-    """Return the size of a terminal. Where the system knows none, or reports 0, the usual one is assumed."""
+    """Return the size of a terminal. If the system reports no size, or 0, assume the default size."""
     try:
         columns, rows = os.get_terminal_size(terminal.fileno())
     except OSError:

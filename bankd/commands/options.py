@@ -11,7 +11,7 @@ from bankd.commandline.output import warn_ignored
 from bankd.commandline.parser import Parser
 from bankd.config import Config, LoadedConfig, Role, load_config
 
-# The beginnings of the keys that have no effect on a kind of command.
+# Prefixes of the configuration keys that have no effect on each kind of command.
 UNUSED_BY_NODES: Final = ("gateway.listen", "gateway.endpoints", "gateway.http", "gateway.allow_remote_plaintext")
 UNUSED_BY_GATEWAYS: Final = (
     *("node.", "listen.", "auth.", "raft.", "storage.", "gossip."),

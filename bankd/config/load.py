@@ -107,9 +107,9 @@ def load_config(
 
 
 def merge(source: Source, others: Sequence[GivenValue], faults: list[Fault], role: Role | None) -> LoadedConfig:
-    """Check the values of `source`, and the `others`, which win over them. Raises as `load_config`.
+    """Merge the values of `source` with `others`, which take precedence, and check them. Raises as `load_config`.
 
-    `faults` has those that were found so far.
+    `faults` are the faults that were found so far.
     """
     given = known([*source.given(), *others], faults)
     roles = {role} if role is not None else roles_of(given)

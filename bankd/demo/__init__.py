@@ -29,9 +29,9 @@ class DemoFailed(NodeError):
 
 
 def run(*, nodes: int, gateway: bool, keep: str | None, tour: bool, web: bool = False) -> int:
-    """Start a cluster, show it or keep it running, and end it; returns the exit code.
+    """Start a cluster, run the tour or keep the cluster running, and then stop it. Return the exit code.
 
-    Configuration, data and logs live in `keep`, and a later run continues with them; None: in a
+    Configuration, data and logs live in `keep`, and a later run continues with them. If `keep` is None, they live in a
     temporary directory. Ctrl-C, SIGTERM and SIGHUP end every process in order.
 
     Raises:

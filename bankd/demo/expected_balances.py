@@ -20,7 +20,7 @@ SAMPLE_ACCOUNTS: Final = {"alice": 1_000_00, "bob": 500_00, "carol": 250_00, "da
 
 @attrs.define
 class ExpectedBalances:
-    """Balances as they must be, and every acknowledged transfer and capture."""
+    """The balances that the cluster must have, and every acknowledged transfer and capture."""
 
     balances: dict[str, int]
     acknowledged: list[Transfer] = attrs.field(factory=list)
@@ -33,7 +33,7 @@ class ExpectedBalances:
         return cls({account.account: account.balance for account in client.iter_accounts(system=True)})
 
     def record(self, *rows: Transfer) -> None:
-        """Take in a transfer, or the legs of a transaction."""
+        """Add a transfer, or the legs of a transaction, to the expected balances."""
         for row in rows:
             if row.kind is LegKind.OPEN and row.ok:
                 self.balances.setdefault(row.source, 0)

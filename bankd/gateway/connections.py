@@ -90,7 +90,7 @@ class CallerConnections:
         self._refused: dict[str, float] = {}  # tokens that a node has refused, and until when that holds
         self._tries = trio.Semaphore(TRIES_AT_ONCE)
         self._waiting = 0  # calls whose token has no connection yet
-        # Half as many as the writes, or the reads, that the gateway takes.
+        # `max_in_flight` covers writes and reads, so this is about half of the limit for either kind.
         self._waiting_max = max(options.max_in_flight // 4, 1)
         self._needs_token = False  # what the last health probe has found
         self._closed = False

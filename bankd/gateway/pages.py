@@ -31,15 +31,15 @@ ASK_S_MAX: Final = 1.0
 REMEMBERED_MAX: Final = 64
 
 READER: Final = Rights(Role.READER)
-TENANT: Final = Rights(Role.READER, read_prefixes=("?",))  # Pages are denied whatever its prefixes are.
+TENANT: Final = Rights(Role.READER, read_prefixes=("?",))  # Stands for any tenant: none may read the pages.
 _BY_CODE: Final = {Code.OK: READER, Code.NOT_FOUND: READER, Code.PERMISSION_DENIED: TENANT, Code.UNAUTHENTICATED: None}
 
 
 class Visitors:
     """Finds out who may read the pages.
 
-    Only a node can tell whether a token is valid, so the gateway uses it to ask for something that every role may read,
-    unless it has read prefixes.
+    Only a node can tell whether a token is valid, so the gateway makes a read with the token. Every role may make this
+    read, except for callers with read prefixes.
     """
 
     def __init__(self, connections: CallerConnections) -> None:

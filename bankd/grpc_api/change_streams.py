@@ -22,7 +22,8 @@ from bankd.wire.page_token import split_suffix
 from bankd.wire.requests import decode_request
 
 PATH: Final = "/bank.v1.LedgerService/WatchChanges"
-PAGE_CHANGES_MAX: Final = 400  # with any texts and labels, so many changes stay below the UNSENT_BYTES_MAX of a call
+# Even with the longest texts and labels, a page of this many changes stays below a call's UNSENT_BYTES_MAX.
+PAGE_CHANGES_MAX: Final = 400
 WAIT_MS: Final = 10_000  # how long one call to a node waits for a change
 
 

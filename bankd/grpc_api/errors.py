@@ -83,7 +83,10 @@ def _not_done(refusal: Refusal) -> Refusal:
 
 
 def _not_allowed(refusal: Refusal) -> Refusal:
-    """Return a refusal that names at most a leg or a prefix. Others may have the refusing node's address (K17)."""
+    """Return the refusal without details, unless it is about a leg or a prefix.
+
+    Other refusals may contain the address of the node, which the caller must not learn (K17).
+    """
     if refusal.code is Code.UNAUTHENTICATED:
         return TOKEN_NEEDED
     is_explained = refusal.metadata.keys() & {"leg", "read_prefix", "id_prefix", "target_prefix"}

@@ -17,7 +17,7 @@ from bankd.errors import Code
 from bankd.grpc_server.calls import Call, Method, Status
 
 PROBE_INTERVAL_S: Final = 1.0
-TOLD_AT_ONCE: Final = 200  # so many watchers are told in a few milliseconds; then other work has its turn
+TOLD_AT_ONCE: Final = 200  # watchers that are updated in one step of a few milliseconds, before other work runs
 
 SERVICE_NAME: Final = health_pb2.DESCRIPTOR.services_by_name["Health"].full_name
 

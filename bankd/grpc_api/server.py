@@ -35,8 +35,9 @@ from bankd.wire.requests import too_large
 MESSAGE_BYTES_MAX: Final = 64 * 2**20
 
 CONNECTIONS_MAX: Final = 10_000  # the connections of callers at each of the two addresses
-STRANGERS_SHARES: Final = 2  # the shares of the memory for connections without rights
-# Connections with TLS may take 8 shares. One was measured to take 31 KiB, and 86 KiB after large messages.
+STRANGERS_SHARES: Final = 2  # connections without rights get this many shares of the memory (process/memory.py)
+# Connections with TLS may take 8 shares of the memory, at 64 KiB each. One connection was measured to take 31 KiB, and
+# 86 KiB after large messages.
 TLS_CONNECTION_SHARE_BYTES: Final = 64 * 2**10 // 8
 FILES_RESERVED: Final = 512  # file descriptors for the connections to the nodes, the pages and the process itself
 
@@ -119,7 +120,8 @@ def make_server(
 def _note_denial(find_name: Callable[[str], str], log_denial: LogDenial, call: Call, status: Status) -> None:
     token = bearer_token(call.authorization)
     who = name_for_log(find_name(token), has_token=bool(token))
-    method = re.sub(r"\B(?=[A-Z])", "_", call.path.decode().rpartition("/")[2]).lower()  # as the other protocol has it
+    # Convert the method's name to snake case, which is how the log names the calls of the framed protocol.
+    method = re.sub(r"\B(?=[A-Z])", "_", call.path.decode().rpartition("/")[2]).lower()
     log_denial(who, call.host.address, method, status.message, status.code.name)
 
 

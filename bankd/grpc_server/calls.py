@@ -39,7 +39,7 @@ CALL_BYTES: Final = 1024  # of memory for an open call, without what its client 
 FIELDS_MEMORY: Final = 4  # times the size of header fields, at most: each is several objects
 OPEN_BYTES_MAX: Final = 256 * 2**20  # of memory for all open calls: metadata, and requests that have not arrived whole
 HOST_SHARE: Final = 8  # times what is left, one host may use: nearly all if it is alone, as a proxy's
-STRANGERS_PART: Final = 2  # the calls of strangers have half as much memory as the others, and beside theirs
+STRANGERS_PART: Final = 2  # Calls of strangers get their own memory: the limit for other calls, divided by this.
 UNSENT_BYTES_MAX: Final = 2**20  # of a call with many answers, whose client does not take them
 MESSAGE_CHARS_MAX: Final = 500  # of a status: quoted it has up to 12 times as many, and a frame of header fields 16 KiB
 
@@ -88,7 +88,7 @@ class Method:
 
 @attrs.define(eq=False)
 class Host:
-    """A machine with connections. Its numbers are its calls' parts of the service's."""
+    """A machine that has connections. Its counters are this machine's part of the service's counters."""
 
     address: str
     open_bytes: int = 0
@@ -106,12 +106,13 @@ class Service:
     too_slow: Status  # for a request that does not arrive whole within REQUEST_S_MAX
     too_many_fields: Status  # for a call with more than FIELDS_BYTES_MAX
     too_late: Status = Status(Code.DEADLINE_EXCEEDED, "the deadline of the call has passed")
-    no_rights: Status = Status(Code.UNAUTHENTICATED, "a valid token is needed")  # for a large or slow request
+    # The error for a stranger whose request is too large or too slow.
+    no_rights: Status = Status(Code.UNAUTHENTICATED, "a valid token is needed")
     find_standing: FindStanding = allow_all
     note_denial: Callable[["Call", Status], None] = lambda call, status: None  # for each call that lacks rights
     open_bytes_max: int = OPEN_BYTES_MAX
     open_bytes: int = 0
-    stranger_bytes: int = 0  # of open calls without rights, which `open_bytes` does not count
+    stranger_bytes: int = 0  # the memory of open calls without rights, which `open_bytes` does not count
     hosts: WeakValueDictionary[str, Host] = attrs.field(factory=WeakValueDictionary)
 
     def host_at(self, address: str) -> Host:
@@ -169,7 +170,7 @@ class Call(Stream):
         self._open_bytes = 0  # that are counted for it
         self._received = bytearray()  # of messages that are not complete
         self._responding = False
-        self._stranger: bytes | None = None  # its authorization, as long as that is not known to have rights
+        self._stranger: bytes | None = None  # the call's authorization, until it is known to have rights
 
     # What a handler says
 
@@ -283,7 +284,7 @@ class Call(Stream):
             self.fail(self._service.no_rights if standing is Standing.REFUSED else self._service.too_slow)
 
     def _standing(self) -> Standing:
-        """Look a stranger up again. If it has rights by now, its memory counts among that of the others."""
+        """Check a stranger's rights again. If it has rights now, count its memory with that of callers with rights."""
         if self._stranger is None:
             return Standing.HAS_RIGHTS
         standing = self.connection.rights.find(self._stranger)
@@ -337,7 +338,7 @@ class Call(Stream):
         if self._repeating:  # not before: a few bytes can repeat large fields, and no request may follow
             self.fields = joined(self._repeating)
         fields, takes_many = self.fields, self._method.takes_many
-        # A handler may keep the request while the token is checked, so a stranger's counts until the call ends.
+        # A handler may keep the request while the token is checked. So a stranger's request counts until its call ends.
         is_kept = self._stranger is not None and not takes_many and self._standing() is not Standing.HAS_RIGHTS
         if is_kept and not self._take_room(len(message)):
             return

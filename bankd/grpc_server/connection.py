@@ -106,7 +106,7 @@ class Http2Connection:
         self._bytes_until_pong = 0
         self._last_stream = 0
         self._last_reset = 0  # the highest stream that this side has reset
-        self._credit_max = 0  # no stream has more
+        self._credit_max = 0  # an upper bound for the credit of every stream
         self._receive_window = CONNECTION_WINDOW_BYTES
         self._send_window = WINDOW_BYTES_DEFAULT
         self._stream_window = WINDOW_BYTES_DEFAULT  # of new streams, for what is sent
@@ -344,7 +344,7 @@ class Http2Connection:
         except Broken as broken:
             self._fail(broken.code, str(broken))
         if not was_greeted and self.greeted and not self.rights.has_rights:
-            self.rights.check()  # where everyone may call, no call has to show that
+            self.rights.check()  # If no token is needed, the connection has rights before its first call.
 
     def _take_other(self, kind: int, flags: int, number: int, body: bytes) -> None:
         if kind == WINDOW_UPDATE:
@@ -363,7 +363,7 @@ class Http2Connection:
             check_priority(number, body)
         elif kind == GOAWAY and len(body) < GOAWAY_BYTES_MIN:
             raise Broken(ErrorCode.FRAME_SIZE_ERROR, f"a GOAWAY of {len(body)} bytes")
-        # What is left is a GOAWAY, after which the client closes the connection itself, or unknown.
+        # Other frames are ignored: unknown ones, and GOAWAY, after which the client closes the connection.
 
     def _take_fields(self, flags: int, number: int, fields: Fields | None) -> None:
         """`fields` is None if the request is malformed."""

@@ -37,7 +37,7 @@ HAS_PRIORITY: Final = 0x20
 SETTING: Final = Struct(">HL")
 NUMBER: Final = Struct(">L")
 PING_BYTES: Final = 8
-PRIORITY_BYTES: Final = 5  # of a PRIORITY frame, and before the fields of a HEADERS frame
+PRIORITY_BYTES: Final = 5  # the size of a PRIORITY frame's body, and of the priority in a HEADERS frame
 GOAWAY_BYTES_MIN: Final = 8
 
 

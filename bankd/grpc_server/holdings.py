@@ -1,4 +1,4 @@
-"""Count the memory that connections hold, by host, so that the host that holds most gives way first."""
+"""Count the memory that connections hold, by host, so that the host that holds the most loses a connection first."""
 
 from collections import Counter
 from collections.abc import Hashable, Mapping

@@ -1,16 +1,18 @@
-"""Tell callers with rights from strangers, who get small requests, little time, and memory of their own.
+"""Distinguish callers with rights from *strangers*, which have not shown a valid token.
 
-Handlers decide what a call may do. This decides only what the server keeps for a call, before any handler sees it.
-A proxy sends the calls of many callers on one connection, so each call has a standing of its own.
+Strangers may send only small requests, get little time, and share a separate part of the memory.
+
+Handlers decide what a call may do. This decides only what the server keeps for a call, before any handler sees it. A
+proxy sends the calls of many callers on one connection, so each call is judged separately.
 """
 
 from collections.abc import Callable
 from enum import Enum, auto
 from typing import Final
 
-STRANGER_S_MAX: Final = 10  # for a request to arrive, for an answer to be read, and until a connection must leave
+STRANGER_S_MAX: Final = 10  # A stranger has this long to send a request, to read an answer, and to stay connected.
 STRANGER_REQUEST_BYTES_MAX: Final = 16 * 2**10
-STRANGER_SENT_BYTES_MAX: Final = 2**19  # of answers to the streams of one connection, in a second
+STRANGER_SENT_BYTES_MAX: Final = 2**19  # the answers that strangers get on one connection in a second
 
 
 class Standing(Enum):
@@ -27,12 +29,12 @@ def allow_all(authorization: bytes) -> Standing:
 
 
 class ConnectionRights:
-    """What the calls on one connection have shown."""
+    """The rights that the calls on one connection have proved."""
 
     def __init__(self, find_standing: FindStanding) -> None:
         self.has_rights = False  # a caller with rights uses the connection
         self.accepted: bytes | None = None  # an authorization that needs no look-up until the next check
-        self.sent_bytes = 0  # to strangers, since the last check
+        self.sent_bytes = 0  # bytes sent to strangers since the last check
         self._find_standing = find_standing
         self._proof = b""  # the latest authorization with rights, or else the latest one
 

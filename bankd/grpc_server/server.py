@@ -4,11 +4,12 @@ What one pass of this task receives is handled together: `on_received` is called
 all connections need, and each connection's answers leave in one write.
 
 Connections without rights (rights.py) have memory of their own at each address. When that is full, or there is no place
-for a new connection, the oldest of them is closed, of the host that holds most. A caller with rights needs only a few
-round trips to show them, so it is seldom the oldest.
+for a new connection, the host that holds the most loses its oldest such connection. A caller with rights needs only a
+few round trips to show them, so it is seldom the oldest.
 
 After a restart all clients connect at once, and each is a stranger at first. So while the oldest stranger is starting,
-further connections wait in the kernel. Not during a flood: they would wait behind it.
+further connections wait in the kernel. During a flood the server keeps accepting, because real clients would otherwise
+wait behind the flood.
 """
 
 import socket
@@ -37,9 +38,10 @@ from bankd.tls.session import TlsSession
 BACKLOG: Final = 1024  # after a restart all clients connect at once
 ACCEPTS_AT_ONCE: Final = 16  # a TLS handshake takes about a millisecond
 HELD_BYTES_MAX: Final = 512 * 2**20  # of answers that wait for clients, and of frames that have not arrived whole
-STRANGERS_BYTES_MAX: Final = 512 * 2**20  # of connections without rights; the addresses share it evenly
-CROWDED: Final = 3 / 4  # of their memory; the rest is for those to grow that are there
-FLOOD_CLOSED_MIN: Final = 16  # strangers that were closed for room, beyond those that showed rights
+STRANGERS_BYTES_MAX: Final = 512 * 2**20  # memory for connections without rights, split evenly between addresses
+# Above this part of the strangers' memory, accepting may pause. The rest lets existing connections grow.
+CROWDED: Final = 3 / 4
+FLOOD_CLOSED_MIN: Final = 16  # A listener counts as flooded once its `closed_strangers` reaches this.
 LOOKS_MAX: Final = 4  # for connections that are ready, in one pass
 ENOUGH_READY: Final = 64  # so many are worth a pass of their own
 CHECK_INTERVAL_S: Final = 1.0
@@ -61,7 +63,8 @@ class _Listener:
     connections: dict[Transport, None] = attrs.field(factory=dict)
     by_host: Counter[str] = attrs.field(factory=Counter)
     refused: int = 0
-    closed_strangers: int = 0  # less those that showed rights, since there was room at a check
+    # Strangers closed for lack of room, minus those that proved rights, since a check last found room.
+    closed_strangers: int = 0
 
     def has_room(self, host: str) -> bool:
         return self.by_host[host] < HOST_SHARE * (self.connections_max - len(self.connections))
@@ -106,9 +109,9 @@ class GrpcServer:
         self._selector = make_selector()
         self._on_ready: dict[int, Callable[[int], None]] = {}  # by descriptor; gets the events
         self._listeners: list[_Listener] = []
-        self._resting: list[_Listener] = []  # they pause, or the process has too many open files
+        self._resting: list[_Listener] = []  # not accepting for now: paused, or out of file descriptors
         self._connections: dict[Transport, float] = {}  # and until when they may last
-        self._held = Holdings[Transport]()  # by connections with rights
+        self._held = Holdings[Transport]()  # the memory held by connections with rights
         self._unsent: dict[Transport, None] = {}
         self._is_gathering = False
         self._has_late_output = trio.Event()
@@ -191,7 +194,8 @@ class GrpcServer:
     def _receive(self) -> None:
         """Poll again while several clients are sending, so that their new calls share the work of this pass.
 
-        No socket has a second turn. The end of a connection would close it before its answers have left.
+        No socket is read twice in a pass. A second read could find the end of the stream, and close the connection
+        before its answers are sent.
         """
         self._turns.begin()
         served: set[int] = set()

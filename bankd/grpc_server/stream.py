@@ -25,11 +25,11 @@ class Stream:
 
     def __init__(self, number: int, began_s: int) -> None:
         self.number = number
-        self.began_s = began_s  # the age of the connection at that time
+        self.began_s = began_s  # the age of the connection when the stream began
         self.client_ended = False  # it sends no more
         self.closed = False  # nothing can be sent any more
         self.credit = 0  # how much larger the window for answers is than a new stream's
-        self.missing_bytes: int | None = None  # of the content-length, if the request has one
+        self.missing_bytes: int | None = None  # the bytes still due by the content-length, if the request has one
         self.receive_window = STREAM_WINDOW_BYTES
         self.unsent = bytearray()  # the client's windows have no room for it yet
         self.trailers: bytes | None = None  # what ends the stream after that

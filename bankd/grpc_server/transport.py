@@ -14,8 +14,8 @@ from bankd.tls.session import SESSION_BYTES_MAX, TlsSession
 
 RECEIVE_BYTES: Final = 32 * 1024  # of one read: some hundred calls, and then it is the next client's turn
 UNSENT_BYTES_MAX: Final = 2**20  # while more wait for the kernel, nothing more is read from a client that does not read
-BASE_BYTES: Final = 64 * 2**10  # of memory for a connection: its table of header fields, or the state of TLS
-TLS_BUFFERS_BYTES_MAX: Final = 64 * 2**10  # beyond that; they grow with what TLS has carried
+BASE_BYTES: Final = 64 * 2**10  # the memory of an idle connection: its table of header fields, or its TLS state
+TLS_BUFFERS_BYTES_MAX: Final = 64 * 2**10  # in addition to BASE_BYTES; TLS buffers grow with the data they carry
 RETRY_BYTES_MAX: Final = 512  # a HelloRetryRequest is shorter, and an answer with a certificate is longer
 
 HANDSHAKE_S_MAX: Final = 10  # after the connection was accepted, however much has come
@@ -23,8 +23,9 @@ HANDSHAKE_S_MAX: Final = 10  # after the connection was accepted, however much h
 QUIET_CHECKS_MAX: Final = 30  # then a client is asked whether it lives. Proxies close connections after a silent minute
 SILENT_CHECKS_MAX: Final = 50  # then it is gone
 FAREWELL_CHECKS_MAX: Final = 2  # for a client to answer that it opens no more streams
-STARTING_CHECKS_MAX: Final = 3  # for a client's next step, when it opens hundreds of connections at once
-STRANGER_CHECKS_MAX: Final = 2 * STRANGER_S_MAX  # then a stranger that was asked to leave is closed
+# The checks that a starting client gets for its next step; it may be opening hundreds of connections at once.
+STARTING_CHECKS_MAX: Final = 3
+STRANGER_CHECKS_MAX: Final = 2 * STRANGER_S_MAX  # seconds until a stranger that was asked to leave is closed
 LINGER_CHECKS_MAX: Final = 5  # for a client to read the last answers, and close its side
 
 _log = logging.getLogger(__name__)
@@ -33,7 +34,7 @@ Work = Callable[[], None]
 
 
 class Turns(Protocol):
-    """When clients are read: `bankd/node/io/fair_queue.py` is one for a process with other work."""
+    """Decides when clients are read. A node, which has other work, uses `bankd/node/io/fair_queue.py`."""
 
     receive_bytes: int  # of one read
 
@@ -59,7 +60,10 @@ class NoTurns:
 
 
 class Transport:
-    """`http2` is what it carries. `on_held` is called when `held_bytes`, `base_bytes` or `is_stranger` has changed."""
+    """One client's connection: its socket, its TLS session, and its HTTP/2 state in `http2`.
+
+    `on_held` is called when `held_bytes`, `base_bytes` or `is_stranger` has changed.
+    """
 
     def __init__(
         self,
@@ -77,8 +81,8 @@ class Transport:
         self.closed = False
         self.held_bytes = 0  # of answers that wait for the client, and of frames that have not arrived whole
         self.is_stranger = True  # no caller with rights uses it, as far as is known
-        self.base_bytes = BASE_BYTES  # that a stranger's connection may take beside `held_bytes`
-        self._handshake_bytes = 0  # that this side has sent
+        self.base_bytes = BASE_BYTES  # the memory that a stranger's connection may take besides `held_bytes`
+        self._handshake_bytes = 0  # the bytes of the handshake that this side has sent
         self._stranger_checks = 0
         self._socket = connected
         self._tls = tls
@@ -275,7 +279,10 @@ class Transport:
             self._on_held(self)
 
     def _estimate_base_bytes(self) -> int:
-        """Only a ClientHello can make OpenSSL take much: this server asks clients for no certificate."""
+        """Estimate the connection's memory, apart from `held_bytes`.
+
+        Only a ClientHello can make OpenSSL allocate much, because this server asks clients for no certificate.
+        """
         tls = self._tls
         if tls is None or not tls.carried_bytes:
             return BASE_BYTES

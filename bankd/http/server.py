@@ -42,7 +42,8 @@ PAUSES: Final = 9  # times what a page took, or a piece of it
 HANDSHAKE_S_MAX: Final = 5.0
 REQUEST_S_MAX: Final = 120.0  # a scraper keeps its connection between two scrapes, mostly a minute apart at most
 STRANGER_S_MAX: Final = 10.0
-PROBE_S_MAX: Final = 25.0  # more for that last request; together they are no usual interval between probes
+# A stranger gets this much longer for its last request. Added to STRANGER_S_MAX, it matches no usual probe interval.
+PROBE_S_MAX: Final = 25.0
 ACCEPT_RETRY_S: Final = 0.1  # after a failure: mostly the process has too many open files
 
 TOO_MANY_STREAMS: Final = Refusal(
@@ -155,7 +156,7 @@ class HttpServer:
     def _end_oldest(self) -> bool:
         """End the oldest connection without rights, or else the one that has waited for a request the longest.
 
-        False: there is none.
+        Return False if there is no such connection.
         """
         candidates = self._strangers or self._waiting
         oldest = next(iter(candidates), None)

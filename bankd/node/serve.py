@@ -203,7 +203,7 @@ async def _serve_and_restart(process: _Process) -> None:
             if restart.loss is None:
                 log.warning("restarts node=%s why=%r", process.config.node.id, str(why))
             else:
-                restart.wrong_states += not restart.loss.copied  # any other loss is an older copy, not a wrong state
+                restart.wrong_states += not restart.loss.copied  # A loss is either an older copy or a wrong state.
                 log.error("begins_anew node=%s why=%r", process.config.node.id, str(why))
             del why
         if process.environment.owns_process:
@@ -305,7 +305,11 @@ def _log_opened(config: Config, opened: Opened) -> None:
 
 
 def _connection_limits(config: Config, open_files_max: int, peers: int, *, warns: bool) -> ConnectionLimits:
-    """A node in another program cannot raise the limit, and would warn at each start under the usual one of 1,024."""
+    """Return the limits on connections, and warn if there are too few open files for all clients.
+
+    An embedded node passes `warns=False`. It cannot raise the limit, and would warn at each start under the usual
+    1,024.
+    """
     own = config.listen
     grpc_max = grpc_connections_max(open_files_max) * sum(map(bool, (own.grpc, own.grpc_tls)))
     limits = connection_limits(open_files_max - grpc_max - (CONNECTIONS_MAX if own.http else 0), peers=peers)

@@ -25,7 +25,7 @@ class ServiceManager:
     None means that there is no watchdog.
     """
 
-    address: str = ""  # of the notification socket; empty if there is none
+    address: str = ""  # the address of the notification socket; empty if there is none
     watchdog_s: float | None = None
 
     @classmethod

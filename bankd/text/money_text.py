@@ -5,7 +5,7 @@ Digits are moved, never divided, so the result is exact without a float or a Dec
 People write 1250.00, 1250,00, 1,250.00, 1.250,00 and 1 250,00, and each has one meaning. 1,250 and 1.250 have two: a
 thousand in one country, one and a quarter in another. They are read only if the currency has three decimals or more,
 and the mark is known to be the decimal mark. Otherwise they are refused, as is everything else that is not plainly an
-amount, with a sentence that says what would be right: a guess about money is a wrong one.
+amount, with a message that says what to write instead. Amounts are never guessed.
 """
 
 import re

@@ -49,7 +49,7 @@ def exactly_for_spreadsheet(text: str) -> str:
 def from_spreadsheet(cell: str, *, formerly: bool = False) -> str:
     """Return the text without the apostrophes that the two functions above add.
 
-    With `formerly` the cell is read as by the first builds of 0.2.0, which kept the apostrophe of '@ann. The ids of
+    With `formerly`, the cell is read as by the first builds of 0.2.0, which kept the apostrophe of '@ann. The ids of
     batch rows come from that reading, so it must never change.
     """
     if "'" not in cell:

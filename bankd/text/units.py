@@ -27,7 +27,7 @@ def byte_size(count: float) -> str:
 
 
 def rough_duration(seconds: float) -> str:
-    """Write a duration in the largest unit of which there are two: 40 s, 90 min, 31 days, 10 years."""
+    """Write a duration in the largest unit that gives a number of at least 2: 40 s, 90 min, 31 days, 10 years."""
     for unit, size in (("years", 365 * 86_400), ("days", 86_400), ("h", 3_600), ("min", 60)):
         if seconds >= 2 * size:
             return f"{seconds / size:.0f} {unit}"

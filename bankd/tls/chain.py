@@ -62,7 +62,7 @@ def _read(fields: dict[str, Any], *, is_ca: bool) -> Certificate:
 
 
 def first_to_expire(chain: Sequence[Certificate]) -> Certificate:
-    """If a certificate expires together with its CA, return the CA: renewing only the certificate would not help."""
+    """Return the certificate that expires first. On a tie return the CA, since renewing the other would not help."""
     return min(reversed(chain), key=lambda certificate: certificate.expires_s)
 
 
@@ -108,7 +108,7 @@ def why_expired(first: Certificate | None) -> str:
 
 @attrs.define
 class ExpiryWarnings:
-    """From WARNING_DAYS before the first expiry in a chain on, the log says once a day when that is."""
+    """Logs a warning once a day, starting WARNING_DAYS before the first certificate of a chain expires."""
 
     _log: Logger
     _last: tuple[Certificate, int] | None = None  # The certificate of the last check, and the days that it had left.

@@ -49,7 +49,7 @@ class Credentials:
     """
 
     name: CertificateName | None
-    first_expiry: Certificate | None = None  # In the chain of a node. Clients do not look for it.
+    first_expiry: Certificate | None = None  # the first to expire in a node's chain; None for a client
     dialing: SSLContext
     accepting: SSLContext
 

@@ -48,7 +48,7 @@ def describe_failure(error: SSLError, tls: SSLObject) -> str:
 
 
 def _fault_of_ca(verify_code: int, tls: SSLObject) -> str:
-    """OpenSSL reports the same error for every certificate of a chain. Name the CA if it is one, or return ""."""
+    """Describe the fault if it lies in a CA of the chain, or return "". OpenSSL's error does not say where it lies."""
     chain = chain_of_peer(tls) if verify_code in (NOT_YET_VALID, EXPIRED) else []
     if not chain:
         return ""

@@ -32,9 +32,9 @@ def create_app(
 
     Args:
       bank: a URL such as "bank://h1:7401/main", a folder, which is shared as with `shared=True`, or ":memory:".
-      anonymous: what everyone may do if the bank answers without a token, as a folder does: "read", or also "write".
-        By default such a bank is refused: a folder here, and a URL at each request.
-      allowed_hosts: the names under which the application is reached, beside IP addresses and localhost. "*" allows
+      anonymous: "read" or "write": what everyone may do if the bank needs no token, as with a folder. By default a bank
+        that needs no token is refused. For a folder this function raises, and for a URL each request fails.
+      allowed_hosts: the names under which the application is reached, besides IP addresses and localhost. "*" allows
         every name.
       chart: a chart of accounts, or its file. The console then has a balance sheet and an income statement.
       session_key: a secret of at least 32 random characters, which encrypts the cookies of the console. Several
@@ -43,7 +43,7 @@ def create_app(
 
     Raises:
       ValueError: an argument is invalid, or a folder is given without `anonymous`.
-      NodeError: the folder belongs to another user, or holds something else than a bank of one node.
+      NodeError: the folder belongs to another user, or does not hold a bank of one node.
     """
     if isinstance(allowed_hosts, str):
         raise ValueError(f"allowed_hosts must be a list of names, such as [{allowed_hosts!r}]")

@@ -64,14 +64,14 @@ _NO_ROOM: Final = Refusal(
 class _Caller:
     client: BankClient
     users: int = 0  # requests that have the client now
-    is_checked: bool = False  # The bank was seen to need a token, and it has accepted this one.
+    is_checked: bool = False  # The bank is known to require tokens, and it has accepted this one.
 
 
 @attrs.define
 class _Pool:
     """The clients of one event loop."""
 
-    callers: dict[str, _Caller] = attrs.field(factory=dict)  # by token, the longest unused first
+    callers: dict[str, _Caller] = attrs.field(factory=dict)  # by token, the least recently used first
     without_token: _Caller | None = None
     opening: anyio.Lock = attrs.field(factory=anyio.Lock)
     tries: anyio.Semaphore = attrs.field(factory=lambda: anyio.Semaphore(TRIES_AT_ONCE))

@@ -22,7 +22,8 @@ _POLICY: Final = (
     b"default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self' data:; connect-src 'self'; "
     b"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 )
-# An answer keeps a header of its own. With "no-referrer", a browser would send forms with `Origin: null`.
+# A header that an answer sets itself wins over these. The referrer policy is not "no-referrer", because a browser would
+# then send forms with `Origin: null`.
 _HEADERS: Final = {
     b"content-security-policy": _POLICY,
     b"x-content-type-options": b"nosniff",

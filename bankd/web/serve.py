@@ -70,7 +70,7 @@ def app_of_worker() -> ASGIApp:
     app = create_app(**json.loads(os.environ[ARGUMENTS_VARIABLE]))
 
     async def answer_even_if_stopped(scope: Scope, receive: Receive, send: Send) -> None:
-        """uvicorn cancels what is left after STOP_S_MAX, and would answer 500, which callers do not repeat."""
+        """Answer even if the request is cancelled at shutdown. uvicorn would answer 500, which callers do not retry."""
         has_begun = False
 
         async def note_and_send(message: Message) -> None:

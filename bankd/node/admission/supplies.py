@@ -94,7 +94,7 @@ class Supply:
 
     @property
     def text(self) -> str:
-        """A sentence about this supply, with the node's name left out at its start."""
+        """A sentence about this supply, which follows the node's name."""
         has = f"has {byte_size(self.left_bytes)} {self.place}"
         if self.is_used_up:
             return f"{has}, less than {self.reserve}: it stores no more writes"
@@ -132,7 +132,10 @@ class Supplies:
         return all(one.left_bytes >= CATCH_UP_SHARE * one.used_up * one.min_bytes for one in supplies)
 
     def fit(self, rows: int) -> Fit:
-        """Return where another state of so many rows fits into the memory, keeping the reserve for the next start."""
+        """Return whether a state of `rows` rows fits into memory beside the current one, or only instead of it.
+
+        The reserve for the next start must stay free.
+        """
         memory, needed_bytes = self.memory, rows * ROW_BYTES
         reserve_bytes = int(memory.used_up * memory.min_bytes)
         if not memory.min_bytes or needed_bytes <= memory.left_bytes - reserve_bytes:

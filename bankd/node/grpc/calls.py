@@ -44,7 +44,7 @@ from bankd.tracing.setup import is_on
 from bankd.wire.client_codec import without_repeats
 from bankd.wire.methods import WRITES, Method
 
-CALLERS_MAX: Final = 1000  # beyond so many, callers without a call in progress are forgotten
+CALLERS_MAX: Final = 1000  # above this number, callers without a call in progress are forgotten
 TIMER_S: Final = 0.005  # the shortest time between two checks of the waiting calls
 TIMER_S_PER_CALL: Final = 5e-6  # added for each call; many times what checking one takes
 LEADER_S: Final = 0.02  # the time between two checks for a leader

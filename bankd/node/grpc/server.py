@@ -43,7 +43,7 @@ from bankd.text.address import is_loopback
 
 SLICE_S: Final = 0.01  # a tenth of a heartbeat
 RECEIVE_BYTES: Final = 8 * 1024  # the size of one read: some eighty calls, which take a few milliseconds
-ELECTION_SHARE: Final = 8  # both of the above are divided by this while writes wait for a leader
+ELECTION_SHARE: Final = 8  # SLICE_S and RECEIVE_BYTES are divided by this while writes wait for a leader
 CERTIFICATE_INTERVAL_S: Final = 5.0  # the time between two checks of the certificate's files
 # The limit for each of writes, reads, open calls and unread answers. The ledger needs the rest of the memory.
 HELD_BYTES_MAX: Final = 64 * 2**20

@@ -1,6 +1,6 @@
-"""Keep the buffers of all connections within a part of the process's memory (docs/security.md has the table).
+"""Keep the buffers of all connections within a part of the process's memory (process/memory.py lists the limits).
 
-`Buffers` enforces the limit for the framed port, which is a number of shares of the memory (process/memory.py). It
+`Buffers` enforces the limit for the framed port, which is a number of shares of the memory. It
 checks the limit whenever a buffer grows.
 """
 
@@ -24,7 +24,7 @@ class Buffered(Protocol):
     def is_client(self) -> bool: ...
 
     @property
-    def has_rights(self) -> bool: ...  # False: a client whose every call is refused as UNAUTHENTICATED
+    def has_rights(self) -> bool: ...  # False for a client whose calls are all refused as UNAUTHENTICATED
 
     @property
     def request_bytes(self) -> int: ...  # the size of the complete requests that wait for their turn

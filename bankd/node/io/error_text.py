@@ -41,7 +41,7 @@ def only_error(failure: BaseException, *kinds: type[E]) -> E | None:
 
 
 def describe_error(error: BaseException) -> str:
-    """Return the type and the message of an error, or of the first error in a group, for the log."""
+    """Describe an error, or the first error in a group, as quoted text for the log."""
     cause = innermost(error)
     name, words = type(cause).__name__, str(cause)
     if isinstance(cause, OSError):

@@ -39,12 +39,12 @@ from bankd.wire.frames import FrameKind, encode_frame
 from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import Method
 
-CHECK_INTERVAL_S: Final = 1.0  # between two calls of `close_dead`
+CHECK_INTERVAL_S: Final = 1.0  # the interval between calls of `close_dead`
 STALLED_CHECKS_MAX: Final = 10
 MESH_IDLE_CHECKS_MAX: Final = 60  # the other node dials again when it has a message
-CLIENT_IDLE_CHECKS_MAX: Final = 600  # the client connects again for its next call
+CLIENT_IDLE_CHECKS_MAX: Final = 600  # then an idle client is closed; it reconnects for its next call
 LINGER_S: Final = 1.0  # how long a dismissed client has to read what was sent to it
-STRANGER_CHECKS_MAX: Final = 10  # then a client without rights is asked to connect again for its next call
+STRANGER_CHECKS_MAX: Final = 10  # after this many checks, a client without rights is asked to reconnect
 STRANGER_LEAVE_CHECKS: Final = 2  # further checks, to answer the calls that it sent before it was asked
 BUFFERS_SHARES: Final = 2  # shares of the memory; handshakes and clients without rights have one each
 

@@ -158,7 +158,8 @@ class Reader:
         received = data if sender.tls is None else sender.tls.receive(data)
         if received:
             self._take(decoder.feed(received))
-            if decoder.missing_bytes != HEADER_BYTES or size > self._bytes_min:  # in a frame, or after a large one
+            # The decoder is in the middle of a frame, or has just read a large one.
+            if decoder.missing_bytes != HEADER_BYTES or size > self._bytes_min:
                 sender.on_growth()
         if not data or (sender.tls is not None and sender.tls.ended):
             self.ended = True

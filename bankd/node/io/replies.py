@@ -24,12 +24,13 @@ class Replies(ABC):
     def __init__(self, caller: str) -> None:
         """`caller` names who gets the answers, for the limits per caller (bankd/auth/limits.py)."""
         self.caller = caller
-        self.note_refusal: Callable[[int, Refusal], None] | None = None  # gets each with its method, for the log
+        self.note_refusal: Callable[[int, Refusal], None] | None = None  # gets each refusal and its method, for the log
         self.closed = False
         self.expected_bytes = 0  # estimated size of the answers still due
         self.expected_write_bytes = 0  # the part of them that answers writes
         self.forwarded_calls = 0  # calls that another node has not answered yet
-        self.writes_stall = False  # no write was answered for STALL_S (tasks/requests.py), and none since
+        # Set when no write was answered for STALL_S (tasks/requests.py), and cleared when a write gets its result.
+        self.writes_stall = False
         self._bytes = 0  # queued for a socket, if there is one
 
     @abstractmethod

@@ -132,7 +132,7 @@ class FrameSender(Replies):
         self.push(encode_frame(FrameKind.ERROR, method, call_id, encode_refusal(refusal)))
 
     def push_forwarded(self, method: int, call_id: int, answer: Frame) -> None:
-        """The flag that this adds tells the client that it may look for the leader itself."""
+        """Queue the leader's answer, with a flag that tells the client that it may look for the leader itself."""
         self.push(encode_frame(answer.kind, method, call_id, answer.body, flags=answer.flags | FLAG_HOPPED))
 
     def flush(self) -> None:

@@ -36,8 +36,8 @@ log = logging.getLogger("bankd.node.dashboard")
 
 T = TypeVar("T")
 
-LIVE_S: Final = 1.0  # between two polls of the cluster while a page is open
-SAMPLE_S: Final = 5.0  # between two samples, and between two polls while no page is open
+LIVE_S: Final = 1.0  # the interval between polls of the cluster while a page is open
+SAMPLE_S: Final = 5.0  # the interval between samples, and between polls while no page is open
 SAMPLES_MAX: Final = 720  # an hour
 RATE_S_MAX: Final = 1.5 * SAMPLE_S  # the window over which transfers per second are counted
 LAG_ENTRIES_MAX: Final = 1000  # as in the alert BankFollowerLags

@@ -110,7 +110,8 @@ def _currency_imbalances(status: NodeStatus) -> Metric:
         labels=["currency"],
     )
     for one in status.sums or ():
-        family.add_metric([one.currency or "default"], one.imbalance)  # no code has small letters
+        # "default" cannot collide with a code, because codes have no lower-case letters.
+        family.add_metric([one.currency or "default"], one.imbalance)
     return family
 
 
@@ -194,7 +195,7 @@ def _counted(counters: Counters) -> Iterator[Metric]:
         "Transfers and transactions that the ledger refused while this node led. A transaction counts once.",
         labels=["reason"],
     )
-    for cause in CAUSES:  # a rate would miss the first refusal of a series that begins with it
+    for cause in CAUSES:  # Export zeros, too. Otherwise `rate()` would miss the first refusal of each kind.
         refusals.add_metric([cause.name], counters.ledger_refusals[cause])
     yield from (calls, refusals, snapshots)
     yield CounterMetricFamily("bank_raft_elections", "Elections with this node as a candidate.", counters.elections)

@@ -111,7 +111,7 @@ class PeerLink:
         self._address = ""  # dialled last
         self._reached_address = ""  # where the peer answered last
         self._lost_s = 0.0  # when the last connection was lost
-        self._attempts = 0  # attempts since REDIAL_S after that; it selects the address
+        self._attempts = 0  # attempts since REDIAL_S has passed; the count selects the address to dial
         self._attempt_scope = trio.CancelScope()
         self._pause_scope = trio.CancelScope()
         self._dialled_by: Start | None = None

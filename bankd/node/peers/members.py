@@ -68,7 +68,8 @@ class Members:
     links: dict[NodeId, PeerLink] = attrs.field(init=False, factory=dict)
     # The newest cluster version that each node reads. The node that was heard last comes last.
     _versions: dict[NodeId, int] = attrs.field(init=False, factory=dict)
-    _peers_version: int = attrs.field(init=False, default=CLUSTER_VERSION_FIRST)  # the highest that a peer committed
+    # The highest cluster version that a peer has reported as committed.
+    _peers_version: int = attrs.field(init=False, default=CLUSTER_VERSION_FIRST)
     _scopes: dict[NodeId, trio.CancelScope] = attrs.field(init=False, factory=dict)
     _nursery: trio.Nursery | None = attrs.field(init=False, default=None)
 
@@ -218,8 +219,8 @@ class Members:
     def make_change_call(self, reply_to: ReplyTo, asked: ChangeMembers, deadline_ns: int) -> ChangeCall | Refusal:
         """Complete an operator's request with what this node knows.
 
-        That is the addresses of the new nodes, the ids of all data directories, and which new nodes only learn. Those
-        are added as learners, and cannot replace a voter.
+        This adds the addresses of the new nodes, the ids of all data directories, and which new nodes are permanent
+        learners. A permanent learner cannot replace a voter.
         """
         add = tuple(map(self._newcomer, asked.add))
         if asked.remove and (learners := [one.node_id for one in add if one.is_learner]):

@@ -22,7 +22,7 @@ from bankd.node.replica_driver.calls import PendingCall
 from bankd.types import AtLeast, Linearizable, LogIndex, ReadMode, Stale
 
 NS_PER_MS: Final = 1_000_000
-CALLERS_CHECK_NS: Final = 1000 * NS_PER_MS  # between two checks for callers that have left or lost their rights
+CALLERS_CHECK_NS: Final = 1000 * NS_PER_MS  # how often to check for callers that left or lost their rights
 
 
 @attrs.define(eq=False)

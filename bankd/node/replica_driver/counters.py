@@ -25,7 +25,7 @@ class RecentDurations:
     """Durations of the last 5 seconds, at most 1,024 of them."""
 
     def __init__(self) -> None:
-        self._ended: deque[tuple[int, int]] = deque(maxlen=RECENT_MAX)  # when each one ended, and how long it took
+        self._ended: deque[tuple[int, int]] = deque(maxlen=RECENT_MAX)  # when each duration ended, and its length
 
     def add(self, now_ns: int, duration_ns: int) -> None:
         self._ended.append((now_ns, duration_ns))
@@ -60,8 +60,8 @@ class Counters:
 
     answered: defaultdict[int, int] = attrs.field(factory=lambda: defaultdict(int))
     refused: defaultdict[tuple[int, str], int] = attrs.field(factory=lambda: defaultdict(int))  # and by reason
-    ledger_refusals: Counter[Reason] = attrs.field(factory=Counter)  # of the writes that this node has answered
-    elections: int = 0  # those in which this node was a candidate
+    ledger_refusals: Counter[Reason] = attrs.field(factory=Counter)  # counts the writes that this node has answered
+    elections: int = 0  # elections in which this node was a candidate
     leader_changes: int = 0
     digest_differences: int = 0
     event_loop_delay: Histogram = attrs.field(factory=Histogram)

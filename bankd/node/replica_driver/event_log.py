@@ -73,7 +73,7 @@ class EventLog:
                 log.info("configuration_changed node=%s index=%d voters=%s outgoing=%s learners=%s version=%d",
                     node_id, index, *members, now.version)  # fmt: skip
             case Removed():
-                pass  # the error that ends the node says it
+                pass  # The NodeRemoved error that ends the node reports this.
             case Refilled():
                 log.info("refilled node=%s index=%d", node_id, event.index)
             case _:

@@ -36,9 +36,10 @@ from bankd.pure_driver.turns import EffectHandler, Turns
 LONE_CALLS_MAX: Final = 1
 # These limits say how long a sync may hold up the event loop. The alternative is a hand-over to the thread and back,
 # which costs as much processor time as the rest of a transfer.
-SYNC_S_MAX_ALONE: Final = 0.005  # This is half of the shortest heartbeat interval.
-SYNC_S_MAX_BUSY: Final = 0.001  # This applies while other calls could be served in that time.
-LATE_NS: Final = 1_000  # A timer is set this much later, because a clock in seconds may round down to before the tick.
+SYNC_S_MAX_ALONE: Final = 0.005  # For a lone call: half of the shortest heartbeat interval.
+SYNC_S_MAX_BUSY: Final = 0.001  # For when other calls could be served in that time.
+# Timers are set this much late, because converting to seconds may round down to just before the tick.
+LATE_NS: Final = 1_000
 
 Watch = Callable[[Sequence[Event], Effects], None]  # Tracing sees each turn through such a function.
 
@@ -66,12 +67,12 @@ class ReplicaLoop:
         self.replica = replica
         self.turns = Turns(replica, handler, self, now_ns=monotonic_ns(), quiet_ticks_max=quiet_ticks_max)
         self.forwarded = CallCount()
-        self.applying = Histogram()  # It has the durations of the turns that applied entries.
-        self.commits = RecentDurations()  # Each lasts from the proposal of an entry until the entry takes effect.
+        self.applying = Histogram()  # the durations of the turns that applied entries
+        self.commits = RecentDurations()  # the times from the proposal of an entry until it takes effect
         self.disk = DiskWriter(durable=self._durable, failed=self._fail)
         self._watch = watch
         self._wall_ns = wall_ns
-        self._last_proposed_ns = replica.last_proposed_ns  # It identifies the last commit that was counted.
+        self._last_proposed_ns = replica.last_proposed_ns  # identifies the last commit that was counted
         self._wake = AutoResetEvent()
         self._tick_timer = trio.CancelScope()
         self._appends_timer = trio.CancelScope()

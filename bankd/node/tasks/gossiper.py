@@ -45,7 +45,7 @@ log = logging.getLogger("bankd.node.gossiper")
 PROBE_SHARE: Final = 0.3
 DEAD_MEMORY_S: Final = 3600.0  # a dead member is remembered this long, or for DEAD_MEMORY_INTERVALS if that is longer
 DEAD_MEMORY_INTERVALS: Final = 200
-# How long an unused connection stays open; in a smaller mesh each member is probed more often.
+# An unused connection stays open for this many gossip intervals. In a mesh with fewer members, each is probed sooner.
 KEPT_INTERVALS: Final = 30
 PAUSE_S_MIN: Final = 0.001  # a clock may read a little less than what was slept for
 LEAVE_S_MAX: Final = 0.5  # to send the last messages

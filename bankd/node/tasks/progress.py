@@ -21,7 +21,7 @@ from bankd.types import NodeId
 log = logging.getLogger("bankd.node.progress")
 
 INTERVAL_S: Final = 5.0
-INTERVALS_KEPT: Final = 12  # a step that is not reported for so many intervals was given up
+INTERVALS_KEPT: Final = 12  # a step that is not reported for this many intervals counts as abandoned
 ENTRIES_MIN: Final = 1000  # a follower that lags less is only busy, and not catching up
 
 

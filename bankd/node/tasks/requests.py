@@ -39,7 +39,7 @@ from bankd.wire.methods import RAFT, Method
 from bankd.wire.peers.origins import split_checked
 from bankd.wire.peers.raft_codec import decode_message
 
-TURN_REQUESTS_MAX: Final = 64  # after so many, other callers have their turn; most calls take some 20 microseconds
+TURN_REQUESTS_MAX: Final = 64  # requests in one caller's turn; most calls take about 20 microseconds
 FORWARDED_BYTES_MAX: Final = 8 * 1024 * 1024  # the size of one peer's calls that wait for their turn
 
 STALL_S: Final = 0.5  # many times what a write takes, and less than PING_AFTER_S of client/core/connection.py
@@ -123,7 +123,10 @@ class Connection:
             self._reader.post(self._take_requests)
 
     def _waits_for_turn(self, kind: FrameKind) -> bool:
-        """Whether a frame of another kind than REQUEST is handled with the requests. No client may name an origin."""
+        """Whether this kind of frame, although it is not a REQUEST, is queued with the requests.
+
+        A CHECKED frame names the origin of a write, which only a peer may do.
+        """
         if kind is CHECKED:
             return self.peer is not None and self._node.replica.versions.newest >= TRANSACTIONS_SINCE
         return kind is TRACE and self._node.spans is not None

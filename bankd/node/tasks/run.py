@@ -42,9 +42,10 @@ LAST_ANSWERS_S_MAX: Final = 1.0  # for the last answers to leave
 LEADERSHIP_TRANSFER_SHARE: Final = 0.5  # of the drain timeout, at most
 LEADERSHIP_TRANSFER_ELECTION_TIMEOUTS: Final = 1.0  # Raft itself gives up a transfer after this
 
-# The greatest age of a stale read on a healthy node; refreshing it adds a tenth to the heartbeats.
+# How often a node refreshes the age of its state, which bounds the age of a stale read on a healthy node. This adds a
+# tenth to the heartbeats.
 AGE_REFRESH_S: Final = 1.0
-HISTORY_CHECK_S: Final = 60.0  # between the checks of two history files; 10 million transfers have 38 files
+HISTORY_CHECK_S: Final = 60.0  # one history file is checked this often; 10 million transfers have 38 files
 
 Listeners = list[trio.abc.Listener[Transport]]
 

@@ -61,8 +61,8 @@ class IncomingCall:
     body: bytes
     deadline_ms: int  # how long the caller waits; 0 if it does not say
     trace: bytes | None = None  # the caller's trace context, if it has sent one
-    flags: int = 0  # those of its frame, which are forwarded with it
-    origin: bytes = b""  # of a write that a peer has checked
+    flags: int = 0  # the flags of its frame, which are forwarded with it
+    origin: bytes = b""  # who sent a write that a peer has checked and forwarded
 
 
 @attrs.define(eq=False)

@@ -25,7 +25,7 @@ from bankd.types import NodeId
 log = logging.getLogger("bankd.node.supply_watch")
 
 CHECK_INTERVAL_S: Final = 1.0
-TRANSFER_INTERVAL_S: Final = 10.0  # between two transfers of leadership for lack of room
+TRANSFER_INTERVAL_S: Final = 10.0  # the shortest time between two leadership transfers for lack of room
 
 
 async def watch_supplies(config: Config, environment: Environment, node: Node) -> None:

@@ -26,7 +26,7 @@ from bankd.web.problems import PROBLEM_JSON
 Schema = dict[str, Any]
 
 _FILES: Final = files(__package__)
-# In this order they work on a new bank, and a test compares the answers.
+# The examples work in this order on a new bank, and a test compares their answers.
 EXAMPLES: Final[dict[str, Any]] = json.loads((_FILES / "examples.json").read_bytes())
 
 _DESCRIPTION: Final = """\

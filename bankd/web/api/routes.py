@@ -139,7 +139,7 @@ async def _recorded_refusal(bank: BankClient, error: BankError, key: str | None)
     """Return the further fields of a problem: whether it is repeated, and the rows that record it."""
     more: Json = {"repeated": True} if is_repeated(error) else {}
     if key is not None and status_of(error) == 402 and error.metadata.get("client_tx_id") == key:
-        with suppress(BankError):  # The refusal counts, even if this read fails.
+        with suppress(BankError):  # The refusal is reported even if this read fails.
             if (recorded := await bank.get_transaction(key)) is not None:
                 more["transaction"] = recorded.to_dict()
     return more

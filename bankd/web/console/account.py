@@ -28,7 +28,8 @@ async def account(visit: Visit) -> Values:
         limit_s=SEARCH_S,
         kinds=(*LISTED_KINDS, LegKind.RELEASE, LegKind.EXPIRE),
         statuses=REFUSED if only_refused else (),
-        until_index=visit.whole("at_index") or found.index,  # so that the first row has the balance above it
+        # So that the balance in the first row equals the one shown above the list.
+        until_index=visit.whole("at_index") or found.index,
     )
     if days := DAYS_BACK.get(visit.text("span") or ("month" if only_refused else "")):
         points = await _balances_by_day(bank, found, days)

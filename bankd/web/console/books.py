@@ -19,7 +19,7 @@ from bankd.web.console.page import HISTORY_S, NotFound, Values, Visit
 
 LINES: Final = 50
 
-# The lines of a report that have accounts of other sections than their name says.
+# The report lines that also include accounts of other sections than the one in their name.
 _SECTIONS: Final = {
     EARNINGS: (INCOME, EXPENSES),
     NET_INCOME: (INCOME, EXPENSES),

@@ -1,4 +1,4 @@
-"""The period of a report, as an address names it."""
+"""The period of a report, as given in the URL."""
 
 from datetime import date, datetime, timedelta
 from typing import Final, Literal, Self

@@ -17,7 +17,7 @@ from bankd.types import Reason
 from bankd.web.console.page import HISTORY_S
 
 ROWS: Final = 25
-SIFTED: Final = 1000  # rows of one call, if the console itself selects among them; a node returns no more
+SIFTED: Final = 1000  # rows per call when the console itself filters them; a node returns no more
 GLANCE_S: Final = 0.1  # for a list that is one of several on a page
 SEARCH_S: Final = 3.0  # for a list that has a page to itself
 
@@ -37,7 +37,10 @@ class Found(Generic[T]):
 async def fill(
     read: Callable[[str, int], Awaitable[tuple[Sequence[T], str]]], start: str, limit: int, limit_s: float
 ) -> Found[T]:
-    """`read` takes a position and how many rows are missing. It returns at most so many, and the next position."""
+    """Call `read` until the page is full or the time is up.
+
+    `read` takes a position and the number of missing rows. It returns at most that many rows, and the next position.
+    """
     deadline = anyio.current_time() + limit_s
     rows: list[T] = []
     while True:
@@ -48,7 +51,7 @@ async def fill(
 
 
 def first_of(rows: Sequence[T], count: int, next_after: str, key: Callable[[T], str]) -> tuple[Sequence[T], str]:
-    """Shorten a page that is in the order of its keys, and return with it the key after which the next one begins."""
+    """Shorten a page that is sorted by key. Return it, and the key after which the next page begins."""
     return rows[:count], key(rows[count - 1]) if len(rows) > count else next_after
 
 

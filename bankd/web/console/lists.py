@@ -64,7 +64,7 @@ async def holds(visit: Visit) -> Values:
 
 @attrs.frozen
 class Part:
-    """What the search found by one reading of the text. The list goes on at the page `path` with `query`."""
+    """The results of one interpretation of the search text. The list continues at the page `path` with `query`."""
 
     heading: str
     path: str
@@ -100,7 +100,7 @@ async def search(visit: Visit) -> Values:
 
 
 async def _if_it_fits(reading: Awaitable[T]) -> T | None:
-    """A text that is too long for an id, or that begins no account of a tenant, finds nothing in that way."""
+    """Return None if the text cannot be searched this way: it is too long, or outside a tenant's prefixes."""
     with suppress(ValueError, InvalidArgument, NotAllowed):
         return await reading
     return None

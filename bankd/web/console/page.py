@@ -18,7 +18,8 @@ from bankd.web.console.rendering import render
 from bankd.web.console.session import sign_in_form
 from bankd.web.problems import status_of
 
-WORKING_AFTER_S: Final = 0.7  # A page that takes longer sends its top ahead, with a note. Its status is then 200.
+# A slower page sends its header first, with a note that it is working. Its status is then 200.
+WORKING_AFTER_S: Final = 0.7
 HISTORY_S: Final = 300.0  # for a call that may read the whole history, as after the start of a node
 
 Values = Mapping[str, object]  # for a template

@@ -50,7 +50,7 @@ async def download(visit: Visit) -> Response:
 async def _read(visit: Visit, days: Days) -> Statement:
     options = days.options
     if days.by == "time":
-        options["at_index"] = None  # By time, rows are only ever added at the end.
+        options["at_index"] = None  # By record time, rows are only ever added at the end.
     if (turns := _TURNS.get(None)) is None:
         _TURNS.set(turns := anyio.Semaphore(AT_ONCE))
     async with turns:
