@@ -2,6 +2,7 @@
 
 import fcntl
 import os
+import re
 import shutil
 import time
 from contextlib import closing
@@ -12,6 +13,7 @@ from bankd.client import TransferRequest
 from bankd.embedded import open_bank
 from bankd.errors import BankError, DataDirLocked, Unavailable
 from bankd.node.tasks import folder_watch, supply_watch
+from bankd.storage.files.disk import SETTLED_S
 from bankd.storage.files.lock import OsLock, shared_lock
 from bankd.storage.log.wal import Wal
 
@@ -91,6 +93,18 @@ def test_next_write_is_not_acknowledged(folder, tmp_path, checks_never, change):
         assert wait_until_closed(bank).count("while the bank was running") == 1
 
 
+@pytest.mark.parametrize("change", ["log moved", "segment deleted", "segment replaced"])
+def test_next_write_is_not_acknowledged_after_the_folder_was_unchanged_for_a_while(folder, checks_never, change):
+    with open_bank(folder) as bank:
+        for _ in range(2):
+            bank.transfer("ann", "bob", 1)
+            time.sleep(SETTLED_S)
+        bank.transfer("ann", "bob", 1)
+        CHANGES[change](folder, None)
+        with pytest.raises(BankError):
+            bank.transfer("ann", "bob", 1)
+
+
 def test_deleted_lock_lets_no_second_bank_and_no_reader_in(folder):
     with closing(OsLock(folder)):
         for enter in (lambda: shared_lock(folder).__enter__(), lambda: open_bank(folder)):
@@ -133,7 +147,7 @@ def test_moved_bank_leaves_the_new_bank_at_its_path_alone(folder, checks_never):
     [
         (lambda folder: shutil.rmtree(folder, ignore_errors=True), "deleted"),
         (lambda folder: (folder / "META").unlink(), "META was deleted or moved"),
-        (lambda folder: segments(folder)[0].unlink(), ".wal was deleted or moved"),
+        (lambda folder: segments(folder)[0].unlink(), ".wal.* was deleted or moved"),  # also while it is opened
         (lambda folder: os.truncate(segments(folder)[0], 512), ".wal was cut"),
     ],
 )
@@ -141,7 +155,7 @@ def test_idle_bank_closes_if_a_start_would_fail(tmp_path, checks_often, change, 
     with open_bank(folder := tmp_path / "bank", settings=SMALL_SEGMENTS) as bank:
         fill_segments(bank, folder, 2)
         change(folder)
-        assert words in wait_until_closed(bank)
+        assert re.search(words, wait_until_closed(bank))
 
 
 def test_deleted_snapshots_are_replaced_and_nothing_is_lost(tmp_path, checks_often):

@@ -15,6 +15,7 @@ Rules:
 
 import errno
 import os
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -25,7 +26,9 @@ from bankd.files.file_errors import remedy
 from bankd.files.os_files import O_BINARY, pread, pwrite, sync_data, sync_directory
 from bankd.storage.files.lock import OsLock, changed_meanwhile, require_same_file
 
-LAST_BYTES: Final = 512  # of a write, which are read again before the next one; a batch of the log ends with a sector
+# This much of the end of each write is read back before the next write. A batch of the log ends with such a sector.
+LAST_BYTES: Final = 512
+SETTLED_S: Final = 0.05  # several ticks of the clock with which a kernel dates the changes of a folder
 
 
 class Readable(Protocol):
@@ -120,7 +123,7 @@ def disk_failure(error: OSError, operation: str, path: Path) -> DiskFailed:
         return DiskFull(
             f"{path}: {operation} found no room on the disk: {error.strerror} (free some, then start again)"
         )
-    to_do = remedy(error, "it was moved or deleted: put it back")
+    to_do = remedy(error, "it was deleted or moved: put it back")
     return DiskFailed(f"{path}: {operation} failed: {error.strerror} ({to_do}, then start again)")
 
 
@@ -210,6 +213,9 @@ class LockedFile(OsFile):
         self._opened = os.fstat(descriptor)
         self._last: bytes | bytearray = b""  # the end of the last write
         self._last_offset = 0
+        self._folder_stamp = (0, 0, 0)  # its device, inode and ctime
+        self._stamp_since_s = 0.0
+        self._is_stamp_checked = False  # the file had its name when this stamp had settled
 
     def pwrite(self, data: bytes | bytearray, offset: int) -> None:
         self._lock.check()
@@ -222,13 +228,34 @@ class LockedFile(OsFile):
 
     def sync(self) -> None:
         super().sync()
+        try:
+            folder = os.stat(self._folder)
+            stamp = (folder.st_dev, folder.st_ino, folder.st_ctime_ns)
+        except OSError:
+            stamp = (0, 0, 0)
+        if not (self._is_stamp_checked and stamp == self._folder_stamp):
+            self._check_name(stamp)
+
+    def _check_name(self, stamp: tuple[int, int, int]) -> None:
+        """Raise DiskFailed unless the file still has its name.
+
+        While the folder's stamp stays the same, no name in the folder has changed. This holds only after SETTLED_S,
+        because two changes within one tick of the kernel's clock leave the same stamp.
+        """
+        now_s = time.monotonic()
+        if stamp != self._folder_stamp:
+            self._folder_stamp, self._stamp_since_s = stamp, now_s
+        self._is_stamp_checked = False
         if not self._is_listed():
             require_same_file(os.fsencode(self.path), self._opened)
+        has_fine_clock = stamp[-1] % 10**7 != 0  # FAT and HFS+ count in steps of 10 ms to 2 s
+        self._is_stamp_checked = has_fine_clock and now_s - self._stamp_since_s >= SETTLED_S
 
     def _is_listed(self) -> bool:
-        """Whether the folder lists this very file. On some file systems, such as overlays, only `stat` can tell.
+        """Whether the folder still lists the file that is open.
 
-        Since Linux 6.13, a `stat` of the file makes its next write update the inode, which slows every sync down.
+        On some file systems, such as overlays, only `stat` can tell. Elsewhere `stat` is avoided: since Linux 6.13 it
+        makes the file's next write update the inode, which slows every sync down.
         """
         with suppress(OSError), os.scandir(self._folder) as entries:
             for entry in entries:
@@ -253,7 +280,10 @@ class OsDisk:
         return lock
 
     def take_lock(self, directory: Path) -> OsLock:
-        """A subclass overrides this, and not `lock`, which makes the disk check the lock from then on."""
+        """Take the lock.
+
+        Subclasses override this method instead of `lock`, which also registers the lock for checks.
+        """
         return OsLock(directory)
 
     def _check_lock(self, path: Path) -> OsLock | None:
