@@ -21,6 +21,7 @@ providers._get_local_constants = lambda: providers._local_constants
 # A shell starts a job in the background with Ctrl-C ignored, and all processes that we start would inherit it.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
+signal.signal(signal.SIGHUP, signal.SIG_DFL)  # nohup does the same with a hang-up.
 
 
 def pytest_configure(config):
