@@ -1,4 +1,4 @@
-"""Look up what a refused row does not say itself, and give the words of bankd/text/causes.py the notation of bankctl.
+"""Find causes that a refused row does not record, and put the words of bankd/text/causes.py in bankctl's notation.
 
 An older node does not say which account was missing. The log shows it: an account that was opened after the transfer
 did not exist then. Accounts never disappear.
@@ -10,11 +10,11 @@ from typing import Final
 
 from bankctl.command_context import CommandContext
 from bankctl.errors import CommandFailed
-from bankctl.lookups import Lookups
+from bankctl.lookups import ONE_BY_ONE_MAX, Lookups
 from bankctl.printing.columns import currency_values, to_the_millisecond
 from bankctl.printing.limits import limit_text, use_text
 from bankctl.rows import money_of
-from bankd.client import Transfer
+from bankd.client import Transaction, Transfer
 from bankd.errors import BankError
 from bankd.text.causes import BY_SETTINGS, NOTHING_KNOWN, Background, Wording
 from bankd.types import Reason
@@ -61,6 +61,21 @@ def missing_at(index: int, opened: Mapping[str, int | None]) -> tuple[str, ...]:
     missing = [account for account, at in opened.items() if at is None or at > index]
     same_entry = [account for account, at in opened.items() if at == index]
     return tuple(missing or (same_entry if len(same_entry) == 1 else ()))
+
+
+def ended_sources(context: CommandContext, done: Transaction) -> list[str]:
+    """Name the expired sources of a refused payment. Otherwise their balances would make the refusal look wrong."""
+    legs = list(done.legs[: done.leg])
+    if not (legs and legs[-1].continues and legs[-1].reason is Reason.INSUFFICIENT_FUNDS):
+        return []
+    first = max([place for place, leg in enumerate(legs) if not leg.continues], default=0)
+    names = dict.fromkeys([leg.source for leg in legs[first:][:ONE_BY_ONE_MAX]])
+    with suppress(BankError, CommandFailed):
+        found = Lookups(context, limit_s=LOOK_S).settings(names, at_least=done.index)
+        accounts = Background.of_accounts(legs[-1], found).accounts
+        ended = [one for one in accounts if one.spend_until_ns and one.spend_until_ns <= done.time_ns]
+        return [_WORDING.expiry(one.account, one) for one in ended]
+    return []
 
 
 def find_background(context: CommandContext, done: Transfer) -> Background:

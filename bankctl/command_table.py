@@ -27,9 +27,11 @@ from bankctl.parsing.transaction_table import (
     PAYMENT,
     REFERENCE,
     SETTINGS,
+    SPEND,
     SUBMIT,
     UPDATE_ACCOUNT,
     VALUE_DATE,
+    ZONE_OF_END,
 )
 from bankctl.periods import parse_moment
 from bankctl.values import (
@@ -82,29 +84,45 @@ SINCE: Final = Flag("--since", "only what was recorded from this time on, such a
 UNTIL: Final = Flag("--until", "only what was recorded before this time", "TIME", parse_moment)
 OUTCOMES: Final = ("committed", "insufficient-funds", "invalid-account", "limit-exceeded", "invalid-reversal")
 KIND: Final = Flag(
-    "--kind", "rows of these kinds instead of transfers and captures: transfer, hold, capture, release, expire, open, update, check, currency, transaction, empty, or all", "KIND,...",
+    "--kind", "rows of these kinds instead of transfers and captures: transfer, hold, capture, release, expire, open, update, check, currency, close_period, transaction, empty, or all", "KIND,...",
     parse_kinds, offers=KINDS, collect=to_kinds,
 )  # fmt: skip
 WIDE: Final = Flag(
-    "--wide", "always give CSV the columns for currencies, labels, transactions and holds (default: if they are in use)"
+    "--wide",
+    "always give CSV the columns for currencies, labels, transactions and holds (default: if the first page needs them; a later value causes a warning)",
 )
 STATEMENT_ABOUT: Final = """\
-Begins with the opening balance and ends with the closing balance. Each line has the balance after it. An amount below 0 was paid. A hold moves no money, so
-only its captures are listed. Times are shown in --timezone, with their offset. JSON keeps `time` in UTC, and adds `local_time`.
+Begins with the opening balance and ends with the closing balance. Each line has the balance after it. An amount below 0 was paid. Refusals and holds move
+no money, so they are not listed, but the captures of a hold are. Times are shown in --timezone, with their offset. JSON keeps `time`, `since` and `until`
+in UTC, and adds `local_time` and `timezone`.
 
-By value date, a transfer that has none counts on the day on which it was recorded, in --timezone. A later transfer may be dated back into any period,
-so this statement names its log index, and --at-index repeats it."""
+With --by value-date, a transfer without a value date counts on the day on which it was recorded, in --timezone. A later transfer may be dated back into
+any open period. So this statement names its log index, and --at-index prints the same statement again. The statement of a closed period never changes,
+except that it shows a code that the default currency gets later."""
 HISTORY_ABOUT: Final = """\
 The oldest transfer comes first. With an account, each line has its balance after the transfer. The list ends with what was recorded when the command
-began. A transfer that was refused because an account did not exist belongs to the other account alone. Refusals for the state or the currency of an
-account, or for a ceiling or a velocity limit, count for --status as invalid-account (closed, another currency) or limit-exceeded (all others)."""
+began. A transfer must meet all conditions. --text reads every transfer, so in a large bank add an account or --since. Without --timeout, each page may
+take 60 s.
+
+Refused transfers are listed, too. If an account did not exist, the refusal is only in the history of the other account. For --status, a closed account
+or a wrong currency counts as invalid-account. A frozen or blocked account, a ceiling or a velocity limit counts as limit-exceeded.
+
+Only transfers and captures have an `amount`. In the row of a hold, `asked` is the amount that it named, and `held` is what it reserved. In a capture,
+release or expiry, `hold` is the id of the hold, `held` is what is left, and `released` is what went back. An expiry has no id of its own."""
 ACCOUNTS_ABOUT: Final = """\
-A trial balance has the accounts that were open at that moment, and @opening, which has paid their opening balances. It has no settings or holds. The
-sums follow the list: in a table, under "sums" in JSON, and on stderr with CSV or tab-separated text. The exit code is 8 if all accounts do not add up
-to 0 in each currency. With --by value-date, --at is a day, and --at-index leaves out what was recorded later."""
+All balances are of one moment. On a busy bank, the held amounts in a long list may be newer than its balances. The command then prints a warning.
+
+With --at or --at-index, the list is a trial balance. It has the accounts that existed at that moment, and @opening, which has paid their opening
+balances. It has no settings or holds, and --label selects by the labels of today. With --by value-date, --at is a day, and --at-index leaves out what
+was recorded later.
+
+The sums follow a trial balance: in a table, under "sums" in JSON, and on stderr with CSV or tab-separated text. JSON lines have sums only with --sum. The
+exit code is 8 if all accounts do not add up to 0 in each currency."""
 BALANCE_ABOUT: Final = """\
 The balance includes money that is held. If the account has open holds, the line ends with what is held, what is incoming, and what is available: the
-balance less the floor and what is held. A script that needs these three in any case adds --available."""
+balance less the floor and what is held. A script that needs these three in any case adds --available.
+
+If the account is past its --spend-until, the line ends with `expired yes`, and nothing is available."""
 HOLDS_ABOUT: Final = """\
 A hold is due from its expiry time until the ledger has ended it, which usually takes less than a second. It still counts as held, and cannot be
 captured. Ended holds are in `bankctl history --kind hold`, and `bankctl hold show` says how one ended."""
@@ -113,56 +131,68 @@ Shows the changes in the order of the log, and waits for the next one. If the no
 change. To continue after a restart, pass the position of the last change that you handled with --after. With -o json, each line is a JSON object.
 Ctrl-C ends the command with exit code 130."""
 IMPORT_ABOUT: Final = """\
-CSV files name their columns: account, and optionally initial_balance, currency, floor, ceiling, state and labels. Amounts have the decimals of the currency,
+CSV files name their columns: account, and optionally initial_balance, currency, floor, ceiling, state, labels and spend_until. Amounts have the decimals of the currency,
 and a floor or a ceiling may be none. JSON lines have minor units: {"account":"a","floor":-1250,"labels":{"tier":"gold"}}.
-Files are read as spreadsheets and Windows save them. All rows are checked before the first account is opened. Run the command again after a crash: it
-continues, and says which accounts it had opened before. An account that exists with other settings is reported, and not changed."""
-EXPORT_ABOUT: Final = """\
-Writes what `bankctl watch --after 0` shows, up to the moment when the command started. If it is interrupted, run it again: it continues after the last
-complete line. In the same way it adds new changes to an older file; --since counts only for a new one. A file that is from another bank, or was exported with another --account, is refused.
+Files are read as spreadsheets and Windows save them. All rows are checked before the first account is opened.
 
-A new file has all kinds of rows, and the columns for currencies, settings, transactions and holds if one of its rows needs them. An existing file keeps its
-columns. If it has none for currencies, the export stops at the first change in another currency, with exit code 2.
+Run the command again after a crash: it continues, and says which accounts it had opened before. An account that exists with other settings is reported
+and not changed, and the exit code is 1. Only the settings for which the file has a value are compared.
+
+A row with both an opening balance and settings takes two writes. Between them, the account has the default settings. To avoid that, open the account
+without a balance, and pay it from an account with the floor none."""
+EXPORT_ABOUT: Final = """\
+Writes the history up to the moment when the command started, refused transfers included. If the command is interrupted, run it again: it continues after
+the last complete line. In the same way it adds new changes to an older file. --since counts only for a new file. A file that is from another bank, or was
+exported with another --account, is refused.
+
+A file keeps the columns that it began with. A new file is wide if you add --wide or if one of its rows needs that. A wide file has all kinds of rows,
+and the columns for currencies, settings, transactions, value dates, labels, callers and holds. Any other file has 15 columns, and only opened accounts,
+transfers and captures. Later runs leave callers out of such a file, and warn if they leave out anything else. They stop with exit code 2 before the
+first change in another currency.
 
 With --excel, a new CSV file begins with a byte order mark. An existing file keeps its mark, or stays without one.
 
 With --format parquet, FILE is a folder, which gets the whole history by month, the accounts and the currencies, for tools such as DuckDB or Spark. This is much
-faster, and a later run adds what is new. It needs the extra bank-cluster[parquet], and takes no flag that selects rows or columns."""
+faster, and a later run adds what is new. It needs the extra `parquet`, and takes no flag that selects rows or columns. The folder's file system must have
+locks and atomic renames. For object storage, export to a local folder and copy that."""
 
 TX_ID_ABOUT: Final = "An id moves money once. With --tx-id it is safe to run the same command again."
 REVERSE_ABOUT: Final = """\
 Moves money from the account that was paid to the one that paid. The original transfer stays as it is, and `bankctl status` shows what was
-returned of it. All reversals of a transfer together never return more than it moved, so a full reversal that is repeated is refused.
+returned of it. All reversals of a transfer together never return more than it moved. Without --amount, the command sends and records nothing if
+nothing is left to return.
 **A part is returned again each time**, unless you give the reversal an id with --tx-id.
 
 For a whole transaction, one new transaction returns what is left of each of its transfers and captures, last first. Its other legs are not
-undone, and no hold opens again."""
+undone, and no hold opens again. With --amount it returns only that much, and all payments of the transaction must have gone to one account."""
 BATCH_DRY_RUN: Final = Flag("--dry-run", "say what would be refused, and why, and send nothing")
 BATCH_ABOUT: Final = """\
-CSV files name their columns (from, to, amount, and optionally tx_id, memo, reference, reverses, currency, value_date, labels and transaction).
-Amounts have the decimals of their accounts' currency, and may have its sign or code. JSON lines have amounts in minor units:
-{"from":"a","to":"b","amount":1250}. Files are read as spreadsheets and Windows save them. All rows are checked before the first is sent,
-and a value with two possible meanings is refused. Rows with the same value in the column transaction take effect together, or not at all.
-Workbooks need the extra bank-cluster[xlsx], and Parquet files bank-cluster[parquet].
+A file names its columns: from, to, amount, and optionally tx_id, memo, reference, reverses, currency, value_date, labels and transaction. Files are read
+as spreadsheets and Windows save them. All rows are checked before the first is sent, and a value with two possible meanings is refused. Rows with the
+same value in the column transaction take effect together, or not at all. Workbooks need the extra `xlsx`, and Parquet files the extra `parquet`.
 
-An id moves money once. A row without an id gets one that is computed from all payments of the file. So the same file can be
-sent again after a crash: it continues, and nothing is paid twice. To pay the same payments again, such as next month's salaries, name the run:
---run february. A file that was edited is a new batch, and pays all its rows: send refused or corrected rows in a file of their own.
+Amounts have the decimals of their accounts' currency, and may have its sign or code. JSON has minor units: {"from":"a","to":"b","amount":1250}. In
+Parquet, whole numbers and floats need --units, and accounts and ids must be text. No amount is rounded, so a float with more than 15 digits is refused.
 
-Rows with the accounts and the amount of a payment of the last 40 days get a warning. A file that was plainly paid before is refused.
+An id moves money once. So the same file can be sent again after a crash: it continues, and nothing is paid twice. A row without an id gets one that is
+computed from all payments of the file, from --run and from --id-prefix. These two flags may have 75 bytes together. **A file without ids pays all its
+rows again if you edit it, or change one of these flags.** Only a file that was begun without a prefix keeps its ids when you add one.
 
-Computed ids begin with --id-prefix. A file that was begun without a prefix keeps its ids. **With another prefix, or without the one that it was sent
-with, a file is a new batch.**
+Rows with the accounts and the amount of a payment of the last 40 days get a warning. A file that was plainly paid before is refused. This check reads
+about 3,000 payments, or three for every ten rows of a larger file. It may go on for a second with --confirm or with fewer than 5,000 rows.
 
-Files that version 0.1.0 sent are recognised, with two exceptions, which are paid again: a file without ids that was saved in another form
-since, and ids whose spaces were removed since, unless each had one space, in front."""
+A dry run needs only the right to read, and warns if your token may not send the file. It asks in parts of 1,000 rows, and says if the bank changed
+between them. With --read stale, a row that was just paid may show as `would be committed`.
+
+In JSON and CSV results, `group` is the row's value in the column transaction, and `cause_row` is the row that got the transaction refused. In JSON,
+`exceeded` names the velocity limit that refused a row, and `repeated` marks a row that was decided before."""
 
 COMMANDS: Final = (
     Command(
         ("account", "create"), "open an account", "bankctl.commands.accounts:create",
         ("account create acct1 --initial 12.50", "account create ext:yen --currency JPY --floor none"),
         (ACCOUNT,),
-        (Flag("--initial", "opening balance, in the default currency", "AMOUNT", parse_money, "0.00"), CURRENCY, *SETTINGS, LABEL),
+        (Flag("--initial", "opening balance, in the default currency", "AMOUNT", parse_money, "0.00"), CURRENCY, *SETTINGS, ZONE_OF_END, LABEL),
         about="An account that is opened with a currency or settings begins with the balance 0. Its money comes from an account with --floor none. `bankctl account update --help` explains the settings.",
     ),
     UPDATE_ACCOUNT,
@@ -286,6 +316,7 @@ COMMANDS: Final = (
         ),
         about=TX_ID_ABOUT,
     ),
+    SPEND,
     SUBMIT,
     *HOLD_WRITES,
     Command(
@@ -334,6 +365,7 @@ COMMANDS: Final = (
             Flag("--expect-rows", "refuse a file with another number of payments", "COUNT", parse_count),
             Flag("--refuse-lookalikes", "refuse a file if a row looks like a payment of the last 40 days, or if that cannot be ruled out in 10 s"),
             Flag("--allow-lookalikes", "pay a file although it looks like one that was paid"),
+            Flag("--force-expired", "for an export: force the payments from accounts with a spend_until, which may have passed since; needs a manager's rights"),
             BATCH_DRY_RUN,
             attrs.evolve(READ, summary=f"with --dry-run: {READ.summary}", needs=BATCH_DRY_RUN),
         ),

@@ -65,6 +65,17 @@ class Currencies:
         hint = "nothing was sent, because the decimals of the amount depend on the account"
         raise _not_sent("INVALID_ACCOUNT", f"no such account: {', '.join(accounts)}", hint, missing=",".join(accounts))
 
+    def of_prefix(self, target: str, prefix: str) -> Currency:
+        """Return the currency of `target`. If a tenant cannot read it, return that of the accounts with the prefix."""
+        if currency := self._of_account(target) or self.only():
+            return currency
+        accounts = self._context.bank.iter_accounts(prefix=prefix, read=LINEARIZABLE, timeout_s=self._context.left_s())
+        found = {Currency(one.currency, one.exponent) for one in accounts}
+        if len(found) > 1:
+            message = f"the accounts that begin with {prefix} have several currencies, and that of {target} is unknown"
+            raise usage(message, "nothing was sent; add --currency")
+        return found.pop() if found else self.named("")
+
     def only(self) -> Currency | None:
         """Return the default currency if the bank has no other."""
         default, *others = self._list(LINEARIZABLE)
@@ -96,7 +107,7 @@ class Currencies:
             except BankError as error:
                 if error.reason != "PROGRAM_TOO_OLD":
                     raise
-                found = (DEFAULT_CURRENCY,)  # no cluster with such a member has currencies
+                found = (DEFAULT_CURRENCY,)  # a cluster with a member this old has no currencies
             self._lists[read] = found
             self._by_code = {"": found[0]} | {currency.code: currency for currency in found} | self._by_code
         return self._lists[read]

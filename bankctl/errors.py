@@ -20,7 +20,7 @@ from bankd.text.units import format_money
 from bankd.types import DEFAULT_CURRENCY, REVERSALS_MAX
 
 NOTHING_CHANGED: Final = "nothing was changed"
-EXTRAS: Final = {"parquet": "pyarrow", "xlsx": "openpyxl"}  # the package that each brings
+EXTRAS: Final = {"parquet": "pyarrow", "xlsx": "openpyxl"}  # the package that each extra installs
 
 
 @attrs.frozen
@@ -51,7 +51,7 @@ class Reached:
     in_doubt: Mapping[str, str] = attrs.field(factory=dict)  # names what was sent, and has no answer yet
 
     def added_to(self, failure: Failure) -> Failure:
-        """Return the failure with this account. A hint that says "nothing was changed" loses these words."""
+        """Return the failure with this progress added. The words "nothing was changed" are removed from its hint."""
         advice = failure.hint.removeprefix(NOTHING_CHANGED).removeprefix("; ")
         hint = "; ".join(filter(None, (advice, self.go_on)))
         metadata = {**self.in_doubt, **failure.metadata}
@@ -70,7 +70,7 @@ class OutOfTime(CommandFailed):
     """The time of --timeout is over. The place that notices it does not know how far the command came."""
 
 
-# All that can end a command and is no bug.
+# All exceptions that can end a command and are not bugs.
 ENDINGS: Final = (KeyboardInterrupt, CommandFailed, BankError, NodeError, OSError)
 
 
@@ -219,6 +219,9 @@ def hint_of(error: BankError, code: Exit, noun: str) -> str:
         return f"{noun} {tx_id} is recorded as refused; see: {show}"
     if tx_id and isinstance(error, errors.PeriodClosed):
         return f"{noun} {tx_id} is recorded as refused; use a new id, with a value date in an open period"
+    if tx_id and isinstance(error, errors.AccountExpired):
+        extend = how_to_extend(error.metadata["from"])
+        return f"{noun} {tx_id} is recorded as refused, so use a new id to try again; {extend}"
     if tx_id and isinstance(error, errors.TransferRefused):
         return f"{noun} {tx_id} is recorded as refused; use a new id to try again"
     if tx_id and isinstance(error, errors.IdConflict):
@@ -230,6 +233,12 @@ def hint_of(error: BankError, code: Exit, noun: str) -> str:
     if error.reason == "CLUSTER_VERSION_TOO_LOW":  # the node's message says what to do
         return ""
     return HINTS_BY_REASON.get(error.reason) or HINTS.get(code, "")
+
+
+def how_to_extend(account: str) -> str:
+    """Return the advice for a payment from an account that has expired."""
+    update = shell_command("bankctl account update", account)
+    return f"pay from another account, or have a manager move the end: {update} --spend-until TIME"
 
 
 def failure_of_ending(error: BaseException, reached: Reached | None) -> Failure:
@@ -247,7 +256,7 @@ def failure_of_ending(error: BaseException, reached: Reached | None) -> Failure:
             return error.failure
         case BankError():
             failure = failure_of(error)
-        case NodeError():  # so has its message
+        case NodeError():  # its message is complete, too
             return failure_of_file(error)
         case OSError(filename=None):
             message = f"the result could not be written: {error.strerror}"

@@ -21,7 +21,7 @@ SHOWN_EVERY: Final = 1000  # answers: on a terminal the progress is shown
 
 @contextmanager
 def if_known() -> Iterator[None]:
-    """Pass over an account that does not exist, or that a tenant does not see. It may pay the latter all the same."""
+    """Skip an account that does not exist, or that a tenant may not read. A tenant may still pay such an account."""
     try:
         yield
     except BankError as error:
@@ -59,7 +59,7 @@ class Lookups:
         except BankError as error:
             if error.reason != "PROGRAM_TOO_OLD":
                 raise
-            return (DEFAULT_CURRENCY,)  # no cluster gets currencies while a member runs such a program
+            return (DEFAULT_CURRENCY,)  # a cluster with a member this old has no currencies
 
     def currencies_of(self, names: Collection[str]) -> Mapping[str, Currency]:
         """The currency of each of these accounts. An account that does not exist is left out.
@@ -70,6 +70,10 @@ class Lookups:
         currencies = self.currencies(at_least=max([one.index for one in found.values()], default=None))
         by_code = {currency.code: currency for currency in currencies}
         return {name: by_code[one.currency] if one.currency else currencies[0] for name, one in found.items()}
+
+    def ending(self, names: Collection[str]) -> Mapping[str, Account]:
+        """Those of these accounts that have a `spend_until`."""
+        return {one.account: one for one in self.existing(names, self._at_least) if one.spend_until_ns}
 
     def existing(self, names: Collection[str], at_least: int | None) -> Iterable[Account]:
         """Those of these accounts that exist. It asks for each, or lists all if that is faster."""
@@ -87,7 +91,8 @@ class Lookups:
         found = {one.account: one for one in self.existing(names, index)}
         balances = {name: answer.balance for name, answer in found.items()}
         last_index = max([answer.index for answer in found.values()], default=index)
-        for change in self.changes(index, last_index) if last_index > index else ():  # that others made meanwhile
+        # Changes that others made meanwhile.
+        for change in self.changes(index, last_index) if last_index > index else ():
             if change.account is not None:
                 balances.pop(change.account.account, None)
             elif (moved := change.transfer) is not None and moved.status is TransferStatus.COMMITTED_OK:
@@ -107,7 +112,7 @@ class Lookups:
             after, more = page.accounts[-1].account if page.accounts else "", page.more
 
     def changes(self, after: int, last_index: int, kinds: Collection[LegKind] = ()) -> Iterator[Change]:
-        """The changes behind one log index, up to another. With `kinds`, it has these rows in place of payments."""
+        """The changes after one log index, up to another. With `kinds`, it has these rows in place of payments."""
         position, more = str(after), True
         while more:
             page = self._context.bank.list_changes(

@@ -5,7 +5,7 @@ from typing import Final
 
 from bankctl.causes import cause
 from bankctl.printing.columns import CURRENCY, INT, Column, Kind, Row, currency_values, to_cells, to_the_millisecond
-from bankctl.rows import HOLD_KINDS, SETTINGS, leg_values, money_of
+from bankctl.rows import HOLD_KINDS, SETTINGS, SPEND_UNTIL, leg_values, money_of
 from bankd.client import Transfer
 from bankd.core import columns
 from bankd.core.versions import REVERSALS_SINCE
@@ -55,8 +55,7 @@ def action(done: Transfer) -> str:
         )
     if done.kind in (LegKind.TRANSFER, LegKind.EMPTY):
         amount = money_of(done, done.amount)
-        if done.up_to:
-            asked = "all above 0" if done.sweep and done.asked == BALANCE_MAX else f"up to {money_of(done, done.asked)}"
+        if asked := open_amount(done):
             amount = f"{amount} ({asked})" if done.ok else asked
         return f"{done.source} -> {done.target}  {amount}{'  forced' if done.force else ''}"
     if done.kind is LegKind.TRANSACTION:
@@ -68,16 +67,25 @@ def action(done: Transfer) -> str:
     if done.kind is LegKind.CLOSE_PERIOD:
         return f"close all days up to {done.settings['last_day']}"
     currency = f"  currency {done.currency}" if done.kind is LegKind.OPEN and done.currency else ""
-    return "  ".join([f"{done.kind} {done.source}{currency}", *named_values(SETTINGS, row_of(done))])
+    return "  ".join([f"{done.kind} {done.source}{currency}", *named_values((*SETTINGS, SPEND_UNTIL), row_of(done))])
+
+
+def open_amount(done: Transfer) -> str:
+    """Return what a transfer or a hold asked for if the ledger chose its amount, and otherwise ""."""
+    if done.continues:
+        return f"{'up to ' * done.up_to}the rest of {money_of(done, done.asked or done.amount)}"
+    if not done.up_to:
+        return ""
+    return "all above 0" if done.sweep and done.asked == BALANCE_MAX else f"up to {money_of(done, done.asked)}"
 
 
 def effect_on_hold(done: Transfer) -> str:
-    """Return the amount of a hold, a capture, a release or an expiry, and what became of the rest."""
+    """Return the amount of a hold, a capture, a release or an expiry, and what happened to the rest."""
     forced = ["forced"] if done.force else []
     if done.kind is LegKind.HOLD:
         amount = money_of(done, done.asked)
-        if done.up_to:
-            amount = f"{money_of(done, done.held or 0)} (up to {amount})" if done.ok else f"up to {amount}"
+        if asked := open_amount(done):
+            amount = f"{money_of(done, done.held or 0)} ({asked})" if done.ok else asked
         expiry = "never expires" if done.expires_ns is None else f"expires {to_the_millisecond(done.expires_ns)}"
         return "  ".join([amount, *forced, *([expiry if done.held else "no hold opened"] if done.ok else [])])
     figure = done.amount if done.kind is LegKind.CAPTURE else done.released or done.asked
@@ -96,8 +104,8 @@ def named_values(wanted: Sequence[Column], row: Row) -> list[str]:
 def optional_columns(text: Kind, *, later: bool = False, aside: bool = False) -> list[Column]:
     """Return optional columns of a transfer. `text` is the kind of those that do not hold numbers.
 
-    Memo, reference and reverses have their place in the middle of most results. `later` asks for those that came after
-    them, which belong at the end, so that no released column moves.
+    Memo, reference and reverses have their place in the middle of most results. `later` selects the newer columns
+    instead. They go at the end, so that no released column moves.
     """
     found: list[Column] = []
     for one in columns.OPTIONAL:

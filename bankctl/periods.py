@@ -8,13 +8,15 @@ time, reads 12.30 as 0.3 seconds after noon, and drops the nanoseconds that bank
 
 import re
 from contextlib import suppress
-from datetime import date, datetime, time, timedelta, timezone, tzinfo
+from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
 from typing import Final
 
 from bankctl.errors import usage
+from bankctl.values import NO_BOUND, NO_EXPIRY
 from bankd.client.core.arguments import first_of_month, time_zone
 from bankd.client.core.arguments import moment as to_ns
 from bankd.commandline.output import suggestion
+from bankd.types import NO_END, SPEND_UNTIL_MIN
 
 _NS_MAX: Final = 2**64 - 1000  # later times are clamped
 _MOMENT: Final = re.compile(
@@ -53,6 +55,16 @@ def parse_moment(text: str) -> Moment:
     except ValueError:
         raise ValueError(f"{text!r} is not a time: there is no such day, time of day or offset") from None
     moment.nanosecond = nanosecond
+    return moment
+
+
+def parse_end(text: str) -> Moment | str:
+    """The time until which an account can be spent, or NO_BOUND."""
+    if text in (NO_BOUND, NO_EXPIRY):
+        return NO_BOUND
+    moment = parse_moment(text)
+    if to_ns("time", in_zone(moment, UTC)) < SPEND_UNTIL_MIN:
+        raise ValueError(f"{text!r} is before 1971: write a later time, or {NO_BOUND} for no end")
     return moment
 
 
@@ -99,6 +111,11 @@ def nanoseconds(flag: str, moment: datetime | None, zone: tzinfo) -> int | None:
         )
     ns = to_ns(flag, local)
     return ns + moment.nanosecond if isinstance(moment, Moment) and ns < _NS_MAX else ns
+
+
+def end_ns(end: datetime | str, zone: tzinfo = UTC) -> int:
+    """Return what `parse_end` has read as the ledger stores it. Raises CommandFailed (usage) as `nanoseconds` does."""
+    return NO_END if isinstance(end, str) else min(nanoseconds("--spend-until", end, zone) or 0, NO_END)
 
 
 def period(since: datetime | None, until: datetime | None, zone: tzinfo) -> tuple[int, int | None]:

@@ -25,10 +25,14 @@ from bankctl.printing.columns import (
     Kind,
     Row,
     Value,
+    bound,
     has_rare_values,
+    to_the_millisecond,
 )
 from bankctl.printing.limits import LIMITS, USE
 from bankd.client import Account, Hold, Transfer
+from bankd.client.core.arguments import end_of_spending
+from bankd.client.results import rfc3339
 from bankd.client.transaction_results import transaction_id
 from bankd.text.units import format_money
 from bankd.types import BALANCE_MAX, PAYMENT_KINDS, LegKind
@@ -49,7 +53,7 @@ def _amount_cell(amount: int, row: Row) -> str:
 
 
 AMOUNT: Final = attrs.evolve(MONEY, cell=_amount_cell)
-# Those of the other kinds of legs, as they were sent.
+# The arguments of the legs that are not payments, as they were sent.
 SETTINGS: Final = (
     Column("floor", BOUND, aside=True, rare=True),
     Column("ceiling", BOUND, aside=True, rare=True),
@@ -74,6 +78,11 @@ OF_HOLDS: Final = (
     Column("keep_open", YES_NO, in_table=False, rare=True),
     Column("expires_at", TIME, "EXPIRES", aside=True, rare=True),
 )
+END: Final = Kind(json=bound(rfc3339), cell=bound(to_the_millisecond), csv=bound(rfc3339))  # a time, or "none"
+SPEND_UNTIL: Final = Column("spend_until", END, aside=True, rare=True)
+# It covered only what the preceding legs had not.
+CONTINUES: Final = Column("continues", YES_NO, in_table=False, rare=True)
+OF_SPENDING: Final = (CONTINUES, SPEND_UNTIL)  # the newest columns, which come after all others
 OTHER_KINDS: Final = (
     Column("kind", WORD, rare=True),
     Column("account", EXACT_TEXT, aside=True, rare=True),
@@ -96,7 +105,9 @@ def leg_columns(text: Kind) -> list[Column]:
         Column("value_date", WORD),
         Column("labels", USER_LABELS),
         Column("caller", text),
-        Column("asked", ASKED),  # with up_to, the most that it was to move; in a hold or a release, its amount
+        Column(
+            "asked", ASKED
+        ),  # with up_to or continues, the most that it was to move; in a hold or a release, its amount
         Column("up_to", YES_NO, in_table=False),
         Column("sweep", YES_NO),
         Column("force", YES_NO),
@@ -132,6 +143,7 @@ def leg_values(row: Transfer) -> Row:
         "caller": row.caller or None,
         "asked": row.asked or None,
         "up_to": row.up_to or None,
+        "continues": row.continues or None,
         "sweep": row.sweep or None,
         "force": row.force or None,
         "exceeded": row.exceeded,
@@ -159,6 +171,8 @@ def _hold_values(row: Transfer) -> Row:
 
 
 def _settings(row: Transfer) -> Iterator[tuple[str, Value]]:
+    if "spend_until" in row.settings:
+        yield "spend_until", end_of_spending(row.settings["spend_until"])
     for column in SETTINGS:
         value = row.settings.get(column.key)
         if isinstance(value, date):

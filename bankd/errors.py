@@ -98,7 +98,7 @@ def _without_init(kind: type[Exception], args: tuple[object, ...]) -> Exception:
 
 
 def without_tokens(text: str) -> str:
-    """Replace what looks like a token. Messages repeat what users typed, also a token in the place of a file name.
+    """Replace what looks like a token. A message may quote a token that was typed in place of a file name.
 
     A token is `bank_` and 32 random bytes in base64 (auth/callers.py): 43 characters, the last with only 4 bits.
     Some messages show only the first 35. The test is this exact because many ids of a bank begin with `bank_`, too.
@@ -211,10 +211,13 @@ class TransferRefused(BankError):
 
 
 class InsufficientFunds(TransferRefused):
-    """The source had `available` above its floor; `needed` was asked for (both in minor units).
+    """The source had too little money: `needed` was asked for, and only `available` was there (in minor units).
 
-    Money that open holds have reserved is part of the balance, but is not available. A tenant gets no figure of
-    another's account: then `metadata` has no "available", and `available` is 0.
+    The available money is the balance above the floor, less what open holds have reserved. If the payment had several
+    sources, `available` is what they had together.
+
+    A tenant is not told the figures of an account that it may not read. In that case `metadata` has no "available", and
+    `available` is 0.
     """
 
     @property
@@ -225,13 +228,18 @@ class InsufficientFunds(TransferRefused):
     def needed(self) -> int:
         return int(self.metadata["needed"])
 
+    @property
+    def shortfall(self) -> int:
+        """How much was missing: `needed` less `available`."""
+        return self.needed - self.available
+
 
 class InvalidAccount(TransferRefused):
-    """An account does not exist. The subclasses are the other reasons with this status."""
+    """An account does not exist. Subclasses stand for other refusals with the status COMMITTED_INVALID_ACCOUNT."""
 
 
 class LimitExceeded(TransferRefused):
-    """A balance would have left the signed 64-bit range. The subclasses are the other reasons with this status."""
+    """A balance would overflow 64 bits. Subclasses are other refusals with the status COMMITTED_LIMIT_EXCEEDED."""
 
 
 class AccountClosed(InvalidAccount):
@@ -239,17 +247,22 @@ class AccountClosed(InvalidAccount):
 
 
 class CurrencyMismatch(InvalidAccount):
-    """One of the two accounts does not have the currency that the transfer names. None means the default currency."""
+    """One of the two accounts does not have the transfer's currency, which is the default currency if it names none."""
 
 
 class AccountFrozen(LimitExceeded):
-    """The state of the source allows no debits, or that of the target no credits."""
+    """The source's state does not allow debits, or the target's state does not allow credits."""
+
+
+class AccountExpired(LimitExceeded, InsufficientFunds):
+    """The `spend_until` of the source had passed, so it had nothing `available`."""
 
 
 class CeilingExceeded(LimitExceeded):
-    """The target had `room` below its ceiling; `needed` was asked for (both in minor units).
+    """The target would have passed its ceiling: `needed` was to arrive, and only `room` was left (in minor units).
 
-    A tenant gets no figure of another's account: then `metadata` has no "available", and `room` is 0.
+    A tenant is not told the figures of an account that it may not read. In that case `metadata` has no "available", and
+    `room` is 0.
     """
 
     @property
@@ -262,11 +275,11 @@ class CeilingExceeded(LimitExceeded):
 
 
 class OtherLegRefused(LimitExceeded):
-    """This row took no effect, because another leg of its transaction was refused. It is never raised."""
+    """This leg had no effect, because another leg of its transaction was refused. This error is never raised."""
 
 
 class CheckFailed(LimitExceeded):
-    """A `check` leg `found` a balance or an available amount, in minor units, that is outside its limits."""
+    """A `check` leg failed. `found` is the balance or available amount that was outside its limits, in minor units."""
 
     @property
     def found(self) -> int:
@@ -274,11 +287,11 @@ class CheckFailed(LimitExceeded):
 
 
 class AccountTaken(LimitExceeded, AccountExists):
-    """An `open` leg named an account that exists."""
+    """An `open` leg named an account that exists already."""
 
 
 class AccountNotEmpty(LimitExceeded):
-    """An account was to be closed, and its balance is not 0, or a hold from or to it has not ended."""
+    """The account cannot be closed, because its balance is not 0, or because a hold from or to it has not ended."""
 
 
 class TooManyLabels(LimitExceeded):
@@ -290,7 +303,7 @@ class UnknownCurrency(LimitExceeded):
 
 
 class CurrencyExists(LimitExceeded):
-    """The bank has this code with other settings, or its default currency has another code."""
+    """The bank already has this currency code with other settings, or the default currency already has another code."""
 
 
 class TooManyCurrencies(LimitExceeded):
@@ -298,7 +311,7 @@ class TooManyCurrencies(LimitExceeded):
 
 
 class HoldNotOpen(LimitExceeded):
-    """The `hold` has ended, is due, was never placed, or has other accounts. `get_hold` says which."""
+    """The `hold` has ended, is past its expiry, was never placed, or has other accounts. `get_hold` says which."""
 
     @property
     def hold(self) -> str:
@@ -306,7 +319,7 @@ class HoldNotOpen(LimitExceeded):
 
 
 class HoldExceeded(LimitExceeded):
-    """The hold had only `held` left; `needed` was asked for (both in minor units). It is still open."""
+    """`needed` was asked for, but the hold had only `held` left (both in minor units). The hold is still open."""
 
     @property
     def held(self) -> int:
@@ -322,21 +335,22 @@ class TooManyHolds(LimitExceeded):
 
 
 class TooManyHoldParts(LimitExceeded):
-    """100 captures and releases have left this hold open, which is the limit. The next one must end it."""
+    """The hold has had 100 partial captures and releases, which is the limit. The next one must end the hold."""
 
 
 class PeriodClosed(LimitExceeded):
-    """The value date is in a period that is closed. Send it with a later value date, under a new id."""
+    """The value date is in a closed period. Send the payment again with a later value date and a new id."""
 
 
 class PeriodNotOver(LimitExceeded):
-    """The day that was to be closed had not ended in every time zone. It has at noon of the next day, in UTC."""
+    """The day cannot be closed before it has ended in every time zone, which is at 12:00 UTC on the next day."""
 
 
 class VelocityExceeded(LimitExceeded):
-    """A velocity limit of `account` refused. `exceeded` has the limit, what was used of it, and when it resets.
+    """A velocity limit of `account` was reached. `exceeded` has the limit, how much of it is used, and when it resets.
 
-    A tenant gets neither for another's account: then `account` is empty, and `exceeded` is None.
+    A tenant is not told the limits of an account that it may not read. In that case `account` is empty, and `exceeded`
+    is None.
     """
 
     @property
@@ -355,9 +369,16 @@ class VelocityExceeded(LimitExceeded):
 class InvalidReversal(TransferRefused):
     """Only `left` minor units of the transfer were left to reverse.
 
-    `left` is 0 if all was returned, or if the transfer cannot be reversed.
+    `left` is 0 if everything has been paid back, or if the transfer cannot be reversed.
 
-    A transfer can be reversed at most 100 times. If `reverse` meets that limit, `metadata["limit"]` has it.
+    A transfer can be reversed at most 100 times. If that is why `reverse` failed, `metadata["limit"]` is set.
+
+    The client itself raises this error, and sends nothing, in three cases. No refusal is recorded then, and the id
+    stays free:
+
+    - `reverse` or `reverse_transaction` is called without an `amount`, and nothing is left.
+    - `reverse_transaction` is called with an `amount`, and less than that is left.
+    - The original moved no money, for example because it was refused.
     """
 
     @property
@@ -366,7 +387,7 @@ class InvalidReversal(TransferRefused):
 
 
 class NotATransfer(BankError):
-    """The id is recorded, but for a transaction of several legs or another kind of leg. `get_transaction` reads it."""
+    """The id belongs to a transaction of several legs, or to a leg that is not a transfer. Use `get_transaction`."""
 
 
 class SnapshotNotFound(BankError):

@@ -38,33 +38,36 @@ BALANCE_MIN: Final = -(2**63)
 NO_FLOOR: Final = BALANCE_MIN  # the floor of an external account, through which money enters and leaves the bank
 NO_CEILING: Final = BALANCE_MAX
 TIME_NS_MAX: Final = 2**64 - 1  # in the year 2554
+NO_END: Final = 2**63 - 1  # the `spend_until` of an account whose money can always be spent
+# One year after 1970. A smaller `spend_until` is probably a current time in another unit than nanoseconds (K54).
+SPEND_UNTIL_MIN: Final = 365 * 86_400 * 10**9
 
 ID_BYTES_MAX: Final = 128  # K5
-ID_PREFIX_BYTES_MAX: Final = 64  # half of an id; the rest holds a UUID or a digest, and the number of a leg
+ID_PREFIX_BYTES_MAX: Final = 64  # half of an id's limit, which leaves room for a UUID or a digest, and a leg's number
 MEMO_BYTES_MAX: Final = 256  # K19
 REFERENCE_BYTES_MAX: Final = 128  # K19
 REVERSALS_MAX: Final = 100  # K20: of one transfer
 BATCH_TRANSFERS_MAX: Final = 8192  # K16: rows of one SubmitTransfers call, about 3.2 MiB with the longest ids
-LEGS_MAX: Final = 1000  # K23: of one transaction
-BATCH_LEGS_MAX: Final = (
-    1024  # K16: of all transactions of one call, so that it holds a node up no longer than one of them
-)
-DRY_RUNS_MAX: Final = 8  # K37: that one node works on; the largest take over 10 MB each
-DRY_RUN_CALLS_MAX: Final = 500  # K37: of one request
-DRY_RUN_KEYS_MAX: Final = 5000  # K37: that one request carries or keeps; LEGS_MAX legs name fewer
-LABELS_MAX: Final = 16  # K32: pairs, of an account or a transaction
-LABELS_BYTES_MAX: Final = 512  # K32: of all their keys and values
-CURRENCIES_MAX: Final = 1000  # K27: of a bank, its default currency included
-CURRENCY_BYTES_MAX: Final = 12  # K27: of a code
-EXPONENT_MAX: Final = 9  # K27: with more decimals, 64 bits would hold less than a billion units
-HOLDS_MAX: Final = 1_000_000  # K42: open holds of a bank, which all nodes keep in memory
-HOLDS_RESERVED: Final = 100_000  # K42: the last places, which are for callers with few open holds
-CALLER_HOLDS_FEW: Final = 1_000  # K42: a caller with so many has no share in them
-HOLD_PARTS_MAX: Final = 100  # K39: captures and releases of one hold that leave it open
-EXPIRES_IN_MS_DEFAULT: Final = 7 * 86_400_000  # K40: about as long as a card authorisation lasts
-EXPIRES_IN_MS_MAX: Final = 3_660 * 86_400_000  # K40: ten years; a longer hold is one that never expires
-EXPIRIES_MAX: Final = 1_000  # K40: of one log entry. A part of the format: all nodes must expire the same holds
-VELOCITY_LIMITS_MAX: Final = 4  # K43: of an account
+LEGS_MAX: Final = 1000  # legs in one transaction (K23)
+# Legs in all transactions of one call (K16). A call then occupies a node about as long as the largest transaction.
+BATCH_LEGS_MAX: Final = 1024
+DRY_RUNS_MAX: Final = 8  # concurrent dry runs on one node; the largest take over 10 MB each (K37)
+DRY_RUN_CALLS_MAX: Final = 500  # calls in one dry run (K37)
+DRY_RUN_KEYS_MAX: Final = 5000  # keys that one dry run carries or keeps; enough for LEGS_MAX legs (K37)
+LABELS_MAX: Final = 16  # labels of one account or transaction (K32)
+LABELS_BYTES_MAX: Final = 512  # for all keys and values together (K32)
+CURRENCIES_MAX: Final = 1000  # currencies of a bank, including its default currency (K27)
+CURRENCY_BYTES_MAX: Final = 12  # the length of a currency code (K27)
+EXPONENT_MAX: Final = 9  # with more decimals, 64 bits would hold less than a billion units (K27)
+HOLDS_MAX: Final = 1_000_000  # open holds of a bank; every node keeps them all in memory (K42)
+HOLDS_RESERVED: Final = 100_000  # this last part of HOLDS_MAX is only for callers with few open holds (K42)
+CALLER_HOLDS_FEW: Final = 1_000  # a caller with this many open holds cannot use HOLDS_RESERVED (K42)
+HOLD_PARTS_MAX: Final = 100  # captures and releases of one hold that leave it open (K39)
+EXPIRES_IN_MS_DEFAULT: Final = 7 * 86_400_000  # about as long as a card authorisation lasts (K40)
+EXPIRES_IN_MS_MAX: Final = 3_660 * 86_400_000  # ten years; for longer, use a hold without expiry (K40)
+# Holds that one log entry expires (K40). This is part of the log format: all nodes must expire the same holds.
+EXPIRIES_MAX: Final = 1_000
+VELOCITY_LIMITS_MAX: Final = 4  # velocity limits of one account (K43)
 
 OPENING_ACCOUNT: Final = AccountId("@opening")  # K7: pays every opening balance, may go negative
 
@@ -85,34 +88,35 @@ class TransferStatus(IntEnum):
 class Reason(IntEnum):
     """What the ledger decided about a row, and why. Rows store these numbers, so they are never reused.
 
-    The first five are the statuses of bank.v1. That enum cannot grow, because released clients fail on a value that
-    they do not know. So answers have the nearest `status`, and the name of the reason beside it.
+    The first five values equal the statuses of the gRPC API bank.v1. That enum cannot grow, because released clients
+    fail on unknown values. So an answer carries the closest `status`, and also the name of the reason.
     """
 
     OK = 1
-    INSUFFICIENT_FUNDS = 2  # the source would pass its floor
+    INSUFFICIENT_FUNDS = 2  # the source would fall below its floor
     INVALID_ACCOUNT = 3  # an account does not exist
-    LIMIT_EXCEEDED = 4  # a balance would leave 64 bits
+    LIMIT_EXCEEDED = 4  # a balance would overflow 64 bits
     INVALID_REVERSAL = 5
     ACCOUNT_CLOSED = 6
     CURRENCY_MISMATCH = 7
-    ACCOUNT_FROZEN = 8  # its state allows no debits, or no credits
+    ACCOUNT_FROZEN = 8  # the account's state forbids this debit or credit
     CEILING_EXCEEDED = 9
     OTHER_LEG_REFUSED = 10
     CHECK_FAILED = 11
     ACCOUNT_EXISTS = 12
-    ACCOUNT_NOT_EMPTY = 13  # it has money or an open hold, so it cannot be closed
+    ACCOUNT_NOT_EMPTY = 13  # the account has money or an open hold, so it cannot be closed
     TOO_MANY_LABELS = 14
     UNKNOWN_CURRENCY = 15
-    CURRENCY_EXISTS = 16  # with another exponent, or the default currency has another code
+    CURRENCY_EXISTS = 16  # the code exists with another exponent, or the default currency has another code
     TOO_MANY_CURRENCIES = 17
-    HOLD_NOT_OPEN = 18  # it has ended, is due, was never placed, or has other accounts
-    HOLD_EXCEEDED = 19  # it has less than the amount
+    HOLD_NOT_OPEN = 18  # the hold has ended, is due, was never placed, or has other accounts
+    HOLD_EXCEEDED = 19  # the hold has less left than the amount
     TOO_MANY_HOLDS = 20
     TOO_MANY_HOLD_PARTS = 21
     VELOCITY_EXCEEDED = 22
-    PERIOD_CLOSED = 23  # its value date is in a closed period
+    PERIOD_CLOSED = 23  # the value date is in a closed period
     PERIOD_NOT_OVER = 24  # the day that was to be closed has not ended in every time zone
+    ACCOUNT_EXPIRED = 25  # the `spend_until` of the source has come
 
     @property
     def status(self) -> TransferStatus:
@@ -124,7 +128,7 @@ class Reason(IntEnum):
 
     @property
     def beyond_status(self) -> "Reason | None":
-        """This reason, or None if its status says as much."""
+        """This reason, or None if `status` already expresses it exactly."""
         return self if self > Reason.INVALID_REVERSAL else None
 
 
@@ -141,10 +145,10 @@ class LegKind(StrEnum):
     CAPTURE = "capture"
     RELEASE = "release"
     CLOSE_PERIOD = "close_period"
-    # Only rows have these three kinds.
+    # The next three kinds occur only in recorded rows. A client cannot send them.
     EXPIRE = "expire"  # the ledger has ended a hold that was due. It is the only row without an id
     TRANSACTION = "transaction"  # the header: it has the id of a transaction of several legs, and comes before them
-    EMPTY = "empty"  # a transfer with `up_to` that found nothing to move
+    EMPTY = "empty"  # a transfer with `up_to` or `continues` that had nothing to move
 
 
 PAYMENT_KINDS: Final = (LegKind.TRANSFER, LegKind.CAPTURE)  # they move money, and lists show them by default (K35)
@@ -155,12 +159,13 @@ class HoldState(StrEnum):
     """Whether a hold is open, or how it ended (K41)."""
 
     OPEN = "open"
-    DUE = "due"  # its time has come, but not yet its `expire` row: it counts as held, and cannot be captured
-    CAPTURED = "captured"  # this and the next two name the row that ended it; earlier rows may have taken a part
+    DUE = "due"  # past its expiry time, but without an `expire` row yet: it counts as held, and cannot be captured
+    # This state and the next two name the row that ended the hold; earlier rows may have taken a part.
+    CAPTURED = "captured"
     RELEASED = "released"
     EXPIRED = "expired"
     REFUSED = "refused"  # it never opened
-    EMPTY = "empty"  # it never opened: it had `up_to`, and found nothing to reserve
+    EMPTY = "empty"  # it never opened: it had `up_to` or `continues`, and nothing to reserve
 
 
 @unique
@@ -171,13 +176,13 @@ class AccountState(StrEnum):
     NO_DEBITS = "no-debits"
     NO_CREDITS = "no-credits"
     FROZEN = "frozen"  # neither debits nor credits, unless they are forced
-    CLOSED = "closed"  # not even forced ones
+    CLOSED = "closed"  # neither debits nor credits, even if they are forced
 
 
 @json_result
 @attrs.frozen
 class Currency:
-    """A currency. An amount of 1 is 10 ** -exponent of its unit: 1250 with the exponent 2 is 12.50."""
+    """A currency. `exponent` is its number of decimals: with the exponent 2, the amount 1250 means 12.50."""
 
     code: str
     exponent: int
@@ -201,10 +206,10 @@ ROW_MALFORMED: Final = 254  # K14: a row that no node lets into the log; every n
 class Start:
     """One start of a node, as it reports it to its peers.
 
-    It names the data directory, the number of its starts including this one, and a number drawn for this start.
+    `incarnation` identifies the data directory. `boots` counts its starts including this one, or is 0 if the node does
+    not report it. `nonce` is a random number for this start.
 
-    Two processes of one directory share neither of the numbers; one of a directory and one of its older copy may share
-    the first. `boots` 0: not said.
+    Two starts of one directory differ in both numbers. A directory and an older copy of it may have the same `boots`.
     """
 
     incarnation: DirectoryId  # programs may read it by this name; ours say `directory_id`
@@ -221,7 +226,7 @@ class Start:
 class Starts:
     """What a data directory remembers of its own starts.
 
-    That is their number, including the current one, and the nonces of the latest, newest first.
+    It stores the number of starts including the current one, and the nonces of the latest starts, newest first.
     """
 
     boots: int = 0
@@ -250,12 +255,15 @@ class Linearizable:
 
 @attrs.frozen
 class Lease:
-    """This would let the leader answer alone, by its clock. Nodes trust no clock, so the read is linearizable."""
+    """Works exactly like `Linearizable`.
+
+    A true lease read would rely on the leader's clock, and nodes trust no clock.
+    """
 
 
 @attrs.frozen
 class Bounded:
-    """Any node may answer if it has heard from a leader, which a quorum confirmed, within `max_age_ms` milliseconds."""
+    """Any node may answer if its state is at most `max_age_ms` milliseconds old, as confirmed by a quorum."""
 
     max_age_ms: int
 
@@ -269,7 +277,7 @@ class AtLeast:
 
 @attrs.frozen
 class Stale:
-    """Any node answers immediately, even without a quorum. The answer says its index and its age."""
+    """Any node answers immediately, even without a quorum. The answer includes its log index and its age."""
 
 
 ReadMode = Linearizable | Lease | Bounded | AtLeast | Stale

@@ -1,4 +1,4 @@
-"""Batches and lone transfers of this program beside those of a released one: `python -m bench.beside_release`.
+"""Transfers, transactions and reads of this program beside those of a released one: `python -m bench.beside_release`.
 
 The released program comes from the project's git history. Each program has three nodes and its own client, in a worker
 process that runs this module. The two get the same work in turn, and the first changes with each round.
@@ -34,13 +34,13 @@ from bench.cpu import CpuMeter, process_cpu_s
 from bench.table import markdown, number, with_spread
 
 ROOT: Final = Path(__file__).resolve().parents[1]
-RELEASE: Final = "526aefc"
-FILE_ROWS: Final = 262_000  # of a history file, in whole batches
+RELEASE: Final = "0dc212e"
+FILE_ROWS: Final = 262_000  # the rows of a history file, rounded down to whole batches
 CALLERS: Final = 64
 SHORT_S: Final = 0.2
-SHORT_ROUNDS: Final = 15  # for each round of batches; the ratio of a single one can be off by half
+SHORT_ROUNDS: Final = 15  # short rounds for each round of batches; a single round's ratio can be off by half
 IDLE_S: Final = 0.2
-IDLE_SHARE_MAX: Final = 0.1  # of one processor, for all three nodes
+IDLE_SHARE_MAX: Final = 0.1  # the three nodes count as idle below this share of one processor
 
 
 class Load(NamedTuple):
@@ -57,7 +57,10 @@ CALLS: Final = (
     Load("lone transfers, by their median time", "lone", "lone"),
     Load(f"transfers of {CALLERS} callers", "callers", "callers"),
     Load(f"balance reads of {CALLERS} callers", "reads", "reads"),
+    Load(f"checkouts of {CALLERS} callers", "checkouts", "checkouts"),
+    Load(f"card payments of {CALLERS} callers", "cards", "cards"),
 )
+WORKS: Final = [load.of_this for load in (*BATCHES, *CALLS)]
 
 Figures = list[float]  # how many in a second, and the microseconds of one in the leader, a follower and the client
 Worker = Callable[[str], Figures]
@@ -85,6 +88,8 @@ async def serve(cluster: LocalCluster, accounts: int, rows: int) -> None:
             "lone": partial(calls, workloads.transfers, 1),
             "callers": partial(calls, workloads.transfers, CALLERS),
             "reads": partial(calls, workloads.reads, CALLERS),
+            "checkouts": partial(calls, workloads.checkouts, CALLERS),
+            "cards": partial(calls, partial(workloads.card_payments, paid=[]), CALLERS),
         }
         status = await client.cluster.node_status(endpoint=cluster.endpoints[0])
         assert status.cluster_version_max == CLUSTER_VERSION_NEWEST, "the nodes run another program than this worker"
@@ -157,13 +162,24 @@ def line(title: str, old: Sequence[Figures], new: Sequence[Figures]) -> list[str
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    parser = argparse.ArgumentParser(prog="python -m bench.beside_release")
+    parser = argparse.ArgumentParser(
+        prog="python -m bench.beside_release", description="Compare the speed of this checkout with that of a release."
+    )
     parser.add_argument("--commit", default=RELEASE, help=f"of the program to compare with ({RELEASE})")
     parser.add_argument("--accounts", type=int, default=100_000, help="an even number (100,000)")
     parser.add_argument("--rows", type=int, default=FILE_ROWS, help=f"in a round of batches ({FILE_ROWS:,})")
-    parser.add_argument("--rounds", type=int, default=4, help="of batches (4)")
+    parser.add_argument(
+        "--rounds", type=int, default=4, help=f"of batches (4); other work gets {SHORT_ROUNDS} short rounds for each"
+    )
+    parser.add_argument(
+        "--only",
+        nargs="+",
+        choices=WORKS,
+        default=WORKS,
+        help=f"this work: many and columns are batches, lone and callers are transfers of 1 and of {CALLERS} callers "
+        "(526aefc has no checkouts or cards)",
+    )
     parser.add_argument("--worker", action="store_true", help=argparse.SUPPRESS)
-    page.add_option(parser)
     options = parser.parse_args(argv)
     if options.rows < workloads.BATCH or options.rows % workloads.BATCH:
         parser.error(f"--rows must be a multiple of {workloads.BATCH}")
@@ -174,12 +190,13 @@ def main(argv: Sequence[str] | None = None) -> int:
     with tempfile.TemporaryDirectory(prefix="bank-release-") as name:
         unpack(options.commit, Path(name))
         start = partial(started_worker, accounts=options.accounts, rows=options.rows)
+        batches, calls = [[load for load in loads if load.of_this in options.only] for loads in (BATCHES, CALLS)]
         with start(Path(name)) as release, start(ROOT) as this:
-            lines = compare(release, this, BATCHES, options.rounds)
-            lines += compare(release, this, CALLS, SHORT_ROUNDS * options.rounds)
+            lines = compare(release, this, batches, options.rounds)
+            lines += compare(release, this, calls, SHORT_ROUNDS * options.rounds)
     head = ["", f"{options.commit} (/s)", "this program (/s)", "times as fast"]
     table = markdown([*head, "leader (us)", "follower (us)", "client (us)"], lines)
-    page.publish(options.page, "python -m bench.beside_release", table)
+    print(f"{table}\n\n{page.conditions()}")
     return 0
 
 

@@ -209,7 +209,7 @@ MAY_IMPORT = {
 # The folders and modules of a package, from the top down. Each imports only those that come after it.
 FOLDERS = {
     "bankd.storage": ("snapshots", "history", "log", "files"),
-    "bankd.client": ("drivers", "core"),
+    "bankd.client": ("spending", "drivers", "core"),
     "bankd.node": ("grpc", "serve", "folder", "monitor", "tasks", "replica_driver", "peers", "admission", "io"),
     "bankd.core.ledger": ("core", "reads", "state"),
     "bankd.simulator.world": ("gossip", "judges", "draw", "plans"),

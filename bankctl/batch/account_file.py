@@ -1,13 +1,13 @@
 """Read a file of accounts to open: every row is checked before the first is sent. This module does no I/O.
 
-It has the forms of a file of payments (`reader`), with the column `account`. The other columns are optional: the
-opening balance, the currency and the settings.
+The file has the same formats as a file of payments (`reader`), and needs the column `account`. The other columns are
+optional: the opening balance, the currency and the settings.
 
 The id of the request that opens an account follows from the values of its row. So the same row opens the account once,
-in whatever file it stands, and a later run learns when that was. Values that are the defaults do not count.
+even if it appears in several files, and a later run learns when that was. Default values do not affect the id.
 
 An opening balance cannot be changed later. So an empty cell is a fault where other rows have a balance, and so is a row
-with the total.
+that holds the total of the others.
 
 The accounts in a file that bankctl wrote are taken exactly as they are (`account_lists`).
 """
@@ -29,11 +29,13 @@ from bankctl.batch.reader import to_labels, to_text
 from bankctl.batch.reading import Reading
 from bankctl.batch.source.numbers import integer_text
 from bankctl.batch.source.table import Source, Table
+from bankctl.periods import end_ns, parse_end
 from bankd.client import Account, Leg, legs
 from bankd.core.labels import unpack_labels
 from bankd.core.ledger.validation import validate_account_id
 from bankd.text.shell import shell_word
-from bankd.types import BALANCE_MAX, DEFAULT_CURRENCY, NO_CEILING, NO_FLOOR, AccountState, Currency, frozen
+from bankd.text.units import to_datetime
+from bankd.types import BALANCE_MAX, DEFAULT_CURRENCY, NO_CEILING, NO_END, NO_FLOOR, AccountState, Currency, frozen
 
 HASH_DIGITS: Final = 32  # 128 bits: no two rows meet
 REMEMBERED_CELLS: Final = 1024  # most files have few different settings, and each is read only once
@@ -52,17 +54,19 @@ class Settings:
     ceiling: int = NO_CEILING
     state: AccountState = AccountState.OPEN
     labels: str = ""  # packed (`core.labels`)
+    spend_until: int = NO_END
     stated: frozenset[str] = frozenset()  # the columns in which the row has a value
 
     @property
     def code(self) -> str:
-        """What a request calls the currency."""
+        """The currency as a request names it."""
         return "" if self.currency.is_default else self.currency.code
 
     @cached_property
     def id_values(self) -> str:
-        """What a request id is computed from, so its form never changes. It is empty for the defaults."""
-        values = (self.code, self.floor, self.ceiling, self.state.value, self.labels)
+        """The values from which the request id is computed, so their format must never change. Defaults give none."""
+        end = () if self.spend_until == NO_END else (self.spend_until,)
+        values = (self.code, self.floor, self.ceiling, self.state.value, self.labels, *end)
         return "".join([f"\0{value}" for value in values]) if self.code or self.changes else ""
 
     @property
@@ -77,8 +81,9 @@ class Settings:
         return legs.open("", currency=self.code, **self.changes)
 
     def differences(self, account: Account, columns: Collection[str]) -> tuple[str, ...]:
-        """Return those of the columns in which an account has other values."""
-        mine = {"currency": self.currency.code, "labels": unpack_labels(self.labels)}
+        """Return those of the given columns in which the account differs from these settings."""
+        end = None if self.spend_until == NO_END else to_datetime(self.spend_until)  # as exact as an export has it
+        mine = {"currency": self.currency.code, "labels": unpack_labels(self.labels), "spend_until": end}
         return tuple([name for name in columns if mine.get(name, getattr(self, name)) != getattr(account, name)])
 
 
@@ -91,7 +96,7 @@ class NewAccount:
     account: str
     initial_balance: int
     has_balance: bool  # the row says what it is
-    former: str = ""  # the account of the former reading (`reading`), if that is another one
+    former: str = ""  # the account's name as early builds of 0.2.0 read it (`reading`), if that differs
     settings: Settings = DEFAULTS
     id_prefix: str = ""
 
@@ -140,7 +145,7 @@ def _read_table(currencies: Currencies, table: Table) -> list[NewAccount]:
     reader = _RowReader(reading, reading.former(table.text), amounts, currencies)
     rows: list[NewAccount] = []
     faults: list[Fault] = []
-    ends_with_account = False  # the last row says when it was opened, so it is no total, whatever its name
+    ends_with_account = False  # a last row with `created_at` is an account and not a total, whatever its name
     for line, record in records():
         try:
             if isinstance(record, ValueError):
@@ -152,7 +157,7 @@ def _read_table(currencies: Currencies, table: Table) -> list[NewAccount]:
     faults += (*_repeated(rows), *_missing_balances(rows), *(() if ends_with_account else _total(rows)))
     if faults:
         raise BatchInvalid(sorted(faults, key=lambda fault: fault.line))
-    # If two rows had one name in the former reading, the file was refused, and opened nothing.
+    # If early builds read two rows as the same name, they refused the file and opened nothing.
     names = Counter(row.former or row.account for row in rows)
     return [attrs.evolve(row, former="") if names[row.former] > 1 else row for row in rows]
 
@@ -171,14 +176,14 @@ class _RowReader:
     def read(self, line: int, record: Record) -> NewAccount:
         cell = to_text("account", record.get("account", ""))
         account = former = self._reading.account(cell)
-        with suppress(ValueError):  # the file was refused then
+        with suppress(ValueError):  # early builds refused the file, so it has no former name
             former = self._former.account(cell) if self._former else account
         refusal = validate_account_id(account, system_allowed=False)
         if not account or refusal is not None:
             raise ValueError(f"account: {refusal.message if account and refusal else 'an account is missing'}")
         cells = tuple([(name, record[name]) for name in ("currency", "exponent", *SETTINGS) if name in record])
         settings = DEFAULTS
-        if cells:  # a JSON value may be a list, and true would be found for 1
+        if cells:  # only CSV is cached: a JSON list cannot be hashed, and true equals 1
             settings = (
                 self._known_settings(cells)
                 if self._reading.is_csv and not self._reading.is_exact
@@ -199,7 +204,8 @@ class _RowReader:
         if state not in tuple(AccountState):
             raise ValueError(f"state: {record['state']!r} is not one of {words(list(AccountState))}")
         labels = to_labels(record.get("labels", ""), self._reading)
-        return Settings(currency, floor, ceiling, AccountState(state), labels, frozenset(record))
+        end = _end(record.get("spend_until", ""))
+        return Settings(currency, floor, ceiling, AccountState(state), labels, end, frozenset(record))
 
     def _currency(self, record: Record) -> Currency:
         code, currencies = tidy(to_text("currency", record.get("currency", ""))).upper(), self._currencies()
@@ -236,11 +242,20 @@ class _RowReader:
 
 
 def _how_to_add(code: str, exponent: str, default: Currency) -> str:
-    """The default currency comes first, because a code that was added as another one can never become its code."""
+    """Advise naming the default currency first, because a code that another currency has can never become its code."""
     add = f"add it: bankctl currency add {shell_word(code)} --exponent {shell_word(exponent or 'DECIMALS')}"
     if default.code or exponent not in ("", str(default.exponent)):
         return add
     return f"if it is the default currency, name it: bankctl currency add {shell_word(code)} --default; otherwise {add}"
+
+
+def _end(cell: object) -> int:
+    """Read a `spend_until`. A time without an offset is in UTC, and a day means its start."""
+    text = tidy(str(cell))
+    try:
+        return end_ns(parse_end(text.lower() if text.isalpha() else text)) if text else NO_END
+    except ValueError as error:
+        raise ValueError(f"spend_until: {error}") from None
 
 
 def _json_amount(cell: object, is_signed: bool) -> int:

@@ -1,4 +1,4 @@
-"""Find the cells of each account in a file, also if bankctl wrote the file. This module does no I/O.
+"""Find the cells of each account in a file, including files that bankctl wrote. This module does no I/O.
 
 `bankctl account list` writes a row for each account, with the column `created_index`. `bankctl export` writes a row for
 each opening, and rows of the kinds `open` and `update` with the settings. Both give the same accounts: with their
@@ -19,7 +19,7 @@ from bankctl.batch.source.table import Table
 from bankd.core.velocity import NO_LIMITS
 from bankd.types import LegKind, TransferStatus
 
-SETTINGS: Final = ("floor", "ceiling", "state", "labels")
+SETTINGS: Final = ("floor", "ceiling", "state", "labels", "spend_until")
 ACCOUNTS: Final = Layout(
     ("account", "initial_balance", "currency", *SETTINGS),
     ("account",),
@@ -41,6 +41,7 @@ LISTING: Final = attrs.evolve(
         "held",
         "incoming",
         "velocity",
+        "expired",
     ),
     amounts=(*ACCOUNTS.amounts, "balance"),
     is_record=True,
@@ -102,7 +103,7 @@ def _records(table: Table, layout: Layout) -> Records:
 def _exported(changes: Records, reading: Reading) -> Records:
     """Yield the accounts that an export opens, each with the line of its opening."""
     accounts: dict[str, tuple[int, Record]] = {}
-    unset: dict[str, object] = {}  # the index of each opening whose leg may still follow
+    unset: dict[str, object] = {}  # the log index of each opening whose `open` leg may still follow
     for line, change in changes:
         if isinstance(change, ValueError):
             yield line, change
@@ -127,7 +128,9 @@ def _exported(changes: Records, reading: Reading) -> Records:
 
 def _apply_settings(account: Record, change: Record, reading: Reading) -> None:
     """Raises ValueError: the labels of the change cannot be read."""
-    account |= {name: change[name] for name in ("floor", "ceiling", "state", "velocity") if name in change}
+    account |= {
+        name: change[name] for name in ("floor", "ceiling", "state", "velocity", "spend_until") if name in change
+    }
     if cell := change.get("account_labels"):
         labels = read_labels(account.get("labels", {}), is_exact=True)
         labels |= read_labels(reading.value(cell) if isinstance(cell, str) else cell, is_exact=True)

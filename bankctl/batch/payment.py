@@ -54,7 +54,7 @@ class Payment:
     """A row that can be sent. `typed` and `former` are set where they differ from the values here.
 
     A decimal amount is taken to be in the default currency, until `currencies` sets the real one and corrects `amount`.
-    Nothing else changes a payment.
+    Apart from that, only `recorded.check_expired` changes a payment.
     """
 
     number: int  # the first payment is 1
@@ -62,8 +62,8 @@ class Payment:
     source: str
     target: str
     amount: int  # in minor units of `currency`
-    id_amount: int | str  # as it counts for computed ids
-    tx_id: str  # empty: the file names none. A leg has the id of its transaction
+    id_amount: int | str  # the amount as it is hashed for computed ids
+    tx_id: str  # empty if the file names none; a leg has the id of its transaction
     typed: Typed | None
     optional: Values = NO_VALUES  # of the columns AS_WRITTEN
     is_recorded: bool = False  # the row is a transfer that a bank has made, as `bankctl export` writes it
@@ -75,10 +75,11 @@ class Payment:
     leg: int = 0  # its place in a transaction of several legs, from 1 on; otherwise 0
     legs: int = 0
     named_exponent: int | None = None
-    doubt: str = ""  # a fault, unless the currency has two decimals
+    doubt: str = ""  # a possible misreading, which is reported as a fault unless the currency has two decimals
     currency: Currency = DEFAULT_CURRENCY
-    is_capture: bool = False  # it was recorded as one
-    former: "Payment | None" = None  # the same row in the former reading (`reading`)
+    is_capture: bool = False  # the ledger recorded it as a capture
+    is_forced: bool = False  # its source has a `spend_until`, which may have passed since it was recorded
+    former: "Payment | None" = None  # the same row as early builds of 0.2.0 read it (`reading`)
 
     @property
     def row_id(self) -> str:

@@ -30,7 +30,7 @@ SENT_BEFORE: Final = (
 
 
 class Bank(Ledger, Currencies, Protocol):
-    """What must be known before anything is sent."""
+    """The lookups that are needed before anything is sent."""
 
 
 @frozen
@@ -56,8 +56,8 @@ class Step:
     def transaction(self) -> TransactionRequest:
         """Return the step as a transaction.
 
-        A recorded one may have had legs that moved no money. A check that always holds takes the place of each, so
-        that the other legs keep their ids, which reversals name.
+        A recorded transaction may have had legs that moved no money. Each is replaced by a check that always passes, so
+        that the other legs keep their ids. Reversals refer to these ids.
         """
         made = {
             payment.leg or 1: legs.transfer(
@@ -66,6 +66,7 @@ class Step:
                 request.amount,
                 currency=request.currency,
                 value_date=payment.value_date or None,
+                force=payment.is_forced,
                 **written_values(request),
             )
             for payment, request in zip(self.payments, self.requests, strict=True)
@@ -84,11 +85,11 @@ class Plan:
 
     @cached_property
     def needs_transactions(self) -> bool:
-        """Whether some step is more than its `transfer`.
+        """Whether some step cannot be sent as a plain transfer.
 
         Then all steps go as transactions, so they keep their order, and a cluster that is too old pays none of them.
         """
-        return any(row.legs or row.value_date or row.labels for row in self.payments)
+        return any(row.legs or row.value_date or row.labels or row.is_forced for row in self.payments)
 
     @cached_property
     def is_wide(self) -> bool:
@@ -101,9 +102,10 @@ class Plan:
 
     @property
     def size(self) -> str:
-        """The beginning of a summary, whose numbers count steps."""
+        """The numbers of rows and transactions, which begin a summary. The summary's other numbers count steps."""
         rows, steps = len(self.payments), self.step_count
-        return f"{rows} rows" if rows == steps else f"{rows} rows in {steps} transaction{'' if steps == 1 else 's'}"
+        in_transactions = "" if rows == steps else f" in {steps} transaction{'' if steps == 1 else 's'}"
+        return tally.rows_in_words(rows) + in_transactions
 
     def steps(self) -> Iterator[Step]:
         """Yield the steps in the order of effect. A transaction has the place of its first row."""

@@ -1,10 +1,11 @@
-"""Find the payments in a file that `bankctl export`, `watch` or `history` wrote. This module does no I/O.
+"""Find the payments in a file that `bankctl export`, `watch` or `history` wrote. The only I/O is to ask the ledger.
 
 The payments are the transfers and captures that moved money. They keep their ids, so the bank that recorded them pays
 none again. A capture is sent as a transfer. Rows of other kinds are never paid, so no hold is placed.
 
 The legs of a transaction are paid as that transaction, and only if the file has a row for each of its legs. The history
-of one account, or an export that was cut short, may have only some.
+of one account, or an export that was cut short, may have only some. Each leg of a payment from several sources is sent
+with the amount that it moved, so the sources pay what they paid then, whatever they have now.
 """
 
 import re
@@ -13,14 +14,16 @@ from typing import Final
 
 import attrs
 
-from bankctl.batch.layout import Cells, Fault
+from bankctl.batch.layout import BatchInvalid, Cells, Fault
 from bankctl.batch.payment import PAYMENTS, RECORD_ONLY, RECORDED, Payment
 from bankctl.batch.source.numbers import integer_text
 from bankctl.batch.source.table import Table
+from bankctl.lookups import Lookups
 from bankd.types import EXPONENT_MAX, LEGS_MAX, OPENING_ACCOUNT, PAYMENT_KINDS, LegKind, TransferStatus
 
 RECORDED_COLUMNS_MIN: Final = 4  # of those that only records have: so many are in no file of payments
 WRITE_AGAIN: Final = "write the file again with bankctl export, and keep all columns"
+FORCE_EXPIRED: Final = "to copy its earlier payments, add --force-expired: a refusal would use up the id"
 PAYING: Final = ("", "reversal", *PAYMENT_KINDS)  # in the columns `change` and `kind`
 NOT_PAYING: Final = ("account opened", *(kind.value for kind in LegKind if kind not in PAYMENT_KINDS))
 
@@ -120,6 +123,29 @@ def unpaid_rows(table: Table) -> Iterator[Fault]:
             yield Fault(line, "ok: this transfer was refused, and would be paid now (delete this row)")
         elif kind in NOT_PAYING:
             yield Fault(line, f"kind: {kind!r} is not a payment, and would be paid now (delete this row)")
+
+
+def check_expired(payments: Sequence[Payment], ledger: Lookups, *, may_force: bool) -> None:
+    """Mark the recorded payments that must be forced, so that a copy of the bank accepts them from expired accounts.
+
+    Every payment from an account with a `spend_until` is marked, so a later run sends the same legs whatever the time
+    is. A reversal needs no force.
+
+    Raises:
+      BatchInvalid: nothing may be forced, and the ledger would refuse a new payment because its source has expired.
+      BankError: the ledger could not be asked.
+    """
+    debits = [row for row in payments if row.is_recorded and not row.reverses]
+    ending = ledger.ending({row.source for row in debits}) if debits else {}
+    debits = [row for row in debits if row.source in ending]
+    if may_force:
+        for row in debits:
+            row.is_forced = True
+        return
+    lasts = {row.source: row for row in debits if ending[row.source].expired}
+    recorded = ledger.transfers([row.row_id for row in lasts.values()])
+    if new := sorted([row for row in lasts.values() if row.row_id not in recorded], key=lambda row: row.line):
+        raise BatchInvalid([Fault(row.line, f"from: {row.source!r} has expired ({FORCE_EXPIRED})") for row in new])
 
 
 def capture_warning(payments: Sequence[Payment]) -> str | None:

@@ -17,7 +17,7 @@ from bankd.errors import BankError, Code, Exit, Refusal
 T = TypeVar("T")
 
 CHUNK_ROWS: Final = 1000  # sent and answered together; as many are in doubt after a crash
-SEVERITY: Final = (  # from the best to the worst: what a file ends with is the worst of its rows
+SEVERITY: Final = (  # from the best to the worst; the exit code of a file is that of its worst row
     Exit.OK,
     Exit.REFUSED,
     Exit.NOT_FOUND,
@@ -35,10 +35,14 @@ IN_DOUBT: Final = Refusal(
 )
 
 
+def rows_in_words(count: int) -> str:
+    return "1 row" if count == 1 else f"{count} rows"
+
+
 class Tally:
     """The outcomes of the `rows` rows of a file. `go_on` says how to continue with it.
 
-    Rows that have one outcome together count as one. `size` then begins the summary, in place of their number.
+    The rows of a transaction count as one. The summary then begins with `size` instead of the number of rows.
     """
 
     def __init__(self, context: CommandContext, file: str, rows: int, go_on: str, *, size: str = "") -> None:
@@ -46,7 +50,7 @@ class Tally:
         self._context = context
         self._file = file
         self._rows = rows
-        self._size = size or f"{rows} rows"
+        self._size = size or rows_in_words(rows)
         self._go_on = go_on
         self._counts: Counter[str] = Counter()
         self._exit = Exit.OK
@@ -70,7 +74,7 @@ class Tally:
             self._context.printer.flush()  # what is done must be printed before the next chunk may fail
 
     def sending(self, rows: int) -> None:
-        """The next so many rows are in doubt until they are added."""
+        """Mark this many further rows as in doubt, until `add` gets their outcomes."""
         self._publish(self._counts + Counter({error_words(IN_DOUBT.reason): rows}))
 
     def add(self, outcomes: Sequence[tuple[str, BankError | None]]) -> None:

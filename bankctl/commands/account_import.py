@@ -4,6 +4,7 @@ All rows are checked first. Sending the same file again opens nothing twice, bec
 its row. If the file has currencies or settings, the accounts that exist are compared with it, and never changed.
 """
 
+import time
 from collections.abc import Iterator, Sequence
 from typing import Final, Unpack
 
@@ -56,6 +57,7 @@ def import_accounts(context: CommandContext, *, file: str, dry_run: bool, **flag
     for sentence in source.ignored_options(ACCOUNTS):
         context.printer.warn(sentence)
     del source
+    _warn_of_ended_credit(context, accounts)
     if id_prefix := context.id_prefix:
         accounts = [attrs.evolve(row, id_prefix=id_prefix) for row in accounts]
     tally = Tally(context, file, len(accounts), "this was a dry run" if dry_run else GO_ON)
@@ -68,6 +70,17 @@ def import_accounts(context: CommandContext, *, file: str, dry_run: bool, **flag
     return tally.finish()
 
 
+def _warn_of_ended_credit(context: CommandContext, accounts: Sequence[NewAccount]) -> None:
+    """No single write can open an account with both a balance and a `spend_until` (see account_sender.py)."""
+    now_ns = time.time_ns()
+    if ended := [row.account for row in accounts if row.has_two_writes and row.settings.spend_until <= now_ns]:
+        others = f" and {len(ended) - 1} more" if len(ended) > 1 else ""
+        context.printer.warn(
+            f"the ended credit of {ended[0]!r}{others} can be spent until the import has finished, because an account "
+            "gets its opening balance before its spend_until (keep other callers away until then)"
+        )
+
+
 class Import:
     """Opens the accounts, and gives a result for each, in order. With `as_of`, it is a dry run."""
 
@@ -75,7 +88,7 @@ class Import:
         self, context: CommandContext, accounts: Sequence[NewAccount], tally: Tally, as_of: AsOf | None
     ) -> None:
         self.dry = None if as_of is None else DrySender(context, as_of.index)
-        # A column without any value says nothing, so an account may have anything there.
+        # A column without any value is not compared with the existing accounts.
         stated = {name for one in {row.settings.stated for row in accounts} for name in one}
         self.compared = ["currency", *filter(stated.__contains__, SETTINGS)] if stated else []
         self._context = context
@@ -83,7 +96,8 @@ class Import:
         self._tally = tally
         self._last_index = 0  # of the log before the first row was sent
         self._differences: dict[str, tuple[str, ...]] = {}  # of the accounts that existed then
-        self._updated: set[str] = set()  # those of them that have had an update, if their rows have one
+        # The existing accounts that have had an update, among those whose rows need one.
+        self._updated: set[str] = set()
 
     def results(self) -> Iterator[Row]:
         if self._accounts:
@@ -114,7 +128,7 @@ class Import:
                 self._updated.add(row.account)
 
     def _refuse_half_done(self) -> None:
-        """Raise BankError if accounts would be opened without their settings, because these are denied or too new."""
+        """Raise BankError if accounts would open without their settings, for lack of rights or of an upgrade."""
         rows = [row for row in self._accounts if row.has_two_writes]
         rows = rows or [row for row in self._accounts if row.is_leg][:1]
         for start in range(0, len(rows), CHUNK_ROWS):

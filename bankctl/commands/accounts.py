@@ -9,7 +9,7 @@ import attrs
 
 from bankctl.causes import LOOK_S
 from bankctl.command_context import CommandContext, Stopwatch
-from bankctl.commands.legs import read_balances, read_limits
+from bankctl.commands.legs import read_balances, read_end, read_limits
 from bankctl.currencies import Currencies
 from bankctl.errors import CommandFailed, usage
 from bankctl.lookups import Lookups
@@ -36,7 +36,7 @@ from bankctl.printing.columns import (
 )
 from bankctl.printing.limits import USES, use_text
 from bankctl.printing.output import Listing, Record
-from bankctl.rows import money_of
+from bankctl.rows import SPEND_UNTIL, money_of
 from bankd.client import Account, Balance, BalanceSum
 from bankd.client.results import read_name, rfc3339
 from bankd.errors import BankError, Exit
@@ -62,12 +62,15 @@ SETTINGS: Final = (  # only those that differ from the defaults have a value
     Column("state", WORD, rare=True),
     Column("labels", USER_LABELS, aside=True, rare=True),
 )
+EXPIRED: Final = Column("expired", YES_NO, rare=True)  # its spend_until has passed; absent: it has not
 LATER_COLUMNS: Final = (
     *CURRENCY,
     *SETTINGS,
     Column("updated_index", INT, in_table=False, rare=True),
     *HOLDS,
     Column("velocity", USES, aside=True, rare=True),
+    SPEND_UNTIL,
+    EXPIRED,
 )
 LISTED: Final = (*FIRST_COLUMNS, *LATER_COLUMNS)
 SHOWN: Final = (*FIRST_COLUMNS, Column("index", INT), *LATER_COLUMNS)
@@ -86,6 +89,7 @@ BALANCE: Final = (
     *CURRENCY,
     *HOLDS,
     AVAILABLE,
+    EXPIRED,
 )
 
 
@@ -99,14 +103,17 @@ def create(
     ceiling: str | None,
     state: str | None,
     velocity: LimitChanges | None,
+    spend_until: "datetime | str | None",
+    timezone: "tzinfo",
     label: Mapping[str, str],
 ) -> Exit:
-    if initial and (currency or floor or ceiling or state or velocity or label):
+    if initial and (currency or floor or ceiling or state or velocity or spend_until or label):
         hint = "leave out --initial, and transfer the money from an account with --floor none"
         raise usage("an account that is opened with a currency or settings begins with the balance 0", hint)
     find_currency = partial(Currencies(context).named, currency or "")
     bounds, _ = read_balances({"floor": floor, "ceiling": ceiling}, find_currency, command="account create")
     limits = read_limits(velocity, (), find_currency, command="account create") if velocity else []
+    end = read_end(context, account, spend_until, timezone)
     request_id = context.bank.make_tx_id()
     stopwatch = Stopwatch()
     ask = shell_command("bankctl account show", account)
@@ -122,6 +129,7 @@ def create(
             state=state,
             labels=label,
             velocity=limits or None,
+            spend_until=end,
         )
     when = f"index {made.index}   {stopwatch}"
     context.conclude(record_of(with_code(context, made), "opened", when))
@@ -148,7 +156,7 @@ def record_of(account: Account, *words: str) -> Record:
     """Return an account as a result. As text, holds and settings have a second line, and each limit another."""
     row = row_of(account)
     first = "   ".join([f"{account.account}  {money_of(account, account.balance)}", *words])
-    settings = "   ".join(named_values((*HOLDS, *SETTINGS), row))
+    settings = "   ".join(named_values((*HOLDS, *SETTINGS, SPEND_UNTIL, EXPIRED), row))
     limits = [f"velocity {use_text(use, row)}" for use in account.velocity]
     return Record(SHOWN, row, "\n  ".join(filter(None, [first, settings, *limits])))
 
@@ -203,12 +211,12 @@ def balance(
     age_ms = None if isinstance(found.read, Linearizable | AtLeast) else found.age_ms
     row: Row = {"account": account, "balance": found.balance, "index": found.index, "read": name, "age_ms": age_ms}
     row = {**row, "after_index": at_index, "before": before_ns, **currency_values(found.currency, found.exponent)}
-    if holds := hold_values(found, always=available):
-        row = {**row, **holds, "available": found.available}
+    if (holds := hold_values(found, always=available)) or found.expired:
+        row = {**row, **holds, "available": found.available, "expired": found.expired or None}
     how = name if age_ms is None else f"{name} ({how_old(age_ms)})"
     index = f"index {found.index}" if moment is None else f"{moment}, read at index {found.index}"
     text = f"{account}  {money_in(found.balance, row)}   {index}  {how}  {stopwatch}"
-    context.printer.record(Record(BALANCE, row, "   ".join([text, *named_values((*HOLDS, AVAILABLE), row)])))
+    context.printer.record(Record(BALANCE, row, "   ".join([text, *named_values((*HOLDS, AVAILABLE, EXPIRED), row)])))
     if before_ns is not None and found.provisional:
         context.printer.warn(
             f"{to_the_millisecond(before_ns)} is in the future: this is the balance now, and it may change"
@@ -221,6 +229,7 @@ def hold_values(found: Account | Balance | BalanceSum, *, always: bool = False) 
 
 
 def row_of(account: Account) -> Row:
+    is_plain = not (account.floor or account.held or account.incoming or account.expired)
     return {
         "account": account.account,
         "balance": account.balance,
@@ -230,11 +239,13 @@ def row_of(account: Account) -> Row:
         "index": account.index,
         **currency_values(account.currency, account.exponent),
         "floor": account.floor or None,
-        "available": account.available if account.floor or account.held or account.incoming else None,
+        "available": None if is_plain else account.available,
         "ceiling": None if account.ceiling == NO_CEILING else account.ceiling,
         "state": None if account.state in (AccountState.OPEN, None) else account.state.value,
         "labels": tuple(account.labels.items()) if account.labels else None,
         "updated_index": account.updated_index or None,
         **hold_values(account),
         "velocity": account.velocity or None,
+        "spend_until": account.spend_until_ns,
+        "expired": account.expired or None,
     }

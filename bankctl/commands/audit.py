@@ -2,7 +2,7 @@
 
 The index comes from a linearizable read, so the audit covers every write that was acknowledged before it began.
 The audit fails if a node does not answer, because its state is unknown. A balance below 0 is no fault: floors and
-forced transfers allow it. `hold_audit` then checks the holds, as one node has them.
+forced transfers allow it. `holds.audit` then checks the holds, as one node has them.
 
 A node that refuses the caller says nothing about the money. The command then ends with that refusal and no verdict,
 unless the other nodes have shown a fault.
@@ -16,7 +16,7 @@ import attrs
 
 from bankctl.command_context import LOOK_UP_S, CommandContext
 from bankctl.commands.cluster import ask_nodes
-from bankctl.commands.hold_audit import Findings, audit_holds
+from bankctl.commands.holds.audit import Findings, audit_holds
 from bankctl.lookups import Lookups
 from bankctl.printing.columns import INT, LABELS, MONEY, TEXT, YES_NO, Column, Row
 from bankctl.printing.output import Listing, Record
@@ -106,7 +106,7 @@ def with_holds(head: Record, found: Findings) -> Record:
 
 
 def sum_each_currency(context: CommandContext, view: ClusterView) -> tuple[int, Sequence[BalanceSum]]:
-    """Return the index of the audit, and the sums at it. With one currency, the nodes' own sums say as much."""
+    """Return the index of the audit, and the sums at that index. With one currency, the nodes' own sums suffice."""
     if (view.cluster_version or 0) < TRANSACTIONS_SINCE or len(Lookups(context).currencies()) == 1:
         return context.last_index(), ()
     found = context.bank.sum_balances(system=True, timeout_s=context.at_most_s(LOOK_UP_S))

@@ -19,7 +19,7 @@ from bankctl.batch.layout import BatchInvalid
 from bankctl.batch.payment import PAYMENTS, Payment
 from bankctl.batch.plan import Plan, make_plan, unchecked_plan
 from bankctl.batch.reader import read_batch
-from bankctl.batch.recorded import capture_warning, split_warning
+from bankctl.batch.recorded import capture_warning, check_expired, split_warning
 from bankctl.batch.report import COLUMNS, DAY_CHARS, line_of
 from bankctl.batch.sender import Prepared, Sending
 from bankctl.batch.source.loading import FileFlags, read_source, refuse_file
@@ -48,6 +48,7 @@ def batch(
     expect_total: Sequence[str],
     refuse_lookalikes: bool,
     allow_lookalikes: bool,
+    force_expired: bool,
     confirm: bool | None,
     yes: bool,
     dry_run: bool,
@@ -62,6 +63,7 @@ def batch(
         has_decimals = source.has_decimals
         plan = make_plan(payments, source.content, run, ledger, has_decimals=has_decimals, id_prefix=context.id_prefix)
         check_shown_signs(payments, source.shown_signs)
+        check_expired(payments, ledger, may_force=force_expired)
         return plan
 
     try:
@@ -72,6 +74,8 @@ def batch(
             context.printer.warn(warning)
         if warning := capture_warning(payments):
             context.printer.warn(warning)
+        if force_expired and payments and not payments[0].is_recorded:
+            raise usage(f"--force-expired is for copying an export, and {file} is none", "leave it out")
         days = {payment.value_date for payment in payments if payment.value_date}
         warn_of_value_dates(context.printer, map(date.fromisoformat, days))
         if run and payments and all(payment.tx_id for payment in payments):
@@ -108,6 +112,9 @@ def send(context: CommandContext, file: str, prepared: Prepared, run: str | None
     code = tally.finish()
     for note in sending.sums.lines():
         context.printer.note(note)
+    if code is Exit.ID_CONFLICT:
+        how = "see bankctl status ID; if that payment was refused or is another one, give the row a new id"
+        context.printer.note(f"note: a row was not paid now, because its id was used with other fields ({how})")
     advise(context.printer, sending, plan.payments)
     return code
 
@@ -118,7 +125,7 @@ def with_ignored(source: Source) -> dict[tuple[str, ...], list[Payment]]:
     hashed = tuple(name for name in HASHED if name in ignore)
     fuller = {}
     for columns in filter(None, dict.fromkeys([hashed, tuple({"transaction"}.intersection(hashed))])):
-        with suppress(BatchInvalid):  # so it was never sent
+        with suppress(BatchInvalid):  # an invalid file was never sent
             naming = attrs.evolve(source.naming, ignored=[name for name in ignore if name not in columns])
             fuller[columns] = read_batch(attrs.evolve(source, naming=naming))
     return fuller
@@ -137,7 +144,7 @@ def prepare(
     """
     try:
         return Prepared(plan_with(Lookups(context)), context.last_index() if payments else 0)
-    except (BankError, CommandFailed) as error:  # the latter: the time is up
+    except (BankError, CommandFailed) as error:  # CommandFailed means that the time is up
         if any(row.names_other_currency for row in payments):
             context.reached = Reached("nothing was sent", how_to_go_on(run, context.id_prefix))
             raise
@@ -150,7 +157,7 @@ def prepare(
 
 
 def how_to_go_on(run: str | None, id_prefix: str) -> str:
-    """Without the name of its run, or its id prefix, the file would have other ids, and pay everything again."""
+    """Say how to continue. The run's name and the id prefix must be repeated, or the file would be paid again."""
     flags = " and ".join(filter(None, [run and f"--run {shell_word(run)}", id_prefix and "the same id prefix"]))
     return f"send the same file again{f' with {flags}' if flags else ''}: no row takes effect twice"
 

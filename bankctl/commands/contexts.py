@@ -43,7 +43,7 @@ def add(context: CommandContext, *, name: str, replace: bool, confirm: bool | No
     if context.options.data is not None:
         raise usage("a context names a server, and cannot save --data", "give --data with each command")
     if name in saved.targets and not replace:
-        raise usage(f"there is a context {name}, and it was not changed", "--replace saves a new one")
+        raise usage(f"there is a context {name}, and it was not changed", "--replace discards it, also its token")
     target = context.given_target()
     make_client(target, SyncBankClient).close()
     paths = {key: os.path.abspath(path) for key in ("ca", "certificate", "key") if (path := getattr(target, key))}

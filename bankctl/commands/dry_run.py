@@ -1,4 +1,4 @@
-"""`batch --dry-run`: what would become of the payments of a file, as of one log index. Nothing is recorded.
+"""`batch --dry-run`: the outcome that each payment of a file would have, as of one log index. Nothing is recorded.
 
 A node decides by the ledger's own rules, row after row, so a payment may spend what an earlier row of the file has
 brought. A node that is too old for that is asked for the balances and the ids, and the same rules run in this process.
@@ -33,7 +33,9 @@ from bankd.types import LINEARIZABLE, AtLeast, Linearizable, LogIndex, ReadMode,
 
 HEAD: Final = (Column("dry_run", YES_NO), Column("as_of_index", INT), Column("read", TEXT), Column("age_ms", INT))
 ROWS: Final = (*FIRST_COLUMNS, Column("available", MONEY), *LATER_COLUMNS)
-MISSED: Final = 20  # one in 500 million, of a forecast: to send the file pays nothing twice
+# If one request of a file was sent before, `sample` picks this many of its ids on average. The odds that it picks none
+# are e**-20, or 1 in 500 million. Such a miss only makes the dry run wrong: sending the file pays no row twice.
+SAMPLE_HITS_EXPECTED: Final = 20
 DENIED: Final = (
     "PERMISSION_DENIED: this caller may not send this file, and the outcomes are those for a caller that may"
 )
@@ -157,9 +159,9 @@ def sample(ids: Sequence[str]) -> Sequence[str]:
 
     These ids belong to this file alone. If it was sent before, its first CHUNK_ROWS rows were recorded together, so the
     first id shows it. If its rows had another order then, and the run ended after that first request, the other ids of
-    the sample all miss it with a probability of e**-MISSED.
+    the sample all miss it with a probability of e**-SAMPLE_HITS_EXPECTED.
     """
-    count = 0 if len(ids) <= CHUNK_ROWS else math.ceil(MISSED * len(ids) / CHUNK_ROWS)
+    count = 0 if len(ids) <= CHUNK_ROWS else math.ceil(SAMPLE_HITS_EXPECTED * len(ids) / CHUNK_ROWS)
     return [ids[0], *Random(ids[0]).sample(ids[1:], min(count, len(ids) - 1))]
 
 

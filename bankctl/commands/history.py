@@ -14,7 +14,7 @@ from bankctl.outcomes import STATUS, WORDS, optional_columns, row_of
 from bankctl.periods import period
 from bankctl.printing.columns import EXACT_TEXT, INT, MONEY, TEXT, TIME, Column
 from bankctl.printing.output import Listing
-from bankctl.rows import AMOUNT, OTHER_KINDS, leg_columns, needs_wide
+from bankctl.rows import AMOUNT, OF_SPENDING, OTHER_KINDS, leg_columns, needs_wide
 from bankd.client import TransfersPage
 from bankd.client.history_operations import Conditions
 from bankd.errors import Exit
@@ -36,6 +36,7 @@ HISTORY: Final = (
     *optional_columns(EXACT_TEXT, later=True, aside=True),
     *leg_columns(EXACT_TEXT),
     *OTHER_KINDS,
+    *OF_SPENDING,
 )
 WITHOUT_CALLER: Final = (
     "Reads, accounts that were opened without settings, and rows from before cluster version 7 record no caller, so "

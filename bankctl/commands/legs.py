@@ -1,13 +1,13 @@
 """Make the legs of a transaction from what was typed. Their amounts get the decimals of their accounts' currencies.
 
-Two things are looked up besides. A capture or a release must name the accounts of its hold. And the ledger replaces all
+Two more things are looked up. A capture or a release must name the accounts of its hold. And the ledger replaces all
 velocity limits of an account at once, so a leg that changes one must name the others again.
 """
 
 import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta, tzinfo
 from functools import cached_property
 from typing import Any, Final, NamedTuple
 
@@ -19,8 +19,9 @@ from bankctl.errors import CommandFailed, Failure, usage
 from bankctl.lookups import Lookups
 from bankctl.parsing.limits import LimitChanges
 from bankctl.parsing.parser import parse_within
-from bankctl.parsing.slips import warn_of_currency, warn_of_value_dates
+from bankctl.parsing.slips import warn_of_currency, warn_of_end, warn_of_value_dates
 from bankctl.parsing.transaction_table import LEGS
+from bankctl.periods import end_ns
 from bankctl.values import NO_BOUND
 from bankd.client import NEVER, Account, Leg, Limit, Transfer, legs
 from bankd.errors import BankError, Code, Exit
@@ -138,8 +139,8 @@ class LegMaker:
             case LegKind.UPDATE:
                 self._need_one(
                     values,
-                    (*NO_BOUNDS, "state", "velocity", "labels"),
-                    "--floor, --ceiling, --state, --velocity or --label",
+                    (*NO_BOUNDS, "state", "velocity", "spend_until", "labels"),
+                    "--floor, --ceiling, --state, --velocity, --spend-until or --label",
                 )
                 return self._of_account(legs.update, values)
             case _:
@@ -190,7 +191,9 @@ class LegMaker:
         return legs.currency(code, exponent=exponent, default=default, **rest)
 
     def _of_account(self, make: Callable[..., Leg], values: dict[str, Any]) -> MadeLeg:
-        account = values.pop("account")
+        account, zone = values.pop("account"), values.pop("timezone", UTC)
+        if "spend_until" in values:
+            values["spend_until"] = read_end(self._context, account, values["spend_until"], zone)
         amounts, currency = read_balances(values, lambda: self._currencies.of(account), command=self._command)
         if changes := values.get("velocity"):
             values["velocity"] = limits = self._change_limits(account, changes, is_new=make is legs.open)
@@ -247,6 +250,14 @@ def hold_not_found(context: CommandContext, hold: str, read: ReadMode, *first_hi
     return CommandFailed(
         Failure(Exit.NOT_FOUND, Code.NOT_FOUND, "HOLD_NOT_FOUND", message, hints, metadata={"hold": hold})
     )
+
+
+def read_end(context: CommandContext, account: str, end: datetime | str | None, zone: tzinfo) -> int | None:
+    """Return the value of --spend-until for the client, or None if it was not given. Raises CommandFailed (usage)."""
+    if end is None:
+        return None
+    warn_of_end(context.printer, account, time_ns := end_ns(end, zone))
+    return time_ns
 
 
 def read_limits(

@@ -1,4 +1,4 @@
-"""What the commands share that send one transfer or one transaction under an id."""
+"""Code that is shared by the commands that send one transfer or one transaction under an id."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -18,7 +18,10 @@ TYPED_AS: Final = {
     "never_expires": "--expires-in",
     "labels": "--label",
     "account_labels": "--label",
-    **{name: f"--{name.replace('_', '-')}" for name in ("keep_open", "up_to", "force", "value_date", "exist_ok")},
+    **{
+        name: f"--{name.replace('_', '-')}"
+        for name in ("keep_open", "up_to", "force", "value_date", "exist_ok", "spend_until")
+    },
 }
 
 
@@ -51,7 +54,7 @@ def before_sending(noun: str, tx_id: str | None) -> Iterator[None]:
 def was_sent(error: TransferRefused) -> bool:
     """Return whether the ledger made this refusal.
 
-    The client itself refuses a reversal of which nothing is left. A record under its id is then that of another write.
+    The client itself refuses a reversal if nothing is left. Any record under that id then belongs to another write.
     """
     return "client_tx_id" in error.metadata
 

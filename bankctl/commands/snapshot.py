@@ -226,7 +226,8 @@ def missing_writes_warning(source: NodeView) -> str:
     """What a `--stale` backup of this node may lack."""
     if source.refilling:
         return f"{source.name} is being refilled: many acknowledged writes may be missing from this backup"
-    return f"no quorum has confirmed this backup of {source.name}: the last acknowledged writes may be missing from it"
+    missing = "acknowledged writes may be missing from it, and many if the node has restarted"
+    return f"no quorum has confirmed this backup of {source.name}: {missing}"
 
 
 class Saved(NamedTuple):
@@ -254,7 +255,8 @@ class Saving:
             try:
                 return source, self._add_from(source) if self.in_folder else self._save_from(source, self.path)
             except BankError as error:
-                if isinstance(error, NotAllowed):  # This node would refuse again. Another may have newer callers.
+                # This node would refuse again. Another may have a newer file of callers.
+                if isinstance(error, NotAllowed):
                     left = [node for node in left if node is not source]
                 if not left:
                     raise

@@ -11,7 +11,7 @@ import attrs
 
 from bankctl.command_context import HISTORY_S, PAGE_ROWS, CommandContext
 from bankctl.commands.books.period import for_people, period_of_flags
-from bankctl.errors import refusal, usage
+from bankctl.errors import CommandFailed, failure_of, refusal, usage
 from bankctl.outcomes import optional_columns, row_of
 from bankctl.printing.columns import (
     EXACT_TEXT,
@@ -29,7 +29,7 @@ from bankctl.rows import HOLD, leg_columns, needs_wide
 from bankd.client import Account, StatementLine
 from bankd.client.drivers.base import run_blocking
 from bankd.client.statements import Period, StatementReader, is_utc, local_rfc3339
-from bankd.errors import Exit
+from bankd.errors import AccountNotFound, Exit
 from bankd.types import ReadMode
 
 STATEMENT: Final = (
@@ -89,15 +89,19 @@ def statement(
 
 def by_time(context: CommandContext, reader: StatementReader, account: Account, span: Period, *, wide: bool) -> Listing:
     name, own, since_ns, until_ns = account.account, own_values(account), span.since_ns, span.until_ns
-    first = run_blocking(reader.first_part())
+    try:
+        first = run_blocking(reader.first_part())
+    except AccountNotFound as error:  # The account exists, so it was opened after the period.
+        hint = "for payments that were dated back, add --by value-date"
+        raise CommandFailed(attrs.evolve(failure_of(error), hint=hint)) from None
 
     def all_lines() -> Iterator[StatementLine]:
         yield from first.lines
         while (part := run_blocking(reader.next_part())) is not None:
             yield from part.lines
 
-    # These lines choose the columns. The first part would not do: it ends where the node's history files end, so a
-    # closed statement would change when its rows move there.
+    # The first PAGE_ROWS lines choose the columns. The first part must not, because it ends where the node's history
+    # files end. The columns of a closed statement would then change when its rows are moved into those files.
     lines = all_lines()
     first_lines = list(islice(lines, PAGE_ROWS))
 

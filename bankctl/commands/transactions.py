@@ -7,12 +7,12 @@ from typing import Any, Final
 
 import attrs
 
-from bankctl.causes import LOOK_S, cause, find_background
+from bankctl.causes import LOOK_S, cause, ended_sources, find_background
 from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.commands.legs import MadeLeg, TypedLeg, make_legs, parse_legs
 from bankctl.commands.sending import before_sending, begin, id_conflict, refused_before, was_sent
 from bankctl.confirmation import ask_user, wants_confirmation
-from bankctl.errors import CommandFailed, failure_of, usage
+from bankctl.errors import CommandFailed, failure_of, how_to_extend, usage
 from bankctl.outcomes import (
     STATUS,
     WORDS,
@@ -36,10 +36,10 @@ from bankctl.printing.columns import (
     to_the_millisecond,
 )
 from bankctl.printing.output import Listing, Record
-from bankctl.rows import AMOUNT, OTHER_KINDS, leg_columns
+from bankctl.rows import AMOUNT, OF_SPENDING, OTHER_KINDS, leg_columns
 from bankd.client import Transaction, Transfer
 from bankd.errors import BankError, Exit, IdConflict, TransferRefused
-from bankd.text.causes import refused_words
+from bankd.text.causes import Background, refused_words
 from bankd.text.shell import shell_command
 from bankd.types import LegKind, ReadMode, Reason
 
@@ -61,7 +61,7 @@ HEAD: Final = (
     *SHARED,
 )
 OF_ONE_LEG: Final = (Column("reverses", EXACT_TEXT, aside=True), Column("reversed", MONEY, aside=True))
-LEGS: Final = (
+LEG_COLUMNS: Final = (
     Column("tx_id", EXACT_TEXT, "TX ID"),
     Column("status", STATUS),
     Column("from", EXACT_TEXT),
@@ -78,6 +78,7 @@ LEGS: Final = (
     *leg_columns(EXACT_TEXT),
     *OTHER_KINDS,
 )
+LEGS: Final = (*LEG_COLUMNS, *OF_SPENDING)
 PERIODS: Final = (Column("last_day", WORD), Column("time", TIME, "CLOSED"), Column("index", INT))
 
 
@@ -140,15 +141,21 @@ def send_legs(
 def try_legs(context: CommandContext, made: Sequence[MadeLeg], tx_id: str, **shared: Any) -> Transaction:
     """Submit the legs, and add to the answer what it lacks."""
     done = context.bank.try_submit([leg for leg, _ in made], tx_id=tx_id, timeout_s=context.left_s(), **shared)
-    if done.ok and any(leg.hold for leg in done.legs):  # only the record says what is released and still held
-        with suppress(BankError, CommandFailed):
-            return context.bank.get_transaction(tx_id, at_least=done.index, timeout_s=context.at_most_s(LOOK_S)) or done
-    # The answer has only the currencies that the legs name and the bank has, so not that of an update or a check.
+    if done.ok and any(leg.hold for leg in done.legs) and (recorded := as_recorded(context, done)):
+        return recorded
+    # The answer has only currencies that the legs name and the bank knows. An update or a check names none.
     legs = [
         leg if currency is None else attrs.evolve(leg, currency=currency.code, exponent=currency.exponent)
         for leg, (_, currency) in zip(done.legs, made, strict=True)
     ]
     return attrs.evolve(done, legs=tuple(legs))
+
+
+def as_recorded(context: CommandContext, done: Transaction) -> Transaction | None:
+    """Read a transaction again, since only the record says what is released and still held. Return None on failure."""
+    with suppress(BankError, CommandFailed):
+        return context.bank.get_transaction(done.tx_id, at_least=done.index, timeout_s=context.at_most_s(LOOK_S))
+    return None
 
 
 def send_transaction(context: CommandContext, tx_id: str | None, send: Callable[[str], Transaction]) -> Exit:
@@ -182,25 +189,36 @@ def refusal(context: CommandContext, done: Transaction, *, is_repeated: bool) ->
     leg = done.legs[max(done.leg, 1) - 1]
     known = find_background(context, leg)
     which = f"leg {done.leg} of {len(done.legs)} ({' '.join(action(leg).split())}): " if len(done.legs) > 1 else ""
-    account = known.account(leg.source) if leg.reason is Reason.ACCOUNT_NOT_EMPTY else None
-    has_holds = account and (account.held or account.incoming)
-    holds = f"; see: {shell_command('bankctl hold list', leg.source)}" if has_holds else ""
-    date_hint = ", with a value date in an open period" if leg.reason is Reason.PERIOD_CLOSED else ""
+    why = cause(leg, known=known) or "a balance would not fit in 64 bits"
     failure = attrs.evolve(
         failure_of(done.error),
         exit=Exit.REFUSED,
-        message=f"{which}{cause(leg, known=known) or 'a balance would not fit in 64 bits'}",
-        hint=f"nothing was changed; transaction {done.tx_id} is recorded as refused, so use a new id to try again"
-        + date_hint
-        + holds,
+        message="; ".join([f"{which}{why}", *ended_sources(context, done)]),
+        hint=f"nothing was changed; transaction {done.tx_id} is recorded as refused{advice(leg, known)}",
     )
     if is_repeated:
         return refused_before(failure, f"transaction {done.tx_id} was refused", done.time_ns, f": {failure.message}")
     return CommandFailed(failure)
 
 
+def advice(leg: Transfer, known: Background) -> str:
+    """Return the end of the hint for a transaction that was refused because of this leg."""
+    again, account = ", so use a new id to try again", known.account(leg.source)
+    match leg.reason:
+        case Reason.HOLD_NOT_OPEN:  # a new id would not help
+            return f"; see: {shell_command('bankctl hold show', leg.hold)}"
+        case Reason.PERIOD_CLOSED:
+            return f"{again}, with a value date in an open period"
+        case Reason.ACCOUNT_EXPIRED:
+            return f"{again}; {how_to_extend(leg.source)}"
+        case Reason.ACCOUNT_NOT_EMPTY if account and (account.held or account.incoming):
+            return f"{again}; see: {shell_command('bankctl hold list', leg.source)}"
+        case _:
+            return again
+
+
 def show(context: CommandContext, found: Transaction) -> Exit:
-    """Print a recorded transaction, and end as it has ended."""
+    """Print a recorded transaction, and exit according to its outcome."""
     context.printer.listing(listing_of(context, found, to_the_millisecond(found.time_ns)))
     return Exit.OK if found.ok else Exit.REFUSED
 

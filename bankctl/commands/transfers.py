@@ -28,14 +28,15 @@ from bankctl.outcomes import (
 from bankctl.parsing.slips import warn_of_value_dates
 from bankctl.printing.columns import INT, MONEY, TEXT, TIME, WORD, YES_NO, Column, to_the_millisecond
 from bankctl.printing.output import Record
-from bankctl.rows import AMOUNT, EXCEEDED, OF_HOLDS, leg_columns, money_of
+from bankctl.rows import AMOUNT, CONTINUES, EXCEEDED, OF_HOLDS, leg_columns, money_of
 from bankd.client import Transaction, Transfer
 from bankd.core.columns import BY_NAME
 from bankd.core.ledger.validation import validate_account_id, validate_tx_id, validate_value
-from bankd.errors import BankError, Code, Exit, IdConflict, NotATransfer, TransferRefused
+from bankd.errors import BankError, Code, Exit, IdConflict, InvalidReversal, NotATransfer, TransferRefused
 from bankd.text.causes import NOTHING_KNOWN, Background, beside_balance
 from bankd.text.money_text import parse_amount
 from bankd.text.shell import shell_command
+from bankd.text.units import format_money
 from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, PAYMENT_KINDS, Currency, HoldState, LegKind, ReadMode, Reason
 
 COLUMNS: Final = (
@@ -57,6 +58,7 @@ COLUMNS: Final = (
     Column("kind", WORD, rare=True),  # "empty" if --up-to found nothing to move, or one of the kinds of holds
     *OF_HOLDS,
     EXCEEDED,
+    CONTINUES,
 )
 DONE: Final = {LegKind.TRANSFER: "paid", LegKind.HOLD: "made", LegKind.CAPTURE: "paid", LegKind.RELEASE: "released"}
 # What the line of a transfer names after its id.
@@ -134,27 +136,33 @@ def reverse(
     bank, minor_units = context.bank, None
 
     def find_currency() -> Currency:
-        with before_sending("transfer", tx_id):
-            found = find(context, original, LINEARIZABLE)
-            only = None if found else Currencies(context).only()
-        if isinstance(found, Transfer):
-            return Currency(found.currency, found.exponent)
         if found:
-            raise not_one_transfer(original, found)
+            paid = found if isinstance(found, Transfer) else first_payment(original, found)
+            return Currency(paid.currency, paid.exponent)
+        with before_sending("transfer", tx_id):
+            only = Currencies(context).only()
         if only is None:
             raise not_recorded(original, "nothing was sent")
         return only
 
     def send_all(sent_id: str) -> Transaction:
-        return bank.reverse_transaction(
-            original,
-            tx_id=sent_id,
-            timeout_s=context.left_s(),
-            memo=memo,
-            reference=reference,
-            value_date=value_date,
-            force=force,
-        )
+        try:
+            return bank.reverse_transaction(
+                original,
+                amount=minor_units,
+                tx_id=sent_id,
+                timeout_s=context.left_s(),
+                memo=memo,
+                reference=reference,
+                value_date=value_date,
+                force=force,
+            )
+        except InvalidReversal as error:
+            if was_sent(error) or not error.left:
+                raise
+            left = format_money(error.left, (currency := find_currency()).exponent, currency.code)
+            message = f"only {left} of transaction {original} is left to reverse"
+            raise CommandFailed(attrs.evolve(failure_of(error), message=message, hint="nothing was sent")) from None
 
     def send(sent_id: str) -> Transfer:
         try:
@@ -175,11 +183,10 @@ def reverse(
             return attrs.evolve(refused, error=error)
 
     warn_of_value_dates(context.printer, [value_date])
-    if amount is not None:
-        minor_units = read_amount("--amount", amount, parse_amount, find_currency(), command="reverse")
-        return send_once(context, tx_id, send)
     with before_sending("transfer", tx_id):
         found = find(context, original, LINEARIZABLE)
+    if amount is not None:
+        minor_units = read_amount("--amount", amount, parse_amount, find_currency(), command="reverse")
     if not isinstance(found, Transaction):
         return send_once(context, tx_id, send)
     if any(leg.tx_id == original and leg.kind is LegKind.HOLD for leg in found.legs):
@@ -189,17 +196,20 @@ def reverse(
     return transactions.send_transaction(context, tx_id, send_all)
 
 
-def not_one_transfer(original: str, found: Transaction) -> CommandFailed:
-    """Return the failure for --amount with the id of a transaction, or of a leg that is no transfer."""
-    paid = [leg.tx_id for leg in found.legs if leg.ok and leg.kind in PAYMENT_KINDS]
-    if paid and original == found.tx_id:
-        return usage(f"{original} is a transaction, and --amount is for one transfer", f"name a leg: {paid[0]}")
-    hint = f"see: {shell_command('bankctl status', found.tx_id)}"
-    return usage(f"{original} moved no money, and --amount is for a transfer", hint)
+def first_payment(original: str, found: Transaction) -> Transfer:
+    """Return a payment of a transaction of which an amount is to be returned. Raises CommandFailed (usage)."""
+    paid = [leg for leg in found.legs if leg.ok and leg.kind in PAYMENT_KINDS]
+    if not paid or original != found.tx_id:
+        hint = f"see: {shell_command('bankctl status', found.tx_id)}"
+        raise usage(f"{original} moved no money, and --amount is for a transfer", hint)
+    if len({leg.target for leg in paid}) > 1:
+        message = f"transaction {original} paid several accounts, and --amount does not say which one pays back"
+        raise usage(message, f"name a leg: {paid[0].tx_id}")
+    return paid[0]
 
 
 def find(context: CommandContext, tx_id: str, read: ReadMode) -> Transfer | Transaction | None:
-    """Return the transfer that has this id, or else the transaction with the row that has it."""
+    """Return the transfer that has this id, or else the transaction that has a row with this id."""
     try:
         return context.bank.get_transfer_status(tx_id, read=read, timeout_s=context.left_s())
     except NotATransfer:
@@ -232,7 +242,7 @@ def send_once(
 
 
 def warn_if_ended(context: CommandContext, placed: Transfer) -> None:
-    """A repeated hold is answered as it was placed. The user would take that for money that is still reserved."""
+    """Warn if a repeated hold has ended. The answer shows it as it was placed, as if the money were still reserved."""
     with suppress(BankError, CommandFailed):
         hold = Lookups(context, limit_s=LOOK_S).hold(placed.tx_id, at_least=placed.index)
         if hold is not None and hold.state is not HoldState.OPEN:

@@ -26,13 +26,23 @@ CHART_ABOUT: Final = """\
 A chart is a TOML file. Below the line `[accounts]` it has a line for each class, such as `"Liabilities:Customers" = ["wallet:*", "gifts"]`. A class
 begins with Assets, Liabilities, Equity, Income or Expenses. A pattern is an id, or a prefix that ends with `*`, and the longest wins."""
 SEE_CHART: Final = "`bankctl report balance-sheet --help` says how to write a chart."
+JOURNAL_ABOUT: Final = f"""\
+The journal begins with the balances before the period. It has one entry for each day and currency, with the net change of each class, and ends with the
+closing balances as assertions. Every sign is turned, because beancount counts a debit as positive. A name that beancount does not allow is adapted, and
+its original is kept in `class`. A default currency without a code is called NO-CODE.
+
+{SEE_CHART}"""
 TURNOVER_ABOUT: Final = """\
 Debits are what an account paid, and credits what it received. The figures agree with its statement. The totals of each currency follow the list: in a
 table, under "totals" in JSON, and on stderr with CSV or tab-separated text."""
 SIGNS: Final = ("same", "opposite")
 RECONCILE_ABOUT: Final = """\
-The file has the columns reference and amount, or reference, debit and credit, and perhaps currency. It is read as by batch. All rows with one reference
-are added up, and a reversal counts under the reference of its original. The exit code is 8 if anything is open."""
+The file has the columns reference and amount, or reference, debit and credit, and perhaps currency. It is read as by batch. -12.50, 12.50- and (12.50)
+are the same amount. A row with the reference Total or Subtotal must equal the sum of the rows. A last row without a reference counts as the total if it
+equals that sum, and a warning says so.
+
+All rows with one reference are added up. A reversal counts under the reference of its original, and a capture without a reference under that of its
+hold. The exit code is 8 if anything is open. The comparison is made in memory: 100,000 rows on each side need about 260 MB."""
 SEAL_CREATE_ABOUT: Final = """\
 Reads every account and every row that is recorded so far, and writes SHA-256 hashes of them. The seal has no names or amounts."""
 SEAL_CHECK_ABOUT: Final = """\
@@ -55,7 +65,7 @@ BOOKS_COMMANDS: Final = (
         ("report", "journal"), "print the books day by day, for beancount", "bankctl.commands.books.reports:journal",
         ("report journal --month 2026-11 --chart chart.toml", "report journal --month 2026-11 --by time --chart chart.toml"), (),
         (CHART, *REPORT_PERIOD, READ),
-        about=SEE_CHART, timeout_s=None, ignores=("--output", "--excel"),
+        about=JOURNAL_ABOUT, timeout_s=None, ignores=("--output", "--excel"),
     ),
     Command(
         ("report", "turnover"), "list the debits and credits of each account in a month", "bankctl.commands.books.turnover:turnover",

@@ -2,8 +2,10 @@
 
 from collections.abc import Iterable, Sequence
 from datetime import UTC, date, datetime
+from time import time_ns
 from typing import Final
 
+from bankctl.printing.columns import to_the_millisecond
 from bankctl.printing.output import Printer
 from bankd.text.shell import shell_command
 from bankd.types import Currency
@@ -30,6 +32,12 @@ def warn_of_value_dates(printer: Printer, days: Iterable[date | None]) -> None:
     latest = max(filter(None, days), default=today)
     if (latest.year - 1, latest.month, latest.day) > (today.year, today.month, today.day):
         printer.warn(f"the value date {latest} is more than a year ahead")
+
+
+def warn_of_end(printer: Printer, account: str, end_ns: int) -> None:
+    """Warn if a `spend_until` has passed, by the clock of this machine. Today's date has, since it means midnight."""
+    if end_ns <= time_ns():
+        printer.warn(f"--spend-until {to_the_millisecond(end_ns)} has passed, so {account} cannot pay")
 
 
 def warn_of_currency(printer: Printer, new: Currency, existing: Sequence[Currency]) -> None:

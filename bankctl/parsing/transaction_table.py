@@ -11,7 +11,10 @@ import attrs
 from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group
 from bankctl.parsing.limits import parse_limit, to_limit_changes
 from bankctl.parsing.operator_table import CONFIRM, IRREVERSIBLE, YES
+from bankctl.parsing.read_flags import TIMEZONE
+from bankctl.periods import parse_end
 from bankctl.values import (
+    NO_BOUND,
     NO_EXPIRY,
     check_amount,
     check_balance,
@@ -68,7 +71,9 @@ SETTINGS: Final = (
     Flag("--ceiling", "the highest balance that a credit may leave, or none", "AMOUNT", check_bound, offers=("none",)),
     Flag("--state", "open, no-debits, no-credits, frozen or closed", "STATE", one_of(STATES), offers=STATES),
     Flag("--velocity", "a velocity limit, such as out/day=1000.00 or in/week=20x; may be repeated", "LIMIT", parse_limit, offers=LIMIT_STARTS, collect=to_limit_changes),
+    Flag("--spend-until", "when its money can no longer be spent, such as 2027-02-01 (the start of that day, in UTC) or 2027-02-01T18:00+01:00, or none", "TIME", parse_end, offers=(NO_BOUND,)),
 )  # fmt: skip
+ZONE_OF_END: Final = attrs.evolve(TIMEZONE, summary="time zone of --spend-until instead of UTC, such as Europe/Zurich")
 NEW_LABEL: Final = attrs.evolve(LABEL, summary="set a label, or remove it with KEY= alone; may be repeated")
 DEFINITION: Final = (
     Flag("--exponent", "its decimals, 0 to 9: 2 for EUR, 0 for JPY, 3 for KWD", "COUNT", parse_exponent),
@@ -83,7 +88,10 @@ A velocity limit caps what goes out or comes in during a calendar day, week or m
 and `out/month=1000.00+20x` both. Periods begin at midnight UTC, or at an offset: `out/day@+09:00=1000.00`. An account has at most 4 limits.
 
 A limit replaces the one with its direction and period, and the others stay. `out/day=none` removes one, and `none` all that the command does not name.
-For this the command reads the limits, and sends them all again: it prints what the account has afterwards."""
+For this the command reads the limits, and sends them all again: it prints what the account has afterwards.
+
+From the time of --spend-until on, the account is expired: it keeps its balance, but only a forced transfer, a reversal or the capture of an earlier hold
+can take money from it. A later time, or none, lets it pay again."""
 CLOSE_ABOUT: Final = """\
 Only an account with the balance 0 and without open holds can be closed. With --sweep-to, what it has above 0 is moved in the same transaction. A closed account refuses all
 transfers, and `bankctl account update --state open` opens it again."""
@@ -103,9 +111,12 @@ has above 0.
 `hold FROM TO AMOUNT`, `capture HOLD [AMOUNT]` and `release HOLD [AMOUNT]` work like the commands of `bankctl hold`, and take --expires-in, --keep-open,
 --currency, --up-to and --force as those do. Among several legs, a hold has the id of its leg: the first leg of --tx-id order-7 places order-7#1, which a later leg may name.
 
-`open ACCOUNT` takes --currency, --floor, --ceiling, --state, --velocity and --label. With --exist-ok, an account that exists in this currency stays as it is.
+With --continues, a transfer or a hold asks only for what the legs before it have left open, as in `bankctl spend`. The leg before it needs --up-to, and
+the same TO and AMOUNT: --leg "transfer gift shop 97 --up-to" --leg "transfer ann shop 97 --continues".
 
-`update ACCOUNT` takes --floor, --ceiling, --state, --velocity and --label.
+`open ACCOUNT` takes --currency, --floor, --ceiling, --state, --velocity, --spend-until and --label. With --exist-ok, an account that exists in this currency stays as it is.
+
+`update ACCOUNT` takes --floor, --ceiling, --state, --velocity, --spend-until and --label.
 
 `check ACCOUNT` refuses the transaction unless --balance-min, --balance-max, --available-min and --available-max hold at its place. What is available
 is the balance above the floor, less what is held, and at least 0. So --available-min 0 can never fail: to refuse an overdrawn account, use
@@ -124,6 +135,19 @@ RELEASE_ABOUT: Final = """\
 The account that was to pay can spend the money again. With AMOUNT, the rest stays held, and **that part is released again each time**, unless you give
 the release an id with --tx-id."""
 
+SPEND_ABOUT: Final = """\
+Each account gives what it has available, until AMOUNT is reached. If they have too little in all, nothing moves. A closed or expired account gives
+nothing. The payment is one transaction, with a leg for each account. Several accounts need cluster version 10.
+
+With --prefix, the account that ends first pays first, and those without an end follow in the order of their ids. End the prefix with a separator, because
+ann also selects anna:paid. With --tx-id it is safe to run the same command again, even if the prefix selects other accounts by then."""
+RESERVE_ABOUT: Final = """\
+Chooses the money as `bankctl spend` does, and places a hold on each account that gives some. End the reservation with `bankctl hold settle`, which needs
+the id of this command. With --tx-id it is safe to run the same command again."""
+SETTLE_ABOUT: Final = """\
+Captures the holds of a reservation in their order until AMOUNT is reached, and releases the rest. That works even if an account has expired since, but not
+after the holds have expired. With --tx-id it is safe to run the same command again. To refund the payment, give that id to `bankctl reverse`."""
+
 RELEASE_ALL_ABOUT: Final = """\
 For an admin. Revoke the caller first, or it can place new holds meanwhile. The command asks before it releases anything.
 If it is interrupted, run it again: it releases the holds that are still open."""
@@ -131,7 +155,7 @@ If it is interrupted, run it again: it releases the holds that are still open.""
 UPDATE_ACCOUNT: Final = Command(
     ("account", "update"), "change the bounds, state, limits or labels of an account", "bankctl.commands.transactions:update_account",
     ("account update ann --floor=-500.00 --ceiling 10000.00", "account update eve --state frozen --velocity out/day=1000.00"),
-    (ACCOUNT,), (*SETTINGS, NEW_LABEL, TX_ID, attrs.evolve(MEMO, summary="text that is kept with the change, such as its reason")), about=UPDATE_ABOUT,
+    (ACCOUNT,), (*SETTINGS, ZONE_OF_END, NEW_LABEL, TX_ID, attrs.evolve(MEMO, summary="text that is kept with the change, such as its reason")), about=UPDATE_ABOUT,
 )  # fmt: skip
 CLOSE_ACCOUNT: Final = Command(
     ("account", "close"), "close an account", "bankctl.commands.transactions:close_account",
@@ -171,6 +195,16 @@ _NOTES: Final = (
     VALUE_DATE,
     LABEL,
 )
+_FROM_SEVERAL: Final = (
+    Flag("--from", "an account that pays; repeat it for each, in the order of spending", "ACCOUNT", collect=tuple),
+    Flag("--prefix", "pay from all accounts whose id begins with this, such as ann:", "TEXT"),
+    TX_ID, attrs.evolve(CURRENCY, summary="the currency of the payment (default: that of TO); with --prefix, a caller that cannot read TO may have to give it"), *_NOTES,
+)  # fmt: skip
+SPEND: Final = Command(
+    ("spend",), "pay from several accounts, one after the other", "bankctl.commands.spending:spend",
+    ("spend --from ann:promo --from ann:paid revenue 30.00", "spend --prefix ann: revenue 30.00 --tx-id job-8"),
+    PAYMENT[1:], _FROM_SEVERAL, about=SPEND_ABOUT,
+)  # fmt: skip
 HOLD_WRITES: Final = (
     Command(
         ("hold", "create"), "reserve money of one account for another", "bankctl.commands.holds:create",
@@ -188,6 +222,17 @@ HOLD_WRITES: Final = (
         PART_OF_HOLD, (attrs.evolve(TX_ID, summary="id of this release (default: a new one)"), *_NOTES), about=RELEASE_ABOUT,
     ),
     Command(
+        ("hold", "reserve"), "reserve money of several accounts, one after the other", "bankctl.commands.spending:reserve",
+        ("hold reserve --prefix ann: revenue 50.00 --tx-id job-9", "hold reserve --from gift --from ann shop 97.00 --expires-in 1h"),
+        PAYMENT[1:], (*_FROM_SEVERAL, HOW_TO_HOLD[0]), about=RESERVE_ABOUT,
+    ),
+    Command(
+        ("hold", "settle"), "pay a part of a reservation, and release the rest", "bankctl.commands.spending:settle",
+        ("hold settle job-9 12.00 --tx-id job-9-done", "hold settle job-9 0"),
+        (Argument("reservation", "RESERVATION", "the id of a `hold reserve`"), Argument("amount", "AMOUNT", "such as 12.50, or 0 to release all", check_balance)),
+        (TX_ID, HOW_TO_CAPTURE[1], *_NOTES), about=SETTLE_ABOUT,
+    ),
+    Command(
         ("hold", "release-all"), "release all open holds that one caller has placed", "bankctl.commands.holds:release_all",
         ("hold release-all shop --dry-run", "hold release-all shop --memo 'token leaked' --yes"),
         (Argument("caller", "CALLER", "its name, as in bankd token list"),),
@@ -202,10 +247,11 @@ def _leg(kind: str, arguments: tuple[Argument, ...], *flags: Flag) -> Command:
 
 
 _CHECKS: Final = ("--balance-min", "--balance-max", "--available-min", "--available-max")
+_CONTINUES: Final = Flag("--continues", "")
 LEGS: Final = Grammar(
     (
-        _leg("transfer", PAYMENT, *HOW_TO_PAY, Flag("--sweep", ""), Flag("--reverses", "a transfer's id", "TX_ID", default="")),
-        _leg("hold", PAYMENT, *HOW_TO_HOLD),
+        _leg("transfer", PAYMENT, *HOW_TO_PAY, _CONTINUES, Flag("--sweep", ""), Flag("--reverses", "a transfer's id", "TX_ID", default="")),
+        _leg("hold", PAYMENT, *HOW_TO_HOLD, _CONTINUES),
         _leg("capture", PART_OF_HOLD, *HOW_TO_CAPTURE),
         _leg("release", PART_OF_HOLD),
         _leg("open", (ACCOUNT,), CURRENCY, *SETTINGS, LABEL, Flag("--exist-ok", "")),

@@ -16,7 +16,7 @@ from bankd.client.results import rfc3339
 from bankd.core.velocity import Limit, LimitUse
 from bankd.text.spreadsheet import exactly_for_spreadsheet, for_spreadsheet
 from bankd.text.units import byte_size, format_money
-from bankd.types import AGE_UNKNOWN_MS, DEFAULT_CURRENCY, NO_CEILING, NO_FLOOR
+from bankd.types import AGE_UNKNOWN_MS, DEFAULT_CURRENCY, NO_CEILING, NO_END, NO_FLOOR
 
 Labels = tuple[tuple[str, str], ...]
 Velocity = tuple[Limit, ...] | tuple[LimitUse, ...] | LimitUse
@@ -96,7 +96,7 @@ def quoted_pairs(labels: Labels) -> str:
 
 
 def bound(write: Callable[..., str]) -> Callable[..., str]:
-    return lambda value, *row: "none" if value in (NO_FLOOR, NO_CEILING) else write(value, *row)
+    return lambda value, *row: "none" if value in (NO_FLOOR, NO_CEILING, NO_END) else write(value, *row)
 
 
 def currency_values(code: str, exponent: int) -> Row:

@@ -4,7 +4,7 @@
 |---|---|
 | reader | read accounts, transfers and the state of the nodes |
 | teller | the same, and transfer or hold money of its accounts, open them with the balance 0, check and label them |
-| manager | what a teller may, and set the floor, ceiling, state and velocity limits of its accounts, and force legs |
+| manager | what a teller may, and set the floor, ceiling, state, limits and end of its accounts, and force legs |
 | operator | what a reader may, and manage members, leadership, snapshots and the cluster version |
 | admin | everything; only an admin adds currencies and closes periods |
 
@@ -74,7 +74,8 @@ UNAUTHENTICATED: Final = Refusal(
 )
 PERMISSION_DENIED: Final = Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", "this caller may not make this call")
 
-_OF_MANAGERS: Final = frozenset({"floor", "ceiling", "state", "velocity", "force"})  # values of a leg
+# The values of a leg that a teller may not set.
+_OF_MANAGERS: Final = frozenset({"floor", "ceiling", "state", "velocity", "spend_until", "force"})
 _OF_ADMINS: Final = frozenset({LegKind.CURRENCY, LegKind.CLOSE_PERIOD})
 _FOR_TARGETS: Final = frozenset({LegKind.CAPTURE, LegKind.RELEASE})
 _PAYING: Final = frozenset({LegKind.TRANSFER, LegKind.HOLD})
@@ -214,7 +215,7 @@ def _missing_account(rights: Rights, leg: Leg) -> str:
 
 
 def _missing_target(rights: Rights, leg: Leg) -> str:
-    """Do the same for a capture or a release whose target the caller does not have."""
+    """Like `_missing_account`, for a capture or a release whose target is not one of the caller's accounts."""
     if leg.kind is LegKind.RELEASE:
         return f"the account {leg.target!r}, because only the target of a hold may release it"
     if not rights.has(leg.source):

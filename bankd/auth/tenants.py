@@ -7,10 +7,11 @@ pays or holds for.
 
 With read prefixes, it sees the accounts *within* them, and the rows and holds that name one of these. It may write only
 rows that it sees. The call table and the lists below have all that such a caller gets. A call, a kind of leg, a field
-of a read or a kind of answer that they do not list is denied, and so is every page with data. So new ones stay closed.
+of a read or a kind of answer that they do not list is denied, and so is every page with data. So new features are
+denied by default.
 
 A refusal by these rules follows from the request and the rights alone (K17). Only a read by id needs the row, and
-a row of others is then not found, exactly as one that does not exist.
+another tenant's row is then "not found", exactly like a row that does not exist.
 """
 
 from collections.abc import Iterable, Iterator
@@ -64,7 +65,7 @@ _SHOWN_OF_STATUS: Final = (
     *("last_index", "commit_index", "applied_index", "catches_up", "version", "cluster_version", "cluster_version_max"),
 )
 _HIDDEN_OF_STATUS: Final = ("imbalance", "accounts", "transfers", "uptime_ms", "fsync_p99_us", "waiting_calls")
-_ID_TAKEN: Final = ("client_tx_id",)  # what differs in an id conflict that must not say more
+_ID_TAKEN: Final = ("client_tx_id",)  # the only field that an id conflict names if more would reveal too much
 
 WHOLE_BANK_DENIED: Final = Refusal(
     Code.PERMISSION_DENIED,
@@ -75,7 +76,7 @@ WHOLE_BANK_DENIED: Final = Refusal(
 Refused = TypeVar("Refused", RowDetail, TransactionDone)
 
 
-# What it may ask
+# What a tenant may ask
 
 
 def check_ids(id_prefixes: tuple[str, ...], command: Command | None) -> Refusal | None:
@@ -180,7 +181,7 @@ def _either(prefixes: tuple[str, ...]) -> str:
     return " or ".join(map(repr, prefixes))
 
 
-# What it sees
+# What a tenant sees
 
 
 def answer_as_seen(within: Within, query: Query, answer: Answer) -> Answer | Refusal:
@@ -197,7 +198,8 @@ def answer_as_seen(within: Within, query: Query, answer: Answer) -> Answer | Ref
             rows = rows_as_seen(within, answer.rows)
             if not any(row.tx_id == query.tx_id for row in rows):
                 return queries.NotFound()
-            is_status = isinstance(query, queries.GetTransfer)  # of a header, which only its legs can assign to anyone
+            # The legs were read only to decide who may see the header.
+            is_status = isinstance(query, queries.GetTransfer)
             return queries.TransferFound(rows[0]) if is_status else queries.TransactionFound(rows)
         case queries.TransfersPage():
             return _page_as_seen(within, answer)
@@ -269,8 +271,11 @@ def _transaction_as_seen(within: Within, sent: Transaction, done: TransactionDon
 def _is_own_conflict(within: Within, differs: tuple[str, ...], source: str, kind: LegKind) -> bool:
     """Whether the caller certainly sees all fields of the recorded row. Otherwise `differs` would confirm guesses.
 
-    A transfer or a hold from another's account may have `up_to`, which the caller does not see.
+    A transfer or a hold from another's account may have `up_to`, which the caller does not see. One from its own
+    account may continue another's chain, if it is one of several legs.
     """
+    if "legs" in differs:
+        return False
     if source.startswith(within):
         return "from" not in differs
     return kind in (LegKind.CAPTURE, LegKind.RELEASE) and {"from", "to", "kind"}.isdisjoint(differs)

@@ -40,6 +40,7 @@ if TYPE_CHECKING:
         TransfersPage,
     )
     from bankd.client.retry import RetryPolicy
+    from bankd.client.spending.sources import Prefix
     from bankd.client.statements import Statement, StatementLine
     from bankd.client.sync import SyncBankClient, SyncClusterAdmin
     from bankd.client.transaction_results import (
@@ -72,6 +73,7 @@ _HOMES = {
     "Limit": "legs",
     "LimitUse": "result_parts",
     "NEVER": "legs",
+    "Prefix": "spending.sources",
     "RetryPolicy": "retry",
     "Statement": "statements",
     "StatementLine": "statements",
@@ -117,6 +119,7 @@ __all__ = [
     "Limit",
     "LimitUse",
     "Linearizable",
+    "Prefix",
     "ReadMode",
     "RetryPolicy",
     "Stale",

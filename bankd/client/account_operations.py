@@ -10,7 +10,7 @@ import attrs
 from bankd.client import legs
 from bankd.client.core import calls
 from bankd.client.core.argument_types import IntLike, TextLike, TimeLike
-from bankd.client.core.arguments import moment, money, one_of, read_mode, start_of_day, time_zone, whole
+from bankd.client.core.arguments import Never, moment, money, one_of, read_mode, start_of_day, time_zone, whole
 from bankd.client.core.call_errors import NOT_SENT
 from bankd.client.core.openings import PACE, AccountRequest, openings
 from bankd.client.operations import Client, countdown, id_or_new, mode_of, run
@@ -19,7 +19,7 @@ from bankd.client.results import Account, AccountsPage, Balance
 from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.transaction_results import RunningSums, Sums, Transaction, TrialBalance
 from bankd.client.turnover import Turnover, TurnoverOperations
-from bankd.core.ledger.commands import AccountCreated
+from bankd.core.ledger.commands import AccountCreated, has_ended
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, Moment
 from bankd.core.velocity import Limit, LimitUse, period_end_ns
 from bankd.errors import (
@@ -37,6 +37,7 @@ from bankd.types import (
     DEFAULT_CURRENCY,
     LINEARIZABLE,
     NO_CEILING,
+    NO_END,
     AccountState,
     AtLeast,
     Lease,
@@ -62,27 +63,29 @@ class AccountOperations(Client, Protocol):
         state: AccountState | str | None = None,
         labels: Mapping[str, TextLike] | None = None,
         velocity: Iterable[Limit] | None = None,
+        spend_until: TimeLike | Never | None = None,
     ) -> Account:
         """Open an account with `initial_balance` minor units, and return it as it was opened.
 
         The same `request_id` always gets the same answer, with `repeated` set from the second call on. Without a
         `request_id` the client makes one.
 
-        `currency`, `floor`, `ceiling`, `state`, `labels` and `velocity` work as in `legs.open`. With any of them the
-        call is a transaction of that one leg, whose id is the `request_id`, and the account begins with the
-        balance 0.
+        `currency`, `floor`, `ceiling`, `state`, `labels`, `velocity` and `spend_until` work as in `legs.open`. If you
+        give any of them, the account begins with the balance 0. The call is then recorded as a transaction of one
+        `open` leg, with the `request_id` as its id.
 
         Raises:
           AccountExists: another request has opened the account.
-          LimitExceeded: the sum of all opening balances would not fit in 64 bits (K9). The request id is used up.
+          LimitExceeded: the sum of all opening balances would not fit in 64 bits. The request id is used up.
           UnknownCurrency: the bank does not have the currency. The request id is used up.
-          InvalidArgument: there is an `initial_balance` beside a currency or a setting.
+          InvalidArgument: `initial_balance` is given together with a currency or a setting.
           IdConflict: the request id was used with other arguments.
           OutcomeUnknown: no answer came, and the account may be open. Call again with the same request id.
         """
         leg = legs.open(
-            account, currency=currency, floor=floor, ceiling=ceiling, state=state, labels=labels, velocity=velocity
-        )
+            account, currency=currency, floor=floor, ceiling=ceiling, state=state, labels=labels, velocity=velocity,
+            spend_until=spend_until,
+        )  # fmt: skip
         if not leg.values:
             return await run(
                 self, calls.create_account(account, initial_balance, id_or_new(self, request_id)), timeout_s
@@ -93,17 +96,20 @@ class AccountOperations(Client, Protocol):
                 "transfer the money from an account with floor=NO_FLOOR)"
             )
             raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "INITIAL_BALANCE_NOT_ALLOWED", message))
-        return _opened(await TransactionOperations.try_submit(self, [leg], tx_id=request_id, timeout_s=timeout_s))
+        done = await TransactionOperations.try_submit(self, [leg], tx_id=request_id, timeout_s=timeout_s)
+        return _opened(done, leg.values.get("spend_until"))
 
     async def create_accounts(
         self, requests: Iterable[AccountRequest], *, timeout_s: float | None = None
     ) -> list[Account | BankError]:
         """Open many accounts. Return for each, in order, what `create_account` would return or raise.
 
-        Up to 256 requests are in progress, and each has `timeout_s` seconds. Once one has got no outcome from the
-        ledger, no further one starts: these have an `Unavailable` with the reason "NOT_SENT". For accounts with a
-        currency or settings, pass `legs.open` to `submit_many`. An error is true, too, so test each result with
-        `isinstance(result, BankError)`.
+        An error is returned in place of its account, so test each result with `isinstance(result, BankError)`.
+
+        Up to 256 requests run at a time, and each has `timeout_s` seconds. If a request ends without an outcome from
+        the ledger, no further requests start. Their result is an `Unavailable` with the reason "NOT_SENT".
+
+        For accounts with a currency or settings, pass `legs.open` to `submit_many`.
 
         Raises:
           InvalidArgument: a request is invalid. `metadata["row"]` is its number, counted from 0. Nothing was sent.
@@ -123,20 +129,29 @@ class AccountOperations(Client, Protocol):
         velocity: Iterable[Limit] | None = None,
         tx_id: TextLike | None = None,
         timeout_s: float | None = None,
+        spend_until: TimeLike | Never | None = None,
     ) -> Transaction:
-        """Change the settings that are named, in a transaction of one `legs.update`.
+        """Change the settings of an account. This is a transaction of one `legs.update`.
 
-        None leaves a setting as it is. `NO_FLOOR` and `NO_CEILING` remove a bound. Labels that are not named stay, and
-        the value None or "" removes one. `velocity` replaces all limits, and `[]` removes them. Other errors are those
-        of `submit`.
+        None leaves a setting as it is. `NO_FLOOR` and `NO_CEILING` remove a bound, and `NEVER` removes `spend_until`.
+        Labels that you do not name are kept, and the value None or "" removes a label. `velocity` replaces all limits,
+        and `[]` removes them. Other errors are those of `submit`.
 
         Raises:
           ValueError: no setting is named.
           InvalidAccount: the account does not exist.
-          AccountNotEmpty: it was to be closed, and its balance is not 0 or it has an open hold.
-          TooManyLabels: it would have more than 16 labels, or more than 512 bytes of them.
+          AccountNotEmpty: the new state is "closed", but the balance is not 0 or the account has an open hold.
+          TooManyLabels: the account would have more than 16 labels, or more than 512 bytes of them.
         """
-        leg = legs.update(account, floor=floor, ceiling=ceiling, state=state, labels=labels, velocity=velocity)
+        leg = legs.update(
+            account,
+            floor=floor,
+            ceiling=ceiling,
+            state=state,
+            labels=labels,
+            velocity=velocity,
+            spend_until=spend_until,
+        )
         return await TransactionOperations.submit(self, [leg], tx_id=tx_id, timeout_s=timeout_s)
 
     async def close_account(
@@ -167,7 +182,7 @@ class AccountOperations(Client, Protocol):
         if (error := done.error) is None:
             return done
         if isinstance(error, AccountNotEmpty):
-            with suppress(BankError):  # the refusal counts, even if this read fails
+            with suppress(BankError):  # the refusal is raised even if this read fails
                 error = _with_holds(error, await run(self, calls.get_balance(account, LINEARIZABLE), left_s()))
         raise error
 
@@ -227,17 +242,18 @@ class AccountOperations(Client, Protocol):
         `prefix` selects the accounts whose ids begin with it, and `labels` those that have all of these labels now.
         With `labels`, a page may be short or empty although `more` is true.
 
-        With `at_index`, it shows the accounts as they were right after that log index. To list all accounts as of one
-        moment, pass the `index` of the first page as the `at_index` of all others, and each page's `next_after` as the
-        next `after`. `iter_accounts` does this for you. Their settings are the present ones, unless `balances_only`
-        leaves settings and holds out.
+        With `at_index`, the page shows the accounts as they were right after that log index. To list all accounts as of
+        one moment, pass the `index` of the first page as the `at_index` of all others, and each page's `next_after` as
+        the next `after`. `iter_accounts` does this for you. Settings are always shown as they are now. `balances_only`
+        leaves out settings and holds.
 
-        With `at`, it shows the accounts as they were right before that time, as in `trial_balance`, and always without
-        settings and holds. Repeat `at` for all pages: the earlier of `at` and `at_index` counts.
+        With `at`, the page shows the accounts as they were right before that time, as in `trial_balance`, and always
+        without settings and holds. Pass the same `at` for every page. If you give both `at` and `at_index`, the earlier
+        moment is used.
 
         Raises:
-          BankError: the log has not reached `at_index` (reason "NOT_APPLIED"), or the node is too old to look back
-            (reason "PROGRAM_TOO_OLD").
+          BankError: the log has not reached `at_index` (reason "NOT_APPLIED"), or the node is too old to read past
+            balances (reason "PROGRAM_TOO_OLD").
         """
         when, mode = _moment_of(self, at, at_index, read, None)
         call = calls.list_accounts(after, limit, system, mode, when, prefix, labels, balances_only=balances_only)
@@ -261,7 +277,7 @@ class AccountOperations(Client, Protocol):
         accounts are those of that moment, without settings and holds, as in `trial_balance`.
 
         Raises:
-          BankError: the bank changed between two pages, and the node is too old to look back (reason
+          BankError: the bank changed between two pages, and the node is too old to read past balances (reason
             "PROGRAM_TOO_OLD").
         """
         index = at_index
@@ -323,17 +339,18 @@ class AccountOperations(Client, Protocol):
 
         The moment is right before the time `at`, or right after the log index `at_index`, or else now. A time is a
         datetime with a time zone, nanoseconds since 1970 UTC, or a date, which means the start of that day in
-        `timezone`. If it has not come, the result has the present balances, and is `provisional`. Accounts that were
-        opened later are left out. `@opening`, which has paid the opening balances, is included.
+        `timezone`. If the time is in the future, the result has the present balances, and is `provisional`. Accounts
+        that were opened later are left out. `@opening`, which has paid the opening balances, is included.
 
         With `by="value-date"`, a transfer counts on its value date if it has one, as in `turnover`. Then `at` must be
         the start of a day in `timezone`, and `at_index` leaves out what was recorded later.
 
         `prefix` and `labels` select accounts as in `list_accounts`, by the labels that they have now. The sums are then
-        those of the selected accounts. All accounts are kept in memory, and `iter_accounts` lists them without that.
+        those of the selected accounts. The result holds all accounts in memory. To avoid that, use `iter_accounts`.
 
         With `at`, the read is linearizable unless `read` is given. Each page of 1,000 accounts has `timeout_s` seconds.
-        For the first one the node may read half of the history, so give a bank with tens of millions of transfers more.
+        For the first page the node may read half of the history, so raise `timeout_s` if the bank has tens of millions
+        of transfers.
 
         Raises:
           BankError: the log has not reached `at_index` (reason "NOT_APPLIED"), or the nodes are too old for `at`
@@ -370,7 +387,7 @@ async def _with_balances(
 ) -> list[Account]:
     """Return the accounts of a turnover that have these labels, with their closing balances.
 
-    How an account was opened never changes, so the present list has it, which costs the node no walk into the past.
+    The other fields come from the current list of accounts. They never change, so the node need not read the history.
     """
     balances = {line.account: line.closing_balance for line in dated.accounts}
     found, after, mode = list[Account](), "", AtLeast(LogIndex(dated.index))
@@ -399,7 +416,10 @@ async def _add_up(
 def _moment_of(
     client: Client, at: TimeLike | None, at_index: IntLike | None, read: ReadMode | None, at_least: IntLike | None
 ) -> tuple[Moment, ReadMode]:
-    """Return the moment of a list or a sum, and its read mode. A state that lags may lack transfers before `at`."""
+    """Return the moment and the read mode of a list or a sum.
+
+    With `at`, the default is a linearizable read, because a node that lags may lack transfers from before that time.
+    """
     at_ns = 0 if at is None else max(moment("at", at), 1)  # 0 would mean that there is no time
     mode = read_mode(read, at_least, LINEARIZABLE) if at_ns else mode_of(client, read, at_least)
     if at_index is None:
@@ -422,7 +442,7 @@ def _with_holds(error: AccountNotEmpty, now: Balance) -> AccountNotEmpty:
     return AccountNotEmpty(attrs.evolve(error.refusal, message=message, metadata=metadata))
 
 
-def _opened(done: Transaction) -> Account:
+def _opened(done: Transaction, spend_until_ns: int | None) -> Account:
     """Return the account that a transaction of one `open` leg has opened, or raise as `CreateAccount` would."""
     [leg] = done.legs
     if isinstance(done.error, AccountTaken):
@@ -446,4 +466,6 @@ def _opened(done: Transaction) -> Account:
         state=leg.settings.get("state", AccountState.OPEN),
         labels=leg.settings.get("account_labels", NO_FIELDS),
         velocity=tuple([LimitUse(limit, 0, 0, period_end_ns(limit, done.time_ns)) for limit in limits]),
+        spend_until_ns=spend_until_ns,
+        expired=has_ended(spend_until_ns or NO_END, done.time_ns),
     )

@@ -17,12 +17,11 @@ from bankd.client.result_parts import (
     use_json,
     without_none,
 )
-from bankd.core.ledger.commands import available
+from bankd.core.ledger.commands import shown_available
 from bankd.core.velocity import LimitUse
 from bankd.text.units import to_datetime
 from bankd.types import (
     NO_CEILING,
-    NO_FLOOR,
     AccountState,
     Bounded,
     ReadMode,
@@ -40,8 +39,8 @@ class Account:
     is 0 if that answer carries no time.
 
     In a trial balance, and in any other list with `at` or `balances_only`, the settings, `held`, `incoming` and
-    `available` are None, because those of a past moment are not known. Otherwise the settings are the present ones. The
-    account of a `Change` has none.
+    `available` are None, because those of a past moment are not known. Otherwise the settings are the current ones. The
+    account in a `Change` does not show its settings.
 
     `repeated` says that the request id was recorded before, at `index`, and that nothing moved now. Comparisons ignore
     it, so the answer to a retry equals the first answer.
@@ -60,11 +59,18 @@ class Account:
     ceiling: int | OrNone = NO_CEILING  # the highest balance that a credit may leave
     state: AccountState | OrNone = AccountState.OPEN
     labels: Mapping[str, str] | OrNone = NO_FIELDS
-    updated_index: int | OrNone = 0  # the log index of its last update; 0: it had none
-    held: int | OrNone = 0  # the sum of the open holds from it, which `balance` still includes
-    incoming: int | OrNone = 0  # the sum of the open holds to it, which `balance` does not include yet
-    velocity: tuple[LimitUse, ...] | OrNone = ()  # its limits, and what is used of them in the present period
-    provisional: bool = False  # it was listed for a time that has not come, so its balance may still change
+    updated_index: int | OrNone = 0  # the log index of its last update, or 0 if it was never updated
+    held: int | OrNone = 0  # the sum of its outgoing open holds, which `balance` still includes
+    incoming: int | OrNone = 0  # the sum of its incoming open holds, which `balance` does not include yet
+    velocity: tuple[LimitUse, ...] | OrNone = ()  # its limits, and how much of each is used in this period
+    provisional: bool = False  # it was listed for a time in the future, so its balance may still change
+    spend_until_ns: int | None = None  # from this time on its money cannot be spent; None means never
+    expired: bool = False  # `spend_until` had passed when the account was read, by the bank's clock
+
+    @property
+    def spend_until(self) -> datetime | None:
+        """The time from which the account's money cannot be spent, in UTC, or None if there is no such time."""
+        return None if self.spend_until_ns is None else to_datetime(self.spend_until_ns)
 
     @property
     def created_at(self) -> datetime | None:
@@ -73,12 +79,17 @@ class Account:
 
     @property
     def available(self) -> int | None:
-        """The balance less `held` and the floor, at least 0, whatever the state is. It is None without a floor."""
-        return None if self.floor in (NO_FLOOR, None) else available(self.balance, self.held, self.floor)
+        """The balance minus `held` and minus the floor, but at least 0. A freeze does not change it.
+
+        It is 0 if the account has `expired`. Otherwise it is None if the account has no floor.
+        """
+        if self.floor is None:
+            return None
+        return shown_available(self.balance, self.held, self.floor, expired=self.expired)
 
     def to_dict(self) -> Json:
         """Return the fields ready for JSON, in the shape of `bankctl -o json`. Default settings are left out."""
-        is_plain = not (self.floor or self.held or self.incoming)
+        is_plain = not (self.floor or self.held or self.incoming or self.expired)
         return without_none(
             {
                 "account": self.account,
@@ -90,13 +101,15 @@ class Account:
                 "repeated": self.repeated or None,
                 **currency_json(self.currency, self.exponent),
                 "floor": setting_json("floor", self.floor) if self.floor else None,
-                "available": None if is_plain or self.floor == NO_FLOOR else str(self.available),
+                "available": None if is_plain or self.available is None else str(self.available),
                 "ceiling": None if self.ceiling in (NO_CEILING, None) else str(self.ceiling),
                 "state": None if self.state in (AccountState.OPEN, None) else self.state.value,
                 "labels": dict(self.labels or ()) or None,
                 "updated_index": str(self.updated_index) if self.updated_index else None,
                 **holds_json(self.held, self.incoming),
                 "velocity": list(map(use_json, self.velocity or ())) or None,
+                "spend_until": None if self.spend_until_ns is None else rfc3339(self.spend_until_ns),
+                "expired": self.expired or None,
                 "provisional": self.provisional or None,
             }
         )
@@ -112,8 +125,11 @@ class Balance:
     `provisional` says that `get_balance_at` was asked for a time in the future. The balance is then the present one,
     and may still change.
 
-    `available` is what the account can pay or reserve: the balance less `held` and the floor, at least 0. It is None
-    if the account has no floor. `get_balance_at` knows only the balance: there it is None, like `held` and `incoming`.
+    `available` is what the account can pay or reserve: the balance minus `held` and minus the floor, but at least 0. It
+    is None if the account has no floor. In a result of `get_balance_at`, `available`, `held` and `incoming` are all
+    None.
+
+    `expired` says that the account's `spend_until` has passed, by the bank's clock. Then `available` is 0.
     """
 
     account: str
@@ -128,12 +144,13 @@ class Balance:
     incoming: int | OrNone = 0
     # Comparisons ignore this field, so that an older pickle equals a new result.
     available: int | None = attrs.field(default=None, eq=False)
+    expired: bool = False
 
     def to_dict(self) -> Json:
         """Return the fields ready for JSON.
 
         `age_ms` is included only if the read mode allows an old answer, and `held`, `incoming` and `available` only if
-        the account has open holds.
+        the account has open holds. An account that has expired has `available`, too.
         """
         holds = holds_json(self.held, self.incoming)
         return without_none(
@@ -146,7 +163,8 @@ class Balance:
                 "provisional": self.provisional or None,
                 **currency_json(self.currency, self.exponent),
                 **holds,
-                "available": str(self.available) if holds and self.available is not None else None,
+                "available": str(self.available) if (holds or self.expired) and self.available is not None else None,
+                "expired": self.expired or None,
             }
         )
 
@@ -159,10 +177,10 @@ class AccountsPage:
     If `more` is true, another page follows: pass `next_after` as its `after`. A page that was requested with `at_index`
     or `labels` may be short, or even empty, although others follow.
 
-    If `held` and `incoming` of a past moment are no longer known, they are those of the later log index `holds_index`.
-    Otherwise that is 0.
+    `holds_index` is usually 0. On a busy bank, the node may no longer know what was held at `index`. Then `held` and
+    `incoming` are newer than the balances, and `holds_index` is their log index.
 
-    `provisional` says that `at` has not come by the node's clock. The balances are then the present ones.
+    `provisional` says that `at` is in the future by the node's clock. The page then has the current balances.
     """
 
     accounts: tuple[Account, ...]

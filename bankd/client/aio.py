@@ -27,6 +27,7 @@ from bankd.client.options import (
     parse_url,
 )
 from bankd.client.retry import RetryPolicy
+from bankd.client.spending.operations import SpendingOperations
 from bankd.client.statements import StatementOperations
 from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.turnover import TurnoverOperations
@@ -36,11 +37,11 @@ from bankd.types import LINEARIZABLE, ReadMode
 class BankClient:
     """An async client of one cluster, for trio and asyncio.
 
-    It has the arguments, methods and errors of `SyncBankClient`, and its calls are awaited. The further argument
+    It has the arguments, methods and errors of `SyncBankClient`, and its calls are awaited. The additional argument
     `environment` is for programs that make connections in their own way.
 
     Use it in an `async with` block. All tasks of that event loop may share it. At most `max_in_flight` calls wait for
-    their answers at the same time, and further ones wait until one of these has ended.
+    their answers at the same time, and further calls wait for their turn.
 
     A cancelled call is forgotten, and its answer is dropped. A cancelled write may still take effect, at most once.
     Give it a `tx_id` of your own, so that you can ask for its status later.
@@ -96,8 +97,8 @@ class BankClient:
     async def open(self) -> None:
         """Open the client, as `async with` does. It connects at the first call.
 
-        This is for programs that have a hook for their start, and one for their end that calls `aclose`. Any task of
-        the event loop may open or close the client, and a closed client can be opened again.
+        Use this in a program's startup hook, and `aclose` in its shutdown hook. Any task of the event loop may open or
+        close the client, and a closed client can be opened again.
 
         Raises:
           RuntimeError: the client is open already.
@@ -140,6 +141,10 @@ class BankClient:
     release = HoldOperations.release
     get_hold = HoldOperations.get_hold
     list_holds = HoldOperations.list_holds
+    spend = SpendingOperations.spend
+    try_spend = SpendingOperations.try_spend
+    reserve = SpendingOperations.reserve
+    settle = SpendingOperations.settle
     add_currency = TransactionOperations.add_currency
     list_currencies = TransactionOperations.list_currencies
     close_period = TransactionOperations.close_period

@@ -61,10 +61,11 @@ class BankOperations(Client, Protocol):
         and keeps it over its own retries. `memo` and `reference` are texts that are stored with the transfer.
 
         Both accounts must have the `currency`, or the default currency if it is empty. `up_to` and `force` work as in
-        `legs.transfer`, and `value_date` and `labels` as in `submit`. These five need cluster version 7.
+        `legs.transfer`, and `value_date` and `labels` as in `submit`. These four arguments and `currency` need cluster
+        version 7.
 
         Raises:
-          InsufficientFunds: the source has too little, beside what its holds have reserved. The id is used up.
+          InsufficientFunds: the source has too little money that is not reserved by holds. The id is used up.
           InvalidAccount: one of the accounts does not exist, is closed (`AccountClosed`), or has another currency
             (`CurrencyMismatch`). The id is used up.
           LimitExceeded: an account is frozen (`AccountFrozen`), the target would pass its ceiling (`CeilingExceeded`),
@@ -103,7 +104,8 @@ class BankOperations(Client, Protocol):
     ) -> Transfer:
         """Move money as `transfer` does, but return a failure in `Transfer.error` instead of raising it.
 
-        Test the result's `ok`. The result itself is true even after a failure, and then gives a RuntimeWarning.
+        Test the result's `ok`. Do not write `if result:`, which is true even after a failure, and then gives a
+        RuntimeWarning.
 
         Raises:
           InvalidArgument: the transfer is invalid whatever the ledger holds, and its id stays unused.
@@ -132,27 +134,28 @@ class BankOperations(Client, Protocol):
 
         The reversal is a transfer of its own, with the id `tx_id`. It pays back `amount` minor units, or by default all
         that has not been paid back yet. `original` may be a capture, or one leg of a transaction, such as "order-7#2".
-        `value_date` and `force` work as in `transfer`. The value date of the original is not taken over.
+        `value_date` and `force` work as in `transfer`. The reversal does not inherit the original's value date.
 
         If `original` is a transaction of several legs and there is no `amount`, this does what `reverse_transaction`
         does. It then returns the row with the id `tx_id`, which is of the kind "transaction" if several legs paid back.
 
         Raises:
           InvalidReversal: less than `amount` is left after other reversals, the original moved no money or is a
-            reversal itself, or it has 100 reversals already, which is the limit (K20).
+            reversal itself, or it has 100 reversals already, which is the limit.
           InsufficientFunds: the account that was paid has too little.
           TransferNotFound: no transfer has the id `original`.
-          NotATransfer: there is an `amount`, and `original` is a transaction or another kind of leg.
-          IdConflict: `tx_id` is recorded with other fields. Without an `amount`, that includes a reversal that has left
-            something to pay back.
+          NotATransfer: there is an `amount`, and `original` is a transaction or another kind of leg. To refund a part
+            of a payment from several accounts, use `reverse_transaction` with an `amount`.
+          IdConflict: `tx_id` is recorded with other fields. A call without an `amount` also raises this if `tx_id`
+            belongs to a partial reversal and something is still left to pay back.
           OutcomeUnknown: no answer came, and the money may have moved. Call again with the same `tx_id`.
         """
         left_s = countdown(self, timeout_s)
         try:
             first = await run(self, calls.get_transfer_status(original, LINEARIZABLE), timeout_s)
-        except NotATransfer:
+        except NotATransfer as error:
             if amount is not None:
-                raise
+                raise reversals.with_advice(error, money("amount", amount)) from None
             first = None
         if first is None:
             reversal = await TransactionOperations.reverse_transaction(
@@ -169,7 +172,7 @@ class BankOperations(Client, Protocol):
         amount = await _rest(self, first, tx_id, left_s) if amount is None else money("amount", amount)
         reversals.check_left(first, amount)
         tx_id, source, target = id_or_new(self, tx_id), first.target, first.source
-        if value_date is None and force is False:  # a plain transfer, which older clusters take, too
+        if value_date is None and force is False:  # a plain transfer, which older clusters accept, too
             row = calls.transfer_row(
                 source, target, amount, tx_id, memo=memo, reference=reference, reverses=first.tx_id,
                 currency=first.currency,
@@ -199,8 +202,8 @@ class BankOperations(Client, Protocol):
         lags behind would answer None for a payment that took effect, and a program that relied on that would pay twice.
 
         Raises:
-          NotATransfer: the id is that of a transaction of several legs, or of a leg that moves no money, such as a hold
-            or one with `up_to` that found nothing to move. `get_transaction` reads these.
+          NotATransfer: the id belongs to a transaction of several legs, or to a leg that moved no money. Examples are a
+            hold, and a transfer with `up_to` that found nothing to move. Use `get_transaction` for these.
         """
         try:
             return await run(self, calls.get_transfer_status(tx_id, read_mode(read, at_least, LINEARIZABLE)), timeout_s)
@@ -242,8 +245,8 @@ class BankOperations(Client, Protocol):
 
         A column is a list, a numpy array, or a column of pandas, Polars or Arrow. Rows are paired by position. A single
         value in place of a column counts for every row, except in `tx_ids`. Amounts are integers of minor units, and
-        the other values are texts. In `memos`, `references`, `reverses`, `currencies` and `value_dates`, a row may lack
-        its value.
+        the other values are texts. In `memos`, `references`, `reverses`, `currencies` and `value_dates`, a value may be
+        missing.
 
         A value date is a date, a text such as "2026-11-30", or a midnight without a time zone. Rows with value dates
         travel as transactions, which is slower and needs cluster version 7.
@@ -251,9 +254,11 @@ class BankOperations(Client, Protocol):
         Without `tx_ids` the client makes ids, which are in the result. A call that is cancelled or interrupted has no
         result, so only ids that you pass make it safe to repeat such a call.
 
-        The rows travel in requests of `batch_size`, several requests at a time. Each request has `timeout_s` seconds.
-        The rows of one request take effect in order, but a retried request may come after a later one. Once a request
-        has failed as a whole, no further one starts. The rows of all these are `undecided`.
+        All rows are checked before the first is sent, and the async client lets no other task run meanwhile. The rows
+        travel in requests of `batch_size`, which may be up to 8,192. Several requests run at a time, and each has
+        `timeout_s` seconds. The rows of one request take effect in order, but a retried request may come after a later
+        one. If a request fails as a whole, no further requests start. The rows of failed and unsent requests are
+        `undecided`.
 
         Raises:
           TypeError: a value is missing or has another type, such as a float or a Decimal as an amount, or a number as

@@ -13,11 +13,12 @@ from collections.abc import Iterable, Mapping
 from datetime import date, timedelta
 from typing import Any
 
-from bankd.client.core.argument_types import IntLike, TextLike
+from bankd.client.core.argument_types import IntLike, TextLike, TimeLike
 from bankd.client.core.arguments import (
     EXPIRES_IN_DEFAULT,
     NEVER,
     Never,
+    end_of_spending,
     flag,
     last_day,
     lifetime,
@@ -32,10 +33,25 @@ from bankd.client.core.arguments import (
 from bankd.client.hold_results import Hold
 from bankd.core.columns import NO_VALUES
 from bankd.core.ledger.commands import Leg
+from bankd.core.ledger.validation import refuse
 from bankd.core.velocity import NO_LIMITS, Limit
-from bankd.types import AccountId, AccountState, LegKind
+from bankd.errors import InvalidArgument
+from bankd.types import NO_END, AccountId, AccountState, LegKind
 
-__all__ = ["NEVER", "capture", "check", "close_period", "currency", "hold", "open", "release", "transfer", "update"]
+__all__ = [
+    "NEVER",
+    "capture",
+    "check",
+    "close_period",
+    "currency",
+    "hold",
+    "open",
+    "release",
+    "reserve",
+    "spend",
+    "transfer",
+    "update",
+]
 
 _TRANSFER, _HOLD, _CAPTURE = LegKind.TRANSFER, LegKind.HOLD, LegKind.CAPTURE  # globals are faster than members
 
@@ -53,22 +69,27 @@ def transfer(
     memo: TextLike = "",
     reference: TextLike = "",
     value_date: date | str | None = None,
+    continues: bool = False,
 ) -> Leg:
     """Return a leg that moves `amount` minor units from the account `source` to `target`.
 
     Args:
-      currency: the code of the currency that both accounts have. Without it they must have the default currency.
+      currency: the code of the currency that both accounts must have. By default this is the bank's default currency.
       up_to: move what the source has available and its velocity limits allow, at most `amount`. If that is nothing,
         the leg still succeeds, as a row of the kind "empty".
       sweep: with `up_to`, take only the balance above 0, even if the floor is lower.
-      force: skip the floor, the ceiling, a freeze and velocity limits, as for a chargeback. Only a manager may.
+      force: skip the floor, the ceiling, a freeze and velocity limits, as for a chargeback. This needs the rights of a
+        manager.
       reverses: the id of an earlier transfer or leg, whose money this one pays back.
+      continues: move only the part of `amount` that the preceding legs have not covered. `spend` sets this for you.
     """
     if not (type(source) is type(target) is str and type(amount) is int):  # rare
         source, target, amount = text("source", source), text("target", target), money("amount", amount)
     values = NO_VALUES
     if not (
-        up_to is sweep is force is False and currency == reverses == memo == reference == "" and value_date is None
+        up_to is sweep is force is continues is False
+        and currency == reverses == memo == reference == ""
+        and value_date is None
     ):
         values = notes(memo, reference, value_date) | _named(
             currency=text("currency", currency),
@@ -76,6 +97,7 @@ def transfer(
             up_to=flag("up_to", up_to),
             sweep=flag("sweep", sweep),
             force=flag("force", force),
+            continues=flag("continues", continues),
         )
     return Leg(_TRANSFER, source, target, amount, values)  # type: ignore[arg-type]
 
@@ -92,18 +114,20 @@ def hold(
     memo: TextLike = "",
     reference: TextLike = "",
     value_date: date | str | None = None,
+    continues: bool = False,
 ) -> Leg:
     """Return a leg that reserves `amount` minor units of the account `source` for `target`.
 
-    The id of the leg is that of the hold. Among several legs, that is an id such as "order-7#2".
+    The hold gets the id of the leg. In a transaction of several legs, that is an id such as "order-7#2".
 
     Args:
-      expires_in: when the ledger releases what is left: after 7 days by default, at most 3,660, or `NEVER`. It is
-        rounded up to milliseconds.
+      expires_in: the time after which the ledger releases what is left, or `NEVER`. The default is 7 days, and the
+        maximum is 3,660 days. It is rounded up to milliseconds.
       up_to: reserve what the source has available and its velocity limits allow, at most `amount`. If that is nothing,
         the leg still succeeds, and no hold opens.
       currency: as in `transfer`.
       force: as in `transfer`.
+      continues: as in `transfer`. `reserve` sets this for you.
 
     Raises:
       ValueError: `expires_in` is out of range.
@@ -111,10 +135,52 @@ def hold(
     if not (type(source) is type(target) is str and type(amount) is int):  # rare
         source, target, amount = text("source", source), text("target", target), money("amount", amount)
     values = {} if expires_in is EXPIRES_IN_DEFAULT else lifetime(expires_in)
-    if not (up_to is force is False and currency == memo == reference == "" and value_date is None):
-        values |= notes(memo, reference, value_date)
+    if not (up_to is force is continues is False and currency == memo == reference == "" and value_date is None):
+        values |= notes(memo, reference, value_date) | _named(continues=flag("continues", continues))
         values |= _named(currency=text("currency", currency), up_to=flag("up_to", up_to), force=flag("force", force))
     return Leg(_HOLD, source, target, amount, values)  # type: ignore[arg-type]
+
+
+def spend(
+    sources: Iterable[TextLike],
+    target: TextLike,
+    amount: IntLike,
+    *,
+    currency: str = "",
+    memo: TextLike = "",
+    reference: TextLike = "",
+    value_date: date | str | None = None,
+) -> list[Leg]:
+    """Return a transfer for each source, in order. Together they move exactly `amount` minor units to `target`.
+
+    Each source gives what it has available, until the amount is reached. If there are several sources, a source that is
+    closed or past its `spend_until` gives nothing. If all sources together have too little, the transaction is refused.
+    Keep the legs together and in order. More than one source needs cluster version 10.
+
+    Raises:
+      InvalidArgument: there is no source.
+    """
+    values = notes(memo, reference, value_date) | _named(currency=text("currency", currency))
+    return _chain(_TRANSFER, sources, target, amount, values)
+
+
+def reserve(
+    sources: Iterable[TextLike],
+    target: TextLike,
+    amount: IntLike,
+    *,
+    currency: str = "",
+    expires_in: timedelta | Never = EXPIRES_IN_DEFAULT,
+    memo: TextLike = "",
+    reference: TextLike = "",
+    value_date: date | str | None = None,
+) -> list[Leg]:
+    """Return a hold for each source, in order. Together they reserve exactly `amount` minor units for `target`.
+
+    `expires_in` works as in `hold`, and all else as in `spend`.
+    """
+    values = notes(memo, reference, value_date) | _named(currency=text("currency", currency)) | lifetime(expires_in)
+    return _chain(_HOLD, sources, target, amount, values)
 
 
 def capture(
@@ -133,11 +199,11 @@ def capture(
     """Return a leg that moves `amount` minor units of a hold to its target. It cannot fail for funds or for a limit.
 
     Args:
-      hold: a `Hold`, or its id. An id needs the hold's `source` and `target`, and its `currency` unless that is the
-        default one.
-      amount: without one, all that is still held. 0 is invalid.
+      hold: a `Hold`, or its id. With an id, also pass the hold's `source` and `target`, and its `currency` unless that
+        is the default currency.
+      amount: by default, all that is still held. 0 is invalid.
       final: release what is left, which ends the hold. Otherwise the hold keeps it for further captures.
-      force: skip a freeze. Only a manager may.
+      force: skip a freeze. This needs the rights of a manager.
 
     Raises:
       ValueError: the accounts are missing or are not those of the `Hold`, or `final` is false without an amount.
@@ -162,7 +228,7 @@ def release(
     reference: TextLike = "",
     value_date: date | str | None = None,
 ) -> Leg:
-    """Return a leg that gives `amount` minor units of a hold back to its source, or without one all that is still held.
+    """Return a leg that gives `amount` minor units of a hold back to its source, by default all that is still held.
 
     The hold ends if nothing is left. The arguments and errors are those of `capture`.
     """
@@ -182,21 +248,27 @@ def open(
     memo: TextLike = "",
     reference: TextLike = "",
     value_date: date | str | None = None,
+    spend_until: TimeLike | Never | None = None,
 ) -> Leg:
     """Return a leg that opens an account with the balance 0.
 
     Args:
       currency: the code of its currency, which never changes. Without it the account has the default currency.
       floor: the lowest balance that a debit may leave, by default 0. A negative floor is an overdraft. An external
-        account, through which money enters and leaves the bank, has `NO_FLOOR`. None never means that.
+        account, through which money enters and leaves the bank, has `NO_FLOOR`. None gives the default floor of 0.
       ceiling: the highest balance that a credit may leave. By default it has none.
       state: "open", "no-debits", "no-credits", "frozen" or "closed". By default it is open.
       labels: at most 16 pairs of texts, with 512 bytes in all. They stay in the history forever.
       velocity: at most 4 limits on what may leave or reach it in a day, a week or a month.
       exist_ok: if the account exists with this currency, succeed and change none of its settings.
+      spend_until: from this time on it has nothing available, and new debits and holds raise `AccountExpired`. Credits,
+        refunds, forced legs and captures still work. It is a datetime with a time zone, or a date, which means the
+        start of that day in UTC. It needs cluster version 10.
     """
     limits = packed_limits(velocity)
     values = _settings(floor, ceiling, state, packed_labels(labels), "" if limits == NO_LIMITS else limits)
+    if spend_until is not None and (end_ns := end_of_spending(spend_until)) != NO_END:
+        values["spend_until"] = end_ns
     values |= _named(currency=text("currency", currency), exist_ok=flag("exist_ok", exist_ok))
     return _of_account(LegKind.OPEN, account, values | notes(memo, reference, value_date))
 
@@ -212,20 +284,23 @@ def update(
     memo: TextLike = "",
     reference: TextLike = "",
     value_date: date | str | None = None,
+    spend_until: TimeLike | Never | None = None,
 ) -> Leg:
-    """Return a leg that changes the settings that it names. They are those of `open`.
+    """Return a leg that changes the settings of an account. The settings are those of `open`.
 
-    None leaves a setting as it is. `NO_FLOOR` and `NO_CEILING` remove a bound. Labels that are not named stay, and the
-    value None or "" removes one. `velocity` replaces all limits, and `[]` removes them. A limit whose direction, period
-    and offset stay keeps what it has counted.
+    None leaves a setting as it is. `NO_FLOOR` and `NO_CEILING` remove a bound, and `NEVER` removes `spend_until`.
+    Labels that you do not name are kept, and the value None or "" removes a label. `velocity` replaces all limits, and
+    `[]` removes them. A limit keeps what it has counted so far if its direction, period and offset do not change.
 
     Raises:
       ValueError: it names no setting.
     """
     values = _settings(floor, ceiling, state, packed_labels(labels, may_remove=True), packed_limits(velocity))
+    if spend_until is not None:
+        values["spend_until"] = end_of_spending(spend_until)
     if not values:
         raise ValueError(
-            "an update must name floor, ceiling, state, labels or velocity "
+            "an update must name floor, ceiling, state, labels, velocity or spend_until "
             "(None leaves a setting as it is; to remove a bound, pass NO_FLOOR or NO_CEILING)"
         )
     return _of_account(LegKind.UPDATE, account, values | notes(memo, reference, value_date))
@@ -242,9 +317,10 @@ def check(
     reference: TextLike = "",
     value_date: date | str | None = None,
 ) -> Leg:
-    """Return a leg that refuses the transaction unless the account meets these conditions, after the legs before it.
+    """Return a leg that refuses the transaction unless the account meets these conditions.
 
-    The limits are included. What is available is the balance above the floor, less what is held, and at least 0.
+    The check sees the effects of the earlier legs. A value equal to a limit passes. The available amount is the balance
+    above the floor, minus what is held, but at least 0.
 
     So `available_min=0` can never fail. To refuse an account that is overdrawn, check `balance_min=0`. To make sure
     that it can pay an amount, check `available_min=amount` before the leg that pays.
@@ -290,6 +366,21 @@ def close_period(
     the leg succeeds and changes nothing.
     """
     return Leg(LegKind.CLOSE_PERIOD, values={"last_day": last_day(day), **notes(memo, reference, value_date)})
+
+
+def _chain(
+    kind: LegKind, sources: Iterable[TextLike], target: TextLike, amount: IntLike, values: dict[str, Any]
+) -> list[Leg]:
+    if isinstance(sources, str | bytes | set | frozenset) or not hasattr(sources, "__iter__"):
+        raise TypeError(f'sources must be a list such as ["gift:4", "wallet:ann"], not {type(sources).__name__}')
+    accounts = [AccountId(text("a source", source)) for source in sources]
+    if not accounts:
+        raise InvalidArgument(refuse("NO_SOURCES", "the list of sources is empty"))
+    target, amount, last = AccountId(text("target", target)), money("amount", amount), len(accounts) - 1
+    return [
+        Leg(kind, source, target, amount, values | _named(up_to=place < last, continues=place > 0))
+        for place, source in enumerate(accounts)
+    ]
 
 
 def _of_hold(

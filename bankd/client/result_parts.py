@@ -1,12 +1,14 @@
-"""Offer what the results of all calls are made of, and the parts of their JSON (see results.py)."""
+"""Provide the building blocks of results and of their JSON (see results.py)."""
 
 import time
 import warnings
 from collections.abc import Callable, Mapping
+from datetime import datetime
 from typing import Any, Final, NoReturn, TypeAlias, TypeVar
 
 import attrs
 
+from bankd.client.core.arguments import NEVER, moment
 from bankd.core.velocity import LimitUse
 from bankd.errors import BankError, TransferRefused
 from bankd.types import (
@@ -23,7 +25,8 @@ from bankd.values.json_result import Json
 
 T = TypeVar("T")
 
-# In `int | OrNone`: the field is None only in a result of a past moment, so type checkers demand no test of other ones.
+# `int | OrNone` marks a field that is None only in a result for a past moment. Unlike `int | None`, it does not make
+# type checkers demand a test for None wherever the field is used.
 OrNone: TypeAlias = Any
 
 EXPONENT: Final = DEFAULT_CURRENCY.exponent
@@ -69,12 +72,13 @@ def without_none(fields: Json) -> Json:
 
 
 def beyond_status(error: BankError | None) -> str | None:
-    """Return what is compared of a result's error: its reason, unless the status says as much."""
+    """Return the part of a result's error that comparisons use: its reason, unless the status already implies it."""
     is_told = isinstance(error, TransferRefused) and f"COMMITTED_{error.reason}" in TransferStatus.__members__
     return None if error is None or is_told else error.reason
 
 
-# An attribute of the `error` of a refused write. A row that was read has the same fields, and must differ in none.
+# This attribute marks the `error` of a refused write. The mark cannot be a field of the result, because the same row
+# must be equal in all fields when it is read back.
 OF_WRITE: Final = "_of_write"
 
 
@@ -129,8 +133,10 @@ def currency_json(code: str, exponent: int) -> Json:
 
 
 def setting_json(name: str, value: object) -> object:
-    if (name, value) in (("floor", NO_FLOOR), ("ceiling", NO_CEILING)):
+    if (name, value) in (("floor", NO_FLOOR), ("ceiling", NO_CEILING), ("spend_until", NEVER)):
         return "none"
+    if isinstance(value, datetime):
+        return rfc3339(moment(name, value))
     if isinstance(value, Mapping):
         return dict(value)
     if isinstance(value, tuple):

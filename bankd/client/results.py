@@ -63,11 +63,14 @@ __all__ = [
 @json_result
 @attrs.frozen
 class Transfer:
-    """A transfer and its outcome, or another `kind` of row: a leg that moves no money, or the header of a transaction.
+    """A transfer and its outcome.
 
-    A capture moves money, too, and is listed like a transfer. Other kinds come only as the legs of a `Transaction`, or
-    to a caller that asks for them. A leg with one account has it in `source`, and its other arguments in `settings`.
-    A row of the kind "expire" has an empty `tx_id`.
+    The class also describes the other rows of the history, which `kind` tells apart. A capture moves money, too, and is
+    listed like a transfer. Legs that move no money and the headers of transactions are listed only if you ask for their
+    `kinds`. The `legs` of a `Transaction` can be of any kind.
+
+    A leg with one account has it in `source`, and its other arguments in `settings`. A row of the kind "expire" has an
+    empty `tx_id`.
 
     `index` and `time_ns` are those of the log entry that first decided it, even in the answer to a retry.
 
@@ -75,8 +78,12 @@ class Transfer:
     the ledger's refusal, an id conflict, or the failure that prevented an answer. Without a recorded outcome, the
     status is UNKNOWN.
 
-    If the funds did not suffice, `available` is what was found above the floor and the open holds. For other refusals
-    it is what was left to reverse or left of a hold, the room below the ceiling, or the value that a check found.
+    The meaning of `available` depends on the refusal:
+
+    - Too little money: what the source had available. In a leg that `continues` others, what all sources had together.
+    - Too little left to reverse, capture or release: what was left of the original transfer, or of the hold.
+    - A ceiling: the room below the ceiling.
+    - A failed check: the value that the check found.
     """
 
     tx_id: str
@@ -102,26 +109,28 @@ class Transfer:
     exponent: int = attrs.field(default=EXPONENT, eq=False)  # the decimals of the currency
     caller: str = attrs.field(default="", eq=False)  # the authenticated caller that first sent it
     kind: LegKind = LegKind.TRANSFER
-    leg: int = 0  # its place in a transaction of several legs, from 1 on; otherwise 0
+    leg: int = 0  # its number in a transaction of several legs, counted from 1; otherwise 0
     legs: int = 0  # how many legs that transaction has; otherwise 0
     value_date: date | None = None
     labels: Mapping[str, str] = NO_FIELDS  # of its transaction
-    asked: int = 0  # with `up_to`, the most that it was to move; in a hold or a release, the amount it named
+    asked: int = 0  # with `up_to`, the most that it could move; in a hold or a release, the requested amount
     up_to: bool = False
     sweep: bool = False
     force: bool = False
-    # What a leg of another kind named: floor, ceiling, state, account_labels, exist_ok, balance_min, balance_max,
-    # available_min, available_max, exponent, is_default, velocity, expires_in_ms, never_expires, last_day.
+    # The arguments of a leg that is not a transfer: floor, ceiling, state, account_labels, exist_ok, balance_min,
+    # balance_max, available_min, available_max, exponent, is_default, velocity, expires_in_ms, never_expires, last_day,
+    # and spend_until, which is a datetime or NEVER.
     settings: Mapping[str, Any] = NO_FIELDS
     hold: str = ""  # in a capture, a release or an expiry, the id of the hold
-    # These and a hold have the next two, if they took effect. The answer to a write has None for what does not follow
-    # from the request, so comparisons ignore both.
+    # The next two fields are set in a hold, capture, release or expiry that took effect. In the answer to a write they
+    # are None unless they follow from the request, so comparisons ignore both.
     held: int | None = attrs.field(default=None, eq=False)  # what the hold has left after this row
     released: int | None = attrs.field(default=None, eq=False)  # what this row gave back to the source of the hold
-    rest: bool = False  # it named no amount, but all that was still held
+    rest: bool = False  # it was sent without an amount, which means all that was still held
     keep_open: bool = False  # it is a capture with `final=False`
     expires_ns: int | None = None  # when a hold that took effect is due; None: never
     exceeded: LimitUse | None = None  # with VELOCITY_EXCEEDED, the limit and what was used of it
+    continues: bool = False  # it covered only what the preceding legs had not; `asked` is the whole amount
 
     def __bool__(self) -> bool:
         """Return True, with a RuntimeWarning if this is the result of a write that is not `ok`."""
@@ -130,9 +139,10 @@ class Transfer:
 
     @property
     def ok(self) -> bool:
-        """Whether it is known to have taken effect. If not, `error` says why. After `OutcomeUnknown` it may have.
+        """Whether the transfer is known to have taken effect. If not, `error` says why.
 
-        With `up_to`, `amount` says how much has moved, which may be nothing.
+        If `error` is an `OutcomeUnknown`, the money may still have moved. With `up_to`, `amount` says how much has
+        moved, which may be nothing.
         """
         return self.status is TransferStatus.COMMITTED_OK
 
@@ -148,7 +158,7 @@ class Transfer:
 
     @property
     def expires_at(self) -> datetime | None:
-        """When a hold that took effect is due, in UTC. It is None if that is never, and in any other row."""
+        """When the hold expires, in UTC. It is None if that is never, or if this row did not open a hold."""
         return None if self.expires_ns is None else to_datetime(self.expires_ns)
 
     def to_dict(self) -> Json:
@@ -182,6 +192,7 @@ class Transfer:
                 "caller": self.caller or None,
                 "asked": str(self.asked) if self.asked else None,
                 "up_to": self.up_to or None,
+                "continues": self.continues or None,
                 "sweep": self.sweep or None,
                 "force": self.force or None,
                 **{name: setting_json(name, value) for name, value in self.settings.items()},
@@ -255,8 +266,9 @@ class TransfersPage:
 
     Other pages follow as long as there is a `next_page_token`, even if this one is empty.
 
-    `balance` is the account's balance where the first page begins: before its first transfer if the oldest come first,
-    and otherwise after it. It is None on later pages, if no account was named, and if the account was not open yet.
+    `balance` is the account's balance at the top of the first page. That is before the page's first transfer, or with
+    `newest_first` after that transfer. It is None on later pages, if no account was named, and if the account was not
+    open yet.
     """
 
     transfers: tuple[Transfer, ...]

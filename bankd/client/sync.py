@@ -25,6 +25,7 @@ from bankd.client.options import (
     parse_url,
 )
 from bankd.client.retry import RetryPolicy
+from bankd.client.spending.operations import SpendingOperations
 from bankd.client.statements import StatementOperations
 from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.turnover import TurnoverOperations
@@ -63,8 +64,8 @@ class SyncBankClient:
       key: a PEM file with the private key of that certificate.
       token: a token that says who the client is. It is sent only over TLS, or to this machine.
       local_node: a node in this process. `bankd.embedded` passes it.
-      id_prefix: what every id that the client makes begins with, at most 64 bytes. It is for a caller that may use only
-        such ids. An id that you give is sent as it is.
+      id_prefix: a prefix of at most 64 bytes for every id that the client makes. Set it if the caller's rights allow
+        only ids with this prefix. An id that you give is sent as it is.
     """
 
     def __init__(
@@ -148,6 +149,10 @@ class SyncBankClient:
     release = blocking(HoldOperations.release)
     get_hold = blocking(HoldOperations.get_hold)
     list_holds = blocking(HoldOperations.list_holds)
+    spend = blocking(SpendingOperations.spend)
+    try_spend = blocking(SpendingOperations.try_spend)
+    reserve = blocking(SpendingOperations.reserve)
+    settle = blocking(SpendingOperations.settle)
     add_currency = blocking(TransactionOperations.add_currency)
     list_currencies = blocking(TransactionOperations.list_currencies)
     close_period = blocking(TransactionOperations.close_period)

@@ -1,18 +1,20 @@
 """Define the methods for transactions, currencies and periods, once for both clients (see operations.py)."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from datetime import date
 from typing import Protocol
 
 from bankd.client import legs as make_leg
 from bankd.client.core import calls, reversals, transactions
 from bankd.client.core.argument_types import IntLike, TextLike
-from bankd.client.core.arguments import read_mode, text
+from bankd.client.core.arguments import money, read_mode, text
 from bankd.client.operations import Client, countdown, id_or_new, mode_of, run
 from bankd.client.options import BATCH_SIZE
+from bankd.client.results import Transfer
 from bankd.client.transaction_results import ClosedPeriod, Transaction, TransactionRequest
 from bankd.core.ledger.commands import Leg
-from bankd.errors import Code, InvalidArgument, NotAllowed, Refusal, TransferNotFound
+from bankd.core.ledger.validation import validate_amount
+from bankd.errors import Code, IdConflict, InvalidArgument, NotAllowed, Refusal, TransferNotFound
 from bankd.types import LINEARIZABLE, Currency, ReadMode
 
 
@@ -63,7 +65,8 @@ class TransactionOperations(Client, Protocol):
     ) -> Transaction:
         """Make a transaction as `submit` does, but return a failure in `Transaction.error` instead of raising it.
 
-        Test the result's `ok`. The result itself is true even after a failure, and then gives a RuntimeWarning.
+        Test the result's `ok`. Do not write `if result:`, which is true even after a failure, and then gives a
+        RuntimeWarning.
 
         Raises:
           InvalidArgument: the transaction is invalid whatever the ledger holds, and its id stays unused.
@@ -121,43 +124,50 @@ class TransactionOperations(Client, Protocol):
         timeout_s: float | None = None,
         value_date: date | str | None = None,
         force: bool = False,
+        amount: IntLike | None = None,
     ) -> Transaction:
         """Pay back what is left of each transfer and capture of the transaction `original`, last first.
 
+        With `amount`, it pays back only that many minor units in total, and never more to a source than that source
+        gave. All payments must then have the same target. If two partial refunds run at the same time, one may be
+        refused although enough is left. Send that refund again with a new id.
+
         The reversal, which is returned, is one transaction with the id `tx_id`. Legs of other kinds, such as `open` or
         `hold`, are not undone, and no hold reopens. `force` works as in `legs.transfer`, and `value_date` as in
-        `submit`. The value date of the original is not taken over.
+        `submit`. The reversal does not inherit the original's value date.
 
         Raises:
-          InvalidReversal: nothing is left, the original was refused, or one of its legs cannot be reversed (K20).
+          InvalidReversal: nothing is left, less than `amount` is left, or the original was refused. It is also raised
+            if a leg is a reversal itself, or has 100 reversals already.
           TransferRefused: another rule refused a leg, such as the floor of an account that was paid. Nothing moved.
           TransferNotFound: no transaction has the id `original`.
-          InvalidArgument: `original` is the id of one leg of several. `reverse` pays back a single leg.
-          NotAllowed: the caller is a tenant, and the transaction has a leg between other accounts.
-          IdConflict: `tx_id` is recorded with other fields, or for a reversal that has left something to pay back.
+          InvalidArgument: `original` is the id of a single leg (use `reverse` for that), or `amount` is given and the
+            payments have several targets.
+          NotAllowed: there is no `amount`, and the caller is a tenant that does not see all legs.
+          IdConflict: `tx_id` is recorded with other fields or another total. A call without an `amount` also raises
+            this if `tx_id` belongs to a partial reversal and something is still left to pay back.
           OutcomeUnknown: no answer came, and the money may have moved. Call again with the same `tx_id`.
         """
         left_s, original = countdown(self, timeout_s), text("original", original)
-        first = await run(self, calls.get_transaction(original, LINEARIZABLE), left_s())
-        if first.tx_id != original:
-            advice = f"reverse {first.tx_id} as a whole, or use reverse for a leg that moved money"
-            message = f"{original} is one leg of the transaction {first.tx_id} ({advice})"
-            raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "NOT_A_TRANSACTION", message))
-        if len(first.legs) < first.legs[0].legs:
-            message = f"this caller does not see all legs of {original}, so it must reverse its own by their ids"
-            raise NotAllowed(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", message))
-        sent = None if tx_id is None else await TransactionOperations.get_transaction(self, tx_id, timeout_s=left_s())
-        if sent is not None and reversals.is_part(sent.legs, first.legs):
-            first = await run(self, calls.get_transaction(original, LINEARIZABLE), left_s())
-            if reversals.is_part(sent.legs, first.legs):
-                raise reversals.id_of_a_part(sent.tx_id, original)
-        legs = [
-            make_leg.transfer(leg.target, leg.source, amount, currency=leg.currency, reverses=leg.tx_id, force=force)
-            for leg, amount in reversals.rests(first, sent)
-        ]
-        return await TransactionOperations.submit(
-            self, legs, tx_id=tx_id, memo=memo, reference=reference, value_date=value_date, timeout_s=left_s()
-        )
+        total = None if amount is None else money("amount", amount)
+        if total is not None and (refusal := validate_amount(total)):
+            raise InvalidArgument(refusal)
+
+        async def send() -> Transaction:
+            steps = [
+                make_leg.transfer(leg.target, leg.source, part, currency=leg.currency, reverses=leg.tx_id, force=force)
+                for leg, part in await _to_pay_back(self, original, total, tx_id, left_s)
+            ]
+            return await TransactionOperations.try_submit(
+                self, steps, tx_id=tx_id, memo=memo, reference=reference, value_date=value_date, timeout_s=left_s()
+            )
+
+        done = await send()
+        if isinstance(done.error, IdConflict):  # An earlier try may have been recorded since this one looked for it.
+            done = await send()
+        if done.error is not None:
+            raise done.error
+        return done
 
     async def add_currency(
         self,
@@ -168,7 +178,7 @@ class TransactionOperations(Client, Protocol):
         tx_id: TextLike | None = None,
         timeout_s: float | None = None,
     ) -> Transaction:
-        """Add a currency with `exponent` decimals, in a transaction of one `legs.currency`. Only an admin may.
+        """Add a currency with `exponent` decimals, in a transaction of one `legs.currency`. Only admins can do this.
 
         Adding a currency exactly as the bank has it succeeds, and changes nothing. With `default`, the code becomes
         that of the default currency, whose exponent is 2. Other errors are those of `submit`.
@@ -191,14 +201,14 @@ class TransactionOperations(Client, Protocol):
     async def close_period(
         self, day: date | str, *, tx_id: TextLike | None = None, timeout_s: float | None = None
     ) -> Transaction:
-        """Close all days up to `day`, or to the end of a month such as "2026-11". Only an admin may.
+        """Close all days up to `day`, or to the end of a month such as "2026-11". The caller must be an admin.
 
         From then on no statement of these days changes: a leg with a value date on one of them raises `PeriodClosed`.
         This cannot be undone. If the day is closed already, the call succeeds and changes nothing. It is a transaction
         of one `legs.close_period`, and needs cluster version 9. Other errors are those of `submit`.
 
         Raises:
-          PeriodNotOver: the day has not ended in every time zone. It has at noon of the next day, in UTC.
+          PeriodNotOver: the day has not ended in every time zone. It can be closed from 12:00 UTC on the next day.
         """
         return await TransactionOperations.submit(self, [make_leg.close_period(day)], tx_id=tx_id, timeout_s=timeout_s)
 
@@ -210,3 +220,34 @@ class TransactionOperations(Client, Protocol):
         `read` and `at_least` work as in `get_balance`.
         """
         return await run(self, calls.list_closed_periods(mode_of(self, read, at_least)), timeout_s)
+
+
+async def whole_transaction(client: Client, tx_id: str, advice: str, timeout_s: float) -> Transaction:
+    """Read a whole transaction. The id of a single leg is refused with `advice`, where `{}` stands for the right id."""
+    found = await run(client, calls.get_transaction(tx_id, LINEARIZABLE), timeout_s)
+    if found.tx_id != tx_id:
+        message = f"{tx_id} is one leg of the transaction {found.tx_id} ({advice.format(found.tx_id)})"
+        raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "NOT_A_TRANSACTION", message))
+    return found
+
+
+async def _to_pay_back(
+    client: Client, original: str, amount: int | None, tx_id: TextLike | None, left_s: Callable[[], float]
+) -> list[tuple[Transfer, int]]:
+    """Return the payments that a reversal pays back, each with its amount (core/reversals.py)."""
+    advice = "reverse {} as a whole, or use reverse for a leg that moved money"
+    first = await whole_transaction(client, original, advice, left_s())
+    if amount is None and len(first.legs) < first.legs[0].legs:
+        message = (
+            f"this caller does not see all legs of {original}, so it must reverse its own by their ids, "
+            "or name an amount"
+        )
+        raise NotAllowed(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", message))
+    sent = None if tx_id is None else await TransactionOperations.get_transaction(client, tx_id, timeout_s=left_s())
+    if amount is not None:
+        return reversals.parts(first, sent, amount)
+    if sent is not None and reversals.is_part(sent.legs, first.legs):
+        first = await run(client, calls.get_transaction(original, LINEARIZABLE), left_s())
+        if reversals.is_part(sent.legs, first.legs):
+            raise reversals.id_of_a_part(sent.tx_id, original)
+    return reversals.rests(first, sent)

@@ -42,7 +42,7 @@ class Parser(argparse.ArgumentParser):
     def __init__(self, command: "Command") -> None:
         super().__init__(
             prog=f"bankd {command.name}",
-            description=command.summary,
+            description=f"{command.summary}\n\n{command.details}".strip(),
             epilog=examples(command.examples),
             formatter_class=argparse.RawDescriptionHelpFormatter,
             add_help=False,
@@ -77,6 +77,7 @@ class Command:
     examples: tuple[str, str]
     declare: Callable[[Parser], None]
     run: Callable[[argparse.Namespace], int]
+    details: str = ""  # paragraphs for its help, already wrapped
 
 
 def examples(lines: Sequence[str]) -> str:

@@ -90,6 +90,23 @@ VERIFY: Final = Command(
     ("bankd verify data/n1", "bankd verify data/n1 -o json"),
     declare_verify,
     verify,
+    details="""\
+It checks every checksum, that no file or log entry is missing, and that no
+term or vote was lost. It replays the log, and compares the result with each
+snapshot. Each currency must add up to 0, each id must occur once, each
+transaction must be whole, and the rows of each hold must add up. The exit code
+is 8 if anything is damaged. Log and ledger are then shown up to the first
+damage.
+
+It finds every flipped bit in data that a node uses. Two losses cannot be seen
+on one disk alone: a last write that became all zeros, and a directory that was
+replaced by an older copy. A copy of a running node's directory may look
+damaged. Two nodes whose logs end at the same index and term must have the same
+digest.
+
+It needs as much memory as a node, and 200 bytes more for each hold that was
+open at one time. In TMPDIR it needs 30 bytes for each transfer, and 90 for
+each capture or release. No node can start on the directory meanwhile.""",
 )
 
 
@@ -132,6 +149,9 @@ INSPECT: Final = Command(
     ("bankd inspect wal data/n1 --from 100 --to 120", "bankd inspect snapshot data/n1 -o json"),
     declare_inspect,
     inspect,
+    details="""\
+It locks nothing, so the last write of a running node may look unfinished. The
+exit code is 8 if a file is damaged.""",
 )
 
 
@@ -155,6 +175,21 @@ RESTORE: Final = Command(
     ("bankd restore backup.snap n1.toml", "bankd restore backup.snap n1.toml --set cluster.name=drill"),
     declare_restore,
     restore,
+    details="""\
+Run it on each node of the new cluster. The data directory must be empty, and
+the command needs as much memory as a node. A copy of a node's snap/ and hist/
+folders together is a backup, too.
+
+The new cluster has the bank, the time and the cluster version of the backup.
+Its members are those in cluster.bootstrap. Its id follows from cluster.name,
+the members and the backup, so give two clusters from one backup different
+names.
+
+Its log begins at the next multiple of 1,000,000,000,000, after every position
+of the old cluster. If you restore the same backup a second time, that log
+begins at the same index again. Watches that followed the first restored
+cluster would miss changes, so continue them with --after and the index that
+this command prints.""",
 )
 
 
@@ -195,6 +230,10 @@ RECOVER: Final = Command(
     ("bankd recover n3.toml", "bankd recover n3.toml --dry-run"),
     declare_recover,
     recover,
+    details="""\
+It removes the old member, runs the node until it has all data and votes, and
+then stops it. cluster.bootstrap or cluster.join must name a running node. If
+the command is interrupted, run it again.""",
 )
 
 
@@ -224,4 +263,14 @@ FORCE_NEW_CLUSTER: Final = Command(
     ("bankd force-new-cluster n1.toml --dry-run", "bankd force-new-cluster n1.toml"),
     declare_force,
     force_new_cluster,
+    details="""\
+It refuses if the directory is damaged or refilling, if the node was removed
+from the cluster, or if enough other nodes answer for a majority. It needs as
+much memory as a node, and disk space for one more snapshot. After a power loss
+the directory holds either the old cluster or the new one.
+
+The old data stays in the folder `former-ID` of the data directory. Keep it
+until two other nodes have joined, because until then no node can repair this
+one. If its data is damaged in that time, put that folder in its place, and run
+the command again.""",
 )

@@ -117,7 +117,7 @@ def check(options: argparse.Namespace) -> int:
 
             load_files(config)
     except (ConfigInvalid, CertificateUnusable) as invalid:
-        Output().attempt(show, str(invalid))  # It is what was asked for, so it goes to stdout.
+        Output().attempt(show, str(invalid))  # The list of faults is this command's result, so it goes to stdout.
         return invalid.exit_code
     print("\n".join(shown(loaded)) if options.print else f"{options.config}: no faults")
     if loaded.config.node.data_dir:
@@ -143,16 +143,16 @@ def declare_init(parser: Parser) -> None:
         dest="addresses",
         action="append",
         default=[],
-        help="addresses of the nodes, each on its own machine: "
-        "writes n1.toml, n2.toml ..., with TLS unless all are on loopback",
+        help="addresses of the nodes: writes n1.toml, n2.toml ..., with TLS and tokens unless all are on loopback",
     )
+    parser.flags.add_argument("--tls", action="store_true", help="require TLS and tokens on loopback, too")
     parser.flags.add_argument("--cluster", metavar="NAME", default="main", help="name of the cluster; default: main")
 
 
 def init(options: argparse.Namespace) -> int:
     from bankd.provision.init import run
 
-    return run(options.file, addresses=options.addresses, cluster=options.cluster)
+    return run(options.file, addresses=options.addresses, cluster=options.cluster, tls=options.tls)
 
 
 INIT: Final = Command(

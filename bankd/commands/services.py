@@ -52,6 +52,11 @@ UNIT: Final = Command(
     ("bankd unit n1.toml | tee /etc/systemd/system/bankd.service", "bankd unit gateway.toml --gateway"),
     declare_unit,
     unit,
+    details="""\
+The service may write only to its data directory. A node counts as started when
+it has applied its log, or after 10 seconds without a leader. systemd restarts
+it if /livez fails for about a
+minute.""",
 )
 
 

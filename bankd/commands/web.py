@@ -162,4 +162,16 @@ WEB: Final = Command(
     ("bankd web my-bank --allow-writes", "bankd web 'bank://h1:7401,h2:7401/main?ca=ca.pem' --workers 4"),
     declare,
     web,
+    details="""\
+It passes each caller's token on to the nodes. It refuses a client certificate
+for the bank, whose rights every caller would get. Every user of the machine
+can read a folder that is served on loopback.
+
+Behind a proxy that does TLS, pass --allow-remote-plaintext, and --allow-host
+with the public name. The proxy must pass Host on and send X-Forwarded-Proto.
+Put its address into the variable FORWARDED_ALLOW_IPS.
+
+A request may have 64 KiB of headers and a body of 1 MiB. Each worker serves
+128 tokens, 128 long polls, 4 statements and 4 trial balances at once, and
+answers 429 beyond that.""",
 )

@@ -42,6 +42,7 @@ class Kind(Enum):
     ID = "id"  # a text that is often a UUID, which history files store in 16 bytes
     NUMBER = "number"  # an integer from 0 to `limit`
     SIGNED = "signed"  # a signed 64-bit integer
+    TIME = "time"  # nanoseconds since 1970 UTC, or NO_END
     FLAG = "flag"  # true, which may be stored as 1; a row in which it is false has no value
     CODE = "code"  # the code of a currency
     DATE = "date"  # a text such as 2026-11-30
@@ -49,26 +50,26 @@ class Kind(Enum):
     STATE = "state"  # the text of an AccountState
     ROW_KIND = "row kind"  # the text of a LegKind
     LIMITS = "limits"  # velocity limits, as a text that `core.velocity` has packed
-    LIMIT_USE = "limit use"  # the same for one limit and what is used of it
+    LIMIT_USE = "limit use"  # one limit and its use, packed like LIMITS
 
     @property
     def is_number(self) -> bool:
         """Whether values are integers. Otherwise they are texts."""
-        return self in (Kind.NUMBER, Kind.SIGNED, Kind.FLAG)
+        return self in (Kind.NUMBER, Kind.SIGNED, Kind.TIME, Kind.FLAG)
 
 
 @attrs.frozen(eq=False)
 class Column:
     """One field of a row."""
 
-    number: int  # in history files and snapshots, and of its field in SubmitTransfersRequest if that has one
+    number: int  # the column's number in history files and snapshots, and its field number in SubmitTransfersRequest
     name: str  # in messages about one transfer, in JSON and CSV, and in an id conflict
     plural: str  # in SubmitTransfersRequest and in snapshots
     kind: Kind
     limit: int
-    since: int  # the cluster version that brought it
+    since: int  # the cluster version that introduced the column
     compared: bool = True  # a retry with another value is an id conflict (K3)
-    searched: bool = False  # the `text` of ListTransfers looks into it
+    searched: bool = False  # ListTransfers searches this column for its `text`
     repeats: bool = False  # many rows have equal values, so they share them in memory
     # What an error calls one value. Snapshots list the rows that have one in the field `<noun>_rows`.
     noun: str = attrs.Factory(lambda own: own.name, takes_self=True)
@@ -111,7 +112,7 @@ OF_LEGS: Final = (
     _of_legs(12, "value_date", Kind.DATE, 10),
     _of_legs(13, "labels", Kind.LABELS, LABELS_BYTES_MAX),
     _of_legs(14, "caller", Kind.TEXT, ID_BYTES_MAX, compared=False),  # a node adds it, also to a batch of transfers
-    _of_legs(15, "asked", Kind.NUMBER, compared=False),  # a retry compares it in place of the amount
+    _of_legs(15, "asked", Kind.NUMBER, compared=False),  # a retry is compared with this instead of the amount
     _of_legs(16, "up_to", Kind.FLAG, 1),
     _of_legs(17, "sweep", Kind.FLAG, 1),
     _of_legs(18, "force", Kind.FLAG, 1),
@@ -126,8 +127,8 @@ OF_LEGS: Final = (
     _of_legs(27, "available_max", Kind.SIGNED),
     _of_legs(28, "exponent", Kind.NUMBER, EXPONENT_MAX),
     _of_legs(29, "is_default", Kind.FLAG, 1),
-    # The row was refused for an unknown account. Its other account has no number either, but it did exist at that
-    # place: an earlier leg had opened it. 1 is the source, and 2 the target.
+    # Set if the row was refused for an unknown account, and its other account had been opened by an earlier leg of the
+    # same transaction. That opening was undone, so the account has no number. 1 means the source, and 2 the target.
     _of_legs(30, "undone", Kind.NUMBER, 2, compared=False),
     _of_legs(31, "hold", Kind.ID, ID_BYTES_MAX, since=8),
     _of_legs(32, "held", Kind.NUMBER, compared=False, since=8),
@@ -137,8 +138,11 @@ OF_LEGS: Final = (
     _of_legs(36, "expires_in_ms", Kind.NUMBER, EXPIRES_IN_MS_MAX, since=8),
     _of_legs(37, "never_expires", Kind.FLAG, 1, since=8),
     _of_legs(38, "velocity", Kind.LIMITS, TEXT_BYTES_MAX, since=8),
-    _of_legs(39, "exceeded", Kind.LIMIT_USE, TEXT_BYTES_MAX, compared=False, since=8),  # also in a batch of transfers
+    # Rows of a batch of transfers can have it, too.
+    _of_legs(39, "exceeded", Kind.LIMIT_USE, TEXT_BYTES_MAX, compared=False, since=8),
     _of_legs(40, "last_day", Kind.DATE, 10, since=9),
+    _of_legs(41, "continues", Kind.FLAG, 1, since=10),
+    _of_legs(42, "spend_until", Kind.TIME, since=10),
 )
 STORED: Final[Mapping[str, Column]] = {column.name: column for column in (*OPTIONAL, *OF_LEGS)}
 # Snapshots and history files have a fixed place for each of the first three. They store the later ones by number, and

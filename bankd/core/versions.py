@@ -54,6 +54,12 @@ NEW_FIELDS: Final[Mapping[int, tuple[str, ...]]] = {
         "bank.v1.UpdateLeg.velocity",
     ),
     9: ("bank.v1.Leg.close_period",),
+    10: (
+        "bank.v1.TransferLeg.continues",
+        "bank.v1.HoldLeg.continues",
+        "bank.v1.OpenLeg.spend_until",
+        "bank.v1.UpdateLeg.spend_until",
+    ),
 }
 
 CLUSTER_VERSION_NEWEST: Final = max(NEW_FIELDS)
@@ -64,6 +70,7 @@ FILED_REQUESTS_SINCE: Final = 6  # so are the oldest requests to open an account
 TRANSACTIONS_SINCE: Final = 7  # transactions, currencies, the settings of accounts, and callers on rows
 HOLDS_SINCE: Final = 8  # holds, and velocity limits
 PERIODS_SINCE: Final = 9  # closed periods
+SPENDING_SINCE: Final = 10  # chains of legs, and `spend_until`
 CALLS_CHECKED_SINCE: Final = 3  # every node checks what its clients may do, so `auth.required` counts (`node.access`)
 
 KINDS_OF_HOLDS: Final = frozenset({LegKind.HOLD, LegKind.CAPTURE, LegKind.RELEASE, LegKind.EXPIRE})

@@ -15,7 +15,7 @@ CHART: Final = """\
 [accounts]
 "Assets:Card processor" = ["ext:cards"]
 "Assets:Bank" = ["ext:bank"]
-"Liabilities:Customers" = ["wallet:*", "alice", "bob", "carol", "dave"]
+"Liabilities:Customers" = ["wallet:*", "gift:*", "alice", "bob", "carol", "dave"]
 "Liabilities:Shops" = ["shop:*"]
 "Liabilities:Sales tax" = ["tax"]
 "Income:Fees" = ["fees"]
@@ -35,7 +35,7 @@ TOP_UP: Final = 150_00
 
 
 class Marketplace:
-    """Each step has ids that follow from its number, so a demo that is started again repeats nothing."""
+    """Plays the orders. The ids of a step derive from its number, so a restarted demo repeats no payment."""
 
     def __init__(self, bank: SyncBankClient) -> None:
         self._bank = bank
@@ -89,7 +89,7 @@ class Marketplace:
         self._bank.submit(opened, tx_id="marketplace", memo="The marketplace opens")
 
     def _special_cases(self) -> None:
-        """Give wallet:ann holds and a limit, and freeze wallet:hiro."""
+        """Give wallet:ann holds and a limit, freeze wallet:hiro, and let Ben pay with a gift card."""
         bank, ann, shop = self._bank, "wallet:ann", "shop:cycles"
         bank.transfer("ext:cards", ann, 300_00, tx_id="top-up-ann", memo="Top-up")
         limits = [Limit("out", "day", amount=250_00), Limit("out", "month", amount=2000_00, count=60)]
@@ -100,3 +100,6 @@ class Marketplace:
         bank.try_transfer(ann, "shop:flowers", 96_00, tx_id="gift-1", memo="Wedding bouquet")
         bank.submit([legs.update("wallet:hiro", state="frozen")], tx_id="freeze-hiro", memo="Card reported stolen")
         bank.try_transfer("wallet:hiro", "shop:books", 59_00, tx_id="gift-2", memo="Atlas of the oceans")
+        card = legs.open("gift:ben", spend_until=datetime.now(UTC).date() + timedelta(days=90))
+        bank.submit([card, legs.transfer("promotions", "gift:ben", 25_00)], tx_id="card-ben", memo="Gift card")
+        bank.try_spend(["gift:ben", "wallet:ben"], "shop:books", 32_50, tx_id="gift-3", memo="Cookbook")

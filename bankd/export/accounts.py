@@ -1,8 +1,8 @@
 """The tables of the accounts and of the currencies, as they were at the log index at which an export ends.
 
-A cluster goes on while its accounts are read, so each block of them is of another moment. The export ends at the moment
-of the last block. The rows in between pass through it anyway, and bring the earlier blocks up to that moment. So a node
-keeps no copy for an export, and any node can take over.
+A cluster keeps taking writes while its accounts are read, so each block of accounts shows a different moment. The
+export ends at the moment of the last block. It reads the rows in between anyway, and applies them to the earlier
+blocks. So a node keeps no copy for an export, and any node can take over.
 """
 
 from array import array
@@ -18,7 +18,7 @@ from bankd.core.ledger.state.blocks import AccountRows, SettingsRows, StateHead
 from bankd.export import arrays
 from bankd.export.arrays import LABELS, TIME, Ints
 from bankd.storage.history.format import HistoryBlock
-from bankd.types import NO_CEILING, NO_FLOOR, OPENING_ACCOUNT, AccountState, Currency, LegKind, Reason
+from bankd.types import NO_CEILING, NO_END, NO_FLOOR, OPENING_ACCOUNT, AccountState, Currency, LegKind, Reason
 
 ACCOUNTS: Final = pa.schema(
     [
@@ -34,6 +34,7 @@ ACCOUNTS: Final = pa.schema(
         ("state", pa.string()),
         ("labels", LABELS),
         ("log_index", pa.int64()),
+        ("spend_until", TIME),
     ]
 )
 
@@ -47,6 +48,7 @@ class Accounts:
         self._created_indexes, self._created_times = array("Q", [0]), array("Q", [0])
         self._currencies = array("H", [0])
         self._floors, self._ceilings = array("q", [NO_FLOOR]), array("q", [NO_CEILING])
+        self._spend_untils = array("q", [NO_END])
         self._states: list[str] = [AccountState.OPEN]
         self._labels = [""]
         self._known_rows = array("q", [np.iinfo(np.int64).max])  # how many rows each account reflects
@@ -61,12 +63,13 @@ class Accounts:
         self._currencies += settings.currencies
         self._floors.extend(settings.floors)
         self._ceilings.extend(settings.ceilings)
+        self._spend_untils.extend(settings.spend_untils)
         self._states += settings.states
         self._labels += settings.labels
         self._known_rows += array("q", [known_rows]) * len(rows.ids)
 
     def finish(self, head: StateHead) -> None:
-        """All accounts of the state with this head were added."""
+        """Finish after the last block. `head` describes the state that this block came from."""
         self.head = head
         self.first_new_row = min([head.transfers, *self._known_rows[1:2]])  # `catch_up` needs the rows from here on
         self.ids = pa.concat_arrays(self._id_blocks)
@@ -97,12 +100,13 @@ class Accounts:
     def _update(self, number: int, values: Values) -> None:
         self._floors[number] = values.get("floor", self._floors[number])
         self._ceilings[number] = values.get("ceiling", self._ceilings[number])
+        self._spend_untils[number] = values.get("spend_until", self._spend_untils[number])
         self._states[number] = values.get("state", self._states[number])
         self._labels[number] = update_labels(self._labels[number], values.get("account_labels", ""))
 
     def table(self) -> pa.Table:
         count, currencies = len(self.ids), currencies_table(self.head.currencies).take(self.currencies)
-        floors, ceilings = _view(self._floors), _view(self._ceilings)
+        floors, ceilings, ends = _view(self._floors), _view(self._ceilings), _view(self._spend_untils)
         labels = arrays.labels(pa.array([*filter(None, self._labels)], pa.string()))
         customers = np.arange(1, count)
         columns = [
@@ -118,6 +122,7 @@ class Accounts:
             pa.array(self._states, pa.string()),
             arrays.spread(labels, np.flatnonzero([*map(bool, self._labels)]), count),
             np.full(count, self.head.applied_index),
+            arrays.spread(arrays.times(ends[ends != NO_END]), np.flatnonzero(ends != NO_END), count),
         ]
         return pa.table(columns, schema=ACCOUNTS)
 

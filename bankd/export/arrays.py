@@ -35,6 +35,7 @@ _LIMIT_USE: Final = pa.struct([*_LIMIT, ("used_amount", pa.int64()), ("used_coun
 _TYPES: Final[Mapping[Kind, pa.DataType]] = {  # The other kinds are texts.
     Kind.NUMBER: pa.int64(),
     Kind.SIGNED: pa.int64(),
+    Kind.TIME: TIME,
     Kind.FLAG: pa.bool_(),
     Kind.DATE: pa.date32(),
     Kind.LABELS: LABELS,
@@ -43,7 +44,8 @@ _TYPES: Final[Mapping[Kind, pa.DataType]] = {  # The other kinds are texts.
 }
 
 _UUID_LETTERS: Final = 36
-_UUID_GROUPS: Final = ((0, 8), (8, 12), (12, 16), (16, 20), (20, 32))  # of its hexadecimal digits
+# The ranges of hexadecimal digits between a UUID's hyphens.
+_UUID_GROUPS: Final = ((0, 8), (8, 12), (12, 16), (16, 20), (20, 32))
 
 
 def type_of(column: Column) -> pa.DataType:
@@ -166,7 +168,7 @@ def _strings(sizes: Ints, data: bytes) -> pa.Array:
 
 
 _JOINERS: Final[Mapping[type, Callable[[Any, Kind], pa.Array]]] = {
-    Numbers: lambda columns, _: pa.array(numbers(columns)),
+    Numbers: lambda columns, kind: times(numbers(columns)) if kind is Kind.TIME else pa.array(numbers(columns)),
     Texts: lambda columns, _: texts(columns),
     Ids: lambda columns, _: ids(columns),
     RepeatedTexts: _repeated,

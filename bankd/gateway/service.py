@@ -41,7 +41,7 @@ from bankd.pb import ledger_pb2
 from bankd.wire.call_table import RPCS
 from bankd.wire.client_codec import decode_submit_transfers, encode_submit_transfers
 from bankd.wire.frames import REQUEST_BYTES_MAX
-from bankd.wire.methods import NO_FEATURES, Feature, Method
+from bankd.wire.methods import NO_FEATURES, Feature, Method, transaction_features
 from bankd.wire.page_token import split_suffix
 from bankd.wire.reads import Read
 from bankd.wire.requests import Write, decode_request
@@ -53,7 +53,7 @@ _log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-GATHERED_BYTES_MAX: Final = REQUEST_BYTES_MAX // GATHERED_LEGS_MAX  # of one call, so that all fit into a request
+GATHERED_BYTES_MAX: Final = REQUEST_BYTES_MAX // GATHERED_LEGS_MAX  # for one call, so that all fit into a request
 
 
 @attrs.define(eq=False)
@@ -98,7 +98,7 @@ def _split_transfers(batch: SubmitTransfers, body: bytes) -> list[bytes | Refusa
 
 @attrs.define(eq=False, kw_only=True)
 class TransactionRow(BatchRow[bytes]):
-    """One SubmitTransactions call with a single transaction, which has so many legs."""
+    """One SubmitTransactions call with a single transaction, and the number of its legs."""
 
     method: ClassVar[Method] = Method.SUBMIT_TRANSACTIONS
     body: bytes
@@ -107,7 +107,7 @@ class TransactionRow(BatchRow[bytes]):
     @classmethod
     def batch(cls, rows: Sequence[Self]) -> SharedRequest[bytes]:
         bodies = [row.body for row in rows]
-        split, features = partial(transaction_answers, bodies), RPCS[cls.method].feature
+        split, features = partial(transaction_answers, bodies), transaction_features(rows[0].since)
         return SharedRequest(cls.method, b"".join(bodies), split, features)
 
     @classmethod
@@ -125,7 +125,7 @@ class BankGateway:
         """`note_error` sees each error before it is reworded for the caller."""
         self._client = client
         self._note_error = note_error
-        self._id_prefix = ""  # of its caller, as the last denial has named it
+        self._id_prefix = ""  # the caller's id prefix, as the last denial has named it
 
     def begin(self, method: Method, body: bytes, timeout_s: float, answer: Answer) -> Forget:
         """Start a call, which the client sends at its next `flush`.
@@ -155,7 +155,8 @@ class BankGateway:
                 lone = TransactionRow(idempotency_key=only.tx_id, since=since, body=body, legs=len(only.legs))
                 return self._gather(lone, timeout_s, answer)
             case Write(command=SubmitTransactions(transactions=transactions)):
-                batch = _write(method, body, transactions[0].tx_id)
+                since = version_of_legs(leg for transaction in transactions for leg in transaction.legs)
+                batch = _write(method, body, transactions[0].tx_id, transaction_features(since))
                 return self._forward(batch, timeout_s, answer)
             case Write(command=CreateAccount(request_id=None) as command):
                 return self._create_unnamed(command, body, timeout_s, answer)

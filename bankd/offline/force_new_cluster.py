@@ -245,6 +245,6 @@ def _result_lines(survivor: Survivor, identity: Identity, path: Path) -> Iterato
     yield f"cluster   {identity.cluster_id:016x}: nodes and clients of cluster {old.cluster_id:016x} refuse it"
     yield f"digest    {survivor.ledger.digest.hex()} after index {survivor.last_index}"
     yield f"log       begins after index {base_index_after(survivor.last_index)}, so watches of the old cluster can continue where they were"  # noqa: E501
-    yield f"kept      {replaced_path(path, old)} is the old directory: delete it when you no longer need it"
+    yield f"kept      {replaced_path(path, old)} is the old directory: keep it until two other nodes have joined"
     yield "next      start this node with `bankd serve CONFIG`; then, on each other machine, move the old data directory away and"  # noqa: E501
     yield "          run `bankd recover CONFIG`"

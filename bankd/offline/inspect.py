@@ -278,5 +278,7 @@ def _snapshot_fields(found: SnapshotCheck) -> Json:
             fields["below_zero"] = str(content.totals.negative_accounts)
         if content.totals.limited_accounts:
             fields["with_velocity"] = str(content.totals.limited_accounts)
+        if content.totals.ending_accounts:
+            fields["with_end"] = str(content.totals.ending_accounts)
         fields |= holds_json(content.totals)
     return fields

@@ -90,9 +90,8 @@ def restore(backup: SnapshotReader, config: Config, disk: Disk, new_u64: Callabl
       DiskFailed, DiskFull: nothing that starts was made.
     """
     if config.node.id not in config.cluster.bootstrap:
-        raise ConfigInvalid(
-            [f"{config.node.id} is not in cluster.bootstrap, which names the members of the new cluster"]
-        )
+        problem = f"{config.node.id} is not in cluster.bootstrap, which names the members of the new cluster"
+        raise ConfigInvalid([f"{problem} (write the same list into the file of each node, before you restore any)"])
     # Read all of it first: a damaged backup leaves no trace.
     state = read_state(backup)
     frozen = state.ledger.freeze()
@@ -133,8 +132,8 @@ def create_with_state(
 
     Its log begins after the snapshot, and holds no vote.
 
-    `history` has the files that the header lists. `ids_from`: directories that may have their ids. Without these, the
-    first start takes some 20 s for 10 million transfers.
+    `history` has the files that the header lists. `ids_from` are directories that may have the id index of these files.
+    Without an index, the first start takes some 20 s for 10 million transfers.
 
     Raises as `create_data_dir`, and SnapshotDamaged.
     """

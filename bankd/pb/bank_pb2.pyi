@@ -90,7 +90,7 @@ class GetBalanceRequest(_message.Message):
     def __init__(self, account: _Optional[_Union[AccountId, _Mapping]] = ..., read: _Optional[_Union[ReadOptions, _Mapping]] = ...) -> None: ...
 
 class GetBalanceResponse(_message.Message):
-    __slots__ = ("balance", "index", "age_ms", "currency", "exponent", "held", "incoming", "floor", "available")
+    __slots__ = ("balance", "index", "age_ms", "currency", "exponent", "held", "incoming", "floor", "available", "spend_until", "expired")
     BALANCE_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     AGE_MS_FIELD_NUMBER: _ClassVar[int]
@@ -100,6 +100,8 @@ class GetBalanceResponse(_message.Message):
     INCOMING_FIELD_NUMBER: _ClassVar[int]
     FLOOR_FIELD_NUMBER: _ClassVar[int]
     AVAILABLE_FIELD_NUMBER: _ClassVar[int]
+    SPEND_UNTIL_FIELD_NUMBER: _ClassVar[int]
+    EXPIRED_FIELD_NUMBER: _ClassVar[int]
     balance: int
     index: int
     age_ms: int
@@ -109,7 +111,9 @@ class GetBalanceResponse(_message.Message):
     incoming: int
     floor: int
     available: int
-    def __init__(self, balance: _Optional[int] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., held: _Optional[int] = ..., incoming: _Optional[int] = ..., floor: _Optional[int] = ..., available: _Optional[int] = ...) -> None: ...
+    spend_until: int
+    expired: bool
+    def __init__(self, balance: _Optional[int] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., held: _Optional[int] = ..., incoming: _Optional[int] = ..., floor: _Optional[int] = ..., available: _Optional[int] = ..., spend_until: _Optional[int] = ..., expired: bool = ...) -> None: ...
 
 class VelocityLimit(_message.Message):
     __slots__ = ("direction", "period", "amount", "count", "utc_offset_minutes")
@@ -191,7 +195,7 @@ class GetTransferStatusRequest(_message.Message):
     def __init__(self, client_tx_id: _Optional[_Union[ClientTxId, _Mapping]] = ..., read: _Optional[_Union[ReadOptions, _Mapping]] = ...) -> None: ...
 
 class GetTransferStatusResponse(_message.Message):
-    __slots__ = ("status", "message", "index", "time_ns", "available", "to", "amount", "read_index", "age_ms", "memo", "reference", "reverses", "reversed", "reversals", "missing", "reason", "currency", "exponent", "value_date", "labels", "caller", "leg", "legs", "asked", "up_to", "sweep", "force", "exceeded", "hold", "held", "released", "rest", "keep_open")
+    __slots__ = ("status", "message", "index", "time_ns", "available", "to", "amount", "read_index", "age_ms", "memo", "reference", "reverses", "reversed", "reversals", "missing", "reason", "currency", "exponent", "value_date", "labels", "caller", "leg", "legs", "asked", "up_to", "sweep", "force", "exceeded", "hold", "held", "released", "rest", "keep_open", "continues")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -233,6 +237,7 @@ class GetTransferStatusResponse(_message.Message):
     RELEASED_FIELD_NUMBER: _ClassVar[int]
     REST_FIELD_NUMBER: _ClassVar[int]
     KEEP_OPEN_FIELD_NUMBER: _ClassVar[int]
+    CONTINUES_FIELD_NUMBER: _ClassVar[int]
     status: TransferStatus
     message: str
     index: int
@@ -266,4 +271,5 @@ class GetTransferStatusResponse(_message.Message):
     released: int
     rest: bool
     keep_open: bool
-    def __init__(self, status: _Optional[_Union[TransferStatus, str]] = ..., message: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., to: _Optional[_Union[AccountId, _Mapping]] = ..., amount: _Optional[int] = ..., read_index: _Optional[int] = ..., age_ms: _Optional[int] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., reversed: _Optional[int] = ..., reversals: _Optional[_Iterable[str]] = ..., missing: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., value_date: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., caller: _Optional[str] = ..., leg: _Optional[int] = ..., legs: _Optional[int] = ..., asked: _Optional[int] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ..., exceeded: _Optional[_Union[VelocityUse, _Mapping]] = ..., hold: _Optional[str] = ..., held: _Optional[int] = ..., released: _Optional[int] = ..., rest: bool = ..., keep_open: bool = ..., **kwargs) -> None: ...
+    continues: bool
+    def __init__(self, status: _Optional[_Union[TransferStatus, str]] = ..., message: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., to: _Optional[_Union[AccountId, _Mapping]] = ..., amount: _Optional[int] = ..., read_index: _Optional[int] = ..., age_ms: _Optional[int] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., reversed: _Optional[int] = ..., reversals: _Optional[_Iterable[str]] = ..., missing: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., value_date: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., caller: _Optional[str] = ..., leg: _Optional[int] = ..., legs: _Optional[int] = ..., asked: _Optional[int] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ..., exceeded: _Optional[_Union[VelocityUse, _Mapping]] = ..., hold: _Optional[str] = ..., held: _Optional[int] = ..., released: _Optional[int] = ..., rest: bool = ..., keep_open: bool = ..., continues: bool = ..., **kwargs) -> None: ...

@@ -82,8 +82,8 @@ class BankServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def GetTransferStatus(self, request, context):
-        """The outcome of a transfer. NOT_FOUND means: not committed as of now. FAILED_PRECONDITION: the id is that of a
-        transaction or of a leg that moves no money, which LedgerService.GetTransaction reads.
+        """The outcome of a transfer. NOT_FOUND means: not committed as of now. FAILED_PRECONDITION: the id belongs to a
+        transaction, or to a leg that moves no money. Use LedgerService.GetTransaction for these.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -84,7 +84,7 @@ class Currencies(_message.Message):
     def __init__(self, currencies: _Optional[_Iterable[_Union[_ledger_pb2.Currency, _Mapping]]] = ..., time_ns: _Optional[int] = ..., holds_placed: _Optional[int] = ..., open_holds: _Optional[int] = ..., callers_holds: _Optional[_Mapping[str, int]] = ..., last_closed_day: _Optional[str] = ...) -> None: ...
 
 class Account(_message.Message):
-    __slots__ = ("balance", "currency", "floor", "ceiling", "state", "labels", "held", "incoming", "limits", "used")
+    __slots__ = ("balance", "currency", "floor", "ceiling", "state", "labels", "held", "incoming", "limits", "used", "spend_until")
     BALANCE_FIELD_NUMBER: _ClassVar[int]
     CURRENCY_FIELD_NUMBER: _ClassVar[int]
     FLOOR_FIELD_NUMBER: _ClassVar[int]
@@ -95,6 +95,7 @@ class Account(_message.Message):
     INCOMING_FIELD_NUMBER: _ClassVar[int]
     LIMITS_FIELD_NUMBER: _ClassVar[int]
     USED_FIELD_NUMBER: _ClassVar[int]
+    SPEND_UNTIL_FIELD_NUMBER: _ClassVar[int]
     balance: int
     currency: str
     floor: int
@@ -105,7 +106,8 @@ class Account(_message.Message):
     incoming: int
     limits: str
     used: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, balance: _Optional[int] = ..., currency: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., labels: _Optional[str] = ..., held: _Optional[int] = ..., incoming: _Optional[int] = ..., limits: _Optional[str] = ..., used: _Optional[_Iterable[int]] = ...) -> None: ...
+    spend_until: int
+    def __init__(self, balance: _Optional[int] = ..., currency: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., labels: _Optional[str] = ..., held: _Optional[int] = ..., incoming: _Optional[int] = ..., limits: _Optional[str] = ..., used: _Optional[_Iterable[int]] = ..., spend_until: _Optional[int] = ...) -> None: ...
 
 class Hold(_message.Message):
     __slots__ = ("source", "target", "caller", "expires_ns", "number", "amount", "held", "captured", "created_ns", "parts", "counts_out", "counts_in")

@@ -50,6 +50,66 @@ class SealedBatch(_message.Message):
     commands: _containers.RepeatedScalarFieldContainer[bytes]
     def __init__(self, version: _Optional[int] = ..., time_ns: _Optional[int] = ..., commands: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
+class SealedRequest(_message.Message):
+    __slots__ = ("transactions",)
+    TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
+    transactions: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, transactions: _Optional[_Iterable[bytes]] = ...) -> None: ...
+
+class SealedResponse(_message.Message):
+    __slots__ = ("outcomes", "currencies")
+    OUTCOMES_FIELD_NUMBER: _ClassVar[int]
+    CURRENCIES_FIELD_NUMBER: _ClassVar[int]
+    outcomes: _containers.RepeatedScalarFieldContainer[bytes]
+    currencies: _containers.RepeatedCompositeFieldContainer[_ledger_pb2.Currency]
+    def __init__(self, outcomes: _Optional[_Iterable[bytes]] = ..., currencies: _Optional[_Iterable[_Union[_ledger_pb2.Currency, _Mapping]]] = ...) -> None: ...
+
+class SealedLegs(_message.Message):
+    __slots__ = ("transactions",)
+    class Transactions(_message.Message):
+        __slots__ = ("legs",)
+        LEGS_FIELD_NUMBER: _ClassVar[int]
+        legs: _containers.RepeatedScalarFieldContainer[bytes]
+        def __init__(self, legs: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
+    transactions: SealedLegs.Transactions
+    def __init__(self, transactions: _Optional[_Union[SealedLegs.Transactions, _Mapping]] = ...) -> None: ...
+
+class MergedRequest(_message.Message):
+    __slots__ = ("transactions",)
+    class Transactions(_message.Message):
+        __slots__ = ("tx_ids", "legs")
+        TX_IDS_FIELD_NUMBER: _ClassVar[int]
+        LEGS_FIELD_NUMBER: _ClassVar[int]
+        tx_ids: _containers.RepeatedScalarFieldContainer[str]
+        legs: MergedRequest.Kinds
+        def __init__(self, tx_ids: _Optional[_Iterable[str]] = ..., legs: _Optional[_Union[MergedRequest.Kinds, _Mapping]] = ...) -> None: ...
+    class Kinds(_message.Message):
+        __slots__ = ("transfer", "hold", "capture", "release")
+        TRANSFER_FIELD_NUMBER: _ClassVar[int]
+        HOLD_FIELD_NUMBER: _ClassVar[int]
+        CAPTURE_FIELD_NUMBER: _ClassVar[int]
+        RELEASE_FIELD_NUMBER: _ClassVar[int]
+        transfer: MergedRequest.Legs
+        hold: MergedRequest.Legs
+        capture: MergedRequest.Legs
+        release: MergedRequest.Legs
+        def __init__(self, transfer: _Optional[_Union[MergedRequest.Legs, _Mapping]] = ..., hold: _Optional[_Union[MergedRequest.Legs, _Mapping]] = ..., capture: _Optional[_Union[MergedRequest.Legs, _Mapping]] = ..., release: _Optional[_Union[MergedRequest.Legs, _Mapping]] = ...) -> None: ...
+    class Legs(_message.Message):
+        __slots__ = ("sources", "targets", "amounts", "holds")
+        SOURCES_FIELD_NUMBER: _ClassVar[int]
+        TARGETS_FIELD_NUMBER: _ClassVar[int]
+        AMOUNTS_FIELD_NUMBER: _ClassVar[int]
+        HOLDS_FIELD_NUMBER: _ClassVar[int]
+        sources: _containers.RepeatedScalarFieldContainer[str]
+        targets: _containers.RepeatedScalarFieldContainer[str]
+        amounts: _containers.RepeatedScalarFieldContainer[int]
+        holds: _containers.RepeatedScalarFieldContainer[str]
+        def __init__(self, sources: _Optional[_Iterable[str]] = ..., targets: _Optional[_Iterable[str]] = ..., amounts: _Optional[_Iterable[int]] = ..., holds: _Optional[_Iterable[str]] = ...) -> None: ...
+    TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
+    transactions: MergedRequest.Transactions
+    def __init__(self, transactions: _Optional[_Union[MergedRequest.Transactions, _Mapping]] = ...) -> None: ...
+
 class Configuration(_message.Message):
     __slots__ = ("voters", "voters_outgoing", "learners", "former", "version")
     VOTERS_FIELD_NUMBER: _ClassVar[int]

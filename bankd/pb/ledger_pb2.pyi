@@ -121,7 +121,7 @@ class Leg(_message.Message):
     def __init__(self, transfer: _Optional[_Union[TransferLeg, _Mapping]] = ..., open: _Optional[_Union[OpenLeg, _Mapping]] = ..., update: _Optional[_Union[UpdateLeg, _Mapping]] = ..., check: _Optional[_Union[CheckLeg, _Mapping]] = ..., currency: _Optional[_Union[CurrencyLeg, _Mapping]] = ..., hold: _Optional[_Union[HoldLeg, _Mapping]] = ..., capture: _Optional[_Union[CaptureLeg, _Mapping]] = ..., release: _Optional[_Union[ReleaseLeg, _Mapping]] = ..., close_period: _Optional[_Union[ClosePeriodLeg, _Mapping]] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., value_date: _Optional[str] = ...) -> None: ...
 
 class TransferLeg(_message.Message):
-    __slots__ = ("source", "target", "amount", "currency", "reverses", "up_to", "sweep", "force")
+    __slots__ = ("source", "target", "amount", "currency", "reverses", "up_to", "sweep", "force", "continues")
     SOURCE_FIELD_NUMBER: _ClassVar[int]
     TARGET_FIELD_NUMBER: _ClassVar[int]
     AMOUNT_FIELD_NUMBER: _ClassVar[int]
@@ -130,6 +130,7 @@ class TransferLeg(_message.Message):
     UP_TO_FIELD_NUMBER: _ClassVar[int]
     SWEEP_FIELD_NUMBER: _ClassVar[int]
     FORCE_FIELD_NUMBER: _ClassVar[int]
+    CONTINUES_FIELD_NUMBER: _ClassVar[int]
     source: str
     target: str
     amount: int
@@ -138,10 +139,11 @@ class TransferLeg(_message.Message):
     up_to: bool
     sweep: bool
     force: bool
-    def __init__(self, source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., currency: _Optional[str] = ..., reverses: _Optional[str] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ...) -> None: ...
+    continues: bool
+    def __init__(self, source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., currency: _Optional[str] = ..., reverses: _Optional[str] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ..., continues: bool = ...) -> None: ...
 
 class HoldLeg(_message.Message):
-    __slots__ = ("source", "target", "amount", "currency", "up_to", "force", "expires_in_ms", "never_expires")
+    __slots__ = ("source", "target", "amount", "currency", "up_to", "force", "expires_in_ms", "never_expires", "continues")
     SOURCE_FIELD_NUMBER: _ClassVar[int]
     TARGET_FIELD_NUMBER: _ClassVar[int]
     AMOUNT_FIELD_NUMBER: _ClassVar[int]
@@ -150,6 +152,7 @@ class HoldLeg(_message.Message):
     FORCE_FIELD_NUMBER: _ClassVar[int]
     EXPIRES_IN_MS_FIELD_NUMBER: _ClassVar[int]
     NEVER_EXPIRES_FIELD_NUMBER: _ClassVar[int]
+    CONTINUES_FIELD_NUMBER: _ClassVar[int]
     source: str
     target: str
     amount: int
@@ -158,7 +161,8 @@ class HoldLeg(_message.Message):
     force: bool
     expires_in_ms: int
     never_expires: bool
-    def __init__(self, source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., currency: _Optional[str] = ..., up_to: bool = ..., force: bool = ..., expires_in_ms: _Optional[int] = ..., never_expires: bool = ...) -> None: ...
+    continues: bool
+    def __init__(self, source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., currency: _Optional[str] = ..., up_to: bool = ..., force: bool = ..., expires_in_ms: _Optional[int] = ..., never_expires: bool = ..., continues: bool = ...) -> None: ...
 
 class CaptureLeg(_message.Message):
     __slots__ = ("source", "target", "amount", "currency", "force", "hold", "rest", "keep_open")
@@ -203,7 +207,7 @@ class VelocityLimits(_message.Message):
     def __init__(self, limits: _Optional[_Iterable[_Union[_bank_pb2.VelocityLimit, _Mapping]]] = ...) -> None: ...
 
 class OpenLeg(_message.Message):
-    __slots__ = ("account", "currency", "floor", "ceiling", "state", "account_labels", "exist_ok", "velocity")
+    __slots__ = ("account", "currency", "floor", "ceiling", "state", "account_labels", "exist_ok", "velocity", "spend_until")
     class AccountLabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -219,6 +223,7 @@ class OpenLeg(_message.Message):
     ACCOUNT_LABELS_FIELD_NUMBER: _ClassVar[int]
     EXIST_OK_FIELD_NUMBER: _ClassVar[int]
     VELOCITY_FIELD_NUMBER: _ClassVar[int]
+    SPEND_UNTIL_FIELD_NUMBER: _ClassVar[int]
     account: str
     currency: str
     floor: int
@@ -227,10 +232,11 @@ class OpenLeg(_message.Message):
     account_labels: _containers.ScalarMap[str, str]
     exist_ok: bool
     velocity: VelocityLimits
-    def __init__(self, account: _Optional[str] = ..., currency: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., account_labels: _Optional[_Mapping[str, str]] = ..., exist_ok: bool = ..., velocity: _Optional[_Union[VelocityLimits, _Mapping]] = ...) -> None: ...
+    spend_until: int
+    def __init__(self, account: _Optional[str] = ..., currency: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., account_labels: _Optional[_Mapping[str, str]] = ..., exist_ok: bool = ..., velocity: _Optional[_Union[VelocityLimits, _Mapping]] = ..., spend_until: _Optional[int] = ...) -> None: ...
 
 class UpdateLeg(_message.Message):
-    __slots__ = ("account", "floor", "ceiling", "state", "account_labels", "velocity")
+    __slots__ = ("account", "floor", "ceiling", "state", "account_labels", "velocity", "spend_until")
     class AccountLabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -244,13 +250,15 @@ class UpdateLeg(_message.Message):
     STATE_FIELD_NUMBER: _ClassVar[int]
     ACCOUNT_LABELS_FIELD_NUMBER: _ClassVar[int]
     VELOCITY_FIELD_NUMBER: _ClassVar[int]
+    SPEND_UNTIL_FIELD_NUMBER: _ClassVar[int]
     account: str
     floor: int
     ceiling: int
     state: str
     account_labels: _containers.ScalarMap[str, str]
     velocity: VelocityLimits
-    def __init__(self, account: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., account_labels: _Optional[_Mapping[str, str]] = ..., velocity: _Optional[_Union[VelocityLimits, _Mapping]] = ...) -> None: ...
+    spend_until: int
+    def __init__(self, account: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., account_labels: _Optional[_Mapping[str, str]] = ..., velocity: _Optional[_Union[VelocityLimits, _Mapping]] = ..., spend_until: _Optional[int] = ...) -> None: ...
 
 class CheckLeg(_message.Message):
     __slots__ = ("account", "balance_min", "balance_max", "available_min", "available_max")
@@ -666,7 +674,7 @@ class GetAccountRequest(_message.Message):
     def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ...) -> None: ...
 
 class Account(_message.Message):
-    __slots__ = ("account", "balance", "initial_balance", "created_index", "created_ns", "currency", "exponent", "floor", "ceiling", "state", "labels", "updated_index", "velocity", "held", "incoming", "available")
+    __slots__ = ("account", "balance", "initial_balance", "created_index", "created_ns", "currency", "exponent", "floor", "ceiling", "state", "labels", "updated_index", "velocity", "held", "incoming", "available", "spend_until", "expired")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -690,6 +698,8 @@ class Account(_message.Message):
     HELD_FIELD_NUMBER: _ClassVar[int]
     INCOMING_FIELD_NUMBER: _ClassVar[int]
     AVAILABLE_FIELD_NUMBER: _ClassVar[int]
+    SPEND_UNTIL_FIELD_NUMBER: _ClassVar[int]
+    EXPIRED_FIELD_NUMBER: _ClassVar[int]
     account: _bank_pb2.AccountId
     balance: int
     initial_balance: int
@@ -706,7 +716,9 @@ class Account(_message.Message):
     held: int
     incoming: int
     available: int
-    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., balance: _Optional[int] = ..., initial_balance: _Optional[int] = ..., created_index: _Optional[int] = ..., created_ns: _Optional[int] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., updated_index: _Optional[int] = ..., velocity: _Optional[_Iterable[_Union[_bank_pb2.VelocityUse, _Mapping]]] = ..., held: _Optional[int] = ..., incoming: _Optional[int] = ..., available: _Optional[int] = ...) -> None: ...
+    spend_until: int
+    expired: bool
+    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., balance: _Optional[int] = ..., initial_balance: _Optional[int] = ..., created_index: _Optional[int] = ..., created_ns: _Optional[int] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., updated_index: _Optional[int] = ..., velocity: _Optional[_Iterable[_Union[_bank_pb2.VelocityUse, _Mapping]]] = ..., held: _Optional[int] = ..., incoming: _Optional[int] = ..., available: _Optional[int] = ..., spend_until: _Optional[int] = ..., expired: bool = ...) -> None: ...
 
 class GetAccountResponse(_message.Message):
     __slots__ = ("account", "index", "age_ms")
@@ -835,7 +847,7 @@ class ListTransfersResponse(_message.Message):
     def __init__(self, transfers: _Optional[_Iterable[_Union[Transfer, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., balance: _Optional[int] = ..., searched: bool = ...) -> None: ...
 
 class Transfer(_message.Message):
-    __slots__ = ("client_tx_id", "source", "target", "amount", "status", "index", "time_ns", "available", "memo", "reference", "reverses", "balance", "missing", "reason", "currency", "exponent", "value_date", "labels", "caller", "leg", "legs", "asked", "up_to", "sweep", "force", "reversed", "kind", "floor", "ceiling", "state", "account_labels", "exist_ok", "balance_min", "balance_max", "available_min", "available_max", "is_default", "hold", "held", "released", "rest", "keep_open", "expires_in_ms", "never_expires", "velocity", "exceeded", "last_day")
+    __slots__ = ("client_tx_id", "source", "target", "amount", "status", "index", "time_ns", "available", "memo", "reference", "reverses", "balance", "missing", "reason", "currency", "exponent", "value_date", "labels", "caller", "leg", "legs", "asked", "up_to", "sweep", "force", "reversed", "kind", "floor", "ceiling", "state", "account_labels", "exist_ok", "balance_min", "balance_max", "available_min", "available_max", "is_default", "hold", "held", "released", "rest", "keep_open", "expires_in_ms", "never_expires", "velocity", "exceeded", "last_day", "continues", "spend_until")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -897,6 +909,8 @@ class Transfer(_message.Message):
     VELOCITY_FIELD_NUMBER: _ClassVar[int]
     EXCEEDED_FIELD_NUMBER: _ClassVar[int]
     LAST_DAY_FIELD_NUMBER: _ClassVar[int]
+    CONTINUES_FIELD_NUMBER: _ClassVar[int]
+    SPEND_UNTIL_FIELD_NUMBER: _ClassVar[int]
     client_tx_id: str
     source: str
     target: str
@@ -944,7 +958,9 @@ class Transfer(_message.Message):
     velocity: VelocityLimits
     exceeded: _bank_pb2.VelocityUse
     last_day: str
-    def __init__(self, client_tx_id: _Optional[str] = ..., source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., status: _Optional[_Union[_bank_pb2.TransferStatus, str]] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., balance: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., value_date: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., caller: _Optional[str] = ..., leg: _Optional[int] = ..., legs: _Optional[int] = ..., asked: _Optional[int] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ..., reversed: _Optional[int] = ..., kind: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., account_labels: _Optional[_Mapping[str, str]] = ..., exist_ok: bool = ..., balance_min: _Optional[int] = ..., balance_max: _Optional[int] = ..., available_min: _Optional[int] = ..., available_max: _Optional[int] = ..., is_default: bool = ..., hold: _Optional[str] = ..., held: _Optional[int] = ..., released: _Optional[int] = ..., rest: bool = ..., keep_open: bool = ..., expires_in_ms: _Optional[int] = ..., never_expires: bool = ..., velocity: _Optional[_Union[VelocityLimits, _Mapping]] = ..., exceeded: _Optional[_Union[_bank_pb2.VelocityUse, _Mapping]] = ..., last_day: _Optional[str] = ...) -> None: ...
+    continues: bool
+    spend_until: int
+    def __init__(self, client_tx_id: _Optional[str] = ..., source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., status: _Optional[_Union[_bank_pb2.TransferStatus, str]] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., balance: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., value_date: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., caller: _Optional[str] = ..., leg: _Optional[int] = ..., legs: _Optional[int] = ..., asked: _Optional[int] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ..., reversed: _Optional[int] = ..., kind: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., account_labels: _Optional[_Mapping[str, str]] = ..., exist_ok: bool = ..., balance_min: _Optional[int] = ..., balance_max: _Optional[int] = ..., available_min: _Optional[int] = ..., available_max: _Optional[int] = ..., is_default: bool = ..., hold: _Optional[str] = ..., held: _Optional[int] = ..., released: _Optional[int] = ..., rest: bool = ..., keep_open: bool = ..., expires_in_ms: _Optional[int] = ..., never_expires: bool = ..., velocity: _Optional[_Union[VelocityLimits, _Mapping]] = ..., exceeded: _Optional[_Union[_bank_pb2.VelocityUse, _Mapping]] = ..., last_day: _Optional[str] = ..., continues: bool = ..., spend_until: _Optional[int] = ...) -> None: ...
 
 class ListChangesRequest(_message.Message):
     __slots__ = ("account", "after", "limit", "read", "wait_ms", "with_suffix", "after_suffix", "kinds")

@@ -188,7 +188,8 @@ class LedgerServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def DryRun(self, request, context):
-        """What some writes would answer. The ledger's rules decide them on a copy: nothing is logged, and no id is used up.
+        """The results that some writes would have. The ledger's rules are applied to a copy: nothing is logged, and no id is
+        used up.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -105,20 +105,22 @@ class Accounts(_message.Message):
     def __init__(self, ids: _Optional[_Iterable[str]] = ..., balances: _Optional[_Iterable[int]] = ..., initial_balances: _Optional[_Iterable[int]] = ..., created_index_steps: _Optional[_Iterable[int]] = ..., created_time_steps: _Optional[_Iterable[int]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ..., velocity: _Optional[_Union[Velocity, _Mapping]] = ...) -> None: ...
 
 class Settings(_message.Message):
-    __slots__ = ("currencies", "floors", "ceilings", "states", "labels", "updated_indexes")
+    __slots__ = ("currencies", "floors", "ceilings", "states", "labels", "updated_indexes", "spend_untils")
     CURRENCIES_FIELD_NUMBER: _ClassVar[int]
     FLOORS_FIELD_NUMBER: _ClassVar[int]
     CEILINGS_FIELD_NUMBER: _ClassVar[int]
     STATES_FIELD_NUMBER: _ClassVar[int]
     LABELS_FIELD_NUMBER: _ClassVar[int]
     UPDATED_INDEXES_FIELD_NUMBER: _ClassVar[int]
+    SPEND_UNTILS_FIELD_NUMBER: _ClassVar[int]
     currencies: _containers.RepeatedScalarFieldContainer[int]
     floors: _containers.RepeatedScalarFieldContainer[int]
     ceilings: _containers.RepeatedScalarFieldContainer[int]
     states: Texts
     labels: Texts
     updated_indexes: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, currencies: _Optional[_Iterable[int]] = ..., floors: _Optional[_Iterable[int]] = ..., ceilings: _Optional[_Iterable[int]] = ..., states: _Optional[_Union[Texts, _Mapping]] = ..., labels: _Optional[_Union[Texts, _Mapping]] = ..., updated_indexes: _Optional[_Iterable[int]] = ...) -> None: ...
+    spend_untils: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, currencies: _Optional[_Iterable[int]] = ..., floors: _Optional[_Iterable[int]] = ..., ceilings: _Optional[_Iterable[int]] = ..., states: _Optional[_Union[Texts, _Mapping]] = ..., labels: _Optional[_Union[Texts, _Mapping]] = ..., updated_indexes: _Optional[_Iterable[int]] = ..., spend_untils: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Velocity(_message.Message):
     __slots__ = ("rows", "limits", "amounts", "payments", "resets_ns", "first_holds")

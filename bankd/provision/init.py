@@ -1,8 +1,8 @@
 """Write initial configuration files: `bankd init`.
 
 Without addresses the command writes one file, for three nodes on this machine. With `--address` it writes one file per
-node. If other machines can reach the nodes, the files enable TLS and authentication, and a node does not start without
-its certificate.
+node. If other machines can reach the nodes, or with `--tls`, the files enable TLS and authentication, and a node does
+not start without its certificate.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -25,11 +25,11 @@ CALLERS: Final = "tokens.toml"  # the default file of `bankd token`
 Members = Mapping[str, str]  # addresses, by the id of the node
 
 
-def run(file: str | None, *, addresses: Sequence[str], cluster: str) -> int:
+def run(file: str | None, *, addresses: Sequence[str], cluster: str, tls: bool) -> int:
     """Write the files, and print what to do next.
 
     Raises:
-      UsageError: the cluster's name or the addresses are invalid.
+      UsageError: the cluster's name or the addresses are invalid, or `tls` is set without addresses.
       FileUnusable: a file exists, or cannot be written.
     """
     try:
@@ -37,7 +37,9 @@ def run(file: str | None, *, addresses: Sequence[str], cluster: str) -> int:
     except InvalidValue as invalid:
         raise UsageError(f"--cluster: {invalid}") from None
     members = read_members(addresses)
-    has_tls = not all(map(is_loopback, members.values()))
+    if tls and not members:
+        raise UsageError("--tls needs the addresses of the nodes (add --address)")
+    has_tls = tls or not all(map(is_loopback, members.values()))
     values: dict[str, dict[str, object]] = {file or FILE: {}}
     if members:
         names = [file or FILE] if len(members) == 1 else [f"{node}.toml" for node in members]
@@ -101,7 +103,7 @@ def next_steps(files: Sequence[str], nodes: Sequence[str], cluster: str, *, has_
     if not has_tls:
         yield f"{written} written (next: {shell_command('bankd check', first)}, then {serve})"
         return
-    yield f"{written} written, with TLS, because other machines can connect. Next, make certificates and a first caller:"  # noqa: E501
+    yield f"{written} written, with TLS and tokens. Next, make certificates and a first caller:"
     yield f"  {shell_command('bankd cert ca', cluster)}"
     yield f"  {shell_command('bankd cert node', *nodes)}"
     yield "  bankd token add admin --role admin --token-file admin.token"

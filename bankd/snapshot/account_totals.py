@@ -11,7 +11,7 @@ from bankd.core.ledger.commands import is_due
 from bankd.core.ledger.frozen import FrozenState
 from bankd.core.ledger.state.blocks import AccountRows, SettingsRows
 from bankd.text.units import format_money
-from bankd.types import DEFAULT_CURRENCY, AccountState, Currency
+from bankd.types import DEFAULT_CURRENCY, NO_END, AccountState, Currency
 
 
 @attrs.define
@@ -35,7 +35,7 @@ class CurrencyTotal:
 @attrs.frozen
 class HoldCounts:
     open: int
-    due: int  # of the open ones, at the time of the last entry
+    due: int  # open holds that were due at the time of the last entry
     placed: int  # since the bank began
 
     def __str__(self) -> str:
@@ -47,9 +47,10 @@ class HoldCounts:
 class AccountTotals:
     currencies: tuple[CurrencyTotal, ...]  # the default one first
     negative_accounts: int  # without `@opening`
-    states: Mapping[AccountState, int]  # how many accounts have each, without the open ones
-    limited_accounts: int  # that have velocity limits
-    holds: HoldCounts | None  # None: the bank never had one
+    states: Mapping[AccountState, int]  # the number of accounts in each state other than open
+    limited_accounts: int  # accounts that have velocity limits
+    ending_accounts: int  # accounts that have a `spend_until`
+    holds: HoldCounts | None  # None if the bank never had a hold
 
     @property
     def has_currencies(self) -> bool:
@@ -82,11 +83,12 @@ class AccountTotals:
 def add_up_accounts(state: FrozenState) -> AccountTotals:
     totals = [CurrencyTotal(currency) for currency in state.head.currencies]
     totals[0].imbalance = state.head.opening_balance  # `@opening` has the default currency
-    negative, limited, states, currencies = 0, 0, Counter[AccountState](), array("H", [0])
+    negative, limited, ending, states, currencies = 0, 0, 0, Counter[AccountState](), array("H", [0])
     for rows, settings in account_blocks(state):
         states.update(settings.states)
         currencies.extend(settings.currencies)
         limited += len(rows.velocity)
+        ending += len(rows.ids) - settings.spend_untils.count(NO_END)
         for number, balance in zip(settings.currencies, rows.balances, strict=True):
             total = totals[number]
             total.accounts += 1
@@ -99,11 +101,11 @@ def add_up_accounts(state: FrozenState) -> AccountTotals:
         totals[currencies[hold.source]].held += hold.held
         due += is_due(hold.expires_ns, head.last_time_ns)
     holds = HoldCounts(head.holds, due, head.holds_placed) if head.holds_placed else None
-    return AccountTotals(tuple(totals), negative, states, limited, holds)
+    return AccountTotals(tuple(totals), negative, states, limited, ending, holds)
 
 
 def account_blocks(state: FrozenState) -> Iterator[tuple[AccountRows, SettingsRows]]:
-    """Yield the blocks of accounts, each with its settings. The blocks after them are not made."""
+    """Yield the blocks of accounts, each with its settings. Later blocks are never built."""
     for block in islice(state.blocks(state.filed), 1, None):
         if not isinstance(block, AccountRows):
             return

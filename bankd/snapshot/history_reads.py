@@ -36,7 +36,7 @@ from bankd.core.ledger.filed import (
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, ListTransfers, Moment
 from bankd.core.ledger.reads.conditions import exact_value, matching_payments, row_matches, tests_payments, tests_values
 from bankd.core.ledger.reads.history import ROWS_READ_MAX, VALUES_READ_MAX
-from bankd.core.ledger.reads.within import sees_row
+from bankd.core.ledger.reads.within import LOWERING_FLAGS, sees_row
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.snapshot.filed_balances import balances_before
 from bankd.snapshot.filed_payments import read_payments
@@ -51,9 +51,9 @@ from bankd.types import AccountId, LogIndex, TimeNs
 
 BLOCKS_STEP: Final = 8
 IDS_STEP: Final = 256  # looked up in the id index
-STORED_BYTES_MAX: Final = 256 << 10  # of blocks that are handed out as they are, for one answer
+STORED_BYTES_MAX: Final = 256 << 10  # the limit for the undecoded blocks in one answer
 BLOCKS_MAX: Final = 2_000  # for one page: an account's transfers may each be in another block
-COMPARED_BLOCK_COST: Final = 3  # To compare all rows of a block counts as so many more blocks.
+COMPARED_BLOCK_COST: Final = 3  # comparing all rows of a block costs as much as reading this many more blocks
 
 
 class Readers(Protocol):
@@ -184,7 +184,8 @@ def _read_payments(files: HistoryFiles, wanted: PaymentsWanted) -> PaymentsRead:
 def _read_rows(files: HistoryFiles, wanted: RowsWanted) -> Work[RowsRead]:
     """Read the rows with these ids. A read also gets the reversals of a transfer, and the rows that changed a hold.
 
-    An entry gets only one row for each id: those that refer to its many ids could take more memory than a node has.
+    A log entry gets only one row for each id. It may have many ids, and all rows that refer to them might not fit into
+    memory.
     """
     filed, rows, returned = wanted.filed, set[int](), dict[str, tuple[int, int]]()
 
@@ -228,13 +229,13 @@ class _Page:
     """A page in the making."""
 
     query: ListTransfers
-    ids: Sequence[AccountId]  # of all accounts, by number
+    ids: Sequence[AccountId]  # the ids of all accounts, by number
     rows: Iterator[tuple[int, int] | Passed]  # that may match, in order, each with the account's balance
     limit: int
     transfers: list[FiledTransfer] = attrs.field(factory=list)
     found: list[int] = attrs.field(factory=list)  # their rows
     balances: list[int] = attrs.field(factory=list)
-    reads: int = 0  # A row whose values were compared counts as many, because it takes as long.
+    reads: int = 0  # the work so far; comparing a row's values counts as several reads, because it takes as long
     last: int | None = None  # the row that was read last; None: there is no other
 
     def read_some(self, files: HistoryFiles) -> bool:
@@ -273,7 +274,8 @@ class _Page:
             payment = row, block.sources[place], block.targets[place], block.amounts[place]
             if row not in matching_payments(query, self.ids, [payment]):
                 return False
-        if query.within and block.value(row, "up_to"):  # A short page would show that a hidden row matches.
+        # A short page would show that a hidden row matches.
+        if query.within and any(block.value(row, flag) for flag in LOWERING_FLAGS):
             filed = block.transfer(row)
             record = attrs.evolve(filed.record, source=self.ids[filed.source], target=self.ids[filed.target])
             if not sees_row(query.within, record):
@@ -384,7 +386,7 @@ def _balance_before(files: HistoryFiles, number: int, row: int) -> int | None:
 
 
 def _read_balances(files: HistoryFiles, wanted: BalancesWanted) -> Work[BalancesRead]:
-    """Go towards the moment, as far as the end of one file. Other reads of the files need not wait for more."""
+    """Move the balances towards the wanted moment, by one file at most, so that other reads need not wait long."""
     goal, goal_index = yield from blocking(partial(_first_row_after, files, wanted.moment))
     reader = yield from blocking(partial(files.reader_of, wanted.row - 1 if goal < wanted.row else wanted.row))
     row = min(max(goal, reader.first_row), reader.end_row)

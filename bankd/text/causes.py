@@ -33,6 +33,7 @@ BY_SETTINGS: Final = (
     Reason.CURRENCY_MISMATCH,
     Reason.ACCOUNT_FROZEN,
     Reason.ACCOUNT_NOT_EMPTY,
+    Reason.ACCOUNT_EXPIRED,
 )
 # The words for a tenant, which gets no figures of other accounts.
 WITHOUT_FIGURES: Final[Mapping[Reason | None, str]] = {
@@ -46,7 +47,8 @@ WITHOUT_FIGURES: Final[Mapping[Reason | None, str]] = {
 class Background:
     """What was looked up to explain a refusal.
 
-    `accounts` are those of the row whose settings are still as then. `has_no_hold` says that its hold does not exist.
+    `accounts` are the row's accounts whose settings have not changed since the refusal. `has_no_hold` says that the
+    row's hold does not exist.
     """
 
     accounts: Sequence[Account] = ()
@@ -84,6 +86,10 @@ class Wording:
             return f"hold {done.hold} {self._why_not_open(done, known)}"
         if done.reason is Reason.ACCOUNT_NOT_EMPTY:
             return self._why_not_empty(source, known.account(source))
+        if done.reason is Reason.ACCOUNT_EXPIRED:
+            return self.expiry(source, known.account(source))
+        if done.reason is Reason.INSUFFICIENT_FUNDS and done.continues:
+            return self._too_little_in_all(done)
         if use := done.exceeded:
             account = source if use.limit.direction == "out" else done.target
             limit, used = self.limit(done, use.limit), used_text(use, partial(self.money, done))
@@ -117,8 +123,26 @@ class Wording:
         }
         return causes.get(done.reason, "")
 
+    def expiry(self, name: str, account: Account | None) -> str:
+        """Say that the credit of an account had ended, and when, if that is known."""
+        end_ns = account.spend_until_ns if account else None
+        return f"the credit of {name} had ended{f' on {self.time(end_ns)}' if end_ns else ''}"
+
+    def _too_little_in_all(self, done: Transfer) -> str:
+        """Say how much was missing in all sources together.
+
+        The last leg of a chain records what its sources could give. A tenant may not get that figure.
+        """
+        if done.available is None:
+            return "the sources had too little in all"
+        missing = (done.amount or done.asked) - done.available
+        return f"the sources had {self.money(done, done.available)} in all, so {self.money(done, missing)} was missing"
+
     def _why_not_empty(self, name: str, account: Account | None) -> str:
-        """The ledger does not record which of the two it was. The account shows what is in the way now."""
+        """Say why an account could not be closed.
+
+        The ledger does not record whether a balance or a hold was the cause, so this uses the account's current state.
+        """
         if account and (account.held or account.incoming):
             held, incoming = self.money(account, account.held), self.money(account, account.incoming)
             return f"{name} has open holds: {held} held, {incoming} incoming"
@@ -181,7 +205,7 @@ def used_text(use: LimitUse, money: Callable[[int], str]) -> str:
 
 
 def beside_balance(done: Transfer, known: Background) -> str:
-    """Return the words that follow what the source had, if that was not its balance."""
+    """Return the words that qualify what the source had, such as " available", if that was not its balance."""
     source = known.account(done.source)
     if source is None:
         return ""
@@ -189,7 +213,7 @@ def beside_balance(done: Transfer, known: Background) -> str:
 
 
 def _obstacles(done: Transfer, accounts: Sequence[Account]) -> str:
-    """Name the account whose state or currency refused a transfer, or else both."""
+    """Name the account whose state or currency caused a refusal, or both accounts if that is not known."""
     if done.reason is Reason.CURRENCY_MISMATCH:
         wanted = done.currency or "the default currency"
         known = [f"{one.account} has {one.currency or 'the default currency'}" for one in accounts]

@@ -43,7 +43,7 @@ from bankd.wire.commands import submit_transfers_request
 from bankd.wire.methods import Method
 from bankd.wire.page_token import split_suffix
 from bankd.wire.protobuf import known, parse
-from bankd.wire.records import STATUSES, decode_account, decode_currency, decode_outcome, decode_row
+from bankd.wire.records import STATUSES, decode_account, decode_currency, decode_outcome, decode_row, decode_spend_until
 from bankd.wire.transactions import decode_reason, decode_use
 
 A = TypeVar("A")
@@ -134,7 +134,7 @@ def decode_transfer(body: bytes) -> TransfersDone:
 def without_repeats(method: Method, body: bytes) -> bytes:
     """Clear `repeated` in the answer to a write that was sent again because an answer was lost.
 
-    The lost try of this very call may have recorded the write, so to its caller it is no repeat.
+    The lost try of this same call may have recorded the write, so its caller must not see a repeat.
     """
     response: Any = parse(GetMessageClass(RPCS[method].descriptor.output_type), body)
     if method is Method.SUBMIT_TRANSFERS:
@@ -178,7 +178,8 @@ def decode_get_balance(body: bytes) -> tuple[int, LogIndex, int, BalanceFound]:
     response = parse(bank_pb2.GetBalanceResponse, body)
     if not response.HasField("balance"):
         raise ProtocolError("an answer without a balance")
-    found = BalanceFound(response.balance, decode_currency(response), response.held, response.incoming, response.floor)
+    figures = (response.held, response.incoming, response.floor, decode_spend_until(response))
+    found = BalanceFound(response.balance, decode_currency(response), *figures, response.expired)
     return found.balance, LogIndex(response.index), response.age_ms, found
 
 
@@ -211,7 +212,7 @@ def decode_list_transfers(body: bytes) -> tuple[TransfersPage, str, LogIndex, in
 
 
 def encode_list_changes(query: ListChanges, mode: ReadMode, after: str = "", wait_ms: int = 0) -> bytes:
-    """`after` is the position as a text. It takes the place of that in the query."""
+    """Encode the request. `after` is the position as a text, and replaces the position in the query."""
     after, suffix = split_suffix(after)
     return encode_read(query, mode, after=after, after_suffix=suffix, with_suffix=True, wait_ms=wait_ms)
 

@@ -1,7 +1,8 @@
 """Encode and decode the request for a dry run and its answer, for nodes and for clients (K37).
 
-The calls in it are read and answered by the code for real calls, which the callers of this module pass in. What is left
-are the values that a client carries from one request to the next. They are checked as far as the ledger relies on them.
+The calls in it are read and answered by the code for real calls, which the callers of this module pass in. This module
+itself handles the values that a client carries from one request to the next. They are checked as far as the ledger
+relies on them.
 
 The fields of a `Part` have the names of the methods, in lower case.
 """
@@ -55,6 +56,7 @@ from bankd.types import (
     HOLD_PARTS_MAX,
     HOLDS_MAX,
     LABELS_MAX,
+    NO_END,
     AccountId,
     AccountState,
     Currency,
@@ -68,6 +70,7 @@ from bankd.wire.by_name import to_value
 from bankd.wire.frames import FRAME_BYTES_MAX, HEADER_BYTES
 from bankd.wire.methods import Method
 from bankd.wire.protobuf import known, parse
+from bankd.wire.records import decode_spend_until
 from bankd.wire.transactions import currency_message
 
 METHODS: Final[Mapping[type[Write], Method]] = {
@@ -78,7 +81,7 @@ METHODS: Final[Mapping[type[Write], Method]] = {
 VALUE_BYTES_MAX: Final = 4096  # of a carried account, row, hold or request; the longest row takes 2.5 KiB
 
 _CURRENCY_BYTES_MAX: Final = 32  # of one in a carried value
-_COUNT_MAX: Final = 2**61  # of payments and of holds in a run. No run gets so far, and 64 bits leave room for more
+_COUNT_MAX: Final = 2**61  # of payments and of holds in a run; never reached, and far enough below 64 bits
 _USED_FIGURES: Final = len(Usage._fields) - 1
 _HOLD_FIELDS: Final = tuple(name for name in OpenHold._fields if name not in ("hold_id", "source", "target"))
 _NUMBER_COLUMNS: Final = frozenset(name for name, column in STORED.items() if column.kind.is_number)
@@ -153,7 +156,7 @@ class DryResponse(NamedTuple):
 
 
 def decode_dry_response(body: bytes, methods: Sequence[Method]) -> DryResponse:
-    """Decode the answer to a dry run of such calls. Raises ProtocolError if it is none."""
+    """Decode the answer to a dry run of these calls. Raises ProtocolError if it is malformed."""
     response = parse(pb.Response, body)
     if len(response.answers) != len(methods):
         raise ProtocolError(f"{len(response.answers)} answers to {len(methods)} calls")
@@ -234,6 +237,8 @@ def _encode_account(account: AccountCopy) -> bytes:
     message.balance, message.currency, bounds, message.labels, held, incoming, usages = account
     if bounds is not DEFAULT_BOUNDS:
         message.floor, message.ceiling, message.state = bounds.floor, bounds.ceiling, bounds.state
+        if bounds.spend_until != NO_END:
+            message.spend_until = bounds.spend_until
     if held or incoming:
         message.held, message.incoming = held, incoming
     if usages:
@@ -247,7 +252,8 @@ def _decode_account(message: pb.Account, codes: Container[str]) -> AccountCopy:
     _require(message.labels.count(PAIR_END) < LABELS_MAX)  # each update of the account goes through all pairs
     bounds = DEFAULT_BOUNDS
     if message.state:
-        bounds = make_bounds(message.floor, message.ceiling, known(_STATES, message.state, "carried state"))
+        state = known(_STATES, message.state, "carried state")
+        bounds = make_bounds(message.floor, message.ceiling, state, decode_spend_until(message))
     balance, held, incoming = message.balance, message.held, message.incoming
     _require(0 <= held <= balance - BALANCE_MIN and 0 <= incoming <= BALANCE_MAX - balance)  # so captures fit (K28)
     usages = _decode_usages(message.limits, list(message.used)) if message.limits else ()
@@ -268,7 +274,7 @@ def _encode_hold(source: AccountId, target: AccountId, hold: OpenHold) -> bytes:
 
 
 def _decode_hold(hold_id: TxId, message: pb.Hold) -> HoldCopy | None:
-    """Whether its accounts count it is left to the partial ledger, which has them."""
+    """Decode a carried hold. The partial ledger checks that its accounts count it, because it has the accounts."""
     if not message.held:
         return None
     hold = OpenHold(hold_id, source=0, target=0, **{name: getattr(message, name) for name in _HOLD_FIELDS})

@@ -5,9 +5,9 @@ The body of a COMMANDS entry is a CommandBatch that is never built as an object:
 make it an element of CommandBatch.commands. Protobuf fields may be concatenated, so what a client
 encoded once is what the log, the peers and apply see, fields that this program does not know included.
 
-Reading is total (K14). A body that some leader wrote is committed, so it cannot be sent back: what is no command
-becomes `Unreadable`, on every node alike. Only a version that this program cannot read stops the node, since a newer
-leader may mean something by it. An entry is read as the programs of its version read it (`schemas`).
+Reading never fails (K14). A body that is committed cannot be rejected, so anything that is not a command becomes
+`Unreadable`, on every node alike. Only a version that this program cannot read stops the node, since a newer leader may
+mean something by it. An entry is read as the programs of its version read it (`schemas`).
 """
 
 from collections.abc import Iterable, Mapping
@@ -25,7 +25,7 @@ from bankd.wire import commands
 from bankd.wire.methods import Method
 from bankd.wire.protobuf import bytes_field, bytes_tag, fixed64_tag, parse, varint, varint_tag
 from bankd.wire.schemas import batch_class
-from bankd.wire.transactions import decode_transactions
+from bankd.wire.transactions.columns import decode_transactions
 
 _VERSION_TAG: Final = varint_tag(pb.CommandBatch.VERSION_FIELD_NUMBER)
 _TIME_TAG: Final = fixed64_tag(pb.CommandBatch.TIME_NS_FIELD_NUMBER)
@@ -64,8 +64,7 @@ def wrap_command(method: Method, request_body: bytes, origin: bytes = b"") -> by
 
 
 def parse_wrapped(wrapped: bytes, version: int) -> pb.Command:
-    """One wrapped request, parsed from the very bytes, and as deep inside a batch, as an entry of this version will
-    hold it.
+    """Parse one wrapped request exactly as a node will parse it from an entry: the same bytes, at the same depth.
 
     Raises ProtocolError: `decode_batch` would find an `Unreadable` here.
     """
@@ -159,7 +158,7 @@ def decode_configuration(body: bytes, *, has_version: bool = True) -> tuple[Conf
 
     `has_version`: False for a program that reads only version 1, and does not know the field.
 
-    Raises ProtocolError: the body is not configuration, has no voter or a member without an id.
+    Raises ProtocolError: the body is not a configuration, has no voter, or has a member without an id.
     """
     message = parse(pb.Configuration, body)
     members = [*message.voters, *message.voters_outgoing, *message.learners]

@@ -1,15 +1,18 @@
-"""Encode the two most frequent calls by hand, and decode their usual answers: one transfer, and a linearizable balance.
+"""Encode the most frequent calls by hand, and decode their usual answers: a transfer, a balance, a plain transaction.
 
 The classes of protobuf make and read the same bytes. But a program that makes one call at a time finds the processor's
-caches cold after each wait, and then pays for the amount of code that it runs through. This module saves about a tenth
-of such a client's processor time. The decoders return None for any other answer, and leave it to protobuf.
+caches cold after each wait, so its time depends on how much code it runs. This module saves about a tenth of such a
+client's processor time. The decoders return None for any other answer, and leave it to protobuf.
 """
 
+from collections.abc import Sequence
 from typing import Final
 
+from bankd.core.ledger.commands import Leg
+from bankd.pb import ledger_pb2
 from bankd.pb.bank_pb2 import AccountId, GetBalanceRequest, GetBalanceResponse, ReadOptions
 from bankd.pb.ledger_pb2 import SubmitTransfersRequest, SubmitTransfersResponse
-from bankd.types import TransferStatus
+from bankd.types import LegKind, TransferStatus
 from bankd.wire.protobuf import bytes_field, bytes_tag, fixed64_tag, varint, varint_tag
 
 SHORT_BYTES_MAX: Final = 123  # of an id: its length, and that of a message around it, then take a byte each
@@ -40,6 +43,21 @@ _BALANCE: Final = varint_tag(GetBalanceResponse.BALANCE_FIELD_NUMBER)
 _READ_INDEX: Final = varint_tag(GetBalanceResponse.INDEX_FIELD_NUMBER)
 _AVAILABLE: Final = varint_tag(GetBalanceResponse.AVAILABLE_FIELD_NUMBER)
 
+_TRANSACTIONS: Final = bytes_tag(ledger_pb2.SubmitTransactionsRequest.TRANSACTIONS_FIELD_NUMBER)
+_TRANSACTION: Final = b"%b%%c%%b%%b" % bytes_tag(ledger_pb2.Transaction.TX_ID_FIELD_NUMBER)
+_FIELDS: Final = ledger_pb2.CaptureLeg  # the other kinds have the same numbers, as far as they have the fields
+_SOURCE, _TARGET = bytes_tag(_FIELDS.SOURCE_FIELD_NUMBER), bytes_tag(_FIELDS.TARGET_FIELD_NUMBER)
+_ACCOUNTS: Final = b"%b%%c%%b%b%%c%%b" % (_SOURCE, _TARGET)
+_AMOUNT: Final = varint_tag(_FIELDS.AMOUNT_FIELD_NUMBER)
+_CURRENCY: Final = bytes_tag(_FIELDS.CURRENCY_FIELD_NUMBER)
+_HOLD: Final = bytes_tag(_FIELDS.HOLD_FIELD_NUMBER)
+_REST: Final = _FIELDS(rest=True).SerializeToString()
+_LEGS: Final = bytes_tag(ledger_pb2.Transaction.LEGS_FIELD_NUMBER)
+_KINDS: Final = {
+    kind: bytes_tag(ledger_pb2.Leg.DESCRIPTOR.fields_by_name[kind].number)
+    for kind in (LegKind.TRANSFER, LegKind.HOLD, LegKind.CAPTURE)
+}
+
 
 def encode_lone_transfer(tx_id: str, source: str, target: str, amount: int) -> bytes:
     """Return the request for one transfer. Each id has at most SHORT_BYTES_MAX bytes, and the amount is positive."""
@@ -56,6 +74,25 @@ def decode_committed(body: bytes) -> tuple[int, int] | None:
     if not end or body[end:time] != _TIME or body[time + 8 :] != _COMMITTED:
         return None
     return index, int.from_bytes(body[time : time + 8], "little")
+
+
+def encode_plain_transaction(tx_id: str, legs: Sequence[Leg]) -> bytes:
+    """Return the request for one transaction whose legs are plain (`leg_validation.is_plain_transaction`)."""
+    encoded = b""
+    for leg in legs:
+        source, target = leg.source.encode(), leg.target.encode()
+        own = _ACCOUNTS % (len(source), source, len(target), target)
+        if leg.amount:
+            own += _AMOUNT + varint(leg.amount)
+        if values := leg.values:
+            own += bytes_field(_CURRENCY, values["currency"].encode()) if "currency" in values else b""
+            own += bytes_field(_HOLD, values["hold"].encode()) if "hold" in values else b""
+            own += _REST if "rest" in values else b""
+        if (size := len(own)) <= SHORT_BYTES_MAX:
+            encoded += b"%b%c%b%c%b" % (_LEGS, size + 2, _KINDS[leg.kind], size, own)
+        else:
+            encoded += bytes_field(_LEGS, bytes_field(_KINDS[leg.kind], own))
+    return bytes_field(_TRANSACTIONS, _TRANSACTION % (len(tx_id), tx_id.encode(), encoded))
 
 
 def encode_latest_balance(account: str) -> bytes:

@@ -4,7 +4,14 @@ from collections.abc import Mapping
 from enum import IntEnum, IntFlag, unique
 from typing import Final
 
-from bankd.core.versions import CLUSTER_VERSION_FIRST, MEMOS_SINCE, PERIODS_SINCE, REVERSALS_SINCE, TRANSACTIONS_SINCE
+from bankd.core.versions import (
+    CLUSTER_VERSION_FIRST,
+    MEMOS_SINCE,
+    PERIODS_SINCE,
+    REVERSALS_SINCE,
+    SPENDING_SINCE,
+    TRANSACTIONS_SINCE,
+)
 
 
 @unique
@@ -73,6 +80,7 @@ class Feature(IntFlag):
     TRANSACTIONS = 64 | 128 | 256 | 512
     TURNOVER = 1024  # the call GetTurnover
     SEARCH = 2048  # ListTransfers by labels, amounts and a prefix
+    SPENDING = 4096  # chains of legs, and `spend_until`
 
 
 NO_FEATURES: Final = Feature(0)
@@ -82,7 +90,13 @@ COLUMN_FEATURES: Final[Mapping[int, Feature]] = {
     MEMOS_SINCE: Feature.MEMO,
     REVERSALS_SINCE: Feature.REVERSAL,
     TRANSACTIONS_SINCE: Feature.TRANSACTIONS,
+    SPENDING_SINCE: Feature.SPENDING,
 }
+
+
+def transaction_features(since: int) -> Feature:
+    """Return what a node announces if it knows transactions whose legs need this cluster version."""
+    return COLUMN_FEATURES.get(since, Feature.TRANSACTIONS)
 
 
 def features_of(version_max: int) -> int:

@@ -7,14 +7,14 @@ from typing import Any, Final
 
 from bankd.core.columns import NO_VALUES, STORED, Values
 from bankd.core.labels import pack_labels, unpack_labels
-from bankd.core.ledger.commands import AccountRecord, HoldRecord, TransferRecord, available
+from bankd.core.ledger.commands import AccountRecord, HoldRecord, TransferRecord
 from bankd.core.ledger.queries import TurnoverLine
 from bankd.errors import ProtocolError
 from bankd.pb import bank_pb2, ledger_pb2
 from bankd.types import (
     DEFAULT_CURRENCY,
     NO_CEILING,
-    NO_FLOOR,
+    NO_END,
     AccountId,
     AccountState,
     Currency,
@@ -116,7 +116,9 @@ def account_message(record: AccountRecord) -> ledger_pb2.Account:
         velocity=map(use_message, record.velocity),
         held=record.held,
         incoming=record.incoming,
-        available=None if record.floor == NO_FLOOR else available(record.balance, record.held, record.floor),
+        available=record.available,
+        spend_until=None if record.spend_until == NO_END else record.spend_until,
+        expired=record.expired,
         **_currency_fields(record.currency),
     )
 
@@ -133,6 +135,11 @@ def decode_currency(message: Any) -> Currency:
     if not message.currency:
         return DEFAULT_CURRENCY
     return Currency(message.currency, message.exponent if message.HasField("exponent") else DEFAULT_CURRENCY.exponent)
+
+
+def decode_spend_until(message: Any) -> int:
+    spend_until: int = message.spend_until or NO_END
+    return spend_until
 
 
 def decode_row(transfer: ledger_pb2.Transfer) -> TransferRecord:
@@ -167,7 +174,7 @@ def _values(transfer: ledger_pb2.Transfer | bank_pb2.GetTransferStatusResponse) 
         return NO_VALUES
     if values.get("kind") == "currency":
         values.setdefault("exponent", DEFAULT_CURRENCY.exponent)
-    else:  # there it describes the row's amounts, and is not a value that was sent
+    else:  # in other rows the exponent describes the amounts, and was not sent
         values.pop("exponent", None)
     if "hold" in values:
         values.setdefault("kind", LegKind.CAPTURE.value)  # the answer about a transfer's status has no kind
@@ -190,6 +197,8 @@ def decode_account(account: ledger_pb2.Account) -> AccountRecord:
         held=account.held,
         incoming=account.incoming,
         velocity=tuple(map(decode_use, account.velocity)) if account.velocity else (),
+        spend_until=decode_spend_until(account),
+        expired=account.expired,
     )
 
 

@@ -27,12 +27,13 @@ _ERROR_BY_REASON: Final[Mapping[str, type[BankError]]] = {
     "HOLD_NOT_FOUND": errors.HoldNotFound,
     "SNAPSHOT_NOT_FOUND": errors.SnapshotNotFound,
 }
-# The further reasons that the ledger records. With another code the same word is no such refusal: CreateAccount has an
-# ACCOUNT_EXISTS of its own.
+# The errors for the other reasons that the ledger records. The code must match, too: CreateAccount has an
+# ACCOUNT_EXISTS of its own, with another code.
 _RECORDED_ERRORS: Final[Mapping[str, type[BankError]]] = {
     "ACCOUNT_CLOSED": errors.AccountClosed,
     "CURRENCY_MISMATCH": errors.CurrencyMismatch,
     "ACCOUNT_FROZEN": errors.AccountFrozen,
+    "ACCOUNT_EXPIRED": errors.AccountExpired,
     "CEILING_EXCEEDED": errors.CeilingExceeded,
     "OTHER_LEG_REFUSED": errors.OtherLegRefused,
     "CHECK_FAILED": errors.CheckFailed,

@@ -1,8 +1,8 @@
 """Read a client's request, and check what can be checked from the request alone.
 
-What leaves here is either sound enough for the log or the ledger, or a refusal that burns no id
-(docs/guarantees.md: K1-K6, K16). A write keeps the client's own bytes with the decoded command: they go to
-the log as they came, and its leader applies what was decoded here while its followers decode the log.
+The result is either valid input for the log or the ledger, or a refusal that uses up no id (docs/guarantees.md: K1-K6,
+K16). A write keeps the client's own bytes with the decoded command: they go to the log as they came, and its leader
+applies what was decoded here while its followers decode the log.
 
 Invariant: a Write's command is what `decode_batch` reads from an entry that holds its `raw`, in any program
 (S3). So it is decoded from `raw`, under the cluster version that the entry will have, and `schemas` keeps out what
@@ -62,7 +62,8 @@ from bankd.wire.operator_calls import (
 from bankd.wire.protobuf import ADDRESS_BYTES_MAX, is_address, parse
 from bankd.wire.reads import Read, check_account, decode_read_mode, needed_mode
 from bankd.wire.schemas import UNKNOWN_BYTES_MAX, refuse_groups, refuse_later_fields, refuse_unknown_fields, too_low
-from bankd.wire.transactions import count_legs, decode_transactions
+from bankd.wire.transactions import count_legs
+from bankd.wire.transactions.columns import decode_transactions
 from bankd.wire.turnover import PATTERNS_MAX
 
 # Each short text in a batch has its length before it, a byte below 32. Valid texts have no such bytes, so a row has at
@@ -208,13 +209,15 @@ def decode_submit_transactions(versions: Versions, body: bytes) -> Write | Refus
     if _has_more_controls(body, _LEG_CONTROLS_MAX):
         return _too_many_controls(BATCH_LEGS_MAX, "legs")
     raw = wrap_command(Method.SUBMIT_TRANSACTIONS, body)
-    # An older cluster refuses any transaction. It is read all the same, to name the version that its legs need.
+    # An older cluster refuses any transaction. The request is parsed anyway, so that the refusal can name the version
+    # that its legs need.
     request = parse_wrapped(raw, max(versions.now, TRANSACTIONS_SINCE)).submit_transactions
-    # Nothing looks at each element before their number is known.
-    refusal = validate_leg_count(len(request.transactions)) or validate_leg_count(count_legs(request))
+    # The count is checked first, so that a huge request is refused before any element is looked at.
+    refusal = validate_leg_count(len(request.transactions)) or validate_leg_count(count_legs(body))
     if refusal is None and versions.now < CLUSTER_VERSION_NEWEST:
         legs = [leg for transaction in request.transactions for leg in transaction.legs]
-        refusal = refuse_later_fields(versions, *[part for leg in legs for part in (leg, leg.open, leg.update)])
+        parts = [getattr(leg, kind) for leg in legs if (kind := leg.WhichOneof("kind"))]
+        refusal = refuse_later_fields(versions, *legs, *parts)
     if refusal is None and versions.now < TRANSACTIONS_SINCE:
         refusal = too_low(versions.now, "a transaction", TRANSACTIONS_SINCE)
     if refusal := refusal or refuse_unknown_fields(request):

@@ -65,6 +65,7 @@ from bankd.status import (
     SnapshotTaken,
 )
 from bankd.types import (
+    NO_END,
     NO_FLOOR,
     PAYMENT_KINDS,
     ROW_ID_CONFLICT,
@@ -160,6 +161,10 @@ def encode_balance(found: BalanceFound, index: int, age_ms: int = 0) -> bytes:
             response.available = available(found.balance, found.held, found.floor)
     else:
         response.available = found.balance if found.balance > 0 else 0
+    if found.spend_until != NO_END:
+        response.spend_until, response.expired = found.spend_until, found.expired
+        if found.expired:
+            response.available = 0
     if found.currency.code:
         response.currency, response.exponent = found.currency.code, found.currency.exponent
     if age_ms:
@@ -180,7 +185,8 @@ def encode_dry_run_done(request: Request, done: DryRunDone, *_state: int) -> byt
 
 def encode_sums(request: Request, found: SumsFound, index: LogIndex, _age_ms: int) -> bytes | Refusal:
     at_ns = _moment(request).time_ns
-    # Entries were applied while the sum was made, so its own index counts. A time may have lowered that one.
+    # Entries may have been applied while the sum was made, so use the sum's own index. With a time, that index may be
+    # lower than the applied one, so use the applied index instead.
     refusal = _not_applied(request, index if at_ns else found.index)
     return refusal or to_message(ledger_pb2.SumBalancesResponse, found, at_ns=at_ns).SerializeToString()
 
@@ -345,9 +351,7 @@ def encode_changes_page(request: Request, page: ChangesPage, index: LogIndex, ag
 
 
 def _beyond_log(position: ChangePosition, index: LogIndex) -> Refusal:
-    """All that was ever committed has been read, so the client would wait for changes that it then takes for the
-    following ones.
-    """
+    """Refuse a position after the end of the log. Otherwise the client would wait, and later skip changes."""
     message = (
         f"the log ends at index {index}, before the position {encode_position(position)}: it belongs to another bank, "
         "or to this one before an older backup was restored"

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Final, cast
 
 from google.protobuf.descriptor import FileDescriptor
-from google.protobuf.descriptor_pb2 import FileDescriptorProto
+from google.protobuf.descriptor_pb2 import DescriptorProto, FieldDescriptorProto, FileDescriptorProto
 from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
@@ -42,12 +42,20 @@ def without_fields(removed: Collection[str]) -> BatchClass:
         schema = FileDescriptorProto()
         file.CopyToProto(schema)
         for message in schema.message_type:
-            kept = [one for one in message.field if f"{schema.package}.{message.name}.{one.name}" not in removed]
-            del message.field[:]
-            message.field.extend(kept)
+            for field in [one for one in message.field if f"{schema.package}.{message.name}.{one.name}" in removed]:
+                _remove(message, field)
         pool.Add(schema)
     name = entry_pb2.CommandBatch.DESCRIPTOR.full_name
     return cast("BatchClass", GetMessageClass(pool.FindMessageTypeByName(name)))
+
+
+def _remove(message: DescriptorProto, field: FieldDescriptorProto) -> None:
+    if field.proto3_optional:  # such a field has a oneof of its own, which must go with it
+        del message.oneof_decl[field.oneof_index]
+        for other in message.field:
+            if other.oneof_index > field.oneof_index:
+                other.oneof_index -= 1
+    message.field.remove(field)
 
 
 def _files(file: FileDescriptor) -> Iterator[FileDescriptor]:
@@ -99,7 +107,7 @@ def refuse_later_fields(versions: Versions, *messages: Message) -> Refusal | Non
 def refuse_unknown_fields(request: Message) -> Refusal | None:
     """Return why a request is refused if it has a field, at any depth, that this program does not know. Otherwise None.
 
-    A leg without one of its fields might do something else than its client meant, such as pay without a condition.
+    A leg without one of its fields might do something that its client did not mean, such as pay without a condition.
     """
     size_bytes = request.ByteSize()
     request.DiscardUnknownFields()

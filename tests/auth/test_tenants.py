@@ -6,12 +6,13 @@ import pytest
 from bankd.auth import tenants
 from bankd.auth.tenants import WHOLE_BANK_DENIED, answer_as_seen, narrow, outcome_as_seen
 from bankd.core.ledger import queries
-from bankd.core.ledger.commands import SubmitTransactions
+from bankd.core.ledger.commands import SubmitTransactions, SubmitTransfers
 from bankd.core.ledger.queries import selected_prefixes
 from bankd.core.ledger.reads import history, holds
-from bankd.types import LegKind
+from bankd.core.velocity import Limit, pack_limits
+from bankd.types import NO_END, SPEND_UNTIL_MIN, LegKind, Reason
 from tests.core.ledger.bank import Bank
-from tests.core.ledger.legs import hold, open_, pay, release, submit, transaction, update
+from tests.core.ledger.legs import chain, check, hold, open_, pay, release, submit, transaction, update
 
 WITHIN = ("a:",)
 
@@ -134,3 +135,107 @@ def test_an_id_conflict_does_not_show_that_another_payment_had_up_to(bank):
         differs("swept", release("h", "b:1", "a:1", 5)) == differs("swept", pay("b:1", "a:1", 5)) == ("client_tx_id",)
     )
     assert differs("end", release("h", "b:1", "a:1", 2)) == ("amount",)
+
+
+def with_funds(**funds):
+    """Return a bank whose accounts a:1, a:2, b:1 and b:2 can pay so much."""
+    bank = Bank()
+    floors = {account: -funds.get(account.replace(":", ""), 0) for account in ("a:1", "a:2", "b:1", "b:2")}
+    submit(bank, "open", open_("a:shop"), open_("b:shop"), *[open_(one, floor=floor) for one, floor in floors.items()])
+    return bank
+
+
+def all_that_is_seen(bank):
+    """Return the answers to every read that has rows of the transaction t."""
+    kinds, ids = tuple(LegKind), ["t", "t#1", "t#2", "t#3"]
+    asked = [make(id_) for make in (queries.GetTransaction, queries.GetTransfer, queries.GetHold) for id_ in ids]
+    asked += [
+        queries.ListTransfers(prefix="a:", kinds=kinds),
+        queries.ListChanges(queries.ChangePosition(2, 0), "a:shop", kinds=kinds),
+        queries.ListHolds("a:shop"),
+    ]
+    dry_run = queries.DryRun([SubmitTransactions([transaction("t", pay("a:1", "a:shop", 1))])])
+    rows = {id_: read(bank, attrs.evolve(dry_run, keep=queries.Names(rows={id_}))).kept.rows for id_ in ids}
+    return [read(bank, query) for query in asked], rows
+
+
+@pytest.mark.parametrize("make", [pay, hold])
+@pytest.mark.parametrize(
+    ("sources", "target", "funds", "parts"),
+    [
+        ("b:1 b:2", "a:shop", {"b1": 20, "b2": 99}, (20, 10)),
+        ("b:1 a:1", "a:shop", {"b1": 20, "a1": 99}, (20, 10)),
+        ("b:1 a:1 a:2", "b:shop", {"b1": 20, "a1": 4, "a2": 99}, (20, 4, 6)),
+        ("b:1 b:2", "a:shop", {"b2": 99}, (0, 30)),
+        ("b:1 b:2", "a:shop", {"b1": 99}, (30, 0)),
+    ],
+)
+def test_a_chain_that_begins_with_another_source_looks_like_plain_legs(make, sources, target, funds, parts):
+    chained, plain = with_funds(**funds), with_funds(**funds)
+    assert submit(chained, "t", *chain(sources.split(), target, 30, make)).amounts == parts
+    unseen = check("b:1", balance_max=0)  # in the place of a leg that gave nothing
+    legs = [make(source, target, part) if part else unseen for source, part in zip(sources.split(), parts, strict=True)]
+    assert submit(plain, "t", *legs).reason is Reason.OK
+    assert all_that_is_seen(chained) == all_that_is_seen(plain)
+
+
+@pytest.mark.parametrize("make", [pay, hold])
+@pytest.mark.parametrize("sources", ["b:1 b:2", "b:1 a:1", "a:1 b:1", "a:1 b:1 a:2"])
+def test_a_refused_chain_does_not_show_what_other_sources_had(make, sources):
+    banks = [with_funds(a1=3, b1=funds) for funds in (0, 20)]
+    for bank in banks:
+        assert submit(bank, "t", *chain(sources.split(), "a:shop", 30, make)).reason is Reason.INSUFFICIENT_FUNDS
+    assert all_that_is_seen(banks[0]) == all_that_is_seen(banks[1])
+
+
+@pytest.mark.parametrize("make", [pay, hold])
+@pytest.mark.parametrize(
+    ("bound", "reason"),
+    [
+        ({"ceiling": 25}, Reason.CEILING_EXCEEDED),
+        ({"velocity": pack_limits([Limit("in", "day", 25, None, 0)])}, Reason.VELOCITY_EXCEEDED),
+    ],
+)
+def test_a_bound_of_the_own_target_does_not_show_what_the_earlier_sources_had(make, bound, reason):
+    banks = [with_funds(b1=funds, b2=99) for funds in (0, 20)]
+    for bank in banks:
+        submit(bank, "bound", update("a:shop", **bound))
+        assert submit(bank, "t", *chain(["b:1", "b:2"], "a:shop", 30, make)).reason is reason
+    assert all_that_is_seen(banks[0]) == all_that_is_seen(banks[1])
+
+
+def test_an_id_conflict_with_an_own_leg_confirms_no_guess_of_the_amount_of_its_chain():
+    chained, plain = with_funds(b1=20, a1=99), with_funds(b1=20, a1=99)
+    submit(chained, "t", *chain(["b:1", "a:1"], "b:shop", 30))
+    submit(plain, "t", pay("b:1", "b:shop", 20), pay("a:1", "b:shop", 10))
+    for amount in (10, 30):
+        as_batch = SubmitTransfers(["t#2"], ["a:1"], ["b:shop"], [amount])
+        for guess in (as_batch, SubmitTransactions([transaction("t#2", pay("a:1", "b:shop", amount))])):
+            of_chained, of_plain = [outcome_as_seen(WITHIN, guess, *bank.apply(guess)) for bank in (chained, plain)]
+            assert of_chained == of_plain
+
+
+def test_a_chain_of_own_sources_is_seen_whole_in_its_transaction_and_known_to_a_dry_run():
+    bank, command = with_funds(a1=3, a2=4), SubmitTransactions([transaction("t", *chain(["a:1", "a:2"], "b:shop", 30))])
+    [done] = bank.apply(command)
+    assert outcome_as_seen(WITHIN, command, done).outcomes[0].available == 7
+    assert read(bank, queries.GetTransaction("t")) == bank.ledger.read(queries.GetTransaction("t"))
+    [again] = read(bank, queries.DryRun([command])).outcomes[0].outcomes
+    assert (again.repeated, again.available) == (True, 7)
+
+
+def test_a_tenant_may_end_a_chain_with_another_source_and_learns_nothing_of_it():
+    bank = with_funds(a1=3, b1=4)
+    submit(bank, "end", update("b:2", spend_until=SPEND_UNTIL_MIN))
+    first, last = [
+        SubmitTransactions([transaction("t", *chain(sources, "a:shop", 30))])
+        for sources in (["b:1", "a:1"], ["a:1", "b:1"])
+    ]
+    assert (tenants.check_write(WITHIN, first).reason, tenants.check_write(WITHIN, last)) == ("PERMISSION_DENIED", None)
+    assert read(bank, queries.DryRun([last])).outcomes[0].outcomes[0].amounts == (3, 27)
+    [refused] = outcome_as_seen(WITHIN, last, *bank.apply(last)).outcomes
+    assert (refused.reason, refused.available) == (Reason.INSUFFICIENT_FUNDS, None)
+    paying = SubmitTransactions([transaction("u", pay("a:1", "b:2", 1))])
+    assert (
+        read(bank, queries.DryRun([paying], keep=queries.Names({"b:2"}))).kept.accounts["b:2"][2].spend_until == NO_END
+    )

@@ -174,4 +174,5 @@ def test_a_signal_is_reported_and_then_ends_the_process(server, tmp_path, number
     _, err = process.communicate()
     rows = content.count(b"\n") - 1
     assert (process.returncode, err.count(b"\n")) == (-number, 1)
-    assert err.decode().startswith(f"error: OUTCOME_UNKNOWN: {rows} rows: {rows} outcome unknown (")
+    noun = "row" if rows == 1 else "rows"
+    assert err.decode().startswith(f"error: OUTCOME_UNKNOWN: {rows} {noun}: {rows} outcome unknown (")

@@ -104,13 +104,35 @@ EFFECTS = {
     "hold capture h1 0.25 [--keep-open]": "still held 0.75",
     "hold capture h1 [--force]": "1.00  forced",
     **{
-        f"hold {write} [{flag} {value}]": seen
-        for write in ("create ann bob 1", "capture h1", "release h1")
+        f"{write} [{flag} {value}]": seen
+        for write in (
+            *("hold create ann bob 1", "hold capture h1", "hold release h1"),
+            *("spend --from ann bob 1", "hold reserve --from ann bob 1", "hold settle h1 1"),
+        )
         for flag, value, seen in (
             *(("--tx-id", "mine", "id mine"), ("--memo", "hi", "memo hi"), ("--reference", "hi", "reference hi")),
             *(("--value-date", "2026-11-30", "value date 2026-11-30"), ("--label", "a=b", "labels a=b")),
         )
     },
+    **{
+        f"{command} bob 1 {flags}": seen
+        for command in ("spend", "hold reserve")
+        for flags, seen in (
+            *(("[--from ann]", "ann -> bob"), ("[--prefix a]", "ann -> bob")),
+            ("--from ann [--currency JPY]", "CURRENCY_MISMATCH"),
+        )
+    },
+    "hold reserve --from ann bob 1 [--expires-in never]": "never expires",
+    "hold settle h1 1 [--force]": "1.00  forced",
+    **{
+        f"account {command} {flags}": seen
+        for command in ("create eve", "update ann")
+        for flags, seen in (
+            ("[--spend-until 2127-02-01]", "spend until 2127-02-01T00:00"),
+            (f"--spend-until 2127-02-01 {TOKYO}", "spend until 2127-01-31T15:00"),
+        )
+    },
+    "batch pay.csv [--force-expired]": "for copying an export",
     "hold release-all shop [--yes]": "released 2 holds",
     "hold release-all shop --yes [--dry-run]": "h1\t",
     f"hold release-all shop --yes [--memo {'m' * 2000}]": "MEMO_INVALID",
@@ -297,9 +319,9 @@ PLAIN = [
     *("account import new.csv", "account show ann", "account list", "currency add KWD --exponent 3", "currency list"),
     *("period close 2023-10", "period list", "balance ann", "history"),
     *("statement ann --month 2023-11", "watch --after 0 --limit 1", "export all.csv", "transfer ann bob 1"),
-    "submit --leg 'open eve'",
-    *("hold create ann bob 1", "hold capture h1", "hold release h1", "hold release-all shop --yes"),
-    *("hold list", "hold show h1"),
+    *("spend --from ann bob 1", "submit --leg 'open eve'"),
+    *("hold create ann bob 1", "hold capture h1", "hold release h1", "hold reserve --from ann bob 1"),
+    *("hold settle h1 1", "hold release-all shop --yes", "hold list", "hold show h1"),
     *("reverse first", "status first", "batch pay.csv"),
     *(f"report {report} --month 2023-11 --chart chart.toml" for report in ("balance-sheet", "income", "journal")),
     *("report turnover --month 2023-11", f"reconcile bank.csv {ANN}", "seal create new.seal", "seal check empty.seal"),

@@ -13,6 +13,7 @@ from bankd.types import LINEARIZABLE, Stale
 
 PLAIN = {"reference": "", "value_date": None, "label": {}, "currency": None, "up_to": False, "force": False}
 UNSET = {"currency": None, "floor": None, "ceiling": None, "state": None, "velocity": None, "label": {}}
+UNSET |= {"spend_until": None, "timezone": UTC}
 NOW = {"at": None, "at_index": None, "timezone": UTC, "available": False}  # the balance at no other time
 
 
@@ -56,7 +57,7 @@ def understood(line, **environ):
                 "column": {},
                 "from_": None,
                 **dict.fromkeys(("confirm", "expect_rows")),
-                **dict.fromkeys(("yes", "refuse_lookalikes", "allow_lookalikes"), False),
+                **dict.fromkeys(("yes", "refuse_lookalikes", "allow_lookalikes", "force_expired"), False),
                 "expect_total": (),
                 "run": None,
                 "encoding": None,

@@ -278,7 +278,7 @@ def test_part_of_a_transaction_is_never_taken_for_the_whole(bank):
         bank.reverse_transaction("t", tx_id="part")
     with pytest.raises(errors.InvalidArgument, match="one leg of the transaction t"):
         bank.reverse_transaction("t#1")
-    with pytest.raises(errors.NotATransfer):
+    with pytest.raises(errors.NotATransfer, match=r"reverse_transaction\('t', amount=5\)"):
         bank.reverse("t", 5)
     assert balances(bank, "b", "fees") == [92, 3]
 
@@ -438,6 +438,7 @@ def test_history_and_watch_show_other_kinds_only_on_request(bank):
         (lambda bank: bank.submit_many([CHECKOUT]), TypeError, "row 0 must be a TransactionRequest"),
         (lambda bank: bank.list_transfers(kinds="open"), TypeError, "kinds must be a collection"),
         (lambda bank: bank.list_changes(kinds=["held"]), ValueError, "'held' is not a kind of row"),
+        (lambda bank: bank.list_transfers(statuses=["committed"]), ValueError, "such as .*TransferStatus.COMMITTED_OK"),
         (lambda bank: bank.sum_balances(labels={"k": "\ud800"}), errors.InvalidArgument, "labels must be"),
     ],
 )

@@ -66,6 +66,12 @@ def early(tmp_path_factory):
     return unpack(tmp_path_factory.mktemp("early"), EARLY_COMMIT)
 
 
+@pytest.fixture(scope="session")
+def latest(tmp_path_factory):
+    """Release 0.2.0, which writes cluster version 9."""
+    return unpack(tmp_path_factory.mktemp("latest"), COMMIT_0_2_0)
+
+
 def unpack(directory, commit=COMMIT):
     command = ["git", "-C", ROOT, "archive", "--format=zip", commit, "bankd", "bankctl", "docs", "README.md"]
     archive = subprocess.run(command, capture_output=True)

@@ -26,6 +26,8 @@ from tests.compatibility.write_data import (
     BACKUPS,
     DATA,
     shown,
+    shown_chain_legs,
+    shown_ends,
     shown_hold,
     shown_hold_legs,
     shown_legs,
@@ -34,6 +36,7 @@ from tests.compatibility.write_data import (
     transactions,
     transactions_with_holds,
     transactions_with_periods,
+    transactions_with_spending,
 )
 from tests.in_process.harness.world import World, run
 from tests.snapshot.test_history import StoredFiles
@@ -111,6 +114,11 @@ async def has_everything(bank, stored):
         assert [period.to_dict() for period in await bank.list_closed_periods()] == holds["periods"]
         for tx_id, legs in holds["of periods"].items():
             assert shown_legs(await bank.get_transaction(tx_id)) == legs
+    if "ends" in holds:
+        assert all(one.repeated for one in await bank.submit_many(transactions_with_spending()))
+        assert shown_ends((await bank.list_accounts(limit=1000)).accounts) == holds["ends"]
+        for tx_id, legs in holds["of spending"].items():
+            assert shown_chain_legs(await bank.get_transaction(tx_id)) == legs
 
 
 async def have_equal_states(bank):
@@ -168,6 +176,7 @@ def test_node_that_applies_the_whole_log_has_the_same_state_after_every_entry(st
     open_stored(stored, scenario)
 
 
+@pytest.mark.long
 def test_node_that_was_down_gets_a_snapshot_that_was_stored_by_another(stored):
     async def scenario(world):
         await world.start(N2, N3)
@@ -224,9 +233,9 @@ def test_backup_with_history_files_is_sound(version, files, capsys):
     )
 
 
-@pytest.mark.parametrize(("version", "later_files"), [(7, 8), (8, 7)])
+@pytest.mark.parametrize(("version", "later_files"), [(7, 8), (8, 7), (10, 10)])
 def test_backup_with_transactions_and_history_files_of_both_formats_is_sound(version, later_files):
-    """They have files of 8 rows, and the banks of shop.py and hotel.py. This program must write the same files."""
+    """They have files of 8 rows, and the banks of `BACKUPS`. This program must write the same files."""
     path, files = DATA.with_name("backups") / f"version-{version}.snap", StoredFiles()
     assert main(["verify", str(path)]) == Exit.OK
     with closing(open_snapshot(path)) as backup, closing(BackupHistory(backup)) as history:

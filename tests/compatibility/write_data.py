@@ -24,21 +24,22 @@ from bankd.client import NEVER, NO_FLOOR, Limit, TransactionRequest, TransferReq
 from bankd.demo.local_cluster import LocalCluster
 from bankd.errors import AccountExists, BankError, InvalidReversal, LimitExceeded
 from bankd.testing.in_process.world import CLUSTER
+from bankd.types import NO_END, SPEND_UNTIL_MIN
 from bankd.wire.client_codec import encode_submit_transfers
 from bankd.wire.frames import FrameKind
 from bankd.wire.hello import Hello, PeerRole, encode_hello
 from bankd.wire.methods import Method
 from bankd.wire.protobuf import bytes_field, bytes_tag
 from tests.compatibility.program import TODAY, unpack
+from tests.core.ledger.legs import chain, hold, open_, pay, transaction, update
 from tests.in_process.harness.caller import Caller
 from tests.processes.harness.clusters import N1, N2, N3, edit
-from tests.snapshot.hotel import hotel
-from tests.snapshot.shop import backup_of, shop
+from tests.snapshot.hotel import SECOND_NS, apply_next, hotel
+from tests.snapshot.shop import backup_of, shop, submit
 
 DATA = Path(__file__).with_name("data")
 STORAGE = 'min_free = "0B"\nsegment_size = "64KiB"\nsnapshot_every = 25'
 OPENED = {"alice": 1000_00, "bob": 0, "zoë 🏦": 5, "a" * 128: 1, "rich": 2**62, "too rich": 2**63 - 1}
-BACKUPS = {"7": lambda: shop().ledger, "8": hotel}  # The sets have too few rows for a history file.
 HOLD_IDS = ("stay", "paid", "dropped", "brief", "deposit", "partial", "nothing", "too much", "over the limit")
 MEMOS, UNKNOWN = 5, 100  # fields of a request: version 1 knows neither
 
@@ -93,6 +94,8 @@ def fill(cluster, bank, version):
             time.sleep(0.1)
     if version > 8:
         bank.submit_many(transactions_with_periods())
+    if version > 9:
+        bank.submit_many(transactions_with_spending())
 
     cluster.join("n4")  # of this checkout's version
     bank.cluster.add_node("n4")
@@ -126,6 +129,10 @@ def fill(cluster, bank, version):
         sent = transactions_with_periods()
         holds["of periods"] = {one.tx_id: shown_legs(bank.get_transaction(one.tx_id)) for one in sent}
         holds["periods"] = [period.to_dict() for period in bank.list_closed_periods()]
+    if version > 9:
+        sent = transactions_with_spending()
+        holds["of spending"] = {one.tx_id: shown_chain_legs(bank.get_transaction(one.tx_id)) for one in sent}
+        holds["ends"] = shown_ends(bank.list_accounts(limit=1000).accounts)
     return holds
 
 
@@ -246,6 +253,42 @@ def transactions_with_periods():
     return [TransactionRequest(one, tx_id) for tx_id, one in steps.items()]
 
 
+def transactions_with_spending():
+    """Return transactions that use both fields of cluster version 10, and meet each outcome of a chain."""
+    ends = {"ended": date(2020, 1, 1), "ending": date(2200, 1, 1), "cleared": date(2020, 1, 1), "lasting": None}
+    sources = ["ended", "gone", "ending", "cleared", "lasting"]
+    steps = {
+        "grants": [legs.open(name, spend_until=end) for name, end in ends.items()],
+        "funds": [legs.transfer("alice", name, 10) for name in ends],
+        "no end": [legs.update("cleared", spend_until=NEVER)],
+        "spend": legs.spend(sources, "bob", 4),
+        "reserve": legs.reserve(sources, "bob", 9, expires_in=NEVER),
+        "too little": legs.spend(sources, "bob", 99),
+        "too late": [legs.transfer("ended", "bob", 1)],
+        "settle": [legs.capture("reserve#3", 2, source="ending", target="bob")],
+        "refund": [legs.transfer("bob", "ending", 1, reverses="spend#3")],
+        "take back": [legs.transfer("ended", "alice", 9, force=True), legs.check("ended", balance_min=0)],
+    }
+    return [TransactionRequest(one, tx_id) for tx_id, one in steps.items()]
+
+
+def hotel_with_vouchers():
+    """Return the hotel's ledger after further entries, which use all of cluster version 10."""
+    ledger, end_ns, sources = hotel(), SPEND_UNTIL_MIN + SECOND_NS, ["voucher", "ann"]
+    opening = [open_("voucher", spend_until=end_ns), open_("gift", spend_until=end_ns), pay("hotel", "voucher", 9)]
+    before = [transaction("vouchers", *opening), transaction("no end", update("gift", spend_until=NO_END))]
+    apply_next(ledger, [submit(*before, transaction("reserve", *chain(sources, "hotel", 5, hold)))])
+    apply_next(ledger, [submit(transaction("spend", *chain(sources, "hotel", 7)))])
+    after = [
+        transaction("top up", pay("hotel", "voucher", 3)),
+        transaction("ended", pay("voucher", "hotel", 1)),
+        transaction("passed over", *chain(sources, "hotel", 1)),
+        transaction("too little", *chain(sources, "hotel", 10**6)),
+    ]
+    ledger.apply(ledger.applied_index + 1, end_ns, [submit(*after)])
+    return ledger
+
+
 def move(bank, name, count, **texts):
     """Transfers of every outcome, one by one and in batches, some of them sent twice,
     every other one with the texts.
@@ -313,6 +356,8 @@ def shown_legs(transaction):
 
 
 def plain(value):
+    if value is NEVER:
+        return "none"
     return str(value) if isinstance(value, date) else dict(value)
 
 
@@ -322,6 +367,14 @@ def shown_hold_legs(transaction):
         [*older, *[getattr(it, name) for name in names], it.exceeded and shown_use(it.exceeded)]
         for older, it in zip(shown_legs(transaction), transaction.legs, strict=True)
     ]
+
+
+def shown_chain_legs(transaction):
+    return [[*older, it.continues] for older, it in zip(shown_hold_legs(transaction), transaction.legs, strict=True)]
+
+
+def shown_ends(accounts):
+    return {it.account: [it.spend_until_ns, it.expired, it.available] for it in accounts if it.spend_until_ns}
 
 
 def shown_hold(it):
@@ -345,6 +398,9 @@ def shown_settings(accounts):
         for it in accounts
     }
 
+
+# The sets have too few rows for a history file.
+BACKUPS = {"7": lambda: shop().ledger, "8": hotel, "10": hotel_with_vouchers}
 
 if __name__ == "__main__":
     with TemporaryDirectory() as sources:

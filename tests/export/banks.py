@@ -15,7 +15,7 @@ from bankd.core.ledger.queries import ChangePosition, ListAccounts, ListChanges
 from bankd.core.velocity import unpack_limits, unpack_use
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.export.history import HISTORY
-from bankd.types import NO_CEILING, NO_FLOOR, PAYMENT_KINDS, LegKind, Reason
+from bankd.types import NO_CEILING, NO_END, NO_FLOOR, PAYMENT_KINDS, LegKind, Reason
 from tests.bankctl.harness import bankctl
 from tests.client.fake_server import FakeBank, FakeServer
 from tests.core.ledger.history_files import FiledLedger
@@ -153,6 +153,7 @@ def _use(packed):
 
 
 _VALUES = {
+    Kind.TIME: _time,
     Kind.DATE: date.fromisoformat,
     Kind.LABELS: lambda packed: list(unpack_labels(packed).items()),
     Kind.LIMITS: lambda packed: list(map(attrs.asdict, unpack_limits(packed))),
@@ -173,4 +174,5 @@ def _account(record, index):
         "state": record.state,
         "labels": list(unpack_labels(record.labels).items()) or None,
         "log_index": index,
+        "spend_until": None if record.spend_until == NO_END else _time(record.spend_until),
     }

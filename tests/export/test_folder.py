@@ -328,3 +328,7 @@ def test_accounts_from_a_node_that_is_behind_the_folder_at_first_are_brought_up_
     books.ledger.before_read = lambda query: query == ReadBlocks(True, 1) and books.add(paid("a", 3), paid("b"))
     assert books.export(tmp_path, "--read", "stale").exit is Exit.OK
     assert_exported(tmp_path, books.ledger)
+
+
+def test_one_row_is_named_in_the_singular(tmp_path):
+    assert "  1 row added   1 row and " in Books([[create("ann", 100)]]).export(tmp_path).out

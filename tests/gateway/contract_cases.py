@@ -9,7 +9,7 @@ import base64
 import attrs
 
 from bankd.errors import Code, Refusal
-from bankd.types import BALANCE_MAX, BATCH_TRANSFERS_MAX
+from bankd.types import BALANCE_MAX, BATCH_TRANSFERS_MAX, NO_END, SPEND_UNTIL_MIN
 from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.schemas import CLUSTER_VERSION_TOO_LOW
 from tests.client.fake_server import DropAfter, NeverAnswer, Refuse
@@ -303,6 +303,14 @@ HELD = [*TWO_ACCOUNTS, (transaction("~h", step("hold", amount="60")), DONE)]
 EXCEEDED = {"status": "COMMITTED_LIMIT_EXCEEDED", "reason": "HOLD_EXCEEDED", "available": "60"}
 NOTHING_OUT = {"direction": "out", "period": "month", "count": "0", "utc_offset_minutes": -300}
 TOO_FAST = {"reason": "VELOCITY_EXCEEDED", "exceeded": {"limit": NOTHING_OUT, "count": "0"}}
+PAST, NEVER = str(SPEND_UNTIL_MIN), str(NO_END)
+ENDED = {"available": "0", "spend_until": PAST, "expired": True}
+
+
+def c_then_a(amount, kind="transfer"):
+    """A chain that takes from ~c, and then from ~a."""
+    return step(kind, "~c", amount=str(amount), up_to=True), step(kind, "~a", amount=str(amount), continues=True)
+
 
 TRANSACTION_CASES = {
     "K24 a refused transaction names its leg, and moves nothing": [
@@ -388,6 +396,44 @@ TRANSACTION_CASES = {
         (transaction("~m", leg("update", account="~a", velocity={"limits": [{}]})), invalid("VELOCITY_INVALID")),
         (transaction("~m", leg("update", account="~a", velocity={})), DONE),
         (transfer("~a", "~b", 1, "~w"), OK),
+    ],
+    "K52 a leg continues only one with up_to and the same amount": [
+        (transaction("~t", c_then_a(30)[1]), invalid("LEG_INVALID", "up_to")),
+        (transaction("~t", c_then_a(30)[0], c_then_a(29)[1]), invalid("LEG_INVALID", "leg 2", "amount")),
+    ],
+    "K53 a chain takes from one source after the other": [
+        *TWO_ACCOUNTS,
+        (create("~c", 10), CREATED),
+        (
+            transaction("~t", *c_then_a(111)),
+            {"outcome": {"reason": "INSUFFICIENT_FUNDS", "leg": 2, "available": "110"}},
+        ),
+        (transaction("~u", *c_then_a(30)), {"outcome": {"amounts": ["10", "20"]}}),
+        (transaction("~u", *c_then_a(30)), {"outcome": {"amounts": ["10", "20"], "repeated": True}}),
+        (status("~u#2"), {"amount": "20", "asked": "30", "continues": True}),
+        (transaction("~h", *c_then_a(30, "hold")), {"outcome": {"amounts": ["0", "30"]}}),
+        (get_hold("~h#2"), {"hold": {"held": "30"}, "row": {"continues": True}}),
+    ],
+    "K54 only a manager sets an end, in nanoseconds": [
+        (by("teller", transaction("~t", leg("open", account="mine", spend_until=PAST))), denied(1, "manager")),
+        (by("teller", transaction("~t", leg("update", account="mine", spend_until=NEVER))), denied(1, "manager")),
+        (
+            transaction("~t", leg("open", account="~a", spend_until="1800000000")),
+            invalid("SPEND_UNTIL_INVALID", "nano"),
+        ),
+        (transaction("~t", leg("open", account="~a", spend_until="0")), invalid("SPEND_UNTIL_INVALID", NEVER)),
+    ],
+    "K55 money that has ended is not available": [
+        *HELD,
+        (transaction("~e", leg("update", account="~a", spend_until=PAST)), DONE),
+        (Call("GetTransaction", {"tx_id": "~e"}), {"row": {"spend_until": PAST}}),
+        (balance("~a"), {"balance": "100", **ENDED}),
+        (account("~a"), {"account": ENDED}),
+        (transfer("~a", "~b", 1, "~t"), {"status": "COMMITTED_LIMIT_EXCEEDED", "reason": "ACCOUNT_EXPIRED"}),
+        (submit(("~u", "~a", "~b", 1)), {"detail": {"reason": "ACCOUNT_EXPIRED"}}),
+        (transaction("~c", step("capture", hold="~h", rest=True)), DONE),
+        (transaction("~f", leg("update", account="~a", spend_until=NEVER)), DONE),
+        (balance("~a"), {"available": "40", "expired": False}),
     ],
 }
 CASES |= TRANSACTION_CASES

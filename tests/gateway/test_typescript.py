@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from bankd.auth.roles import Role
+from bankd.client import Prefix
 from bankd.demo.local_cluster import LocalCluster
 from tests.gateway.harness.calls import Bank
 from tests.gateway.harness.process import GatewayProcess
@@ -186,6 +187,24 @@ def test_it_makes_holds_and_the_card_payment_in_its_readme_pays_once(tmp_path):
         for folder in (tmp_path / "first", tmp_path / "second"):
             folder.mkdir()
             assert run_example("example_card", folder, address) == "captured 6000n 21600n\n"
+
+
+@pytest.mark.long
+@pytest.mark.processes
+@pytest.mark.usefixtures("typescript")
+def test_it_spends_from_several_accounts_and_the_python_client_repeats_its_calls(tmp_path):
+    with LocalCluster(tmp_path, name="main", nodes=1, grpc=True) as cluster:
+        cluster.start()
+        [address] = cluster.grpc_addresses.values()
+        run("node", "--test", "build/spending.test.mjs", BANK_GATEWAY=address)
+        for folder in (tmp_path / "first", tmp_path / "second"):
+            folder.mkdir()
+            assert run_example("example_credit", folder, address) == "[ 500n, 300n ]\n"
+        with cluster.client(timeout_s=60) as bank:
+            assert bank.spend(Prefix("credit:ann:"), "revenue", 8_00, tx_id="job-7").repeated
+            assert bank.reserve(Prefix("credit:ann:"), "revenue", 20_00, tx_id="job-8").repeated
+            assert bank.settle("job-8", 12_00, tx_id="job-8-done").repeated
+            assert bank.get_balance("revenue").balance == 20_00
 
 
 @pytest.mark.usefixtures("typescript")

@@ -27,6 +27,8 @@ from bankd.wire.entries import encode_batch_head, wrap_command
 from bankd.wire.methods import Method
 from bankd.wire.transactions import transactions_request
 from tests.core.ledger.bank import Bank
+from tests.core.ledger.legs import chain, hold
+from tests.core.ledger.test_spending import wallet
 from tests.offline.directories import TIME_NS, configuration, make, opening, vote
 from tests.snapshot.shop import SETUP, TRANSACTIONS, backup_of, checkout, leg, pay, shop, submit
 from tests.snapshot.test_streams import NEWEST, Node, config_of
@@ -77,6 +79,13 @@ def test_inspect_shows_the_rows_and_currencies_of_a_backup(tmp_path, capsys):
     assert "currency        JPY: 3 accounts; the balances above 0 add up to 9223372036854775808 JPY\n" in shown
     found = json.loads(said(capsys, "inspect", "snapshot", path, "-o", "json"))
     assert (found["transfers"], [one["code"] for one in found["currencies"]]) == ("51", ["EUR", "JPY"])
+
+
+def test_backup_with_a_chain_is_sound_and_counts_the_accounts_that_end(tmp_path, capsys):
+    bank = wallet()
+    assert bank.run(*chain(["ended", "promo", "paid", "gone"], "shop", 30, hold)) == "OK"
+    shown = said(capsys, "verify", backup_of(bank.ledger, tmp_path))
+    assert "with_end        3\nholds           open=2 due=0 placed=2 held=30\n" in shown
 
 
 def test_currencies_that_add_up_to_0_only_together_are_damage():  # M1

@@ -20,13 +20,12 @@ ROOT = HERE.parents[1]
 TITLE = re.compile(r"([a-z-]+)( \(long\))?: (.+)")
 
 # The seeds that find a bug: of the simulator ("long": runs of a minute; "upgrade": of those that upgrade the cluster;
-# "transactions", "holds" and "periods": of those whose clients use these), of whole programs, or of gossip clusters.
-LEVELS = {str(level): level for level in (1, "long", "upgrade", "transactions", "holds", "periods", 2, "mesh")}
+# each of FEATURES: of those whose clients use it), of whole programs, or of gossip clusters.
+FEATURES = ("transactions", "holds", "periods", "spending")
+LEVELS = {str(level): level for level in (1, "long", "upgrade", *FEATURES, 2, "mesh")}
 LEVEL_OF_FILE = {
     "versions": "upgrade",
-    "transactions": "transactions",
-    "holds": "holds",
-    "periods": "periods",
+    **{feature: feature for feature in FEATURES},
     "whole_programs": 2,
     "gossip": "mesh",
 }
@@ -114,9 +113,7 @@ BUGS = {
         "disks",
         "snapshots",
         "versions",
-        "transactions",
-        "holds",
-        "periods",
+        *FEATURES,
         "whole_programs",
         "gossip",
     )

@@ -8,7 +8,7 @@ from functools import partial
 
 from bankd.simulator.campaign.run import CLUSTERS, Seed
 from bankd.simulator.world import cluster
-from bankd.simulator.world.draw import holds, periods, transactions
+from bankd.simulator.world.draw import holds, periods, spending, transactions
 from bankd.simulator.world.draw.upgrade import FIRST_SEED
 from bankd.simulator.world.gossip import cluster as gossip_cluster
 from bankd.simulator.world.gossip import draw_plan as draw_gossip_plan
@@ -77,6 +77,7 @@ RUN = {
     "transactions": partial(run_feature, transactions.FIRST_SEED, transactions.has_transactions),
     "holds": partial(run_feature, holds.FIRST_SEED, holds.has_holds),
     "periods": partial(run_feature, periods.FIRST_SEED, periods.has_periods),
+    "spending": partial(run_feature, spending.FIRST_SEED, spending.has_spending),
     2: run_whole,
     "mesh": run_gossip,
 }

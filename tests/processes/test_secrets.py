@@ -43,6 +43,9 @@ hold list
 hold release h1
 hold release-all admin --yes
 hold show h1
+spend --from a b 0.10
+hold reserve --from a b 0.10 --tx-id r1
+hold settle r1 0.05
 reverse t1
 history a
 watch --after 0 --limit 1

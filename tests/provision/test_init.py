@@ -50,6 +50,14 @@ def test_nodes_on_loopback_speak_plain_text(folder: Path, capsys: pytest.Capture
     assert main(["check", "one.toml"]) == 0
 
 
+def test_nodes_on_loopback_require_tls_and_tokens_on_request() -> None:
+    assert main(["init", "--tls", "--address", "127.0.0.1:7401,127.0.0.1:7411,127.0.0.1:7421"]) == 0
+    for words in ("cert ca main", "cert node n1 n2 n3", "token add admin --role admin", "check n3.toml"):
+        assert main(words.split()) == 0
+    config = load_config("n3.toml", environ={}).config
+    assert (config.tls.takes_plaintext, config.auth.tokens, config.auth.required) == (False, "tokens.toml", True)
+
+
 @pytest.mark.parametrize(
     ("words", "error"),
     [
@@ -62,6 +70,7 @@ def test_nodes_on_loopback_speak_plain_text(folder: Path, capsys: pytest.Capture
         ("--address 10.0.0.1,", "USAGE: --address: '' is not host:port"),
         (f"--address {','.join(f'10.0.0.{n}' for n in range(1, 11))}", "USAGE: --address: 10 nodes are too many (a cl"),
         (f"--address {REMOTE} bank.toml", "USAGE: bank.toml is one file, and each node gets its own: n1.toml, n2.toml"),
+        ("--tls", "USAGE: --tls needs the addresses of the nodes (add --address)"),
         ("--cluster a,b", 'USAGE: --cluster: "a,b" is not a name'),
         (f"--address {REMOTE}", "FILE_UNUSABLE: n2.toml exists and was not changed (choose another name)"),
     ],

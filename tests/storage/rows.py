@@ -4,7 +4,7 @@ from array import array
 
 from bankd.core.columns import STORED, Kind
 from bankd.core.ledger.state.blocks import ROWS_MAX, TransferRows
-from bankd.types import BALANCE_MAX, BALANCE_MIN, ID_BYTES_MAX, LABELS_MAX, Reason
+from bankd.types import BALANCE_MAX, BALANCE_MIN, ID_BYTES_MAX, LABELS_MAX, NO_END, SPEND_UNTIL_MIN, Reason
 
 
 def largest_rows():
@@ -32,6 +32,8 @@ def _value(column, row):
             return column.limit if row else 0
         case Kind.SIGNED:
             return BALANCE_MIN if row else BALANCE_MAX
+        case Kind.TIME:
+            return NO_END if row else SPEND_UNTIL_MIN
         case Kind.DATE:
             return f"{2000 + row}-01-01"
         case Kind.LABELS:

@@ -115,7 +115,7 @@ def test_every_write_is_repeated_with_its_first_status(empty):
             first, again = [empty.call(one.method, path, example["key"], json=example["body"]) for _ in range(2)]
             assert (first[0], first[1].get("repeated")) == (402 if name == "refusal" else one.status, None)
             assert (again[0], again[1].get("repeated")) == (first[0], True)
-    assert empty.get("accounts/shop")["balance"] == "6700"
+    assert empty.get("accounts/shop")["balance"] == "9900"
 
 
 @pytest.mark.parametrize(
@@ -203,6 +203,19 @@ def test_an_amount_keeps_all_its_64_bits(api):
         ("transactions", {"legs": [PAYMENT, {"kind": "check", "account": "ann"}]}, "leg 2: a check must name"),
         ("transactions", {"legs": [{"kind": "expire"}]}, "leg 1 has an unknown kind"),
         ("transactions", {"legs": [PAYMENT] * 1001}, "at most 1000"),
+        ("transactions", {"legs": [PAYMENT, {**PAYMENT, "continues": True}]}, "up_to"),
+        ("spends", {"target": "shop", "amount": 1}, "give either sources or prefix"),
+        ("spends", {"sources": ["ann"], "prefix": "a", "target": "shop", "amount": 1}, "give either sources or prefix"),
+        ("spends", {"sources": "ann", "target": "shop", "amount": 1}, "sources must be a valid list"),
+        ("spends", {"sources": [], "target": "shop", "amount": 1}, "at least 1"),
+        ("spends", {"prefix": "", "target": "shop", "amount": 1}, "prefix is empty"),
+        ("reservations", {"prefix": "x", "target": "shop", "amount": 1}, "no account begins with 'x'"),
+        ("settlements", {"reservation": "job"}, "amount is missing"),
+        ("accounts", {"account": "c", "spend_until": 1800000000}, "spend_until must be a day such as"),
+        ("accounts", {"account": "c", "spend_until": "2027-02-01T09:00:00"}, "spend_until must be a day such as"),
+        ("accounts", {"account": "c", "spend_until": None}, 'or "none"'),
+        ("accounts", {"account": "c", "spend_until": "2027-02-30"}, "spend_until day"),
+        ("accounts", {"account": "c", "spend_until": "1970-01-01"}, "spend_until"),
     ],
 )
 def test_an_invalid_body_is_refused_with_its_cause(unchanged, path, body, detail):
@@ -307,6 +320,83 @@ def test_a_transaction_takes_every_kind_of_leg(api):
     assert api.post("reversals", "v", {"original": "t"})[1]["kind"] == "transaction"
 
 
+def grant(api, account, amount, **settings):
+    steps = [{"kind": "open", "account": account, **settings}, {"source": "ann", "target": account, "amount": amount}]
+    assert api.post("transactions", f"grant {account}", {"legs": steps})[0] == 201
+
+
+def given_by(answer, field="amount"):
+    return [(leg["from"], leg[field]) for leg in answer["legs"]]
+
+
+def test_spend_until_is_set_shown_and_cleared(api):
+    _, opened = api.post("accounts", "c", {"account": "gift", "spend_until": "2100-02-01T09:00:00.000000001+01:00"})
+    assert (opened["spend_until"], "expired" in opened) == ("2100-02-01T08:00:00.000000001Z", False)
+    api.post("transfers", "fill", {**PAYMENT, "target": "gift"})
+    api.call("PATCH", "accounts/gift", "end", json={"spend_until": "2020-01-01"})
+    for ended in (api.get("accounts/gift"), *api.get("accounts", prefix="gift")["accounts"]):
+        assert (ended["balance"], ended["available"], ended["expired"]) == ("100", "0", True)
+    status, refused = api.post("transfers", "late", {**PAYMENT, "source": "gift"})
+    assert (status, refused["reason"], refused["transaction"]["reason"]) == (402, *["ACCOUNT_EXPIRED"] * 2)
+    _, cleared = api.call("PATCH", "accounts/gift", "clear", json={"spend_until": "none"})
+    assert cleared["legs"][0]["spend_until"] == "none"
+    assert not {"spend_until", "expired"} & api.get("accounts/gift").keys()
+
+
+@pytest.mark.parametrize(("path", "field"), [("spends", "amount"), ("reservations", "held")])
+def test_a_retry_by_prefix_gets_its_first_outcome_after_a_new_grant(api, path, field):
+    grant(api, "c:paid", 300)
+    grant(api, "c:welcome", 100, spend_until="2100-01-01")
+    body = {"prefix": "c:", "target": "shop", "amount": 250}
+    status, first = api.post(path, "job", body)
+    assert (status, given_by(first, field)) == (201, [("c:welcome", "100"), ("c:paid", "150")])
+    status, short = api.post(path, "short", body)
+    assert (status, short["metadata"]["available"], short["metadata"]["shortfall"]) == (402, "150", "100")
+    assert short["transaction"] == api.get("transactions/short")
+
+    grant(api, "c:bonus", 500, spend_until="2099-01-01")
+    status, again = api.post(path, "job", body)
+    assert (status, again["repeated"], given_by(again, field)) == (201, True, given_by(first, field))
+    status, again = api.post(path, "short", body)
+    assert (status, again["repeated"], again["metadata"]) == (402, True, short["metadata"])
+    status, other = api.post(path, "job", {**body, "amount": 251})
+    assert (status, other["reason"]) == (409, "ID_CONFLICT")
+    assert not {"held", "available"} & (bonus := api.get("accounts/c:bonus")).keys()
+    assert bonus["balance"] == "500"
+
+
+@pytest.mark.parametrize("path", ["spends", "reservations"])
+@pytest.mark.parametrize(("end", "shortfall"), [("2100-01-01", "150"), ("2020-01-01", "250")])
+def test_a_single_source_says_how_much_was_missing(api, path, end, shortfall):
+    grant(api, "c:gift", 100, spend_until=end)
+    status, short = api.post(path, "job", {"prefix": "c:", "target": "shop", "amount": 250})
+    assert (status, short["metadata"]["shortfall"]) == (402, shortfall)
+
+
+def test_a_reservation_is_settled_after_its_credit_has_ended_and_refunded_in_part(api):
+    grant(api, "gift", 100)
+    api.post("reservations", "job", {"sources": ["gift", "ann"], "target": "shop", "amount": 400})
+    api.call("PATCH", "accounts/gift", "end", json={"spend_until": "2020-01-01"})
+    assert api.post("settlements", "done", {"reservation": "job", "amount": 401})[1]["reason"] == "MORE_THAN_RESERVED"
+    _, done = api.post("settlements", "done", {"reservation": "job", "amount": 150})
+    assert given_by(done) == [("gift", "100"), ("ann", "50")]
+    assert api.post("settlements", "twice", {"reservation": "job", "amount": 0})[1]["reason"] == "HOLD_NOT_OPEN"
+    for repeated in (None, True):
+        status, refund = api.post("reversals", "back", {"original": "done", "amount": 70})
+        assert (status, refund.get("repeated")) == (201, repeated)
+    assert [api.get(f"accounts/{name}")["balance"] for name in ("gift", "ann", "shop")] == ["20", "900", "80"]
+    status, refused = api.post("reversals", "more", {"original": "done", "amount": 81})
+    assert (status, refused["metadata"]["available"]) == (402, "80")
+
+
+@pytest.mark.parametrize(("kind", "field"), [("transfer", "amount"), ("hold", "held")])
+def test_legs_make_a_chain(api, kind, field):
+    grant(api, "gift", 30)
+    steps = [{**PAYMENT, "kind": kind, "source": "gift", "up_to": True}, {**PAYMENT, "kind": kind, "continues": True}]
+    _, done = api.post("transactions", "k", {"legs": steps})
+    assert (given_by(done, field), done["legs"][1]["continues"]) == ([("gift", "30"), ("ann", "70")], True)
+
+
 def test_the_history_is_selected_to_the_nanosecond_and_paged(api):
     times = [api.post("transfers", key, {**PAYMENT, "amount": 400})[1].get("time") for key in "123"]
 
@@ -365,7 +455,10 @@ def test_only_a_few_reports_are_made_at_once(unchanged, monkeypatch):
 @pytest.mark.parametrize("body", [{}, {"labels": {}}])
 def test_an_update_must_name_a_setting(unchanged, body):
     status, answer = unchanged.call("PATCH", "accounts/ann", "k", json=body)
-    assert (status, answer["detail"]) == (422, "an update must name floor, ceiling, state, labels or velocity")
+    assert (status, answer["detail"]) == (
+        422,
+        "an update must name floor, ceiling, state, labels, velocity or spend_until",
+    )
 
 
 def test_a_long_poll_ends_with_the_next_change_and_their_number_is_limited(api, monkeypatch):
@@ -395,6 +488,23 @@ def test_each_caller_has_the_rights_of_its_token(secured_url):
         assert (
             api.http.get("/v1/accounts", headers={"cookie": f"token={admin}"}).headers["www-authenticate"] == "Bearer"
         )
+
+
+def test_a_tenant_spends_only_from_its_own_accounts(secured_url):
+    admin, acme = TOKENS["admin"], TOKENS["acme"]
+    for api in api_of(create_app(secured_url)):
+        for account in ("acme:c:1", "acme:c:2", "other:c:1"):
+            assert api.post("accounts", account, {"account": account, "initial_balance": 9}, token=admin)[0] == 201
+        body = {"target": "other:c:1", "amount": 12}
+        _, paid = api.post("spends", "acme-c1", {**body, "prefix": "acme:c:"}, token=acme)
+        assert given_by(paid) == [("acme:c:1", "9"), ("acme:c:2", "3")]
+        body["target"] = "acme:c:1"
+        assert api.post("spends", "acme-c2", {**body, "sources": ["acme:c:2", "other:c:1"]}, token=acme)[0] == 403
+        real, made_up = [
+            api.post("spends", "acme-c3", {**body, "prefix": one}, token=acme) for one in ("other", "zzzzz")
+        ]
+        assert json.dumps(real).replace("other", "zzzzz") == json.dumps(made_up)
+        assert api.call("PATCH", "accounts/acme:c:1", "acme-c4", token=acme, json={"spend_until": "none"})[0] == 403
 
 
 def test_a_mounted_application_opens_its_folder_at_the_first_request(tmp_path):

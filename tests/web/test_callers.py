@@ -39,7 +39,7 @@ def test_schemathesis_finds_no_server_error_and_no_answer_outside_the_document(s
     (tmp_path / "schemathesis.toml").write_text('[parameters]\n"query.wait_s" = 0\n')
     flags = ("--checks", CHECKS, "--phases", "examples,fuzzing", "--max-examples", "20", "--seed", "1")
     printed = run(tmp_path, "schemathesis.cli", "run", f"{server.url}/v1/openapi.json", *flags, "--no-color")
-    assert "Tested: 21" in printed, printed
+    assert "Tested: 24" in printed, printed
 
 
 def test_a_generated_client_pays(server, tmp_path, monkeypatch):

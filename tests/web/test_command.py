@@ -89,6 +89,7 @@ def test_a_port_that_is_taken_is_named(tmp_path, capsys):
     assert f"cannot listen on {address}: Address already in use (change --listen)" in capsys.readouterr().err
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_it_takes_over_the_folder_of_an_application_and_answers_a_long_poll_when_it_stops(tmp_path):
     bank = open_bank(tmp_path / "bank", shared=True, timeout_s=60)

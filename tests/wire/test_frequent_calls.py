@@ -1,13 +1,17 @@
 """What is written and read by hand is what protobuf's classes write and read."""
 
+from random import Random
+
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from bankd.core.ledger.commands import Leg, Transaction
+from bankd.core.ledger.leg_validation import is_plain_transaction, validate_transaction
 from bankd.core.ledger.queries import BalanceFound
 from bankd.pb.bank_pb2 import GetBalanceResponse
 from bankd.pb.ledger_pb2 import SubmitTransfersResponse, TransferDetail
-from bankd.types import BALANCE_MAX, LINEARIZABLE, TransferStatus
+from bankd.types import BALANCE_MAX, LINEARIZABLE, LegKind, TransferStatus
 from bankd.wire.client_codec import (
     decode_get_balance,
     decode_submit_transfers,
@@ -20,8 +24,10 @@ from bankd.wire.frequent_calls import (
     decode_latest_balance,
     encode_latest_balance,
     encode_lone_transfer,
+    encode_plain_transaction,
 )
 from bankd.wire.responses import encode_balance
+from bankd.wire.transactions import transactions_request
 
 OK = bytes([TransferStatus.COMMITTED_OK])
 
@@ -101,3 +107,34 @@ def test_any_other_balance_is_left_to_protobuf(response):
 def test_whatever_is_read_as_a_balance_is_what_protobuf_reads(body):
     if (read := decode_latest_balance(body)) is not None:
         assert decode_get_balance(body)[:3] == (*read, 0)
+
+
+def plain_or_not(random):
+    """Return the id and the legs of a transaction that is plain, or has one fault, or one thing that is not plain."""
+
+    def seldom(usual, *others):
+        return random.choice(others) if random.random() < 0.04 else usual
+
+    def name(usual):
+        return seldom(
+            usual * random.choice([1, 1, 36, 123]), "", "@opening", "a\n", "\x7f", "é", "x" * 124, "x" * 129, "a"
+        )
+
+    def leg():
+        kind = seldom(random.choice([LegKind.TRANSFER, LegKind.HOLD, LegKind.CAPTURE]), *LegKind)
+        values = {"hold": name("h"), **random.choice([{}, {"rest": True}])} if kind is LegKind.CAPTURE else {}
+        values |= random.choice([{}, {"currency": seldom("EUR", "", "eur")}])
+        values |= seldom({}, {"up_to": True}, {"memo": "m"}, {"rest": False}, {"rest": True}, {"hold": "h"})
+        amount = seldom(0 if "rest" in values else random.choice([1, 128, BALANCE_MAX]), 0, 1, -1, BALANCE_MAX + 1)
+        return Leg(kind, name("a"), name("b"), amount, seldom(values, {}))
+
+    return name("t"), [leg() for _ in range(seldom(random.randint(1, 3), 0, 17))]
+
+
+def test_a_plain_transaction_is_valid_and_has_the_bytes_that_protobuf_makes():
+    random = Random(1)
+    plain = [Transaction(*one) for one in [plain_or_not(random) for _ in range(3000)] if is_plain_transaction(*one)]
+    assert 1000 < len(plain) < 2500
+    for one in plain:
+        assert validate_transaction(one) is None, one
+        assert encode_plain_transaction(one.tx_id, one.legs) == transactions_request([one]).SerializeToString()

@@ -62,7 +62,7 @@ def vectors():
 
 def published():
     [block] = re.findall(r"^```text\n(.*?)^```", PROTOCOL_PAGE.read_text(), re.DOTALL | re.MULTILINE)
-    lines = [line.split(maxsplit=1) for line in block.splitlines()]
+    lines = [line.split(maxsplit=1) for line in block.replace("\n ", " ").splitlines()]
     return {name: bytes.fromhex(digits) for name, digits in lines}
 
 

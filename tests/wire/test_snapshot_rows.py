@@ -29,7 +29,7 @@ from bankd.core.ledger.state.blocks import (
 from bankd.core.velocity import Limit
 from bankd.pb import snapshot_pb2 as pb
 from bankd.storage.snapshots.format import CHUNK_BYTES_MAX
-from bankd.types import BALANCE_MAX, BALANCE_MIN, DEFAULT_CURRENCY, AccountState, Currency
+from bankd.types import BALANCE_MAX, BALANCE_MIN, DEFAULT_CURRENCY, NO_END, AccountState, Currency
 from bankd.wire.snapshots.rows import BLOCK_BYTES_MAX, decode_blocks, encode_block
 from tests.core.ledger.bank import eventful_bank
 from tests.storage.rows import largest_rows
@@ -58,7 +58,10 @@ ids = st.lists(text, max_size=4)
 amounts = st.lists(money, max_size=4)
 currencies = st.lists(st.builds(Currency, text, u32, st.booleans()), min_size=1, max_size=3).map(tuple)
 states = st.lists(st.sampled_from(AccountState), max_size=4)
-account_settings = st.builds(SettingsRows, column("H", st.integers(0, 999)), amounts, amounts, states, ids, ascending)
+ends = st.lists(st.integers(0, NO_END - 1), min_size=1, max_size=4)
+account_settings = st.builds(
+    SettingsRows, column("H", st.integers(0, 999)), amounts, amounts, states, ids, ascending, ends
+)
 LIMITS = (Limit("in", "week", count=0), Limit("out", "day", 5, 2, -720), Limit("out", "month", BALANCE_MAX))
 usages = st.tuples(*[st.builds(Usage, st.just(limit), u64, u64, u64, u64) for limit in LIMITS])
 velocity = st.dictionaries(u32, st.builds(lambda own, count: own[:count], usages, st.integers(1, 3)), max_size=3)
@@ -140,7 +143,9 @@ def test_the_largest_block_of_each_kind_stays_below_its_bound():
     number = array("I", [2**32 - 1]) * ROWS_MAX
     rows, least = attrs.evolve(largest_rows(), sources=number, targets=number), [BALANCE_MIN] * ROWS_MAX
     labels, states = list(rows.optional["labels"].values()), [AccountState.NO_CREDITS] * ROWS_MAX
-    of_accounts = SettingsRows(array("H", [999]) * ROWS_MAX, least, least, states, labels, rising)
+    of_accounts = SettingsRows(
+        array("H", [999]) * ROWS_MAX, least, least, states, labels, rising, [NO_END - 1] * ROWS_MAX
+    )
     limits = {row: (Usage(Limit("out", "month", BALANCE_MAX, row, -720), *[2**64 - 1] * 4),) * 4 for row in range(512)}
     hold = OpenHold(LONGEST_ID, "", *[2**64 - 1] * 2, *number[:2], *most[:4], 100, True, True)
     largest = [

@@ -17,6 +17,7 @@ from bankd.types import (
     EXPIRES_IN_MS_MAX,
     LABELS_MAX,
     LINEARIZABLE,
+    NO_END,
     NO_FLOOR,
     VELOCITY_LIMITS_MAX,
     Currency,
@@ -30,13 +31,27 @@ from bankd.wire.reads import Read
 from bankd.wire.requests import decode_request
 from bankd.wire.responses import encode_response
 from bankd.wire.transactions import (
-    decode_transactions,
     decode_transactions_done,
     encode_transactions_done,
     transactions_request,
+    version_of_legs,
 )
+from bankd.wire.transactions.columns import decode_transactions
 from tests.core.ledger.bank import Bank
-from tests.core.ledger.legs import capture, check, currency, hold, open_, pay, release, submit, transaction, update
+from tests.core.ledger.legs import (
+    capture,
+    chain,
+    check,
+    close_period,
+    currency,
+    hold,
+    open_,
+    pay,
+    release,
+    submit,
+    transaction,
+    update,
+)
 
 PAY = pay("ann", "shop", 1)
 EVERY_FIELD = transaction(
@@ -134,6 +149,23 @@ def test_transactions_are_refused_before_version_7(versions, reason):
 def test_a_cluster_of_version_6_names_the_version_that_the_legs_need(leg, needs):
     refusal = decode(transactions_request([transaction("t", PAY, leg)]), Versions(6, 8))
     assert f"needs cluster version {needs}, and this cluster has version 6" in refusal.message
+
+
+@pytest.mark.parametrize(
+    ("legs", "field"),
+    [
+        (chain(["ann", "eve"], "shop", 1), "continues"),
+        (chain(["ann", "eve"], "shop", 1, hold), "continues"),
+        ([open_("ann", floor=-1, spend_until=NO_END - 1)], "spend_until"),
+        ([update("ann", ceiling=1, spend_until=NO_END)], "spend_until"),
+    ],
+)
+def test_chains_and_ends_are_refused_before_version_10(legs, field):
+    request = transactions_request([transaction("t", *legs)])
+    assert decode(request, Versions(9, 10)).metadata == {"field": field, "version": "10"}
+    assert decode(request, Versions(9, 9)).reason == "FIELD_UNKNOWN"
+    assert logged(decode(request, Versions(10, 10)), 10).transactions[0].legs == legs
+    assert version_of_legs([close_period("2026-10-31"), *legs]) == 10
 
 
 def test_a_field_that_the_node_does_not_know_refuses_the_request():
@@ -265,3 +297,12 @@ def test_the_status_of_a_row_that_is_no_transfer_is_neither_paid_nor_not_found(t
         "NOT_A_TRANSFER",
         kind,
     )
+
+
+def test_each_outcome_of_an_answer_keeps_its_own_fields_among_equal_ones():
+    usual = TransactionDone(Reason.OK, 7, 900)
+    others = [{"amounts": (300, 0)}, {"amounts": (2**63 - 1,)}, {"repeated": True}, {"index": 6}, {"time_ns": 800}]
+    outcomes = [usual, usual, *[attrs.evolve(usual, **other) for other in others], usual]
+    body = encode_transactions_done(TransactionsDone(outcomes))
+    assert decode_transactions_done(body, len(outcomes)).outcomes == outcomes
+    assert ledger_pb2.SubmitTransactionsResponse.FromString(body).SerializeToString() == body

@@ -16,6 +16,7 @@ from bankctl.batch.guard.summary import money, totals_of
 from bankctl.batch.layout import words
 from bankctl.batch.plan import Plan
 from bankctl.batch.report import DAY_CHARS
+from bankctl.batch.tally import rows_in_words
 from bankctl.command_context import CommandContext
 from bankctl.errors import CommandFailed, Failure, usage
 from bankctl.lookups import Lookups
@@ -23,8 +24,8 @@ from bankd.client.results import rfc3339
 from bankd.errors import Code, Exit
 from bankd.types import Currency
 
-PATIENCE_S: Final = 1.0  # Nobody minds this before a question, or for a small file.
-MANY_ROWS: Final = 5000  # For a larger file, the check keeps to its share of the time.
+PATIENCE_S: Final = 1.0  # A search this long is acceptable before a confirmation, or for a small file.
+MANY_ROWS: Final = 5000  # From this size on, only the number of rows decides how far the search goes.
 SHOWN_MAX: Final = 3  # ids or days in one sentence
 PAY_TWICE: Final = "--allow-lookalikes pays all rows, also those that were paid"
 
@@ -43,7 +44,7 @@ class Wishes:
 
 @attrs.frozen
 class Verdict:
-    """`details` are for -v."""
+    """The outcome of the checks. `details` are printed with -v."""
 
     warnings: Sequence[str] = ()
     details: Sequence[str] = ()
@@ -90,7 +91,7 @@ def refusal(reason: str, message: str, advice: str) -> CommandFailed:
 def unexpected(plan: Plan, wishes: Wishes) -> Iterator[str]:
     """Yield a sentence for each figure that differs. Raises CommandFailed (usage): a total cannot be understood."""
     if wishes.rows not in (None, len(plan.payments)):
-        yield f"the file has {len(plan.payments)} rows, and --expect-rows says {wishes.rows}"
+        yield f"the file has {rows_in_words(len(plan.payments))}, and --expect-rows says {wishes.rows}"
     totals = totals_of(plan.payments) if wishes.totals else {}
     stated = set[Currency]()
     for text in wishes.totals:
@@ -103,7 +104,8 @@ def unexpected(plan: Plan, wishes: Wishes) -> Iterator[str]:
                 raise ValueError(f"{text} does not say which currency it is, as in '{written.number} {named[-1].code}'")
             is_equal = bool(named) and written.minor_units(named[0]) == totals[named[0]]
         except ValueError as error:
-            why = str(error).partition(", else add --decimal-mark")[0]  # That flag is about the file.
+            # That flag applies only to the file, so it would not help.
+            why = str(error).partition(", else add --decimal-mark")[0]
             raise usage(f"--expect-total: {why}", "nothing was sent") from None
         stated.update(named)
         if not is_equal:
@@ -120,7 +122,7 @@ def describe(found: Lookalikes) -> str | None:
     when = f"on {words(days)}" if len(days) <= SHOWN_MAX else f"from {days[0]} to {days[-1]}"
     ids = [one.tx_id for one in found.payments[:SHOWN_MAX]]
     ids += [f"{more} more (-v lists the rows)"] if (more := len(found.payments) - len(ids)) else []
-    count = f"{len(found.rows)} of {len(found.row_ids)} rows {'looks' if len(found.rows) == 1 else 'look'}"
+    count = f"{len(found.rows)} of {rows_in_words(len(found.row_ids))} {'looks' if len(found.rows) == 1 else 'look'}"
     return f"{count} like payments that were made {when}, with the same accounts and amounts, under {words(ids)}"
 
 
@@ -130,14 +132,15 @@ def describe_unchecked(plan: Plan, found: Lookalikes, recent: Recent, *, was_tho
     if not count:
         return None
     why = f"the bank has too many{'' if was_thorough else '; --refuse-lookalikes looks longer'}"
+    unchecked = f"{count} of {rows_in_words(len(plan.requests))} {'was' if count == 1 else 'were'}"
     return (
-        f"the check for look-alikes is incomplete: {count} of {len(plan.requests)} rows were not compared with all "
+        f"the check for look-alikes is incomplete: {unchecked} not compared with all "
         f"payments of the last {DAYS} days ({recent.failure.reason if recent.failure else why})"
     )
 
 
 def refuse_paid_file(found: Lookalikes, run: str | None) -> CommandFailed | None:
-    """Raises BankError."""
+    """Return the refusal for a file that was plainly paid before, or None. Raises BankError."""
     if pair := found.find_respelled():
         row, twin = pair
         why = f"the id {row.row_id} in line {row.payment.line} was written {twin.tx_id} then"

@@ -2,14 +2,14 @@
 
 So a sheet has the same checks, ids and results as its rows in CSV. A cell counts by its stored value:
 
-| a cell with | in a column of amounts | in `value_date` | in another column |
+| a cell with | in a column of amounts | in `value_date` and `spend_until` | in another column |
 |---|---|---|---|
 | text | as in CSV | as in CSV | as in CSV |
 | a number | exactly, by the rules for floats | refused | its digits as the sheet shows them, if it is whole |
 | a date | refused | its day | refused, since the spreadsheet has replaced what was typed |
 | an error, or a formula without a stored value | refused | refused | refused |
 
-What the sender does not see is never paid, and never left out in silence. So hidden rows and merged cells are refused.
+Hidden rows and merged cells are refused, so that nothing the sender cannot see is paid or silently skipped.
 
 Limits: a workbook has at most UNPACKED_BYTES_MAX when it is unpacked, and its rows at most FILE_BYTES_MAX as CSV.
 """
@@ -43,7 +43,7 @@ UNPACKED_BYTES_MAX: Final = (
     128 * 1024 * 1024
 )  # several hundred thousand payments; a sheet is XML, which is slow to parse
 ROWS_MAX: Final = 1_048_576  # of a sheet in Excel
-PLAIN_CHARS_MAX: Final = 1000  # that are kept of a heading, or of a cell that is not used
+PLAIN_CHARS_MAX: Final = 1000  # how much is kept of a heading, or of a cell that is not used
 HIDDEN: Final = "this row is hidden or filtered out (show all rows, and delete those that must not be sent)"
 AS_TEXT: Final = "format the column as text, and type the value again"
 
@@ -94,7 +94,8 @@ def _load(content: bytes) -> Any:
     with ZipFile(BytesIO(content)) as archive:
         if sum(part.file_size for part in archive.infolist()) > UNPACKED_BYTES_MAX:
             raise too_large(UNPACKED_BYTES_MAX)
-        if damaged := archive.testzip():  # It reads in small steps, so it safely finds a size that is stated wrongly.
+        # This reads in small steps, so it is safe even if the archive states a wrong size.
+        if damaged := archive.testzip():
             raise ValueError(f"its part {damaged} is damaged")
     reader: Any = ExcelReader(BytesIO(content), read_only=True, data_only=True, keep_links=False)
     reader.read()
@@ -137,8 +138,8 @@ def _header_of(rows: Iterable[_Row], layout: Layout, naming: Naming) -> Header:
 class _Parser(WorkSheetParser):  # type: ignore[misc]
     """Reads a sheet row by row.
 
-    The public ways of openpyxl do not fit. Its read-only mode knows no hidden rows, and gives either a formula or its
-    value. Its normal mode keeps an object for each cell, also for the billions that one merged range can have.
+    The public API of openpyxl does not fit. Its read-only mode does not report hidden rows, and gives either a formula
+    or its value. Its normal mode keeps an object for each cell, and one merged range can have billions of cells.
     """
 
     def __init__(self, sheet: Any) -> None:
@@ -237,7 +238,7 @@ class _Converter:
             if not isinstance(value, str) and (sign := _sign_of(cell.number_format)):
                 self.signs[cell.row] = sign
             return self._amount(value, cell.number_format)
-        if name == "value_date" and isinstance(value, date):
+        if name in ("value_date", "spend_until") and isinstance(value, date):
             return value.isoformat(" ") if isinstance(value, datetime) else value.isoformat()
         return value if isinstance(value, str) else _digits(value, cell.number_format)
 

@@ -1,9 +1,9 @@
 """`export`: the changes of the bank, or of an account, in a file that a later run continues.
 
-A file is narrow or wide, and stays so. A narrow one has the columns of earlier programs, and only opened accounts and
-transfers in the default currency. A capture is a transfer there, as it is for those programs. A wide one has
-everything. A new file begins narrow, and is written again if a change does not fit. So a bank that uses nothing new
-exports what it always did.
+An existing file is narrow or wide, and keeps that form. A narrow file has the columns of earlier versions, and only
+opened accounts and transfers in the default currency. A capture is a transfer there, as it is for those versions. A
+wide file has everything. A new file begins narrow, and is written again if a change does not fit. So a bank that uses
+nothing new exports what it always did.
 """
 
 from collections.abc import Generator, Sequence
@@ -23,6 +23,7 @@ from bankctl.lookups import Lookups
 from bankctl.periods import period
 from bankctl.printing.columns import INT, TEXT, Column, Row, has_rare_values
 from bankctl.printing.output import Record
+from bankctl.rows import OF_SPENDING
 from bankd.client import Change, ChangesPage
 from bankd.client.transaction_results import transaction_id
 from bankd.errors import BankError, Exit
@@ -32,8 +33,8 @@ from bankd.types import DEFAULT_CURRENCY, PAYMENT_KINDS, LegKind, ReadMode
 SUFFIXES: Final = {".csv": "csv", ".jsonl": "jsonl", ".ndjson": "jsonl"}
 DONE: Final = (Column("file", TEXT), Column("added", INT), Column("position", TEXT))
 NEW_FILE: Final = "name another file, or replace it with --force"
-# A narrow file loses nothing with the code of its one currency. Callers are recorded without anyone asking for it, and
-# would cause a warning in every run.
+# The columns whose loss in a narrow file causes a warning. The code of the only currency is no loss. The caller is
+# always recorded, and would cause a warning in every run.
 WORTH_A_WARNING: Final = [column for column in CHANGES if column.key not in ("currency", "exponent", "caller")]
 NO_CODE: Final[Row] = {"currency": None, "exponent": DEFAULT_CURRENCY.exponent}
 
@@ -100,7 +101,7 @@ def export_lines(
 
 @attrs.define
 class Run:
-    """Writes the changes behind `position`, which then is that of the last line."""
+    """Writes the changes after `position`, and moves `position` to the last line written."""
 
     _context: CommandContext
     _source: "Source"
@@ -125,12 +126,12 @@ class Run:
         self.write_wide()
 
     def write_wide(self, lacking: Sequence[Column] = (), name: str = "") -> None:
-        """`lacking` are the columns that came after the file `name` was begun."""
+        """Write the changes with all columns. `lacking` are the columns that are newer than the file `name`."""
         for rows in map(self._source.rows, self._source.pages(self.position, self._until_ns)):
             self._write([{**NO_CODE, **row} for row in rows])
             if lost := [one.key for one in lacking if has_rare_values([one], rows)]:
                 self._context.printer.warn(f"{name} has no column for the {', '.join(lost)} of some rows ({NEW_FILE})")
-                lacking = ()
+                lacking = [one for one in lacking if one.key not in lost]
 
     def continue_narrow(self, name: str) -> None:
         """Raises CommandFailed (usage) at a change in another currency, before the transaction that it is part of."""
@@ -166,7 +167,7 @@ def as_narrow(row: Row) -> Row:
 
 
 def start_of_transaction(changes: Sequence[Change], place: int) -> int:
-    """Return the place of the first of these changes that is in one transaction with that at `place`."""
+    """Return the list index of the first change that is in the same transaction as the one at `place`."""
     row = changes[place].transfer
     while row and place and (before := changes[place - 1].transfer) and transaction_id(before) == transaction_id(row):
         place -= 1
@@ -212,7 +213,9 @@ class Source:
         # Either position may lack the suffix, if an earlier program wrote the line or runs the node.
         rows: list[Row] = [{**NO_CODE, **row, "position": lines.position_of(line)} for row in self.rows(found)]
         rows = rows if lines.is_wide else [*map(as_narrow, rows)]
-        # The default currency may have got its code since. Earlier programs marked fewer texts in CSV.
+        # The default currency may have got its code since. Earlier programs marked fewer texts in CSV, and left
+        # out the values that came with cluster version 10.
+        rows += [{**row, **dict.fromkeys([column.key for column in OF_SPENDING])} for row in rows]
         expected = [lines.encode([one]).replace(b"'", b"") for row in rows for one in (row, {**row, **NO_CODE})]
         if line.replace(b"'", b"") not in expected:
             raise NotContinuable(
@@ -235,7 +238,7 @@ class Source:
         return str(first)
 
     def pages(self, position: str, until_ns: int | None) -> Generator[Sequence[Change], None, None]:
-        """Yield the changes behind a position that were made before this time, and before the command began.
+        """Yield the changes after a position that were made before this time, and before the command began.
 
         No page ends within a transaction.
         """
@@ -274,7 +277,7 @@ class Source:
         except BankError as error:
             if error.reason != "PROGRAM_TOO_OLD" or not self._kinds:
                 raise
-            self._kinds = ()  # a cluster with such a member has only transfers
+            self._kinds = ()  # a cluster with a member this old has only transfers
             return self._ask(after, limit)
         self._index = page.index
         return page

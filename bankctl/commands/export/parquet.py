@@ -5,6 +5,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final
 
+from bankctl.batch.tally import rows_in_words
 from bankctl.command_context import CommandContext
 from bankctl.commands.export.stored_rows import nodes_to_read, open_nodes
 from bankctl.errors import Reached, needing_extra, usage
@@ -46,7 +47,10 @@ def export_parquet(context: CommandContext, name: str, backup: str | None, node:
     with closing(source), _writing(context, name), ExportFolder(Path(name)) as folder, progress:
         done = export(source, folder, watch)
     row: Row = {"folder": name, "added": done.added, "rows": done.rows, "accounts": done.accounts, "index": done.index}
-    text = f"{name}  {done.added} rows added   {done.rows} rows and {done.accounts} accounts at index {done.index}"
+    accounts = "1 account" if done.accounts == 1 else f"{done.accounts} accounts"
+    text = (
+        f"{name}  {rows_in_words(done.added)} added   {rows_in_words(done.rows)} and {accounts} at index {done.index}"
+    )
     context.conclude(Record(DONE, row, text))
     return Exit.OK
 

@@ -22,16 +22,18 @@ from bankd.types import (
     BALANCE_MAX,
     EXPIRES_IN_MS_DEFAULT,
     EXPIRES_IN_MS_MAX,
+    NO_END,
     VELOCITY_LIMITS_MAX,
     AtLeast,
     LegKind,
     LogIndex,
     ReadMode,
+    TransferStatus,
 )
 
 T = TypeVar("T")
 
-_BOOLS: Final = ("bool", "bool_")  # numpy has a class of its own, which its older versions take for an index
+_BOOLS: Final = ("bool", "bool_")  # numpy has its own bool, which older versions accept as an integer
 _NS_MAX: Final = 2**64 - 1
 _MONTH: Final = re.compile(r"([0-9]{4})-([0-9]{2})")
 _MILLISECOND: Final = timedelta(milliseconds=1)
@@ -40,7 +42,7 @@ EXPIRES_IN_DEFAULT: Final = EXPIRES_IN_MS_DEFAULT * _MILLISECOND
 
 
 class Never(Enum):
-    """The type of `NEVER`, the `expires_in` of a hold that does not expire."""
+    """The type of `NEVER`, the `expires_in` of a hold or the `spend_until` of an account that does not end."""
 
     NEVER = "never"
 
@@ -123,7 +125,7 @@ def time_zone(zone: object) -> tzinfo:
         return zone
     if not isinstance(zone, str):
         raise TypeError(f'timezone must be a tzinfo, or a name such as "Europe/Zurich", not {type(zone).__name__}')
-    if zone.upper() == "UTC":  # known also where no zones are installed
+    if zone.upper() == "UTC":  # works even where no time zone database is installed
         return UTC
     from zoneinfo import ZoneInfo  # imported late, since it takes some milliseconds
 
@@ -227,6 +229,14 @@ def row_kinds(kinds: Iterable[str]) -> tuple[LegKind, ...]:
     return tuple(map(LegKind, named))
 
 
+def transfer_statuses(statuses: Iterable[int]) -> tuple[TransferStatus, ...]:
+    """Return the statuses that a list asks for. Raises ValueError."""
+    given = list(statuses)
+    if unknown := [status for status in given if status not in tuple(TransferStatus)]:
+        raise ValueError(f"{unknown[0]!r:.64} is not a status such as bankd.types.TransferStatus.COMMITTED_OK")
+    return tuple(map(TransferStatus, given))
+
+
 def seconds(name: str, value: object) -> float:
     """Return a time limit as a float, where infinity means no limit. Raises TypeError or ValueError."""
     if type(value) is not float:
@@ -270,6 +280,11 @@ def moment(name: str, value: object) -> int:
     if not 0 <= ns <= _NS_MAX:
         raise ValueError(f"{name} must be a time from 1970 on, not {value}")
     return ns
+
+
+def end_of_spending(spend_until: object) -> int:
+    """Return the `spend_until` of an account as rows store it. A time past the year 2262 counts as `NEVER`."""
+    return NO_END if spend_until is NEVER else min(moment("spend_until", spend_until), NO_END)
 
 
 def read_mode(read: ReadMode | None, at_least: IntLike | None, default: ReadMode) -> ReadMode:

@@ -1,8 +1,8 @@
 """Choose the error of a call that ends without a result.
 
 The error says only what is certainly true. If some try of a write may have taken effect, the write ends in
-OutcomeUnknown, unless the last refusal holds whatever earlier tries did. Every other call ends with its last refusal.
-Each caller gets an exception of its own.
+OutcomeUnknown, unless the last refusal is valid regardless of what earlier tries did. Every other call ends with its
+last refusal. Each caller gets an exception of its own.
 """
 
 import sys
@@ -18,12 +18,13 @@ from bankd.errors import BankError, Code, DeadlineExceeded, OutcomeUnknown, Refu
 from bankd.wire.hello import PROGRAM_TOO_OLD
 from bankd.wire.refusal_codec import to_error
 
-# These are answers of the ledger, or refusals of the request's content. They hold whatever earlier tries did.
+# These are answers of the ledger, or refusals of the request's content. They are valid regardless of what earlier tries
+# did.
 _DEFINITE: Final = frozenset({Code.INVALID_ARGUMENT, Code.ALREADY_EXISTS, Code.NOT_FOUND})
 
 NOT_SENT: Final = Refusal(Code.UNAVAILABLE, "NOT_SENT", "not sent", retryable=True)  # after an earlier failure
 
-_ASK_AGAIN: Final = "outcome unknown, ask for its status with the same id"
+_SEND_AGAIN: Final = "outcome unknown, send it again with the same id"
 _WINSOCK_ERROR_MIN: Final = 10_000
 
 ErrorFor = Callable[[RetryState, str], BankError]  # makes the error of a call, given its tries and its id
@@ -85,7 +86,7 @@ def final_error(refusal: Refusal) -> ErrorFor:
 
     def error_for(request: RetryState, idempotency_key: str) -> BankError:
         if request.outcome_unknown and refusal.code not in _DEFINITE:
-            return outcome_unknown(idempotency_key, f"{_ASK_AGAIN}; last: {refusal.message}")
+            return outcome_unknown(idempotency_key, f"{_SEND_AGAIN}; last: {refusal.message}")
         return to_error(refusal)
 
     return error_for
@@ -97,7 +98,7 @@ def deadline_error(request: RetryState | None, failure: Refusal | None, idempote
     `request` is None if the call was still waiting for its turn. `failure` says why there is no connection, if so.
     """
     if request is not None and request.outcome_unknown:
-        return outcome_unknown(idempotency_key, f"no answer in time: {_ASK_AGAIN}")
+        return outcome_unknown(idempotency_key, f"no answer in time: {_SEND_AGAIN}")
     if request is not None and request.refusal is not None:
         return to_error(request.refusal)
     if failure is not None:
@@ -109,7 +110,7 @@ def deadline_error(request: RetryState | None, failure: Refusal | None, idempote
 def with_cause(error: BankError, cause: Refusal, is_connected: bool) -> BankError:
     """Return the error of a call whose time ran out, with the reason why its node is silent.
 
-    An OutcomeUnknown stays one. Without a connection, the cause replaces what an earlier try was told.
+    An OutcomeUnknown stays one. If there is no connection, the cause replaces the refusal of an earlier try.
     """
     if isinstance(error, Unavailable | DeadlineExceeded) and not is_connected:
         return to_error(cause)
@@ -135,5 +136,5 @@ def unreachable(failure: Refusal | None) -> Refusal:
 def closed_error(request: RetryState | None, idempotency_key: str) -> BankError:
     """Return the error of a call on a client that was closed, before the call or during it."""
     if request is not None and request.outcome_unknown:
-        return outcome_unknown(idempotency_key, f"the client was closed: {_ASK_AGAIN}")
+        return outcome_unknown(idempotency_key, f"the client was closed: {_SEND_AGAIN}")
     return Unavailable(Refusal(Code.UNAVAILABLE, "CLIENT_CLOSED", "the client is closed"))

@@ -13,7 +13,7 @@ from typing import Any, Final
 import attrs
 
 from bankd.client.core.argument_types import IntLike, TextLike
-from bankd.client.core.arguments import column, money, packed_labels, row_kinds, text, whole
+from bankd.client.core.arguments import column, money, packed_labels, row_kinds, text, transfer_statuses, whole
 from bankd.client.core.pending import ClientCall, T
 from bankd.client.core.records import account_of, hold_of, past_account_of, transaction_of, transfer_of
 from bankd.client.core.refusals import repeat_note
@@ -34,7 +34,7 @@ from bankd.client.transaction_results import BalanceSum, ClosedPeriod, Sums, Tra
 from bankd.core.columns import OPTIONAL, Kind, needed_version
 from bankd.core.days import is_day
 from bankd.core.ledger import queries
-from bankd.core.ledger.commands import AccountCreated, AccountRecord, CreateAccount, available
+from bankd.core.ledger.commands import AccountCreated, AccountRecord, CreateAccount
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, ListTransfers, Moment
 from bankd.core.ledger.validation import (
     validate_account_id,
@@ -44,11 +44,9 @@ from bankd.core.ledger.validation import (
 from bankd.errors import Code, ProtocolError, Refusal
 from bankd.types import (
     LINEARIZABLE,
-    NO_FLOOR,
     AccountId,
     Currency,
     ReadMode,
-    TransferStatus,
     TxId,
 )
 from bankd.wire import client_codec as codec
@@ -123,9 +121,9 @@ def _decode_balance(account: str, mode: ReadMode, body: bytes) -> Balance:
         balance, at = latest
         return _new_balance(account, balance, at, 0, mode, False, "", EXPONENT, 0, 0, balance)
     balance, index, age_ms, found = codec.decode_get_balance(body)
-    free = None if found.floor == NO_FLOOR else available(balance, found.held, found.floor)
     currency = (found.currency.code, found.currency.exponent)
-    return _new_balance(account, balance, index, age_ms, mode, False, *currency, found.held, found.incoming, free)
+    figures = (found.held, found.incoming, found.available, found.expired)
+    return _new_balance(account, balance, index, age_ms, mode, False, *currency, *figures)
 
 
 def list_accounts(
@@ -165,6 +163,12 @@ def list_accounts(
     return read_call(query, mode, decode)
 
 
+def list_sources(prefix: str, after: str) -> ClientCall[queries.AccountsPage]:
+    """Build a linearizable read of the accounts with a prefix. The page keeps its records, which saves time."""
+    query = queries.ListAccounts(after, PAGE_RECORDS_MAX, prefix=prefix)
+    return read_call(query, LINEARIZABLE, lambda body: codec.decode_answer(queries.AccountsPage, body)[0])
+
+
 def sum_balances(prefix: str, labels: object, system: bool, mode: ReadMode, at: Moment) -> ClientCall[Sums]:
     is_past = at != _NOW
 
@@ -201,7 +205,7 @@ def list_closed_periods(mode: ReadMode) -> ClientCall[tuple[ClosedPeriod, ...]]:
 
 
 def closed_periods_if_known(account: str, mode: ReadMode) -> ClientCall[tuple[ClosedPeriod, ...]]:
-    """Return the same call for any node. One that is too old has no closed periods, and is asked for the account."""
+    """Like `list_closed_periods`, but a node that is too old for it is asked for the account, and yields no periods."""
     asked = list_closed_periods(mode)
     older = asked._replace(method=Method.GET_ACCOUNT, body=get_account(account, mode).body, decode=lambda _: ())
 
@@ -213,12 +217,12 @@ def closed_periods_if_known(account: str, mode: ReadMode) -> ClientCall[tuple[Cl
 
 
 def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -> ClientCall[TransfersPage]:
-    """Build the call. `conditions` holds the caller's unchecked values, but for times, dates, kinds and labels."""
+    """Build the call. The caller has converted the times, dates, kinds and labels in `conditions`, but nothing else."""
     query = attrs.evolve(
         conditions,
         account=_account_or_any(conditions.account),
         until_index=whole("until_index", conditions.until_index),
-        statuses=tuple(map(TransferStatus, conditions.statuses)),
+        statuses=transfer_statuses(conditions.statuses),
         text=text("text", conditions.text),
         limit=_limit(conditions.limit, "transfers"),
         reference=text("reference", conditions.reference),
@@ -364,7 +368,7 @@ def _change(change: codec.ReadChange) -> Change:
 
 
 def past_balance(account: str, page: TransfersPage, index: int | None, mode: ReadMode) -> Balance:
-    """Return the balance at which a history begins that has its newest transfers first.
+    """Return the balance from the first page of a history that lists the newest transfers first.
 
     `index` is the last log index that counts, if the caller gave one.
     """
@@ -408,7 +412,7 @@ def _prefix(given: object) -> str:
 
 
 def _hold_id(given: object) -> TxId:
-    if not (hold_id := text("the id of a hold", given)):  # the words for a transfer would ask for a `tx_id`
+    if not (hold_id := text("the id of a hold", given)):  # the usual message would ask for a `tx_id`
         raise to_error(Refusal(Code.INVALID_ARGUMENT, "CLIENT_TX_ID_MISSING", "the id of the hold is empty"))
     _raise_if(validate_tx_id(hold_id))
     return TxId(hold_id)

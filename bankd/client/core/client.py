@@ -108,8 +108,13 @@ class ClientCore:
 
     @property
     def has_lone_caller(self) -> bool:
-        """Whether exactly one call is in progress, so that more are unlikely to come within a moment."""
-        return self._in_flight == 1
+        """Whether exactly one call is in progress, and more are unlikely to come within a moment."""
+        return self._in_flight == 1 and not (self._coalescer.crowd and self._coalescer.rows)
+
+    @property
+    def has_many_rows(self) -> bool:
+        """Whether so many transfers or transactions wait that they should not wait for further callers."""
+        return self._coalescer.has_half_of_crowd
 
     @property
     def has_callers(self) -> bool:
@@ -349,7 +354,7 @@ class ClientCore:
         connection.send(request, self.next_call_id(), now)
 
     def _pass_over(self, connection: Connection, request: Request, now: float) -> None:
-        """Try each other node once, because this one is too old for the call. An upgrade may have left it behind."""
+        """Try each other node once, because this node is too old for the call. A rolling upgrade may be in progress."""
         if request.refusal is None or not request.passed_over:
             request.refusal = too_old(connection.node_id, connection.software)
         is_new = connection.address not in request.passed_over

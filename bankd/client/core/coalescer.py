@@ -4,12 +4,17 @@ The first transfer is sent immediately. While GATHERED_IN_PROGRESS_MAX such requ
 wait, and then travel in one request. So the busier the callers are, the larger the batches become. This needs no timer,
 and a lone caller never waits. It is Nagle's algorithm (RFC 896), one layer up.
 
+Callers that were answered together come back together. If a crowd of them shared one request, client and cluster would
+take turns and never work at the same time, and the other request would cost a log entry for a straggler. So a crowd
+travels in two halves: a driver may send as soon as half of it waits, and a few rows do not take the second request.
+
 Transactions do the same, in requests of their own. Here both are called rows (batches.py).
 
 Every caller gets the answer that it would get alone. A node refuses a request as a whole, perhaps because of one row.
 So after a refusal that the rows might not get alone, they are sent again separately (`rows_after`, `split`).
 """
 
+from collections import deque
 from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final, cast
@@ -22,21 +27,31 @@ from bankd.wire.frames import HEADER_BYTES, SMALL_FRAME_BYTES_MAX
 
 GATHERED_IN_PROGRESS_MAX: Final = 2  # one travels while the cluster works on another
 GATHERED_ROWS_MAX: Final = 1024
+CROWD_MIN: Final = 32  # callers; for fewer, the log entries take longer than the rows
 
 assert GATHERED_ROWS_MAX <= BATCH_TRANSFERS_MAX
 
 
 class Coalescer:
-    """The rows that wait to be sent, and a count of the shared requests in progress."""
+    """The rows that wait to be sent, and the sizes of the shared requests in progress."""
 
     def __init__(self) -> None:
         self.rows: list[AnyRow] = []
-        self._under_way = 0
+        self.crowd = 0  # how many callers there were lately, if they were CROWD_MIN or more
+        self._under_way: deque[int] = deque()  # the rows of each request
+        self._callers_before = 0  # when the last request ended
 
     @property
     def ready(self) -> bool:
         """Whether `take` may be called now."""
-        return bool(self.rows) and self._under_way < GATHERED_IN_PROGRESS_MAX
+        if not self._under_way:
+            return bool(self.rows)
+        return len(self._under_way) < GATHERED_IN_PROGRESS_MAX and len(self.rows) > self.crowd // 4
+
+    @property
+    def has_half_of_crowd(self) -> bool:
+        """Whether `take` may be called now, and should not wait for further callers."""
+        return 0 < self.crowd <= 2 * len(self.rows) and self.ready
 
     def take(self) -> tuple[Request | None, list[tuple[AnyRow, Refusal]]]:
         """Return the next request, and the invalid rows that were left out of it, each with its refusal."""
@@ -66,11 +81,11 @@ class Coalescer:
         for request in requests:
             request.tries, request.in_doubt = refused.tries - 1, refused.in_doubt
             if refused.refusal is not None and refused.refusal.retryable:
-                request.refusal = refused.refusal  # it waits, so callers whose time ends meanwhile must be left out
+                request.refusal = refused.refusal  # it waits again, so callers that time out meanwhile must be left out
         return requests
 
     def _request(self, call: ClientCall[list[Any]], rows: Sequence[AnyRow]) -> Request:
-        self._under_way += 1
+        self._under_way.append(len(rows))
         deadline = max([row.deadline for row in rows])
         return Request(call, rows, deadline, rebuild=partial(_without_finished, rows))
 
@@ -91,8 +106,12 @@ class Coalescer:
 
     def ended(self) -> None:
         """Record that a shared request was answered or given up."""
-        assert self._under_way > 0, "a request ended that was not in progress"
-        self._under_way -= 1
+        assert self._under_way, "a request ended that was not in progress"
+        # If two requests end together, the second misses the callers of the first. So the greater count is used.
+        callers = sum(self._under_way) + len(self.rows)
+        most, self._callers_before = min(max(callers, self._callers_before), 2 * GATHERED_ROWS_MAX), callers
+        self.crowd = most if most >= CROWD_MIN else 0
+        self._under_way.popleft()
 
 
 def rows_after(refusal: Refusal, request: Request) -> int | None:

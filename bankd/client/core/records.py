@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from datetime import date
 from typing import Any, Final
 
+from bankd.client.core.arguments import NEVER
 from bankd.client.core.refusals import recorded_error
 from bankd.client.hold_results import Hold, new_hold
 from bankd.client.result_parts import NO_FIELDS, OF_WRITE, Fields, fast_maker
@@ -14,13 +15,14 @@ from bankd.core.labels import unpack_labels
 from bankd.core.ledger.commands import AccountRecord, HoldRecord, TransferRecord, expiry_ns
 from bankd.core.velocity import unpack_limits, unpack_use
 from bankd.errors import ProtocolError
-from bankd.types import AccountState, LegKind, Reason
+from bankd.text.units import to_datetime
+from bankd.types import NO_END, AccountState, LegKind, Reason
 
 # The columns that `Transfer` has as they are. The others are converted, or belong to its `settings`.
 _AS_THEY_ARE: Final = frozenset(
     {"memo", "reference", "reverses", "currency", "caller", "leg", "legs", "asked", "hold", "held", "released"}
 )
-_FLAGS: Final = frozenset({"up_to", "sweep", "force", "rest", "keep_open"})
+_FLAGS: Final = frozenset({"up_to", "sweep", "force", "rest", "keep_open", "continues"})
 _BOUNDS: Final = frozenset({"floor", "ceiling", "balance_min", "balance_max", "available_min", "available_max"})
 _new_account: Final = fast_maker(Account)
 
@@ -59,6 +61,8 @@ def fields_of(values: Values) -> dict[str, Any]:
                 fields[name] = date.fromisoformat(value)
             elif name == "last_day":
                 settings[name] = date.fromisoformat(value)
+            elif name == "spend_until":
+                settings[name] = NEVER if value == NO_END else to_datetime(value)
             elif name == "velocity":
                 settings[name] = unpack_limits(value)
             elif name == "exceeded":
@@ -107,7 +111,7 @@ def with_refusal(recorded: Transfer, reason: Reason) -> Transfer:
 
 
 def refused_write(sent: Transfer, reason: Reason) -> Transfer:
-    """Do the same for the result of a write that was refused. It warns if it is used as a truth value."""
+    """Like `with_refusal`, for the result of a refused write. That result warns if it is used as a truth value."""
     setattr(with_refusal(sent, reason).error, OF_WRITE, True)
     return sent
 
@@ -149,6 +153,7 @@ def account_of(record: AccountRecord, index: int) -> Account:
         record.account, record.balance, record.initial_balance, record.created_index, record.created_ns, index,
         repeated, currency.code, currency.exponent, record.floor, record.ceiling, record.state,
         labels_of(record.labels), record.updated_index, record.held, record.incoming, record.velocity,
+        spend_until_ns=None if record.spend_until == NO_END else record.spend_until, expired=record.expired,
     )  # fmt: skip
 
 

@@ -30,6 +30,7 @@ _WITH_NEEDED: Final = (
     Reason.INVALID_REVERSAL,
     Reason.CEILING_EXCEEDED,
     Reason.HOLD_EXCEEDED,
+    Reason.ACCOUNT_EXPIRED,
 )
 
 
@@ -48,6 +49,8 @@ def recorded_error(row: Transfer, reason: Reason) -> BankError:
         ids["available"] = str(row.available or 0)
     if reason in _WITH_NEEDED:
         ids["needed"] = str(_needed(row))
+    if reason is Reason.ACCOUNT_EXPIRED or (reason is Reason.INSUFFICIENT_FUNDS and row.available is not None):
+        ids["shortfall"] = str(_needed(row) - (row.available or 0))
     if row.missing:
         ids["missing"] = ",".join(row.missing)
     message = _cause(row, reason)
@@ -141,7 +144,9 @@ def _cause_in_money(row: Transfer, reason: Reason, either: str, unit: str) -> st
     source, target, needed = row.source, row.target, _needed(row)
     match reason:
         case Reason.INSUFFICIENT_FUNDS if row.available is None:  # A tenant gets no figures of other accounts.
-            return f"{source} had less than the {needed} needed {unit}"
+            return f"{'the sources' if row.continues else source} had less than the {needed} needed {unit}"
+        case Reason.INSUFFICIENT_FUNDS if row.continues and row.available is not None:
+            return f"the sources had {row.available} in all, {needed} needed, {needed - row.available} missing {unit}"
         case Reason.CEILING_EXCEEDED if row.available is None:
             return f"{target} had no room for {needed} below its ceiling {unit}"
         case Reason.INSUFFICIENT_FUNDS if row.kind is LegKind.HOLD:
@@ -189,6 +194,8 @@ def _other_cause(row: Transfer, reason: Reason, either: str, unit: str) -> str:
             return f"{either} did not have the default currency (name the currency of both accounts)"
         case Reason.ACCOUNT_FROZEN:
             return f"{source} allowed no debits, or {target} no credits"
+        case Reason.ACCOUNT_EXPIRED:
+            return f"the money of {source} could no longer be spent, because its spend_until had passed"
         case Reason.OTHER_LEG_REFUSED:
             return f"{'a' if row.kind is LegKind.TRANSACTION else 'another'} leg of the transaction was refused"
         case Reason.CHECK_FAILED:

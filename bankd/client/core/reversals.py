@@ -1,25 +1,30 @@
 """Work out what a reversal pays back, from the rows that the ledger has recorded.
 
-The ledger knows only reversals of a named amount. "All that is left" is the client's: it reads the original, and names
-the rest. A retry must name the same amounts as the first try, so it takes them from the reversal that has its id.
+The ledger knows only reversals of a named amount. To reverse all that is left, the client reads the original and
+computes the amount. A retry must name the same amounts as the first try, so it copies them from the reversal that is
+recorded under its id.
 
-That is wrong if the id belongs to a reversal of only a part. The ledger cannot see it, because the part may be as large
-as the rest. But a reversal of all leaves nothing, so one that took effect while something is left was a part.
+Copying is wrong if the id belongs to a partial reversal. The ledger cannot detect this, because that part may equal
+what is left. The client can: a full reversal leaves nothing, so if something is left, the recorded one was partial.
+
+The client also splits a partial refund of a transaction among its payments. It takes what is left of each payment, last
+first, until it has that amount. A retry copies the amounts of the recorded reversal if they have the same total.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 import attrs
 
-from bankd.client.core.refusals import nothing_to_reverse, repeat_note
+from bankd.client.core.refusals import id_conflict, nothing_to_reverse, repeat_note
 from bankd.client.results import Transfer, rfc3339
 from bankd.client.transaction_results import Transaction
-from bankd.errors import BankError, Code, IdConflict, InvalidReversal, Refusal
+from bankd.core.ledger.validation import refuse
+from bankd.errors import BankError, Code, IdConflict, InvalidArgument, InvalidReversal, NotATransfer, Refusal
 from bankd.types import PAYMENT_KINDS, REVERSALS_MAX, LegKind
 
 
 def is_part(sent: Sequence[Transfer], original: Sequence[Transfer]) -> bool:
-    """Whether the rows `sent` paid back some of the rows `original`, and something of these is left.
+    """Whether the rows `sent` are a partial reversal: they paid back rows of `original`, and something is still left.
 
     A true answer counts only if `original` was read after `sent`: a retry may overlap with the first try.
     """
@@ -29,14 +34,16 @@ def is_part(sent: Sequence[Transfer], original: Sequence[Transfer]) -> bool:
 
 
 def id_of_a_part(tx_id: str, original: str) -> IdConflict:
-    """Return the error for a reversal of all that is left, whose id `tx_id` is that of a part."""
+    """Return the error for a full reversal whose `tx_id` already belongs to a partial reversal."""
     message = f"id {tx_id} is recorded for a reversal of only a part of {original}, so the rest needs a new id"
     metadata = {"client_tx_id": tx_id, "reverses": original, "differs": "amount"}
     return IdConflict(Refusal(Code.ALREADY_EXISTS, "ID_CONFLICT", message, metadata=metadata))
 
 
-def rests(original: Transaction, sent: Transaction | None) -> list[tuple[Transfer, int]]:
+def rests(original: Transaction, sent: Transaction | None, amount: int = 0) -> list[tuple[Transfer, int]]:
     """Return the legs to pay back, last first, each with its amount. `sent` is recorded under the id of the reversal.
+
+    `amount` only goes into the error.
 
     Raises:
       InvalidReversal: nothing is left.
@@ -49,7 +56,41 @@ def rests(original: Transaction, sent: Transaction | None) -> list[tuple[Transfe
     why = "was reversed already" if paid else "moved no money"
     if not paid and any(leg.ok and leg.kind is LegKind.HOLD for leg in original.legs):
         why += " (a hold is released, and only its captures are reversed)"
-    raise nothing_to_reverse(original.tx_id, f"transaction {original.tx_id} {why}")
+    raise nothing_to_reverse(original.tx_id, f"transaction {original.tx_id} {why}", amount)
+
+
+def parts(original: Transaction, sent: Transaction | None, amount: int) -> list[tuple[Transfer, int]]:
+    """Return the legs to pay back as `rests` does, but only so much of them that the total is `amount`.
+
+    Raises:
+      InvalidArgument: the payments have several targets or currencies.
+      IdConflict: `sent` is not a reversal of `original` with this total.
+      InvalidReversal: less than `amount` is left.
+    """
+    paid = _paid(original.legs)
+    check_one_target(original.tx_id, paid.values(), "refund an amount of one leg with reverse")
+    if sent is not None:
+        is_reversal = all(leg.reverses in paid for leg in sent.legs)
+        if not is_reversal or sum([leg.amount for leg in sent.legs]) != amount:
+            raise id_conflict(sent.tx_id, ["amount" if is_reversal else "reverses"], None)
+    found, missing = [], amount
+    for leg, rest in rests(original, sent, amount):
+        found.append((leg, min(rest, missing)))
+        if (missing := missing - rest) <= 0:
+            return found
+    left = amount - missing
+    message = (
+        f"{left} of transaction {original.tx_id} is left to reverse, {amount} needed (minor units): nothing was sent"
+    )
+    metadata = {"reverses": original.tx_id, "available": str(left), "needed": str(amount)}
+    raise InvalidReversal(Refusal(Code.FAILED_PRECONDITION, "INVALID_REVERSAL", message, metadata=metadata))
+
+
+def check_one_target(tx_id: str, rows: Iterable[Transfer], advice: str) -> None:
+    """Raise InvalidArgument unless these rows pay one account. Otherwise an amount would not say whose part it is."""
+    if len({row.target for row in rows}) > 1:  # An account has one currency.
+        message = f"transaction {tx_id} pays several accounts, so one amount cannot be shared out ({advice})"
+        raise InvalidArgument(refuse("SEVERAL_TARGETS", message))
 
 
 def check_left(original: Transfer, amount: int) -> None:
@@ -69,6 +110,15 @@ def with_limit(original: Transfer, refused: Transfer, error: BankError) -> BankE
         message += repeat_note(rfc3339(refused.time_ns))
     metadata = {**error.metadata, "limit": str(REVERSALS_MAX)}
     return InvalidReversal(attrs.evolve(error.refusal, message=message, metadata=metadata))
+
+
+def with_advice(error: NotATransfer, amount: int) -> NotATransfer:
+    """Name the call that refunds `amount`, if the id that `reverse` could not take belongs to a transaction."""
+    if error.metadata.get("kind") != LegKind.TRANSACTION.value:
+        return error
+    tx_id = error.metadata["client_tx_id"]
+    message = f"{tx_id} has several legs (to refund a part, call reverse_transaction({tx_id!r}, amount={amount}))"
+    return NotATransfer(attrs.evolve(error.refusal, message=message))
 
 
 def _paid(rows: Sequence[Transfer]) -> dict[str, Transfer]:

@@ -23,16 +23,16 @@ from bankd.client.transaction_results import Transaction, TransactionRequest, ne
 from bankd.core.columns import NO_VALUES
 from bankd.core.ledger import commands
 from bankd.core.ledger.commands import Leg, TransactionDone, TransactionsDone, expiry_ns
-from bankd.core.ledger.leg_validation import validate_transaction
+from bankd.core.ledger.leg_validation import is_plain_transaction, validate_transaction
 from bankd.errors import BankError, InvalidArgument, ProtocolError
 from bankd.types import BATCH_LEGS_MAX, LEGS_MAX, LegKind, LogIndex, Reason, TimeNs, TransferStatus, TxId
-from bankd.wire.call_table import RPCS
 from bankd.wire.frames import REQUEST_BYTES_MAX
-from bankd.wire.methods import Method
+from bankd.wire.frequent_calls import encode_plain_transaction
+from bankd.wire.methods import Method, transaction_features
 from bankd.wire.refusal_codec import to_error
 from bankd.wire.transactions import decode_transactions_done, transactions_request, version_of_legs
 
-GATHERED_LEGS_MAX: Final = 1024  # so many fit into a request even with the longest ids, texts and labels
+GATHERED_LEGS_MAX: Final = 1024  # this many fit into a request even with the longest ids, texts and labels
 
 assert LEGS_MAX <= GATHERED_LEGS_MAX <= BATCH_LEGS_MAX
 
@@ -53,7 +53,8 @@ class TransactionRow(BatchRow[Transaction]):
 
     @classmethod
     def batch(cls, rows: Sequence[Self]) -> "TransactionBatch":
-        return TransactionBatch([row.transaction for row in rows], b"".join([row.body for row in rows]))
+        since = max([row.since for row in rows])
+        return TransactionBatch([row.transaction for row in rows], b"".join([row.body for row in rows]), since)
 
     @classmethod
     def fitting(cls, rows: Sequence[Self]) -> int:
@@ -69,13 +70,14 @@ class TransactionBatch:
 
     transactions: Sequence[commands.Transaction]
     body: bytes
+    since: int  # the cluster version that their legs need
 
     def validate(self) -> None:
         return None
 
     def call(self) -> ClientCall[list[Transaction]]:
-        rpc = RPCS[Method.SUBMIT_TRANSACTIONS]
-        return ClientCall(rpc.method, self.body, self.decode, write=True, features=rpc.feature)
+        features = transaction_features(self.since)
+        return ClientCall(Method.SUBMIT_TRANSACTIONS, self.body, self.decode, write=True, features=features)
 
     def decode(self, body: bytes) -> list[Transaction]:
         return self.read(decode_transactions_done(body, len(self.transactions)))
@@ -97,9 +99,12 @@ def transaction_row(
     if not (memo == reference == "" and value_date is labels is None):
         values = notes(memo, reference, value_date, packed_labels(labels))
     transaction = commands.Transaction(TxId(text("tx_id", tx_id)), _legs(legs), values)
-    if (refusal := validate_transaction(transaction)) is not None:
+    if not values and is_plain_transaction(transaction.tx_id, transaction.legs):
+        body = encode_plain_transaction(transaction.tx_id, transaction.legs)
+    elif (refusal := validate_transaction(transaction)) is None:
+        body = transactions_request((transaction,)).SerializeToString()
+    else:
         raise to_error(refusal)
-    body = transactions_request((transaction,)).SerializeToString()
     since = version_of_legs(transaction.legs)
     return TransactionRow(idempotency_key=transaction.tx_id, since=since, transaction=transaction, body=body)
 
@@ -217,7 +222,7 @@ def _rows(
 
 
 def _add_request(row: Any, leg: Leg, sent: commands.Transaction, exponents: dict[str, int]) -> None:
-    """Give a row that is not frozen yet what its leg has named."""
+    """Copy the arguments of a leg into its row, which is not frozen yet."""
     row.kind = kind = leg.kind
     if values := {**sent.values, **leg.values} if sent.values else leg.values:
         for name, value in fields_of(values).items():
@@ -225,12 +230,12 @@ def _add_request(row: Any, leg: Leg, sent: commands.Transaction, exponents: dict
         row.exponent = exponents.get(row.currency, row.exponent)
     if kind is _HOLD or kind is _RELEASE:
         row.amount, row.asked = 0, leg.amount
-    elif row.up_to:
+    elif row.up_to or row.continues:
         row.asked = leg.amount
 
 
 def _add_effect(row: Any, leg: Leg, amount: int) -> None:
-    """Give such a row what follows if its leg has moved, reserved or released this amount."""
+    """Fill in the fields of a row that follow from the amount that its leg moved, reserved or released."""
     kind = leg.kind
     if kind is _HOLD:
         row.held, row.released, row.expires_ns = amount, 0, expiry_ns(row.time_ns, leg.values) or None
@@ -239,5 +244,5 @@ def _add_effect(row: Any, leg: Leg, amount: int) -> None:
         row.held, row.released = (None, 0) if row.keep_open else (0, 0 if row.rest else None)
     elif kind is _RELEASE:
         row.held, row.released = 0 if row.rest else None, amount
-    elif row.up_to:
+    elif row.up_to or row.continues:
         row.amount, row.kind = amount, kind if amount else LegKind.EMPTY

@@ -46,7 +46,7 @@ Together = Callable[[Callable[[], None]], None]
 SEND_BYTES_MAX: Final = 16 * 1024
 
 # Once this many reads are queued, they are sent before the other callers have had their turn. Otherwise client and node
-# would take turns and never work at the same time. Writes do wait, because each request may cost all nodes a log entry.
+# would take turns and never work at the same time. For writes the coalescer says when it is time.
 EARLY_READS: Final = 16
 
 FROZEN_TICK_S: Final = 0.01  # between two looks at the timers, while a test has frozen the loop's clock
@@ -201,13 +201,15 @@ class AioDriver:
         """Make one call and wait for its result."""
         pending = self.submit(call, timeout_s)
         if not call.write:
-            self._send_early()
+            self._send_early(EARLY_READS)
         await self.wait(pending)
         return pending.take()
 
     async def run_row(self, row: BatchRow[T], timeout_s: float) -> T:
         """Send one transfer or transaction together with those of other callers."""
         self.submit_row(row, timeout_s)
+        if self._core.has_many_rows:
+            self._send_early(0)
         await self.wait(row)
         return result_of(row)
 
@@ -327,11 +329,11 @@ class AioDriver:
         else:
             self._wake_writer(channel)
 
-    def _send_early(self) -> None:
-        """Write the queued calls if there are many, and the writer was woken but has not run yet."""
+    def _send_early(self, calls_min: int) -> None:
+        """Write now if so many calls are queued, and the writer was woken but has not run yet."""
         for channel in self._channels.values():
             is_woken = channel.idle_writer is None and not (channel.is_sending or channel.left_over)
-            if is_woken and channel.connection.unsent_calls >= EARLY_READS:
+            if is_woken and channel.transport is not None and channel.connection.unsent_calls >= calls_min:
                 self._write_now(channel)
 
     def _write_now(self, channel: _Channel) -> None:

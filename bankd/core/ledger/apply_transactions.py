@@ -10,28 +10,34 @@ For each transaction, the first rule that applies decides:
 Whether an id is new depends on no rule, and the answer to a retry never changes. So consecutive transactions are done
 in four passes: add the new ids, decide the new transactions, record all their rows together, and answer.
 
+The passes work on columns. A fast path accepts the usual transactions in them (`usual_transactions`). Each other one
+becomes an object for each row while the rules decide it, and then goes back into the columns.
+
 A transaction begins and ends within one call of `Ledger.apply`. That is why no read and no snapshot can show half of
 it (M5).
 """
 
 from array import array
+from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Sequence
-from itertools import chain
+from collections.abc import Mapping, Sequence
+from itertools import chain, compress, groupby, repeat
 from typing import Any, Final, NamedTuple
 
 import attrs
 
-from bankd.core.columns import Values
+from bankd.core.columns import by_row
 from bankd.core.ledger.commands import (
     Leg,
     SubmitTransactions,
     Transaction,
+    TransactionColumns,
     TransactionDone,
     TransactionsDone,
     TransferRecord,
     effective_amount,
     exceeded_limit,
+    in_columns,
 )
 from bankd.core.ledger.recording import Recorder, differing_fields
 from bankd.core.ledger.reversals import Reversals
@@ -39,7 +45,8 @@ from bankd.core.ledger.rules import Rules, Verdict
 from bankd.core.ledger.state.blocks import TransferRows
 from bankd.core.ledger.state.currencies import DEFAULT_NUMBER
 from bankd.core.ledger.state.transfers import NO_ACCOUNT, WITH_AVAILABLE, Original, named_rows, places
-from bankd.types import PAYMENT_KINDS, ROW_ID_CONFLICT, LegKind, Reason, TxId
+from bankd.core.ledger.usual_transactions import FastPath, NewRows
+from bankd.types import PAYMENT_KINDS, ROW_ID_CONFLICT, LegKind, LogIndex, Reason, TimeNs, TxId
 
 # A global is faster than a member of an enum.
 _OK: Final = Reason.OK
@@ -48,7 +55,9 @@ _HOLD: Final = LegKind.HOLD
 _CAPTURE: Final = LegKind.CAPTURE
 _RELEASE: Final = LegKind.RELEASE
 _HEADER: Final = Leg(LegKind.TRANSACTION)
+_UNDECIDED: Final = TransactionDone(None, LogIndex(0), TimeNs(0))
 _CHANGE_SETTINGS: Final = (LegKind.OPEN, LegKind.UPDATE)
+_OPEN_AMOUNT: Final = frozenset({"up_to", "rest"})  # the ledger decides the amount of such a leg, so the answer says it
 
 
 @attrs.define(eq=False)
@@ -62,10 +71,11 @@ class _NewRow:
     target: int = NO_ACCOUNT
     reason: Reason = _OK
     available: int = 0
+    is_in_chain: bool = False
 
 
 class _Moment(NamedTuple):
-    """What held right after a transaction. Its answer is made later, and must not depend on those that follow it."""
+    """The state right after a transaction. Its answer is made later, and must not depend on later transactions."""
 
     rows: int
     default_code: str
@@ -80,82 +90,113 @@ def _rows_of(transaction: Transaction) -> list[_NewRow]:
         rows = [_NewRow(_HEADER, {**common, "legs": count}, 0)]
         for number, leg in enumerate(legs, 1):
             rows.append(_NewRow(leg, {**common, **leg.values, "leg": number, "legs": count}, leg.amount))
+            if "continues" in leg.values:
+                rows[-2].is_in_chain = rows[-1].is_in_chain = True
     for row in rows:
         if row.leg.kind is not _TRANSFER:
             row.values["kind"] = row.leg.kind
     return rows
 
 
-def _has_open_amount(values: Values) -> bool:
-    """Whether the ledger decides the amount of this leg, so that the answer must say it."""
-    return "up_to" in values or "rest" in values
-
-
 def apply_transactions(recorder: Recorder, commands: Sequence[SubmitTransactions]) -> list[TransactionsDone]:
     """Apply consecutive commands, which must be well formed. Return one answer for each."""
-    return _Applier(recorder).apply(commands)
+    sent = TransactionColumns.join([command.transactions for command in commands])
+    recorder.leg_work += len(sent.values) + sum(map(len, sent.values))
+    is_new = recorder.transfers.add_whole(sent.row_ids, sent.row_counts)
+    outcomes = _Applier(recorder, commands, sent, is_new).apply()
+    recorder.trace.append(bytes([outcome.reason or ROW_ID_CONFLICT for outcome in outcomes]))
+    answers, begin = [], 0
+    for command in commands:
+        codes = [values["currency"] for values in command.transactions.values if "currency" in values]
+        end = begin + len(command.transactions.tx_ids)
+        answers.append(
+            TransactionsDone(outcomes[begin:end], recorder.accounts.currencies.named(codes) if codes else ())
+        )
+        begin = end
+    return answers
 
 
 class _Applier:
-    """Applies one run of commands."""
+    """Decides, records and answers the transactions of one run of commands. The new ids are in the index already."""
 
-    def __init__(self, recorder: Recorder) -> None:
+    def __init__(
+        self,
+        recorder: Recorder,
+        commands: Sequence[SubmitTransactions],
+        sent: TransactionColumns,
+        is_new: list[bool] | None,
+    ) -> None:
         self._recorder = recorder
         self._accounts = recorder.accounts
         self._transfers = recorder.transfers
-        self._rows: list[_NewRow] = []  # decided, and not recorded yet
+        self._sent, self._is_new = sent, is_new or [True] * len(sent.tx_ids)
+        # From here on, `at` is the place of a transaction among the new ones.
+        self._commands = [command for command in commands for _ in command.transactions.tx_ids]
+        if is_new is not None:
+            sent, self._commands = in_columns(list(compress(sent, is_new))), list(compress(self._commands, is_new))
+        self._rows = NewRows(recorder, sent, [command.caller for command in self._commands])
+        # The rows of the current transaction that the rules have decided.
+        self._first, self._present = 0, list[_NewRow]()
+        self._refused: dict[int, _NewRow] = {}  # by row
         self._reversals = Reversals(self._transfers, self._new_original)
         self._rules = Rules(recorder, self._reversals)
-        self._plain = TransactionDone(_OK, recorder.index, recorder.time_ns)  # the usual answer
 
-    def apply(self, commands: Sequence[SubmitTransactions]) -> list[TransactionsDone]:
-        sent = [(transaction, command) for command in commands for transaction in command.transactions]
-        ids = [transaction.row_ids for transaction, _ in sent]
-        self._recorder.leg_work += sum([1 + len(leg.values) for transaction, _ in sent for leg in transaction.legs])
-        is_new = self._transfers.add_whole(ids)
-        decided: list[TransactionDone | _Moment] = []
-        for (transaction, command), own_ids, new in zip(sent, ids, is_new, strict=True):
-            done = self._decide(transaction, command, own_ids) if new else None
-            decided.append(done or self._moment())  # A retry or a refusal is answered from its recorded rows.
-        self._record([id_ for own, new in zip(ids, is_new, strict=True) if new for id_ in own])
-        outcomes = [
-            self._recorded_answer(sent[at][0], ids[at], is_new[at], one) if isinstance(one, _Moment) else one
-            for at, one in enumerate(decided)
-        ]
-        self._recorder.trace.append(bytes([outcome.reason or ROW_ID_CONFLICT for outcome in outcomes]))
-        return self._split(commands, outcomes)
+    def apply(self) -> list[TransactionDone]:
+        moments = self._decide_all()
+        optional = self._record()
+        outcomes = self._answers_of_new(optional)
+        if len(outcomes) < len(self._is_new):
+            of_new = iter(outcomes)
+            outcomes = [next(of_new) if is_new else _UNDECIDED for is_new in self._is_new]
+        for place, moment in moments.items():
+            outcomes[place] = self._recorded_answer(self._sent[place], self._is_new[place], moment)
+        return outcomes
 
     # Deciding
 
-    def _decide(
-        self, transaction: Transaction, command: SubmitTransactions, ids: Sequence[TxId]
-    ) -> TransactionDone | None:
-        """Decide a new transaction. Return its answer if it took effect."""
-        rows, first, took_effect, has_open_amount = _rows_of(transaction), len(self._rows), True, False
+    def _decide_all(self) -> dict[int, _Moment]:
+        """Decide the new transactions. Return the `_Moment` of each retry and refusal, by its place in the run."""
+        fast_path, moments, place, decided = FastPath(self._recorder, self._rows), {}, 0, 0
+        for is_new, group in groupby(self._is_new):
+            count = len(list(group))
+            if is_new:
+                new = range(decided, decided + count)
+                for at in fast_path.accept(new) if self._recorder.uses_fast_path else new:
+                    if not self._decide(at):
+                        moments[place + at - decided] = self._moment(at + 1)
+                decided += count
+            else:
+                moments |= dict.fromkeys(range(place, place + count), self._moment(decided))
+            place += count
+        return moments
+
+    def _decide(self, at: int) -> bool:
+        """Let the rules decide a new transaction. Return whether it took effect."""
+        rows, command, first = _rows_of(self._rows.sent[at]), self._commands[at], self._rows.starts[at]
+        ids, took_effect = self._rows.ids[first : first + len(rows)], True
+        self._first, self._present = first, []
         for row, tx_id in zip(rows, ids, strict=True):
             if row.leg is not _HEADER and not self._run(row, tx_id, command):
                 self._refuse(rows, row, ids)
-                self._rows[first:], took_effect = rows, False
+                self._refused.update(enumerate(rows, first))
+                took_effect = False
                 break
-            self._rows.append(row)
+            self._present.append(row)
         self._rules.keep()
         for row in rows:
-            if command.caller:
-                row.values["caller"] = command.caller
             if row.leg.values or row.leg.kind is _HOLD:
                 self._settle_values(row)
-                has_open_amount = has_open_amount or _has_open_amount(row.values)
-        if took_effect and has_open_amount:
-            amounts = tuple([effective_amount(row.amount, row.values) for row in rows if row.leg is not _HEADER])
-            return TransactionDone(_OK, self._plain.index, self._plain.time_ns, amounts=amounts)
-        return self._plain if took_effect else None
+        self._store(rows)
+        return took_effect
 
     def _run(self, row: _NewRow, tx_id: TxId, command: SubmitTransactions) -> bool:
         """Let the rules decide one leg. Return whether it took effect."""
         leg, numbers = row.leg, self._accounts.numbers
         row.source, row.target = numbers.get(leg.source, NO_ACCOUNT), numbers.get(leg.target, NO_ACCOUNT)
         is_dated_back = "value_date" in row.values and row.values["value_date"] <= self._recorder.periods.last_day
-        if leg.kind is _TRANSFER:
+        if row.is_in_chain:
+            reason, figure, decided = self._rules.link(leg, tx_id, command.caller, row.source, row.target)
+        elif leg.kind is _TRANSFER:
             reason, figure, decided = self._rules.transfer(
                 row.source, row.target, leg.amount, leg.values, command.unforced
             )
@@ -186,7 +227,7 @@ class _Applier:
     def _settle_values(self, row: _NewRow) -> None:
         """Change the values that depend on how the whole transaction ended."""
         values = row.values
-        if row.leg.amount and ("up_to" in values or row.leg.kind not in PAYMENT_KINDS):
+        if row.leg.amount and ("up_to" in values or row.is_in_chain or row.leg.kind not in PAYMENT_KINDS):
             values["asked"] = row.leg.amount
             if row.amount == 0 and row.leg.kind is _TRANSFER:
                 values["kind"] = LegKind.EMPTY
@@ -202,7 +243,7 @@ class _Applier:
         number_of = self._accounts.numbers.get
         for row, tx_id in zip(rows, ids, strict=True):
             self._reversals.forget(tx_id)
-            # The number of an account whose opening was undone goes to the next account, so no row may keep it.
+            # If an opening was undone, the next account will get its number. So no row may keep that number.
             row.source, row.target = number_of(row.leg.source, NO_ACCOUNT), number_of(row.leg.target, NO_ACCOUNT)
             row.amount = row.leg.amount if row.leg.kind in PAYMENT_KINDS else 0
             row.values.pop("held", None)
@@ -212,47 +253,69 @@ class _Applier:
         if cause.reason is Reason.INVALID_ACCOUNT and found != (cause.source, cause.target):
             cause.values["undone"] = 1 if found[0] != cause.source else 2
 
+    def _store(self, decided: Sequence[_NewRow]) -> None:
+        """Write rows of the present transaction into the columns."""
+        rows = self._rows
+        for place, row in enumerate(decided, self._first):
+            rows.sources[place], rows.targets[place], rows.amounts[place] = row.source, row.target, row.amount
+            rows.statuses[place], rows.values[place] = row.reason, row.values
+            rows.kinds[place] = row.values.get("kind", _TRANSFER)
+
     def _new_original(self, place: int) -> Original | None:
-        row = self._rows[place] if place < len(self._rows) else None
-        if row is None or row.reason is not _OK or row.amount == 0 or "reverses" in row.values:
+        if place >= self._first + len(self._present):
             return None
-        return Original(row.source, row.target, row.amount)
+        if place >= self._first:
+            self._store(self._present)
+        rows = self._rows
+        if rows.statuses[place] != _OK or rows.amounts[place] == 0 or "reverses" in rows.values[place]:
+            return None
+        return Original(rows.sources[place], rows.targets[place], rows.amounts[place])
 
     # Recording
 
-    def _record(self, ids: Sequence[TxId]) -> None:
-        rows, optional = self._rows, defaultdict[str, dict[int, Any]](dict)
-        for place, row in enumerate(rows):
-            for name, value in row.values.items():
-                optional[name][place] = value
-        sources, targets = [row.source for row in rows], [row.target for row in rows]
-        statuses = bytes([row.reason for row in rows])
-        named = [rows[place].leg for place in named_rows(statuses, sources, targets)]
+    def _record(self) -> Mapping[str, Mapping[int, Any]]:
+        """Record the new rows. Return their optional columns."""
+        rows, refused = self._rows, self._refused
+        sources, targets, statuses = rows.sources, rows.targets, bytes(rows.statuses)
+        named = [refused[place].leg for place in named_rows(statuses, sources, targets)]
         recorded = TransferRows(
-            ids=ids,
+            ids=rows.ids,
             sources=array("I", sources),
             targets=array("I", targets),
-            amounts=array("q", [row.amount for row in rows]),
+            amounts=array("q", rows.amounts),
             statuses=statuses,
-            available=array("q", [rows[place].available for place in places(statuses, *WITH_AVAILABLE)]),
+            available=array("q", [refused[place].available for place in places(statuses, *WITH_AVAILABLE)]),
             unknown_pairs=[(leg.source, leg.target) for leg in named],
-            optional=dict(optional),
+            optional=_optional_columns(rows),
         )
         self._recorder.record(recorded, sources, targets)
-        changed = [row.source for row in rows if row.leg.kind in _CHANGE_SETTINGS]
+        kinds = recorded.optional.get("kind", {})
+        changed = [sources[place] for place, kind in kinds.items() if kind in _CHANGE_SETTINGS]
         self._recorder.trace += (statuses, *map(self._accounts.settings.describe, changed))
+        return recorded.optional
 
     # Answering
 
-    def _moment(self) -> _Moment:
-        return _Moment(len(self._transfers) + len(self._rows), self._accounts.currencies.by_number[DEFAULT_NUMBER].code)
+    def _answers_of_new(self, optional: Mapping[str, Mapping[int, Any]]) -> list[TransactionDone]:
+        """Return the answer that each new transaction gets if it took effect."""
+        rows, index, time_ns = self._rows, self._recorder.index, self._recorder.time_ns
+        answers = [TransactionDone(_OK, index, time_ns)] * len(self._commands)
+        with_open_amount = [row for name in _OPEN_AMOUNT for row in optional.get(name, ())]
+        for after in {bisect_right(rows.starts, row) for row in with_open_amount}:
+            legs = slice(rows.starts[after] - rows.sent.leg_counts[after - 1], rows.starts[after])
+            amounts = tuple(map(effective_amount, rows.amounts[legs], rows.values[legs]))
+            answers[after - 1] = TransactionDone(_OK, index, time_ns, amounts=amounts)
+        return answers
 
-    def _recorded_answer(
-        self, transaction: Transaction, ids: Sequence[TxId], is_new: bool, moment: _Moment
-    ) -> TransactionDone:
-        """Answer a retry from the recorded rows. A refusal comes from there, too, so that both cannot differ (M3)."""
+    def _moment(self, decided: int) -> _Moment:
+        """Return the current state, after this many new transactions were decided."""
+        default_code = self._accounts.currencies.by_number[DEFAULT_NUMBER].code
+        return _Moment(len(self._transfers) + self._rows.starts[decided], default_code)
+
+    def _recorded_answer(self, transaction: Transaction, is_new: bool, moment: _Moment) -> TransactionDone:
+        """Answer a retry from the recorded rows. A first refusal is answered from them, too, so both are equal (M3)."""
         transfers, records = self._transfers, list[TransferRecord]()
-        for place, (tx_id, sent) in enumerate(zip(ids, _rows_of(transaction), strict=True)):
+        for place, (tx_id, sent) in enumerate(zip(transaction.row_ids, _rows_of(transaction), strict=True)):
             row = transfers.find_row(tx_id)
             if row is None or row >= moment.rows:
                 continue
@@ -274,18 +337,22 @@ class _Applier:
                 return TransactionDone(
                     leg.reason, index, time_ns, place, leg.available, leg.missing, repeated=repeated, exceeded=exceeded
                 )
-        has_open_amount = any(_has_open_amount(leg.optional) for leg in legs)
+        has_open_amount = any(_OPEN_AMOUNT.intersection(leg.optional) for leg in legs)
         amounts = [effective_amount(leg.amount, leg.optional) for leg in legs] if has_open_amount else ()
         return TransactionDone(_OK, index, time_ns, repeated=repeated, amounts=tuple(amounts))
 
-    def _split(self, commands: Sequence[SubmitTransactions], outcomes: list[TransactionDone]) -> list[TransactionsDone]:
-        answers, begin = [], 0
-        for command in commands:
-            legs = chain.from_iterable([transaction.legs for transaction in command.transactions])
-            codes = [leg.values["currency"] for leg in legs if "currency" in leg.values]
-            end = begin + len(command.transactions)
-            answers.append(
-                TransactionsDone(outcomes[begin:end], self._accounts.currencies.named(codes) if codes else ())
-            )
-            begin = end
-        return answers
+
+def _optional_columns(rows: NewRows) -> dict[str, dict[int, Any]]:
+    """Return the values of the rows by column, as they are recorded."""
+    optional = defaultdict[str, dict[int, Any]](dict)
+    for place, values in compress(enumerate(rows.values), rows.values):
+        for name, value in values.items():
+            optional[name][place] = value
+    columns: dict[str, list[Any]] = {"kind": ["" if kind is _TRANSFER else kind for kind in rows.kinds]}
+    if len(rows.ids) > len(rows.callers):  # a transaction has several legs
+        counts = rows.sent.row_counts
+        columns["leg"] = list(chain.from_iterable(map(range, counts)))
+        columns["legs"] = [count - 1 for count in counts for _ in range(count)]
+    if any(rows.callers):
+        columns["caller"] = list(chain.from_iterable(map(repeat, rows.callers, rows.sent.row_counts)))
+    return {**optional, **by_row(columns)}

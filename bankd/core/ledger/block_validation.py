@@ -5,7 +5,8 @@ raises `StateInvalid` with the first fault that it finds. It relies on no length
 the block having at least one row.
 
 `restore` checks the rest: ids that occur twice, reversals, the kinds and numbers of the blocks, and the sums over the
-whole state (M1, K7). They cannot show whether its balances follow from the transfers, or whether its digest is right.
+whole state (M1, K7). None of the checks can show whether the state's balances follow from the transfers, or whether its
+digest is right.
 """
 
 from collections.abc import Mapping, Sequence, Sized
@@ -144,6 +145,8 @@ def _verify_settings(settings: SettingsRows, rows: AccountRows, head: StateHead)
     _require_equal_lengths(
         rows.ids, currencies, settings.floors, settings.ceilings, states, labels, settings.updated_indexes
     )
+    _require_equal_lengths(rows.ids, settings.spend_untils)
+    require(values_well_formed(STORED["spend_until"], settings.spend_untils), "a malformed spend_until")
     _require_within(currencies, 0, len(head.currencies) - 1, "a currency's number")
     _require_within([*settings.floors, *settings.ceilings], BALANCE_MIN, BALANCE_MAX, "a bound")
     _require_within(settings.updated_indexes, 0, head.applied_index, "the log index of an update")
@@ -217,7 +220,7 @@ def _verify_amounts(rows: TransferRows, kinds: Mapping[int, str]) -> None:
 
 
 def _verify_rows_of_holds(rows: TransferRows, kinds: Mapping[int, str]) -> None:
-    """Exactly the rows that change a hold name it, and exactly those that took effect say what it then held."""
+    """Check that exactly the rows that change a hold name it, and exactly the successful ones say what is held."""
     changes = {row for row, kind in kinds.items() if kind in _CHANGE_A_HOLD}
     placed = {row for row, kind in kinds.items() if kind == LegKind.HOLD}
     done = {row for row in changes | placed if rows.statuses[row] == Reason.OK}

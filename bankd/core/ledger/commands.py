@@ -1,12 +1,14 @@
 """The commands that the ledger applies, and their outcomes, as plain values. `wire/` encodes and decodes them.
 
 A batch of transfers has one column for each field, and no object for each transfer. `core.columns` lists the fields.
+The transactions of a request are kept in columns, too, which can be read as a sequence of objects.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from itertools import chain, compress
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
+from itertools import accumulate, chain, compress
 from operator import attrgetter
-from typing import Any, Final
+from typing import Any, Final, overload
 
 import attrs
 
@@ -16,7 +18,10 @@ from bankd.types import (
     BALANCE_MAX,
     DEFAULT_CURRENCY,
     EXPIRES_IN_MS_DEFAULT,
+    LEGS_MAX,
     NO_CEILING,
+    NO_END,
+    NO_FLOOR,
     TIME_NS_MAX,
     AccountId,
     AccountState,
@@ -146,6 +151,88 @@ def row_ids(tx_id: TxId, legs: int) -> list[TxId]:
     return [tx_id, *[TxId(f"{tx_id}#{leg}") for leg in range(1, legs + 1)]] if legs > 1 else [tx_id]
 
 
+_ID_ENDINGS: Final = row_ids(TxId(""), LEGS_MAX)
+
+
+@attrs.define(eq=False, repr=False, slots=False)
+class TransactionColumns(Sequence[Transaction]):
+    """Transactions in columns: three with a value for each transaction, and five with one for each leg.
+
+    The ledger reads the columns. For all other readers this is a sequence, which makes the objects that they ask for.
+    """
+
+    tx_ids: Sequence[TxId]
+    leg_counts: Sequence[int]
+    notes: Sequence[Values]  # `Transaction.values`
+    kinds: Sequence[LegKind]
+    sources: Sequence[AccountId]
+    targets: Sequence[AccountId]
+    amounts: Sequence[int]
+    values: Sequence[Values]
+    _objects: dict[int, Transaction] = attrs.field(factory=dict)  # those that exist, by their places
+
+    @staticmethod
+    def join(parts: Sequence["TransactionColumns"]) -> "TransactionColumns":
+        if len(parts) == 1:
+            return parts[0]
+        return TransactionColumns(*map(_join, zip(*map(_COLUMNS, parts), strict=True)))  # type: ignore[arg-type]
+
+    @cached_property
+    def row_counts(self) -> list[int]:
+        """How many rows each transaction has: one for each leg, and a header if there are several."""
+        return [legs + 1 if legs > 1 else 1 for legs in self.leg_counts]
+
+    @cached_property
+    def row_ids(self) -> list[TxId]:
+        """The ids of all rows of all transactions. Those of legs beyond LEGS_MAX, which are invalid, are left out."""
+        both = zip(self.tx_ids, self.row_counts, strict=True)
+        return [tx_id + ending for tx_id, rows in both for ending in _ID_ENDINGS[:rows]]  # type: ignore[misc]
+
+    @cached_property
+    def _first_legs(self) -> list[int]:
+        return [0, *accumulate(self.leg_counts)]
+
+    def __len__(self) -> int:
+        return len(self.tx_ids)
+
+    def __iter__(self) -> Iterator[Transaction]:
+        return map(self._object, range(len(self)))
+
+    @overload
+    def __getitem__(self, at: int) -> Transaction: ...
+    @overload
+    def __getitem__(self, at: slice) -> list[Transaction]: ...
+    def __getitem__(self, at: int | slice) -> Transaction | list[Transaction]:
+        places = range(len(self))
+        return list(map(self._object, places[at])) if isinstance(at, slice) else self._object(places[at])
+
+    def _object(self, at: int) -> Transaction:
+        if at not in self._objects:
+            own = slice(self._first_legs[at], self._first_legs[at + 1])
+            legs = map(Leg, self.kinds[own], self.sources[own], self.targets[own], self.amounts[own], self.values[own])
+            self._objects[at] = Transaction(self.tx_ids[at], list(legs), self.notes[at])
+        return self._objects[at]
+
+    def __eq__(self, other: object) -> bool:
+        return list(self) == list(other) if isinstance(other, Sequence) else NotImplemented
+
+    def __repr__(self) -> str:
+        return repr(list(self))
+
+
+_OF_LEG: Final = attrgetter("kind", "source", "target", "amount", "values")
+_COLUMNS: Final = attrgetter("tx_ids", "leg_counts", "notes", "kinds", "sources", "targets", "amounts", "values")
+
+
+def in_columns(transactions: Sequence[Transaction]) -> TransactionColumns:
+    if type(transactions) is TransactionColumns:
+        return transactions
+    own = [(one.tx_id, len(one.legs), one.values) for one in transactions]
+    legs = [_OF_LEG(leg) for one in transactions for leg in one.legs]
+    columns = [*(zip(*own, strict=True) if own else [()] * 3), *(zip(*legs, strict=True) if legs else [()] * 5)]
+    return TransactionColumns(*columns, objects=dict(enumerate(transactions)))  # type: ignore[arg-type, misc]
+
+
 @frozen
 class SubmitTransactions:
     """Transactions that take effect in order. A refused one does not stop the others.
@@ -153,13 +240,13 @@ class SubmitTransactions:
     The last two fields do not come from the client, but from the node that checked its rights.
     """
 
-    transactions: Sequence[Transaction]
+    transactions: TransactionColumns = attrs.field(converter=in_columns)
     caller: str = ""
     unforced: frozenset[AccountId] = frozenset()  # `force` does not skip the rules of these accounts
 
     @property
     def leg_count(self) -> int:
-        return sum([len(transaction.legs) for transaction in self.transactions])
+        return len(self.transactions.kinds)
 
 
 @attrs.frozen
@@ -216,7 +303,7 @@ class TransfersDone:
     time_ns: TimeNs
     outcomes: bytes
     details: Mapping[int, RowDetail]
-    currencies: tuple[Currency, ...] = ()  # those that the batch named, as far as the bank has them
+    currencies: tuple[Currency, ...] = ()  # those that the batch named and the bank has
 
 
 @frozen
@@ -229,8 +316,8 @@ class TransactionDone:
     reason: Reason | None
     index: LogIndex
     time_ns: TimeNs
-    leg: int = 0  # the one that has the cause, from 1 on; 0: none, or the transaction as a whole
-    available: int | None = None  # these four as in RowDetail
+    leg: int = 0  # the number of the refused leg, from 1 on; 0 if no single leg was refused
+    available: int | None = None  # this and the next three fields are as in RowDetail
     missing: tuple[AccountId, ...] = ()
     differs: tuple[str, ...] = ()
     repeated: bool = False
@@ -243,7 +330,7 @@ class TransactionsDone:
     """The answer to `SubmitTransactions`: one outcome for each transaction."""
 
     outcomes: Sequence[TransactionDone]
-    currencies: tuple[Currency, ...] = ()  # those that the transactions named, as far as the bank has them
+    currencies: tuple[Currency, ...] = ()  # those that the transactions named and the bank has
 
 
 @attrs.frozen
@@ -271,8 +358,8 @@ class TransferRecord:
     reversals: tuple[TxId, ...] = ()  # these transfers
     missing: tuple[AccountId, ...] = ()  # invalid account: those that did not exist
     reason: Reason = attrs.Factory(lambda own: Reason(own.status), takes_self=True)
-    # That of its amounts: the one that it names, or for an update or a check that of its account. A code that the bank
-    # does not have comes with the exponent 2.
+    # The currency of the row's amounts. An update or a check has the currency of its account. A code that the bank does
+    # not have comes with the exponent 2.
     currency: Currency = DEFAULT_CURRENCY
 
     @property
@@ -327,6 +414,11 @@ def is_due(expires_ns: int, time_ns: int) -> bool:
     return 0 < expires_ns <= time_ns
 
 
+def has_ended(spend_until: int, time_ns: int) -> bool:
+    """Return whether the money of an account with this setting can no longer be spent at this time (K54)."""
+    return spend_until != NO_END and spend_until <= time_ns
+
+
 def effective_amount(amount: int, values: Values) -> int:
     """Return what a row that took effect has moved, or reserved if it is a hold, or given back if it is a release."""
     figure: int = amount or values.get("released") or values.get("held", 0)
@@ -341,6 +433,13 @@ def exceeded_limit(values: Values) -> LimitUse | None:
 def available(balance: int, held: int, floor: int) -> int:
     """Return how much an account can pay or reserve, as an amount of 64 bits (K31)."""
     return min(max(balance - held - floor, 0), BALANCE_MAX)
+
+
+def shown_available(balance: int, held: int, floor: int, *, expired: bool) -> int | None:
+    """Return what a read says that an account can pay or reserve. None: any amount, because it has no floor."""
+    if expired:
+        return 0
+    return None if floor == NO_FLOOR else available(balance, held, floor)
 
 
 @attrs.frozen
@@ -361,3 +460,9 @@ class AccountRecord:
     held: int = 0
     incoming: int = 0
     velocity: tuple[LimitUse, ...] = ()  # as of the time of the read (K41)
+    spend_until: int = NO_END
+    expired: bool = False  # `spend_until` has passed, as of the time of the read
+
+    @property
+    def available(self) -> int | None:
+        return shown_available(self.balance, self.held, self.floor, expired=self.expired)

@@ -10,6 +10,7 @@ contains, and nothing is raised.
 | `validation`, `leg_validation` | check requests without any state |
 | `rules`, `reversals` | decide one leg |
 | `apply_transfers`, `apply_transactions`, `recording` | decide and record batches of transfers, and transactions |
+| `usual_transactions` | the fast path for transactions |
 | `apply_expiries` | ends the holds that are due |
 | `openings` | decides requests to open an account |
 | `state/` | accounts, settings, currencies, open holds, closed periods, and the rows of the history with indexes |
@@ -28,7 +29,7 @@ Invariants: M1 to M10 of docs/guarantees.md, and `applied_index` takes every log
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import chain, groupby
+from itertools import chain, groupby, repeat
 from typing import Any, Final, assert_never
 
 import attrs
@@ -154,7 +155,8 @@ class Ledger:
             takes_self=True,
         ),
     )
-    leg_work: int = attrs.field(init=False, default=0)  # see `Recorder`; for estimates, and no part of the state
+    uses_fast_path: bool = attrs.field(init=False, default=True)  # for transactions; tests show that no result differs
+    leg_work: int = attrs.field(init=False, default=0)  # see `Recorder`; only for estimates, and not part of the state
     _sums: Sums = attrs.field(
         init=False, default=attrs.Factory(lambda own: Sums(own._accounts, own._past), takes_self=True)
     )
@@ -200,7 +202,7 @@ class Ledger:
 
     @property
     def next_expiry_ns(self) -> int | None:
-        """From which time on an entry ends a hold, or None if no open hold expires."""
+        """The earliest time at which an entry ends a hold, or None if no open hold expires."""
         return self._holds.next_expiry_ns
 
     def due_hold_count(self, time_ns: int) -> int:
@@ -228,7 +230,7 @@ class Ledger:
         return self._transfers.filed
 
     def set_large_batch_rows(self, rows: int) -> None:
-        """Take the way for large batches from so many rows on, at least 1. This changes no result, as tests show."""
+        """Use the code for large batches from this many rows on (at least 1). Results do not depend on it."""
         self._accounts.large_batch_rows = rows
 
     def imbalance(self) -> int:
@@ -253,6 +255,7 @@ class Ledger:
         self._advance(index)
         self.last_time_ns = max(self.last_time_ns, time_ns)
         recorder = Recorder(self._accounts, self._transfers, self._holds, self._periods, index, self.last_time_ns, [])
+        recorder.uses_fast_path = self.uses_fast_path
         if self._holds.count and is_due(self._holds.next_expiry_ns or 0, self.last_time_ns):
             apply_expiries(recorder)
         outcomes: list[Outcome] = []
@@ -268,7 +271,7 @@ class Ledger:
         self._advance(index)
 
     def supply(self, read: RowsRead | BalancesRead | PaymentsRead) -> None:
-        """Bring the rows or the balances that `apply` or `read` wanted. Rows count until other ones are asked for."""
+        """Provide the rows or balances that `apply` or `read` wanted. The rows are kept until others are asked for."""
         if isinstance(read, BalancesRead):
             self._past.supply(read)
         elif isinstance(read, PaymentsRead):
@@ -344,9 +347,9 @@ class Ledger:
         else:
             transfers.index.shrink()
 
-    def balances(self, accounts: Iterable[AccountId]) -> Iterator[BalanceFound | None]:
+    def balances(self, accounts: Iterable[AccountId], clock_ns: int = 0) -> Iterator[BalanceFound | None]:
         """Return what `read` finds for `GetBalance` of each account, or None if there is no such account."""
-        return map(self._accounts.find_balance, accounts)
+        return map(self._accounts.find_balance, accounts, repeat(self._time_at(clock_ns)))
 
     def accounts_changed_since(self, index: LogIndex) -> set[AccountId] | None:
         """Return the accounts for which `ListChanges` has a change at this log index or later.
@@ -383,11 +386,12 @@ class Ledger:
         """Answer from the current state, or return what is needed from history files.
 
         In the second case, `supply` what was read and read again, or call `filed_page`. The log's time stands still
-        while no entry is written. So holds and velocity limits are shown as of `clock_ns`, if that is later (K41).
+        while no entry is written. So holds, velocity limits and the ends of accounts are shown as of `clock_ns`, if
+        that is later (K41).
         """
         match query:
             case GetBalance():
-                return self._accounts.find_balance(query.account) or NotFound()
+                return self._accounts.find_balance(query.account, max(self.last_time_ns, clock_ns)) or NotFound()
             case GetTransfer(tx_id):
                 is_header = bool(query.within) and self._is_header(tx_id)
                 return self._read_transaction(tx_id) if is_header else self._read_row(tx_id)
@@ -464,7 +468,7 @@ class Ledger:
         index = self.applied_index
         page = self._changes.page(query, index) if isinstance(query, ListChanges) else self._history.page(query, index)
         if isinstance(page, ChangesPage) and page.position > ChangePosition(LogIndex(index + 1), 0):
-            # This node is behind the reader, and does not know the time of the changes between.
+            # This node is behind the reader, and does not know the times of the changes that it lacks.
             return attrs.evolve(page, mark=query.mark or Mark(self._marks.bank, TIME_MS_MAX))
         return attrs.evolve(page, mark=self._mark) if isinstance(page, ChangesPage | TransfersPage) else page
 
@@ -549,9 +553,9 @@ def _ids_in(commands: Sequence[Command]) -> tuple[Sequence[str], Sequence[str]]:
     ids: list[str] = list(chain.from_iterable([batch.tx_ids for batch in batches]))
     ids += filter(None, chain.from_iterable([batch.optional.get("reverses", ()) for batch in batches]))
     for command in commands:
-        for transaction in command.transactions if isinstance(command, SubmitTransactions) else ():
-            ids += transaction.row_ids
-            ids += [leg.values["reverses"] for leg in transaction.legs if "reverses" in leg.values]
+        if isinstance(command, SubmitTransactions):
+            ids += command.transactions.row_ids
+            ids += [values["reverses"] for values in command.transactions.values if "reverses" in values]
     return ids, [one.request_id for one in commands if isinstance(one, CreateAccount) and one.request_id]
 
 

@@ -1,4 +1,4 @@
-"""Check transactions without any state (K16, K23, K27 to K33, K38 to K45), as `validation` checks transfers.
+"""Check transactions without any state (K16, K23, K27 to K33, K38 to K45, K52, K54), as `validation` checks transfers.
 
 A request with one invalid transaction is refused as a whole, and all its ids stay free. The refusal names the
 transaction in `metadata["row"]`, counted from 0, and the leg in `metadata["leg"]`, counted from 1.
@@ -6,7 +6,7 @@ transaction in `metadata["row"]`, counted from 0, and the leg in `metadata["leg"
 
 from collections.abc import Mapping, Sequence, Set
 from functools import lru_cache
-from itertools import starmap
+from itertools import chain, permutations, starmap
 from typing import Any, Final
 
 import attrs
@@ -14,11 +14,19 @@ import attrs
 from bankd.core.columns import STORED, Values
 from bankd.core.days import FIRST_DAY
 from bankd.core.labels import KEY_END, PAIR_END
-from bankd.core.ledger.commands import WITH_TWO_ACCOUNTS, Leg, SubmitTransactions, SubmitTransfers, Transaction
+from bankd.core.ledger.commands import (
+    WITH_TWO_ACCOUNTS,
+    Leg,
+    SubmitTransactions,
+    SubmitTransfers,
+    Transaction,
+    TransactionColumns,
+)
 from bankd.core.ledger.validation import (
     BATCH_EMPTY,
     BATCH_TOO_LARGE,
     CLIENT_TX_ID_INVALID,
+    SYSTEM_PREFIX,
     are_customers,
     cut_id,
     refuse,
@@ -33,6 +41,7 @@ from bankd.core.ledger.validation import (
 )
 from bankd.errors import Refusal
 from bankd.types import (
+    BALANCE_MAX,
     BATCH_LEGS_MAX,
     DEFAULT_CURRENCY,
     ID_BYTES_MAX,
@@ -50,21 +59,27 @@ HEADER_ID_BYTES_MAX: Final = ID_BYTES_MAX - len(f"#{LEGS_MAX}")  # so that the i
 _RECENT_CHARS_MAX: Final = 256
 _OF_EVERY_LEG: Final = frozenset({"memo", "reference", "value_date"})
 _OF_TRANSACTION: Final = _OF_EVERY_LEG | {"labels"}
-_SETTINGS: Final = frozenset({"floor", "ceiling", "state", "account_labels", "velocity"})
+_SETTINGS: Final = frozenset({"floor", "ceiling", "state", "account_labels", "velocity", "spend_until"})
 _CONDITIONS: Final = frozenset({"balance_min", "balance_max", "available_min", "available_max"})
 _FIELDS: Final[Mapping[LegKind, Set[str]]] = {
-    LegKind.TRANSFER: _OF_EVERY_LEG | {"currency", "reverses", "up_to", "sweep", "force"},
+    LegKind.TRANSFER: _OF_EVERY_LEG | {"currency", "reverses", "up_to", "sweep", "force", "continues"},
     LegKind.OPEN: _OF_EVERY_LEG | _SETTINGS | {"currency", "exist_ok"},
     LegKind.UPDATE: _OF_EVERY_LEG | _SETTINGS,
     LegKind.CHECK: _OF_EVERY_LEG | _CONDITIONS,
     LegKind.CURRENCY: _OF_EVERY_LEG | {"currency", "exponent", "is_default"},
-    LegKind.HOLD: _OF_EVERY_LEG | {"currency", "up_to", "force", "expires_in_ms", "never_expires"},
+    LegKind.HOLD: _OF_EVERY_LEG | {"currency", "up_to", "force", "expires_in_ms", "never_expires", "continues"},
     LegKind.CAPTURE: _OF_EVERY_LEG | {"currency", "hold", "rest", "keep_open", "force"},
     LegKind.RELEASE: _OF_EVERY_LEG | {"currency", "hold", "rest"},
     LegKind.CLOSE_PERIOD: _OF_EVERY_LEG | {"last_day"},
 }
 _NAME_A_HOLD: Final = frozenset({LegKind.CAPTURE, LegKind.RELEASE})
 _TRANSFER: Final = LegKind.TRANSFER  # a global is faster than a member of an enum
+_PLAIN_LEGS_MAX: Final = 16
+_PLAIN_SHAPES: Final = frozenset(
+    (kind, *names)
+    for kind, *own in ([_TRANSFER], [LegKind.HOLD], [LegKind.CAPTURE, "hold"], [LegKind.CAPTURE, "hold", "rest"])
+    for names in chain(permutations(own), permutations([*own, "currency"]))
+)
 
 
 def validate_transactions(command: SubmitTransactions, *, first_row: int = 0) -> Refusal | None:
@@ -99,34 +114,30 @@ def transactions_well_formed(command: SubmitTransactions) -> bool:
     )
 
 
-def _are_plain_and_valid(transactions: Sequence[Transaction]) -> bool:
-    """Whether these transactions are valid, have no labels, and have only legs between two accounts.
+def _are_plain_and_valid(sent: TransactionColumns) -> bool:
+    """Whether these transactions are valid, have no labels or chains, and have only legs between two accounts.
 
     That is checked column by column, in a fraction of the time. If it is false, they may be valid nevertheless.
     """
-    legs = [leg for transaction in transactions for leg in transaction.legs]
-    if not all(1 <= len(one.legs) <= LEGS_MAX for one in transactions):
+    if not (1 <= min(sent.leg_counts) <= max(sent.leg_counts) <= LEGS_MAX):
         return False
-    shapes = {(leg.kind, *leg.values) for leg in legs if leg.values or leg.kind is not _TRANSFER}
-    common = [one.values for one in transactions if one.values]
-    if not (all(starmap(_is_plain_shape, shapes)) and all(map(_OF_EVERY_LEG.issuperset, common))):
+    notes, values, amounts = list(filter(None, sent.notes)), list(filter(None, sent.values)), sent.amounts
+    shapes = {(kind, *own) for kind, own in zip(sent.kinds, sent.values, strict=True) if own or kind is not _TRANSFER}
+    if not (all(starmap(_is_plain_shape, shapes)) and all(map(_OF_EVERY_LEG.issuperset, notes))):
         return False
-    tx_ids = [transaction.tx_id for transaction in transactions]
-    sources, targets = [leg.source for leg in legs], [leg.target for leg in legs]
-    amounts = [
-        int(leg.amount == 0) if "rest" in leg.values else leg.amount for leg in legs
-    ]  # with `rest`, only 0 passes
+    if values:  # A leg with `rest` must have the amount 0. So it counts as 1 if it has, and else as the invalid 0.
+        amounts = [int(one == 0) if "rest" in own else one for one, own in zip(amounts, sent.values, strict=True)]
     return (
-        texts_well_formed(tx_ids, HEADER_ID_BYTES_MAX)
-        and rows_well_formed(SubmitTransfers(tx_ids, sources, targets, amounts))
-        and _are_valid_values([*common, *[leg.values for leg in legs if leg.values]])
+        texts_well_formed(sent.tx_ids, HEADER_ID_BYTES_MAX)
+        and rows_well_formed(SubmitTransfers(sent.tx_ids, sent.sources, sent.targets, amounts))
+        and (not (notes or values) or _are_valid_values(notes + values))
     )
 
 
 @lru_cache(maxsize=256)
 def _is_plain_shape(kind: LegKind, *names: str) -> bool:
-    """Whether a leg between two accounts may have these fields together."""
-    fits = kind in WITH_TWO_ACCOUNTS and _FIELDS[kind] >= set(names)
+    """Whether a leg between two accounts may have these fields together, whatever the other legs are."""
+    fits = kind in WITH_TWO_ACCOUNTS and _FIELDS[kind] >= set(names) and "continues" not in names
     return fits and not _contradiction(kind, dict.fromkeys(names, 1))
 
 
@@ -134,6 +145,35 @@ def _are_valid_values(rows: Sequence[Values]) -> bool:
     """Whether all these values are valid, and none is 0 or empty."""
     columns = {name: [row[name] for row in rows if name in row] for name in set().union(*rows)}
     return all(all(column) and values_well_formed(STORED[name], column) for name, column in columns.items())
+
+
+def is_plain_transaction(tx_id: str, legs: Sequence[Leg]) -> bool:
+    """Whether this is a valid transaction of a few transfers, holds and captures, with short ids in ASCII.
+
+    Its legs name at most a currency, a hold and `rest`. A client asks this first, which takes a third of the time of
+    `validate_transaction`. If it is false, the transaction may be valid nevertheless.
+    """
+    ids = [tx_id]
+    for leg in legs:
+        kind, source, target, values = leg.kind, leg.source, leg.target, leg.values
+        if not (source and target and source != target and SYSTEM_PREFIX not in (source[0], target[0])):
+            return False
+        if values or kind is not _TRANSFER:
+            if (kind, *values) not in _PLAIN_SHAPES:
+                return False
+            if "currency" in values and _validate_recent_value("currency", values["currency"], False):
+                return False
+            if "hold" in values:
+                ids.append(values["hold"])
+        if "rest" in values:
+            if leg.amount != 0 or values["rest"] is not True:
+                return False
+        elif not 0 < leg.amount <= BALANCE_MAX:
+            return False
+        ids += source, target
+    text = "".join(ids)
+    is_short = len(text) <= HEADER_ID_BYTES_MAX or max(map(len, ids)) <= HEADER_ID_BYTES_MAX
+    return 0 < len(legs) <= _PLAIN_LEGS_MAX and is_short and all(ids) and text.isascii() and text.isprintable()
 
 
 def validate_transaction(transaction: Transaction) -> Refusal | None:
@@ -152,10 +192,13 @@ def validate_transaction(transaction: Transaction) -> Refusal | None:
         return refuse(CLIENT_TX_ID_INVALID, message, limit=str(HEADER_ID_BYTES_MAX))
     if transaction.values and (refusal := _validate_values(transaction.values, _OF_TRANSACTION, "a transaction")):
         return refusal
-    # All ids at once take as long as one.
+    # Checking all ids together takes as long as checking one.
     has_valid_ids = are_customers([account for leg in legs for account in _accounts_of(leg)])
     for number, leg in enumerate(legs, 1):
-        if (refusal := (None if has_valid_ids else _validate_accounts(leg)) or _validate_leg(leg)) is not None:
+        refusal = (None if has_valid_ids else _validate_accounts(leg)) or _validate_leg(leg)
+        if refusal is None and "continues" in leg.values:
+            refusal = _validate_link(legs[number - 2] if number > 1 else None, leg)
+        if refusal is not None:
             return _placed(refusal, f"leg {number}: " if len(legs) > 1 else "", leg=str(number))
     return None
 
@@ -188,6 +231,21 @@ def _validate_leg(leg: Leg) -> Refusal | None:
     return refuse(LEG_INVALID, fault) if fault else refusal
 
 
+def _validate_link(before: Leg | None, leg: Leg) -> Refusal | None:
+    """Return why a leg cannot continue the one before it (K52), or None."""
+    if before is None or "up_to" not in before.values:
+        return refuse(LEG_INVALID, "a leg that continues must follow a leg with up_to")
+    shared = {
+        "kind": before.kind is leg.kind,
+        "amount": before.amount == leg.amount,
+        "target": before.target == leg.target,
+        "currency": before.values.get("currency") == leg.values.get("currency"),
+    }
+    if differing := [name for name, is_same in shared.items() if not is_same]:
+        return refuse(LEG_INVALID, f"a leg that continues must name the same {differing[0]} as the leg before it")
+    return None
+
+
 def _validate_values(values: Values, allowed: Set[str], whose: str, *, may_remove: bool = False) -> Refusal | None:
     for name, value in values.items():
         if name not in allowed:
@@ -208,14 +266,15 @@ def _validate_value(name: str, value: Any, may_remove: bool) -> Refusal | None:
     return None
 
 
-# Most legs repeat a currency, a floor or a date of those before. A long text is not kept: it may have megabytes.
+# Most legs repeat a currency, a floor or a date of earlier legs. A long text is not cached: it may have megabytes.
 _validate_recent_value: Final = lru_cache(maxsize=256)(_validate_value)
 
 
 def _contradiction(kind: LegKind, values: Values) -> str:
-    """Return why these values, each of which is valid, make no leg together, or an empty text."""
-    if "up_to" in values and ("force" in values or "reverses" in values):
-        return "up_to cannot be combined with force or with a reversal"
+    """Return why these values, each valid on its own, cannot be combined in one leg, or an empty text."""
+    for flag in ("up_to", "continues"):
+        if flag in values and ("force" in values or "reverses" in values):
+            return f"{flag} cannot be combined with force or with a reversal"
     if "sweep" in values and "up_to" not in values:
         return "sweep needs up_to"
     if kind in _NAME_A_HOLD and "hold" not in values:
@@ -229,7 +288,7 @@ def _contradiction(kind: LegKind, values: Values) -> str:
     if values.get("floor", NO_FLOOR) > values.get("ceiling", NO_CEILING):
         return "the floor is above the ceiling"
     if kind is LegKind.UPDATE and _SETTINGS.isdisjoint(values):
-        return "an update must name a floor, a ceiling, a state, a label or velocity limits"
+        return "an update must name a floor, a ceiling, a state, a label, velocity limits or spend_until"
     if kind is LegKind.CHECK and _CONDITIONS.isdisjoint(values):
         return "a check must name a least or a greatest balance or available amount"
     if kind is LegKind.CURRENCY and not ("currency" in values and "exponent" in values):

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
-from bankd.core.ledger.commands import AccountRecord, Closing, HoldRecord, Outcome, TransferRecord
+from bankd.core.ledger.commands import AccountRecord, Closing, HoldRecord, Outcome, TransferRecord, shown_available
 from bankd.core.ledger.excerpt import Excerpt, Names, Write
-from bankd.types import DEFAULT_CURRENCY, AccountId, Currency, LegKind, LogIndex, TxId, frozen
+from bankd.types import DEFAULT_CURRENCY, NO_END, AccountId, Currency, LegKind, LogIndex, TxId, frozen
 
 if TYPE_CHECKING:
     from bankd.core.ledger.state.blocks import Block, StateHead  # Clients start faster without it.
@@ -156,7 +156,7 @@ class ListAccounts:
 class Mark:
     """What ties a position to the history of its bank (marks.py).
 
-    No change before the position is younger than `time_ms`.
+    No change before the position is newer than `time_ms`.
     """
 
     bank: int
@@ -211,7 +211,7 @@ class ListTransfers:
 class ChangePosition:
     """A position between two changes.
 
-    Before it are `place` changes of the entry at `index`, and all changes of earlier entries.
+    It comes after the first `place` changes of the entry at `index`, and after all changes of earlier entries.
     """
 
     index: LogIndex
@@ -263,6 +263,12 @@ class BalanceFound:
     held: int = 0
     incoming: int = 0
     floor: int = 0
+    spend_until: int = NO_END  # this and `expired` are as in AccountRecord
+    expired: bool = False
+
+    @property
+    def available(self) -> int | None:
+        return shown_available(self.balance, self.held, self.floor, expired=self.expired)
 
 
 @attrs.frozen
@@ -314,7 +320,7 @@ class SumsFound:
 
     sums: tuple[BalanceSum, ...]
     index: LogIndex
-    provisional: bool = False  # `at_ns` has not come yet
+    provisional: bool = False  # `at_ns` is in the future
 
 
 @frozen
@@ -363,9 +369,9 @@ class AccountsPage:
     records: tuple[AccountRecord, ...]
     more: bool
     next_after: str = ""  # with `at_index` or labels, if more follow: the next `after`. This page may be empty
-    holds_index: int = 0  # with `at_index`: the later log index of `held` and `incoming`, if those of then are unknown
+    holds_index: int = 0  # if past holds are no longer known, the later log index of `held` and `incoming`
     index: int | None = None  # with `at_ns`: the last log entry that counts
-    provisional: bool = False  # `at_ns` has not come yet
+    provisional: bool = False  # `at_ns` is in the future
 
 
 @attrs.frozen
@@ -404,7 +410,7 @@ class ChangesPage:
 
 @frozen
 class BlocksFound:
-    """Consecutive accounts or rows, of which the first has the number `first`. There are none behind the last one."""
+    """Consecutive accounts or rows, of which the first has the number `first`. Past the end it is empty."""
 
     head: "StateHead"
     first: int  # Blocks from files may begin before the row that was asked for.

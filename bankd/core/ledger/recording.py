@@ -28,7 +28,8 @@ class Recorder:
     index: LogIndex
     time_ns: TimeNs
     trace: list[bytes]
-    leg_work: int = 0  # the legs in the entry so far, and their values, which take about as long each
+    uses_fast_path: bool = True  # for transactions
+    leg_work: int = 0  # counts the entry's legs and their values, which each take about the same time
 
     def record(self, rows: TransferRows, sources: Sequence[int], targets: Sequence[int]) -> None:
         """Record rows whose ids were just added. Add them to the digest, and what they changed in their accounts.
@@ -58,7 +59,8 @@ class Recorder:
         # A column without values adds nothing, so that the digest equals that of the programs that do not know it.
         for name in filter(rows.optional.__contains__, STORED) if rows.optional else ():
             label = STORED[name].digest_label
-            joined = "\0".join([f"{row} {value}" for row, value in rows.optional[name].items()]).encode()
+            values = rows.optional[name]  # one format for all takes two thirds of the time of one for each
+            joined = (("\0%d %s" * len(values))[1:] % tuple(chain.from_iterable(values.items()))).encode()
             self.trace += (label, joined) if label else (joined,)
         if rows.optional and "held" in rows.optional:
             held, incoming = accounts.held, accounts.incoming
@@ -91,7 +93,7 @@ def differing_fields(
 
 
 def _comparable(values: Values, default_code: str) -> Values:
-    """Return the values of a row as they were sent, but for the currency, which counts by what it means."""
+    """Return the values of a row as they were sent. The currency is normalized, so equal currencies compare equal."""
     comparable = {name: value for name, value in values.items() if STORED[name].compared}
     if comparable.get("kind") == LegKind.EMPTY:
         del comparable["kind"]

@@ -1,6 +1,6 @@
 """The rules of the bank: whether a leg takes effect, and what it changes.
 
-They are K26 to K32 and K38 to K45 in docs/guarantees.md.
+They are K26 to K32, K38 to K45 and K52 to K55 in docs/guarantees.md.
 
 There is one method for each kind of leg. Each goes through its rules in order, and the first one that applies decides.
 A leg that is refused has changed nothing. A leg that takes effect notes how to take that back, so that a later leg of
@@ -9,7 +9,7 @@ its transaction can still refuse them all (`undo`).
 A hold is admitted exactly as a transfer is, and from then on counts in every test of a bound as if it were paid. That
 is why its capture needs no such test.
 
-The legs must be well formed (`leg_validation`), and their ids new. What is recorded of them is the appliers' business.
+The legs must be well formed (`leg_validation`), and their ids new. The appliers decide what is recorded.
 """
 
 from collections.abc import Callable, Container
@@ -18,7 +18,7 @@ from typing import Any, Final
 from bankd.core.columns import NO_VALUES, Values
 from bankd.core.days import ended_everywhere_ns
 from bankd.core.labels import labels_fit, update_labels
-from bankd.core.ledger.commands import Closing, Leg, available, expiry_ns, is_due
+from bankd.core.ledger.commands import Closing, Leg, available, effective_amount, expiry_ns, has_ended, is_due
 from bankd.core.ledger.recording import Recorder
 from bankd.core.ledger.reversals import Reversals
 from bankd.core.ledger.state.blocks import OpenHold
@@ -32,6 +32,7 @@ from bankd.types import (
     CURRENCIES_MAX,
     HOLD_PARTS_MAX,
     NO_CEILING,
+    NO_END,
     NO_FLOOR,
     AccountId,
     AccountState,
@@ -48,7 +49,7 @@ UndoLog = list[tuple[Callable[..., object], tuple[Any, ...]]]  # what to call, a
 # A global is faster than a member of an enum.
 _OK: Final = Reason.OK
 _CLOSED: Final = AccountState.CLOSED
-_FORCED: Final = make_bounds(NO_FLOOR, NO_CEILING, AccountState.OPEN)
+_FORCED: Final = make_bounds(NO_FLOOR, NO_CEILING, AccountState.OPEN, NO_END)
 _Sides = tuple[Bounds, Bounds, bool, bool]  # those of source and target, and whether the velocity limits of each count
 
 
@@ -66,9 +67,10 @@ class Rules:
         self._holds = recorder.holds
         self._time_ns = recorder.time_ns
         self._reversals = reversals
+        self._given = 0  # what the legs of the current chain have given so far
 
     def keep(self) -> None:
-        """Let the legs so far stand."""
+        """Make the legs so far final, so that `undo` no longer takes them back."""
         self.undo_log.clear()
 
     def undo(self) -> None:
@@ -135,6 +137,29 @@ class Rules:
             self.undo_log.append((holds.undo_place, (hold,)))
         return _OK, 0, {"held": amount}
 
+    def link(self, leg: Leg, leg_id: TxId, caller: str, source: int, target: int) -> Verdict:
+        """Decide a transfer or a hold of a chain, which asks for what the preceding legs have not covered (K53)."""
+        values, is_hold = leg.values, leg.kind is LegKind.HOLD
+        if "continues" not in values:
+            self._given = 0
+        if (fault := self._fault_of_accounts(source, target, values, source_may_be_closed=True)) is not None:
+            return refusal(fault)
+        wanted, payer = leg.amount - self._given, self._accounts.settings.bounds[source]
+        if wanted and payer.state is not _CLOSED and not has_ended(payer.spend_until, self._time_ns):
+            if is_hold:
+                reason, figure, decided = self.hold(leg_id, caller, source, target, wanted, values, ())
+            else:
+                reason, figure, decided = self.transfer(source, target, wanted, values)
+        elif wanted and "up_to" not in values:
+            reason, figure, decided = refusal(Reason.INSUFFICIENT_FUNDS)
+        else:
+            reason, figure, decided = _OK, 0, {"held": 0} if is_hold else NO_VALUES
+        if reason is Reason.INSUFFICIENT_FUNDS:
+            return refusal(reason, self._given + figure)
+        if reason is _OK:
+            self._given += effective_amount(figure, decided)
+        return reason, figure, decided
+
     def capture(self, source: int, target: int, amount: int, values: Values, unforced: Container[AccountId]) -> Verdict:
         """Move reserved money, and release what is left unless the hold is to stay open (K39)."""
         keeps_open = "keep_open" in values
@@ -161,13 +186,16 @@ class Rules:
         self._reduce(hold, captured=0, released=hold.held)
         self.keep()
 
-    # What they share
+    # Helpers of these legs
 
-    def _fault_of_accounts(self, source: int, target: int, values: Values) -> Reason | None:
+    def _fault_of_accounts(
+        self, source: int, target: int, values: Values, *, source_may_be_closed: bool = False
+    ) -> Reason | None:
         if source == NO_ACCOUNT or target == NO_ACCOUNT:
             return Reason.INVALID_ACCOUNT
         settings = self._accounts.settings
-        if settings.bounds[source].state is _CLOSED or settings.bounds[target].state is _CLOSED:
+        bounds = settings.bounds
+        if (bounds[source].state is _CLOSED and not source_may_be_closed) or bounds[target].state is _CLOSED:
             return Reason.ACCOUNT_CLOSED
         currency = self._accounts.currencies.numbers.get(values.get("currency", ""))
         if not currency == settings.currencies[source] == settings.currencies[target]:
@@ -193,6 +221,8 @@ class Rules:
         accounts, (payer, payee, counts_out, counts_in) = self._accounts, sides
         if payer.state not in ALLOW_DEBITS or payee.state not in ALLOW_CREDITS:
             return refusal(Reason.ACCOUNT_FROZEN)
+        if has_ended(payer.spend_until, self._time_ns) and "reverses" not in values:
+            return refusal(Reason.ACCOUNT_EXPIRED)
         balance, held = accounts.balances[source], accounts.held[source]
         if "up_to" in values:
             funds = available(balance, held, max(payer.floor, 0) if "sweep" in values else payer.floor)
@@ -235,7 +265,7 @@ class Rules:
         if (fault := self._fault_of_accounts(source, target, values)) is not None:
             return refusal(fault)
         hold = self._holds.find(values["hold"])
-        # A hold is still here after its time if more were due than one entry ends.
+        # A hold can still be here after its expiry, if more holds were due than one entry may end.
         if hold is None or hold.source != source or hold.target != target or is_due(hold.expires_ns, self._time_ns):
             return refusal(Reason.HOLD_NOT_OPEN)
         if amount > hold.held:
@@ -336,8 +366,8 @@ class Rules:
 
     def _check(self, number: int, values: Values) -> tuple[Reason, int]:
         accounts = self._accounts
-        balance = accounts.balances[number]
-        funds = available(balance, accounts.held[number], accounts.settings.bounds[number].floor)
+        balance, held, bounds = accounts.balances[number], accounts.held[number], accounts.settings.bounds[number]
+        funds = 0 if has_ended(bounds.spend_until, self._time_ns) else available(balance, held, bounds.floor)
         for name, found in (("balance", balance), ("available", funds)):
             if not values.get(f"{name}_min", found) <= found <= values.get(f"{name}_max", found):
                 return Reason.CHECK_FAILED, found
@@ -369,5 +399,8 @@ class Rules:
 
 def _updated_bounds(old: Bounds, values: Values) -> Bounds:
     return make_bounds(
-        values.get("floor", old.floor), values.get("ceiling", old.ceiling), values.get("state", old.state)
+        values.get("floor", old.floor),
+        values.get("ceiling", old.ceiling),
+        values.get("state", old.state),
+        values.get("spend_until", old.spend_until),
     )

@@ -35,6 +35,8 @@ from bankd.types import (
     ID_BYTES_MAX,
     LABELS_BYTES_MAX,
     LABELS_MAX,
+    NO_END,
+    SPEND_UNTIL_MIN,
     VELOCITY_LIMITS_MAX,
     AccountState,
     LegKind,
@@ -68,7 +70,7 @@ _LABELS: Final = re.compile(rf"{_LABEL}(?:{PAIR_END}{_LABEL})*")
 _LABEL_KEY: Final = re.compile(rf"(?:^|{PAIR_END})([^{KEY_END}]*)")
 _SHOWN_CHARS_MAX: Final = 64  # of an invalid id in a message, because it may have megabytes
 
-# A time of our days in seconds, milliseconds or microseconds is in this range. As nanoseconds it is a moment of 1970.
+# A current time in seconds, milliseconds or microseconds falls in this range. As nanoseconds, it would be in 1970.
 _MISREAD_TIMES_NS: Final = range(10**8, 365 * 86_400 * 10**9)
 _QUARTER_HOUR_NS: Final = 900 * 10**9
 
@@ -202,6 +204,10 @@ def _are_labels(packed: str) -> bool:
 # For the other kinds of columns: the test of one value, and what a refusal says that it must be.
 _SHAPES: Final[Mapping[Kind, tuple[Callable[[Any], object], str]]] = {
     Kind.SIGNED: (lambda number: BALANCE_MIN <= number <= BALANCE_MAX, f"{BALANCE_MIN} to {BALANCE_MAX}"),
+    Kind.TIME: (
+        lambda time_ns: SPEND_UNTIL_MIN <= time_ns <= NO_END,
+        f"nanoseconds since 1970 UTC, for a time from 1971 to 2262, or {NO_END} for no end",
+    ),
     Kind.FLAG: (lambda flag: flag == 1, "true, or left out"),
     Kind.CODE: (
         _CODE.fullmatch,

@@ -28,7 +28,7 @@ from bankd.wire.responses import encode_balance
 
 BUNDLED: Final = frozenset({Method.TRANSFER, Method.SUBMIT_TRANSACTIONS, Method.GET_BALANCE})
 BUNDLED_BYTES_MAX: Final = 1024  # the size of one call's request; a transfer with the longest ids and texts fits
-BUNDLE_CALLS_MAX: Final = 256  # so many calls take a few milliseconds
+BUNDLE_CALLS_MAX: Final = 256  # this many calls take a few milliseconds
 # The limit for all bundles together. One turn may have to answer all of them, while other reads are answered in slices.
 BALANCES_WAITING_MAX: Final = 512
 
@@ -77,7 +77,7 @@ def _is_all_known(request: TransferRequest) -> bool:
 
 
 def _of_transactions(bodies: Sequence[bytes]) -> Bundle | None:
-    # Each is parsed alone, because the bytes of one that is cut off would take in those of the next.
+    # Each request is parsed alone, because a truncated one would swallow the bytes of the next.
     has = [len(SubmitTransactionsRequest.FromString(body).transactions) == 1 for body in bodies]
     requests = list(compress(bodies, has))
     return Bundle(has, Method.SUBMIT_TRANSACTIONS, b"".join(requests), requests) if requests else None
@@ -97,7 +97,7 @@ def write_answers(bundle: Bundle, answer: bytes) -> Sequence[Part]:
     return transfer_answers(bundle.asked, decode_submit_transfers(answer, len(bundle.asked)))
 
 
-def balance_answers(bundle: Bundle, ledger: Ledger) -> list[Part]:
+def balance_answers(bundle: Bundle, ledger: Ledger, clock_ns: int) -> list[Part]:
     """Return the answer to each call of a bundle of balances. Call this in the turn that answers the shared read."""
-    index = ledger.applied_index
-    return [None if found is None else encode_balance(found, index) for found in ledger.balances(bundle.asked)]
+    index, balances = ledger.applied_index, ledger.balances(bundle.asked, clock_ns)
+    return [None if found is None else encode_balance(found, index) for found in balances]

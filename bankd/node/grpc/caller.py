@@ -111,7 +111,8 @@ class _Answers(Replies):
         if call_id in self._bundles and isinstance(result, TransfersDone):
             self._end_bundle(call_id, transfer_answers(self._bundles[call_id][0].asked, result))
         elif call_id in self._bundles and isinstance(result, ReadDone):
-            self._end_bundle(call_id, balance_answers(self._bundles[call_id][0], self._replica.ledger))
+            bundle, replica = self._bundles[call_id][0], self._replica
+            self._end_bundle(call_id, balance_answers(bundle, replica.ledger, replica.clock_ns))
         elif isinstance(body := encode_result(method, request, result), Refusal):
             return body
         elif call_id in self._bundles:
@@ -130,7 +131,7 @@ class _Answers(Replies):
         try:
             if answer.kind is not RESPONSE:
                 self.push_refusal(method, call_id, decode_refusal(answer.body))
-            elif call_id in self._bundles:  # of writes, because reads are not forwarded
+            elif call_id in self._bundles:  # It is a bundle of writes, because reads are not forwarded.
                 self._end_bundle(call_id, write_answers(self._bundles[call_id][0], answer.body))
             else:
                 self._answers.append((call_id, answer.body))

@@ -20,7 +20,7 @@ import attrs
 from bankd.commandline.output import Output, require_writable, show, tell
 from bankd.commandline.terminal import CLEAR_LINE, REDRAW_S, end_signals_interrupt, ignore_end_signals, size_of
 from bankd.errors import Exit
-from bankd.simulator.campaign.run import GAP, NS, SECONDS, Result, Seed, run_seed, work_of
+from bankd.simulator.campaign.run import GAP, NS, SECONDS, Result, Seed, counted, run_seed, work_of
 from bankd.simulator.campaign.workers import Lost, results
 
 REPORT_S: Final = 30.0  # between two lines of progress, if they are not redrawn
@@ -146,7 +146,9 @@ class Progress:
         if self._now_s() < self._next_s:
             return
         self._next_s = self._now_s() + self._pause_s
-        line = f"{campaign.runs} seeds{GAP}{len(campaign.failures)} violations{GAP}{rates(campaign)}"
+        line = (
+            f"{counted(campaign.runs, 'seed')}{GAP}{counted(len(campaign.failures), 'violation')}{GAP}{rates(campaign)}"
+        )
         # A longer line would wrap, and only its last part be redrawn.
         line = f"{CLEAR_LINE}{line[: size_of(self._stream).columns - 1]}" if self._redraws else f"{line}\n"
         tell(line, to=self._stream)
@@ -173,7 +175,9 @@ def run(options: CampaignOptions, *, as_json: bool) -> int:
     """
     require_writable(options.failures)
     campaign, output = Campaign(options), Output()
-    tell(f"seeds from {options.first} on, on {options.jobs} processes (Ctrl-C ends it in order)\n")
+    tell(
+        f"seeds from {options.first} on, on {counted(options.jobs, 'process', 'processes')} (Ctrl-C ends it in order)\n"
+    )
     campaign.carry_out(Progress(sys.stderr))
     output.attempt(show, json.dumps(summary(campaign)) if as_json else table(campaign))
     if campaign.failures and campaign.all_saved:
@@ -227,10 +231,10 @@ def rates(campaign: Campaign) -> str:
 
 
 def table(campaign: Campaign) -> str:
-    sizes = ", ".join(f"{count} of {nodes} nodes" for nodes, count in sorted(campaign.sizes.items()))
-    jobs, took = campaign.options.jobs, f"{campaign.elapsed_s:.1f} s"
+    sizes = ", ".join(f"{count} of {counted(nodes, 'node')}" for nodes, count in sorted(campaign.sizes.items()))
+    jobs, took = counted(campaign.options.jobs, "process", "processes"), f"{campaign.elapsed_s:.1f} s"
     lines = [
-        f"{campaign.runs} seeds in {took} on {jobs} processes{GAP}{rates(campaign)}",
+        f"{counted(campaign.runs, 'seed')} in {took} on {jobs}{GAP}{rates(campaign)}",
         f"runs: {sizes or 'none'}",
         *work_of(campaign.counts),
     ]

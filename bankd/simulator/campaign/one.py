@@ -12,7 +12,19 @@ from bankd.commandline.output import Output, require_writable, show, tell
 from bankd.commandline.terminal import CLEAR_LINE, end_signals_interrupt
 from bankd.errors import Exit, FileUnusable
 from bankd.files.file_errors import read_small_file, unwritable
-from bankd.simulator.campaign.run import CLUSTERS, GAP, GOSSIP, NS, Broken, Result, Seed, Simulator, sizes_of, work_of
+from bankd.simulator.campaign.run import (
+    CLUSTERS,
+    GAP,
+    GOSSIP,
+    NS,
+    Broken,
+    Result,
+    Seed,
+    Simulator,
+    counted,
+    sizes_of,
+    work_of,
+)
 from bankd.simulator.history.json_lines import line_of
 from bankd.simulator.history.records import Record
 from bankd.simulator.world.gossip.plan import GossipPlan
@@ -96,7 +108,7 @@ def run(simulator: Simulator[P], plan: P, command: str, origin: str, options: Ru
 
 def described(plan: Plan | GossipPlan, result: Result) -> list[str]:
     faults = ", ".join(f"{count} {kind}" for kind, count in sorted(result.faults.items()))
-    sizes = GAP.join(f"{count} {what}" for what, count in sizes_of(plan).items() if what != "faults")
+    sizes = GAP.join(counted(count, what) for what, count in sizes_of(plan).items() if what != "fault")
     work, *others = work_of(result.counts)
     return [
         *([result.broken.report.rstrip(), ""] if result.broken is not None else []),
@@ -158,7 +170,7 @@ class Search(Generic[P]):
         return best
 
     def run(self) -> None:
-        before = ", ".join(f"{count} {what}" for what, count in sizes_of(self.best).items())
+        before = ", ".join(counted(count, what) for what, count in sizes_of(self.best).items())
         try:
             with end_signals_interrupt():
                 self._shrinking.run()
@@ -167,13 +179,13 @@ class Search(Generic[P]):
         except RunsSpent:
             self.unfinished = RUNS_SPENT
         end = self.unfinished or "nothing more can go"
-        tell(f"{_clear()}{before} became {self._sizes()} in {self.runs} runs; {end}\n")
+        tell(f"{_clear()}{before} became {self._sizes()} in {counted(self.runs, 'run')}; {end}\n")
 
     def _breaks(self, candidate: P) -> bool:
         if self.runs >= SHRINK_RUNS_MAX:
             raise RunsSpent
         if _clear():
-            tell(f"{_clear()}{self.runs} runs: {self._sizes()} are left")
+            tell(f"{_clear()}{counted(self.runs, 'run')}: {self._sizes()} are left")
         broken = self._simulator.run_fast(candidate).broken
         self.runs += 1
         if broken is None or broken.kind != self.broken.kind:
@@ -198,7 +210,7 @@ def transcript(plan: str, broken: Broken | None, origin: str, search: Search[P] 
     lines = [] if broken is None else [f"# {broken.invariant}: {broken.sentence}"]
     lines.append(f"{FROM}{origin}")
     if search is not None and search.unfinished:
-        lines.append(f"# shrunk in {search.runs} runs; {search.unfinished}")
+        lines.append(f"# shrunk in {counted(search.runs, 'run')}; {search.unfinished}")
     return "\n".join([*lines, plan])
 
 

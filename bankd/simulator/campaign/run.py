@@ -139,22 +139,28 @@ def _result(plan: Plan | GossipPlan, outcome: Outcome, notes: Trace | None = Non
     return Result(len(plan.nodes), faults, counts, broken, outcome.digest)
 
 
+def counted(count: int, noun: str, plural: str = "") -> str:
+    """Return "1 node" or "3 nodes"."""
+    return f"1 {noun}" if count == 1 else f"{count:,} {plural or noun + 's'}"
+
+
 def sizes_of(plan: Plan | GossipPlan) -> dict[str, int]:
-    """How much a plan lists."""
-    calls = {"calls": len(plan.operations)} if isinstance(plan, Plan) else {}
-    return {"nodes": len(plan.nodes), "faults": len(plan.faults), **calls}
+    """How much a plan lists, by the noun for one of each kind."""
+    calls = {"call": len(plan.operations)} if isinstance(plan, Plan) else {}
+    return {"node": len(plan.nodes), "fault": len(plan.faults), **calls}
 
 
 def work_of(counts: Mapping[str, int]) -> list[str]:
     """What one run did, or all runs of a campaign, in a line or two."""
+    events = counted(counts["events"], "event")
     if counts["letters"]:
-        return [f"{counts['events']:,} events{GAP}{counts['letters']:,} messages between members"]
-    work = f"{counts['events']:,} events{GAP}{counts['acknowledged']:,} calls acknowledged"
-    work += f"{GAP}{counts['elections']:,} leaders elected"
+        return [f"{events}{GAP}{counted(counts['letters'], 'message')} between members"]
+    work = f"{events}{GAP}{counted(counts['acknowledged'], 'call')} acknowledged"
+    work += f"{GAP}{counted(counts['elections'], 'leader')} elected"
     if not (operations := counts["operations"]):
         return [work]
     judged = 100 * (operations - counts["unjudged"]) / operations
-    return [work, f"{operations:,} operations in histories, {judged:.1f} % of them judged by the witness"]
+    return [work, f"{counted(operations, 'operation')} in histories, {judged:.1f} % of them judged by the witness"]
 
 
 CLUSTERS: Final = Simulator[Plan](

@@ -2,7 +2,17 @@
 
 The keys of an object are the fields of its class (`records.py`). Optional ones are left out if they have their default.
 A line that is not exactly a record is refused with file and line, and so is a file without records.
-docs/testing.md shows the lines.
+A line has at most 16 MiB of UTF-8. examples/history.jsonl shows the lines.
+
+- An operation has a `kind`: open, move, transaction, balance or outcome. A read has its mode under `read`.
+- A result is `{"refused": REASON}` if the call certainly had no effect. For a transaction, an id conflict is
+  `{"differs": [...]}`.
+- The legs of a transaction have the fields of proto/ledger.proto. The account of an open, update or check is in
+  `source`. If the transaction took effect and a leg has `up_to` or `rest`, as in a chain, the result needs `amounts`.
+- A balance needs `held` and `incoming` unless they are 0.
+- A move may have the columns `currencies` and `reverses`. Record all reversals with their original, or none.
+
+Findings count records from 0, so record 7 is the eighth call. Refusals of the file count lines from 1.
 """
 
 import json
@@ -85,11 +95,11 @@ class HistoryMalformed(NodeError):
 
 
 class FieldWrong(ValueError):
-    """What is wrong with a line, in words. Caught where the line's number is known."""
+    """Says what is wrong with a line. `read_history` catches it, and adds the number of the line."""
 
 
 def lines_of(file: BinaryIO) -> Iterator[bytes]:
-    """The lines of a file. One that is too long is cut after the byte that shows it, and does not fill the memory."""
+    """Return the lines of a file. A line is cut one byte after the limit, so that it cannot fill the memory."""
     return iter(partial(file.readline, LINE_BYTES_MAX + 1), b"")
 
 
@@ -119,7 +129,7 @@ def read_history(lines: Iterable[str | bytes], file: str) -> Iterator[Record]:
 
 
 def line_of(record: Record) -> str:
-    """One line without its end."""
+    """Return a record as one line of JSON, without a line break."""
     fields = _fields_of(record) | {"operation": _operation_fields(record.operation)}
     if record.result is not None:
         fields["result"] = _result_fields(record.result)
@@ -127,12 +137,12 @@ def line_of(record: Record) -> str:
 
 
 def operation_text(operation: Operation) -> str:
-    """As in its line."""
+    """Return an operation as JSON."""
     return json.dumps(_operation_fields(operation))
 
 
 def result_text(result: Result) -> str:
-    """As in its line."""
+    """Return a result as JSON."""
     return json.dumps(_result_fields(result))
 
 
@@ -241,13 +251,13 @@ def _mode(fields: dict[str, Any]) -> ReadMode:
 
 
 def _result(fields: dict[str, Any], operation: Operation) -> Result:
-    """Which results are possible depends on the operation."""
+    """Read a result. Its type depends on the operation."""
     if "refused" in fields:
         fields["reason"] = fields.pop("refused")
         return _made(Refused, fields, "result.")  # type: ignore[no-any-return]
     if isinstance(operation, Balance | OutcomeOf) and "found" in fields:
         if _take(fields, "found", bool, "result."):
-            raise FieldWrong("result.found can only be false: what is found is said")
+            raise FieldWrong("result.found can only be false: for what was found, give its fields instead")
         return _made(NotFound, fields, "result.")  # type: ignore[no-any-return]
     is_conflict = isinstance(operation, Open | Transact) and "differs" in fields
     result: Result = _made(Conflict if is_conflict else RESULTS[type(operation)], fields, "result.")
@@ -261,7 +271,7 @@ def _result(fields: dict[str, Any], operation: Operation) -> Result:
 
 
 def _check_amounts(result: Transacted, legs: tuple[Leg, ...]) -> None:
-    is_needed = result.reason is Reason.OK and any(leg.up_to or leg.rest for leg in legs)
+    is_needed = result.reason is Reason.OK and any(leg.up_to or leg.continues or leg.rest for leg in legs)
     if (is_needed or result.amounts) and len(result.amounts) != len(legs):
         raise FieldWrong(f"result.amounts has {len(result.amounts)} amounts, and not one for each of {len(legs)} legs")
 
@@ -279,7 +289,7 @@ def _check_rows(moved: Moved, rows: int) -> None:
 
 
 def _made(cls: type[Any], fields: dict[str, Any], path: str) -> Any:
-    """A value of an attrs class. Each field must be there, of its type, and no other one."""
+    """Read an instance of an attrs class. Missing fields, unknown fields and wrong types raise FieldWrong."""
     given = {}
     for name, (read, is_needed) in _readers(cls).items():  # type: ignore[arg-type]
         if name in fields:
@@ -296,7 +306,7 @@ Read = Callable[[Any, str], Any]  # what a value of JSON means, and where it sta
 
 @cache
 def _readers(cls: Any) -> Mapping[str, tuple[Read, bool]]:
-    """How to read each field, and whether it must be there."""
+    """Return the function that reads each field, and whether the field is required."""
     return {field.name: (_reader(field.type), field.default is attrs.NOTHING) for field in attrs.fields(cls)}
 
 
@@ -373,7 +383,7 @@ def _column(read: Read, value: object, where: str) -> tuple[Any, ...]:
 
 
 def _by_row(read: Read, value: object, where: str) -> dict[int, Any]:
-    """An object whose keys are row numbers, which JSON writes as texts."""
+    """Read an object whose keys are row numbers, which JSON writes as texts."""
     found = {}
     for key, item in _typed(dict, value, where).items():
         if not re.fullmatch(r"0|[1-9][0-9]{0,8}", key):
@@ -411,7 +421,7 @@ _DECODER: Final = json.JSONDecoder(object_pairs_hook=_object)
 
 
 def plain(text: str) -> str:
-    """One line of printable ASCII, the rest escaped as in JSON: a name may contain control characters of a terminal."""
+    """Escape all but printable ASCII as JSON does, because a name may contain control characters of a terminal."""
     return UNSHOWN.sub(lambda unshown: _escaped(unshown[0]), text)
 
 

@@ -203,7 +203,7 @@ class ReferenceBank:
         """Only a transfer and a capture have an amount: what they moved, or what they asked for if they are refused."""
         values = {name: value for name, value in leg.values.items() if name != "currency"}
         kind, moves_money = leg.kind, leg.kind in (LegKind.TRANSFER, LegKind.CAPTURE)
-        if "up_to" in values or (leg.amount and not moves_money):
+        if "up_to" in values or "continues" in values or (leg.amount and not moves_money):
             values["asked"] = leg.amount
         if isinstance(outcome, Refusal):
             reason, amount, available, missing = outcome.reason, leg.amount, outcome.available, outcome.missing

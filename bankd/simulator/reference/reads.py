@@ -94,7 +94,8 @@ class BankAt:
             case GetBalance(name):
                 if (account := self.account(name)) is None:
                     return NotFound()
-                return BalanceFound(account.balance, account.currency, account.held, account.incoming, account.floor)
+                figures = account.held, account.incoming, account.floor, account.spend_until, account.expired
+                return BalanceFound(account.balance, account.currency, *figures)
             case GetAccount(name):
                 account = self.account(name)
                 return NotFound() if account is None else AccountFound(account)
@@ -134,6 +135,7 @@ class BankAt:
             "created_ns": self._time_of(account.created_index),
             "labels": pack_labels(account.labels),
             "velocity": tuple(counter.at(self._time_ns).use for counter in account.velocity),
+            "expired": account.has_ended(self._time_ns),
         }
         return AccountRecord(name, **shown)
 
@@ -223,8 +225,23 @@ class BankAt:
 
 
 def first_difference(found: Iterable[object], expected: Iterable[object]) -> str | None:
-    pairs = zip_longest(found, expected, fillvalue="nothing")
-    return next((f"{one}, where the log makes it {other}" for one, other in pairs if one != other), None)
+    for one, other in zip_longest(found, expected):
+        if one != other:
+            shown = "nothing" if one is None else _abridged(one, other)
+            right = "nothing" if other is None else _abridged(other, one)
+            return f"{shown}, where the log makes it {right}"
+    return None
+
+
+def _abridged(value: object, other: object) -> str:
+    """Show a record with its first field, which names it, and the fields in which `other` differs."""
+    kind = type(value)
+    if kind is not type(other) or not attrs.has(kind):
+        return repr(value)
+    fields = [(field.name, getattr(value, field.name), getattr(other, field.name)) for field in attrs.fields(kind)]
+    kept = [*fields[:1], *((name, ours, theirs) for name, ours, theirs in fields[1:] if ours != theirs)]
+    shown = [f"{name}={_abridged(ours, theirs)}" for name, ours, theirs in kept]
+    return f"{kind.__name__}({', '.join(shown)}{', ...' if len(kept) < len(fields) else ''})"
 
 
 def sums_of(accounts: Sequence[AccountRecord]) -> tuple[BalanceSum, ...]:

@@ -8,7 +8,7 @@ A leg tests all its rules before it changes anything. All values in the books ar
 is enough to undo a transaction. A currency is its code, and the default currency is "" even after it has got a code.
 """
 
-from collections.abc import Collection, Mapping, MutableMapping
+from collections.abc import Collection, Mapping, MutableMapping, Sequence
 from copy import copy
 from typing import Any, Final, NamedTuple
 
@@ -18,7 +18,7 @@ from bankd.core.velocity import Limit, LimitUse
 from bankd.simulator.reference.limits import Counter, Tally, day_over_ns, with_limits
 from bankd.types import OPENING_ACCOUNT, AccountId, AccountState, Currency, LegKind, LogIndex, Reason
 
-# Every figure fits into 64 bits (K9). The two ends of that range also mean "no floor" and "no ceiling".
+# Every figure fits into 64 bits (K9). The two ends of that range also mean "no floor", and "no ceiling" or "never".
 INT64_MIN: Final = -(2**63)
 INT64_MAX: Final = 2**63 - 1
 
@@ -73,6 +73,8 @@ class Leg:
     velocity: tuple[Limit, ...] | None = attrs.field(default=None, converter=_in_order)
     value_date: str = ""
     last_day: str = ""
+    continues: bool = False
+    spend_until: int | None = None
 
     @property
     def ends_hold(self) -> bool:
@@ -81,8 +83,8 @@ class Leg:
 
     @property
     def settings(self) -> dict[str, Any]:
-        """The bounds and the state that an `open` or an `update` names."""
-        named = {"floor": self.floor, "ceiling": self.ceiling, "state": self.state}
+        """The bounds, the state and the end of spending that an `open` or an `update` names."""
+        named = {"floor": self.floor, "ceiling": self.ceiling, "state": self.state, "spend_until": self.spend_until}
         return {name: value for name, value in named.items() if value is not None}
 
     def expiry_ns(self, placed_ns: int) -> int | None:
@@ -113,10 +115,15 @@ class Account(NamedTuple):
     initial_balance: int = 0
     created_index: LogIndex = LogIndex(0)
     updated_index: LogIndex = LogIndex(0)
+    spend_until: int = INT64_MAX
 
     @property
     def available(self) -> int:
+        """What the account can pay, unless it has ended."""
         return min(max(self.balance - self.held - self.floor, 0), INT64_MAX)
+
+    def has_ended(self, time_ns: int) -> bool:
+        return self.spend_until < INT64_MAX and self.spend_until <= time_ns
 
     def counters(self, direction: str, time_ns: int) -> list[Counter]:
         return [counter.at(time_ns) for counter in self.velocity if counter.limit.direction == direction]
@@ -194,12 +201,18 @@ class Books:
         """Run these legs, which come by their ids. If one is refused, undo the others and raise its Refusal (K24)."""
         before = self.copy() if len(legs) > 1 else self
         effects: list[Effect] = []
+        taken = 0  # by the earlier legs of the present chain
         try:
-            for leg_id, leg in legs.items():
-                if self._is_closed(leg.value_date):
-                    self.copy()._run(leg_id, leg, place)  # Every other reason comes first (K46).
+            for (leg_id, leg), is_in_chain in zip(legs.items(), in_chains([*legs.values()]), strict=True):
+                is_dated_back = self._is_closed(leg.value_date)
+                books = self.copy() if is_dated_back else self  # Every other reason comes first (K46).
+                taken = taken + effects[-1].amount if leg.continues and effects else 0
+                effect = (
+                    books._run_in_chain(leg_id, leg, place, taken) if is_in_chain else books._run(leg_id, leg, place)
+                )
+                if is_dated_back:
                     raise Refusal(Reason.PERIOD_CLOSED)
-                effects.append(self._run(leg_id, leg, place))
+                effects.append(effect)
         except Refusal as refusal:
             vars(self).update(vars(before))
             refusal.leg = len(effects) + 1
@@ -220,7 +233,7 @@ class Books:
                 [account] = self._existing(leg.source)
                 self._configure(leg_id, leg, account._replace(updated_index=place.log_index), place)
             case LegKind.CHECK:
-                self._check(leg)
+                self._check(leg, place.time_ns)
             case LegKind.CURRENCY:
                 self._add_currency(Currency(leg.currency, leg.exponent or 0, leg.is_default))
             case LegKind.CLOSE_PERIOD:
@@ -249,9 +262,12 @@ class Books:
         source, target = self._existing(leg.source, leg.target)
         if AccountState.CLOSED in (source.state, target.state):
             raise Refusal(Reason.ACCOUNT_CLOSED)
+        self._check_currency(leg, source, target)
+        return _as_seen_by(leg, source, leg.source, place), _as_seen_by(leg, target, leg.target, place)
+
+    def _check_currency(self, leg: Leg, source: Account, target: Account) -> None:
         if not source.currency == target.currency == self.currencies.meant_by(leg.currency):
             raise Refusal(Reason.CURRENCY_MISMATCH)
-        return _as_seen_by(leg, source, leg.source, place), _as_seen_by(leg, target, leg.target, place)
 
     def _left_to_reverse(self, leg: Leg) -> int:
         first = self.reversible.get(leg.reverses)
@@ -262,6 +278,8 @@ class Books:
     def _admit(self, leg: Leg, source: Account, target: Account, time_ns: int) -> int:
         """Test a transfer or a hold against the settings of its accounts. Return its amount, which `up_to` lowers."""
         _check_states(source, target)
+        if source.has_ended(time_ns):
+            raise Refusal(Reason.ACCOUNT_EXPIRED)
         amount, outgoing = leg.amount, source.counters("out", time_ns)
         if leg.up_to:
             amount = min(amount, source.available, *(counter.room for counter in outgoing))
@@ -305,6 +323,26 @@ class Books:
         self.accounts[name] = account._replace(
             balance=account.balance + balance, held=account.held + held, incoming=account.incoming + incoming
         )
+
+    # Chains (K52, K53)
+
+    def _run_in_chain(self, leg_id: str, leg: Leg, place: Place, taken: int) -> Effect:
+        """Run a transfer or a hold for what is still open after the earlier legs of its chain have `taken` so much."""
+        source, target = self._existing(leg.source, leg.target)
+        if target.state is AccountState.CLOSED:
+            raise Refusal(Reason.ACCOUNT_CLOSED)
+        self._check_currency(leg, source, target)
+        still_open = leg.amount - taken
+        if not still_open or source.state is AccountState.CLOSED or source.has_ended(place.time_ns):
+            if still_open and not leg.up_to:
+                raise Refusal(Reason.INSUFFICIENT_FUNDS, taken)
+            return Effect()
+        try:
+            return self._run(leg_id, attrs.evolve(leg, amount=still_open), place)
+        except Refusal as refusal:
+            if refusal.reason is Reason.INSUFFICIENT_FUNDS:
+                refusal.available = taken + source.available
+            raise
 
     # Holds (K38 to K42, K44)
 
@@ -413,11 +451,11 @@ class Books:
             account = account._replace(velocity=with_limits(account.velocity, leg.velocity, leg_id, place.time_ns))
         self.accounts[leg.source] = account._replace(labels=labels, **leg.settings)
 
-    def _check(self, leg: Leg) -> None:
+    def _check(self, leg: Leg, time_ns: int) -> None:
         [account] = self._existing(leg.source)
         for least, found, most in (
             (leg.balance_min, account.balance, leg.balance_max),
-            (leg.available_min, account.available, leg.available_max),
+            (leg.available_min, 0 if account.has_ended(time_ns) else account.available, leg.available_max),
         ):
             if (least is not None and found < least) or (most is not None and found > most):
                 raise Refusal(Reason.CHECK_FAILED, found)
@@ -448,11 +486,17 @@ class Books:
         return day != "" and any(day <= last_day for last_day, _ in self.closings)
 
 
+def in_chains(legs: Sequence[Leg]) -> list[bool]:
+    """Return for each leg whether it is in a chain: it continues the leg before, or the next leg continues it."""
+    return [any(one.continues for one in legs[place : place + 2]) for place in range(len(legs))]
+
+
 def _as_seen_by(leg: Leg, account: Account, name: AccountId, place: Place) -> Account:
-    """A forced leg skips bounds, freezes and velocity limits (K29). A reversal skips velocity limits (K44)."""
-    if leg.force and name not in place.unforced:
-        return account._replace(floor=INT64_MIN, ceiling=INT64_MAX, state=AccountState.OPEN, velocity=())
-    return account._replace(velocity=()) if leg.reverses else account
+    """A reversal skips velocity limits (K44) and `spend_until`. A forced leg also skips bounds and freezes (K29)."""
+    is_forced = leg.force and name not in place.unforced
+    if is_forced:
+        account = account._replace(floor=INT64_MIN, ceiling=INT64_MAX, state=AccountState.OPEN)
+    return account._replace(velocity=(), spend_until=INT64_MAX) if is_forced or leg.reverses else account
 
 
 def _check_states(source: Account, target: Account) -> None:

@@ -10,17 +10,18 @@ from typing import Any, Final
 from bankd.core.labels import unpack_labels
 from bankd.core.ledger.commands import Leg, Transaction
 from bankd.core.velocity import Limit, unpack_limits
+from bankd.simulator.reference.limits import DAY_NS
 from bankd.simulator.reference.rules import INT64_MAX, INT64_MIN, labels_fit
 from bankd.types import LegKind
 
 Tests = Iterator[tuple[str, object]]  # the id of a rule, and something that is true if the rule is kept
 
 TEXTS: Final = {"memo", "reference", "value_date"}  # Every leg and every transaction may have these.
-SETTINGS: Final = {"floor", "ceiling", "state", "account_labels", "velocity"}
+SETTINGS: Final = {"floor", "ceiling", "state", "account_labels", "velocity", "spend_until"}
 CHECKS: Final = {"balance_min", "balance_max", "available_min", "available_max"}
 FIELDS: Final = {
-    LegKind.TRANSFER: {"currency", "reverses", "up_to", "sweep", "force"},
-    LegKind.HOLD: {"currency", "up_to", "force", "expires_in_ms", "never_expires"},
+    LegKind.TRANSFER: {"currency", "reverses", "up_to", "sweep", "force", "continues"},
+    LegKind.HOLD: {"currency", "up_to", "force", "expires_in_ms", "never_expires", "continues"},
     LegKind.CAPTURE: {"currency", "hold", "rest", "keep_open", "force"},
     LegKind.RELEASE: {"currency", "hold", "rest"},
     LegKind.OPEN: {"currency", "exist_ok", *SETTINGS},
@@ -41,12 +42,20 @@ def _of_transaction(transaction: Transaction) -> Tests:
     yield "K5", is_id(tx_id)
     yield "K23", len(legs) == 1 or (2 <= len(legs) <= 1_000 and _is_text(tx_id, 123))
     yield from _of_values(transaction.values, {"labels"})
-    for leg in legs:
+    for before, leg in zip((None, *legs), legs, strict=False):
         yield "K23", leg.kind in FIELDS
         yield from _of_values(leg.values, FIELDS[leg.kind])
         yield "K5", not leg.source if leg.kind in (LegKind.CURRENCY, LegKind.CLOSE_PERIOD) else is_customer(leg.source)
         is_payment = leg.kind in (LegKind.TRANSFER, LegKind.HOLD, LegKind.CAPTURE, LegKind.RELEASE)
         yield from _of_payment(leg) if is_payment else _of_other_leg(leg)
+        if "continues" in leg.values:
+            yield "K52", before is not None and "up_to" in before.values and _asks_for(before) == _asks_for(leg)
+            yield "K52", leg.values.keys().isdisjoint({"force", "reverses"})
+
+
+def _asks_for(leg: Leg) -> tuple[object, ...]:
+    """Return what all legs of a chain must have in common."""
+    return leg.kind, leg.amount, leg.target, leg.values.get("currency")
 
 
 def _of_values(values: Mapping[str, Any], allowed: set[str]) -> Tests:
@@ -140,4 +149,5 @@ VALUES: Final[Mapping[str, tuple[str, Callable[[Any], object]]]] = {
     "expires_in_ms": ("K40", lambda lifetime_ms: 1 <= lifetime_ms <= 3_660 * 86_400_000),
     "velocity": ("K43", _are_limits),
     "last_day": ("K45", lambda day: _is_day(day) and day >= "1970-01-01"),
+    "spend_until": ("K54", lambda time_ns: 365 * DAY_NS <= time_ns <= INT64_MAX),  # from 1971 on
 }

@@ -292,9 +292,11 @@ class Process:
 
     def ready(self, stepped: Sequence[Event], now_ns: int) -> Effects:
         world_ns = self._context.queue.now_ns
-        # Simulated clients send small batches. Every second node treats them as large ones, so both ways are compared.
+        # Simulated clients send small batches. Every second node treats them as large ones, and lets the rules decide
+        # all transactions. So the results of both ways are compared.
         if self._machine.name.encode()[-1] % 2 == 0:
             self.replica.ledger.set_large_batch_rows(1)
+            self.replica.ledger.uses_fast_path = False
         effects = self.replica.ready(self._machine.clock.wall_ns(world_ns), now_ns)
         events, self._persisted = [*self._persisted, *stepped], []
         for watcher in self._context.watchers:

@@ -25,7 +25,7 @@ from bankd.core.ledger.commands import (
 )
 from bankd.core.ledger.queries import BalanceFound, TransferFound
 from bankd.core.replica.effects import ReadDone, Result
-from bankd.core.versions import HOLDS_SINCE, PERIODS_SINCE
+from bankd.core.versions import HOLDS_SINCE
 from bankd.errors import Refusal
 from bankd.simulator.history import records
 from bankd.simulator.history.records import Operation, Record
@@ -48,8 +48,9 @@ class HistoryRecorder:
         self._is_recording = not any(submit.unforced for submit in submits)
         self._unrecorded = UNRECORDED if submits else UNRECORDED | {"reverses"}
         versions = {first_version_with(transaction) for submit in submits for transaction in submit.transactions}
-        self._needs_times = not versions.isdisjoint((HOLDS_SINCE, PERIODS_SINCE))
-        self._needs_value_dates = PERIODS_SINCE in versions
+        self._needs_times = max(versions, default=0) >= HOLDS_SINCE
+        legs = (leg for submit in submits for transaction in submit.transactions for leg in transaction.legs)
+        self._needs_value_dates = any(leg.kind is LegKind.CLOSE_PERIOD for leg in legs)
         # This maps the number of a call in progress to its places in the history: one for each transaction.
         self._places: dict[int, range] = {}
 
@@ -151,7 +152,7 @@ class HistoryRecorder:
 
 
 def _times(answer: Result | TransactionDone) -> Times:
-    """Return the time of each log entry that an answer names. Holds, velocity limits and closings need them."""
+    """Return the time of each log entry that an answer names. Rules that read the time need them."""
     match answer:
         case TransactionDone():
             return {answer.index: answer.time_ns}

@@ -8,7 +8,7 @@ from bankd.core.ledger import queries
 from bankd.core.ledger.commands import SubmitTransfers
 from bankd.core.versions import CLUSTER_VERSION_FIRST, PERIODS_SINCE
 from bankd.simulator.history.records import Balance, Open, OutcomeOf
-from bankd.simulator.world.plans.plan import Ask, Move, Request, Submit
+from bankd.simulator.world.plans.plan import Ask, Move, Request, Submit, first_version_with
 from bankd.types import AtLeast, LegKind, LogIndex
 from bankd.wire import client_codec
 from bankd.wire.call_table import RPC_OF
@@ -29,7 +29,9 @@ def version_needed(request: Request) -> int:
 
     They take a node to have all that came with versions 7 to 9, or none of it.
     """
-    is_later = isinstance(request, Submit | Ask) or (isinstance(request, Move) and request.currencies)
+    if isinstance(request, Submit):
+        return max([PERIODS_SINCE, *map(first_version_with, request.transactions)])
+    is_later = isinstance(request, Ask) or (isinstance(request, Move) and request.currencies)
     return PERIODS_SINCE if is_later else CLUSTER_VERSION_FIRST
 
 

@@ -56,7 +56,7 @@ class LimitUse(TypedDict):
 
 
 class Account(_InCurrency, total=False):
-    """Settings that have their default are left out. If `available` is absent, it is the balance, or has no bound."""
+    """An account. Settings at their default are left out. Without `available`, that is the balance, or unlimited."""
 
     account: Required[str]
     balance: Required[Money]
@@ -72,6 +72,8 @@ class Account(_InCurrency, total=False):
     state: AccountState
     labels: dict[str, str]
     velocity: list[LimitUse]
+    spend_until: Annotated[Time, Field(description="From then on its money cannot be spent.")]
+    expired: Annotated[bool, Field(description="Its `spend_until` has come, so `available` is 0.")]
     updated_index: Index
     provisional: Provisional
     repeated: Repeated
@@ -121,6 +123,7 @@ class Transfer(_Outcome, _InCurrency, total=False):
     reversals: list[str]
     asked: Money
     up_to: bool
+    continues: Annotated[bool, Field(description="It asked only for what the legs before it left open of `asked`.")]
     sweep: bool
     force: bool
     hold: str
@@ -136,6 +139,7 @@ class Transfer(_Outcome, _InCurrency, total=False):
     state: AccountState
     account_labels: dict[str, str]
     velocity: list[Limit]
+    spend_until: Annotated[str, Field(description='A time in RFC 3339, or "none".')]
     exist_ok: bool
     balance_min: Money
     balance_max: Money

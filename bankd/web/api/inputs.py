@@ -11,7 +11,7 @@ from typing import Annotated, Any, Final, Literal, Required
 from pydantic import ConfigDict, Discriminator, Field, PlainValidator, Tag, WithJsonSchema, with_config
 from typing_extensions import TypedDict  # pydantic refuses that of `typing` before Python 3.12
 
-from bankd.client.core.arguments import moment
+from bankd.client.core.arguments import NEVER, Never, moment
 from bankd.types import EXPIRES_IN_MS_MAX, LEGS_MAX, NO_CEILING, NO_FLOOR, AccountState, LegKind, TransferStatus
 
 WAIT_S_MAX: Final = 30  # A node waits no longer.
@@ -49,6 +49,14 @@ def _time(value: str) -> date | int:
     return moment("the time", time) + int((found["part"] or "")[6:].ljust(3, "0")) if time.year > 1970 else time
 
 
+def _end(value: object) -> date | int | Never:
+    if value == "none":
+        return NEVER
+    if not (isinstance(value, str) and _TIME.fullmatch(value)):
+        raise ValueError('must be a day such as "2027-02-01", a time such as "2027-02-01T09:00:00Z", or "none"')
+    return _time(value)
+
+
 def _labels(pairs: list[str]) -> dict[str, str]:
     labels = dict(pair.partition("=")[::2] for pair in pairs)
     if len(labels) < len(pairs) or not all(labels.values()):
@@ -69,12 +77,12 @@ def _lifetime(value: object) -> timedelta:
 
 
 def _read(validator: Any, description: str, **schema: object) -> Any:
-    """Return the annotations of a field that a function of ours reads."""
+    """Return the annotations of a field that one of our own functions parses."""
     return PlainValidator(validator), WithJsonSchema({**schema, "description": description})
 
 
 def _money(description: str, none: int | None = None) -> Any:
-    """With `none`, the text "none" stands for that number."""
+    """Return the annotations of an amount. If `none` is given, the text "none" stands for that number."""
     pattern = _DIGITS if none is None else f"{_DIGITS}|^none$"
     forms = [{"type": "integer", "format": "int64"}, {"type": "string", "pattern": pattern}]
     validator = _amount if none is None else lambda value: none if value == "none" else _amount(value)
@@ -94,6 +102,18 @@ Currency = Annotated[str, _about("The code of the accounts' currency. Without it
 Day = Annotated[str, _about("A day, such as 2026-11-30.", format="date")]
 Labels = Annotated[dict[str, str], _about("At most 16 pairs, with 512 bytes in all.")]
 UpTo = Annotated[bool, _about("Take what the source has available, at most the amount.")]
+Continues = Annotated[
+    bool,
+    _about("Ask only for what the leg before left open. That leg needs `up_to`, and the same amount and target."),
+]
+SpendUntil = Annotated[
+    date | int | Never,
+    *_read(
+        _end,
+        'From then on its money cannot be spent: a time in RFC 3339, a day (its start in UTC), or "none".',
+        type="string",
+    ),
+]
 Force = Annotated[bool, _about("Skip the floor, the ceiling, a freeze and velocity limits. Only a manager may.")]
 
 
@@ -121,12 +141,41 @@ class NewTransfer(_Payment, total=False):
     labels: Labels
 
 
-class _Hold(_Payment, total=False):
+class _Lifetime(_Body, total=False):
     expires_in_ms: Annotated[timedelta, *_read(_lifetime, "By default 7 days.", type="integer", minimum=1)]
     never_expires: bool
 
 
-class NewHold(_Hold, total=False):
+class NewHold(_Payment, _Lifetime, total=False):
+    labels: Labels
+
+
+class NewSpend(_Notes, total=False):
+    sources: Annotated[
+        list[Id], Field(min_length=1, max_length=LEGS_MAX, description="The accounts that pay, in this order.")
+    ]
+    prefix: Annotated[
+        str,
+        Field(
+            min_length=1,
+            description="In place of `sources`, all accounts whose ids begin with this text. End it with a separator, "
+            "because `credit:ann` also selects `credit:anna`. The account whose `spend_until` comes first pays first.",
+        ),
+    ]
+    target: Required[Id]
+    amount: Required[Amount]
+    currency: Currency
+    labels: Labels
+
+
+class NewReservation(NewSpend, _Lifetime):
+    pass
+
+
+class NewSettlement(_Notes, total=False):
+    reservation: Required[Annotated[str, Field(min_length=1, description="The key of the reservation.")]]
+    amount: Required[Annotated[int, *_money("Minor units to charge. 0 releases all.")]]
+    force: Force
     labels: Labels
 
 
@@ -167,6 +216,7 @@ class _Settings(_Body, total=False):
     ceiling: Annotated[int, *_money('The highest balance, by default "none".', NO_CEILING)]
     state: Annotated[AccountState, Field(strict=False)]
     velocity: Annotated[list[NewLimit], _about("At most 4 limits. They replace all earlier ones.")]
+    spend_until: SpendUntil
 
 
 class _Opening(_Settings, total=False):
@@ -190,10 +240,12 @@ class TransferLeg(_Payment, total=False):
     kind: Literal["transfer"]
     sweep: Annotated[bool, _about("With up_to, take only the balance above 0.")]
     reverses: Id
+    continues: Continues
 
 
-class HoldLeg(_Hold):
-    kind: Literal["hold"]
+class HoldLeg(_Payment, _Lifetime, total=False):
+    kind: Required[Literal["hold"]]
+    continues: Continues
 
 
 class _HoldAccounts(_Body, total=False):

@@ -9,8 +9,9 @@ from typing import Any, Final, TypeVar, get_type_hints
 
 import attrs
 
-from bankd.client import NEVER, BankClient, Leg, Limit, legs
-from bankd.errors import Code, HoldNotFound, InvalidArgument, Refusal, TransferNotFound
+from bankd.client import NEVER, BankClient, Leg, Limit, Prefix, legs
+from bankd.client.core.records import header_of
+from bankd.errors import Code, HoldNotFound, InvalidArgument, NotATransfer, Refusal, TransferNotFound
 from bankd.values.json_result import Json
 from bankd.web.api import answers, inputs
 
@@ -69,6 +70,15 @@ def _arguments(given: Mapping[str, Any]) -> dict[str, Any]:
     return arguments
 
 
+def _with_sources(given: Mapping[str, Any]) -> dict[str, Any]:
+    arguments = _arguments(given)
+    if ("sources" in arguments) == ("prefix" in arguments):
+        raise ValueError("give either sources or prefix")
+    if "prefix" in arguments:
+        arguments["sources"] = Prefix(arguments.pop("prefix"))
+    return arguments
+
+
 def _leg(number: int, given: Mapping[str, Any]) -> Leg:
     try:
         arguments = _arguments(given)
@@ -82,8 +92,8 @@ def _leg(number: int, given: Mapping[str, Any]) -> Leg:
 async def create_account(bank: BankClient, given: inputs.NewAccount, key: str) -> object:
     """Open an account.
 
-    Without a currency and settings it is no transaction. Then its key is compared only with those of other such
-    openings, and cannot be read as a transaction.
+    An opening without a currency or settings is not recorded as a transaction. Its key can only conflict with the keys
+    of other openings of this kind, and you cannot look it up as a transaction.
     """
     return await bank.create_account(**_arguments(given), request_id=key)
 
@@ -110,7 +120,7 @@ async def update_account(bank: BankClient, given: inputs.AccountUpdate, key: str
     Settings that are not named stay as they are.
     """
     if given in ({}, {"labels": {}}):  # The client's message would speak of Python's None and NO_FLOOR.
-        raise ValueError("an update must name floor, ceiling, state, labels or velocity")
+        raise ValueError("an update must name floor, ceiling, state, labels, velocity or spend_until")
     return await bank.update_account(id, **_arguments(given), tx_id=key)
 
 
@@ -154,9 +164,13 @@ async def get_transaction(bank: BankClient, given: inputs.NoQuery, id: str) -> o
 async def create_reversal(bank: BankClient, given: inputs.NewReversal, key: str) -> object:
     """Pay a transfer or a transaction back.
 
-    An `amount` works for a transfer, a capture, or one leg such as `order-7#2`.
+    An `amount` works for a transfer, a capture, one leg such as `order-7#2`, and a transaction whose payments have one
+    target. In a transaction, the last source is paid back first, and no source gets more than it gave.
     """
-    return await bank.reverse(**given, tx_id=key)
+    try:
+        return await bank.reverse(**given, tx_id=key)
+    except NotATransfer:
+        return header_of(await bank.reverse_transaction(**given, tx_id=key))
 
 
 @_operation("POST /v1/holds", answers.Hold)
@@ -194,6 +208,35 @@ async def create_release(bank: BankClient, given: inputs.NewRelease, key: str) -
     return await bank.release(**given, tx_id=key)
 
 
+@_operation("POST /v1/spends", answers.Transaction)
+async def create_spend(bank: BankClient, given: inputs.NewSpend, key: str) -> object:
+    """Pay from several accounts.
+
+    Each source gives what it has available, until the amount is reached. If the sources have too little in all, nothing
+    moves, and the problem's `metadata` has the `shortfall`. A repeated key gets the first outcome, even if the `prefix`
+    selects other accounts by then.
+    """
+    return await bank.spend(**_with_sources(given), tx_id=key)
+
+
+@_operation("POST /v1/reservations", answers.Transaction)
+async def create_reservation(bank: BankClient, given: inputs.NewReservation, key: str) -> object:
+    """Reserve money of several accounts.
+
+    It works like a spend, but places a hold on each source. A settlement ends these holds.
+    """
+    return await bank.reserve(**_with_sources(given), tx_id=key)
+
+
+@_operation("POST /v1/settlements", answers.Transaction)
+async def create_settlement(bank: BankClient, given: inputs.NewSettlement, key: str) -> object:
+    """Charge an amount of a reservation, and release the rest.
+
+    The holds are captured in their order, even if the `spend_until` of a source has passed since.
+    """
+    return await bank.settle(**given, tx_id=key)
+
+
 @_operation("GET /v1/statement", answers.Statement, may_be_large=True)
 async def get_statement(bank: BankClient, given: inputs.StatementQuery) -> object:
     """Read the statement of an account.
@@ -210,7 +253,8 @@ async def get_trial_balance(bank: BankClient, given: inputs.TrialBalanceQuery) -
     The answer has no pages, so the bank, or the `prefix`, may have at most 200,000 accounts. For more, list the
     accounts with `at`, or read the turnover. `by` is `time` by default.
     """
-    # Accounts are never deleted, so no past moment has more. By value date, all are read before labels select any.
+    # Accounts are never deleted, so no past moment has more accounts than now. By value date, all accounts are read
+    # before the labels select among them.
     now = await bank.sum_balances(prefix=given.get("prefix", ""), system=True, timeout_s=HISTORY_S)
     if (count := sum(one.accounts for one in now.sums)) > TRIAL_BALANCE_ACCOUNTS_MAX:
         message = (

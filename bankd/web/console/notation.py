@@ -5,7 +5,7 @@ from datetime import date
 from functools import partial
 from typing import Final, Protocol
 
-from bankd.client import Transfer
+from bankd.client import NEVER, Transfer
 from bankd.text.causes import NOTHING_KNOWN, Background, Wording, used_text
 from bankd.text.units import format_money, to_datetime
 from bankd.types import NO_CEILING, NO_FLOOR, LegKind, Reason
@@ -77,7 +77,7 @@ def kind(row: Transfer) -> str:
 
 
 def figure(row: Transfer) -> int:
-    """Return what a row moved, reserved or gave back, or what it was to. It is 0 for "all that is left"."""
+    """Return what a row moved, reserved or gave back, or else what it asked for. It is 0 for "all that is left"."""
     if row.kind is LegKind.HOLD:
         return (row.held or 0) if row.ok else row.asked
     if row.kind in (LegKind.RELEASE, LegKind.EXPIRE):
@@ -86,7 +86,7 @@ def figure(row: Transfer) -> int:
 
 
 def rule(reason: Reason) -> str:
-    return reason.name.lower().replace("_", " ")
+    return "credit ended" if reason is Reason.ACCOUNT_EXPIRED else reason.name.lower().replace("_", " ")
 
 
 def cause(row: Transfer, known: Background = NOTHING_KNOWN) -> str:
@@ -94,7 +94,7 @@ def cause(row: Transfer, known: Background = NOTHING_KNOWN) -> str:
 
 
 def settings_of(row: Transfer, holder: InCurrency) -> Iterator[str]:
-    """Yield what a leg with one account, or none, has named. Only `holder` knows the currency of an update."""
+    """Yield the arguments of a leg that has one account or none. An update gets its currency from `holder`."""
     for name, value in row.settings.items():
         if name in _BOUNDS:
             yield f"no {name}" if value in (NO_FLOOR, NO_CEILING) else f"{_BOUNDS[name]} {money(holder, value)}"
@@ -104,6 +104,8 @@ def settings_of(row: Transfer, holder: InCurrency) -> Iterator[str]:
             yield from (f"label {key}={text}" if text else f"label {key} removed" for key, text in value.items())
         elif name == "velocity":
             yield from [f"limit {limit_text(holder, limit)}" for limit in value] or ["no limits"]
+        elif name == "spend_until":
+            yield "credit never ends" if value is NEVER else f"credit ends on {day(value)}, {value:%H:%M:%S} UTC"
         elif name == "last_day":
             yield f"all days up to {day(value)}"
     if row.kind is LegKind.CURRENCY:

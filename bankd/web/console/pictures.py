@@ -102,14 +102,24 @@ def _side(legs: Sequence[Transfer], accounts: Sequence[str]) -> tuple[list[Box],
     shown = names if len(names) <= BOXES_MAX else [*names[: BOXES_MAX - 1], ""]
     places = [shown.index(account if account in shown else "") for account in accounts]
     own = [[leg for leg, at in zip(legs, places, strict=True) if at == place] for place in range(len(shown))]
-    return [Box(name, total(rows)) for name, rows in zip(shown, own, strict=True)], places
+    return [_box(name, rows) for name, rows in zip(shown, own, strict=True)], places
+
+
+def _box(account: str, legs: Sequence[Transfer]) -> Box:
+    is_limit = all(leg.source == account and not leg.ok and (leg.up_to or leg.continues) for leg in legs)
+    return Box(account, f"up to {total(legs)}" if is_limit else total(legs))
 
 
 def total(legs: Sequence[Transfer]) -> str:
-    """Add up each currency by itself. What is only reserved is not added to what is paid."""
+    """Add up each currency by itself. What is only reserved is not added to what is paid.
+
+    Each leg of a refused chain has the whole amount, which counts only once.
+    """
     groups: dict[tuple[str, bool], list[Transfer]] = {}
+    numbers = {leg.leg for leg in legs}
     for leg in legs:
-        groups.setdefault((leg.currency, leg.kind is LegKind.HOLD), []).append(leg)
+        if leg.ok or not leg.continues or leg.leg - 1 not in numbers:
+            groups.setdefault((leg.currency, leg.kind is LegKind.HOLD), []).append(leg)
     return ", ".join(
         money(rows[0], sum(map(figure, rows))) + (" on hold" if is_hold and len(groups) > 1 else "")
         for (_, is_hold), rows in groups.items()
@@ -118,5 +128,5 @@ def total(legs: Sequence[Transfer]) -> str:
 
 def _style(leg: Transfer) -> str:
     if leg.ok:
-        return "reserved" if leg.kind is LegKind.HOLD else "moved" if leg.amount else "idle"
+        return "reserved" if leg.kind is LegKind.HOLD and leg.held else "moved" if leg.amount else "idle"
     return "idle" if leg.reason is Reason.OTHER_LEG_REFUSED else "stopped"

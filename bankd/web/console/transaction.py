@@ -22,7 +22,7 @@ async def transaction(visit: Visit) -> Values:
     skipped = visit.whole("page") or 0
     legs = found.legs[skipped : skipped + LEGS]
     stopped = next((leg for leg in found.legs if leg.reason not in (Reason.OK, Reason.OTHER_LEG_REFUSED)), None)
-    hold_ids = dict.fromkeys(leg.tx_id if leg.kind is LegKind.HOLD and leg.ok else leg.hold for leg in legs)
+    hold_ids = dict.fromkeys(leg.tx_id if leg.kind is LegKind.HOLD and leg.held else leg.hold for leg in legs)
     holds = [await bank.get_hold(hold_id) for hold_id in hold_ids if hold_id]
     paid = [await bank.get_transfer_status(leg.tx_id) for leg in legs if leg.ok and leg.kind in PAYMENT_KINDS]
     return {

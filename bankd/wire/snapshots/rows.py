@@ -40,7 +40,7 @@ from bankd.core.ledger.state.blocks import (
 from bankd.core.velocity import are_limits, pack_limits, unpack_limits
 from bankd.errors import ProtocolError
 from bankd.pb import snapshot_pb2 as pb
-from bankd.types import DEFAULT_CURRENCY, AccountId, AccountState, Currency, TxId
+from bankd.types import DEFAULT_CURRENCY, NO_END, AccountId, AccountState, Currency, TxId
 from bankd.wire.by_name import to_message, to_value
 from bankd.wire.protobuf import bytes_field, bytes_tag, known, parse
 
@@ -110,7 +110,8 @@ def _accounts(rows: AccountRows) -> pb.Accounts:
 
 
 def _settings(rows: SettingsRows) -> pb.Settings:
-    return to_message(pb.Settings, rows, states=_texts(rows.states), labels=_texts(rows.labels))
+    ends = rows.spend_untils if min(rows.spend_untils) < NO_END else ()
+    return to_message(pb.Settings, rows, states=_texts(rows.states), labels=_texts(rows.labels), spend_untils=ends)
 
 
 def _velocity(by_row: Mapping[int, tuple[Usage, ...]]) -> pb.Velocity:
@@ -234,6 +235,7 @@ def _opened_settings(rows: pb.Settings) -> SettingsRows:
         states=[known(_STATES, state, "state of an account") for state in _opened_texts(rows.states)],
         labels=_opened_texts(rows.labels),
         updated_indexes=array("Q", rows.updated_indexes),
+        spend_untils=rows.spend_untils[:] or [NO_END] * len(currencies),
     )
 
 

@@ -1,12 +1,12 @@
 /** Make the results of calls from the messages of the gateway. */
 
 import { unreadable } from './errors.js';
-import { EXPIRES_IN_MS_DEFAULT, type AccountState } from './legs.js';
+import { EXPIRES_IN_MS_DEFAULT, NO_END, type AccountState } from './legs.js';
 import { TransferStatus as Status, type GetTransferStatusResponse, type VelocityLimit, type VelocityUse } from './pb/bankd/pb/bank_pb.js';
 import type { Account as AccountMessage, Change as ChangeMessage, Currency as CurrencyMessage, Transfer as ListedMessage } from './pb/bankd/pb/ledger_pb.js';
 import { refusalOf } from './refusals.js';
 import { NO_CEILING, NO_FLOOR } from './results.js';
-import type { Account, Change, ClosedPeriod, Currency, InCurrency, ListedTransfer, Reason, Reserved, Row, RowKind, Transfer, TransferStatus } from './results.js';
+import type { Account, Change, ClosedPeriod, Currency, Ending, InCurrency, ListedTransfer, Reason, Reserved, Row, RowKind, Transfer, TransferStatus } from './results.js';
 import type { Limit, LimitUse } from './velocity.js';
 
 /** The parts of an answer about a transfer that the ledger decides. */
@@ -20,10 +20,10 @@ interface Outcome {
   readonly exceeded?: VelocityUse | undefined;
 }
 
-type Placed = Pick<Transfer, 'exponent' | 'kind' | 'leg' | 'legs' | 'caller' | 'asked' | 'settings' | 'hold' | 'held' | 'released' | 'rest' | 'keepOpen' | 'expiresAt'>;
+type Placed = Pick<Transfer, 'exponent' | 'kind' | 'leg' | 'legs' | 'caller' | 'asked' | 'continues' | 'settings' | 'hold' | 'held' | 'released' | 'rest' | 'keepOpen' | 'expiresAt'>;
 
 const ALONE: Placed = {
-  exponent: 2, kind: 'transfer', leg: 0, legs: 0, caller: '', asked: 0n, settings: Object.freeze({}),
+  exponent: 2, kind: 'transfer', leg: 0, legs: 0, caller: '', asked: 0n, continues: false, settings: Object.freeze({}),
   hold: '', held: undefined, released: undefined, rest: false, keepOpen: false, expiresAt: undefined,
 };
 const BOUNDS = ['floor', 'ceiling', 'balanceMin', 'balanceMax', 'availableMin', 'availableMax'] as const;
@@ -40,9 +40,9 @@ export function toTransfer(row: Row & Partial<Placed>, { status, index, timeNs, 
 
 /** The fields that all messages about a recorded row have. */
 export function commonFields(message: ListedMessage | GetTransferStatusResponse) {
-  const { amount, memo, reference, reverses, valueDate, labels, caller, leg, legs, asked, upTo, sweep, force, hold, held, rest, keepOpen } = message;
+  const { amount, memo, reference, reverses, valueDate, labels, caller, leg, legs, asked, upTo, continues, sweep, force, hold, held, rest, keepOpen } = message;
   const ofHold = { hold, held, released: held === undefined ? undefined : message.released, rest, keepOpen };
-  return { amount, memo, reference, reverses, valueDate, labels, caller, leg, legs, asked, upTo, sweep, force, ...ofHold, ...inCurrency(message) };
+  return { amount, memo, reference, reverses, valueDate, labels, caller, leg, legs, asked, upTo, continues, sweep, force, ...ofHold, ...inCurrency(message) };
 }
 
 export function inCurrency({ currency, exponent = 2 }: { currency: string; exponent?: number | undefined }): InCurrency {
@@ -60,6 +60,7 @@ export function fromMessage(message: ListedMessage): Transfer {
     ...(isDefault && { isDefault }),
     ...(message.lastDay && { lastDay: message.lastDay }),
     ...(velocity && { velocity: velocity.limits.map(toLimit) }),
+    ...(message.spendUntil !== undefined && { spendUntil: message.spendUntil === NO_END ? ('never' as const) : toDate(message.spendUntil) }),
     ...(expiresInMs !== undefined && { expiresInMs: Number(expiresInMs) }),
     ...(neverExpires && { expiresInMs: 'never' as const }),
   };
@@ -79,9 +80,11 @@ export function toAccount(message: AccountMessage): Account {
 }
 
 /** `available` is computed here, because an older node does not say it. */
-export function reserved(balance: bigint, { held, incoming, floor }: Pick<AccountMessage, 'held' | 'incoming' | 'floor'>): Reserved {
+export function reserved(balance: bigint, found: Pick<AccountMessage, 'held' | 'incoming' | 'floor' | 'spendUntil' | 'expired'>): Reserved & Ending {
+  const { held, incoming, floor, spendUntil, expired } = found;
   const above = balance - held - floor;
-  return { held, incoming, available: floor === NO_FLOOR ? undefined : above < 0n ? 0n : above > NO_CEILING ? NO_CEILING : above };
+  const available = expired ? 0n : floor === NO_FLOOR ? undefined : above < 0n ? 0n : above > NO_CEILING ? NO_CEILING : above;
+  return { held, incoming, available, spendUntil: spendUntil === undefined ? undefined : toDate(spendUntil), expired };
 }
 
 export function toClosedPeriod({ lastDay, index, timeNs }: { lastDay: string; index: bigint; timeNs: bigint }): ClosedPeriod {

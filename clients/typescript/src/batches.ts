@@ -26,6 +26,7 @@ const TRANSFER_FIELDS: check.Fields<TransferRequest> = {
 const RESULT_FIELDS: readonly string[] = [
   'status', 'index', 'time', 'available', 'missing', 'repeated', 'ok', 'error', 'balance', 'reversed', 'reversals', 'readIndex', 'ageMs',
   'reason', 'exponent', 'kind', 'leg', 'legs', 'caller', 'asked', 'settings', 'hold', 'held', 'released', 'rest', 'keepOpen', 'expiresAt', 'exceeded',
+  'continues',
 ];
 
 type Failed<Asked> = Asked & { readonly ok: false; readonly error: BankError };
@@ -69,7 +70,7 @@ export async function inBatches<Asked extends { readonly txId: string }, Result>
       const number = error instanceof InvalidArgumentError ? Number(error.metadata['row']) : NaN;
       const invalid = batch[number];
       if (invalid === undefined) return batch.map(failed);
-      // The gateway did nothing of the request, because of this one alone.
+      // This one write made the gateway refuse the whole request, so the others are sent again without it.
       const results = await sendBatch(batch.filter((one) => one !== invalid));
       results.splice(number, 0, failed(invalid));
       return results;

@@ -30,10 +30,11 @@ import {
   type TransferConditions,
   type WriteOptions,
 } from './conditions.js';
-import { AccountTakenError, BankError, HoldNotFoundError, outcomeUnknown, toError, TransferNotFoundError, unreadable } from './errors.js';
+import { AccountTakenError, BankError, HoldNotFoundError, IdConflictError, invalid, outcomeUnknown, toError, TransferNotFoundError, unreadable } from './errors.js';
 import { alone, HOLDS_FIELDS, readHold, readHoldsPage, toPlaced } from './holds.js';
 import type { Alone, Hold, HoldConditions, HoldsPage, PlacedHold, RecordedHold } from './holds.js';
-import { legs, type CaptureFields, type CurrencyFields, type HoldFields, type HoldName, type Leg, type ReleaseFields, type UpdateFields } from './legs.js';
+import { legs, NEVER } from './legs.js';
+import type { CaptureFields, CurrencyFields, HoldFields, HoldName, Leg, ReleaseFields, ReserveFields, UpdateFields } from './legs.js';
 import { CALL_FIELDS, parseTimeout, type BankClientOptions, type CallOptions } from './options.js';
 import { BankService, CreateAccountRequestSchema, GetBalanceRequestSchema, GetTransferStatusRequestSchema, TransferRequestSchema } from './pb/bankd/pb/bank_pb.js';
 import {
@@ -65,6 +66,8 @@ import {
   type TransferRequest,
   type TransfersPage,
 } from './results.js';
+import { checkId, checkPrefix, findSources, mayBeRetry, SETTLE_FIELDS, settlingLegs, SPEND_REQUEST_FIELDS } from './spending.js';
+import type { ReserveRequest, SettleRequest, SpendRequest } from './spending.js';
 import {
   checkTransaction,
   reversingLegs,
@@ -72,6 +75,7 @@ import {
   toRecorded,
   type RecordedTransaction,
   type SentTransaction,
+  type Transaction,
   type TransactionRequest,
   type TransactionResult,
 } from './transactions.js';
@@ -111,8 +115,8 @@ export class BankClient {
     const { initialBalance = 0n, requestId = check.makeId(this.#caller.idPrefix), timeoutMs, signal, ...settings } = check.withFields('options', options, CREATE_FIELDS);
     const limits = { timeoutMs, signal };
     const leg = legs.open(account, settings);
-    const { currency, labels = {}, velocity = [], ...others } = settings;
-    if (currency || velocity.length > 0 || Object.keys({ ...labels, ...others }).length > 0) {
+    const { currency, labels = {}, velocity = [], spendUntil = NEVER, ...others } = settings;
+    if (currency || velocity.length > 0 || spendUntil !== NEVER || Object.keys({ ...labels, ...others }).length > 0) {
       if (initialBalance !== 0n) throw new TypeError('an account with a currency or settings has no initialBalance: transfer it from an account with NO_FLOOR');
       const { index, repeated } = await this.#submitLeg(leg, { ...limits, txId: requestId }).catch((error: unknown) => {
         throw error instanceof AccountTakenError ? openedBefore(account, '') : error;
@@ -167,7 +171,10 @@ export class BankClient {
     return (await this.#caller.call(LedgerService.method.listCurrencies, request, limits)).currencies.map(toCurrency);
   }
 
-  /** Close all days up to one such as '2026-11-30', in a transaction of one `legs.closePeriod`. Only an admin may, and it cannot be undone. */
+  /**
+   * Close all days up to one such as '2026-11-30', in a transaction of one `legs.closePeriod`. The caller must be an
+   * admin. This cannot be undone.
+   */
   async closePeriod(lastDay: string, options: WriteOptions = {}): Promise<SentTransaction> {
     return this.#submitLeg(legs.closePeriod(lastDay), options);
   }
@@ -231,8 +238,9 @@ export class BankClient {
   }
 
   /**
-   * Accounts in the order of their ids, as they were when the first page was read. `timeoutMs` is for each page of 1000. A node of an older
-   * version cannot look back: if the bank changes meanwhile, the list goes on with newer balances, and the process emits a warning.
+   * Accounts in the order of their ids, as they were when the first page was read. `timeoutMs` is for each page of
+   * 1000. A node of an older version cannot read past balances: if the bank changes meanwhile, the list goes on with
+   * newer balances, and the process emits a warning.
    */
   async *listAccounts(conditions: AccountConditions = {}): AsyncGenerator<Account, void, void> {
     check.withFields('conditions', conditions, ACCOUNTS_FIELDS);
@@ -436,21 +444,66 @@ export class BankClient {
   }
 
   /**
-   * Pay back what is left of each transfer and capture of the transaction `original`, last first, in one transaction. Other kinds of legs are not undone.
+   * Pay back what is left of each transfer and capture of the transaction `original`, last first, in one transaction.
+   * Other kinds of legs are not undone. With `amount` it pays back only that much in total, and never more to a source
+   * than that source gave. All payments must then have one target. If two partial refunds run at the same time, one may
+   * be refused although enough is left. Send that refund again with a new id.
    *
-   * Rejects with an `InvalidReversalError` if nothing is left, with a `TransferNotFoundError` if no transaction has that id, and as `submit` does.
+   * Rejects with an `InvalidReversalError` if too little is left, with a `TransferNotFoundError` if no transaction has
+   * that id, and as `submit` does.
    */
-  async reverseTransaction(original: string, options: WriteOptions & Pick<TransactionRequest, 'memo' | 'reference'> = {}): Promise<SentTransaction> {
-    const { timeoutMs, signal, ...fields } = check.withFields('options', options, { ...WRITE_FIELDS, memo: true, reference: true });
+  async reverseTransaction(
+    original: string,
+    options: WriteOptions & Pick<TransactionRequest, 'memo' | 'reference'> & { amount?: bigint } = {},
+  ): Promise<SentTransaction> {
+    const { timeoutMs, signal, amount, ...fields } = check.withFields('options', options, { ...WRITE_FIELDS, memo: true, reference: true, amount: false });
+    if (amount !== undefined && check.money('amount', amount) <= 0n) throw invalid('AMOUNT_NOT_POSITIVE', 'amount must be 1 or more minor units');
     const left = this.#countdown({ timeoutMs, signal });
-    const first = await this.#getTransaction(original, left());
-    if (first.txId !== original) {
-      const message = `${original} is one leg of the transaction ${first.txId} (name that, or send a transfer that reverses the leg)`;
-      throw toError({ code: 'INVALID_ARGUMENT', reason: 'NOT_A_TRANSACTION', message, retryable: false, metadata: {} });
-    }
-    const sent = fields.txId === undefined ? null : await this.getTransaction(fields.txId, left());
-    const latest = sent?.ok ? await this.#getTransaction(original, left()) : first; // the first try may have arrived between the two reads
-    return this.submit({ ...fields, legs: reversingLegs(latest, sent) }, left());
+    const send = async () => {
+      const first = await this.#getWhole(original, 'name that, or send a transfer that reverses the leg', left());
+      const sent = fields.txId === undefined ? null : await this.getTransaction(fields.txId, left());
+      const latest = sent?.ok ? await this.#getTransaction(original, left()) : first; // the first try may have arrived between the two reads
+      return this.submit({ ...fields, legs: reversingLegs(latest, sent, amount) }, left());
+    };
+    // An earlier try may have been recorded since this one looked for it.
+    return send().catch((error: unknown) => (error instanceof IdConflictError ? send() : Promise.reject(error)));
+  }
+
+  /**
+   * Pay from several accounts. Each source gives what it has available, until the amount is reached, and has a leg whose `amount` says what it
+   * gave. The same `txId` gets the first answer, even if a prefix selects other accounts by then. `timeoutMs` is for all steps.
+   *
+   * Rejects with an `InsufficientFundsError`, whose `shortfall` says how much was missing, with an `InvalidArgumentError` if there is no source,
+   * and as `submit` does.
+   */
+  async spend(request: SpendRequest, options: CallOptions = {}): Promise<SentTransaction> {
+    return this.#pay(legs.spend, check.withFields('the request', request, SPEND_REQUEST_FIELDS), options);
+  }
+
+  /** Reserve money of several accounts, with a hold for each, whose `held` says what it reserved. `settle` ends them. Otherwise it works like `spend`. */
+  async reserve(request: ReserveRequest, options: CallOptions = {}): Promise<SentTransaction> {
+    return this.#pay(legs.reserve, check.withFields('the request', request, { ...SPEND_REQUEST_FIELDS, expiresInMs: false }), options);
+  }
+
+  /**
+   * Charge `amount` of a reservation, and release the rest, in one transaction. The holds are captured in their order, even if the `spendUntil` of
+   * a source has passed since. A reservation that is given by its id costs a read.
+   *
+   * Rejects with a `HoldNotOpenError` if it has expired, was settled under another id or was refused, with an `InvalidArgumentError` if it
+   * reserved less, with a `HoldNotFoundError`, and as `submit` does.
+   */
+  async settle(reservation: Transaction | string, request: SettleRequest, options: CallOptions = {}): Promise<SentTransaction> {
+    const { amount, force = false, ...fields } = check.withFields('the request', request, SETTLE_FIELDS);
+    if (check.money('amount', amount) < 0n) throw invalid('AMOUNT_OUT_OF_RANGE', 'amount must be 0 or more minor units');
+    const left = this.#countdown(check.withFields('options', options, CALL_FIELDS));
+    const read = (hold: string) =>
+      this.#getWhole(hold, 'settle that as a whole', left()).catch((error: unknown) => {
+        if (!(error instanceof TransferNotFoundError)) throw error;
+        throw toError({ code: 'NOT_FOUND', reason: 'HOLD_NOT_FOUND', message: `no reservation has the id ${hold}`, retryable: false, metadata: { hold } });
+      });
+    // A result that is not `ok` may only mean that its answer was lost.
+    const recorded = typeof reservation === 'string' ? await read(reservation) : check.object('the reservation', reservation).ok ? reservation : await read(reservation.txId);
+    return this.submit({ ...fields, legs: settlingLegs(recorded, amount, check.flag('force', force)) }, left());
   }
 
   /**
@@ -480,7 +533,10 @@ export class BankClient {
     return readHold(this.#caller, id, options).catch((error: unknown) => (error instanceof HoldNotFoundError ? null : Promise.reject(error)));
   }
 
-  /** The holds that have not ended, in the order of their ids. Each page of 1000 is of its own moment, and has `timeoutMs`. */
+  /**
+   * The holds that have not ended, in the order of their ids. Each page of 1000 is read at its own moment, and has
+   * `timeoutMs`.
+   */
   async *listHolds(conditions: HoldConditions = {}): AsyncGenerator<Hold, void, void> {
     let { after = '' } = check.withFields('conditions', conditions, HOLDS_FIELDS);
     do {
@@ -493,6 +549,34 @@ export class BankClient {
   /** One page of `listHolds`: `limit` holds at most, 100 without it. For the next page, pass `nextAfter` as `after`. */
   async getHoldsPage(conditions: HoldConditions & { limit?: number | undefined } = {}): Promise<HoldsPage> {
     return readHoldsPage(this.#caller, conditions);
+  }
+
+  async #pay(chain: (fields: ReserveFields) => Leg[], request: ReserveRequest, options: CallOptions): Promise<SentTransaction> {
+    const { from, txId = check.makeId(this.#caller.idPrefix), memo, reference, valueDate, labels, ...payment } = request;
+    const left = this.#countdown(check.withFields('options', options, CALL_FIELDS));
+    const withSources = (sources: readonly string[]) => ({ txId, memo, reference, valueDate, labels, legs: chain({ ...payment, from: sources }) });
+    if (Array.isArray(from)) return this.submit(withSources(from), left());
+    const prefix = checkPrefix(from);
+    checkTransaction(withSources([prefix]), ''); // A wrong argument must not cost a read.
+    checkId(txId);
+    const sources = await findSources(this.#caller, prefix, payment, left);
+    try {
+      return await this.submit(withSources(sources), left());
+    } catch (error) {
+      // An earlier try may have found other accounts, so the payment is sent again with the recorded sources. The
+      // ledger then answers with the recorded outcome, or names the field that really differs. The id is taken, so
+      // nothing can move.
+      const earlier = mayBeRetry(error) ? (await this.getTransaction(txId, left()))?.legs.map((leg) => leg.from) : undefined;
+      if (!earlier?.every((source) => source.startsWith(prefix) && source !== payment.to)) throw error;
+      return this.submit(withSources(earlier), left());
+    }
+  }
+
+  /** Read a transaction. The id of one of its legs is invalid. */
+  async #getWhole(txId: string, advice: string, options: CallOptions): Promise<RecordedTransaction> {
+    const found = await this.#getTransaction(txId, options);
+    if (found.txId !== txId) throw invalid('NOT_A_TRANSACTION', `${txId} is one leg of the transaction ${found.txId} (${advice})`);
+    return found;
   }
 
   async #changeHold(hold: HoldName | string, options: CallOptions, transaction: (hold: HoldName) => TransactionRequest): Promise<SentTransfer> {

@@ -59,13 +59,15 @@ export interface TransferConditions extends ReadCallOptions {
   reference?: string;
   /** Sent by the caller of this name. */
   caller?: string;
-  /** Of all accounts whose ids begin with this, each row once. Without `account` the rows have no `balance`. */
+  /**
+   * Only the rows of accounts whose ids begin with this, each row once. Without `account` the rows have no `balance`.
+   */
   prefix?: string;
-  /** Whose transaction has all of these labels. */
+  /** Only the rows whose transaction has all of these labels. */
   labels?: Labels;
-  /** With an `amount` of at least so many minor units, in any currency. */
+  /** Only the rows with an `amount` of at least this many minor units, in any currency. */
   amountMin?: bigint | undefined;
-  /** With an `amount` of at most so many. */
+  /** Only the rows with an `amount` of at most this many minor units. */
   amountMax?: bigint | undefined;
   /** With a value date on this day or later, as in '2026-11-30'. */
   valueDateMin?: string | undefined;
@@ -90,6 +92,7 @@ export const READ_FIELDS: check.Fields<ReadCallOptions> = { ...CALL_FIELDS, read
 export const WRITE_FIELDS: check.Fields<WriteOptions> = { ...CALL_FIELDS, txId: false };
 export const CREATE_FIELDS: check.Fields<CreateAccountOptions> = {
   ...CALL_FIELDS, initialBalance: false, requestId: false, currency: false, floor: false, ceiling: false, state: false, labels: false, velocity: false,
+  spendUntil: false,
 };
 export const SUM_FIELDS: check.Fields<SumConditions> = { ...READ_FIELDS, prefix: false, labels: false, system: true };
 export const ACCOUNTS_FIELDS: check.Fields<AccountConditions> = { ...SUM_FIELDS, after: false };

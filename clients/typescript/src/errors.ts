@@ -71,7 +71,10 @@ export class TransferRefusedError extends BankError {
 
 /** The source had less than the amount. */
 export class InsufficientFundsError extends TransferRefusedError {
-  /** What the source had above its floor and its open holds, in minor units. A tenant gets 0 for an account of others. */
+  /**
+   * What the source had above its floor and its open holds, in minor units. With several sources, it is their sum. A
+   * tenant gets 0 for an account that it may not read.
+   */
   get available(): bigint {
     return BigInt(this.metadata['available'] ?? 0);
   }
@@ -80,7 +83,15 @@ export class InsufficientFundsError extends TransferRefusedError {
   get needed(): bigint {
     return BigInt(this.metadata['needed'] ?? 0);
   }
+
+  /** How much was missing: `needed` less `available`. */
+  get shortfall(): bigint {
+    return this.needed - this.available;
+  }
 }
+
+/** The `spendUntil` of the source had passed, so it had nothing available. It is a `LimitExceededError`, too. */
+export class AccountExpiredError extends InsufficientFundsError {}
 
 /** One of the two accounts does not exist, or both. */
 export class InvalidAccountError extends TransferRefusedError {
@@ -91,7 +102,13 @@ export class InvalidAccountError extends TransferRefusedError {
 }
 
 /** A balance would have left the range of 64 bits. */
-export class LimitExceededError extends TransferRefusedError {}
+export class LimitExceededError extends TransferRefusedError {
+  // A class can have only one parent. Programs older than `AccountExpiredError` catch that refusal as this class, so
+  // `instanceof` must accept it.
+  static override [Symbol.hasInstance](error: unknown): boolean {
+    return super[Symbol.hasInstance](error) || (this === LimitExceededError && error instanceof AccountExpiredError);
+  }
+}
 
 /** One of the two accounts is closed. */
 export class AccountClosedError extends InvalidAccountError {}
@@ -99,12 +116,12 @@ export class AccountClosedError extends InvalidAccountError {}
 /** One of the two accounts does not have the currency that the transfer names. */
 export class CurrencyMismatchError extends InvalidAccountError {}
 
-/** The state of the source allows no debits, or that of the target no credits. */
+/** The source's state does not allow debits, or the target's state does not allow credits. */
 export class AccountFrozenError extends LimitExceededError {}
 
 /** The target would have passed its ceiling. */
 export class CeilingExceededError extends LimitExceededError {
-  /** What the target could still have taken, in minor units. A tenant gets 0 for an account of others. */
+  /** What the target could still have taken, in minor units. A tenant gets 0 for an account that it may not read. */
   get room(): bigint {
     return BigInt(this.metadata['available'] ?? 0);
   }
@@ -118,13 +135,13 @@ export class CheckFailedError extends LimitExceededError {
   }
 }
 
-/** This row took no effect, because another leg of its transaction was refused. It is never thrown. */
+/** This leg had no effect, because another leg of its transaction was refused. This error is never thrown. */
 export class OtherLegRefusedError extends LimitExceededError {}
 
 /** An `open` leg named an account that exists. */
 export class AccountTakenError extends LimitExceededError {}
 
-/** An account was to be closed, and its balance is not 0, or a hold from or to it has not ended. */
+/** The account cannot be closed, because its balance is not 0, or because a hold from or to it has not ended. */
 export class AccountNotEmptyError extends LimitExceededError {}
 
 /** An account would have had more than 16 labels, or more than 512 bytes of them. */
@@ -139,7 +156,7 @@ export class CurrencyExistsError extends LimitExceededError {}
 /** The bank has 1000 currencies, which is the limit. */
 export class TooManyCurrenciesError extends LimitExceededError {}
 
-/** The hold has ended, is due, was never placed, or has other accounts. `getHold` says which. */
+/** The hold has ended, is past its expiry, was never placed, or has other accounts. `getHold` says which. */
 export class HoldNotOpenError extends LimitExceededError {}
 
 /** The hold had less left than the amount. It is still open. */
@@ -153,18 +170,21 @@ export class HoldExceededError extends LimitExceededError {
 /** The bank has 1,000,000 open holds, or it has 900,000 and this caller has 1000 or more of them. */
 export class TooManyHoldsError extends LimitExceededError {}
 
-/** 100 captures and releases have left this hold open, which is the limit. The next one must end it. */
+/** The hold has had 100 partial captures and releases, which is the limit. The next one must end the hold. */
 export class TooManyHoldPartsError extends LimitExceededError {}
 
-/** The value date is in a period that is closed. Send it with a later value date, under a new id. */
+/** The value date is in a closed period. Send the payment again with a later value date and a new id. */
 export class PeriodClosedError extends LimitExceededError {}
 
-/** The day that was to be closed had not ended in every time zone. It has at noon of the next day, in UTC. */
+/** The day cannot be closed before it has ended in every time zone, which is at 12:00 UTC on the next day. */
 export class PeriodNotOverError extends LimitExceededError {}
 
-/** A velocity limit of one of the two accounts refused. */
+/** A velocity limit of one of the two accounts was reached. */
 export class VelocityExceededError extends LimitExceededError {
-  /** The one that has the limit. A tenant gets no name for an account of others, and `exceeded` then means nothing. */
+  /**
+   * The account that has the limit. It is empty if a tenant may not read that account, and `exceeded` then means
+   * nothing.
+   */
   get account(): string {
     return this.metadata['account'] ?? '';
   }
@@ -178,7 +198,7 @@ export class VelocityExceededError extends LimitExceededError {
   }
 }
 
-/** The id is recorded, but for a transaction of several legs or another kind of leg. `getTransaction` reads it. */
+/** The id belongs to a transaction of several legs, or to a leg that is not a transfer. Use `getTransaction`. */
 export class NotATransferError extends BankError {}
 
 /** Less was left of the transfer to reverse than the amount: nothing, if it cannot be reversed. */
@@ -228,6 +248,7 @@ const CLASS_OF_RECORDED: Readonly<Record<string, typeof BankError>> = {
   ACCOUNT_CLOSED: AccountClosedError,
   CURRENCY_MISMATCH: CurrencyMismatchError,
   ACCOUNT_FROZEN: AccountFrozenError,
+  ACCOUNT_EXPIRED: AccountExpiredError,
   CEILING_EXCEEDED: CeilingExceededError,
   CHECK_FAILED: CheckFailedError,
   OTHER_LEG_REFUSED: OtherLegRefusedError,
@@ -261,6 +282,11 @@ export function toError(refusal: Refusal, cause?: unknown, status?: string): Ban
   const recorded = status === undefined ? undefined : (CLASS_OF_RECORDED[refusal.reason] ?? CLASS_BY_REASON[status.replace('COMMITTED_', '')]);
   const kind = recorded ?? CLASS_BY_REASON[refusal.reason] ?? CLASS_BY_CODE[refusal.code] ?? BankError;
   return new kind(refusal, cause);
+}
+
+/** The error of a call that the client itself finds invalid. */
+export function invalid(reason: string, message: string, metadata: Refusal['metadata'] = {}): BankError {
+  return toError({ code: 'INVALID_ARGUMENT', reason, message, retryable: false, metadata });
 }
 
 /** The error of a write, with its id, that may have taken effect. */

@@ -1,13 +1,17 @@
 /** The legs of a transaction: what each kind can have, and how it is checked and sent. Amounts and bounds are bigints of the minor unit. */
 
+import { types } from 'node:util';
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import * as check from './arguments.js';
 import type { Labels } from './arguments.js';
+import { invalid } from './errors.js';
 import type { LegSchema } from './pb/bankd/pb/ledger_pb.js';
 import { checkLimits, type Limit } from './velocity.js';
 
-/** The `expiresInMs` of a hold that does not expire. */
+/** The `expiresInMs` of a hold, or the `spendUntil` of an account, that does not end. */
 export const NEVER = 'never';
+/** What messages have for a `spendUntil` of `NEVER`. */
+export const NO_END = 2n ** 63n - 1n;
 
 export const EXPIRES_IN_MS_DEFAULT = 7 * 86_400_000;
 const EXPIRES_IN_MS_MAX = 3660 * 86_400_000;
@@ -15,7 +19,7 @@ const EXPIRES_IN_MS_MAX = 3660 * 86_400_000;
 const ACCOUNT_STATES = ['open', 'no-debits', 'no-credits', 'frozen', 'closed'] as const;
 export type AccountState = (typeof ACCOUNT_STATES)[number];
 
-/** A leg without these gets those of its transaction. */
+/** A leg that lacks one of these fields gets the value of its transaction. */
 export interface Notes {
   /** At most 256 bytes. */
   memo?: string | undefined;
@@ -43,11 +47,29 @@ export interface TransferFields extends Notes {
 }
 
 export interface HoldFields extends Omit<TransferFields, 'reverses' | 'sweep' | 'upTo'> {
-  /** When the ledger releases what is left: after 7 days without it, at most 3660, or `NEVER`. It is rounded up. */
+  /**
+   * The time after which the ledger releases what is left, or `NEVER`. The default is 7 days, and the maximum is 3660
+   * days. It is rounded up to whole milliseconds.
+   */
   expiresInMs?: number | typeof NEVER;
   /** Reserve what the source has available and its limits allow, at most `amount`. If that is nothing, the leg succeeds and no hold opens. */
   upTo?: boolean;
 }
+
+export interface ChainFields {
+  /**
+   * Move only the part of `amount` that the preceding legs have not covered. The leg right before needs `upTo`, and the
+   * same amount, target and currency. `legs.spend` sets this for you.
+   */
+  continues?: boolean;
+}
+
+export interface SpendFields extends Pick<TransferFields, 'to' | 'amount' | 'currency'>, Notes {
+  /** The accounts that pay, in this order. More than one needs cluster version 10. */
+  from: readonly string[];
+}
+
+export interface ReserveFields extends SpendFields, Pick<HoldFields, 'expiresInMs'> {}
 
 /** What a capture and a release must say about their hold. A `Hold` has all of it. */
 export interface HoldName {
@@ -80,6 +102,11 @@ export interface Settings<Value = string> {
   labels?: Labels<Value>;
   /** At most 4 limits. They replace all that it has, and `[]` removes them. */
   velocity?: readonly Limit[];
+  /**
+   * From this time on the account has nothing available, and new debits and holds are refused. Credits, refunds, forced legs and captures
+   * still work. `NEVER` removes it. It needs cluster version 10.
+   */
+  spendUntil?: Date | typeof NEVER;
 }
 
 export interface OpenFields extends Settings, Notes {
@@ -93,8 +120,8 @@ export interface OpenFields extends Settings, Notes {
 export interface UpdateFields extends Settings<string | null>, Notes {}
 
 /**
- * The limits are included. What is available is the balance above the floor, less what is held, and at least 0.
- * So `availableMin: 0n` can never fail. To refuse an account that is overdrawn, check `balanceMin: 0n`.
+ * A value equal to a limit passes. The available amount is the balance above the floor, minus what is held, but at
+ * least 0. So `availableMin: 0n` can never fail. To refuse an account that is overdrawn, check `balanceMin: 0n`.
  */
 export interface CheckFields extends Notes {
   balanceMin?: bigint;
@@ -114,8 +141,8 @@ type OfHold = { hold: string } & Omit<HoldName, 'id'>;
 
 /** One step of a transaction. */
 export type Leg =
-  | Readonly<{ kind: 'transfer' } & TransferFields>
-  | Readonly<{ kind: 'hold' } & HoldFields>
+  | Readonly<{ kind: 'transfer' } & TransferFields & ChainFields>
+  | Readonly<{ kind: 'hold' } & HoldFields & ChainFields>
   | Readonly<{ kind: 'capture' } & OfHold & CaptureFields>
   | Readonly<{ kind: 'release' } & OfHold & ReleaseFields>
   | Readonly<{ kind: 'open'; account: string } & OpenFields>
@@ -127,11 +154,11 @@ export type Leg =
 type Rule = (name: string, value: unknown) => unknown;
 
 const NOTES = { memo: check.text, reference: check.text, valueDate: check.day };
-const SETTINGS = { floor: check.money, ceiling: check.money, state: check.oneOf(ACCOUNT_STATES), velocity: checkLimits };
+const SETTINGS = { floor: check.money, ceiling: check.money, state: check.oneOf(ACCOUNT_STATES), velocity: checkLimits, spendUntil: end };
 const MONEY = { from: check.text, to: check.text, amount: check.money, currency: check.text };
 const RULES: Readonly<Record<Leg['kind'], Readonly<Record<string, Rule>>>> = {
-  transfer: { ...MONEY, reverses: check.text, upTo: check.flag, sweep: check.flag, force: check.flag },
-  hold: { ...MONEY, expiresInMs: lifetime, upTo: check.flag, force: check.flag },
+  transfer: { ...MONEY, reverses: check.text, upTo: check.flag, sweep: check.flag, force: check.flag, continues: check.flag },
+  hold: { ...MONEY, expiresInMs: lifetime, upTo: check.flag, force: check.flag, continues: check.flag },
   capture: { hold: check.text, ...MONEY, final: check.flag, force: check.flag },
   release: { hold: check.text, ...MONEY },
   open: { account: check.text, ...SETTINGS, labels: check.labels, currency: check.text, existOk: check.flag },
@@ -144,14 +171,23 @@ const REQUIRED: Readonly<Record<Leg['kind'], readonly string[]>> = {
   transfer: ['from', 'to', 'amount'], open: ['account'], update: ['account'], check: ['account'], currency: ['currency', 'exponent'],
   hold: ['from', 'to', 'amount'], capture: ['hold', 'from', 'to'], release: ['hold', 'from', 'to'], close_period: ['lastDay'],
 };
+export const SPEND_FIELDS: check.Fields<SpendFields> = { from: true, to: true, amount: true, currency: false, memo: true, reference: true, valueDate: true };
 const kindOf = check.oneOf(Object.keys(RULES) as Leg['kind'][]);
 
 /** Make the legs for `submit`. These functions send nothing, and throw a `TypeError` or `RangeError` for a wrong argument. */
 export const legs = {
   /** Move money between two accounts. */
-  transfer: (fields: TransferFields): Leg => make('transfer', fields, {}),
+  transfer: (fields: TransferFields & ChainFields): Leg => make('transfer', fields, {}),
   /** Reserve money of one account for another. The id of this leg is the id of the hold. */
-  hold: (fields: HoldFields): Leg => make('hold', fields, {}),
+  hold: (fields: HoldFields & ChainFields): Leg => make('hold', fields, {}),
+  /**
+   * A transfer for each source. Each gives what it has available, until the amount is reached. If there are several
+   * sources, a source that is closed or past its `spendUntil` gives nothing. If all sources together have too little,
+   * the transaction is refused. The legs must stay together.
+   */
+  spend: (fields: SpendFields): Leg[] => chain('transfer', fields, SPEND_FIELDS),
+  /** A hold for each source. Otherwise it works like `spend`. */
+  reserve: (fields: ReserveFields): Leg[] => chain('hold', fields, { ...SPEND_FIELDS, expiresInMs: false }),
   /** Move money that a hold has reserved. It cannot fail for funds or for a limit. */
   capture: (hold: HoldName, fields: CaptureFields = {}): Leg => ofHold('capture', hold, fields),
   /** Give reserved money back to the source. The hold ends if nothing is left. */
@@ -172,6 +208,13 @@ function make(kind: Leg['kind'], fields: object, named: object): Leg {
   return checkLeg({ ...check.object('the fields of a leg', fields), ...named, kind } as Leg);
 }
 
+function chain<Fields extends SpendFields>(kind: 'transfer' | 'hold', fields: Fields, known: check.Fields<Fields>): Leg[] {
+  const { from: sources } = check.withFields('the fields of the legs', fields, known);
+  if (!Array.isArray(sources)) throw new TypeError(`from must be an array such as ['gift:4', 'wallet:ann'], not ${check.shown(sources)}`);
+  if (sources.length === 0) throw invalid('NO_SOURCES', 'the list of sources is empty');
+  return Array.from(sources, (from, place) => make(kind, fields, { from, upTo: place < sources.length - 1, continues: place > 0 }));
+}
+
 function ofHold(kind: 'capture' | 'release', hold: HoldName, fields: object): Leg {
   if (typeof hold === 'string') throw new TypeError('a leg needs the hold with its accounts, not only its id: pass { id, from, to }, or what getHold returns');
   const { id, from, to, currency = '' } = check.object('the hold', hold);
@@ -188,7 +231,19 @@ function lifetime(name: string, value: unknown): number | typeof NEVER {
   return Math.ceil(value);
 }
 
-/** Returns a checked copy. Only notes may be `undefined`: elsewhere money depends on the field. */
+/** A time past the year 2262, which a message cannot hold, counts as `NEVER`. */
+function end(name: string, value: unknown): Date | typeof NEVER {
+  if (value === NEVER) return value;
+  if (!types.isDate(value) || Number.isNaN(value.getTime())) throw new TypeError(`${name} must be a valid Date or NEVER, not ${check.shown(value)}`);
+  if (value.getUTCFullYear() <= 1970) throw new RangeError(`${name} is ${value.toISOString()}, which is before 1971. A Date is made from milliseconds`);
+  return toEndNs(value) < NO_END ? new Date(value) : NEVER;
+}
+
+function toEndNs(spendUntil: Date | typeof NEVER): bigint {
+  return spendUntil === NEVER ? NO_END : BigInt(spendUntil.getTime()) * 1_000_000n;
+}
+
+/** Returns a checked copy. Only notes may be `undefined`, because every other field affects the money. */
 export function checkLeg(leg: Leg): Leg {
   const { kind: given, ...fields } = check.object('a leg', leg);
   const kind = kindOf('kind', given);
@@ -206,7 +261,7 @@ export function checkLeg(leg: Leg): Leg {
 /** A checked leg as the request has it. */
 export function toMessage(leg: Leg): MessageInitShape<typeof LegSchema> {
   const { kind, memo = '', reference = '', valueDate = '', ...fields } = leg;
-  const { from: source, to: target, labels: accountLabels, velocity, expiresInMs, final, ...same } = fields as Partial<HoldFields & CaptureFields & Settings>;
+  const { from: source, to: target, labels: accountLabels, velocity, spendUntil, expiresInMs, final, ...same } = fields as Partial<HoldFields & CaptureFields & Settings>;
   const value = {
     ...same,
     ...(source === undefined ? { accountLabels } : { source, target }),
@@ -214,6 +269,7 @@ export function toMessage(leg: Leg): MessageInitShape<typeof LegSchema> {
     ...(expiresInMs === NEVER && { neverExpires: true }),
     // A retry is compared as it was sent, so the default has one form only, the same as in the Python client.
     ...(typeof expiresInMs === 'number' && expiresInMs !== EXPIRES_IN_MS_DEFAULT && { expiresInMs: BigInt(expiresInMs) }),
+    ...(spendUntil && (kind === 'update' || spendUntil !== NEVER) && { spendUntil: toEndNs(spendUntil) }),
     ...(velocity && (kind === 'update' || velocity.length > 0) && { velocity: { limits: velocity } }),
   };
   return { memo, reference, valueDate, kind: { case: kind === 'close_period' ? 'closePeriod' : kind, value } } as MessageInitShape<typeof LegSchema>;

@@ -4,13 +4,14 @@ import { outcomeUnknown, toError, type BankError } from './errors.js';
 import type { Transfer } from './results.js';
 import type { LimitUse } from './velocity.js';
 
-const WITH_NEEDED: readonly string[] = ['INSUFFICIENT_FUNDS', 'INVALID_REVERSAL', 'CEILING_EXCEEDED', 'HOLD_EXCEEDED'];
+const WITH_NEEDED: readonly string[] = ['INSUFFICIENT_FUNDS', 'INVALID_REVERSAL', 'CEILING_EXCEEDED', 'HOLD_EXCEEDED', 'ACCOUNT_EXPIRED'];
 
 /** The error of a row that did not take effect. If its transaction has several legs, it names the leg. */
 export function refusalOf(row: Transfer): BankError {
   const { from, to, reason, available, missing, leg, hold, exceeded } = row;
   const txId = leg === 0 ? row.txId : row.txId.replace(/#\d+$/, '');
   if (reason === undefined) return outcomeUnknown('the answer has no status that this client knows', undefined, { client_tx_id: txId });
+  const hasShortfall = reason === 'ACCOUNT_EXPIRED' || (reason === 'INSUFFICIENT_FUNDS' && available !== undefined);
   const metadata = {
     client_tx_id: txId,
     ...(to ? { from, to } : from && { account: from }),
@@ -18,6 +19,7 @@ export function refusalOf(row: Transfer): BankError {
     ...(hold && { hold }),
     ...(exceeded && limitMetadata(row, exceeded)),
     ...(available !== undefined && { available: String(available) }),
+    ...(hasShortfall && { shortfall: String(needed(row) - (available ?? 0n)) }),
     ...(missing.length > 0 && { missing: missing.join(',') }),
     ...(leg > 0 && { leg: String(leg) }),
   };
@@ -68,12 +70,13 @@ function cause(row: Transfer): string {
   if (exceeded !== undefined) return limitCause(row, exceeded, unit);
   if (row.available === undefined) {
     // A tenant gets no figures of other accounts.
-    if (reason === 'INSUFFICIENT_FUNDS') return `${from} had less than the ${amount} needed ${unit}`;
+    if (reason === 'INSUFFICIENT_FUNDS') return `${row.continues ? 'the sources' : from} had less than the ${amount} needed ${unit}`;
     if (reason === 'CEILING_EXCEEDED') return `${to} had no room for ${amount} below its ceiling ${unit}`;
     if (reason === 'VELOCITY_EXCEEDED') return `a velocity limit of ${either} refused`;
   }
   switch (reason) {
     case 'INSUFFICIENT_FUNDS':
+      if (row.continues) return `the sources had ${available} in all, ${amount} needed, ${amount - available} missing ${unit}`;
       return `${from} had ${available}${row.kind === 'hold' ? ' that no other hold had reserved' : ''}, ${amount} needed ${unit}`;
     case 'INVALID_ACCOUNT':
       return `${missing.join(' and ') || either} did not exist`;
@@ -87,6 +90,8 @@ function cause(row: Transfer): string {
       return `${either} did not have the ${currency ? `currency ${currency}` : 'default currency (name the currency of both accounts)'}`;
     case 'ACCOUNT_FROZEN':
       return `${from} allowed no debits, or ${to} no credits`;
+    case 'ACCOUNT_EXPIRED':
+      return `the money of ${from} could no longer be spent, because its spendUntil had passed`;
     case 'CEILING_EXCEEDED':
       return `${to} had room for ${available} below its ceiling, ${amount} needed ${unit}`;
     case 'OTHER_LEG_REFUSED':

@@ -22,7 +22,7 @@ export type Reason =
   | 'OK' | 'INSUFFICIENT_FUNDS' | 'INVALID_ACCOUNT' | 'LIMIT_EXCEEDED' | 'INVALID_REVERSAL' | 'ACCOUNT_CLOSED' | 'CURRENCY_MISMATCH'
   | 'ACCOUNT_FROZEN' | 'CEILING_EXCEEDED' | 'OTHER_LEG_REFUSED' | 'CHECK_FAILED' | 'ACCOUNT_EXISTS' | 'ACCOUNT_NOT_EMPTY' | 'TOO_MANY_LABELS'
   | 'UNKNOWN_CURRENCY' | 'CURRENCY_EXISTS' | 'TOO_MANY_CURRENCIES' | 'HOLD_NOT_OPEN' | 'HOLD_EXCEEDED' | 'TOO_MANY_HOLDS'
-  | 'TOO_MANY_HOLD_PARTS' | 'VELOCITY_EXCEEDED' | 'PERIOD_CLOSED' | 'PERIOD_NOT_OVER';
+  | 'TOO_MANY_HOLD_PARTS' | 'VELOCITY_EXCEEDED' | 'PERIOD_CLOSED' | 'PERIOD_NOT_OVER' | 'ACCOUNT_EXPIRED';
 
 export interface Currency {
   /** Empty for the default currency while that has none. */
@@ -66,7 +66,10 @@ export interface Transfer extends InCurrency {
   /** The `txId` of the transfer that this one reverses, or empty. */
   readonly reverses: string;
   readonly kind: RowKind;
-  /** Its place in a transaction of several legs, from 1 on, and how many these are. Otherwise both are 0. */
+  /**
+   * `leg` is the row's number in a transaction of several legs, from 1 on, and `legs` is their count. Otherwise both
+   * are 0.
+   */
   readonly leg: number;
   readonly legs: number;
   /** As in '2026-11-30', or empty. */
@@ -75,22 +78,28 @@ export interface Transfer extends InCurrency {
   readonly labels: Labels;
   /** The authenticated caller that first sent it. It is empty in the answer to a write. */
   readonly caller: string;
-  /** With `upTo`, the most that it was to move. `amount` is what it moved. In a hold or a release, the amount that it named. */
+  /**
+   * With `upTo` or `continues`, the most that it could move; `amount` is what it moved. In a hold or a release, the
+   * requested amount.
+   */
   readonly asked: bigint;
   readonly upTo: boolean;
+  /** It covered only the part of `asked` that the preceding legs had not. */
+  readonly continues: boolean;
   readonly sweep: boolean;
   readonly force: boolean;
-  /** What a leg of another kind named. */
+  /** The arguments of a leg that is not a transfer. */
   readonly settings: Readonly<Omit<OpenFields & CheckFields & CurrencyFields, keyof Notes | keyof InCurrency> & Pick<HoldFields, 'expiresInMs'> & { lastDay?: string }>;
   /** In a capture, a release or an expiry, the id of the hold. */
   readonly hold: string;
   /**
-   * In these and in a hold, if it took effect: what the hold has left after this row, and what this row gave back to the source. The answer to a
-   * write has `undefined` for what does not follow from the request.
+   * In a hold, capture, release or expiry that took effect, `held` is what the hold has left after this row, and
+   * `released` is what the row gave back to the source. The answer to a write has `undefined` for what does not follow
+   * from the request.
    */
   readonly held: bigint | undefined;
   readonly released: bigint | undefined;
-  /** It named no amount, but all that was still held. */
+  /** It was sent without an amount, which means all that was still held. */
   readonly rest: boolean;
   /** It is a capture with `final: false`. */
   readonly keepOpen: boolean;
@@ -143,12 +152,20 @@ export interface Reserved {
   readonly held: bigint;
   /** The sum of the open holds to it, which `balance` does not include yet. */
   readonly incoming: bigint;
-  /** The balance less `held` and the floor, at least 0. `undefined` without a floor. */
+  /** The balance less `held` and the floor, at least 0. It is 0 if the account has `expired`, and otherwise `undefined` without a floor. */
   readonly available: bigint | undefined;
 }
 
+/** When the money of an account can no longer be spent. */
+export interface Ending {
+  /** `undefined`: never. */
+  readonly spendUntil: Date | undefined;
+  /** `spendUntil` had passed when the account was read, by the bank's clock. */
+  readonly expired: boolean;
+}
+
 /** Its settings are always the present ones. The account of a `Change` has none. */
-export interface Account extends InCurrency, Reserved {
+export interface Account extends InCurrency, Reserved, Ending {
   readonly account: string;
   readonly balance: bigint;
   readonly initialBalance: bigint;
@@ -182,11 +199,11 @@ export interface AsOf {
   readonly ageMs: number;
 }
 
-export interface Balance extends AsOf, InCurrency, Reserved {
+export interface Balance extends AsOf, InCurrency, Reserved, Ending {
   readonly balance: bigint;
 }
 
-/** The sum of the balances of so many accounts of one currency. */
+/** The sum of the balances in one currency. `accounts` is the number of accounts that were added up. */
 export interface BalanceSum extends Omit<Reserved, 'available'> {
   readonly currency: Currency;
   readonly balance: bigint;
@@ -205,7 +222,10 @@ export interface AccountsPage extends AsOf {
   readonly more: boolean;
   /** For the `after` of the next page; empty after the last one. */
   readonly nextAfter: string;
-  /** With `atIndex`: the later place in the log that `held` and `incoming` reflect, if those of then are no longer known. Otherwise 0. */
+  /**
+   * Usually 0. If the node no longer knows `held` and `incoming` as of `atIndex`, they are those of this later log
+   * index.
+   */
   readonly holdsIndex: bigint;
 }
 

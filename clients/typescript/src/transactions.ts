@@ -5,7 +5,7 @@ import { fromMessage } from './answers.js';
 import * as check from './arguments.js';
 import type { Labels } from './arguments.js';
 import type { Caller } from './calls.js';
-import { outcomeUnknown, toError, unreadable, type BankError } from './errors.js';
+import { invalid, outcomeUnknown, toError, unreadable, type BankError } from './errors.js';
 import { checkLeg, legs, toMessage, type Leg, type Notes } from './legs.js';
 import type { CallOptions } from './options.js';
 import { TransferStatus as Status } from './pb/bankd/pb/bank_pb.js';
@@ -20,7 +20,7 @@ import {
 import { idConflict } from './refusals.js';
 import type { Transfer } from './results.js';
 
-const LEGS_MAX = 1000;
+export const LEGS_MAX = 1000;
 
 /** One intended transaction. */
 export interface TransactionRequest extends Notes {
@@ -37,7 +37,7 @@ export interface Transaction<Row extends Transfer = Transfer>
   extends Pick<Transfer, 'txId' | 'status' | 'reason' | 'ok' | 'error' | 'index' | 'time' | 'memo' | 'reference' | 'valueDate' | 'labels' | 'caller'> {
   /** The row of each leg, whatever its kind. */
   readonly legs: readonly Row[];
-  /** The leg that has the cause of a refusal, from 1 on; otherwise 0. */
+  /** The number of the leg that was refused, from 1 on; otherwise 0. */
   readonly leg: number;
 }
 
@@ -115,9 +115,10 @@ function toRow(asked: Asked, number: number, outcome: TransactionOutcome, curren
   row.exponent ??= currencies.find(({ code }) => code === row.currency)?.exponent ?? 2;
   const amount = outcome.amounts[number - 1] ?? row.amount; // that it moved, reserved or released
   const movesNothing = leg.kind === 'hold' || leg.kind === 'release';
-  if (row.upTo || movesNothing) row.asked = row.amount;
+  const mayMoveLess = row.upTo || row.continues;
+  if (mayMoveLess || movesNothing) row.asked = row.amount;
   row.amount = movesNothing ? 0n : amount;
-  if (row.upTo && !movesNothing && amount === 0n) row.kind = 'empty';
+  if (mayMoveLess && !movesNothing && amount === 0n) row.kind = 'empty';
   if (status !== Status.COMMITTED_OK) return fromMessage(row);
   switch (leg.kind) {
     case 'hold':
@@ -145,19 +146,25 @@ export function toRecorded(messages: readonly RowMessage[]): RecordedTransaction
 }
 
 /**
- * The legs that pay back what is left of a transaction, last first. `sent` is what is recorded under the id of the reversal: a retry must send
- * the legs of the first try, although less may be left by now. `original` must not be older than `sent`.
+ * The legs that pay back what is left of a transaction, or `total` of it, last first. `sent` is what is recorded under the id of the reversal:
+ * a retry must send the legs of the first try, although less may be left by now. `original` must not be older than `sent`.
  */
-export function reversingLegs(original: RecordedTransaction, sent: Transaction | null): Leg[] {
-  if (original.legs.some(({ legs: count }) => count > original.legs.length)) {
-    const message = `this caller does not see all legs of ${original.txId} (reverse each of its own by the id of the leg)`;
+export function reversingLegs(original: RecordedTransaction, sent: Transaction | null, total?: bigint): Leg[] {
+  if (total === undefined && original.legs.some(({ legs: count }) => count > original.legs.length)) {
+    const message = `this caller does not see all legs of ${original.txId} (reverse each of its own by the id of the leg, or name an amount)`;
     throw toError({ code: 'PERMISSION_DENIED', reason: 'PERMISSION_DENIED', message, retryable: false, metadata: {} });
   }
   const paid = new Map(original.legs.filter(({ ok, kind }) => ok && (kind === 'transfer' || kind === 'capture')).reverse().map((leg) => [leg.txId, leg]));
   let rests = [...paid.values()].map((leg) => ({ leg, amount: leg.amount - leg.reversed })).filter(({ amount }) => amount > 0n);
-  if (sent?.legs.every(({ reverses }) => paid.has(reverses))) {
-    // A reversal of all leaves nothing. The ledger cannot find this conflict, because the part may be as large as the rest.
-    if (sent.ok && rests.length > 0) {
+  const isRetry = sent !== null && sent.legs.every(({ reverses }) => paid.has(reverses));
+  if (total !== undefined) {
+    checkOneTarget(original.txId, [...paid.values()], 'refund an amount of one leg with a transfer that reverses it');
+    if (sent !== null && !(isRetry && sum(sent.legs) === total)) throw idConflict(sent.txId, [isRetry ? 'amount' : 'reverses']);
+  }
+  if (isRetry) {
+    // A full reversal leaves nothing, so the recorded one was partial. The ledger cannot find this conflict, because
+    // that part may equal what is left.
+    if (total === undefined && sent.ok && rests.length > 0) {
       const message = `id ${sent.txId} is recorded for a reversal of only a part of ${original.txId}, so the rest needs a new id`;
       const metadata = { client_tx_id: sent.txId, reverses: original.txId, differs: 'amount' };
       throw toError({ code: 'ALREADY_EXISTS', reason: 'ID_CONFLICT', message, retryable: false, metadata });
@@ -168,5 +175,27 @@ export function reversingLegs(original: RecordedTransaction, sent: Transaction |
     const message = `transaction ${original.txId} ${paid.size > 0 ? 'was reversed already' : 'moved no money'}: nothing is left to reverse, and nothing was sent`;
     throw toError({ code: 'FAILED_PRECONDITION', reason: 'INVALID_REVERSAL', message, retryable: false, metadata: { reverses: original.txId } });
   }
-  return rests.map(({ leg, amount }) => legs.transfer({ from: leg.to, to: leg.from, amount, currency: leg.currency, reverses: leg.txId }));
+  const left = sum(rests);
+  let missing = total ?? left;
+  if (missing > left) {
+    const message = `${left} of transaction ${original.txId} is left to reverse, ${total} needed (minor units): nothing was sent`;
+    const metadata = { reverses: original.txId, available: String(left), needed: String(total) };
+    throw toError({ code: 'FAILED_PRECONDITION', reason: 'INVALID_REVERSAL', message, retryable: false, metadata });
+  }
+  return rests.flatMap(({ leg, amount: rest }) => {
+    const amount = rest < missing ? rest : missing;
+    missing -= amount;
+    return amount > 0n ? [legs.transfer({ from: leg.to, to: leg.from, amount, currency: leg.currency, reverses: leg.txId })] : [];
+  });
+}
+
+/** Throw unless these rows pay one account. Otherwise an amount would not say whose part it is. */
+export function checkOneTarget(txId: string, rows: readonly Transfer[], advice: string): void {
+  if (rows.some(({ to }) => to !== rows[0]!.to)) {
+    throw invalid('SEVERAL_TARGETS', `transaction ${txId} pays several accounts, so one amount cannot be shared out (${advice})`);
+  }
+}
+
+function sum(parts: readonly { amount: bigint }[]): bigint {
+  return parts.reduce((all, { amount }) => all + amount, 0n);
 }

@@ -163,7 +163,9 @@ def test_nothing_is_said_about_paying_again_unless_every_row_was_paid_before(ask
     ran = ask("batch - --format csv", stdin=many_rows(1) + b"acct1,acct2,5.00,t2\n" + b"acct1,acct2,99.00,t3\n")
     assert "nothing was paid" not in ran.err
     ran = ask("batch - --format csv", stdin=many_rows(1) + b"acct1,acct2,6.00,t2\n")  # a conflict
-    assert ran.err == "2 rows: 1 already paid, 1 id conflict\n"
+    summary, note = ran.err.splitlines()
+    assert summary == "2 rows: 1 already paid, 1 id conflict"
+    assert "if that payment was refused or is another one, give the row a new id" in note
 
 
 def test_a_run_that_was_cut_short_continues_under_its_name(ask, server):

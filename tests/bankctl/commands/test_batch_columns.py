@@ -135,7 +135,7 @@ def test_record_in_the_form_of_another_tool_needs_its_units(ask, send, name, amo
     content = as_csv(rows) if name.endswith("csv") else json.dumps(rows)
     ran = send(name, content)
     assert (ran.exit, "add --units major if" in ran.err) == (Exit.USAGE, True)
-    assert send(name, content, f"--units {units}").err.startswith("1 rows: 1 already paid")
+    assert send(name, content, f"--units {units}").err.startswith("1 row: 1 already paid")
 
 
 def test_list_of_accounts_in_the_form_of_another_tool_needs_its_units(ask, send):

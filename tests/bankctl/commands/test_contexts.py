@@ -113,7 +113,7 @@ def test_removed_context_is_no_longer_used(at_home, file):
 @pytest.mark.parametrize(
     ("line", "error"),
     [
-        ("context add a", "there is a context a, and it was not changed (--replace saves a new one)"),
+        ("context add a", "there is a context a, and it was not changed (--replace discards it, also its token)"),
         ("context add default", "default is the context that saves nothing (choose another name)"),
         ("context add a,b", "NAME: 'a,b' is not a name (1 to 64 letters, digits, '.', '_', '-') (see bankctl cont"),
         (

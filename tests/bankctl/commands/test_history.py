@@ -89,6 +89,7 @@ def test_the_first_statement_begins_with_the_opening_of_the_account(ask):
     ran = ask("statement acct1 --month 2025-09")
     assert ran.exit is Exit.NOT_FOUND
     assert "was opened on 2025-10-05T00:00:01.000Z, after this period" in ran.err
+    assert "add --by value-date" in ran.err
 
 
 @pytest.mark.usefixtures("paid")

@@ -7,7 +7,7 @@ import attrs
 import pytest
 
 from bankctl import lookups
-from bankctl.commands import hold_audit
+from bankctl.commands.holds import audit as hold_audit
 from bankd.client import legs
 from bankd.core.ledger import queries
 from bankd.core.ledger.commands import SubmitTransactions, Transaction

@@ -226,7 +226,11 @@ def test_a_stale_snapshot_is_shown_as_stale(cluster):
 @pytest.mark.parametrize(
     ("refilling", "words"),
     [
-        ("", "no quorum has confirmed this backup of n1: the last acknowledged writes may be missing from it"),
+        (
+            "",
+            "no quorum has confirmed this backup of n1: "
+            "acknowledged writes may be missing from it, and many if the node has restarted",
+        ),
         ("rot", "n1 is being refilled: many acknowledged writes may be missing from this backup"),
     ],
 )

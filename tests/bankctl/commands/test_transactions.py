@@ -320,7 +320,7 @@ def test_a_reversal_that_is_not_sent_does_not_report_what_else_has_its_id(ask, o
 
 
 def test_the_advice_for_a_part_of_a_transaction_names_a_leg_that_moved_money(ask):
-    ask("submit --tx-id t --leg 'open eve' --leg 'transfer acct1 eve 2'")
+    ask("submit --tx-id t --leg 'open eve' --leg 'transfer acct1 eve 2' --leg 'transfer acct1 acct2 1'")
     assert "(name a leg: t#2)" in ask("reverse t --amount 1").err
 
 

@@ -44,6 +44,15 @@ def test_times_keep_their_nanoseconds_and_value_dates_their_day(bank):
 
 
 @pytest.mark.parametrize("to_frame", [to_pandas, to_polars])
+def test_accounts_show_when_their_credit_ends(bank, to_frame):
+    end = datetime(2020, 1, 1, tzinfo=UTC)
+    bank.update_account("ann", spend_until=end)
+    accounts = to_frame(bank.iter_accounts())
+    assert (accounts["spend_until"][0], list(accounts["expired"])) == (end, [True, False])
+    assert pd.isna(accounts["spend_until"][1])
+
+
+@pytest.mark.parametrize("to_frame", [to_pandas, to_polars])
 def test_frame_without_rows_has_the_same_types(bank, to_frame):
     empty = to_frame([])
     for full in (to_frame(bank.iter_transfers()), to_frame(bank.iter_accounts())):

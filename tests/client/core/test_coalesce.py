@@ -5,7 +5,7 @@ import pytest
 
 from bankd.auth.roles import PERMISSION_DENIED
 from bankd.client import legs
-from bankd.client.core.coalescer import GATHERED_IN_PROGRESS_MAX, GATHERED_ROWS_MAX
+from bankd.client.core.coalescer import CROWD_MIN, GATHERED_IN_PROGRESS_MAX, GATHERED_ROWS_MAX
 from bankd.client.core.transactions import GATHERED_LEGS_MAX, transaction_row
 from bankd.client.retry import RetryPolicy
 from bankd.core.replica.refusals import overloaded
@@ -66,6 +66,40 @@ def test_transfers_gather_while_enough_batches_are_out_and_then_leave_together()
     assert table.sent(connection) == []
     table.answer(connection, out[0])
     assert [tx_ids(frame) for frame in table.sent(connection)] == [[row.idempotency_key for row in rows]]
+
+
+def after_crowd(table):
+    """A link that has just answered a crowd of callers."""
+    connection = ready(table)
+    for _ in range(CROWD_MIN):
+        table.transfer()
+    table.answer(connection, table.sent(connection)[0])
+    return connection
+
+
+def test_half_of_a_crowd_need_not_wait_for_the_rest_and_a_straggler_waits_for_more():
+    table = Table.of()
+    connection = after_crowd(table)
+    for _ in range(CROWD_MIN // 2):
+        assert not table.core.has_many_rows
+        table.transfer()
+        assert not table.core.has_lone_caller
+    assert table.core.has_many_rows
+    [half] = table.sent(connection)
+    straggler = table.transfer()
+    assert table.sent(connection) == []
+    table.answer(connection, half)
+    assert [tx_ids(frame) for frame in table.sent(connection)] == [[straggler.idempotency_key]]
+
+
+def test_caller_that_is_left_of_a_crowd_never_waits_and_is_soon_alone_again():
+    table = Table.of()
+    connection = after_crowd(table)
+    for _ in range(2):
+        table.transfer()
+        table.answer(connection, table.sent(connection)[0])
+    table.transfer()
+    assert table.core.has_lone_caller
 
 
 def test_batch_is_bounded():

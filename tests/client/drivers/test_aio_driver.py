@@ -3,6 +3,7 @@ clients have vanished while it passes on answers to others.
 """
 
 import os
+from functools import partial
 
 import pytest
 import trio
@@ -11,6 +12,7 @@ import trio.testing
 from bankd.client import BankClient
 from bankd.client.core.batches import result_of
 from bankd.client.core.calls import get_balance, transfer_row
+from bankd.client.core.coalescer import CROWD_MIN
 from bankd.client.drivers.aio_driver import EARLY_READS, AioDriver
 from bankd.client.drivers.loop_adapters import SocketTransport
 from bankd.client.options import ClientOptions
@@ -102,3 +104,27 @@ async def test_the_first_of_many_reads_leave_before_the_last_ones_are_made(serve
                 callers.start_soon(read)
     assert sizes == [sizes[0], *[EARLY_READS * sizes[0]] * 2][:writes]
     assert balances == [1000] * (1 + 2 * EARLY_READS)
+
+
+async def test_half_of_a_crowd_leaves_before_the_rest_has_called_but_only_on_a_connection(server, monkeypatch):
+    sizes = []
+
+    def send_now(transport, data):
+        sizes.append(data.count(b"crowd-"))
+        return os.write(transport._socket.fileno(), data)
+
+    async def crowd(name):
+        async with trio.open_nursery() as callers:
+            for number in range(2 * CROWD_MIN):
+                callers.start_soon(partial(client.transfer, "a", "b", 1, tx_id=f"crowd-{name}-{number}"))
+        await trio.testing.wait_all_tasks_blocked()
+
+    async with BankClient(server.address) as client:
+        await crowd("first")
+        driver = client._driver
+        driver._core.disconnected(driver._core.connections[0], "was cut", driver.now())
+        await crowd("while it connects")
+        monkeypatch.setattr(SocketTransport, "send_now", send_now)
+        await crowd("connected")
+        assert (await client.get_balance("a")).balance == 1000 - 3 * 2 * CROWD_MIN
+    assert sizes[:2] == [CROWD_MIN, CROWD_MIN]

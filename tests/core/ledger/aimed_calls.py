@@ -6,6 +6,7 @@ calls. New kinds of legs belong in `bankd/simulator/world/draw`, and come here b
 """
 
 from datetime import UTC, date, datetime, timedelta
+from itertools import accumulate
 
 import attrs
 
@@ -18,6 +19,7 @@ from bankd.simulator.reference.rules import INT64_MAX, INT64_MIN, Account
 from bankd.simulator.reference.validity import broken_rule
 from bankd.simulator.world.draw.holds import HoldTeller
 from bankd.simulator.world.draw.periods import closing_legs
+from bankd.simulator.world.draw.spending import PAID, SpendTeller
 from bankd.simulator.world.draw.transactions import DAYS, Teller, given, make_leg
 from bankd.simulator.world.plans.plan import Move, Submit
 from bankd.simulator.world.random import PPM, Stream
@@ -57,6 +59,10 @@ FAULTS = {
     "currency": [{"exponent": 10}, {"exponent": None}, {"currency": None}, {"is_default": True, "exponent": 3}],
     "close_period": [{"last_day": None}, {"last_day": "1969-12-31"}, {"last_day": "2027-02-29"}, {"source": "a"}],
 }  # fmt: skip
+WRONG_IN_CHAINS = [
+    {"amount": 2**40 + 1}, {"target": "elsewhere"}, {"currency": "CHF"}, {"force": True, "up_to": None, "sweep": None},
+    {"reverses": "t1", "up_to": None, "sweep": None},
+]  # fmt: skip
 WRONG_LIMITS = [
     {Limit("out", "day")}, {Limit("out", "year", 1)}, {Limit("both", "day", 1)}, {Limit("in", "day", -1)},
     {Limit("in", "day", 1, -1)}, {Limit("in", "day", INT64_MAX + 1)}, {Limit("in", "day", 1, 1, 841)},
@@ -329,3 +335,58 @@ class AimedWithPeriods(AimedWithHolds):
         if leg.kind is LegKind.CLOSE_PERIOD:
             return changed(leg, last_day=self._today())
         return super()._changed(leg)
+
+
+class AimedWithSpending(AimedWithHolds, SpendTeller):
+    """Entries often come right before, at or after the end of a grant. Chains ask for about what their sources have."""
+
+    def _time_ns(self):
+        return self.bank.time_ns
+
+    def next_time(self):
+        now = self.bank.time_ns
+        ends = [
+            one.spend_until for one in self.bank.books.accounts.values() if now + 1 < one.spend_until < now + DAY_NS
+        ]
+        return min(ends) + self._pick([-1, 0, 0, 1]) if ends and self._one_in(3) else super().next_time()
+
+    def _hold_legs(self):
+        """More chains, and more sources with a state or with limits."""
+        if PAID not in self.bank.books.accounts:
+            return self._granting()
+        if self._one_in(8):
+            return [make_leg(LegKind.UPDATE, self._grant(), **(given(**self._settings()) or {"state": "open"}))]
+        return self._one_of(self._chain, self._chain, self._granting) if self._one_in(2) else super()._hold_legs()
+
+    def _grant(self):
+        """Mostly one that exists and has money, whether it has ended or not."""
+        funded = [name for name in self._grants if self._state_of(name).balance > 0]
+        return self._pick(funded[-6:]) if funded and not self._one_in(4) else super()._grant()
+
+    def _chain(self):
+        legs = super()._chain()
+        sources = [self._state_of(name) for name in dict.fromkeys(leg.source for leg in legs)]
+        sums = accumulate(0 if one.has_ended(self.bank.time_ns) else one.available for one in sources)
+        amount = self._near(*sums, lowest=1)
+        return legs if self._one_in(3) else [changed(leg, amount=amount) for leg in legs]
+
+    def _malformed(self, valid):
+        if self._one_in(2):
+            return super()._malformed(valid)
+        first, second, *_ = legs = self._chain()
+        other_kind = LegKind.HOLD if first.kind is LegKind.TRANSFER else LegKind.TRANSFER
+        wrong = self._pick([
+            legs[1:],
+            [changed(first, up_to=None, sweep=None), second],
+            [make_leg(other_kind, first.source, first.target, first.amount, up_to=True), second],
+            *[[first, changed(second, **fields)] for fields in WRONG_IN_CHAINS],
+            [first, make_leg(LegKind.CAPTURE, second.source, second.target, second.amount, hold="h", continues=True)],
+            *[[make_leg(LegKind.UPDATE, "a0", spend_until=end)] for end in (0, -1, 365 * DAY_NS - 1, INT64_MAX + 1)],
+        ])  # fmt: skip
+        malformed = Transaction(valid.tx_id, wrong)
+        assert broken_rule(malformed), malformed
+        return malformed
+
+
+class AimedWithEverything(AimedWithPeriods, AimedWithSpending):
+    """Chains meet closed periods, too."""

@@ -30,7 +30,7 @@ from bankd.core.ledger.state import account_index, sorted_records
 from bankd.simulator.reference.bank import ReferenceBank, is_same_outcome
 from bankd.simulator.reference.reads import BankAt, listed, sums_of
 from bankd.types import ROW_ID_CONFLICT, ROW_MALFORMED, LegKind, Reason, TransferStatus
-from tests.core.ledger.aimed_calls import Aimed, AimedWithHolds, AimedWithPeriods
+from tests.core.ledger.aimed_calls import Aimed, AimedWithHolds
 from tests.core.ledger.bank import said
 from tests.core.ledger.history_files import FiledLedger, Files
 from tests.core.ledger.reads.test_changes import changes
@@ -250,12 +250,23 @@ class Pair:
         self.seen["sum of an earlier index"] += found.index < self.bank.index
 
 
-def compare(seed, files, *, has_holds, has_periods=False, entries=60):
+def legs_of_chains(bank):
+    """Yield the kind and the reason of each leg that continues a chain, and whether it took something."""
+    for row in (row.record for row in bank.history if "continues" in row.record.optional):
+        yield (
+            "continues",
+            row.kind,
+            row.reason,
+            row.reason is Reason.OK and bool(row.amount or row.optional.get("held")),
+        )
+
+
+def compare(seed, files, kind, *, entries=60):
     """Return how often each answer was given. With `files`, rows leave the memory at random moments."""
     random, bank = Random(seed), ReferenceBank()
     ledger = FiledLedger(files=files or Files(file_rows=10**6))
     ledger.meanwhile = lambda: ledger.forget(random.randrange(2))
-    kind = AimedWithPeriods if has_periods else AimedWithHolds if has_holds else Aimed
+    has_holds = issubclass(kind, AimedWithHolds)
     draw = kind(seed, bank, edges=[0, 0.3][seed % 2], plain=[15, 0, 0][seed % 3])
     pair = Pair(random, ledger, bank, draw)
     for _ in range(entries):
@@ -286,4 +297,5 @@ def compare(seed, files, *, has_holds, has_periods=False, entries=60):
         pair.check_transaction(tx_id)
     for id_ in bank.hold_rows:
         pair.check_hold(id_)
+    pair.seen.update(legs_of_chains(bank))
     return pair.seen

@@ -17,6 +17,15 @@ def hold(source, target, amount, **values):
     return Leg(LegKind.HOLD, source, target, amount, values)
 
 
+def chain(sources, target, amount, make=pay):
+    first, *middle, last = sources
+    return [
+        make(first, target, amount, up_to=True),
+        *[make(source, target, amount, up_to=True, continues=True) for source in middle],
+        make(last, target, amount, continues=True),
+    ]
+
+
 def capture(hold_id, source, target, amount=None, **values):
     """Without an amount: the rest."""
     return _of_hold(LegKind.CAPTURE, hold_id, source, target, amount, values)

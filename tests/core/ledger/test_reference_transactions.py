@@ -1,14 +1,21 @@
 """The real ledger agrees with the reference bank on transactions, currencies, account settings, holds, closed
-periods, and on all reads.
+periods, chains, credit that ends, and on all reads.
 
-K23 to K36, K38 to K46, M1 to M10.
+K23 to K36, K38 to K46, K52 to K54, M1 to M10.
 """
 
 from collections import Counter
 
 import pytest
 
-from bankd.types import HoldState, Reason
+from bankd.types import HoldState, LegKind, Reason
+from tests.core.ledger.aimed_calls import (
+    Aimed,
+    AimedWithEverything,
+    AimedWithHolds,
+    AimedWithPeriods,
+    AimedWithSpending,
+)
 from tests.core.ledger.both_banks import compare, make_small
 from tests.core.ledger.history_files import Files
 from tests.snapshot.test_history import StoredFiles
@@ -16,7 +23,7 @@ from tests.snapshot.test_history import StoredFiles
 ANSWERS = [reason for reason in Reason if reason is not Reason.OTHER_LEG_REFUSED]
 OF_HOLDS = [answer for answer in ANSWERS if "HOLD" in answer.name or "VELOCITY" in answer.name]
 OF_PERIODS = [answer for answer in ANSWERS if "PERIOD" in answer.name]
-OTHERS = [answer for answer in ANSWERS if answer not in OF_HOLDS + OF_PERIODS]
+OTHERS = [answer for answer in ANSWERS if answer not in (*OF_HOLDS, *OF_PERIODS, Reason.ACCOUNT_EXPIRED)]
 
 
 @pytest.fixture(autouse=True)
@@ -24,31 +31,41 @@ def small(monkeypatch):
     make_small(monkeypatch)
 
 
-def seen_in(seeds, **features):
-    return sum((compare(seed, None, **features) for seed in seeds), Counter())
+def seen_in(seeds, kind):
+    return sum((compare(seed, None, kind) for seed in seeds), Counter())
 
 
 def test_every_answer_and_read_agrees_with_the_reference_bank_and_every_reason_occurs():
-    seen = seen_in(range(4), has_holds=False)
+    seen = seen_in(range(4), Aimed)
     assert [answer for answer in OTHERS if not (seen[answer, False] and seen[answer, True])] == []
     assert min(seen[None, False], seen["malformed"], seen["sum of an earlier index"]) > 10
 
 
 def test_they_agree_on_holds_and_velocity_limits_and_every_state_of_a_hold_occurs():
-    seen = seen_in(range(4), has_holds=True)
+    seen = seen_in(range(4), AimedWithHolds)
     assert [answer for answer in OF_HOLDS if not (seen[answer, False] and seen[answer, True])] == []
     assert [state for state in HoldState if not seen[state]] == []
 
 
 def test_they_agree_on_closed_periods():
-    seen = seen_in(range(2), has_holds=True, has_periods=True)
+    seen = seen_in(range(2), AimedWithPeriods)
     assert [answer for answer in OF_PERIODS if not (seen[answer, False] and seen[answer, True])] == []
+
+
+def test_they_agree_on_chains_and_on_credit_that_ends():
+    seen = seen_in(range(2), AimedWithSpending)
+    assert min(seen[Reason.ACCOUNT_EXPIRED, False], seen[Reason.ACCOUNT_EXPIRED, True]) > 0
+    for kind, when_idle in (LegKind.TRANSFER, LegKind.EMPTY), (LegKind.HOLD, LegKind.HOLD):
+        assert seen["continues", kind, Reason.OK, True]
+        assert seen["continues", when_idle, Reason.OK, False]
+        assert seen["continues", kind, Reason.INSUFFICIENT_FUNDS, False]
 
 
 @pytest.mark.long
 def test_they_agree_on_many_more_commands():
-    seen = seen_in(range(4, 12), has_holds=False) + seen_in(range(4, 16), has_holds=True)
-    seen += seen_in(range(2, 8), has_holds=True, has_periods=True)
+    seen = seen_in(range(4, 12), Aimed) + seen_in(range(4, 16), AimedWithHolds)
+    seen += seen_in(range(2, 8), AimedWithPeriods)
+    seen += seen_in(range(2, 8), AimedWithSpending) + seen_in(range(2), AimedWithEverything)
     assert min(seen[answer, False] for answer in ANSWERS) > 2
 
 
@@ -58,5 +75,5 @@ def test_they_agree_on_many_more_commands():
 )
 def test_they_agree_when_rows_are_in_history_files(kind, seed):
     files = kind()
-    compare(seed, files, has_holds=True, has_periods=seed != 1)
+    compare(seed, files, [AimedWithPeriods, AimedWithHolds, AimedWithEverything][seed])
     assert files.read > 50

@@ -55,6 +55,7 @@ def outcome(answer):
     return response
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("at_leader", [True, False])
 @pytest.mark.parametrize(
     "unusual",

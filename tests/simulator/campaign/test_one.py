@@ -57,10 +57,17 @@ def test_good_run_says_what_happened_and_ends_with_0(file, capsys):
     assert head.split() == ["time", "(s)", "world", *N[:3], "clients"]
     assert sum("killed" in line or "power lost" in line for line in trace) == len(AWAY)
     assert first == "seed 5  3 nodes  10 calls  faults: 4 crash, 1 freeze"
-    work = r"\d+\.\d{3} s simulated  [\d,]+ events  \d+ calls acknowledged  \d+ leaders elected  trace [0-9a-f]{16}"
+    work = r"\d+\.\d{3} s simulated  [\d,]+ events  \d+ calls? acknowledged  \d+ leaders? elected  trace [0-9a-f]{16}"
     assert re.fullmatch(work, second)
     assert re.fullmatch(r"\d+ operations in histories, \d+\.\d % of them judged by the witness", third)
     assert fourth == "No invariant broke."
+
+
+def test_one_node_is_not_in_the_plural(capsys):
+    assert main(["sim", "--seed", "1", "--nodes", "1", "--seconds", "1"]) == 0
+    out = capsys.readouterr().out
+    assert out.startswith("seed 1  1 node  ")
+    assert not re.search(r" 1 (call|event|leader|operation)s", out)
 
 
 def test_json_has_the_released_keys_and_the_command_repeats_the_run(file, capsys):
@@ -133,7 +140,7 @@ def test_interrupted_shrinking_gives_the_smallest_plan_so_far(ending, file, monk
     monkeypatch.setattr(CLUSTERS, "carry_out", interrupted)
     assert main(["sim", "--plan", str(file), "--shrink"]) == 130
     out = capsys.readouterr().out
-    assert re.search(r"\n# shrunk in \d runs; it was interrupted, and more may go\n", out)
+    assert re.search(r"\n# shrunk in \d runs?; it was interrupted, and more may go\n", out)
     assert len(CLUSTERS.loads(out[out.index("# S4: ") :]).faults) < len(PLAN.faults)
 
 

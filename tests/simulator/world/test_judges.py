@@ -33,6 +33,7 @@ from bankd.core.replica.events import (
 )
 from bankd.errors import LogDamaged
 from bankd.simulator.history import records
+from bankd.simulator.reference.reads import first_difference
 from bankd.simulator.world.cluster import Cluster
 from bankd.simulator.world.context import StartupState
 from bankd.simulator.world.judges import Judges, Violation
@@ -204,6 +205,15 @@ def test_state_that_changed_without_an_entry_is_found_at_the_end(table, place, v
     court = Court()
     getattr(getattr(court.replica(court.follower).ledger, table), place)[1] = value
     assert_found(invariant, "", lambda c: c.judges.finish(c.now_ns), court)
+
+
+def test_wrong_record_is_shown_with_its_name_and_the_fields_that_differ():
+    right = Entry(9, 3, EntryType.COMMANDS, b"a")
+    assert first_difference([right], [right]) is None
+    assert first_difference([right, attrs.evolve(right, term=2)], [right, right]) == (
+        "Entry(index=9, term=2, ...), where the log makes it Entry(index=9, term=3, ...)"
+    )
+    assert first_difference([], [right]) == f"nothing, where the log makes it {right}"
 
 
 def test_committed_entries_that_a_majority_has_no_more_are_found():

@@ -12,7 +12,7 @@ import pytest
 
 from bankd.simulator.campaign.many import Campaign, CampaignOptions, Progress
 from bankd.simulator.campaign.run import CLUSTERS, Seed
-from bankd.simulator.world.draw import holds, periods, transactions
+from bankd.simulator.world.draw import holds, periods, spending, transactions
 from bankd.simulator.world.draw.upgrade import FIRST_SEED
 from bankd.simulator.world.plans.plan import Plan
 from bankd.simulator.world.plans.text import dumps, loads
@@ -20,7 +20,8 @@ from bankd.simulator.world.plans.text import dumps, loads
 FIRST = 1000
 # First seed, simulated seconds and number of seeds: short runs find more, and some things take their time.
 # From the third on they run the new program, or upgrade to it. Five seeds of the fourth have transactions, four with an
-# upgrade. Five of the fifth have holds, one with a backlog. Those of the last close periods.
+# upgrade. Five of the fifth have holds, one with a backlog. Those of the sixth close periods, and
+# those of the last spend from several accounts.
 CAMPAIGNS = [
     (FIRST, 5, 60),
     (FIRST, 20, 5),
@@ -28,6 +29,7 @@ CAMPAIGNS = [
     (transactions.FIRST_SEED + 29, 5, 6),
     (holds.FIRST_SEED + 22, 5, 5),
     (periods.FIRST_SEED + 82, 5, 2),
+    (spending.FIRST_SEED + 31, 5, 2),
 ]
 ACKNOWLEDGED_MIN = 2  # calls a second
 JUDGED_MIN = 0.25  # of the operations in histories: a few large ones are given up for the most part
@@ -68,6 +70,7 @@ def started(seed: int, hash_seed: str) -> "subprocess.Popen[str]":
     return subprocess.Popen(command, env={**os.environ, "PYTHONHASHSEED": hash_seed}, stdout=subprocess.PIPE, text=True)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(FIRST, FIRST + REPLAYED))
 def test_a_seed_is_the_same_run_in_every_process(seed: int) -> None:
     with started(seed, "1") as first, started(seed, "2") as second:

@@ -22,7 +22,7 @@ from tests.storage.history.test_files import HIST, UUID7, drawn, read_all, trans
 from tests.storage.rows import largest_rows
 
 NEW_COLUMNS = [column for column in STORED.values() if column.since >= 7]
-SAMPLES = {Kind.FLAG: True, Kind.NUMBER: 0, Kind.SIGNED: 0, Kind.DATE: "2026-11-30"}
+SAMPLES = {Kind.FLAG: True, Kind.NUMBER: 0, Kind.TIME: 2**62, Kind.SIGNED: 0, Kind.DATE: "2026-11-30"}
 
 
 def one_entry(rows):

@@ -1,11 +1,12 @@
 """A bank with tokens that has the demo's marketplace, a tenant, and names and memos that hold HTML."""
 
 import tomllib
+from datetime import date
 
 import pytest
 
 from bankd.books import Chart
-from bankd.client import NO_FLOOR, SyncBankClient, legs
+from bankd.client import NEVER, NO_FLOOR, SyncBankClient, legs
 from bankd.demo import marketplace
 from tests.web.conftest import TOKENS, secured_url  # noqa: F401 - so these tests get a node of their own
 
@@ -32,4 +33,15 @@ def bank_url(secured_url):  # noqa: F811
         bank.try_submit([legs.capture(bank.get_hold("rental-1"))], tx_id="late")
         bank.submit([legs.transfer("ext:cards", f"wallet:{name}", 1) for name in marketplace.CUSTOMERS[:7] * 4]
                     + [legs.transfer("ext:cards", shop, 1) for shop in marketplace.GOODS], tx_id="wide")  # fmt: skip
+        spend_credits(bank)
     return secured_url
+
+
+def spend_credits(bank):
+    ends = {"credit:old": date(2020, 1, 1), "credit:new": date(2100, 1, 1), "credit:paid": None}
+    for account, end in ends.items():
+        bank.submit([legs.open(account, spend_until=end), legs.transfer("promotions", account, 5_00)])
+    bank.update_account("credit:paid", spend_until=NEVER)
+    bank.try_transfer("credit:old", "fees", 1_00, tx_id="ended")
+    bank.try_spend([*ends], "acme:till", 13_00, tx_id="short")
+    bank.reserve([*ends], "fees", 7_00, tx_id="reserved")

@@ -26,7 +26,7 @@ DESKTOP = {"width": 1360, "height": 900, "deviceScaleFactor": 1, "mobile": False
 LOOKS = [(DESKTOP, "light"), (PHONE, "dark"), (DESKTOP, "dark"), (PHONE, "light")]  # in turn, to save time
 ADDRESSES = [
     *("", "accounts", "payments", "holds", "totals", "turnover", "balance-sheet", "account?id=wallet:ann"),
-    *(f"transaction?id={tx_id}" for tx_id in ("order-1001", "acme-2", "rental-1", "none")),
+    *(f"transaction?id={tx_id}" for tx_id in ("order-1001", "acme-2", "rental-1", "reserved", "none")),
     *(f"{path}?{urlencode({'id': EVIL})}" for path in ("account", "statement")),
     f"search?{urlencode({'q': HTML})}",
 ]

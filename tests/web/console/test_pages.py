@@ -132,6 +132,7 @@ def test_tenant_sees_only_its_own(tenant):
         ("−77.77 eur", "Paid 77.77 EUR"),
         ("7,777 JPY", "Paid 7,777 JPY"),
         ("77.77 JPY", "Nothing was found"),
+        ("12345.67", "The total of a split payment is not searched"),
         (HTML, "Payments with this reference"),
         ("x" * 200, "Nothing was found"),
         ("=", "Nothing was found"),
@@ -224,10 +225,35 @@ def test_chart_has_room_for_all_balances(balances):
         ("wide", "32 legs in all Show more"),
         ("marketplace", "New currency, EUR with 2 decimals"),
         ("yen", "Sent by admin"),
+        ("ended", "because the credit of credit:old had ended on 1 Jan 2020, 00:00:00 UTC."),
+        ("short", "Transaction short 13.00 EUR Refused"),
+        ("short", "credit:paid up to 13.00 EUR acme:till 13.00 EUR"),
+        ("short", "to acme:till was refused because the sources had 10.00 EUR in all, so 3.00 EUR was missing."),
+        ("reserved", "What was reserved credit:old 0.00 EUR credit:new 5.00 EUR credit:paid 2.00 EUR fees 7.00 EUR"),
+        ("reserved", "Hold, up to 7.00 EUR Nothing held"),
+        ("gift-3", "32.50 EUR from several accounts. Each gives"),
+        ("gift-3", "wallet:ben → shop:books Transfer, towards the rest of 32.50 EUR Paid 7.50 EUR"),
     ],
 )
 def test_transaction_says_what_happened(web, tx_id, words):
     assert words in read(web, "/transaction", id=tx_id)
+
+
+def test_account_and_list_say_when_credit_ends(web):
+    ended = read(web, "/account", id="credit:old")
+    assert "credit:old Credit ended" in ended
+    assert "Balance 5.00 EUR Held 0.00 EUR Available 0.00 EUR The credit ended on 1 Jan 2020, 00:00:00 UTC" in ended
+    assert "credit ends on 1 Jan 2100, 00:00:00 UTC" in read(web, "/settings", id="credit:new")
+    assert "credit never ends" in read(web, "/settings", id="credit:paid")
+    listed = read(web, "/accounts", prefix="credit:")
+    assert "credit:new The credit ends on 1 Jan 2100, 00:00:00 UTC Open" in listed
+    assert "credit:old The credit ended on 1 Jan 2020, 00:00:00 UTC Credit ended 5.00 EUR credit:paid Open" in listed
+
+
+def test_tenant_gets_no_figures_of_the_sources_of_others(tenant):
+    shown = read(tenant, "/transaction", id="short")
+    assert "credit:paid had too little" in shown
+    assert not re.search(r"10\.00|\b3\.00|several accounts", shown)
 
 
 def test_statement_is_a_file_that_a_spreadsheet_does_not_run(web):

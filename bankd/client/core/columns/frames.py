@@ -54,20 +54,22 @@ _OF_ACCOUNTS: Final[_Columns] = {
     **_fields("integer", "initial_balance"),
     "created_at": ("time", lambda row: row.created_ns or None),
     **_fields("integer", "index"),
+    "spend_until": ("time", attrgetter("spend_until_ns")),
+    **_fields("flag", "expired"),
 }
 
 
 def to_pandas(rows: Iterable[Transfer] | Iterable[Account]) -> "pd.DataFrame":
     """Return transfers or accounts as a DataFrame of pandas, which must be installed.
 
-    Amounts are 64-bit integers of minor units, and times are in UTC, with nanoseconds. `labels` is JSON text. What is
-    unknown, and a floor or a ceiling that an account does not have, is missing. Without rows, the frame has the columns
-    of both kinds.
+    Amounts are 64-bit integers of minor units, and times are in UTC, with nanoseconds. `labels` is JSON text. Unknown
+    values are missing values, and so is a floor or a ceiling that an account does not have. If there are no rows, the
+    frame has the columns of both transfers and accounts.
 
     A history has refused transfers, too, so select the rows that are `ok` before you add up their `amount`.
 
     Raises:
-      TypeError: the rows are not all transfers, or all accounts.
+      TypeError: the rows are neither all transfers nor all accounts.
     """
     import numpy as np
     import pandas as pd

@@ -38,7 +38,7 @@ from bankd.core.ledger.reads.conditions import (
     tests_values,
     values_match,
 )
-from bankd.core.ledger.reads.within import sees_row
+from bankd.core.ledger.reads.within import LOWERING_FLAGS, sees_row
 from bankd.core.ledger.state.account_index import AccountIndex
 from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.transfers import Transfers
@@ -132,8 +132,8 @@ class History:
     def _bounds(self, query: ListTransfers, position: Position) -> tuple[int, int]:
         """Return the first row that may match and was not on a page before, and the one after the last.
 
-        If the first one can be in a history file, it is row 0, and the driver finds it by its time. The one after the
-        last can be too late in the same way.
+        If the first one can be in a history file, it is row 0, and the driver finds it by its time. Likewise, the end
+        may be too late, and the driver corrects it.
         """
         transfers = self._transfers
         # A client sent the position. It may come from another bank, or from this one before an older backup
@@ -154,10 +154,9 @@ class History:
     def _select(
         self, query: ListTransfers, number: int | None, begin: int, end: int
     ) -> tuple[Sequence[int], int | None, int]:
-        """Return the rows of the page in their order, where the next one begins (None:
-        there is none), and how many rows were read.
+        """Return the rows of the page in order, where the next page begins (or None), and how many rows were read.
 
-        A row whose values were compared counts as many, because it takes as long.
+        A row whose values were compared counts as several rows, because it takes that much longer.
 
         A reference, a label or a caller is searched for in its column, unless the accounts have so few rows that all
         can be read.
@@ -212,7 +211,8 @@ class History:
             rows = self._transfers.with_status(rows, reasons_of(query.statuses))
         if by_values:
             rows = (row for row in rows if values_match(query, partial(self._transfers.value, row)))
-        if query.within and "up_to" in self._transfers.columns:  # A short page would show that a hidden row matches.
+        # A short page would show that a hidden row matches.
+        if query.within and any(flag in self._transfers.columns for flag in LOWERING_FLAGS):
             rows = (row for row in rows if sees_row(query.within, self._transfers.record_at(row)))
         return rows
 

@@ -6,7 +6,7 @@ figures that the row has recorded of the other account, nor a payment of that ac
 """
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -25,6 +25,7 @@ from bankd.core.velocity import LimitUse
 from bankd.types import (
     BALANCE_MAX,
     NO_CEILING,
+    NO_END,
     NO_FLOOR,
     AccountId,
     AccountState,
@@ -42,9 +43,11 @@ SHOWN_COLUMNS: Final = frozenset(
     {"memo", "reference", "reverses", "currency", "kind", "leg", "legs", "value_date", "labels", "caller", "asked"}
     | {"up_to", "sweep", "force", "floor", "ceiling", "state", "account_labels", "exist_ok", "velocity", "undone"}
     | {"balance_min", "balance_max", "available_min", "available_max", "exceeded"}
-    | {"hold", "held", "released", "rest", "keep_open", "expires_in_ms", "never_expires"}
+    | {"hold", "held", "released", "rest", "keep_open", "expires_in_ms", "never_expires", "continues", "spend_until"}
 )
 
+LOWERING_FLAGS: Final = frozenset({"up_to", "continues"})  # With one, a leg may give less than its amount, or nothing.
+_OF_OPEN_AMOUNTS: Final = LOWERING_FLAGS | {"sweep", "asked"}  # They tell how much the sources had.
 _ABOUT_SOURCE: Final = (Reason.INSUFFICIENT_FUNDS, Reason.CHECK_FAILED)
 _ABOUT_TARGET: Final = (Reason.CEILING_EXCEEDED,)
 _ABOUT_BOTH: Final = (Reason.INVALID_REVERSAL, Reason.HOLD_EXCEEDED)  # The figure follows from rows between the two.
@@ -56,11 +59,11 @@ def sees(within: Within, source: str, target: str) -> bool:
 
 
 def sees_row(within: Within, record: TransferRecord) -> bool:
-    """Whether the reader sees a row. A transfer or hold whose `up_to` found nothing says that its source is empty."""
+    """Whether the reader sees a row. A transfer or hold that gave nothing may say that its source is empty."""
     if record.source.startswith(within):
         return True
     is_empty = (
-        "up_to" in record.optional
+        not LOWERING_FLAGS.isdisjoint(record.optional)
         and record.reason is Reason.OK
         and not effective_amount(record.amount, record.optional)
     )
@@ -81,30 +84,50 @@ def sees_limit(within: Within, use: LimitUse | None, source: str, target: str) -
     return use is not None and (source if use.limit.direction == "out" else target).startswith(within)
 
 
-def row_as_seen(within: Within, record: TransferRecord) -> TransferRecord:
-    """Return a row that the reader sees, without what it says about the other account."""
+def row_as_seen(within: Within, record: TransferRecord, own_legs: Container[TxId] = ()) -> TransferRecord:
+    """Return a row that the reader sees, without what it says about other accounts.
+
+    A leg that continues a chain also says what the sources before it had. So it looks like a plain transfer or hold,
+    unless it is among `own_legs`, which only the other rows of its transaction can tell (`_own_legs`).
+    """
     source, target = record.source, record.target
     if record.available is None and not record.optional:
         return record
     values = {name: value for name, value in record.optional.items() if name in SHOWN_COLUMNS}
     if not sees_limit(within, exceeded_limit(values), source, target):
         values.pop("exceeded", None)
-    if "up_to" in values and not source.startswith(within):  # It would say that the amount was all that the source had.
-        for name in ("up_to", "sweep", "asked"):
-            values.pop(name, None)
-        if record.kind is LegKind.HOLD:
-            values["asked"] = values.get("held") or record.optional["asked"]
     available = record.available if sees_available(within, record.reason, source, target) else None
+    is_own = record.tx_id in own_legs if "continues" in values else source.startswith(within)
+    if not (is_own or LOWERING_FLAGS.isdisjoint(values)):
+        for name in _OF_OPEN_AMOUNTS:
+            values.pop(name, None)
+        if record.kind is LegKind.HOLD and (asked := values.get("held", record.optional["asked"])):
+            values["asked"] = asked
+        if "continues" in record.optional:  # even a figure of the target includes what the earlier sources gave
+            available = None
+            values.pop("exceeded", None)
     return attrs.evolve(record, available=available, optional=values)
+
+
+def _own_legs(within: Within, rows: Iterable[TransferRecord]) -> set[TxId]:
+    """Return the ids of the legs whose source is the reader's, as are all sources before it in its chain."""
+    own = set[TxId]()
+    for row in sorted([row for row in rows if "leg" in row.optional], key=lambda row: row.optional["leg"]):
+        before = f"{row.tx_id.rpartition('#')[0]}#{row.optional['leg'] - 1}"
+        if row.source.startswith(within) and ("continues" not in row.optional or before in own):
+            own.add(row.tx_id)
+    return own
 
 
 def rows_as_seen(within: Within, rows: Sequence[TransferRecord]) -> tuple[TransferRecord, ...]:
     """Return what the reader sees of the rows of one transaction: its own legs, and then also the header."""
-    legs = [row_as_seen(within, row) for row in rows if sees_row(within, row)]
+    own_legs = _own_legs(within, rows)
+    legs = [row_as_seen(within, row, own_legs) for row in rows if sees_row(within, row)]
     if not legs or len(rows) == 1:
         return tuple(legs)
     header = row_as_seen(within, rows[0])
-    if len(legs) < len(rows) - 1:  # A text that all of its legs have replaced is meant for the other legs.
+    # If all visible legs override a text of the header, that text is meant for the hidden legs.
+    if len(legs) < len(rows) - 1:
         shared = header.optional.items() & {item for leg in legs for item in leg.optional.items()}
         values = {name: value for name, value in header.optional.items() if name == "kind" or (name, value) in shared}
         header = attrs.evolve(header, optional=values)
@@ -118,8 +141,10 @@ def hide_records(within: Within, excerpt: Excerpt, commands: Iterable[Write]) ->
     """
     rows, used = excerpt.rows, _used_ids(commands)
     seen = {id_: row for id_, row in rows.items() if _sees_whole(within, row.record, rows)}
+    own_legs = _own_legs(within, [row.record for row in seen.values()])
     excerpt.rows = {id_: _taken(id_) for id_ in rows if id_ in used and id_ not in seen} | {
-        id_: RecordedRow(row_as_seen(within, row.record), row.returned, row.reversals) for id_, row in seen.items()
+        id_: RecordedRow(row_as_seen(within, row.record, own_legs), row.returned, row.reversals)
+        for id_, row in seen.items()
     }
     taken = ("", 0, RequestAnswer.EXISTED, 0)
     excerpt.requests = {id_: one if one[0].startswith(within) else taken for id_, one in excerpt.requests.items()}
@@ -128,10 +153,11 @@ def hide_records(within: Within, excerpt: Excerpt, commands: Iterable[Write]) ->
 
 
 def hide_accounts(within: Within, excerpt: Excerpt) -> None:
-    """Leave the other accounts in such an excerpt only their currency, whether they can be paid, and its holds.
+    """Strip the other accounts of an excerpt to their currency, whether they can be paid, and the excerpt's holds.
 
-    To filter the outcomes would not do. A dry run is free, leaves no trace, and may carry any balance for the reader's
-    own accounts. So it could find another account's balance by trying which amounts pass that account's bounds.
+    Filtering the outcomes would not be enough. A dry run is free, leaves no trace, and may carry any balance for the
+    reader's own accounts. So it could find another account's balance by trying which amounts pass that account's
+    bounds.
     """
     held, incoming = Counter[AccountId](), Counter[AccountId]()
     for source, target, hold in filter(None, excerpt.holds.values()):
@@ -140,12 +166,12 @@ def hide_accounts(within: Within, excerpt: Excerpt) -> None:
     for account, (_, code, bounds, *_) in excerpt.accounts.items():
         if not account.startswith(within):
             reserved = min(held[account], BALANCE_MAX), min(incoming[account], BALANCE_MAX)
-            unbounded = make_bounds(NO_FLOOR, NO_CEILING, _state_for_payers(bounds.state))
+            unbounded = make_bounds(NO_FLOOR, NO_CEILING, _state_for_payers(bounds.state), NO_END)
             excerpt.accounts[account] = (0, code, unbounded, "", *reserved, ())
 
 
 def _state_for_payers(state: AccountState) -> AccountState:
-    """Return a state without its block of debits, which no payment to the account would show."""
+    """Return the state that a payer can observe. A block on debits is left out, since no payment would reveal it."""
     if state is AccountState.CLOSED:
         return state
     return AccountState.OPEN if state in ALLOW_CREDITS else AccountState.NO_CREDITS

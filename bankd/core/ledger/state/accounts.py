@@ -9,7 +9,8 @@ Invariants
 - `ids[number]` and `numbers[id]` are inverse to each other. No account is ever removed, except with the refused
   transaction that opened it, before anything else can see it.
 - `lowest` and `highest` are the balances that the fast path of `apply_transfers` may leave: the floor plus what is
-  held, and the ceiling less what is incoming. If a state or a velocity limit has a say, no transfer reaches them.
+  held, and the ceiling less what is incoming. If a state, a velocity limit or `spend_until` applies, they are set so
+  that no transfer passes the fast path. So they never depend on the time.
 - Only balances, holds and settings change. The other columns only grow, so a frozen state can share them (`frozen`).
 
 Columns of numbers are arrays, so numpy can work on them in place. An account takes about 240 bytes, its id included.
@@ -25,7 +26,7 @@ from typing import TYPE_CHECKING, Final
 import attrs
 
 from bankd.core.labels import has_labels
-from bankd.core.ledger.commands import AccountRecord
+from bankd.core.ledger.commands import AccountRecord, has_ended
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, AccountsPage, BalanceFound, ListAccounts, selected_prefixes
 from bankd.core.ledger.state.blocks import AccountRows, SettingsRows
 from bankd.core.ledger.state.currencies import DEFAULT_NUMBER, Currencies
@@ -33,7 +34,7 @@ from bankd.core.ledger.state.settings import ALLOW_CREDITS, ALLOW_DEBITS, DEFAUL
 from bankd.core.ledger.state.sorted_ids import SortedIds
 from bankd.core.ledger.state.usages import Usages, uses
 from bankd.core.ledger.validation import SYSTEM_PREFIX
-from bankd.types import BALANCE_MAX, BALANCE_MIN, OPENING_ACCOUNT, AccountId, Currency, LogIndex, TimeNs
+from bankd.types import BALANCE_MAX, BALANCE_MIN, NO_END, OPENING_ACCOUNT, AccountId, Currency, LogIndex, TimeNs
 
 if TYPE_CHECKING:
     from bankd.core.ledger.state.account_arrays import AccountArrays
@@ -45,6 +46,10 @@ IDS_READ_MAX: Final = 5_000  # for a page that skips accounts: those that lack a
 # An amount is at least 1. So no debit leaves the greatest balance, and no credit the least.
 _NO_DEBIT: Final = BALANCE_MAX
 _NO_CREDIT: Final = BALANCE_MIN
+
+
+def _pays_freely(bounds: Bounds) -> bool:
+    return bounds.state in ALLOW_DEBITS and bounds.spend_until == NO_END
 
 
 @attrs.define(eq=False)
@@ -109,7 +114,7 @@ class Accounts:
         self.settings.append(currency, bounds, labels)
         self.held.append(0)
         self.incoming.append(0)
-        self.lowest.append(bounds.floor if bounds.state in ALLOW_DEBITS else _NO_DEBIT)
+        self.lowest.append(bounds.floor if _pays_freely(bounds) else _NO_DEBIT)
         self.highest.append(bounds.ceiling if bounds.state in ALLOW_CREDITS else _NO_CREDIT)
 
     def undo_open(self) -> None:
@@ -135,9 +140,15 @@ class Accounts:
     def reserve(self, source: int, target: int, amount: int) -> None:
         """Note that holds between two accounts have grown by this amount, which may be negative."""
         self.held[source] += amount
-        self._bound_debits(source)
         self.incoming[target] += amount
-        self._bound_credits(target)
+        lowest, highest = self.lowest[source], self.highest[target]
+        new_lowest, new_highest = lowest + amount, highest - amount
+        # Bounds that shut out the fast path, now or afterwards, must be found from the settings. Others just move.
+        if lowest < _NO_DEBIT and new_lowest < _NO_DEBIT and highest > _NO_CREDIT and new_highest > _NO_CREDIT:
+            self.lowest[source], self.highest[target] = new_lowest, new_highest
+        else:
+            self._bound_debits(source)
+            self._bound_credits(target)
 
     def _bound_fast_path(self, number: int) -> None:
         self._bound_debits(number)
@@ -146,7 +157,7 @@ class Accounts:
     def _bound_debits(self, number: int) -> None:
         bounds = self.settings.bounds[number]
         lowest = bounds.floor + self.held[number]
-        is_free = bounds.state in ALLOW_DEBITS and not (number in self.usages and self._is_limited(number, "out"))
+        is_free = _pays_freely(bounds) and not (number in self.usages and self._is_limited(number, "out"))
         self.lowest[number] = lowest if is_free and lowest < _NO_DEBIT else _NO_DEBIT
 
     def _bound_credits(self, number: int) -> None:
@@ -231,7 +242,7 @@ class Accounts:
         return self._created_indexes[number] if number < len(self.ids) else None
 
     def as_opened(self, number: int) -> AccountRecord:
-        """Return an account with its opening balance. It has no settings, because those of then are not kept."""
+        """Return an account with its opening balance. It has no settings, because past settings are not kept."""
         return self.without_settings(number, self._initial_balances[number])
 
     def without_settings(self, number: int, balance: int) -> AccountRecord:
@@ -254,13 +265,14 @@ class Accounts:
         number = self.numbers.get(account)
         return None if number is None else self.balances[number]
 
-    def find_balance(self, account: AccountId) -> BalanceFound | None:
+    def find_balance(self, account: AccountId, time_ns: int) -> BalanceFound | None:
         number = self.numbers.get(account)
         if number is None:
             return None
         settings = self.settings
-        currency, floor = self.currencies.by_number[settings.currencies[number]], settings.bounds[number].floor
-        return BalanceFound(self.balances[number], currency, self.held[number], self.incoming[number], floor)
+        currency, bounds = self.currencies.by_number[settings.currencies[number]], settings.bounds[number]
+        held, incoming, end = self.held[number], self.incoming[number], bounds.spend_until
+        return BalanceFound(self.balances[number], currency, held, incoming, bounds.floor, end, has_ended(end, time_ns))
 
     def find(self, account: AccountId, time_ns: TimeNs) -> AccountRecord | None:
         number = self.numbers.get(account)
@@ -283,7 +295,7 @@ class Accounts:
 
         The page ends early, and may even be empty, if many other accounts were skipped.
         """
-        if count == OPENING_NUMBER + 1:  # a moment before the first account, whose list shall have one page
+        if count == OPENING_NUMBER + 1:  # the moment is before the first account, and its list must have only one page
             is_selected = OPENING_ACCOUNT.startswith(selected_prefixes(query.prefix, query.within)) and not query.labels
             is_on_page = is_selected and query.system and query.after < OPENING_ACCOUNT and is_wanted(OPENING_NUMBER)
             return [OPENING_NUMBER] if is_on_page else [], ""
@@ -309,7 +321,7 @@ class Accounts:
         )
 
     def record(self, number: int, balance: int, time_ns: TimeNs) -> AccountRecord:
-        """Return an account with a balance that it has, or had. `time_ns` is that of the last entry."""
+        """Return an account with a balance that it has, or had. `time_ns` is that of the read (K41)."""
         settings = self.settings
         bounds = settings.bounds[number]
         return AccountRecord(
@@ -327,4 +339,6 @@ class Accounts:
             held=self.held[number],
             incoming=self.incoming[number],
             velocity=uses(self.usages[number], time_ns) if number in self.usages else (),
+            spend_until=bounds.spend_until,
+            expired=has_ended(bounds.spend_until, time_ns),
         )

@@ -27,9 +27,9 @@ import attrs
 from bankd.core.columns import NO_VALUES
 from bankd.core.ledger.commands import Closing
 from bankd.core.velocity import Limit
-from bankd.types import DEFAULT_CURRENCY, NO_CEILING, AccountId, AccountState, Currency, LogIndex, TimeNs, TxId
+from bankd.types import DEFAULT_CURRENCY, NO_CEILING, NO_END, AccountId, AccountState, Currency, LogIndex, TimeNs, TxId
 
-# A block of so many rows has less than 1 MiB even with the longest ids and texts, and usually 25 KB. Making and
+# A block of this many rows has less than 1 MiB even with the longest ids and texts, and usually 25 KB. Making and
 # encoding one takes 0.2 ms, which hardly delays a commit.
 ROWS_MAX: Final = 512
 
@@ -59,7 +59,7 @@ class StateHead:
     entries: int  # rows of EntryRows
     transfers: int  # likewise
     currencies: tuple[Currency, ...] = (DEFAULT_CURRENCY,)  # by number; the default one first
-    other_rows: int = 0  # how many of `transfers` are rows of no kind in PAYMENT_KINDS
+    other_rows: int = 0  # how many of `transfers` are rows whose kind is not in PAYMENT_KINDS
     holds: int = 0  # that are open
     holds_placed: int = 0  # since the bank began
     closings: tuple[Closing, ...] = ()  # of periods, the oldest first
@@ -79,12 +79,15 @@ class SettingsRows:
     states: list[AccountState]
     labels: list[str]  # packed (`core.labels`)
     updated_indexes: "array[int]"  # 0: it had no update
+    spend_untils: list[int]
 
     @classmethod
     def defaults(cls, rows: int) -> "SettingsRows":
-        """Return those of so many accounts that `CreateAccount` has opened."""
+        """Return the default settings for this many accounts, as `CreateAccount` opens them."""
         zeros, states = [0] * rows, [AccountState.OPEN] * rows
-        return cls(array("H", zeros), zeros, [NO_CEILING] * rows, states, [""] * rows, array("Q", zeros))
+        return cls(
+            array("H", zeros), zeros, [NO_CEILING] * rows, states, [""] * rows, array("Q", zeros), [NO_END] * rows
+        )
 
 
 class Usage(NamedTuple):
@@ -94,7 +97,7 @@ class Usage(NamedTuple):
     amount: int
     payments: int
     resets_ns: int
-    first_hold: int  # the number of the first hold that it may have counted: it gets nothing back from earlier ones
+    first_hold: int  # the number of the first hold that it may have counted; earlier holds give nothing back
 
 
 @attrs.frozen

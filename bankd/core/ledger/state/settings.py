@@ -1,4 +1,4 @@
-"""The currency of each account, and its settings: floor, ceiling, state and labels.
+"""The currency of each account, and its settings: floor, ceiling, state, `spend_until` and labels.
 
 These are columns by account number, as in `accounts`. A setting is replaced and never changed, so a copy of the columns
 stays as it is. Accounts with equal settings share them, and then take 26 bytes each. Labels that no other account has
@@ -14,7 +14,7 @@ import attrs
 from bankd.core.ledger.state.blocks import SettingsRows
 from bankd.core.ledger.state.currencies import DEFAULT_NUMBER
 from bankd.core.ledger.state.sparse_column import SHARED_MAX, shared
-from bankd.types import NO_CEILING, AccountState
+from bankd.types import NO_CEILING, NO_END, AccountState
 
 ALLOW_DEBITS: Final = frozenset({AccountState.OPEN, AccountState.NO_CREDITS})
 ALLOW_CREDITS: Final = frozenset({AccountState.OPEN, AccountState.NO_DEBITS})
@@ -22,19 +22,20 @@ ALLOW_CREDITS: Final = frozenset({AccountState.OPEN, AccountState.NO_DEBITS})
 
 @attrs.frozen
 class Bounds:
-    """Between which balances an account may move, and whether it may at all."""
+    """The floor, the ceiling, the state and the `spend_until` of an account."""
 
     floor: int
     ceiling: int
     state: AccountState
+    spend_until: int
 
 
 @lru_cache(maxsize=SHARED_MAX)
-def make_bounds(floor: int, ceiling: int, state: str) -> Bounds:
-    return Bounds(floor, ceiling, AccountState(state))
+def make_bounds(floor: int, ceiling: int, state: str, spend_until: int) -> Bounds:
+    return Bounds(floor, ceiling, AccountState(state), spend_until)
 
 
-DEFAULT_BOUNDS: Final = make_bounds(0, NO_CEILING, AccountState.OPEN)
+DEFAULT_BOUNDS: Final = make_bounds(0, NO_CEILING, AccountState.OPEN, NO_END)
 
 
 @attrs.define(eq=False)
@@ -65,9 +66,9 @@ class Settings:
     def describe(self, number: int) -> bytes:
         """Return the currency and the settings of an account, for the state digest."""
         bounds = self.bounds[number]
-        return (
-            f"{self.currencies[number]} {bounds.floor} {bounds.ceiling} {bounds.state} {self.labels[number]}".encode()
-        )
+        text = f"{self.currencies[number]} {bounds.floor} {bounds.ceiling} {bounds.state} {self.labels[number]}"
+        # Without a `spend_until` nothing is added, so the digest equals that of versions that lack this setting.
+        return (text if bounds.spend_until == NO_END else f"{text}\0{bounds.spend_until}").encode()
 
     def copy(self) -> "Settings":
         """Return the settings of the present accounts as they are now. The columns are shared until the next update."""
@@ -81,11 +82,12 @@ class Settings:
         if bounds.count(DEFAULT_BOUNDS) == len(bounds) and not (any(currencies) or any(labels) or any(updated_indexes)):
             return None
         floors, ceilings = [one.floor for one in bounds], [one.ceiling for one in bounds]
-        return SettingsRows(currencies, floors, ceilings, [one.state for one in bounds], labels, updated_indexes)
+        states, spend_untils = [one.state for one in bounds], [one.spend_until for one in bounds]
+        return SettingsRows(currencies, floors, ceilings, states, labels, updated_indexes, spend_untils)
 
     def extend(self, rows: SettingsRows) -> None:
         """Append settings of a frozen state."""
         self.currencies += rows.currencies
-        self.bounds += map(make_bounds, rows.floors, rows.ceilings, rows.states)
+        self.bounds += map(make_bounds, rows.floors, rows.ceilings, rows.states, rows.spend_untils)
         self.labels += map(shared, rows.labels)
         self.updated_indexes += rows.updated_indexes

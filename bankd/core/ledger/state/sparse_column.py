@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from bankd.core.columns import Column, Kind
 
-SHARED_MAX: Final = 4096  # so many recent values are found again; a rarer one takes memory for each row or account
+SHARED_MAX: Final = 4096  # this many recent values are shared; a rarer one takes memory for each row or account
 
 
 @lru_cache(maxsize=SHARED_MAX, typed=True)
@@ -28,7 +28,7 @@ class SparseColumn:
     def __init__(self, column: Column) -> None:
         self.rows = array("Q")
         # In an array a number takes 8 bytes, and in a list 40.
-        self.values: MutableSequence[Any] = array("q") if column.kind in (Kind.NUMBER, Kind.SIGNED) else []
+        self.values: MutableSequence[Any] = array("q") if column.kind in (Kind.NUMBER, Kind.SIGNED, Kind.TIME) else []
         self._repeats = column.repeats
         self._forgotten = 0
 

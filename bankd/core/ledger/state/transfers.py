@@ -15,7 +15,7 @@ Invariants
 - `_reversals` has the rows in memory that returned money of another one (K20), by the id of that one, the original. An
   original has at most REVERSALS_MAX, files included. Each comes after it, and the sum of their amounts is at most the
   original's.
-- `first_balances` has what each account held before `first_row`, by number. The accounts behind its end held their
+- `first_balances` has what each account held before `first_row`, by number. The accounts past its end held their
   opening balance.
 
 Limits: a column can name 2**32 accounts.
@@ -24,7 +24,7 @@ Limits: a column can name 2**32 accounts.
 from array import array
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from itertools import chain
+from itertools import accumulate, chain, pairwise
 from operator import countOf
 from typing import Any, Final
 
@@ -65,6 +65,8 @@ WITH_AVAILABLE: Final = (
     int(Reason.CHECK_FAILED),  # the value that was found, which may be negative
     int(Reason.HOLD_EXCEEDED),  # what the hold still had
 )
+
+RUN_ROWS_MIN: Final = 16  # of transactions: with fewer ids, a sorted run saves little time, and slows searches down
 
 _OK: Final = int(TransferStatus.COMMITTED_OK)
 _DECIDED: Final = {int(reason): (reason, reason.status) for reason in Reason}  # by status byte
@@ -201,7 +203,7 @@ class Transfers:
         return self._accounts.initial_balances(number, number + 1)[0]
 
     def first_balances_of(self, accounts: int) -> "array[int]":
-        """Return `first_balance` of each of the first so many accounts."""
+        """Return the `first_balance` of each of the given number of accounts, from the first on."""
         return self.first_balances[:accounts] + self._accounts.initial_balances(len(self.first_balances), accounts)
 
     def replay(self, balances: "array[int]", begin: int, end: int) -> None:
@@ -234,22 +236,29 @@ class Transfers:
         return self.index.add(tx_ids)
 
     def add_each(self, batches: Sequence[Sequence[TxId]]) -> list[bool] | None:
-        """Like `add` with the ids of all batches. Those of one batch may ascend, though those of all do not."""
+        """Like `add` with the ids of all batches. The ids of one batch may ascend even if all together do not."""
         added = list(map(self.add, batches))
         if not any(added):
             return None
         return list(chain.from_iterable([new or [True] * len(ids) for new, ids in zip(added, batches, strict=True)]))
 
-    def add_whole(self, groups: Sequence[Sequence[TxId]]) -> list[bool]:
-        """Add, in order, each group of ids of which none is recorded yet. Return which groups these are."""
-        filed, added = self.read_back.by_id.keys(), dict.fromkeys(chain.from_iterable(groups))
-        is_new = [True] * len(groups)
-        if len(added) < sum(map(len, groups)) or not filed.isdisjoint(added) or self.index.has_any(added):
-            added.clear()
-            for place, ids in enumerate(groups):
-                is_new[place] = added.keys().isdisjoint(ids) and filed.isdisjoint(ids) and not self.index.has_any(ids)
-                added.update(dict.fromkeys(ids if is_new[place] else ()))
-        all_new = self.index.add(list(added)) is None
+    def add_whole(self, tx_ids: Sequence[TxId], sizes: Sequence[int]) -> list[bool] | None:
+        """Add, in order, each group of ids of which none is recorded yet. The groups have these sizes.
+
+        Return for each group whether it is new, or None if all are.
+        """
+        filed, index = self.read_back.by_id.keys(), self.index
+        is_large = len(tx_ids) >= min(self._accounts.large_batch_rows, RUN_ROWS_MIN)
+        if is_large and filed.isdisjoint(tx_ids) and index.add_as_run(tx_ids):
+            return None
+        added, is_new = dict.fromkeys(tx_ids), None
+        if len(added) < len(tx_ids) or not filed.isdisjoint(added) or index.has_any(added):
+            added, is_new = {}, []
+            for begin, end in pairwise([0, *accumulate(sizes)]):
+                ids = tx_ids[begin:end]
+                is_new.append(added.keys().isdisjoint(ids) and filed.isdisjoint(ids) and not index.has_any(ids))
+                added.update(dict.fromkeys(ids if is_new[-1] else ()))
+        all_new = index.add(list(added)) is None
         assert all_new, "an id was added twice"
         return is_new
 

@@ -37,7 +37,7 @@ Trail = tuple["Trail", Operation] | None  # linked: the commands that changed th
 
 @attrs.frozen
 class Outcome(Fact):
-    """The fact of a transaction, or of one of its rows. `leg` has the cause of a refusal."""
+    """The outcome of a transaction, or of one of its rows. `leg` is the number of the leg that was refused."""
 
     reason: Reason = Reason.OK
     leg: int = 0
@@ -52,7 +52,7 @@ class _Decided(NamedTuple):
     outcome: Outcome
 
     def essence(self) -> object:
-        """What the outcome says besides its status, once for each transaction."""
+        """Return what the outcome says besides its status. Only the transaction's own id has that."""
         return None if self.place else (self.outcome.reason.value, self.outcome.leg, self.outcome.available)
 
 
@@ -62,7 +62,7 @@ class _TooLate(Exception):
 
 @attrs.define
 class Doubt:
-    """From this time of the log on, some bank of a search may have answered otherwise than the ledger must."""
+    """From this time of the log on, a right ledger may answer differently from the banks of the search."""
 
     from_ns: int
 
@@ -72,7 +72,7 @@ class Doubt:
 
 @attrs.define(eq=False)
 class FullBank:
-    """Only a bank that has not yet been returned is written to. All that follow from one bank share its `doubt`."""
+    """A bank with all rules. It never changes once it has been returned, and its successors share its `doubt`."""
 
     _times: Times
     doubt: Doubt = attrs.Factory(lambda own: Doubt(own._times.crowded_ns), takes_self=True)
@@ -86,7 +86,7 @@ class FullBank:
         return self._timed.fingerprint ^ self._decided.fingerprint
 
     def answer(self, operation: Operation) -> tuple[Answer, "FullBank"]:
-        """The answer, and the bank after it: this one if the command changed nothing."""
+        """Return the answer, and the bank after the command. That is this bank if the command changed nothing."""
         match operation:
             case Balance(name, _):
                 account = self._timed.books.accounts.get(name)
@@ -110,10 +110,10 @@ class FullBank:
         return len(self._decided) + len(self._requests) + len(self._timed.books.accounts)
 
     def waited_for(self, name: AccountId, found: BalanceFound, latest_ns: int) -> "FullBank":
-        """The bank after the fewest expiries that leave no more held and incoming than a read has found.
+        """Return the bank after the fewest expiries that bring `held` and `incoming` down to what a read has found.
 
-        A read has no time, and so it may come after any expiry up to `latest_ns`. The clock of its account then refuses
-        the writes of an earlier time.
+        A read has no time, so it may come after any expiry up to `latest_ns`. The clock of its account then refuses
+        writes with an earlier time.
         """
         timed = self._timed
         while (now := timed.books.accounts.get(name)) and (now.held > found.held or now.incoming > found.incoming):
@@ -124,7 +124,7 @@ class FullBank:
         return self if timed is self._timed else attrs.evolve(self, timed=timed)
 
     def balance(self, name: AccountId) -> int | None:
-        """None: no such account."""
+        """Return the balance of an account, or None if it does not exist."""
         return account.balance if (account := self._timed.books.accounts.get(name)) else None
 
     # Commands
@@ -170,7 +170,7 @@ class FullBank:
         return meant[: len(legs)] == meant[len(legs) :]
 
     def _run(self, transaction: Transact) -> list[Effect]:
-        """Run it at its time. Raises _TooLate, or a Refusal, which leaves the clocks as they were."""
+        """Run a transaction at its time. Raises _TooLate or Refusal, and then leaves the clocks as they were."""
         legs = dict(legs_by_id(transaction))
         if not self._times.matter:
             return self._timed.books.transact(legs, Place())
@@ -185,6 +185,7 @@ class FullBank:
             timed.advance(name, time_ns)
         if known_ns is None:
             ends = [day_over_ns(leg.last_day) for leg in transaction.legs if leg.last_day]
+            ends += [leg.spend_until for leg in transaction.legs if leg.spend_until]
             self.doubt.add(
                 *map(timed.next_change_ns, names), *[end_ns for end_ns in ends if time_ns < end_ns < TIME_NS_MAX]
             )
@@ -198,7 +199,7 @@ class FullBank:
 
 
 def _transfer_in(row: _Decided) -> Outcome:
-    """What a question for the outcome of this id is answered with. A leg that took effect has what it moved."""
+    """Return the answer to `OutcomeOf` for this row. If the leg took effect, the amount is what it moved."""
     number, outcome = max(row.place, 1), row.outcome
     leg = row.legs[number - 1]
     amount = outcome.amounts[number - 1] if outcome.amounts else leg.amount

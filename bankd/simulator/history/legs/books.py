@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 import attrs
 
 from bankd.simulator.history.real_time import NEVER
-from bankd.simulator.reference.rules import Account, Books, ReferenceHold, Reversible
+from bankd.simulator.reference.rules import INT64_MAX, Account, Books, ReferenceHold, Reversible
 from bankd.types import OPENING_ACCOUNT, AccountId
 
 K = TypeVar("K")
@@ -132,9 +132,10 @@ class TimedBooks:
         return self.clocks.get(name) or Clock()
 
     def next_change_ns(self, name: AccountId) -> int:
-        """When time alone may change this account next."""
-        due, account = self.clock(name).due, self.books.accounts.get(name) or Account()
-        return min([due.due_ns if due else NEVER, *[counter.ends_ns for counter in account.velocity]])
+        """Return the next time at which this account may change without a write."""
+        (now_ns, due), account = self.clock(name), self.books.accounts.get(name) or Account()
+        ends_ns = account.spend_until if now_ns < account.spend_until < INT64_MAX else NEVER
+        return min([due.due_ns if due else NEVER, ends_ns, *[counter.ends_ns for counter in account.velocity]])
 
     def schedule(self, hold_id: str) -> None:
         """Let the clocks of its accounts end a new hold, if it is open and can expire."""

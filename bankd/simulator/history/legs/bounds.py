@@ -1,6 +1,7 @@
 """Find wrong balances, passed bounds and ignored states, without a search and at any size (M2, M4, M5, M7).
 
-The same goes for a period that is closed before it is over, and for a value date in a closed one (K45, K46).
+It also finds a period that is closed before it is over (K45), a value date in a closed period (K46), and credit that
+is spent after its end (K54).
 
 The answers say what each log entry moved and set, but not in which order. So an account has a set of possible values
 for each setting: those before the entry, those that it sets, and those of writes that may have taken effect. A finding
@@ -35,11 +36,11 @@ from bankd.simulator.reference.limits import day_over_ns
 from bankd.simulator.reference.rules import NO_CREDITS, NO_DEBITS, Account, Leg
 from bankd.types import OPENING_ACCOUNT, PAYMENT_KINDS, AccountId, AccountState, LegKind, Reason, TransferStatus
 
-Setting = tuple[AccountId, str]  # an account, and "floor", "ceiling" or "state"
+Setting = tuple[AccountId, str]  # an account, and "floor", "ceiling", "state" or "spend_until"
 
 
 def broken_bounds(placed: Placed) -> list[Finding]:
-    """At most one finding for each account, one for periods, and those of `holds`."""
+    """Return at most one finding for each account, one for periods, and those of `holds`."""
     accounts, sizes = _Accounts(Holds(placed.part.times)), _sizes_of_holds(placed.part.calls)
     periods = _Periods(placed.part.times)
     for place, group in groupby(placed.part.calls, key=lambda call: call.call_ns):
@@ -63,7 +64,7 @@ def broken_bounds(placed: Placed) -> list[Finding]:
 
 
 def _legs(call: HistoryCall) -> Iterator[tuple[str, Leg]]:
-    """The legs that took effect, or without an answer all. Each comes with its id, and with the amount that it took."""
+    """Yield the legs that took effect, with their ids and the amounts that they took. Without an answer, yield all."""
     match call.operation, call.result:
         case Open(account, balance), None | Opened(success=True):
             yield f"\0{account}", Leg(LegKind.TRANSFER, OPENING_ACCOUNT, account, balance, force=True)  # no row's id
@@ -73,14 +74,12 @@ def _legs(call: HistoryCall) -> Iterator[tuple[str, Leg]]:
                     yield one.tx_id, one.legs[0]
         case Transact() as transaction, None | Transacted(reason=Reason.OK) as result:
             for number, (id_, leg) in enumerate(legs_by_id(transaction)):
-                yield (
-                    id_,
-                    attrs.evolve(leg, amount=result.amounts[number]) if result and (leg.up_to or leg.rest) else leg,
-                )
+                has_open_amount = leg.up_to or leg.continues or leg.rest
+                yield id_, attrs.evolve(leg, amount=result.amounts[number]) if result and has_open_amount else leg
 
 
 def _sizes_of_holds(calls: Sequence[HistoryCall]) -> Counter[str]:
-    """The most that a hold can have reserved, by its id."""
+    """Return the most that each hold can have reserved, by its id."""
     sizes = Counter[str]()
     for call in calls:
         if isinstance(call.operation, Transact):
@@ -90,7 +89,7 @@ def _sizes_of_holds(calls: Sequence[HistoryCall]) -> Counter[str]:
 
 
 def _found_no_hold(call: HistoryCall) -> Leg | None:
-    """The leg that was refused with HOLD_NOT_OPEN, unless an earlier leg of its transaction may have ended the hold."""
+    """Return the leg that got HOLD_NOT_OPEN, unless an earlier leg of its transaction may have ended the hold."""
     match call.operation, call.result:
         case Transact(legs=legs), Transacted(reason=Reason.HOLD_NOT_OPEN, leg=number) if 0 <= number <= len(legs):
             *earlier, refused = legs[: number or len(legs)]
@@ -180,6 +179,7 @@ class _Accounts:
             self._check_states(index, leg, record)
             if leg.force or leg.kind is LegKind.CAPTURE:
                 continue
+            self._check_end(index, leg, record)
             source, target = leg.source, leg.target
             held, incoming = self.holds.least[source, "held"], self.holds.least[target, "incoming"]
             floor, ceiling = min(self._possible(source, "floor")), max(self._possible(target, "ceiling"))
@@ -197,6 +197,12 @@ class _Accounts:
             if states <= ({AccountState.CLOSED} if leg.force else barring):
                 text = f"{verb} {leg.amount} at index {index}, but its state was {' or '.join(sorted(states))}"
                 self._find("M7", account, text, record)
+
+    def _check_end(self, index: int, leg: Leg, record: int) -> None:
+        latest_end = Account(spend_until=max(self._possible(leg.source, "spend_until")))
+        if not leg.reverses and latest_end.has_ended(self.holds.times.at_index(index)[0]):
+            text = f"spent {leg.amount} at index {index}, but its credit ended at {latest_end.spend_until}"
+            self._find("K54", leg.source, text, record)
 
     def _known(self, setting: Setting) -> set[Any]:
         return self.settings.get(setting) or {getattr(Account(), setting[1])}

@@ -1,4 +1,4 @@
-"""What the answers of a history say about the time of the log, which decides expiries, velocity limits and closings.
+"""What the answers of a history say about the time of the log, which decides expiries, limits, closings and ends.
 
 This is not the clock of `call_ns`. An answer to a write has the time of its entry. A read has none, and no client sees
 the empty entries of an idle leader. Such a moment is only known to lie between two others.
@@ -30,14 +30,14 @@ from bankd.types import ROW_ID_CONFLICT, ROW_MALFORMED, LegKind, LogIndex, Reaso
 
 
 def expiry(hold: Leg, placed_ns: int) -> int:
-    """When a hold is due, or NEVER."""
+    """Return when a hold is due, or NEVER."""
     due_ns = hold.expiry_ns(placed_ns)
     return NEVER if due_ns is None else min(due_ns, NEVER)
 
 
 @attrs.define(eq=False)
 class Times:
-    """The times of one history. `matter` is false, and all else is empty, without holds, limits and closings."""
+    """The times of one history. `matter` is false, and all else is empty, if no leg depends on the time."""
 
     matter: bool = False
     decided: dict[str, int] = attrs.field(factory=dict)  # by id, where an answer says it
@@ -53,7 +53,8 @@ class Times:
     @classmethod
     def of(cls, records: Sequence[Record]) -> "Times":
         legs = (leg for record in records if isinstance(record.operation, Transact) for leg in record.operation.legs)
-        times = cls(any(leg.kind in (LegKind.HOLD, LegKind.CLOSE_PERIOD) or leg.velocity for leg in legs))
+        kinds = (LegKind.HOLD, LegKind.CLOSE_PERIOD)
+        times = cls(any(leg.kind in kinds or leg.velocity or leg.spend_until for leg in legs))
         if times.matter:
             times._gather_entries(records)
             times._gather_ids(records)
@@ -61,16 +62,16 @@ class Times:
         return times
 
     def of_transaction(self, transaction: Transact) -> int | None:
-        """When it was decided, if an answer says that of one of its ids."""
+        """Return when a transaction was decided, or None if no answer gives the time of one of its ids."""
         return next((self.decided[id_] for id_ in ids_of(transaction) if id_ in self.decided), None)
 
     def at_index(self, index: int) -> tuple[int, int]:
-        """The earliest and the latest time that the entry at this index can have. The second may be NEVER."""
+        """Return the earliest and the latest time that the entry at this index can have. The latest may be NEVER."""
         before, after = bisect_right(self._indexes, index), bisect_left(self._indexes, index)
         return self._times[before - 1] if before else 0, self._times[after] if after < len(self._times) else NEVER
 
     def latest_at_return(self, return_ns: int) -> int:
-        """The latest time that the log can have had at this moment of the history's clock, or NEVER."""
+        """Return the latest time that the log can have had at this moment of the history's clock, or NEVER."""
         later = [time for id_, time in self.decided.items() if self._first_calls.get(id_, return_ns) > return_ns]
         return min(later, default=NEVER)
 
@@ -96,7 +97,10 @@ class Times:
         self.earliest = {id_: latest[bisect_left(answers, (called, 0))] for id_, called in self._first_calls.items()}
 
     def _crowded_from(self, records: Sequence[Record]) -> int:
-        """Count the holds that can become due between two known entries. One without a time counts everywhere."""
+        """Return `crowded_ns`, by counting the holds that can become due between two known entries.
+
+        A hold whose time is unknown counts in every interval.
+        """
         holds, gone, is_full = set[tuple[str, int | None]](), set[str](), False
         for record in records:
             if not isinstance(record.operation, Transact):
@@ -118,7 +122,7 @@ class Times:
 
 
 def _decisions(record: Record) -> Iterator[tuple[str, LogIndex | None]]:
-    """The ids whose outcomes an answer gives, each with the index at which it was decided."""
+    """Yield the ids whose outcomes an answer gives, each with the index at which it was decided."""
     match record.operation, record.result:
         case Move(tx_ids=tx_ids), Moved(statuses=statuses, decided=decided):
             for row, tx_id in enumerate(tx_ids):

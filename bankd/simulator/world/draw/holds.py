@@ -70,17 +70,13 @@ def with_holds(plan: Plan, count_max: int | None) -> Plan:
     # Follow-ups add about half as many calls again, and `count_max` is for all of them.
     moments = draw_moments(stream, clients, safety_ns, plan.faults, count_max and count_max * 2 // 3)
     pause_ns, paused_ns = stream.between(safety_ns // 4, safety_ns), stream.pick((0, safety_ns // 5))
-    operations = [Operation(safety_ns // 12, 0, call) for call in teller.first_calls()]
-    for at_ns, client in moments:
-        operations.append(Operation(at_ns, client, teller.request_at(at_ns)))
-        for later_ns, call in teller.follow_ups():
-            operations.append(Operation(later_ns, calls.pick((client, calls.below(clients))), call))
+    operations = list(teller.operations(safety_ns // 12, moments, clients))
     operations = [one for one in operations if not pause_ns <= one.at_ns < pause_ns + paused_ns]
     if (backlog := Stream(plan.seed, "swarm backlog")).chance(BACKLOG_PPM):
         operations += _backlog(backlog, backlog.between(safety_ns // 4, safety_ns), clients)
         plan = attrs.evolve(plan, limits=attrs.evolve(plan.limits, history_file_rows=BACKLOG_FILE_ROWS))
     else:
-        plan = attrs.evolve(plan, faults=tuple(sorted((*plan.faults, *_hasty_leader(plan)), key=lambda one: one.at_ns)))
+        plan = with_hasty_leader(plan)
     midnight_ns = (stream.pick(FIRST_DAYS) - date(1970, 1, 1)).days * DAY_NS - teller.offset_minutes * 60 * S
     midnight_at_ns = stream.between(safety_ns // 4, safety_ns)
     shift_ns = midnight_ns - EPOCH_NS - midnight_at_ns
@@ -98,13 +94,14 @@ def with_holds(plan: Plan, count_max: int | None) -> Plan:
     )
 
 
-def _hasty_leader(plan: Plan) -> Iterator[Fault]:
+def with_hasty_leader(plan: Plan) -> Plan:
     """In some runs, make a node the leader, and then set its clock so far ahead that most holds are due by it."""
     stream, timeout_ns = Stream(plan.seed, "hasty leader"), plan.product.election_timeout_ns
     node, at_ns = stream.pick(plan.founders), stream.between(plan.safety_ns // 3, plan.safety_ns // 2)
+    faults = list(plan.faults)
     if stream.chance(HASTY_PPM) and at_ns + timeout_ns < plan.safety_ns:
-        yield LeadershipTransfer(at_ns, timeout_ns, node)
-        yield ClockJump(at_ns + timeout_ns, node, 30 * DAY_NS)
+        faults += [LeadershipTransfer(at_ns, timeout_ns, node), ClockJump(at_ns + timeout_ns, node, 30 * DAY_NS)]
+    return attrs.evolve(plan, faults=tuple(sorted(faults, key=lambda one: one.at_ns)))
 
 
 def _last_hold(at_ns: int, client: int) -> Operation:
@@ -165,6 +162,14 @@ class HoldTeller(Teller):
         self._holds: list[tuple[TxId, Leg]] = []  # These hold legs were sent, each with its id.
         self._placed_by: dict[TxId, Transaction] = {}
         self._holds_before = 0  # So many were sent before the last request.
+
+    def operations(self, first_ns: int, moments: Sequence[tuple[int, int]], clients: int) -> Iterator[Operation]:
+        """Yield the first calls, and then a call with its follow-ups for each time and client in `moments`."""
+        yield from (Operation(first_ns, 0, call) for call in self.first_calls())
+        for at_ns, client in moments:
+            yield Operation(at_ns, client, self.request_at(at_ns))
+            for later_ns, call in self.follow_ups():
+                yield Operation(later_ns, self._stream.pick((client, self._stream.below(clients))), call)
 
     def first_calls(self) -> list[Request]:
         """Return calls that open all accounts. Later calls do so again, because these may be lost."""

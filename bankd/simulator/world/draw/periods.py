@@ -16,6 +16,7 @@ from bankd.core.ledger.commands import Leg, Transaction
 from bankd.simulator.reference.limits import day_over_ns
 from bankd.simulator.world.clocks import EPOCH_NS, MS, S
 from bankd.simulator.world.draw.holds import has_holds
+from bankd.simulator.world.draw.spending import has_spending
 from bankd.simulator.world.draw.transactions import DAYS, given, has_transactions, make_leg
 from bankd.simulator.world.plans.plan import READ_MODES, Ask, NodeTraits, Operation, Plan, Request, Submit
 from bankd.simulator.world.random import PPM, Stream
@@ -31,7 +32,7 @@ INVALID_DAYS: Final = ("1969-12-31", "2026-11-31")
 
 
 def has_periods(seed: int) -> bool:
-    transacts = has_transactions(seed) or has_holds(seed)
+    transacts = (has_transactions(seed) or has_holds(seed)) and not has_spending(seed)  # Both need the clocks.
     return seed >= FIRST_SEED and transacts and Stream(seed, "swarm periods").chance(PERIODS_PPM)
 
 

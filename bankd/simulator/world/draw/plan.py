@@ -31,6 +31,7 @@ from bankd.simulator.world.draw.faults import draw_faults
 from bankd.simulator.world.draw.holds import has_holds, with_holds
 from bankd.simulator.world.draw.membership import draw_changes, draw_joining
 from bankd.simulator.world.draw.periods import has_periods, with_periods
+from bankd.simulator.world.draw.spending import has_spending, with_spending
 from bankd.simulator.world.draw.transactions import draw_transactions, fewer_faults, has_transactions
 from bankd.simulator.world.draw.upgrade import FIRST_SEED, UPGRADES_PPM, draw_upgrade, with_memos
 from bankd.simulator.world.plans.plan import DiskOdds, Fault, Limits, NetworkOdds, NodeTraits, Plan, ProductOptions
@@ -152,6 +153,8 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
         upgraded=upgraded,
         old_version=TRANSACTIONS_SINCE - 1 if transacts else CLUSTER_VERSION_FIRST,
     )
+    if has_spending(seed):
+        return with_spending(plan, count_max)
     with_calls = with_holds(plan, count_max) if has_holds(seed) else plan
     return with_periods(with_calls, plan.traits) if has_periods(seed) else with_calls
 

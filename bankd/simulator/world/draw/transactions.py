@@ -238,7 +238,9 @@ class Teller:
         return attrs.evolve(leg, values={**leg.values, **dict.fromkeys(flags, True)})
 
     def _reversal(self) -> Leg:
-        leg_id, first = self._recent(self._transfers)
+        return self._reversal_of(*self._recent(self._transfers))
+
+    def _reversal_of(self, leg_id: TxId, first: Leg) -> Leg:
         amount = self._stream.pick((first.amount, self._unit, self._unit))
         values = {"currency": first.values.get("currency"), "reverses": leg_id, "force": self._one_in(4)}
         return make_leg(LegKind.TRANSFER, first.target, first.source, amount, **values)

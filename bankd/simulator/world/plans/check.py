@@ -10,7 +10,7 @@ from typing import Final
 import attrs
 
 from bankd.core.velocity import NO_LIMITS, unpack_limits
-from bankd.core.versions import CLUSTER_VERSION_FIRST, HOLDS_SINCE, PERIODS_SINCE, TRANSACTIONS_SINCE
+from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST, TRANSACTIONS_SINCE
 from bankd.simulator.history.records import Open
 from bankd.simulator.world.clocks import DAY_NS
 from bankd.simulator.world.plans.plan import DISK_OPERATIONS, Ask, FailingDisk, LinkFault, Move, OlderCopy, Plan, Submit
@@ -23,7 +23,7 @@ CLIENTS_MAX: Final = 1_000
 NAME_CHARACTERS_MAX: Final = 64
 YEAR_NS: Final = 365 * DAY_NS
 COUNT_MAX: Final = 2**62
-OLD_VERSIONS: Final = (CLUSTER_VERSION_FIRST, TRANSACTIONS_SINCE - 1, HOLDS_SINCE - 1, PERIODS_SINCE - 1)
+OLD_VERSIONS: Final = (CLUSTER_VERSION_FIRST, *range(TRANSACTIONS_SINCE - 1, CLUSTER_VERSION_NEWEST))
 LIMITS: Final[Mapping[str, tuple[int, int]]] = {
     "heartbeat_ns": (1_000_000, DAY_NS),
     "segment_bytes": (4 << 10, 1 << 30),

@@ -21,6 +21,7 @@ from bankd.core.versions import (
     CLUSTER_VERSION_NEWEST,
     HOLDS_SINCE,
     PERIODS_SINCE,
+    SPENDING_SINCE,
     TRANSACTIONS_SINCE,
 )
 from bankd.simulator.history.records import Balance, Open, OutcomeOf
@@ -296,6 +297,8 @@ class Submit:
 
 def first_version_with(transaction: Transaction) -> int:
     """Return the first cluster version that has all the legs of a transaction."""
+    if any("continues" in leg.values or "spend_until" in leg.values for leg in transaction.legs):
+        return SPENDING_SINCE
     if any(leg.kind is LegKind.CLOSE_PERIOD for leg in transaction.legs):
         return PERIODS_SINCE
     kinds = (LegKind.HOLD, LegKind.CAPTURE, LegKind.RELEASE)

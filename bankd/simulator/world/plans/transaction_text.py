@@ -2,11 +2,17 @@
 
     submit caller=ann tx t7 memo=rent transfer a1 a2 500 up_to update a2 floor=-5 account_labels.tier=gold tx t8 ...
     submit tx h1 hold a1 a2 5 expires_in_ms=20 tx c1 capture a1 a2 0 hold=h1 rest tx u1 update a1 velocity=out,day,0,9,
+    submit tx s1 transfer a1 a3 5 up_to transfer a2 a3 5 continues update a1 spend_until=1700000009000000000
     ask sums stale prefix=a system
 
 Each part of a call begins with its kind and the words that it always has. Its other values follow under the names that
 they have in proto/ledger.proto: a switch by its name alone, each label as `name.KEY=VALUE`, the rest as `name=VALUE`.
 Velocity limits are as rows store them: `none`, or each as DIRECTION,PERIOD,OFFSET,AMOUNT,COUNT with `;` between.
+
+`caller` and `unforced` are what a node adds after it has checked a caller's rights: the caller's name, and the accounts
+that it does not manage. A history cannot express `unforced`, so the history of such a plan is empty. A capture or a
+release of the `rest` has the amount 0. `ask` reads a transaction, an account, accounts, sums, currencies, rows, a hold,
+holds or the closed periods.
 """
 
 import re
@@ -22,24 +28,25 @@ from bankd.simulator.world.plans.words import WordInvalid, one_of
 from bankd.types import AccountId, LegKind, TxId
 
 SWITCHES: Final = (
-    "up_to", "sweep", "force", "exist_ok", "is_default", "rest", "keep_open", "never_expires", "system", "newest_first",
+    "up_to", "sweep", "force", "exist_ok", "is_default", "rest", "keep_open", "never_expires", "continues",
+    "system", "newest_first",
 )  # fmt: skip
 NUMBERS: Final = (
     "floor", "ceiling", "balance_min", "balance_max", "available_min", "available_max", "exponent", "expires_in_ms",
-    "limit",
+    "spend_until", "limit",
 )  # fmt: skip
 LIMIT: Final = r"(out|in),(day|week|month),-?[0-9]{1,9}(,[0-9]{0,19}){2}"
 LIMITS: Final = re.compile(rf"none|{LIMIT}(;{LIMIT})*")
 LABELS: Final = ("labels", "account_labels")
 
 TEXTS: Final = ("memo", "reference", "value_date")
-SETTINGS: Final = ("floor", "ceiling", "state", "account_labels", "velocity")
+SETTINGS: Final = ("floor", "ceiling", "state", "account_labels", "velocity", "spend_until")
 PAYMENT: Final = ("SOURCE", "TARGET", "AMOUNT")
 # For each part of a call: the words that it always has, and the values that it may have.
 PARTS: Final[Mapping[str, tuple[Sequence[str], Sequence[str]]]] = {
     "tx": (("TX-ID",), (*TEXTS, "labels")),
-    "transfer": (PAYMENT, ("currency", "reverses", "up_to", "sweep", "force", *TEXTS)),
-    "hold": (PAYMENT, ("currency", "up_to", "force", "expires_in_ms", "never_expires", *TEXTS)),
+    "transfer": (PAYMENT, ("currency", "reverses", "up_to", "sweep", "force", "continues", *TEXTS)),
+    "hold": (PAYMENT, ("currency", "up_to", "force", "expires_in_ms", "never_expires", "continues", *TEXTS)),
     "capture": (PAYMENT, ("currency", "hold", "rest", "keep_open", "force", *TEXTS)),
     "release": (PAYMENT, ("currency", "hold", "rest", *TEXTS)),
     "open": (("ACCOUNT",), ("currency", *SETTINGS, "exist_ok", *TEXTS)),

@@ -1,4 +1,4 @@
-"""M2, M5 to M7, M9, M10: the history of a ledger keeps the invariants, whatever the judges' bank would decide.
+"""M2, M5 to M7, M9, M10, K53, K54: a ledger's history keeps these rules, whatever the judges' bank would decide.
 
 This judge decides nothing. It believes the outcome of each row, follows the balances, holds and settings that result,
 and checks that no leg broke a promise. So it also notices a mistake that the ledger and the judges' bank share.
@@ -16,9 +16,10 @@ from bankd.core.velocity import Limit, unpack_limits
 from bankd.simulator.reference.limits import key_of, period_end_ns
 from bankd.simulator.reference.rules import Leg
 from bankd.simulator.world.judges.records import NodeRecord
-from bankd.types import NO_CEILING, LegKind, Reason
+from bankd.types import NO_CEILING, NO_END, LegKind, Reason
 
 LIFETIME_FIELDS: Final = {"expires_in_ms", "never_expires"}
+SETTINGS: Final = ("floor", "ceiling", "state", "spend_until")
 
 Broken = Iterator[tuple[str, str]]  # the invariant, and how it is broken
 
@@ -52,11 +53,16 @@ def _broken_transactions(rows: Sequence[TransferRecord]) -> Broken:
                 yield "M5", f"{header.tx_id} has {count} legs and is {header.reason.name}, and is followed by {legs}"
 
 
+def _has_ended(account: dict[str, Any], row: TransferRecord) -> bool:
+    return bool(account["spend_until"] != NO_END and account["spend_until"] <= row.time_ns)
+
+
 class _Follower:
     """Follows the rows that took effect."""
 
     def __init__(self, opened: Sequence[AccountRecord], existing: set[str]) -> None:
         defaults = {"held": 0, "incoming": 0, "floor": 0, "ceiling": NO_CEILING, "state": "open"}
+        defaults["spend_until"] = NO_END
         self._accounts: dict[str, dict[str, Any]] = {
             one.account: {"balance": one.initial_balance, **defaults} for one in opened
         }
@@ -64,6 +70,8 @@ class _Follower:
         self._existing = existing
         self._holds: dict[str, _Payment] = {}
         self._counted: dict[str, dict[Limit, list[_Payment]]] = {}  # by account, since it has each limit
+        self._still_open = 0  # what the earlier legs of the present chain have not taken
+        self._passed_over = ""  # an earlier source of that chain which could have given more
 
     def follow(self, rows: Sequence[TransferRecord]) -> Broken:
         for row in rows:
@@ -80,11 +88,29 @@ class _Follower:
                 yield from self._take_from_hold(row)
             elif row.kind is LegKind.UPDATE or (row.kind is LegKind.OPEN and row.source not in self._existing):
                 yield from self._set(row)
+            if "up_to" in row.optional or "continues" in row.optional:
+                yield from self._follow_chain(row)
+
+    def _follow_chain(self, row: TransferRecord) -> Broken:
+        """A chain takes no more than its amount, and nothing from a source while an earlier one can give more."""
+        if "continues" not in row.optional:
+            self._still_open, self._passed_over = row.optional["asked"], ""
+        taken = row.amount + row.optional.get("held", 0)
+        if taken > self._still_open or (taken < self._still_open and "up_to" not in row.optional):
+            yield "K53", f"{row.tx_id} took {taken}, and {self._still_open} was still open"
+        if taken and self._passed_over:
+            yield "K53", f"{row.tx_id} took {taken} from {row.source}, although {self._passed_over} had money left"
+        self._still_open -= taken
+        source = self._accounts.get(row.source)
+        if source is None or source["state"] == "closed" or _has_ended(source, row) or self._counted.get(row.source):
+            return
+        if source["balance"] - source["held"] > max(source["floor"], 0):
+            self._passed_over = row.source
 
     def _set(self, row: TransferRecord) -> Broken:
         self._existing.add(row.source)
         account = self._accounts[row.source]
-        account |= {name: row.optional[name] for name in ("floor", "ceiling", "state") if name in row.optional}
+        account |= {name: row.optional[name] for name in SETTINGS if name in row.optional}
         if "velocity" in row.optional:
             before = {key_of(limit): payments for limit, payments in self._counted.get(row.source, {}).items()}
             limits = unpack_limits(row.optional["velocity"])
@@ -104,6 +130,8 @@ class _Follower:
         if lowest < source["floor"] or highest > target["ceiling"]:
             yield "M2", f"{row.tx_id} left {row.source} with {source}, and {row.target} with {target}"
         if not row.reverses:
+            if _has_ended(source, row):
+                yield "K54", f"{row.tx_id} spent from {row.source} at {row.time_ns}, which had {source}"
             yield from self._count(payment, row.source, "out")
             yield from self._count(payment, row.target, "in")
 

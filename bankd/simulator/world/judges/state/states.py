@@ -15,6 +15,7 @@ from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.queries import (
     AccountsPage,
     GetAccount,
+    GetBalance,
     GetHold,
     GetTransaction,
     GetTransfer,
@@ -85,6 +86,7 @@ class States:
         self._compare(node, "K45", ledger, bank, ListClosedPeriods())
         for name in self._bank.accounts:
             self._compare(node, "M3", ledger, bank, GetAccount(name))
+            self._compare(node, "M3", ledger, bank, GetBalance(name))
         _check_holds(node, ledger, bank, accounts)
         if not self._history.can_read(ledger):
             return

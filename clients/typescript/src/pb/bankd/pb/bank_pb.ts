@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file bankd/pb/bank.proto.
  */
 export const file_bankd_pb_bank: GenFile = /*@__PURE__*/
-  fileDesc("ChNiYW5rZC9wYi9iYW5rLnByb3RvEgdiYW5rLnYxIhcKCUFjY291bnRJZBIKCgJpZBgBIAEoCSIYCgpDbGllbnRUeElkEgoKAmlkGAEgASgJIn0KFENyZWF0ZUFjY291bnRSZXF1ZXN0EiMKB2FjY291bnQYASABKAsyEi5iYW5rLnYxLkFjY291bnRJZBIXCg9pbml0aWFsX2JhbGFuY2UYAiABKAMSJwoKcmVxdWVzdF9pZBgDIAEoCzITLmJhbmsudjEuQ2xpZW50VHhJZCJyChVDcmVhdGVBY2NvdW50UmVzcG9uc2USDwoHc3VjY2VzcxgBIAEoCBIPCgdtZXNzYWdlGAIgASgJEg0KBWluZGV4GAMgASgEEhYKDmxpbWl0X2V4Y2VlZGVkGAQgASgIEhAKCHJlcGVhdGVkGAUgASgIIlEKC1JlYWRPcHRpb25zEh8KBG1vZGUYASABKA4yES5iYW5rLnYxLlJlYWRNb2RlEhIKCm1heF9hZ2VfbXMYAiABKAQSDQoFaW5kZXgYAyABKAQiXAoRR2V0QmFsYW5jZVJlcXVlc3QSIwoHYWNjb3VudBgBIAEoCzISLmJhbmsudjEuQWNjb3VudElkEiIKBHJlYWQYAiABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zIuABChJHZXRCYWxhbmNlUmVzcG9uc2USFAoHYmFsYW5jZRgBIAEoA0gAiAEBEg0KBWluZGV4GAIgASgEEg4KBmFnZV9tcxgDIAEoBBIQCghjdXJyZW5jeRgEIAEoCRIVCghleHBvbmVudBgFIAEoDUgBiAEBEgwKBGhlbGQYBiABKAMSEAoIaW5jb21pbmcYByABKAMSDQoFZmxvb3IYCCABKAMSFgoJYXZhaWxhYmxlGAkgASgDSAKIAQFCCgoIX2JhbGFuY2VCCwoJX2V4cG9uZW50QgwKCl9hdmFpbGFibGUijAEKDVZlbG9jaXR5TGltaXQSEQoJZGlyZWN0aW9uGAEgASgJEg4KBnBlcmlvZBgCIAEoCRITCgZhbW91bnQYAyABKANIAIgBARISCgVjb3VudBgEIAEoA0gBiAEBEhoKEnV0Y19vZmZzZXRfbWludXRlcxgFIAEoEUIJCgdfYW1vdW50QggKBl9jb3VudCJmCgtWZWxvY2l0eVVzZRIlCgVsaW1pdBgBIAEoCzIWLmJhbmsudjEuVmVsb2NpdHlMaW1pdBIOCgZhbW91bnQYAiABKAMSDQoFY291bnQYAyABKAMSEQoJcmVzZXRzX25zGAQgASgGItMBCg9UcmFuc2ZlclJlcXVlc3QSIAoEZnJvbRgBIAEoCzISLmJhbmsudjEuQWNjb3VudElkEh4KAnRvGAIgASgLMhIuYmFuay52MS5BY2NvdW50SWQSDgoGYW1vdW50GAMgASgDEikKDGNsaWVudF90eF9pZBgEIAEoCzITLmJhbmsudjEuQ2xpZW50VHhJZBIMCgRtZW1vGAUgASgJEhEKCXJlZmVyZW5jZRgGIAEoCRIQCghyZXZlcnNlcxgHIAEoCRIQCghjdXJyZW5jeRgIIAEoCSKjAgoQVHJhbnNmZXJSZXNwb25zZRInCgZzdGF0dXMYASABKA4yFy5iYW5rLnYxLlRyYW5zZmVyU3RhdHVzEg8KB21lc3NhZ2UYAiABKAkSDQoFaW5kZXgYAyABKAQSDwoHdGltZV9ucxgEIAEoBhIWCglhdmFpbGFibGUYBSABKANIAIgBARIPCgdtaXNzaW5nGAYgAygJEhAKCHJlcGVhdGVkGAcgASgIEg4KBnJlYXNvbhgIIAEoCRIQCghjdXJyZW5jeRgJIAEoCRIVCghleHBvbmVudBgKIAEoDUgBiAEBEiYKCGV4Y2VlZGVkGAsgASgLMhQuYmFuay52MS5WZWxvY2l0eVVzZUIMCgpfYXZhaWxhYmxlQgsKCV9leHBvbmVudCJpChhHZXRUcmFuc2ZlclN0YXR1c1JlcXVlc3QSKQoMY2xpZW50X3R4X2lkGAEgASgLMhMuYmFuay52MS5DbGllbnRUeElkEiIKBHJlYWQYAiABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zIq8GChlHZXRUcmFuc2ZlclN0YXR1c1Jlc3BvbnNlEicKBnN0YXR1cxgBIAEoDjIXLmJhbmsudjEuVHJhbnNmZXJTdGF0dXMSDwoHbWVzc2FnZRgCIAEoCRINCgVpbmRleBgDIAEoBBIPCgd0aW1lX25zGAQgASgGEhYKCWF2YWlsYWJsZRgFIAEoA0gAiAEBEiAKBGZyb20YBiABKAsyEi5iYW5rLnYxLkFjY291bnRJZBIeCgJ0bxgHIAEoCzISLmJhbmsudjEuQWNjb3VudElkEg4KBmFtb3VudBgIIAEoAxISCgpyZWFkX2luZGV4GAkgASgEEg4KBmFnZV9tcxgKIAEoBBIMCgRtZW1vGAsgASgJEhEKCXJlZmVyZW5jZRgMIAEoCRIQCghyZXZlcnNlcxgNIAEoCRIQCghyZXZlcnNlZBgOIAEoAxIRCglyZXZlcnNhbHMYDyADKAkSDwoHbWlzc2luZxgQIAMoCRIOCgZyZWFzb24YESABKAkSEAoIY3VycmVuY3kYEiABKAkSFQoIZXhwb25lbnQYEyABKA1IAYgBARISCgp2YWx1ZV9kYXRlGBQgASgJEj4KBmxhYmVscxgVIAMoCzIuLmJhbmsudjEuR2V0VHJhbnNmZXJTdGF0dXNSZXNwb25zZS5MYWJlbHNFbnRyeRIOCgZjYWxsZXIYFiABKAkSCwoDbGVnGBcgASgNEgwKBGxlZ3MYGCABKA0SDQoFYXNrZWQYGSABKAMSDQoFdXBfdG8YGiABKAgSDQoFc3dlZXAYGyABKAgSDQoFZm9yY2UYHCABKAgSJgoIZXhjZWVkZWQYHSABKAsyFC5iYW5rLnYxLlZlbG9jaXR5VXNlEgwKBGhvbGQYHiABKAkSEQoEaGVsZBgfIAEoA0gCiAEBEhAKCHJlbGVhc2VkGCAgASgDEgwKBHJlc3QYISABKAgSEQoJa2VlcF9vcGVuGCIgASgIGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCDAoKX2F2YWlsYWJsZUILCglfZXhwb25lbnRCBwoFX2hlbGQqrgEKDlRyYW5zZmVyU3RhdHVzEgsKB1VOS05PV04QABIQCgxDT01NSVRURURfT0sQARIgChxDT01NSVRURURfSU5TVUZGSUNJRU5UX0ZVTkRTEAISHQoZQ09NTUlUVEVEX0lOVkFMSURfQUNDT1VOVBADEhwKGENPTU1JVFRFRF9MSU1JVF9FWENFRURFRBAEEh4KGkNPTU1JVFRFRF9JTlZBTElEX1JFVkVSU0FMEAUqTQoIUmVhZE1vZGUSEAoMTElORUFSSVpBQkxFEAASCQoFTEVBU0UQARILCgdCT1VOREVEEAISDAoIQVRfTEVBU1QQAxIJCgVTVEFMRRAEMsECCgtCYW5rU2VydmljZRJOCg1DcmVhdGVBY2NvdW50Eh0uYmFuay52MS5DcmVhdGVBY2NvdW50UmVxdWVzdBoeLmJhbmsudjEuQ3JlYXRlQWNjb3VudFJlc3BvbnNlEkUKCkdldEJhbGFuY2USGi5iYW5rLnYxLkdldEJhbGFuY2VSZXF1ZXN0GhsuYmFuay52MS5HZXRCYWxhbmNlUmVzcG9uc2USPwoIVHJhbnNmZXISGC5iYW5rLnYxLlRyYW5zZmVyUmVxdWVzdBoZLmJhbmsudjEuVHJhbnNmZXJSZXNwb25zZRJaChFHZXRUcmFuc2ZlclN0YXR1cxIhLmJhbmsudjEuR2V0VHJhbnNmZXJTdGF0dXNSZXF1ZXN0GiIuYmFuay52MS5HZXRUcmFuc2ZlclN0YXR1c1Jlc3BvbnNlQhRaEmJhbmtjbHVzdGVyL2Jhbmt2MWIGcHJvdG8z");
+  fileDesc("ChNiYW5rZC9wYi9iYW5rLnByb3RvEgdiYW5rLnYxIhcKCUFjY291bnRJZBIKCgJpZBgBIAEoCSIYCgpDbGllbnRUeElkEgoKAmlkGAEgASgJIn0KFENyZWF0ZUFjY291bnRSZXF1ZXN0EiMKB2FjY291bnQYASABKAsyEi5iYW5rLnYxLkFjY291bnRJZBIXCg9pbml0aWFsX2JhbGFuY2UYAiABKAMSJwoKcmVxdWVzdF9pZBgDIAEoCzITLmJhbmsudjEuQ2xpZW50VHhJZCJyChVDcmVhdGVBY2NvdW50UmVzcG9uc2USDwoHc3VjY2VzcxgBIAEoCBIPCgdtZXNzYWdlGAIgASgJEg0KBWluZGV4GAMgASgEEhYKDmxpbWl0X2V4Y2VlZGVkGAQgASgIEhAKCHJlcGVhdGVkGAUgASgIIlEKC1JlYWRPcHRpb25zEh8KBG1vZGUYASABKA4yES5iYW5rLnYxLlJlYWRNb2RlEhIKCm1heF9hZ2VfbXMYAiABKAQSDQoFaW5kZXgYAyABKAQiXAoRR2V0QmFsYW5jZVJlcXVlc3QSIwoHYWNjb3VudBgBIAEoCzISLmJhbmsudjEuQWNjb3VudElkEiIKBHJlYWQYAiABKAsyFC5iYW5rLnYxLlJlYWRPcHRpb25zIpsCChJHZXRCYWxhbmNlUmVzcG9uc2USFAoHYmFsYW5jZRgBIAEoA0gAiAEBEg0KBWluZGV4GAIgASgEEg4KBmFnZV9tcxgDIAEoBBIQCghjdXJyZW5jeRgEIAEoCRIVCghleHBvbmVudBgFIAEoDUgBiAEBEgwKBGhlbGQYBiABKAMSEAoIaW5jb21pbmcYByABKAMSDQoFZmxvb3IYCCABKAMSFgoJYXZhaWxhYmxlGAkgASgDSAKIAQESGAoLc3BlbmRfdW50aWwYCiABKANIA4gBARIPCgdleHBpcmVkGAsgASgIQgoKCF9iYWxhbmNlQgsKCV9leHBvbmVudEIMCgpfYXZhaWxhYmxlQg4KDF9zcGVuZF91bnRpbCKMAQoNVmVsb2NpdHlMaW1pdBIRCglkaXJlY3Rpb24YASABKAkSDgoGcGVyaW9kGAIgASgJEhMKBmFtb3VudBgDIAEoA0gAiAEBEhIKBWNvdW50GAQgASgDSAGIAQESGgoSdXRjX29mZnNldF9taW51dGVzGAUgASgRQgkKB19hbW91bnRCCAoGX2NvdW50ImYKC1ZlbG9jaXR5VXNlEiUKBWxpbWl0GAEgASgLMhYuYmFuay52MS5WZWxvY2l0eUxpbWl0Eg4KBmFtb3VudBgCIAEoAxINCgVjb3VudBgDIAEoAxIRCglyZXNldHNfbnMYBCABKAYi0wEKD1RyYW5zZmVyUmVxdWVzdBIgCgRmcm9tGAEgASgLMhIuYmFuay52MS5BY2NvdW50SWQSHgoCdG8YAiABKAsyEi5iYW5rLnYxLkFjY291bnRJZBIOCgZhbW91bnQYAyABKAMSKQoMY2xpZW50X3R4X2lkGAQgASgLMhMuYmFuay52MS5DbGllbnRUeElkEgwKBG1lbW8YBSABKAkSEQoJcmVmZXJlbmNlGAYgASgJEhAKCHJldmVyc2VzGAcgASgJEhAKCGN1cnJlbmN5GAggASgJIqMCChBUcmFuc2ZlclJlc3BvbnNlEicKBnN0YXR1cxgBIAEoDjIXLmJhbmsudjEuVHJhbnNmZXJTdGF0dXMSDwoHbWVzc2FnZRgCIAEoCRINCgVpbmRleBgDIAEoBBIPCgd0aW1lX25zGAQgASgGEhYKCWF2YWlsYWJsZRgFIAEoA0gAiAEBEg8KB21pc3NpbmcYBiADKAkSEAoIcmVwZWF0ZWQYByABKAgSDgoGcmVhc29uGAggASgJEhAKCGN1cnJlbmN5GAkgASgJEhUKCGV4cG9uZW50GAogASgNSAGIAQESJgoIZXhjZWVkZWQYCyABKAsyFC5iYW5rLnYxLlZlbG9jaXR5VXNlQgwKCl9hdmFpbGFibGVCCwoJX2V4cG9uZW50ImkKGEdldFRyYW5zZmVyU3RhdHVzUmVxdWVzdBIpCgxjbGllbnRfdHhfaWQYASABKAsyEy5iYW5rLnYxLkNsaWVudFR4SWQSIgoEcmVhZBgCIAEoCzIULmJhbmsudjEuUmVhZE9wdGlvbnMiwgYKGUdldFRyYW5zZmVyU3RhdHVzUmVzcG9uc2USJwoGc3RhdHVzGAEgASgOMhcuYmFuay52MS5UcmFuc2ZlclN0YXR1cxIPCgdtZXNzYWdlGAIgASgJEg0KBWluZGV4GAMgASgEEg8KB3RpbWVfbnMYBCABKAYSFgoJYXZhaWxhYmxlGAUgASgDSACIAQESIAoEZnJvbRgGIAEoCzISLmJhbmsudjEuQWNjb3VudElkEh4KAnRvGAcgASgLMhIuYmFuay52MS5BY2NvdW50SWQSDgoGYW1vdW50GAggASgDEhIKCnJlYWRfaW5kZXgYCSABKAQSDgoGYWdlX21zGAogASgEEgwKBG1lbW8YCyABKAkSEQoJcmVmZXJlbmNlGAwgASgJEhAKCHJldmVyc2VzGA0gASgJEhAKCHJldmVyc2VkGA4gASgDEhEKCXJldmVyc2FscxgPIAMoCRIPCgdtaXNzaW5nGBAgAygJEg4KBnJlYXNvbhgRIAEoCRIQCghjdXJyZW5jeRgSIAEoCRIVCghleHBvbmVudBgTIAEoDUgBiAEBEhIKCnZhbHVlX2RhdGUYFCABKAkSPgoGbGFiZWxzGBUgAygLMi4uYmFuay52MS5HZXRUcmFuc2ZlclN0YXR1c1Jlc3BvbnNlLkxhYmVsc0VudHJ5Eg4KBmNhbGxlchgWIAEoCRILCgNsZWcYFyABKA0SDAoEbGVncxgYIAEoDRINCgVhc2tlZBgZIAEoAxINCgV1cF90bxgaIAEoCBINCgVzd2VlcBgbIAEoCBINCgVmb3JjZRgcIAEoCBImCghleGNlZWRlZBgdIAEoCzIULmJhbmsudjEuVmVsb2NpdHlVc2USDAoEaG9sZBgeIAEoCRIRCgRoZWxkGB8gASgDSAKIAQESEAoIcmVsZWFzZWQYICABKAMSDAoEcmVzdBghIAEoCBIRCglrZWVwX29wZW4YIiABKAgSEQoJY29udGludWVzGCMgASgIGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCDAoKX2F2YWlsYWJsZUILCglfZXhwb25lbnRCBwoFX2hlbGQqrgEKDlRyYW5zZmVyU3RhdHVzEgsKB1VOS05PV04QABIQCgxDT01NSVRURURfT0sQARIgChxDT01NSVRURURfSU5TVUZGSUNJRU5UX0ZVTkRTEAISHQoZQ09NTUlUVEVEX0lOVkFMSURfQUNDT1VOVBADEhwKGENPTU1JVFRFRF9MSU1JVF9FWENFRURFRBAEEh4KGkNPTU1JVFRFRF9JTlZBTElEX1JFVkVSU0FMEAUqTQoIUmVhZE1vZGUSEAoMTElORUFSSVpBQkxFEAASCQoFTEVBU0UQARILCgdCT1VOREVEEAISDAoIQVRfTEVBU1QQAxIJCgVTVEFMRRAEMsECCgtCYW5rU2VydmljZRJOCg1DcmVhdGVBY2NvdW50Eh0uYmFuay52MS5DcmVhdGVBY2NvdW50UmVxdWVzdBoeLmJhbmsudjEuQ3JlYXRlQWNjb3VudFJlc3BvbnNlEkUKCkdldEJhbGFuY2USGi5iYW5rLnYxLkdldEJhbGFuY2VSZXF1ZXN0GhsuYmFuay52MS5HZXRCYWxhbmNlUmVzcG9uc2USPwoIVHJhbnNmZXISGC5iYW5rLnYxLlRyYW5zZmVyUmVxdWVzdBoZLmJhbmsudjEuVHJhbnNmZXJSZXNwb25zZRJaChFHZXRUcmFuc2ZlclN0YXR1cxIhLmJhbmsudjEuR2V0VHJhbnNmZXJTdGF0dXNSZXF1ZXN0GiIuYmFuay52MS5HZXRUcmFuc2ZlclN0YXR1c1Jlc3BvbnNlQhRaEmJhbmtjbHVzdGVyL2Jhbmt2MWIGcHJvdG8z");
 
 /**
  * @generated from message bank.v1.AccountId
@@ -216,7 +216,7 @@ export type GetBalanceResponse = Message<"bank.v1.GetBalanceResponse"> & {
   ageMs: bigint;
 
   /**
-   * its code; empty: the default currency, which has none yet
+   * its code; empty for a default currency that has no code yet
    *
    * @generated from field: string currency = 4;
    */
@@ -256,6 +256,20 @@ export type GetBalanceResponse = Message<"bank.v1.GetBalanceResponse"> & {
    * @generated from field: optional int64 available = 9;
    */
   available?: bigint;
+
+  /**
+   * From this time on the account's money cannot be spent, in nanoseconds since 1970 UTC. Absent: never.
+   *
+   * @generated from field: optional int64 spend_until = 10;
+   */
+  spendUntil?: bigint;
+
+  /**
+   * `spend_until` has passed, by the node's clock. Then `available` is 0, even if the account has no floor.
+   *
+   * @generated from field: bool expired = 11;
+   */
+  expired: boolean;
 };
 
 /**
@@ -324,7 +338,7 @@ export type VelocityUse = Message<"bank.v1.VelocityUse"> & {
   limit?: VelocityLimit;
 
   /**
-   * what is used of it in the period, minor units
+   * how much of the limit is used in this period, minor units
    *
    * @generated from field: int64 amount = 2;
    */
@@ -336,7 +350,7 @@ export type VelocityUse = Message<"bank.v1.VelocityUse"> & {
   count: bigint;
 
   /**
-   * when the period ends, nanoseconds since 1970 UTC. From then on nothing is used
+   * when the period ends and the counts reset, nanoseconds since 1970 UTC
    *
    * @generated from field: fixed64 resets_ns = 4;
    */
@@ -641,7 +655,7 @@ export type GetTransferStatusResponse = Message<"bank.v1.GetTransferStatusRespon
   reason: string;
 
   /**
-   * its code; empty: the default currency, which has none yet
+   * its code; empty for a default currency that has no code yet
    *
    * @generated from field: string currency = 18;
    */
@@ -676,7 +690,7 @@ export type GetTransferStatusResponse = Message<"bank.v1.GetTransferStatusRespon
   caller: string;
 
   /**
-   * its place in a transaction of several legs, from 1 on; otherwise 0
+   * its number in a transaction of several legs, from 1 on; otherwise 0
    *
    * @generated from field: uint32 leg = 23;
    */
@@ -690,14 +704,14 @@ export type GetTransferStatusResponse = Message<"bank.v1.GetTransferStatusRespon
   legs: number;
 
   /**
-   * with up_to: the most that it was to move, minor units
+   * with up_to or continues: the most that it could move, minor units
    *
    * @generated from field: int64 asked = 25;
    */
   asked: bigint;
 
   /**
-   * these three as in TransferLeg
+   * up_to, sweep and force are as in TransferLeg
    *
    * @generated from field: bool up_to = 26;
    */
@@ -730,7 +744,7 @@ export type GetTransferStatusResponse = Message<"bank.v1.GetTransferStatusRespon
   hold: string;
 
   /**
-   * these four as in the message Transfer of LedgerService
+   * held, released, rest and keep_open are as in the message Transfer of LedgerService
    *
    * @generated from field: optional int64 held = 31;
    */
@@ -750,6 +764,13 @@ export type GetTransferStatusResponse = Message<"bank.v1.GetTransferStatusRespon
    * @generated from field: bool keep_open = 34;
    */
   keepOpen: boolean;
+
+  /**
+   * as in TransferLeg; it needs cluster version 10
+   *
+   * @generated from field: bool continues = 35;
+   */
+  continues: boolean;
 };
 
 /**
@@ -788,7 +809,7 @@ export enum TransferStatus {
   COMMITTED_INVALID_ACCOUNT = 3,
 
   /**
-   * a balance would have left the 64-bit range, or what `reason` names
+   * a balance would overflow 64 bits, or another limit that `reason` names
    *
    * @generated from enum value: COMMITTED_LIMIT_EXCEEDED = 4;
    */
@@ -882,8 +903,8 @@ export const BankService: GenService<{
     output: typeof TransferResponseSchema;
   },
   /**
-   * The outcome of a transfer. NOT_FOUND means: not committed as of now. FAILED_PRECONDITION: the id is that of a
-   * transaction or of a leg that moves no money, which LedgerService.GetTransaction reads.
+   * The outcome of a transfer. NOT_FOUND means: not committed as of now. FAILED_PRECONDITION: the id belongs to a
+   * transaction, or to a leg that moves no money. Use LedgerService.GetTransaction for these.
    *
    * @generated from rpc bank.v1.BankService.GetTransferStatus
    */

@@ -1,8 +1,8 @@
-"""The part of `audit` that checks holds (M8, M9), while the bank goes on.
+"""The part of `audit` that checks holds (M8, M9), while the bank keeps running.
 
-It lists the open holds, and adds them up for each account. Then it lists the accounts, and compares. Each page is of
-its own log index. So before it looks at a page, it reads the rows of holds up to that index, and moves its sums along.
-It leaves out a row whose hold is still to be listed, because the page of that hold will show it.
+It lists the open holds, and adds them up for each account. Then it lists the accounts, and compares. Each page is read
+at its own log index. So before the audit looks at a page, it reads the rows of holds up to that index, and updates its
+sums. It leaves out a row whose hold is still to be listed, because the page of that hold will show it.
 
 So the time grows with the open holds, the accounts and what happens meanwhile, and the memory with the accounts that
 have holds. Ended holds are only in the history. To check them too, `Replay` follows every hold from its first row on.
@@ -42,7 +42,7 @@ class Findings:
 
 
 def audit_holds(context: CommandContext, *, reads_history: bool) -> Findings:
-    """A question without an answer is a fault, so that the audit still shows what it found. Raises NotAllowed."""
+    """Check the holds. A failed read counts as a fault, so the audit still shows its findings. Raises NotAllowed."""
     audit = HoldAudit(context, reads_history=reads_history)
     try:
         audit.add_up_holds()
@@ -110,7 +110,7 @@ class HoldAudit:
             self.findings.add_fault(f"M8: {name} has open holds, and is not in the list of accounts")
 
     def _catch_up(self, index: int, compared_until: str) -> None:
-        """Move the sums to this index, once all holds are listed. Accounts that are compared need none any more."""
+        """Update the sums to this index, once all holds are listed. Accounts that were compared already are skipped."""
         for row in self._rows_until(index):
             self._add(row, change_of_held(row), compared_until)
 

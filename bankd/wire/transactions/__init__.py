@@ -6,9 +6,11 @@ nothing is checked here: the ledger refuses what is invalid.
 """
 
 from collections.abc import Callable, Iterable, Mapping
+from operator import attrgetter
 from sys import intern
 from typing import Any, Final, cast
 
+import attrs
 from google.protobuf.descriptor import FieldDescriptor
 
 from bankd.core.columns import NO_VALUES, STORED, Kind, Values
@@ -16,15 +18,14 @@ from bankd.core.labels import pack_labels, unpack_labels
 from bankd.core.ledger.commands import (
     WITH_TWO_ACCOUNTS,
     Leg,
-    SubmitTransactions,
     Transaction,
     TransactionDone,
     TransactionsDone,
 )
 from bankd.core.velocity import Limit, LimitUse, pack_limits, pack_use, unpack_limits, unpack_use
-from bankd.core.versions import HOLDS_SINCE, KINDS_OF_HOLDS, PERIODS_SINCE, TRANSACTIONS_SINCE
+from bankd.core.versions import HOLDS_SINCE, KINDS_OF_HOLDS, PERIODS_SINCE, SPENDING_SINCE, TRANSACTIONS_SINCE
 from bankd.errors import ProtocolError
-from bankd.pb import bank_pb2
+from bankd.pb import bank_pb2, entry_pb2
 from bankd.pb import ledger_pb2 as pb
 from bankd.types import (
     VELOCITY_LIMITS_MAX,
@@ -38,7 +39,7 @@ from bankd.types import (
     TxId,
 )
 from bankd.wire.by_name import to_message, to_value
-from bankd.wire.protobuf import known, parse
+from bankd.wire.protobuf import bytes_field, bytes_tag, known, parse, varint
 
 ID_CONFLICT: Final = "ID_CONFLICT"
 
@@ -47,6 +48,9 @@ _OF_STATUS: Final = {int(status): Reason(status) for status in TransferStatus if
 _OF_EVERY_KIND: Final = frozenset({"memo", "reference", "value_date"})  # these are fields of Leg itself
 _TRANSFER, _OK = LegKind.TRANSFER, Reason.OK  # a global is faster than a member of an enum
 _NO_KIND: Final = LegKind.EMPTY  # no leg may have this kind, so one that names none is invalid
+_OUTCOMES: Final = bytes_tag(pb.SubmitTransactionsResponse.OUTCOMES_FIELD_NUMBER)
+_AMOUNTS: Final = bytes_tag(pb.TransactionOutcome.AMOUNTS_FIELD_NUMBER)
+_WITHOUT_AMOUNTS: Final = attrgetter(*[name for name in attrs.fields_dict(TransactionDone) if name != "amounts"])
 
 
 class _Names(dict[FieldDescriptor, str]):
@@ -60,18 +64,19 @@ class _Names(dict[FieldDescriptor, str]):
 _NAMES: Final = _Names()
 
 
-def decode_transactions(request: pb.SubmitTransactionsRequest) -> SubmitTransactions:
-    return SubmitTransactions(list(map(decode_transaction, request.transactions[:])))
-
-
-def count_legs(request: pb.SubmitTransactionsRequest) -> int:
-    return sum([len(transaction.legs) for transaction in request.transactions])
+def count_legs(body: bytes) -> int:
+    """Return the number of legs in a request that can be parsed, without making a Python object of any."""
+    return len(entry_pb2.SealedLegs.FromString(body).transactions.legs)
 
 
 def decode_transaction(message: pb.Transaction) -> Transaction:
-    values = {_NAMES[field]: value for field, value in message.ListFields()}
-    tx_id, legs = values.pop("tx_id", ""), values.pop("legs", ())
-    return Transaction(TxId(tx_id), list(map(_decode_leg, legs[:])), packed_values(values) if values else NO_VALUES)
+    return Transaction(TxId(message.tx_id), list(map(_decode_leg, message.legs[:])), decode_notes(message))
+
+
+def decode_notes(message: pb.Transaction) -> Values:
+    """Return the values that a transaction has for all its legs."""
+    fields = {name: value for field, value in message.ListFields() if (name := _NAMES[field]) not in ("tx_id", "legs")}
+    return packed_values(fields) if fields else NO_VALUES
 
 
 def _decode_leg(message: pb.Leg) -> Leg:
@@ -103,7 +108,7 @@ def use_message(use: LimitUse) -> bank_pb2.VelocityUse:
 
 
 def _packed_limits(message: pb.VelocityLimits) -> str:
-    """One limit too many makes the text invalid, so no more are read: a request has room for over 100,000."""
+    """Pack velocity limits. Reading stops at one too many, which is invalid: a request could hold 100,000."""
     return pack_limits([to_value(Limit, one) for one in message.limits[: VELOCITY_LIMITS_MAX + 1]])
 
 
@@ -137,10 +142,12 @@ def version_of_legs(legs: Iterable[Leg]) -> int:
     """Return the first cluster version that has all that these legs use."""
     version = TRANSACTIONS_SINCE
     for leg in legs:
-        if leg.kind in KINDS_OF_HOLDS or "velocity" in leg.values:
-            version = HOLDS_SINCE
-        elif "last_day" in leg.values:
-            return PERIODS_SINCE
+        if "continues" in leg.values or "spend_until" in leg.values:
+            return SPENDING_SINCE
+        if "last_day" in leg.values:
+            version = PERIODS_SINCE
+        elif leg.kind in KINDS_OF_HOLDS or "velocity" in leg.values:
+            version = max(version, HOLDS_SINCE)
     return version
 
 
@@ -176,44 +183,54 @@ def _add_leg(transaction: pb.Transaction, leg: Leg) -> None:
 
 
 def encode_transactions_done(done: TransactionsDone) -> bytes:
-    return transactions_response(done).SerializeToString()
-
-
-def transactions_response(done: TransactionsDone) -> pb.SubmitTransactionsResponse:
-    response = pb.SubmitTransactionsResponse()
+    """Encode an answer. Its outcomes are usually the same object, or differ only in their amounts."""
+    parts, before, head, field = [], None, b"", b""
     for outcome in done.outcomes:
-        message, reason = response.outcomes.add(), outcome.reason
-        message.index, message.time_ns, message.repeated = outcome.index, outcome.time_ns, outcome.repeated
-        if reason is not None:
-            message.status = cast("Any", reason.status)
-        if outcome.amounts:
-            message.amounts.extend(outcome.amounts)
-        if reason is not _OK:
-            message.reason, message.leg = ID_CONFLICT if reason is None else reason.name, outcome.leg
-            message.missing.extend(outcome.missing)
-            message.differs.extend(outcome.differs)
-            if outcome.available is not None:
-                message.available = outcome.available
-            if outcome.exceeded is not None:
-                message.exceeded.CopyFrom(use_message(outcome.exceeded))
+        if outcome is not before:
+            if before is None or _WITHOUT_AMOUNTS(outcome) != _WITHOUT_AMOUNTS(before):
+                head = _outcome_message(outcome).SerializeToString()
+            amounts = bytes_field(_AMOUNTS, b"".join(map(varint, outcome.amounts))) if outcome.amounts else b""
+            before, field = outcome, bytes_field(_OUTCOMES, head + amounts)
+        parts.append(field)
     if done.currencies:
-        response.currencies.extend(map(currency_message, done.currencies))
-    return response
+        parts.append(
+            pb.SubmitTransactionsResponse(currencies=map(currency_message, done.currencies)).SerializeToString()
+        )
+    return b"".join(parts)
+
+
+def _outcome_message(outcome: TransactionDone) -> pb.TransactionOutcome:
+    """Return an outcome without its amounts."""
+    message, reason = pb.TransactionOutcome(), outcome.reason
+    message.index, message.time_ns, message.repeated = outcome.index, outcome.time_ns, outcome.repeated
+    if reason is not None:
+        message.status = cast("Any", reason.status)
+    if reason is not _OK:
+        message.reason, message.leg = ID_CONFLICT if reason is None else reason.name, outcome.leg
+        message.missing.extend(outcome.missing)
+        message.differs.extend(outcome.differs)
+        if outcome.available is not None:
+            message.available = outcome.available
+        if outcome.exceeded is not None:
+            message.exceeded.CopyFrom(use_message(outcome.exceeded))
+    return message
 
 
 def decode_transactions_done(body: bytes, transactions: int) -> TransactionsDone:
-    """Decode the answer to so many transactions. Raises ProtocolError if it is none."""
-    response = parse(pb.SubmitTransactionsResponse, body)
-    if len(response.outcomes) != transactions:
-        raise ProtocolError(f"{len(response.outcomes)} outcomes for {transactions} transactions")
-    currencies = tuple([to_value(Currency, one) for one in response.currencies])
-    return TransactionsDone([_decode_outcome(outcome) for outcome in response.outcomes], currencies)
+    """Decode the answer to this many transactions. Raises ProtocolError if it is malformed."""
+    response = parse(entry_pb2.SealedResponse, body)
+    encoded = response.outcomes[:]
+    if len(encoded) != transactions:
+        raise ProtocolError(f"{len(encoded)} outcomes for {transactions} transactions")
+    distinct = {one: _decode_outcome(parse(pb.TransactionOutcome, one)) for one in set(encoded)}
+    currencies = tuple([to_value(Currency, one) for one in response.currencies[:]])
+    return TransactionsDone(list(map(distinct.__getitem__, encoded)), currencies)
 
 
 def _decode_outcome(message: pb.TransactionOutcome) -> TransactionDone:
     index, time_ns = LogIndex(message.index), TimeNs(message.time_ns)
     if message.status == bank_pb2.COMMITTED_OK:
-        return TransactionDone(_OK, index, time_ns, repeated=message.repeated, amounts=tuple(message.amounts))
+        return TransactionDone(_OK, index, time_ns, repeated=message.repeated, amounts=tuple(message.amounts[:]))
     return TransactionDone(
         reason=None if message.reason == ID_CONFLICT else decode_reason(message.status, message.reason),
         index=index,

@@ -1,0 +1,229 @@
+"""Define the methods that spend from several accounts, once for both clients (see client/operations.py)."""
+
+from collections.abc import Callable, Iterable, Mapping
+from datetime import date, timedelta
+from functools import partial
+from typing import Protocol
+
+from bankd.client import legs
+from bankd.client.core import calls
+from bankd.client.core.argument_types import IntLike, TextLike
+from bankd.client.core.arguments import EXPIRES_IN_DEFAULT, Never, flag, money, text
+from bankd.client.core.transactions import transaction_row
+from bankd.client.operations import Client, countdown, id_or_new, run
+from bankd.client.spending.settlements import settling_legs
+from bankd.client.spending.sources import Prefix, check_id, choose, may_be_retry, recorded_sources
+from bankd.client.transaction_operations import TransactionOperations, whole_transaction
+from bankd.client.transaction_results import Transaction
+from bankd.core.ledger.commands import AccountRecord, Leg
+from bankd.core.ledger.validation import refuse
+from bankd.errors import BankError, Code, HoldNotFound, InvalidArgument, Refusal, TransferNotFound
+from bankd.types import LINEARIZABLE, TransferStatus
+
+
+class SpendingOperations(Client, Protocol):
+    """The methods that spend from several accounts. More than one source needs cluster version 10."""
+
+    async def spend(
+        self: Client,
+        sources: Iterable[TextLike] | Prefix,
+        target: TextLike,
+        amount: IntLike,
+        *,
+        tx_id: TextLike | None = None,
+        currency: str = "",
+        memo: TextLike = "",
+        reference: TextLike = "",
+        value_date: date | str | None = None,
+        labels: Mapping[str, TextLike] | None = None,
+        timeout_s: float | None = None,
+    ) -> Transaction:
+        """Pay `amount` minor units to `target` from several accounts, and return the transaction.
+
+        `sources` is a list of accounts, or a `Prefix`. A `Prefix` costs an extra read. Each source gives what it has
+        available, until the amount is reached. The transaction has a leg for each source, whose `amount` says what it
+        gave. `currency` works as in `legs.transfer`, and the other arguments as in `submit`. `timeout_s` is for all
+        steps.
+
+        A repeated call with the same `tx_id` gets the first answer, and moves nothing. That also holds if a `Prefix`
+        selects other accounts by then.
+
+        Raises:
+          InsufficientFunds: the sources have too little in all. The error's `shortfall` says how much was missing.
+            Nothing moved. This error and the next two use up the id.
+          AccountExpired: the only source, or every account with the prefix, is past its `spend_until`. This is a
+            subclass of `InsufficientFunds`.
+          TransferRefused: another rule of `transfer` refused a leg, such as the freeze of a source that was needed.
+          InvalidArgument: the list is empty, or no account other than the target has the prefix. The id stays unused.
+          IdConflict: the id is recorded with other fields. That first outcome stands.
+          OutcomeUnknown: no answer came, and the money may have moved. Call again with the same id, which is in the
+            error's `tx_id`.
+        """
+        notes = memo, reference, value_date, labels
+        return _checked(await _pay(self, legs.spend, sources, target, amount, currency, tx_id, notes, timeout_s))
+
+    async def try_spend(
+        self: Client,
+        sources: Iterable[TextLike] | Prefix,
+        target: TextLike,
+        amount: IntLike,
+        *,
+        tx_id: TextLike | None = None,
+        currency: str = "",
+        memo: TextLike = "",
+        reference: TextLike = "",
+        value_date: date | str | None = None,
+        labels: Mapping[str, TextLike] | None = None,
+        timeout_s: float | None = None,
+    ) -> Transaction:
+        """Pay as `spend` does, but return a failure in `Transaction.error` instead of raising it.
+
+        Test the result's `ok`. If a read for a `Prefix` has failed, the result has no legs.
+
+        Raises:
+          InvalidArgument: the call is invalid, and its id stays unused.
+        """
+        notes = memo, reference, value_date, labels
+        return await _pay(self, legs.spend, sources, target, amount, currency, tx_id, notes, timeout_s)
+
+    async def reserve(
+        self: Client,
+        sources: Iterable[TextLike] | Prefix,
+        target: TextLike,
+        amount: IntLike,
+        *,
+        tx_id: TextLike | None = None,
+        currency: str = "",
+        expires_in: timedelta | Never = EXPIRES_IN_DEFAULT,
+        memo: TextLike = "",
+        reference: TextLike = "",
+        value_date: date | str | None = None,
+        labels: Mapping[str, TextLike] | None = None,
+        timeout_s: float | None = None,
+    ) -> Transaction:
+        """Reserve `amount` minor units of several accounts for `target`, and return the reservation.
+
+        The reservation is a transaction with a hold for each source, whose `held` says what it reserved. `settle` ends
+        it. `expires_in` works as in `legs.hold`. The other arguments, retries and errors are those of `spend`.
+
+        Raises:
+          TooManyHolds: the bank, or this caller, has too many open holds. The id is used up.
+        """
+        chain, notes = partial(legs.reserve, expires_in=expires_in), (memo, reference, value_date, labels)
+        return _checked(await _pay(self, chain, sources, target, amount, currency, tx_id, notes, timeout_s))
+
+    async def settle(
+        self: Client,
+        reservation: Transaction | TextLike,
+        amount: IntLike,
+        *,
+        tx_id: TextLike | None = None,
+        force: bool = False,
+        memo: TextLike = "",
+        reference: TextLike = "",
+        value_date: date | str | None = None,
+        labels: Mapping[str, TextLike] | None = None,
+        timeout_s: float | None = None,
+    ) -> Transaction:
+        """Charge `amount` minor units of a reservation, and release the rest. The amount 0 releases all.
+
+        `reservation` is the result of `reserve`, or its id. An id costs an extra read. The holds are captured in their
+        order, even if the `spend_until` of a source has passed since. `force` skips a freeze. The other arguments work
+        as in `submit`. A caller with limited rights needs the rights for the target.
+
+        The settlement, which is returned, is one transaction of captures and releases with the id `tx_id`. A repeated
+        call gets the first answer. To refund it, pass this id to `reverse_transaction`.
+
+        Raises:
+          HoldNotOpen: the reservation has expired, was settled under another id, or was refused. Nothing was charged.
+          InvalidArgument: `amount` is more than was reserved, or the transaction has no holds for a single target.
+          HoldNotFound: no transaction has this id. Nothing was sent.
+          TransferRefused: another rule of `capture` refused a leg. Nothing moved, and the id is used up.
+          IdConflict: `tx_id` is recorded with other fields. That first outcome stands.
+          OutcomeUnknown: no answer came, and the money may have moved. Call again with the same `tx_id`.
+        """
+        left_s, amount, force = countdown(self, timeout_s), money("amount", amount), flag("force", force)
+        if amount < 0:
+            raise InvalidArgument(refuse("AMOUNT_OUT_OF_RANGE", "amount must be 0 or more minor units"))
+        steps = settling_legs(await _recorded_reservation(self, reservation, left_s()), amount, force)
+        return await TransactionOperations.submit(
+            self, steps, tx_id=tx_id, memo=memo, reference=reference, value_date=value_date, labels=labels,
+            timeout_s=left_s(),
+        )  # fmt: skip
+
+
+def _checked(done: Transaction) -> Transaction:
+    if done.error is not None:
+        raise done.error
+    return done
+
+
+async def _pay(
+    client: Client,
+    chain: Callable[..., list[Leg]],
+    sources: Iterable[TextLike] | Prefix,
+    target: TextLike,
+    amount: IntLike,
+    currency: str,
+    tx_id: TextLike | None,
+    notes: tuple[TextLike, TextLike, object, object],
+    timeout_s: float | None,
+) -> Transaction:
+    """Send the legs that `chain` makes for these sources. A failure is in the result, unless the call is invalid."""
+    left_s, tx_id = countdown(client, timeout_s), text("tx_id", id_or_new(client, tx_id))
+    target, amount, currency = text("target", target), money("amount", amount), text("currency", currency)
+
+    async def send(accounts: Iterable[TextLike]) -> Transaction:
+        row = transaction_row(chain(accounts, target, amount, currency=currency), tx_id, *notes)
+        return await client._driver.run_row(row, left_s())
+
+    if not isinstance(sources, Prefix):
+        return await send(sources)
+    check_id(tx_id)
+    try:
+        accounts = await _list(client, sources.prefix, left_s)
+        code = currency or await _default_code(client, accounts, left_s)
+        done = await send(choose(sources.prefix, accounts, target, amount, code))
+        if may_be_retry(done):
+            # An earlier try may have found other accounts, so the payment is sent again with the recorded sources. The
+            # ledger then answers with the recorded outcome, or names the field that really differs. The id is taken, so
+            # nothing can move.
+            recorded = await TransactionOperations.get_transaction(client, tx_id, timeout_s=left_s())
+            if recorded is not None and (earlier := recorded_sources(sources.prefix, target, recorded)):
+                done = await send(earlier)
+    except InvalidArgument:
+        raise
+    except BankError as error:
+        return Transaction(tx_id, TransferStatus.UNKNOWN, index=0, time_ns=0, legs=(), error=error)
+    return done
+
+
+async def _list(client: Client, prefix: str, left_s: Callable[[], float]) -> list[AccountRecord]:
+    """Return all accounts with the prefix. The read is linearizable, so it has every grant that was confirmed."""
+    page = await run(client, calls.list_sources(prefix, ""), left_s())
+    accounts = list(page.records)
+    while page.more:
+        page = await run(client, calls.list_sources(prefix, page.next_after or accounts[-1].account), left_s())
+        accounts += page.records
+    return accounts
+
+
+async def _default_code(client: Client, accounts: Iterable[AccountRecord], left_s: Callable[[], float]) -> str:
+    """Return the code of the default currency. If all accounts have one code, the ledger checks that code."""
+    codes = {one.currency.code for one in accounts}
+    if len(codes) <= 1 or "" in codes:
+        return min(codes, default="")
+    return (await run(client, calls.list_currencies(LINEARIZABLE), left_s()))[0].code
+
+
+async def _recorded_reservation(client: Client, given: Transaction | TextLike, timeout_s: float) -> Transaction:
+    """Return the reservation as it is recorded. A result that is not `ok` may only mean that its answer was lost."""
+    if isinstance(given, Transaction):
+        if given.ok:
+            return given
+        given = given.tx_id
+    try:
+        return await whole_transaction(client, text("reservation", given), "settle {} as a whole", timeout_s)
+    except TransferNotFound:
+        message = f"no reservation has the id {given}"
+        raise HoldNotFound(Refusal(Code.NOT_FOUND, "HOLD_NOT_FOUND", message, metadata={"hold": str(given)})) from None

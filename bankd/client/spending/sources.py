@@ -1,0 +1,110 @@
+"""Choose the sources of a payment among the accounts that have a prefix, and recognize such a payment again.
+
+The ledger never searches for accounts: the client lists them, and names each source in a leg. The list may be out of
+date when the legs arrive. That is safe, because the ledger decides what each source gives.
+"""
+
+from collections.abc import Sequence
+from itertools import accumulate
+from typing import Final
+
+import attrs
+
+from bankd.client.core.arguments import text
+from bankd.client.transaction_results import Transaction
+from bankd.core.ledger.commands import AccountRecord
+from bankd.core.ledger.leg_validation import HEADER_ID_BYTES_MAX
+from bankd.core.ledger.validation import CLIENT_TX_ID_INVALID, refuse
+from bankd.errors import Code, InvalidArgument
+from bankd.types import BALANCE_MAX, LEGS_MAX, AccountState, TransferStatus
+
+SOURCES_USUAL_MAX: Final = 100  # Each source costs a row of the history, even if it gives nothing.
+
+
+def _prefix(given: str) -> str:
+    if not (prefix := text("prefix", given)):
+        raise ValueError("the prefix is empty, which would spend from every account of the bank")
+    return prefix
+
+
+@attrs.frozen
+class Prefix:
+    """All accounts whose ids begin with `prefix`, as the sources of `spend` or `reserve`.
+
+    End the prefix with a separator: "credit:ann:" is safe, but "credit:ann" also selects "credit:anna:paid".
+
+    The account whose `spend_until` comes first is spent first, and accounts without a `spend_until` come last. Ties are
+    broken by the byte order of the ids. These accounts are left out: the target, accounts in another currency, closed
+    accounts, and accounts whose `spend_until` has passed by the bank's clock.
+
+    If more than 100 accounts remain, the last empty ones are dropped until 100 are left. A payment has more than 100
+    sources only if it needs their money, and never more than 1,000.
+
+    Raises:
+      ValueError: the prefix is empty.
+    """
+
+    prefix: str = attrs.field(converter=_prefix)
+
+
+def choose(prefix: str, accounts: Sequence[AccountRecord], target: str, amount: int, code: str) -> list[str]:
+    """Return the sources in the order of spending. `code` is that of the currency, as the accounts show it.
+
+    If no account can pay, one of the others is returned. The ledger then records a refusal under the id, or finds that
+    the call is the retry of a payment that was made earlier.
+
+    Raises:
+      InvalidArgument: there is no account but the target.
+    """
+
+    def faults(one: AccountRecord) -> tuple[bool, bool, bool]:
+        return one.currency.code != code, one.state is AccountState.CLOSED, one.expired
+
+    others = [one for one in accounts if one.account != target]
+    if not others:
+        but = " other than the target" if accounts else ""
+        raise InvalidArgument(
+            refuse("NO_SOURCES", f"no account{but} begins with {prefix!r}, so nothing was sent", prefix=prefix)
+        )
+    # The list is in byte order, which the sort keeps among equals.
+    usable = sorted([one for one in others if not any(faults(one))], key=lambda one: one.spend_until)
+    if len(usable) > SOURCES_USUAL_MAX:
+        usable = _fewer(usable, amount)
+    return [one.account for one in usable or [min(others, key=faults)]]
+
+
+def _fewer(usable: Sequence[AccountRecord], amount: int) -> list[AccountRecord]:
+    """Leave out the last empty accounts, and then the last ones whose money is not needed.
+
+    Early empty accounts stay as far as there is room, because a refund may fill one before the payment arrives.
+    """
+    funded = [one for one in usable if one.available != 0]
+    if (room := SOURCES_USUAL_MAX - len(funded)) > 0:
+        dropped = set([one.account for one in usable if one.available == 0][room:])
+        return [one for one in usable if one.account not in dropped]
+    totals = accumulate([one.available or BALANCE_MAX for one in funded])  # None: it has no floor
+    needed = 1 + sum([total < amount for total in totals])
+    return funded[: min(max(needed, SOURCES_USUAL_MAX), LEGS_MAX)]
+
+
+def check_id(tx_id: str) -> None:
+    """Refuse an id that is too long for a transaction of several legs. A retry may find a second account."""
+    if len(tx_id.encode(errors="replace")) > HEADER_ID_BYTES_MAX:
+        message = f"with a prefix, the id has at most {HEADER_ID_BYTES_MAX} bytes, because each leg adds its number"
+        raise InvalidArgument(refuse(CLIENT_TX_ID_INVALID, message, limit=str(HEADER_ID_BYTES_MAX)))
+
+
+def may_be_retry(done: Transaction) -> bool:
+    """Whether this answer may be due to accounts that an earlier try did not find.
+
+    Usually that is an id conflict. But the caller may also lack the rights for a new account, or the cluster may be too
+    old for a second source.
+    """
+    codes = (Code.ALREADY_EXISTS, Code.PERMISSION_DENIED, Code.FAILED_PRECONDITION)
+    return done.status is TransferStatus.UNKNOWN and done.error is not None and done.error.code in codes
+
+
+def recorded_sources(prefix: str, target: str, recorded: Transaction) -> list[str] | None:
+    """Return the sources of a recorded transaction, or None if `choose` could never have returned them."""
+    sources = [leg.source for leg in recorded.legs]
+    return sources if all(one.startswith(prefix) and one != target for one in sources) else None

@@ -1,0 +1,164 @@
+"""The fast path for transactions: accept the usual ones, and leave all others to the rules.
+
+A transaction is *usual* if each of its legs is a transfer, a hold or a final capture that keeps its accounts within the
+bounds `lowest` and `highest` (`state/accounts.py`), and has no value that needs a rule, such as `up_to` or `reverses`.
+
+Like the fast path of `apply_transfers`, this one only accepts. At the first leg that it is not sure of, it takes back
+the legs before it, and hands over the whole transaction. So no refusal is decided in two places, and a test here may be
+stricter than the rules, but never more lenient. No leg passes the bounds if a velocity limit counts it, or if its
+source has a `spend_until`. So neither needs a test of its own.
+
+Both paths write what they decide into the same columns, `NewRows`, which are then recorded together.
+"""
+
+from collections.abc import Callable, Iterator
+from itertools import accumulate, compress, repeat
+from typing import Final
+
+from bankd.core.columns import NO_VALUES, Values
+from bankd.core.ledger.commands import TransactionColumns, expiry_ns, is_due
+from bankd.core.ledger.recording import Recorder
+from bankd.core.ledger.state.blocks import OpenHold
+from bankd.core.ledger.state.currencies import DEFAULT_NUMBER
+from bankd.core.ledger.state.transfers import NO_ACCOUNT
+from bankd.types import BALANCE_MAX, LegKind, Reason
+
+# A global is faster than a member of an enum.
+_TRANSFER: Final = LegKind.TRANSFER
+_HOLD: Final = LegKind.HOLD
+_CAPTURE: Final = LegKind.CAPTURE
+_HEADER: Final = LegKind.TRANSACTION
+
+# A value that is not listed sends its transaction to the rules. So a new column is safe until it is added here.
+_USUAL_VALUES: Final = frozenset(
+    {"memo", "reference", "labels", "value_date", "currency", "expires_in_ms", "never_expires", "hold", "rest"}
+)
+
+
+class NewRows:
+    """The rows of new transactions, in columns. They begin as they were sent, and then get what was decided.
+
+    Transaction number `at` has the rows from `starts[at]` up to `starts[at + 1]`. `values` lacks the columns that
+    `Recorder` needs for nearly every row, and that follow from the others: `kind`, `leg`, `legs` and `caller`.
+    """
+
+    def __init__(self, recorder: Recorder, sent: TransactionColumns, callers: list[str]) -> None:
+        number_of = recorder.accounts.numbers.get
+        self.sent, self.callers = sent, callers  # both by transaction
+        self.ids = sent.row_ids
+        self.starts = [0, *accumulate(sent.row_counts)]
+        self.kinds = list(sent.kinds)
+        self.sources = list(map(number_of, sent.sources, repeat(NO_ACCOUNT)))
+        self.targets = list(map(number_of, sent.targets, repeat(NO_ACCOUNT)))
+        self.amounts = list(sent.amounts)
+        self.values = list(sent.values)  # a mapping is replaced and never changed, because rows share them
+        self.statuses = bytearray([Reason.OK]) * len(self.ids)
+        for start, legs in zip(self.starts, sent.leg_counts, strict=False):
+            if legs > 1:
+                self._insert_header(start)
+        for at, notes in compress(enumerate(sent.notes), sent.notes):
+            for row in range(self.starts[at], self.starts[at + 1]):
+                self.values[row] = {**notes, **own} if (own := self.values[row]) else notes
+
+    def _insert_header(self, row: int) -> None:
+        self.kinds.insert(row, _HEADER)
+        self.sources.insert(row, NO_ACCOUNT)
+        self.targets.insert(row, NO_ACCOUNT)
+        self.amounts.insert(row, 0)
+        self.values.insert(row, NO_VALUES)
+
+
+class FastPath:
+    """Accepts the usual transactions among some new rows."""
+
+    def __init__(self, recorder: Recorder, rows: NewRows) -> None:
+        self._recorder = recorder
+        self._accounts = recorder.accounts
+        self._holds = recorder.holds
+        self._rows = rows
+        self._undo_holds: list[tuple[int, Callable[[OpenHold], None], OpenHold]] = []  # each with its row
+
+    def accept(self, transactions: range) -> Iterator[int]:
+        """Let the usual ones of these transactions take effect, in order. Yield each other one when its turn comes."""
+        accounts, rows = self._accounts, self._rows
+        balances, lowest, highest = accounts.balances, accounts.lowest, accounts.highest
+        currency_of = accounts.settings.currencies
+        starts, kinds, sources, targets, amounts = rows.starts, rows.kinds, rows.sources, rows.targets, rows.amounts
+        for at in transactions:
+            for row in range(starts[at], starts[at + 1]):
+                if (kind := kinds[row]) is _HEADER:
+                    continue
+                source, target = sources[row], targets[row]
+                currency = self._read_values(row) if rows.values[row] else DEFAULT_NUMBER
+                if not currency_of[source] == currency_of[target] == currency:
+                    break
+                if kind is _CAPTURE and not self._end_hold(row, source, target):
+                    break
+                amount = amounts[row]
+                source_balance, target_balance = balances[source] - amount, balances[target] + amount
+                if source_balance < lowest[source] or target_balance > highest[target]:
+                    break
+                if kind is _TRANSFER or kind is _CAPTURE:
+                    balances[source], balances[target] = source_balance, target_balance
+                elif not (kind is _HOLD and self._place_hold(row, source, target, rows.callers[at])):
+                    break
+            else:
+                continue
+            self._take_back(range(starts[at], row))
+            yield at
+
+    def _read_values(self, row: int) -> int | None:
+        """Return the number of the currency that a row names, or None if one of its values needs the rules."""
+        values = self._rows.values[row]
+        if not _USUAL_VALUES.issuperset(values):
+            return None
+        if "value_date" in values and values["value_date"] <= self._recorder.periods.last_day:
+            return None
+        if "currency" not in values:
+            return DEFAULT_NUMBER
+        currency = self._accounts.currencies.numbers.get(values["currency"])
+        if currency == DEFAULT_NUMBER:  # no row stores its code
+            self._rows.values[row] = {name: value for name, value in values.items() if name != "currency"}
+        return currency
+
+    def _place_hold(self, row: int, source: int, target: int, caller: str) -> bool:
+        """Place the hold of a row whose amount could be paid. Return whether that was possible."""
+        accounts, holds, rows, time_ns = self._accounts, self._holds, self._rows, self._recorder.time_ns
+        amount, values = rows.amounts[row], rows.values[row]
+        if not holds.has_room(caller) or max(accounts.held[source], accounts.incoming[target]) + amount > BALANCE_MAX:
+            return False
+        held, captured, parts, counts = amount, 0, 0, True
+        hold = OpenHold(
+            rows.ids[row], caller, expiry_ns(time_ns, values), holds.placed, source, target, amount, held, captured,
+            time_ns, parts, counts, counts,
+        )  # fmt: skip
+        holds.place(hold)
+        self._undo_holds.append((row, holds.undo_place, hold))
+        rows.amounts[row], rows.values[row] = 0, {**values, "held": amount, "asked": amount}
+        return True
+
+    def _end_hold(self, row: int, source: int, target: int) -> bool:
+        """End the hold that a row captures, and return whether that was possible. The row is then like a transfer."""
+        holds, rows = self._holds, self._rows
+        values = rows.values[row]
+        hold = holds.find(values["hold"])
+        if hold is None or hold.source != source or hold.target != target:
+            return False
+        amount = rows.amounts[row] or hold.held
+        if amount > hold.held or is_due(hold.expires_ns, self._recorder.time_ns):
+            return False
+        holds.remove(hold)
+        self._undo_holds.append((row, holds.add, hold))
+        ended: Values = {"held": 0, "released": hold.held - amount} if amount < hold.held else {"held": 0}
+        rows.amounts[row], rows.values[row] = amount, {**values, **ended}
+        return True
+
+    def _take_back(self, accepted: range) -> None:
+        """Undo the first rows of a transaction, and what the next one has done to a hold."""
+        balances, rows = self._accounts.balances, self._rows
+        for row in reversed(accepted):
+            balances[rows.sources[row]] += rows.amounts[row]
+            balances[rows.targets[row]] -= rows.amounts[row]
+        while self._undo_holds and self._undo_holds[-1][0] >= accepted.start:
+            _, undo, hold = self._undo_holds.pop()
+            undo(hold)

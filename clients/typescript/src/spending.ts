@@ -1,0 +1,171 @@
+/**
+ * Spend from several accounts: choose the sources by a prefix, and work out the legs that settle a reservation.
+ *
+ * The ledger never searches for accounts: the client lists them, and names each source in a leg. The list may be out of date when the legs
+ * arrive. That is safe, because the ledger decides what each source gives.
+ */
+
+import { create } from '@bufbuild/protobuf';
+import { reserved } from './answers.js';
+import * as check from './arguments.js';
+import type { Caller } from './calls.js';
+import { BankError, invalid, toError, tooOld, TransferRefusedError } from './errors.js';
+import { legs, NO_END, SPEND_FIELDS, type Leg, type Notes, type ReserveFields, type SpendFields } from './legs.js';
+import type { CallOptions } from './options.js';
+import { LedgerService, ListAccountsRequestSchema, ListCurrenciesRequestSchema, type Account as AccountMessage } from './pb/bankd/pb/ledger_pb.js';
+import { checkOneTarget, LEGS_MAX, type Transaction, type TransactionRequest } from './transactions.js';
+
+const SOURCES_USUAL_MAX = 100; // Each source costs a row of the history, even if it gives nothing.
+const PAGE_SIZE = 1000;
+const ID_BYTES_MAX = 123; // of a transaction with several legs
+
+/**
+ * All accounts whose ids begin with `prefix`. End it with a separator: 'credit:ann:' is safe, but 'credit:ann' also
+ * selects 'credit:anna:paid'.
+ *
+ * The account whose `spendUntil` comes first is spent first, and accounts without one come last. Ties are broken by the
+ * byte order of the ids. These accounts are left out: the target, accounts in another currency, closed accounts, and
+ * accounts whose `spendUntil` has passed by the bank's clock. If more than 100 accounts remain, the last empty ones are
+ * dropped until 100 are left. A payment has more than 100 sources only if it needs their money, and never more than
+ * 1000.
+ */
+export interface Prefix {
+  readonly prefix: string;
+}
+
+export interface SpendRequest extends Omit<SpendFields, 'from'>, Pick<TransactionRequest, 'txId' | 'labels'> {
+  /** The accounts that pay, in this order, or their prefix. A prefix costs an extra read. */
+  from: readonly string[] | Prefix;
+}
+
+export interface ReserveRequest extends SpendRequest, Pick<ReserveFields, 'expiresInMs'> {}
+
+export interface SettleRequest extends Notes, Pick<TransactionRequest, 'txId' | 'labels'> {
+  /** What to charge, in minor units. `0n` releases all. */
+  amount: bigint;
+  /** Skip a freeze. It needs the role of a manager. */
+  force?: boolean;
+}
+
+export const SPEND_REQUEST_FIELDS: check.Fields<SpendRequest> = { ...SPEND_FIELDS, txId: false, labels: true };
+export const SETTLE_FIELDS: check.Fields<SettleRequest> = { amount: true, force: false, txId: false, memo: true, reference: true, valueDate: true, labels: true };
+
+interface Source {
+  readonly id: string;
+  readonly endNs: bigint;
+  /** `undefined`: it has no floor. */
+  readonly available: bigint | undefined;
+  /**
+   * 0 if the account can pay. If none can, the one with the lowest number is sent, since its refusal is the most
+   * helpful.
+   */
+  readonly fault: number;
+}
+
+export function checkPrefix(from: unknown): string {
+  if (typeof from !== 'object' || from === null || !('prefix' in from)) {
+    throw new TypeError(`from must be an array of accounts, or an object such as { prefix: 'credit:ann:' }, not ${check.shown(from)}`);
+  }
+  const prefix = check.text('prefix', check.withFields('from', from, { prefix: true }).prefix);
+  if (prefix === '') throw new RangeError('the prefix is empty, which would spend from every account of the bank');
+  return prefix;
+}
+
+/** Refuse an id that is too long for a transaction of several legs. A retry may find a second account. */
+export function checkId(txId: string): void {
+  if (Buffer.byteLength(txId) > ID_BYTES_MAX) {
+    const message = `with a prefix, the id has at most ${ID_BYTES_MAX} bytes, because each leg adds its number`;
+    throw invalid('CLIENT_TX_ID_INVALID', message, { limit: String(ID_BYTES_MAX) });
+  }
+}
+
+/**
+ * Whether this error may be due to accounts that an earlier try did not find. Usually that is an id conflict. But the
+ * caller may also lack the rights for a new account, or the cluster may be too old for a second source.
+ */
+export function mayBeRetry(error: unknown): boolean {
+  const codes = ['ALREADY_EXISTS', 'PERMISSION_DENIED', 'FAILED_PRECONDITION'];
+  return error instanceof BankError && !(error instanceof TransferRefusedError) && codes.includes(error.code);
+}
+
+/**
+ * The sources in the order of spending. If no account can pay, one of the others is returned. The ledger then records a refusal under the id,
+ * or finds that the call is the retry of an earlier payment.
+ */
+export async function findSources(caller: Caller, prefix: string, payment: Omit<SpendFields, 'from'>, left: () => CallOptions): Promise<string[]> {
+  const accounts = await listAll(caller, prefix, left);
+  const code = payment.currency || (await defaultCode(caller, accounts, left));
+  const others = accounts.map((one) => toSource(one, code)).filter(({ id }) => id !== payment.to);
+  if (others.length === 0) {
+    throw invalid('NO_SOURCES', `no account${accounts.length > 0 ? ' other than the target' : ''} begins with '${prefix}', so nothing was sent`, { prefix });
+  }
+  // The list is in byte order, which the sort keeps among equals.
+  const usable = others.filter(({ fault }) => fault === 0).sort((a, b) => Number(a.endNs - b.endNs));
+  if (usable.length === 0) return [others.reduce((best, one) => (one.fault < best.fault ? one : best)).id];
+  return (usable.length > SOURCES_USUAL_MAX ? fewer(usable, payment.amount) : usable).map(({ id }) => id);
+}
+
+/** The read is linearizable, so it has every grant that was confirmed. */
+async function listAll(caller: Caller, prefix: string, left: () => CallOptions): Promise<AccountMessage[]> {
+  const accounts: AccountMessage[] = [];
+  for (let after = ''; ; ) {
+    const request = create(ListAccountsRequestSchema, { prefix, after, limit: PAGE_SIZE, read: check.readOptions() });
+    const page = await caller.call(LedgerService.method.listAccounts, request, left());
+    if (!page.accounts.every(({ account }) => account?.id.startsWith(prefix))) throw tooOld('cannot list accounts by a prefix');
+    accounts.push(...page.accounts);
+    if (!page.more) return accounts;
+    after = page.nextAfter || (accounts.at(-1)?.account?.id ?? after);
+  }
+}
+
+/** The code of the default currency. If all accounts have one code, the ledger checks that code. */
+async function defaultCode(caller: Caller, accounts: readonly AccountMessage[], left: () => CallOptions): Promise<string> {
+  const codes = [...new Set(accounts.map(({ currency }) => currency))].sort();
+  if (codes.length <= 1 || codes[0] === '') return codes[0] ?? '';
+  const request = create(ListCurrenciesRequestSchema, { read: check.readOptions() });
+  return (await caller.call(LedgerService.method.listCurrencies, request, left())).currencies[0]?.code ?? '';
+}
+
+function toSource(message: AccountMessage, code: string): Source {
+  const fault = message.currency !== code ? 3 : message.state === 'closed' ? 2 : message.expired ? 1 : 0;
+  return { id: message.account!.id, endNs: message.spendUntil ?? NO_END, available: reserved(message.balance, message).available, fault };
+}
+
+/**
+ * Leave out the last empty accounts, and then the last ones whose money is not needed. Early empty accounts stay as far as there is room,
+ * because a refund may fill one before the payment arrives.
+ */
+function fewer(usable: readonly Source[], amount: bigint): Source[] {
+  const funded = usable.filter(({ available }) => available !== 0n);
+  let room = SOURCES_USUAL_MAX - funded.length;
+  if (room > 0) return usable.filter(({ available }) => available !== 0n || room-- > 0);
+  let needed = 0;
+  for (let missing = amount; missing > 0n && needed < funded.length; needed++) missing -= funded[needed]!.available ?? missing;
+  return funded.slice(0, Math.min(Math.max(needed, SOURCES_USUAL_MAX), LEGS_MAX));
+}
+
+/**
+ * A leg for each hold, in order. They capture `amount` in all, and release the rest. They follow from what each hold reserved when it was
+ * placed. That never changes, so a retry sends the same legs.
+ */
+export function settlingLegs({ txId, ok, legs: rows }: Transaction, amount: bigint, force: boolean): Leg[] {
+  const holds = rows.filter(({ kind }) => kind === 'hold');
+  if (holds.length === 0) throw invalid('NOT_A_RESERVATION', `transaction ${txId} has no hold, so there is nothing to settle`);
+  checkOneTarget(txId, holds, 'capture or release each hold by its id');
+  const placed = holds.map(({ txId: id, from, to, currency, held = 0n }) => ({ id, from, to, currency, held })).filter(({ held }) => held > 0n);
+  if (placed.length === 0) {
+    const message = `reservation ${txId} ${ok ? 'reserved nothing' : 'was refused'}, so nothing was sent`;
+    const refusal = { code: 'FAILED_PRECONDITION', reason: 'HOLD_NOT_OPEN', message, retryable: false, metadata: { hold: txId } } as const;
+    throw toError(refusal, undefined, 'COMMITTED_LIMIT_EXCEEDED');
+  }
+  const total = placed.reduce((sum, { held }) => sum + held, 0n);
+  if (amount > total) {
+    throw invalid('MORE_THAN_RESERVED', `${txId} reserved ${total}, and ${amount} was to be settled (minor units)`, { reserved: String(total) });
+  }
+  let missing = amount;
+  return placed.map((hold) => {
+    const part = hold.held < missing ? hold.held : missing;
+    missing -= part;
+    return part > 0n ? legs.capture(hold, { amount: part, force }) : legs.release(hold, { amount: hold.held });
+  });
+}

@@ -1,0 +1,149 @@
+// Started by tests/gateway/test_typescript.py: BANK_GATEWAY is the address of a new bank. Each test has accounts of its own.
+import assert from 'node:assert/strict';
+import { after, before, test } from 'node:test';
+import { AccountExpiredError, AccountFrozenError, BankClient, InsufficientFundsError, legs, LimitExceededError, NEVER, NO_FLOOR, NotAllowedError } from 'bank-cluster';
+import type { OpenFields, Transaction, TransactionRequest } from 'bank-cluster';
+
+const bank = new BankClient(process.env['BANK_GATEWAY']!, { timeoutMs: 60_000 });
+const [PAST, SOON, LATER] = ['2020-01-01', '2099-01-01', '2100-01-01'].map((day) => new Date(day)) as [Date, Date, Date];
+const to = 'shop';
+const given = (done: Transaction) => done.legs.map(({ from, amount, held }) => `${from} ${amount || held || 0}`);
+const balances = (...accounts: string[]) => Promise.all(accounts.map(async (account) => (await bank.getBalance(account)).balance));
+const granting = (account: string, amount: bigint, fields: OpenFields = {}) => [
+  legs.open(account, fields),
+  ...(amount > 0n ? [legs.transfer({ from: 'ext', to: account, amount })] : []),
+];
+const grant = (account: string, amount: bigint, fields: OpenFields = {}) => bank.submit({ legs: granting(account, amount, fields) });
+
+before(() => bank.submit({ legs: [legs.open('ext', { floor: NO_FLOOR }), legs.open(to), legs.currency('JPY', { exponent: 0 })] }));
+after(() => bank.close());
+
+test('spendUntil is set, shown, enforced and removed', async () => {
+  await bank.createAccount('gift', { spendUntil: LATER });
+  await bank.transfer({ from: 'ext', to: 'gift', amount: 9n });
+  const shown = async () => [await bank.getAccount('gift'), await bank.getBalance('gift')].map((one) => [one.spendUntil, one.expired, one.available]);
+  assert.deepEqual(await shown(), Array(2).fill([LATER, false, 9n]));
+  assert.deepEqual((await bank.updateAccount('gift', { spendUntil: PAST })).legs[0]!.settings, { spendUntil: PAST });
+  assert.deepEqual(await shown(), Array(2).fill([PAST, true, 0n]));
+  const error = await bank.transfer({ from: 'gift', to, amount: 4n }).catch((thrown: unknown) => thrown);
+  const kinds = [AccountExpiredError, InsufficientFundsError, LimitExceededError, AccountFrozenError];
+  assert.deepEqual([kinds.map((kind) => error instanceof kind), (error as AccountExpiredError).shortfall], [[true, true, true, false], 4n]);
+  assert.equal((error as AccountExpiredError).metadata['shortfall'], '4');
+  assert.deepEqual((await bank.updateAccount('gift', { spendUntil: NEVER })).legs[0]!.settings, { spendUntil: NEVER });
+  assert.deepEqual(await shown(), Array(2).fill([undefined, false, 9n]));
+});
+
+test('the answer to a chain is what is read later, and a refusal says what was missing', async () => {
+  await Promise.all([grant('a:1', 5n, { spendUntil: PAST }), grant('a:2', 5n), grant('a:3', 9n), grant('a:4', 1n)]);
+  const from = ['a:1', 'a:2', 'a:3', 'a:4'];
+  const { repeated: _, ...done } = await bank.submit({ legs: [...legs.spend({ from, to, amount: 7n }), ...legs.reserve({ from, to, amount: 2n })] });
+  assert.deepEqual(given(done), ['a:1 0', 'a:2 5', 'a:3 2', 'a:4 0', 'a:1 0', 'a:2 0', 'a:3 2', 'a:4 0']);
+  assert.deepEqual(await bank.getTransaction(done.txId), { ...done, legs: done.legs.map((leg) => ({ ...leg, reversed: 0n })) });
+  const refusal = { name: 'InsufficientFundsError', shortfall: 4n, message: 'leg 4 of 4: the sources had 6 in all, 10 needed, 4 missing (minor units)' };
+  await assert.rejects(bank.spend({ from, to, amount: 10n }), refusal);
+  await assert.rejects(bank.reserve({ from, to, amount: 10n }), refusal);
+});
+
+test('a prefix spends what ends first, and leaves out what cannot pay', async () => {
+  await Promise.all([
+    grant('b:paid', 9n), grant('b:y', 2n, { spendUntil: LATER }), grant('b:z', 1n, { spendUntil: SOON }), grant('b:old', 9n, { spendUntil: PAST }),
+    grant('b:closed', 0n, { state: 'closed' }), grant('b:yen', 0n, { currency: 'JPY' }), grant('b:target', 9n),
+  ]);
+  assert.deepEqual(given(await bank.spend({ from: { prefix: 'b:' }, to: 'b:target', amount: 5n })), ['b:z 1', 'b:y 2', 'b:paid 2']);
+  await assert.rejects(bank.spend({ from: { prefix: 'b:o' }, to, amount: 1n }), AccountExpiredError);
+  await assert.rejects(bank.spend({ from: { prefix: 'b:t' }, to: 'b:target', amount: 1n }), { reason: 'NO_SOURCES' });
+});
+
+test('a retry with a prefix gets its first outcome after a new grant, and after all credit has ended', async () => {
+  await Promise.all([grant('c:1', 5n), grant('c:2', 5n)]);
+  const job = { from: { prefix: 'c:' }, to, amount: 7n, txId: 'c-job', memo: 'a job' };
+  await bank.reserve(job);
+  await assert.rejects(bank.spend({ ...job, txId: 'c-short' }), { shortfall: 4n });
+  await grant('c:0', 50n);
+  for (const ends of [[], ['c:0', 'c:1', 'c:2']]) {
+    for (const account of ends) await bank.updateAccount(account, { spendUntil: PAST });
+    const again = await bank.reserve(job);
+    assert.deepEqual([again.repeated, given(again)], [true, ['c:1 5', 'c:2 2']]);
+    await assert.rejects(bank.spend({ ...job, txId: 'c-short' }), { shortfall: 4n });
+    await assert.rejects(bank.reserve({ ...job, amount: 8n }), { name: 'IdConflictError', differs: ['amount'] });
+    await assert.rejects(bank.reserve({ ...job, from: { prefix: 'c:2' } }), { name: 'IdConflictError' });
+  }
+  assert.deepEqual([(await bank.getBalance('c:0')).held, await balances('c:0')], [0n, [50n]]);
+});
+
+test('with a prefix, an id is refused at once if a second account would make its retry invalid', async () => {
+  await grant('g:1', 5n);
+  const spend = (txId: string) => bank.spend({ from: { prefix: 'g:' }, to, amount: 1n, txId });
+  await assert.rejects(spend('é'.repeat(62)), { name: 'InvalidArgumentError', message: /at most 123 bytes/ });
+  await spend('x'.repeat(123));
+  await grant('g:2', 5n);
+  assert.deepEqual([(await spend('x'.repeat(123))).repeated, await balances('g:1')], [true, [4n]]);
+});
+
+test('a retry gets its first outcome although the caller may not spend from a new account', async (t) => {
+  await grant('h:1', 5n);
+  const job = { from: { prefix: 'h:' }, to, amount: 1n, txId: 'h-job' };
+  await bank.spend(job);
+  await grant('h:2', 5n);
+  const denied = new NotAllowedError({ code: 'PERMISSION_DENIED', reason: 'PERMISSION_DENIED', message: 'no', retryable: false, metadata: {} });
+  const submit = bank.submit.bind(bank);
+  t.mock.method(bank, 'submit', (request: TransactionRequest) => (request.legs.length > 1 ? Promise.reject(denied) : submit(request)));
+  assert.equal((await bank.spend(job)).repeated, true);
+  await assert.rejects(bank.spend({ ...job, txId: 'h-new' }), denied);
+});
+
+test('among more than a page of accounts, a payment has 100 sources unless it needs more', async () => {
+  const names = Array.from({ length: 1110 }, (_, number) => `d:${String(number).padStart(4, '0')}`);
+  await bank.submitMany(names.map((name, number) => ({ legs: granting(name, number < 1000 ? 0n : 1n) })));
+  const spend = async (amount: bigint) => (await bank.spend({ from: { prefix: 'd:' }, to, amount })).legs.map(({ from }) => from);
+  assert.deepEqual(await spend(1n), names.slice(1000, 1100));
+  assert.deepEqual(await spend(104n), names.slice(1001, 1105));
+  assert.deepEqual(await spend(5n), [...names.slice(0, 95), ...names.slice(1105)]);
+});
+
+test('a reservation is settled once, also after its credit has ended, and is refunded in parts', async () => {
+  await Promise.all([grant('e:1', 5n), grant('e:2', 5n), grant('e:3', 5n), grant('e:4', 5n)]);
+  const reservation = await bank.reserve({ from: { prefix: 'e:' }, to, amount: 12n, txId: 'e-job', expiresInMs: 3_600_000 });
+  await bank.updateAccount('e:1', { spendUntil: PAST });
+  await assert.rejects(bank.settle(reservation, { amount: 13n }), { reason: 'MORE_THAN_RESERVED' });
+  const done = await bank.settle(reservation, { amount: 7n, txId: 'e-done' });
+  assert.deepEqual(done.legs.map(({ kind, amount }) => `${kind} ${amount}`), ['capture 5', 'capture 2', 'release 0']);
+  assert.equal((await bank.settle('e-job', { amount: 7n, txId: 'e-done' })).repeated, true);
+  await assert.rejects(bank.settle('e-job', { amount: 0n }), { name: 'HoldNotOpenError' });
+
+  const refund = (amount: bigint, txId: string) => bank.reverseTransaction('e-done', { amount, txId });
+  const tries = await Promise.all([refund(3n, 'e-back'), refund(3n, 'e-back')]);
+  assert.deepEqual([tries.filter(({ repeated }) => repeated).length, (await refund(3n, 'e-back')).repeated], [1, true]);
+  assert.deepEqual(await balances('e:1', 'e:2', 'e:3'), [1n, 5n, 5n]);
+  await assert.rejects(refund(2n, 'e-back'), { name: 'IdConflictError', differs: ['amount'] });
+  await assert.rejects(refund(5n, 'e-more'), { name: 'InvalidReversalError', left: 4n });
+  await refund(4n, 'e-more');
+  assert.equal((await refund(3n, 'e-back')).repeated, true);
+  assert.deepEqual(await balances('e:1', 'e:2', 'e:3'), [5n, 5n, 5n]);
+});
+
+test('what cannot be settled or refunded in part says why', async () => {
+  await Promise.all([grant('f:1', 5n), grant('f:2', 0n)]);
+  await bank.submit({ txId: 'f-two', legs: [to, 'f:2'].map((target) => legs.transfer({ from: 'f:1', to: target, amount: 1n })) });
+  await assert.rejects(bank.reserve({ from: ['f:1', 'f:2'], to, amount: 99n, txId: 'f-refused' }), InsufficientFundsError);
+  await assert.rejects(bank.settle('f-refused', { amount: 0n }), { name: 'HoldNotOpenError' });
+  await assert.rejects(bank.settle('f-none', { amount: 0n }), { name: 'HoldNotFoundError' });
+  await assert.rejects(bank.settle('f-two', { amount: 0n }), { reason: 'NOT_A_RESERVATION' });
+  await assert.rejects(bank.settle('f-two#1', { amount: 0n }), { reason: 'NOT_A_TRANSACTION' });
+  await assert.rejects(bank.reverseTransaction('f-two', { amount: 1n }), { reason: 'SEVERAL_TARGETS' });
+  await assert.rejects(bank.reverseTransaction('f-two', { amount: 0n }), { reason: 'AMOUNT_NOT_POSITIVE' });
+});
+
+test('a wrong argument is refused before anything is sent', async () => {
+  const closed = new BankClient(process.env['BANK_GATEWAY']!);
+  await closed.close(); // so a call that is sent has another error
+  const spend = (fields: object) => closed.spend({ from: { prefix: 'a:' }, to, amount: 1n, ...fields });
+  for (const from of ['a:1', new Set(['a:1']), { prefix: undefined }, [undefined]]) await assert.rejects(spend({ from }), TypeError);
+  for (const fields of [{ amount: 1 }, { upTo: true }, { txId: undefined }]) await assert.rejects(spend(fields), TypeError);
+  await assert.rejects(spend({ from: { prefix: '' } }), RangeError);
+  await assert.rejects(spend({ from: [] }), { reason: 'NO_SOURCES' });
+  await assert.rejects(closed.settle('e-job', {} as never), TypeError);
+  await assert.rejects(closed.reverseTransaction('e-done', { amount: undefined as never }), TypeError);
+  assert.throws(() => legs.open('x', { spendUntil: '2027-02-01' as never }), /must be a valid Date or NEVER/);
+  assert.throws(() => legs.open('x', { spendUntil: new Date(1_800_000_000) }), /made from milliseconds/);
+});

@@ -1,0 +1,101 @@
+"""The settlement of reservations, against the real ledger."""
+
+from datetime import timedelta
+
+import pytest
+
+from bankd import errors
+from bankd.client import SyncBankClient, legs
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
+from tests.client.every_client import every_client
+from tests.client.fake_server import FakeServer
+
+SOURCES = {"gift": 30, "empty": 0, "bonus": 20, "paid": 50}
+
+
+@pytest.fixture
+def server():
+    """For an hour, "job" has reserved for the shop all that the sources have."""
+    with FakeServer() as server, SyncBankClient(server.address) as client:
+        server.reads = CLUSTER_VERSION_NEWEST
+        for account, balance in {**SOURCES, "shop": 0}.items():
+            server.bank.open_account(account, balance)
+        holds = [legs.hold(one, "shop", 100, up_to=True, expires_in=timedelta(hours=1)) for one in SOURCES]
+        client.submit(holds, tx_id="job")
+        yield server
+
+
+def steps(settled):
+    return [(leg.kind.value, leg.source, leg.amount or leg.released) for leg in settled.legs]
+
+
+@pytest.mark.parametrize(
+    ("amount", "expected"),
+    [
+        (0, [("release", "gift", 30), ("release", "bonus", 20), ("release", "paid", 50)]),
+        (30, [("capture", "gift", 30), ("release", "bonus", 20), ("release", "paid", 50)]),
+        (35, [("capture", "gift", 30), ("capture", "bonus", 5), ("release", "paid", 50)]),
+        (100, [("capture", "gift", 30), ("capture", "bonus", 20), ("capture", "paid", 50)]),
+    ],
+)
+def test_settlement_captures_in_order_skips_empty_holds_and_releases_the_rest(client, amount, expected):
+    assert steps(client.settle("job", amount)) == expected
+    assert (client.get_balance("shop").balance, client.list_holds().holds) == (amount, ())
+
+
+@every_client
+async def test_retry_gets_the_first_answer_and_any_other_settlement_charges_nothing(client, server):
+    first = await client.settle(await client.get_transaction("job"), 35, tx_id="done")
+    again = await client.settle("job", 35, tx_id="done")
+    assert (again, again.repeated) == (first, True)
+    with pytest.raises(errors.IdConflict):
+        await client.settle("job", 36, tx_id="done")
+    with pytest.raises(errors.HoldNotOpen):
+        await client.settle("job", 35, tx_id="other")
+    assert (await client.get_balance("shop")).balance == 35
+
+
+def test_settlement_after_the_expiry_charges_nothing(client, server):
+    server.bank.clock_ns += 3600 * 10**9
+    with pytest.raises(errors.HoldNotOpen):
+        client.settle("job", 35)
+    assert client.get_balance("shop").balance == 0
+
+
+def test_settlement_is_refunded_by_its_captures(client):
+    client.settle("job", 35, tx_id="done")
+    refund = client.reverse_transaction("done", amount=10)
+    assert [(leg.target, leg.amount) for leg in refund.legs] == [("bonus", 5), ("gift", 5)]
+    with pytest.raises(errors.InvalidReversal, match="only its captures are reversed"):
+        client.reverse_transaction("job", amount=1)
+
+
+def test_frozen_source_is_charged_only_by_force(client):
+    client.update_account("gift", state="frozen")
+    with pytest.raises(errors.AccountFrozen):
+        client.settle("job", 35)
+    assert client.settle("job", 35, force=True).ok
+
+
+@pytest.mark.parametrize(
+    ("reservation", "amount", "error", "words"),
+    [
+        ("job", 101, errors.InvalidArgument, "job reserved 100, and 101 was to be settled"),
+        ("job", -1, errors.InvalidArgument, "0 or more"),
+        ("job", None, TypeError, "amount must be an int"),
+        (7, 1, TypeError, "reservation must be str"),
+        ("job#1", 1, errors.InvalidArgument, "settle job as a whole"),
+        ("unknown", 1, errors.HoldNotFound, "no reservation has the id unknown"),
+        ("payment", 1, errors.InvalidArgument, "has no hold"),
+        ("split", 1, errors.InvalidArgument, "pays several accounts"),
+        ("refused", 0, errors.HoldNotOpen, "refused was refused"),
+    ],
+)
+def test_what_cannot_be_settled_sends_nothing(client, server, reservation, amount, error, words):
+    server.bank.open_account("a", 10)
+    client.transfer("a", "shop", 1, tx_id="payment")
+    client.submit([legs.hold("a", "shop", 1), legs.hold("a", "gift", 1)], tx_id="split")
+    client.try_submit([legs.hold("a", "shop", 1), legs.hold("a", "shop", 99)], tx_id="refused")
+    with pytest.raises(error, match=words):
+        client.settle(reservation, amount, tx_id="done")
+    assert server.tx_id_counts["done"] == 0

@@ -1,0 +1,68 @@
+"""Tenants spend, settle and refund through the client, on nodes that check their rights."""
+
+import pytest
+
+from bankd import errors
+from bankd.auth.callers import TOKEN_BYTES, hash_token, make_token
+from bankd.auth.roles import Role
+from bankd.client import BankClient, Prefix
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
+from bankd.testing.in_process.client import client_environment
+from bankd.testing.in_process.scheduler import Process
+from bankd.testing.in_process.world import AT_ONCE, Settings, address_of
+from tests.in_process.harness.world import World, run
+from tests.node.admission.test_access import TOKENS, protect, wait_version
+from tests.node.admission.test_access import certificates as certificates
+from tests.node.admission.test_access import tokens as tokens
+
+TENANTS = {name: make_token(name[0].encode() * TOKEN_BYTES) for name in ("credit:ann:", "shop")}
+ANN = Prefix("credit:ann:")
+
+
+def test_customer_spends_only_its_own_and_the_shop_settles_and_refunds_what_it_sees(certificates, tokens):
+    for number, (prefix, token) in enumerate(TENANTS.items()):
+        rights = f'prefixes = ["{prefix}"]\nread_prefixes = ["{prefix}"]\ntoken = "{hash_token(token)}"\n'
+        tokens.write_text(f'{tokens.read_text()}[t{number}]\nrole = "teller"\n{rights}')
+
+    async def scenario(world):
+        protect(world, certificates, tokens)
+        await world.start()
+        await wait_version(world, CLUSTER_VERSION_NEWEST)
+        address = address_of(await world.wait_leader())
+
+        def client(number, token):
+            environment = client_environment(world.network, Process(f"c{number}"), number)
+            return BankClient(address, token=token, ca=certificates.ca, environment=environment)
+
+        admin, ann, shop = [client(*one) for one in enumerate([TOKENS[Role.ADMIN], *TENANTS.values()])]
+        async with admin, ann, shop:
+            for account, balance in {"ann:a": 10, "ann:b": 0, "ann:c": 50, "ann:d": 5, "abe:a": 99}.items():
+                await admin.create_account(f"credit:{account}", initial_balance=balance)
+            await admin.create_account("shop")
+            await use(admin, ann, shop)
+
+    run(World(Settings(latency_s_max=0.0, disk=AT_ONCE)), scenario)
+
+
+async def use(admin, ann, shop):
+    paid = await ann.spend(Prefix("credit:"), "shop", 15, tx_id="paid")
+    assert [leg.amount for leg in paid.legs] == [10, 0, 5, 0]
+    await admin.create_account("credit:ann:new", initial_balance=1)
+    assert await ann.spend(ANN, "shop", 15, tx_id="paid") == paid
+    assert (await ann.try_spend(ANN, "shop", 60)).error.shortfall == 9
+    with pytest.raises(errors.NotAllowed):
+        await shop.spend(ANN, "shop", 1)
+    await admin.transfer("credit:abe:a", "shop", 1, tx_id="of-abe")
+    with pytest.raises(errors.IdConflict):
+        await ann.spend(ANN, "shop", 1, tx_id="of-abe")
+
+    with pytest.raises(errors.NotAllowed, match="or name an amount"):
+        await shop.reverse_transaction("paid")
+    for repeated in (False, True):
+        refund = await shop.reverse_transaction("paid", amount=15, tx_id="refund")
+        assert ([leg.amount for leg in refund.legs], refund.repeated) == ([5, 10], repeated)
+
+    await ann.reserve(ANN, "shop", 20, tx_id="job")
+    with pytest.raises(errors.NotAllowed):
+        await ann.settle("job", 0)
+    assert [leg.amount for leg in (await shop.settle("job", 12)).legs] == [10, 2]

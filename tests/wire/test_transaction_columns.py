@@ -1,0 +1,62 @@
+"""A request gives the same transactions whether it is read in columns or message by message, whatever its bytes."""
+
+from random import Random
+
+import pytest
+
+from bankd.core.ledger.commands import SubmitTransactions
+from bankd.core.versions import CLUSTER_VERSION_NEWEST, HOLDS_SINCE, TRANSACTIONS_SINCE
+from bankd.pb import ledger_pb2 as pb
+from bankd.wire.entries import parse_wrapped, wrap_command
+from bankd.wire.methods import Method
+from bankd.wire.protobuf import bytes_field, bytes_tag
+from bankd.wire.transactions import decode_transaction
+from bankd.wire.transactions.columns import _merged_columns
+
+EXTRAS = {
+    "transfer": [{"currency": "EUR"}, {"up_to": True}, {"continues": True}, {"reverses": "t1"}],
+    "hold": [{"expires_in_ms": 0}, {"expires_in_ms": 5}, {"never_expires": True}],
+    "capture": [{"keep_open": True}, {"rest": True}, {"force": True}],
+    "release": [{"currency": "JPY"}, {"rest": True}],
+}
+NOTES = [{"memo": "é" * 200}, {"reference": "r"}, {"value_date": "2026-11-30"}]
+UNKNOWN = bytes_field(bytes_tag(99), b"later")
+
+
+def draw_request(random):
+    """Return a request as no generated class writes it: with fields that come twice, and with unknown ones."""
+    fault_share, lacking = random.choice([0, 0, 0.05]), random.choice(["", "", "amount", "hold", "source"])
+
+    def seldom(choices, usual, share=0.2):
+        return random.choice(choices) if random.random() < share else usual
+
+    def leg():
+        kind = random.choice([*EXTRAS])
+        fields = {"source": f"s{random.random()}", "target": f"t{random.random()}", "amount": random.randint(-3, 999)}
+        fields |= {"hold": f"h{random.random()}"} if kind in ("capture", "release") else {}
+        fields.pop(seldom([*fields], lacking if kind == "capture" else "", fault_share), None)
+        body = pb.Leg(**{kind: fields | seldom(EXTRAS[kind], {})}, **seldom(NOTES, {})).SerializeToString()
+        again = [pb.Leg(**{one: {"source": "again"}}).SerializeToString() for one in (kind, "hold")]
+        body = seldom([b"", pb.Leg(open={"account": "new"}).SerializeToString()], body, fault_share)
+        return bytes_field(bytes_tag(pb.Transaction.LEGS_FIELD_NUMBER), body + seldom([*again, UNKNOWN], b"", 0.04))
+
+    def transaction():
+        tx_id, notes = seldom([""], f"id{random.random()}", fault_share), seldom([*NOTES, {"labels": {"k": "v"}}], {})
+        legs = b"".join([leg() for _ in range(random.choice([0, 1, 1, 2, 3]))])
+        again = seldom([pb.Transaction(tx_id="again").SerializeToString(), UNKNOWN], b"")
+        return bytes_field(bytes_tag(1), legs + pb.Transaction(tx_id=tx_id, **notes).SerializeToString() + again)
+
+    return b"".join([transaction() for _ in range(random.randint(1, 5))])
+
+
+@pytest.mark.parametrize("version", [TRANSACTIONS_SINCE, HOLDS_SINCE, CLUSTER_VERSION_NEWEST])
+def test_columns_have_the_transactions_that_the_messages_have(version):
+    random, merged = Random(version), 0
+    for _ in range(500):
+        request = parse_wrapped(wrap_command(Method.SUBMIT_TRANSACTIONS, draw_request(random)), version)
+        expected = list(map(decode_transaction, request.submit_transactions.transactions))
+        if (columns := _merged_columns(request.submit_transactions)) is not None:
+            merged += 1
+            assert SubmitTransactions(columns) == SubmitTransactions(expected)
+            assert columns.row_ids == [id_ for one in expected for id_ in one.row_ids]
+    assert 20 < merged < 480
