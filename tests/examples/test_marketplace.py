@@ -1,52 +1,26 @@
 """examples/marketplace in a copy outside the repository: its own tests, and the commands of its README."""
 
 import json
-import os
 import re
-import shutil
 import signal
-import subprocess
-import sys
 import time
-from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 
-from bankd.demo.local_cluster import answers, free_ports
+from bankd.demo.local_cluster import free_ports
+from tests.examples.terminal import commands_of, copy_to, running, shell
 from tests.requirements import needs
 
 pytestmark = pytest.mark.long
 
-EXAMPLE = Path(__file__).resolve().parent.parent / "examples" / "marketplace"
-INSTALL, FIRST, SECOND, CLUSTER = re.findall(r"^```sh\n(.*?)^```", (EXAMPLE / "README.md").read_text(), re.S | re.M)
+INSTALL, FIRST, SECOND, CLUSTER = commands_of("marketplace")
 FUNCTIONS = FIRST.partition("\n\n")[0]
-ENVIRON = {**os.environ, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "no_proxy": "*"}
 
 
 @pytest.fixture(autouse=True)
 def copy(tmp_path, monkeypatch):
-    shutil.copytree(EXAMPLE, tmp_path / "marketplace", ignore=shutil.ignore_patterns("__pycache__"))
+    copy_to(tmp_path, "marketplace")
     monkeypatch.chdir(tmp_path)
-
-
-def shell(script):
-    ran = subprocess.run(["bash", "-ec", script], env=ENVIRON, capture_output=True, text=True, timeout=300)
-    assert ran.returncode == 0, ran.stdout + ran.stderr
-    return ran.stdout
-
-
-@contextmanager
-def running(command, port, stop=signal.SIGINT):
-    with subprocess.Popen(["bash", "-c", f"exec env {command}"], env=ENVIRON, start_new_session=True) as server:
-        try:
-            while not answers(f"127.0.0.1:{port}"):
-                assert server.poll() is None
-                time.sleep(0.05)
-            yield
-        finally:
-            if server.poll() is None:
-                os.killpg(server.pid, stop)
 
 
 def test_its_own_tests_pass():

@@ -1,0 +1,106 @@
+"""Everything that the shop asks of the bank. Amounts are cents.
+
+| account               | what it holds                                                        |
+|-----------------------|----------------------------------------------------------------------|
+| `provider`            | what the payment provider has collected for us, as a negative amount |
+| `promotions`          | what we have given away, as a negative amount                        |
+| `credit:NAME:welcome` | a customer's welcome grant, which ends                               |
+| `credit:NAME:paid`    | the credit that the customer has bought                              |
+| `usage:NAME`          | what we have earned from the customer                                |
+
+No function reads a balance to decide whether a customer can pay. The bank decides that, so concurrent jobs cannot spend
+the same credit.
+"""
+
+from collections.abc import Iterator
+from datetime import datetime, timedelta
+from functools import cache
+
+from django.conf import settings
+
+from bankd.client import NO_FLOOR, Account, Limit, Prefix, SyncBankClient, Transaction, TransfersPage, legs
+from bankd.embedded import open_bank
+from bankd.errors import CheckFailed
+
+WELCOME_GRANT = 5_00
+DAILY_CAP = 20_00
+RESERVATION_LIFETIME = timedelta(hours=1)
+
+
+@cache
+def bank() -> SyncBankClient:
+    """Return this process's client. All processes of the shop share one folder, and any of them may die."""
+    return open_bank(settings.BANK, shared=True)
+
+
+def set_up() -> None:
+    outside = [legs.open(name, floor=NO_FLOOR) for name in ("provider", "promotions")]
+    bank().submit([legs.currency("USD", exponent=2, default=True), *outside], tx_id="set-up")
+
+
+# The outbox makes the next four calls, maybe several times. So each sends only what its arguments say.
+
+
+def open_customer(tx_id: str, customer: str, grant: int, grant_ends: str, daily_cap: int) -> None:
+    welcome = f"credit:{customer}:welcome"
+    steps = [
+        legs.open(welcome, spend_until=datetime.fromisoformat(grant_ends)),
+        legs.open(f"credit:{customer}:paid"),
+        # The cap is on the account that receives, so it counts all kinds of credit together.
+        legs.open(f"usage:{customer}", velocity=[Limit("in", "day", amount=daily_cap)]),
+        legs.transfer("promotions", welcome, grant, memo="welcome grant"),
+    ]
+    bank().submit(steps, tx_id=tx_id)
+
+
+def add_purchase(tx_id: str, customer: str, amount: int) -> None:
+    bank().transfer("provider", f"credit:{customer}:paid", amount, tx_id=tx_id, memo="purchase")
+
+
+def take_purchase_back(tx_id: str, purchase: str, amount: int) -> None:
+    """Book a refund that the provider has paid already. If the credit is spent, the account goes below 0."""
+    bank().reverse(purchase, amount, force=True, tx_id=tx_id, memo="purchase refunded")
+
+
+def settle_job(tx_id: str, job: str, cost: int) -> None:
+    bank().settle(job, cost, tx_id=tx_id, memo="job")
+
+
+def reserve_for_job(job: str, customer: str, cost_max: int) -> None:
+    """Reserve the credit that ends first, then the next. If the job never ends, the bank releases the reservation."""
+    credit = Prefix(f"credit:{customer}:")
+    bank().reserve(credit, f"usage:{customer}", cost_max, tx_id=job, expires_in=RESERVATION_LIFETIME)
+
+
+def refund_job(tx_id: str, settlement: str, amount: int) -> Transaction:
+    """Return paid credit first, and then granted credit. Neither account gets more than it gave."""
+    return bank().reverse_transaction(settlement, amount=amount, tx_id=tx_id, memo="job refunded")
+
+
+def credit_of(customer: str) -> Iterator[Account]:
+    return bank().iter_accounts(prefix=f"credit:{customer}:")
+
+
+def activity_of(customer: str, page_token: str) -> TransfersPage:
+    return bank().list_transfers(prefix=f"credit:{customer}:", newest_first=True, page_token=page_token)
+
+
+def sweep_ended_grants() -> int:
+    """Move what is left of ended grants back to `promotions`, and return the sum.
+
+    This only tidies the books. The bank refuses to spend an ended grant, however late this runs.
+    """
+    swept = 0
+    for account in bank().iter_accounts(prefix="credit:"):
+        held = account.held or 0  # Jobs that were reserved before the end may still take this.
+        left = account.balance - held
+        if not account.expired or left <= 0:
+            continue
+        take_back = legs.transfer(account.account, "promotions", left, force=True, memo="grant ended")
+        try:
+            # The check makes it safe to sweep twice, or from two processes. So this transaction needs no id of ours.
+            bank().submit([take_back, legs.check(account.account, balance_min=held)])
+        except CheckFailed:
+            continue  # The balance has fallen since we read it. The next sweep reads it again.
+        swept += left
+    return swept

@@ -1,0 +1,91 @@
+"""What the shop does for its customers, in the database and in the bank. Each function is safe to repeat."""
+
+from datetime import timedelta
+
+from django.db import transaction
+from django.utils import timezone
+
+from bankd.client import Transaction
+
+from . import ledger, outbox
+from .models import Customer, Job
+
+WELCOME_LIFETIME = timedelta(days=14)
+PRICE_PER_WORD = 25
+
+
+class Conflict(Exception):
+    """The request cannot be carried out under its key."""
+
+
+class BankIsBehind(Exception):
+    """Earlier messages have not reached the bank yet. The same request can be sent again."""
+
+
+def sign_up(name: str) -> None:
+    with transaction.atomic():
+        Customer.objects.get_or_create(name=name)
+        ends = (timezone.now() + WELCOME_LIFETIME).isoformat()
+        outbox.add(ledger.open_customer, f"sign-up:{name}", name, ledger.WELCOME_GRANT, ends, ledger.DAILY_CAP)
+    outbox.deliver()
+
+
+def record_payment(customer: Customer, payment: str, amount: int, refund: str = "", refunded: int = 0) -> None:
+    """Record what the provider reports: a payment, or a payment and one of its refunds.
+
+    The ids in the bank are made from the provider's ids, so an event that comes twice counts once. A refund describes
+    its payment, too. So if the refund comes first, both are booked, and the payment's own event changes nothing.
+    """
+    purchase = f"purchase:{payment}"
+    with transaction.atomic():
+        outbox.add(ledger.add_purchase, purchase, customer.name, amount)
+        if refund:
+            outbox.add(ledger.take_purchase_back, f"purchase-refund:{refund}", purchase, refunded)
+    outbox.deliver()
+
+
+def run_job(customer: Customer, key: str, text: str) -> Job:
+    """Reserve the most that the job can cost, do the work, and charge what it did cost."""
+    job, _ = Job.objects.get_or_create(id=f"job:{customer.name}:{key}", defaults={"text": text})
+    if job.text != text:
+        raise Conflict(f"the key {key} was used for another text")
+    if job.result is None:
+        if timezone.now() - job.started > ledger.RESERVATION_LIFETIME / 2:
+            raise Conflict(f"the job {key} was not done, and is too old to be resumed; use a new key")
+        catch_up()
+        # This call needs no outbox. If we die after it, a retry finds the reservation, or the reservation expires.
+        ledger.reserve_for_job(job.id, customer.name, len(text.split()) * PRICE_PER_WORD)
+        try:
+            result = remove_repeated_words(text)
+        except Exception:
+            _end_job(job, "")  # An empty result costs nothing, so the whole reservation is released.
+            raise
+        _end_job(job, result)
+        job.refresh_from_db()
+    return job
+
+
+def remove_repeated_words(text: str) -> str:
+    """Stand in for real work, whose cost is known only afterwards. The customer pays for each word of the result."""
+    return " ".join(dict.fromkeys(text.split()))
+
+
+def _end_job(job: Job, result: str) -> None:
+    cost = len(result.split()) * PRICE_PER_WORD
+    with transaction.atomic():
+        # If a retry runs at the same time, only the first result counts.
+        if Job.objects.filter(id=job.id, result=None).update(result=result, cost=cost):
+            outbox.add(ledger.settle_job, f"{job.id}:settled", job.id, cost)
+    outbox.deliver()
+
+
+def refund_job(customer: Customer, key: str, job_key: str, amount: int) -> Transaction:
+    """Give a part of a job's cost back. The database does not change, so this needs no outbox."""
+    catch_up()
+    return ledger.refund_job(f"refund:{customer.name}:{key}", f"job:{customer.name}:{job_key}:settled", amount)
+
+
+def catch_up() -> None:
+    """Make sure that the bank has all that the database has promised, such as a purchase of a moment ago."""
+    if not outbox.deliver():
+        raise BankIsBehind("the bank cannot be reached")

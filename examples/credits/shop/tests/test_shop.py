@@ -1,0 +1,203 @@
+"""The shop through its routes, on a bank in memory whose clock stands still until a test moves it."""
+
+import hmac
+import json
+import logging
+from datetime import timedelta
+from unittest import mock
+
+from django.conf import settings
+from django.test import TestCase
+from django.utils import timezone
+
+from bankd.books import Chart, balance_sheet
+from bankd.testing import open_faulty_bank
+from shop import ledger, outbox, services
+from shop.models import Job, Message
+
+PAYMENT = {"type": "payment.succeeded", "customer": "ann", "payment": "p1", "amount": 30_00}
+REFUND = {**PAYMENT, "type": "payment.refunded", "refund": "r1", "refunded": 10_00}
+
+
+def words(cost):
+    """Return a text whose job costs so much."""
+    return " ".join(map(str, range(cost // services.PRICE_PER_WORD)))
+
+
+class ShopTest(TestCase):
+    def setUp(self):
+        logging.disable()
+        self.addCleanup(logging.disable, logging.NOTSET)
+        self.bank = self.enterContext(open_faulty_bank(start=timezone.now(), seed=1))
+        self.enterContext(mock.patch.object(ledger, "bank", lambda: self.bank))
+        ledger.set_up()
+        self.post("/customers", name="ann")
+
+    def post(self, path, **body):
+        return self.client.post(path, body, "application/json")
+
+    def send_event(self, event, secret=settings.WEBHOOK_SECRET):
+        body = json.dumps(event).encode()
+        signature = hmac.new(secret.encode(), body, "sha256").hexdigest()
+        return self.client.post("/webhook", body, "application/json", headers={"Signature": signature})
+
+    def job(self, key, text):
+        return self.post("/customers/ann/jobs", key=key, text=text)
+
+    def refund(self, key, job, amount):
+        return self.post("/customers/ann/refunds", key=key, job=job, amount=amount)
+
+    def assert_credit(self, welcome, paid):
+        self.assertEqual(self.client.get("/customers/ann").json(), {"welcome": welcome, "paid": paid})
+
+    def assert_refused(self, answer, reason):
+        self.assertEqual((answer.status_code, answer.json()["reason"]), (402, reason))
+
+
+class Webhook(ShopTest):
+    def test_payment_that_is_reported_twice_counts_once(self):
+        for _ in range(2):
+            self.assertEqual(self.send_event(PAYMENT).status_code, 200)
+        self.assert_credit(welcome=5_00, paid=30_00)
+
+    def test_refund_may_come_before_its_payment(self):
+        for event in (REFUND, PAYMENT, REFUND):
+            self.send_event(event)
+            self.assert_credit(welcome=5_00, paid=20_00)
+
+    def test_refund_of_spent_credit_becomes_a_debt(self):
+        self.send_event(PAYMENT)
+        self.job("j1", words(8_00))
+        self.send_event({**REFUND, "refunded": 30_00})
+        self.assertEqual(self.bank.get_balance("credit:ann:paid").balance, -3_00)
+
+    def test_event_with_a_wrong_signature_is_refused(self):
+        self.assertEqual(self.send_event(PAYMENT, secret="guessed").status_code, 403)
+        self.assert_credit(welcome=5_00, paid=0)
+
+
+class Jobs(ShopTest):
+    def setUp(self):
+        super().setUp()
+        self.send_event(PAYMENT)
+
+    def test_welcome_grant_is_spent_first(self):
+        self.job("j1", words(7_00))
+        self.assert_credit(welcome=0, paid=28_00)
+
+    def test_job_pays_for_its_result_and_releases_the_rest(self):
+        self.assertEqual(self.job("j1", "to be or not to be").json(), {"result": "to be or not", "cost": 1_00})
+        self.assert_credit(welcome=4_00, paid=30_00)
+
+    def test_job_that_fails_costs_nothing(self):
+        with mock.patch.object(services, "remove_repeated_words", side_effect=OSError), self.assertRaises(OSError):
+            self.job("j1", words(7_00))
+        self.assert_credit(welcome=5_00, paid=30_00)
+
+    def test_retry_after_a_lost_answer_pays_once_although_the_grant_has_ended(self):
+        self.bank.clock.advance(services.WELCOME_LIFETIME - timedelta(minutes=10))
+        self.bank.faults.lose_answer()
+        self.assertEqual(self.job("j1", words(7_00)).status_code, 503)
+        self.bank.clock.advance(timedelta(minutes=20))
+        self.assertEqual(self.job("j1", words(7_00)).status_code, 200)
+        self.assert_credit(welcome=0, paid=28_00)
+
+    def test_job_is_not_resumed_when_its_reservation_may_have_expired(self):
+        self.bank.faults.lose_answer()
+        self.job("j1", words(7_00))
+        Job.objects.update(started=timezone.now() - ledger.RESERVATION_LIFETIME)
+        self.bank.clock.advance(ledger.RESERVATION_LIFETIME + timedelta(minutes=1))
+        self.assertEqual(self.job("j1", words(7_00)).status_code, 409)
+        self.assert_credit(welcome=5_00, paid=30_00)
+
+    def test_key_belongs_to_one_text(self):
+        self.job("j1", "one")
+        self.assertEqual(self.job("j1", "two").status_code, 409)
+
+    def test_daily_cap_counts_all_credit_together_and_starts_again(self):
+        self.job("j1", words(ledger.DAILY_CAP))
+        self.assert_refused(self.job("j2", "more"), "VELOCITY_EXCEEDED")
+        self.bank.clock.advance(timedelta(days=1))
+        self.assertEqual(self.job("j3", "more").status_code, 200)
+
+    def test_refund_returns_paid_credit_first_and_never_more_than_the_cost(self):
+        self.job("j1", words(7_00))
+        for _ in range(2):
+            self.assertEqual(self.refund("r1", "j1", 3_00).json(), {"paid": 2_00, "welcome": 1_00})
+        self.assert_refused(self.refund("r2", "j1", 4_01), "INVALID_REVERSAL")
+        self.assert_credit(welcome=1_00, paid=30_00)
+
+    def test_activity_has_each_change_of_the_credit(self):
+        self.job("j1", words(7_00))
+        rows = self.client.get("/customers/ann/activity").json()["activity"]
+        self.assertEqual(
+            [(row["what"], row["credit"], row["amount"]) for row in rows],
+            [
+                ("job", "paid", -2_00),
+                ("job", "welcome", -5_00),
+                ("purchase", "paid", 30_00),
+                ("welcome grant", "welcome", 5_00),
+            ],
+        )
+
+    def test_chart_has_a_class_for_every_account(self):
+        self.job("j1", words(7_00))
+        sheet = balance_sheet(self.bank, Chart.load("chart.toml"), f"{self.bank.clock.now:%Y-%m}")
+        self.assertEqual([sheet.total(name) for name in ("Assets", "Liabilities", "Equity")], [30_00, 28_00, 2_00])
+
+
+class Grant(ShopTest):
+    def test_signing_up_again_grants_nothing(self):
+        self.post("/customers", name="ann")
+        self.assert_credit(welcome=5_00, paid=0)
+
+    def test_ended_grant_cannot_be_spent_although_no_sweep_has_run(self):
+        self.bank.clock.advance(services.WELCOME_LIFETIME + timedelta(minutes=1))
+        self.assert_refused(self.job("j1", "word"), "INSUFFICIENT_FUNDS")
+        self.assert_credit(welcome=0, paid=0)
+
+    def test_sweep_takes_an_ended_grant_once_and_leaves_what_a_job_has_reserved(self):
+        self.bank.clock.advance(services.WELCOME_LIFETIME - timedelta(minutes=10))
+        ledger.reserve_for_job("job:ann:slow", "ann", 2_00)
+        self.assertEqual(ledger.sweep_ended_grants(), 0)
+        self.bank.clock.advance(timedelta(minutes=20))
+        self.assertEqual([ledger.sweep_ended_grants() for _ in range(2)], [3_00, 0])
+        ledger.settle_job("job:ann:slow:settled", "job:ann:slow", 2_00)
+        self.assertEqual(self.bank.get_balance("credit:ann:welcome").balance, 0)
+
+    def test_sweep_with_an_old_reading_takes_nothing(self):
+        self.bank.clock.advance(services.WELCOME_LIFETIME + timedelta(minutes=1))
+        reading = list(ledger.credit_of("ann"))
+        ledger.sweep_ended_grants()
+        with mock.patch.object(self.bank, "iter_accounts", return_value=reading):
+            self.assertEqual(ledger.sweep_ended_grants(), 0)
+
+
+class Outbox(ShopTest):
+    def test_purchase_waits_while_the_bank_is_down(self):
+        self.bank.faults.lose_quorum()
+        self.assertEqual(self.send_event(REFUND).status_code, 200)
+        self.assert_credit(welcome=5_00, paid=0)
+        self.assertTrue(outbox.deliver())
+        self.assert_credit(welcome=5_00, paid=20_00)
+
+    def test_refused_message_is_kept_and_stops_no_other(self):
+        self.send_event({**REFUND, "refunded": 30_01})
+        self.send_event({**PAYMENT, "payment": "p2"})
+        self.assertEqual(Message.objects.get(state="refused").tx_id, "purchase-refund:r1")
+        self.assert_credit(welcome=5_00, paid=60_00)
+
+
+class BadRequests(ShopTest):
+    def test_each_is_answered_with_its_cause(self):
+        for answer, status, cause in [
+            (self.post("/customers", name="ann:paid"), 400, "name"),
+            (self.client.post("/customers", "{", "application/json"), 400, "not JSON"),
+            (self.post("/customers/ann/jobs", key="j1", text="half an emoji: \ud83d"), 400, "surrogate"),
+            (self.client.post("/customers", {"name": "bob"}), 400, "Content-Type"),
+            (self.client.get("/customers/bob"), 404, "Customer"),
+            (self.refund("r1", "unknown", 1), 404, "unknown"),
+        ]:
+            with self.subTest(cause):
+                self.assertEqual(answer.status_code, status)
+                self.assertIn(cause, answer.json()["error"])
