@@ -140,22 +140,22 @@ FIGURES := --page docs/performance.md bench/README.md
 performance: $(STAMP)  ## measure the figures of docs/performance.md and bench/README.md again, and write them there (about an hour, on a quiet machine)
 	$(PY) -m bench.peers --rounds 3 --history 2 $(FIGURES)
 	$(PY) -m bench.lone_transfers $(FIGURES)
-	$(PY) -m bench.embedded --page docs/embedded.md
+	$(PY) -m bench.embedded $(FIGURES)
 	$(PY) -m bench.many_connections $(FIGURES)
 	$(PY) -m bench.quiet_watches $(FIGURES)
 	$(PY) -m bench.many_accounts $(FIGURES)
+	$(PY) -m bench.spending $(FIGURES)
 	$(PY) -m bench.many_holds $(FIGURES)
 	$(PY) -m bench.dry_run $(FIGURES)
 	$(PY) -m bench.by_reference $(FIGURES)
 	$(PY) -m bench.trial_balance $(FIGURES)
 	$(PY) -m bench.turnover $(FIGURES)
-	$(PY) -m bench.beside_release $(FIGURES)
-	$(PY) -m bench.bulk_loads --page docs/bulk-loads.md
-	$(PY) -m bench.lookalikes --page docs/bulk-loads.md
-	$(PY) -m bench.parquet_export --page docs/parquet.md
-	$(PY) -m bench.seals --page docs/seals.md
-	$(PY) -m bench.several_clusters --page docs/several-clusters.md
-	$(PY) -m bench.web --page docs/web.md
+	$(PY) -m bench.bulk_loads $(FIGURES)
+	$(PY) -m bench.lookalikes $(FIGURES)
+	$(PY) -m bench.parquet_export $(FIGURES)
+	$(PY) -m bench.seals $(FIGURES)
+	$(PY) -m bench.several_clusters $(FIGURES)
+	$(PY) -m bench.web $(FIGURES)
 	$(PY) -m bench.time_shares $(FIGURES)
 	$(PY) -m bench.grpc_load $(FIGURES)
 	$(PY) -m bench --rounds 2 $(FIGURES)

@@ -61,8 +61,10 @@ nav:
       - Embedded: docs/embedded.md
       - Test your code: docs/test-your-code.md
       - A marketplace: examples/marketplace/README.md
+      - Usage credits: examples/credits/README.md
       - Transactions: docs/transactions.md
       - Holds: docs/holds.md
+      - Spending: docs/spending.md
       - Model your money: docs/books.md
       - Batches: docs/batch.md
       - Bulk loads: docs/bulk-loads.md

@@ -20,6 +20,8 @@ PUBLISHED = (
     "examples",
     "proto",
 )
+# Tags are matched only to skip them, so that an attribute such as an anchor stays as it is.
+TAG_OR_FLAG = re.compile(r"<[^>]*>|(?<![\w-])(--?[a-zA-Z][\w-]*)")
 
 
 def on_files(files, config):
@@ -29,5 +31,6 @@ def on_files(files, config):
 
 
 def on_page_content(html, **kwargs):
-    """Remove the dash that mkdocstrings puts behind a field without a description."""
-    return re.sub(r'–\s*<div class="doc-md-description">\s*</div>', "", html)
+    # mkdocstrings puts a dash behind a field, even if the field has no description.
+    html = re.sub(r'–\s*<div class="doc-md-description">\s*</div>', "", html)
+    return TAG_OR_FLAG.sub(lambda found: f'<span class="flag">{found[1]}</span>' if found[1] else found[0], html)

@@ -29,7 +29,7 @@ def section(command):
     rows = "".join(f"| `{typed(action)}` | {action.help} |\n" for action in actions)
     table = f"| argument or flag | meaning |\n|---|---|\n{rows}\n" if rows else ""
     examples = "\n".join(command.examples)
-    return f"\n## {command.name}\n\n{command.summary}\n\n{table}```text\n{examples}\n```\n"
+    return f"\n## {command.name}\n\n{parser.description}\n\n{table}```text\n{examples}\n```\n"
 
 
 def bankd_page():

@@ -18,13 +18,8 @@ from bankctl.parsing.parser import Invocation, parse
 from bankd.auth.roles import PAGES as PAGES_SERVED
 from bankd.cli import COMMANDS
 from bankd.commandline.parser import Parser
-from bankd.core.ledger.queries import GetBalance
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
-from tests.bankctl.harness import bankctl
 from tests.bankd_page import bankd_page
-from tests.client.fake_server import FakeServer
-from tests.simulator.world.plans.test_text import EVERY_LINE
 
 ROOT = Path(__file__).resolve().parent.parent
 FAULTS_PAGE = ROOT / "tests" / "FAULTS.md"
@@ -51,7 +46,13 @@ def blocks(page, language):
 
 
 def shell_lines(pages):
-    lines = {line for page in pages for block in blocks(page, "sh") for line in block.splitlines() if line}
+    lines = {
+        line
+        for page in pages
+        for block in blocks(page, "sh")
+        for line in block.replace("\\\n", "").splitlines()
+        if line
+    }
     return sorted({re.sub(r"( > \S+|( 2>>? \S+)? &( n\d=\$!)?)$", "", line) for line in lines})
 
 
@@ -106,39 +107,6 @@ def understand(line):
             assert program in {".", "cd", "export", "kill", "mkdir"}, "say here how this is checked"
 
 
-def test_the_plan_with_every_kind_of_line_is_one_that_is_tested():
-    assert blocks(ROOT / "docs" / "testing.md", "text")[-1] == EVERY_LINE
-
-
-def run_python(page, server):
-    """Run the snippets of a page in order, as a reader would, against one node under another address."""
-    code, addresses = re.subn(r"127\.0\.0\.1:\d+", server.address, "\n".join(blocks(page, "python")))
-    assert addresses >= len(re.findall(r"BankClient\(", code)), "a snippet would talk to a real node"
-    server.reads = CLUSTER_VERSION_NEWEST
-    exec(compile(code, page.name, "exec"), {"__name__": "page"})
-    return code
-
-
-@pytest.mark.parametrize("page", ["transactions.md", "holds.md"])
-def test_python_of_a_page_prints_what_its_comments_say(page, capsys):
-    with FakeServer() as server:
-        code = run_python(ROOT / "docs" / page, server)
-    said = re.findall(r"print\(.*\)  # (.*)", code)
-    assert said
-    assert capsys.readouterr().out.splitlines() == said
-
-
-@pytest.mark.parametrize(("page", "balance"), [("transactions.md", 155_00), ("holds.md", 338_00)])
-def test_commands_of_a_page_succeed_one_after_the_other(page, balance):
-    lines = "".join(blocks(ROOT / "docs" / page, "sh")).splitlines()
-    with FakeServer() as server:
-        server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
-        for line in lines:
-            ran = bankctl(*shlex.split(line)[1:], environ={"BANKCTL_ENDPOINTS": server.address})
-            assert (ran.exit, ran.err) == (Exit.OK, ""), line
-    assert server.bank.ledger.read(GetBalance("ann")).balance == balance
-
-
 def test_reference_of_bankctl_is_what_its_table_says():
     assert (ROOT / "docs" / "bankctl.md").read_text() == reference_page(GRAMMAR), "run `make docs`"
 
@@ -157,6 +125,23 @@ def test_the_index_and_the_site_list_every_page():
         re.findall(r"^\| \[.*?\]\(([\w-]+\.md)\)", (ROOT / "docs" / "index.md").read_text(), re.MULTILINE)
     ) == pages - {"index.md"}
     assert set(re.findall(r": docs/(\S+\.md)$", (ROOT / "mkdocs.yml").read_text(), re.MULTILINE)) == pages
+
+
+GENERATED = {"bankctl.md", "bankd.md", "configuration.md"}
+MANUAL = {page.name: page.read_text() for page in [ROOT / "README.md", *(ROOT / "docs").glob("*.md")]}
+
+
+def test_the_manual_stays_short():
+    assert sum(len(text.encode()) for name, text in MANUAL.items() if name not in GENERATED) <= 350_000
+
+
+def test_only_the_guarantees_cite_rules_by_number():
+    prose = {name: re.sub(r"^```.*?^```", "", text, flags=re.DOTALL | re.MULTILINE) for name, text in MANUAL.items()}
+    assert [name for name, text in prose.items() if PROMISE.search(text) or FAULT.search(text)] == ["guarantees.md"]
+
+
+def test_only_the_upgrade_page_names_commits():
+    assert [name for name, text in MANUAL.items() if re.search(r"2fe6bbd|526aefc|0dc212e", text)] == ["upgrade.md"]
 
 
 # tests/FAULTS.md

@@ -33,7 +33,7 @@ from tests.bankctl.harness import Terminal
 from tests.bankctl.statuses import node_status
 from tests.offline.test_restore import MEMBERS, config_of
 from tests.offline.test_verify import flip
-from tests.processes.harness.pages import section_of
+from tests.processes.harness.pages import fits, outputs, section_of
 
 ROOT = Path(__file__).resolve().parent.parent
 PAGE = (ROOT / "docs" / "troubleshooting.md").read_text()
@@ -116,9 +116,10 @@ def another_directory(node_id):
     return refusal.message
 
 
-def test_every_output_on_the_page_is_what_is_printed():
-    outputs = re.findall(r"^```text\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE)
-    assert outputs == [printed(partial(health, wait=False), cluster(wiped=False)), printed(status, cluster(wiped=True))]
+def test_health_and_status_on_the_page_are_what_is_printed():
+    healthy = printed(partial(health, wait=False), cluster(wiped=False))
+    assert [fits(shown, healthy) for shown in outputs(PAGE, "bankctl cluster health")] == [True, True]
+    assert fits(*outputs(PAGE, "bankctl cluster status"), printed(status, cluster(wiped=True)))
 
 
 # What a node says that does not start
@@ -247,7 +248,13 @@ def test_every_reason_that_the_alert_on_refused_calls_counts_is_explained():
     assert set(counted.split("|")) <= set(re.findall(r"`(\w+)`", " ".join(first_cells("Calls fail"))))
 
 
+def test_every_alert_has_its_advice():
+    alerts = re.findall(r"alert: (\w+)", (ROOT / "deploy" / "prometheus" / "alerts.yml").read_text())
+    cells = first_cells("Alerts", (ROOT / "docs" / "monitor.md").read_text())
+    assert sorted(re.findall(r"`(\w+)`", " ".join(cells))) == sorted(alerts)
+
+
 def test_the_page_on_upgrades_has_every_cluster_version():
     page = (ROOT / "docs" / "upgrade.md").read_text()
     assert first_cells("Cluster versions", page) == [str(version) for version in range(2, CLUSTER_VERSION_NEWEST + 1)]
-    assert f"| `of the cluster is {CLUSTER_VERSION_NEWEST}` |" in page
+    assert f"the newest is {CLUSTER_VERSION_NEWEST}." in page

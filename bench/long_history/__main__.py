@@ -10,11 +10,9 @@ index that are due.
 import argparse
 import signal
 import sys
-import tempfile
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 import trio
@@ -27,7 +25,6 @@ from bench import page, workloads
 from bench.long_history.generated import History, restore
 from bench.long_history.load import ACCOUNTS, Bank
 from bench.table import markdown, number
-from tests.compatibility.program import unpack
 
 MILLION: Final = 1_000_000
 BATCH_TURNS: Final = [FILE_ROWS // 8] * 64  # the transfers of each, for each kind of ids
@@ -50,7 +47,6 @@ async def measure(millions: int, *, generated: bool) -> str:
         await workloads.open_accounts(new.client, ACCOUNTS)
         rows = await _compare(new, long)
         if not generated:
-            rows += await _compare_with_released(new)
             rows.append(["a new node has everything after (s)", "", number(await long.join_s()), ""])
         rows += _sizes(long, (await long.status()).transfers)
         rows.append(
@@ -93,22 +89,6 @@ async def _compare(*banks: Bank) -> Rows:
     await banks[-1].lone_transfers()
     rows.append(["a killed node answers again, after one caller (s)", "", number(await banks[-1].restart_s()), ""])
     return rows
-
-
-async def _compare_with_released(new: Bank) -> Rows:
-    """Version 0.1.0 has no history files, and begins without any transfer."""
-    with tempfile.TemporaryDirectory() as sources:
-
-        def use_released(cluster: LocalCluster) -> None:
-            prefix = unpack(Path(sources)).prefix
-            for node in cluster.nodes.values():
-                node.prefix = prefix
-
-        async with _bank(use_released) as released:
-            await workloads.open_accounts(released.client, ACCOUNTS)
-            before, now = await _in_turn((released, new), Bank.batches, BATCH_TURNS)
-    cells = f"{number(now.per_second)} to {number(before.per_second)}", "", number(now.per_second / before.per_second)
-    return [["batches of 1,000, beside version 0.1.0 (/s)", *cells]]
 
 
 async def _in_turn(

@@ -1,4 +1,12 @@
 # Three nodes in the namespace `bank`: docs/deploy.md. Each keeps its name, its address and its volume when its pod moves.
+#
+# To add a node: make its certificate, replace the secret `certs`, raise `replicas`, and run `bankctl cluster add-node`.
+#
+# For Prometheus: use the job and the rules in deploy/prometheus, with the targets bank-0.nodes.bank.svc:7402 and so on.
+# It needs ca.pem, and a token from `bankd token add prometheus --role reader`.
+#
+# For a job that runs bankctl, such as a daily backup: mount its token with `defaultMode: 0440` and an `fsGroup`, as the
+# nodes do, and pass --token-file. bankctl refuses a token file that all users can read, which is the default mode.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,4 +1,5 @@
 # The web server, for the nodes of bank-cluster.yaml: docs/deploy.md.
+# Put ca.pem, web.pem and web.key into the secret `web`, write the name of your image below, and apply this file.
 apiVersion: v1
 kind: Service
 metadata:

@@ -68,7 +68,7 @@ def test_every_command_of_make_performance_has_a_place_in_the_pages_that_it_is_g
     names = re.search(r"^FIGURES := --page (.*)", makefile, re.MULTILINE)[1].split()
     pages = "".join((ROOT / name).read_text() for name in names)
     commands = re.findall(r"\$\(PY\) (-m bench\S*(?: --tls)?) .*\$\(FIGURES\)", makefile)
-    assert len(commands) >= 15
+    assert len(commands) >= 14
     for command in commands:
         assert start("make bench-peers" if command == "-m bench.peers" else f"python {command}") in pages
 

@@ -21,9 +21,7 @@ from bankd.errors import Exit
 from bankd.types import DEFAULT_CURRENCY
 from tests.bankctl.harness import bankctl
 from tests.export.test_turnover import RandomBooks, day, questions, served
-from tests.manual.examples import ROOT, python_of, run_checked
 
-PAGE = (ROOT / "docs" / "books.md").read_text()
 AWKWARD = 'Assets:bank "Zürich" \\ 7%'
 CLASSES = {
     AWKWARD: ["ext", "yen:a"],
@@ -205,19 +203,10 @@ async def test_async_client_gets_the_same_reports(async_bank):
     assert "Income:Fees" in await journal(async_bank, CHART, "2026-11")
 
 
-def test_page_shows_what_its_programs_and_commands_print(tmp_path, monkeypatch, capsys):
-    monkeypatch.chdir(tmp_path)
-    Path("chart.toml").write_text(re.search(r"```toml\n(.*?)```", PAGE, re.DOTALL)[1])
-    run_checked(python_of(PAGE), {}, capsys)
-    shown = re.findall(r"```sh\nbankctl (report [^\n]*)\n```\n\n```text\n(.*?)```", PAGE, re.DOTALL)
-    assert len(shown) == 2
-    for command, text in shown:
-        assert re.sub(r"index \d+", "", bankctl(*command.split()).out) == re.sub(r"index \d+", "", text)
-    Path("payouts.csv").write_text("reference,amount\nch_101,2000.00\n")
-    compare = re.search(r"`bankctl (reconcile .*)`", PAGE)[1].replace("2026-11", "2026-10")  # the month of the top-up
-    assert bankctl(*compare.split(), "--data", "my-bank").exit == Exit.OK
-    with_pattern = "report turnover --month 2026-11 --prefix user:* --data my-bank"
-    assert "takes no *" in bankctl(*with_pattern.split()).err
+def test_prefix_that_is_written_like_a_pattern_of_a_chart_is_explained():
+    with RandomBooks(1, file_rows=0, rows_of_entry=3).nodes() as [server]:
+        ran = bankctl("report", "turnover", "--month", "2026-11", "--prefix", "w:*", "--endpoints", server.address)
+    assert "takes no *" in ran.err
 
 
 def test_bankctl_prints_each_currency_on_its_own_as_csv_and_json(tmp_path):

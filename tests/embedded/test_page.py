@@ -34,7 +34,7 @@ class Reader:
                 exec(block, self._names)
                 assert self._capsys.readouterr().out.splitlines() == re.findall(r"print\(.*\)  # (.*)", block)
             else:
-                for line in block.splitlines():
+                for line in block.replace("\\\n", "").splitlines():
                     self.type(*shlex.split(line))
 
     def type(self, program, *words):
@@ -63,7 +63,7 @@ def reader(tmp_path, monkeypatch, capsys):
 
 def test_python_of_the_page_prints_what_its_comments_say(reader):
     before_commands = PAGE.partition("```sh")[0]
-    assert before_commands.count("```python") == 3
+    assert before_commands.count("```python") == 2
     reader.follow(before_commands)
 
 

@@ -3,7 +3,6 @@
 import re
 import tarfile
 from contextlib import closing
-from datetime import date
 from pathlib import Path
 
 import duckdb
@@ -170,16 +169,13 @@ def test_queries_of_the_page_run_as_they_stand(tmp_path, monkeypatch, sql):
     ]
     monkeypatch.chdir(tmp_path)
     assert Books(entries, days=12).export("books").exit is Exit.OK
-    Path("processor.csv").write_text(re.search(r'title="processor.csv"\n(.*?)```', PAGE, re.DOTALL)[1])
-    _, volume, largest, differing = map(sql, re.findall(r"```sql\n(.*?)```", PAGE, re.DOTALL))
-    assert volume == [
-        (date(2026, 11, 13), "EUR", 2, 4, 157_00),
-        (date(2026, 11, 25), "EUR", 2, 1, 5_00),
-        (date(2026, 12, 7), "EUR", 2, 1, 900_00),
-    ]
-    balances = {"ann": 500_00, "shop": 152_00, "ext:cards": -152_00, "@opening": -500_00}
-    assert largest == [("EUR", *pair) for pair in balances.items()]
-    assert differing == [("ch_003", "EUR", 45_01, 45_10), ("ch_004", "EUR", 12_00, None), ("ch_005", "EUR", None, 7_00)]
+    shown = re.findall(r"```sql\n(.*?)```\n\n```text\n(.*?)```", PAGE, re.DOTALL)
+    assert len(shown) == PAGE.count("```sql") == 2
+    for query, output in shown:
+        assert [list(map(str, row)) for row in sql(query)] == [line.split() for line in output.splitlines()]
+    assert {path.relative_to("books").as_posix() for path in Path("books").rglob("*.parquet")} == set(
+        re.findall(r"^  (\S+\.parquet)$", PAGE, re.MULTILINE)
+    )
     assert [row["balance"] for row in accounts_in(Path("books")) if row["account"] == "shop"] == [1052_00]
 
 

@@ -26,7 +26,7 @@ PROGRAMS = re.findall(r"^```python\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE)
 @pytest.fixture
 def folder(tmp_path):
     """With the stubs."""
-    [make_stubs] = re.findall(r"^python (-m grpc_tools\.protoc .*)", PAGE, re.MULTILINE)
+    [make_stubs] = re.findall(r"^python (-m grpc_tools\.protoc .*)", PAGE.replace("\\\n", ""), re.MULTILINE)
     shutil.copytree(ROOT / "proto", tmp_path / "proto")
     (tmp_path / "pay").mkdir()
     subprocess.run([sys.executable, *shlex.split(make_stubs)], cwd=tmp_path, check=True)
@@ -50,9 +50,14 @@ def run(program, address, folder, **environment):
     return done.stdout
 
 
-def test_the_program_in_the_page_pays_once_though_it_is_run_twice(gateway_address, folder):
+def test_the_program_in_the_page_pays_once_though_it_is_run_twice(bank, gateway_address, folder, name):
+    source, target = f"{name}-a", f"{name}-b"
+    bank.create(source, 20_00)
+    bank.create(target)
+    program = PROGRAMS[0].replace("carol", source).replace("alice", target)
     for _ in range(2):
-        assert run(PROGRAMS[0], gateway_address, folder) == "COMMITTED_OK\n3000\n"
+        assert run(program, gateway_address, folder) == "COMMITTED_OK\n"
+    assert bank.balance(target).balance == 5_00
 
 
 def test_stubs_of_both_services_work_together_where_bankd_is_not_installed(folder):
@@ -65,7 +70,7 @@ def test_stubs_of_both_services_work_together_where_bankd_is_not_installed(folde
 
 def test_program_with_tls_and_a_token_reads_a_balance(secured, folder):
     with secured.channel(TOKENS[Role.ADMIN]) as channel:
-        Bank(channel).create("otto", 3000)
+        Bank(channel).create("alice", 3000)
     (folder / "certs").symlink_to(secured.ca.parent)
     assert run(PROGRAMS[1], secured.tls_address, folder, BANK_TOKEN=TOKENS[Role.READER]) == "3000\n"
     assert len(PROGRAMS) == 2

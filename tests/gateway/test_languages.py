@@ -1,4 +1,4 @@
-"""The programs in clients/: made with the commands of docs/grpc.md, and run against a bank."""
+"""The programs in clients/: made with the commands in their first lines, and run against a bank."""
 
 import os
 import re
@@ -68,9 +68,10 @@ def run(*command, folder, limit_s=RUN_SECONDS_MAX, exit_code=0):
 
 
 def make_stubs(language, folder):
-    """With the command in the page, in a folder that has proto/."""
+    """With the command in the program's header, in a folder that has proto/."""
     (folder / "proto").symlink_to(ROOT / "proto")
-    command = re.search(rf"^protoc -I proto --{language}_out=.*", PAGE.read_text(), re.MULTILINE)
+    [source] = [ROOT / "clients" / file for file in FILES if file.startswith(language)]
+    command = re.search(rf"protoc -I proto --{language}_out=.*", source.read_text())
     run("sh", "-c", command[0], folder=folder)
 
 

@@ -1,4 +1,4 @@
-"""The commands for grpcurl and `buf curl` in docs/grpc.md, as they stand there.
+"""grpcurl and `buf curl` work, and the commands in docs/grpc.md print what the page shows.
 
 Both tools know the bank only by reflection.
 """
@@ -16,11 +16,14 @@ from bankd.grpc_api.rpc_handlers import SERVICES
 from tests.gateway.harness.calls import Bank
 from tests.gateway.harness.secured import TOKENS
 from tests.gateway.node_js import ROOT
+from tests.manual.examples import commands_of
 from tests.requirements import lacks
 
 pytestmark = [pytest.mark.long, pytest.mark.processes]
 
-COMMANDS = re.findall(r"^(?:grpcurl|buf curl) .*", (ROOT / "docs" / "grpc.md").read_text(), re.MULTILINE)
+PAGE = (ROOT / "docs" / "grpc.md").read_text()
+COMMANDS = commands_of(PAGE)
+REPORTS = re.findall(r"^grpcurl .*(?:\n    .*)*", PAGE, re.MULTILINE)
 METHODS = {f"{service}/{name}" for service, names in SERVICES.items() for name in names} | {PATH.lstrip("/")}
 SECONDS_MAX = 60
 
@@ -39,33 +42,53 @@ def run(command, folder=ROOT):
     return done.stdout
 
 
-def test_commands_of_the_page_open_an_account_pay_and_read_a_balance(bank, gateway_address):
+def without_moments(answer):
+    return re.sub(r'"(index|time_?[nN]s)": "\d+"', "", answer)
+
+
+def test_commands_of_the_page_print_what_it_shows_and_grpcurl_reads_their_results(bank, gateway_address):
+    def call(method, **request):
+        return json.loads(run(f"grpcurl -plaintext -d '{json.dumps(request)}' {gateway_address} bank.v1.{method}"))
+
     bank.create("alice")
-    plain = [command.replace("127.0.0.1:50051", gateway_address) for command in COMMANDS if ":50051" in command]
-    services, template, _, paid, balance, methods, same_balance, *of_transactions = map(run, plain)
-    assert set(SERVICES) <= set(services.split())
-    assert '"client_tx_id": {' in template
-    assert json.loads(paid)["status"] == "COMMITTED_OK"
-    assert json.loads(balance)["balance"] == json.loads(same_balance)["balance"] == "3000"
-    assert set(methods.split()) >= METHODS
-    submitted, found, currencies, sums, *of_holds, searched, then, sums_then, turnover = map(
-        json.loads, of_transactions
-    )
-    assert submitted["outcomes"][0]["status"] == "COMMITTED_OK"
-    assert [row.get("kind") for row in found["rows"]] == ["transaction", "open", None, None]
-    assert currencies["currencies"][0]["exponent"] == 2
-    assert sums["sums"][0]["balance"] == "30"
-    placed, reserved, listed, captured, ended, limited = of_holds
-    assert {one["outcomes"][0]["status"] for one in (placed, captured, limited)} == {"COMMITTED_OK"}
-    assert (reserved["held"], reserved["available"], listed["holds"][0]["id"]) == ("600", "400", "stay-4")
-    assert [ended["hold"][name] for name in ("state", "captured", "released")] == ["captured", "450", "150"]
-    assert (then["accounts"][0]["account"]["id"], sums_then["sums"][0]["balance"]) == ("@opening", "0")
-    assert searched["searched"]
+    assert len(COMMANDS) == 4
+    for command, shown in COMMANDS:
+        assert without_moments(run(command.replace("127.0.0.1:50051", gateway_address))) == without_moments(shown)
+
+    found = call("LedgerService/GetTransaction", tx_id="order-7")
+    assert [row.get("kind") for row in found["rows"]] == ["transaction", None, "hold"]
+    reserved = call("BankService/GetBalance", account={"id": "carol"})
+    assert (reserved["held"], reserved["available"]) == ("600", "230")
+    assert call("LedgerService/ListHolds", account={"id": "carol"})["holds"][0]["id"] == "order-7#2"
+    capture = {"hold": "order-7#2", "source": "carol", "target": "alice", "amount": 450}
+    limit = {"account": "carol", "velocity": {"limits": [{"direction": "out", "period": "day", "amount": 100000}]}}
+    paid = {"tx_id": "order-7-paid", "legs": [{"capture": capture}, {"update": limit}]}
+    assert call("LedgerService/SubmitTransactions", transactions=[paid])["outcomes"][0]["status"] == "COMMITTED_OK"
+    ended = call("LedgerService/GetHold", hold="order-7#2")["hold"]
+    assert [ended[name] for name in ("state", "captured", "released")] == ["captured", "450", "150"]
+    assert call("LedgerService/ListCurrencies")["currencies"][0]["exponent"] == 2
+    assert call("LedgerService/SumBalances", at_ns=1796083200000000000, system=True)["sums"][0]["balance"] == "0"
+
+    searched, then, turnover = (json.loads(run(one.replace("127.0.0.1:50051", gateway_address))) for one in REPORTS)
+    assert (searched["searched"], searched["transfers"][0]["amount"]) == (True, "3000")
+    assert then["accounts"][0]["account"]["id"] == "@opening"
     assert [line["closing_balance"] for line in turnover["totals"]] == ["0"]
 
 
+def test_both_tools_find_the_services(bank, gateway_address, name):
+    assert set(SERVICES) <= set(run(f"grpcurl -plaintext {gateway_address} list").split())
+    template = run(f"grpcurl -plaintext -msg-template {gateway_address} describe bank.v1.TransferRequest")
+    assert '"client_tx_id": {' in template
+    buf = "buf curl --protocol grpc --http2-prior-knowledge"
+    assert set(run(f"{buf} --list-methods http://{gateway_address}").split()) >= METHODS
+    bank.create(name, 3000)
+    request = json.dumps({"account": {"id": name}})
+    answer = run(f"{buf} -d '{request}' http://{gateway_address}/bank.v1.BankService/GetBalance")
+    assert json.loads(answer)["balance"] == "3000"
+
+
 @pytest.mark.parametrize("door", ["tls_address", "node_tls_address"])
-def test_commands_of_the_page_send_a_token_over_tls(secured, door, name, tmp_path, monkeypatch):
+def test_both_tools_send_a_token_over_tls(secured, door, name, tmp_path, monkeypatch):
     token = TOKENS[Role.ADMIN]
     with secured.channel(token) as channel:
         Bank(channel).create(name)
@@ -73,7 +96,11 @@ def test_commands_of_the_page_send_a_token_over_tls(secured, door, name, tmp_pat
     (tmp_path / "metadata.txt").write_text(f"authorization: Bearer {token}\n")
     (tmp_path / "certs").mkdir()
     shutil.copy(secured.ca, tmp_path / "certs" / "ca.pem")
-    encrypted = [one.replace("localhost:50052", getattr(secured, door)) for one in COMMANDS if ":50052" in one]
+    address, method = getattr(secured, door), "bank.v1.LedgerService/ListAccounts"
+    encrypted = [
+        f"grpcurl -cacert certs/ca.pem -expand-headers -H 'authorization: Bearer ${{BANK_TOKEN}}' {address} {method}",
+        f"buf curl --protocol grpc --cacert certs/ca.pem -H @metadata.txt https://{address}/{method}",
+    ]
     assert [f'"{name}"' in run(command, tmp_path) for command in encrypted] == [True, True]
 
 

@@ -1,7 +1,8 @@
-"""The Python of the README, the tutorial and the guide runs as it stands, on an embedded bank."""
+"""The Python of the README, the tutorial and the guides runs as it stands, and so do their commands."""
 
 import re
 import runpy
+import shlex
 import sys
 from pathlib import Path
 
@@ -10,7 +11,10 @@ from fastapi.testclient import TestClient
 
 import bankd.client
 import bankd.errors
-from tests.manual.examples import ROOT, TUTORIAL, python_of, run_checked, save_files
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
+from tests.bankctl.harness import bankctl
+from tests.client.fake_server import FakeServer
+from tests.manual.examples import ROOT, TUTORIAL, commands_of, is_shown, python_of, run_checked, save_files
 
 GUIDE = (ROOT / "docs" / "python.md").read_text()
 
@@ -59,6 +63,23 @@ def test_guide_prints_what_its_comments_say_and_its_application_answers(capsys):
     run_checked(python_of(GUIDE), names, capsys)
     with TestClient(names["app"]) as browser:
         assert browser.get("/accounts").json()["accounts"] == []
+
+
+@pytest.mark.parametrize("page", ["transactions.md", "holds.md", "spending.md"])
+def test_python_of_a_page_prints_what_its_comments_say(page, capsys):
+    run_checked(python_of((ROOT / "docs" / page).read_text()), {}, capsys)
+
+
+@pytest.mark.parametrize("page", ["transactions.md", "holds.md", "spending.md"])
+def test_commands_of_a_page_print_what_it_shows(page):
+    commands = commands_of((ROOT / "docs" / page).read_text())
+    assert commands
+    with FakeServer() as server:
+        server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
+        for command, shown in commands:
+            ran = bankctl(*shlex.split(command)[1:], environ={"BANKCTL_ENDPOINTS": server.address})
+            assert ran.err == ""
+            assert is_shown(ran.out, shown), ran.out
 
 
 def test_guide_says_what_to_do_after_each_family_of_errors():

@@ -5,6 +5,7 @@ from contextlib import suppress
 
 import pytest
 
+from bankd.errors import InvalidReversal
 from tests.manual.examples import ROOT, python_of, run_checked
 
 BEGINNING, *_PARTS = re.split(r"^## (.*)\n", (ROOT / "docs" / "recipes.md").read_text(), flags=re.MULTILINE)
@@ -84,6 +85,18 @@ def test_payout_stays_reserved_if_send_returns_nothing(begin):
     exec(RECIPES["Payout that may fail"], names := begin())
     names["pay_out"](3, "ann", 1_00, lambda key, user, amount: None)
     assert money_in(names["bank"])["ann"] == (40_00, 1_00)
+
+
+def test_refund_of_the_rest_returns_what_rounded_shares_cannot(begin):
+    exec(RECIPES["Split payment"], names := begin())
+    names["check_out"](8, "ann", 100_00, {"shop": 90, "fees": 7, "tax": 3})
+    for refund_id in ("a", "a", "b"):
+        names["refund_part"](refund_id, 8, 33_33)
+    assert names["balances"]("shop", "fees", "tax") == [30_00, 2_34, 1_00]
+    with pytest.raises(InvalidReversal):
+        names["refund_part"]("c", 8, 33_34)
+    names["refund_rest"]("d", 8)
+    assert names["balances"]("ann") == [100_00]
 
 
 @pytest.mark.parametrize("authorised", [10_00, None])

@@ -21,7 +21,7 @@ from tests.packaging.test_install import install, uv, wheel  # noqa: F401
 from tests.processes.harness.clusters import NODES
 from tests.processes.harness.machines import Machines
 from tests.processes.harness.namespaces import namespaces
-from tests.processes.harness.pages import lasting, section_of, typed
+from tests.processes.harness.pages import missing, section_of, typed
 from tests.processes.harness.waiting import wait_until
 from tests.requirements import needs, needs_root
 
@@ -107,8 +107,7 @@ def blocks_of(title):
 def type_all(machines, block):
     for machine, command, expected in typed(machines.as_here(block)):
         said = machines.type(machine, command)
-        missing = set(lasting(expected)) - {"..."} - set(lasting(said.splitlines()))
-        assert not missing, f"{command} said:\n{said}"
+        assert not missing(expected, said), f"{command} said:\n{said}"
 
 
 def type_on_each(machines, block):
@@ -136,9 +135,7 @@ def test_three_machines_get_a_cluster_with_tls_metrics_and_alerts(machines):
     (machines.home() / "bank-cluster").symlink_to(ROOT)
     for block in blocks_of("Three machines")[1:]:  # the first one installs the program here, and builds the package
         type_all(machines, block)
-    for_each, copies = blocks_of("Install")
-    type_on_each(machines, for_each)
-    type_all(machines, copies)
+    type_on_each(machines, *blocks_of("Install"))
     start, connect = blocks_of("Start")
     type_on_each(machines, start)
     type_all(machines, connect)

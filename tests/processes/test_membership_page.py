@@ -6,13 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from bankctl.commands import members
+from bankctl.errors import HINTS_BY_REASON
+from bankd.config import load_config
 from bankd.core.replica import refusals
 from bankd.demo.local_cluster import LocalCluster
 from bankd.types import NodeId
 from tests.bankctl.harness import bankctl
 from tests.processes.harness.clusters import SETTINGS
-from tests.processes.harness.pages import lasting, session
+from tests.processes.harness.pages import fits, lasting, typed
 from tests.processes.harness.waiting import wait_until
 
 PAGE = (Path(__file__).resolve().parents[2] / "docs" / "membership.md").read_text()
@@ -53,7 +54,7 @@ class Terminal:
         raise AssertionError(f"say here how {command!r} is run")
 
     def says(self, command, said):
-        return lasting(self.run(command)) == lasting(said)
+        return fits("\n".join(lasting(said)), "\n".join(lasting(self.run(command))))
 
     def _shown(self, text):
         for name, address in self._cluster.addresses.items():
@@ -63,24 +64,30 @@ class Terminal:
 
 @pytest.mark.long
 def test_every_command_of_the_page_says_what_is_there(cluster):
-    terminal, commands = Terminal(cluster), list(session(PAGE))
+    terminal, commands = Terminal(cluster), list(typed(PAGE))
     assert len(commands) > 12
-    for command, said in commands:
+    for _, command, said in commands:
         if command in READ_ONLY:
             wait_until(f"{command} says {said}", partial(terminal.says, command, said))
         elif said:
-            assert lasting(terminal.run(command)) == lasting(said), command
+            assert terminal.says(command, said), command
         else:
             terminal.run(command)
+    assert terminal.says(
+        "bankctl cluster add-node n9", ["waiting for n9 ...", "error: NODE_NOT_SEEN: ... (start it ...)"]
+    )
+    assert terminal.says("bankctl cluster replace-node n4 n2 --yes", ["error: VOTES_ALREADY: ... remove-node n4)"])
 
 
-def test_every_refusal_of_a_change_is_explained():
-    sources = "".join(Path(str(module.__file__)).read_text() for module in (refusals, members))
-    told = set(re.findall(r'(?:_change_refused|refusal)\(\s*"([A-Z_]+)"', sources)) | {
-        "CHANGE_IN_PROGRESS",
-        "PROGRAM_TOO_OLD",
-    }
-    explained = set(re.findall(r"^\| `([A-Z_]+)` \|", PAGE, re.MULTILINE))
+def test_configuration_of_a_new_node_is_valid(tmp_path):
+    file = tmp_path / "n2.toml"
+    file.write_text(re.search(r"^```toml\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE)[1])
+    config = load_config(str(file), environ={"BANKD_LISTEN__ALLOW_REMOTE_PLAINTEXT": "true"}).config
+    assert config.cluster.join
+
+
+def test_every_refusal_of_a_change_says_what_to_do():
+    """The page promises it, and lists no refusals."""
+    told = set(re.findall(r'_change_refused\(\s*"([A-Z_]+)"', Path(refusals.__file__).read_text()))
     assert len(told) > 7
-    told -= {"MEMBER_NOT_CONNECTED"}  # of an upgrade, which changes no member
-    assert explained - {"NODE_NOT_FOUND", "NO_LEADER"} == told
+    assert told | {"CHANGE_IN_PROGRESS", "PROGRAM_TOO_OLD", "UPGRADE_IN_PROGRESS"} <= set(HINTS_BY_REASON)

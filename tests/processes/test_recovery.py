@@ -14,17 +14,19 @@ from bankd.auth.callers import TOKEN_BYTES, hash_token, make_token
 from bankd.client import SyncBankClient
 from bankd.demo.local_cluster import LocalCluster
 from bankd.errors import Exit
+from tests.bankctl.harness import bankctl
 from tests.offline.directories import compacted
 from tests.offline.test_restore import config_file
 from tests.processes.harness.clusters import N1, N2, N3, SETTINGS, edit, encrypt, make_leader, start_missing
+from tests.processes.harness.pages import fits, outputs, section_of
+from tests.processes.harness.pages import typed as commands_of
 from tests.processes.harness.waiting import GIVE_UP_S
 
 pytestmark = pytest.mark.processes
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = (ROOT / "docs" / "backup-and-recovery.md").read_text()
-OUTPUTS = re.findall(r"^```text\n(.*?)^```", PAGE.partition("\n## Lost disks\n")[2], re.DOTALL | re.MULTILINE)
-OLD_ID, NEW_ID = "7f3a9c2055d1e804", "91d02b6ce07f5a38"  # of the clusters on the page
+OLD_ID = "7f3a9c2055d1e804"  # of the cluster on the page
 
 
 @pytest.fixture
@@ -66,6 +68,29 @@ def lose(cluster, *nodes):
         shutil.rmtree(cluster.directory / node)
 
 
+def without_figures(text):
+    return re.sub(r"\b[0-9a-f]{16,}\b|\d+(\.\d+)?", "0", text)
+
+
+@pytest.mark.long
+def test_pages_show_what_snapshots_and_a_restore_print(cluster, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    config_file(tmp_path)
+    full_disk = section_of((ROOT / "docs" / "troubleshooting.md").read_text(), "A full disk")
+    commands = [*commands_of(full_disk), *commands_of(section_of(PAGE, "Take a backup"))]
+    assert len(commands) == 4
+    for _, command, [shown] in commands:
+        ran = bankctl(
+            *command.split()[1:],
+            environ={"BANKCTL_ENDPOINTS": ",".join(cluster.endpoints), "NO_COLOR": "1"},
+            terminal=True,
+        )
+        assert without_figures(ran.out) == without_figures(f"{shown}\n")
+    _, printed = typed(tmp_path, "", "restore", "backup.snap", "n1.toml", "--set", "node.data_dir=new/n1")
+    [shown] = outputs(PAGE, "bankd restore")
+    assert fits(without_figures(shown), without_figures(printed)), printed
+
+
 @pytest.mark.long
 def test_lost_disk_is_replaced_by_one_command(cluster):
     lose(cluster, N3)
@@ -74,7 +99,7 @@ def test_lost_disk_is_replaced_by_one_command(cluster):
         status = client.cluster.node_status()
     assert code == Exit.OK, shown
     shown = shown.replace(f"{status.cluster_id:016x}", OLD_ID).replace(f"leader {status.leader_id}", "leader n1")
-    assert shown == OUTPUTS[0]
+    assert fits(*outputs(PAGE, "bankd recover"), shown), shown
     start_missing(cluster)
     cluster.nodes[N1].kill()
     with cluster.client() as client:
@@ -130,9 +155,11 @@ def test_lost_majority_is_given_up_for_what_a_survivor_has(cluster):
         assert client.get_balance("bob").balance == 30, "it was recorded, and is not done again"
 
 
-def test_refusals_of_a_survivor_are_on_the_page(tmp_path):
+def test_page_shows_what_a_survivor_says(tmp_path):
     compacted(tmp_path / "data" / "n1")
     config_file(tmp_path)
-    code, shown = typed(tmp_path, "main", "force-new-cluster", "n1.toml", "--set", "node.data_dir=data/n1")
-    assert code == Exit.OK, shown
-    assert re.sub(r"(?m)^cluster   [0-9a-f]{16}", f"cluster   {NEW_ID}", shown) == OUTPUTS[1]
+    words = ("force-new-cluster", "n1.toml", "--set", "node.data_dir=data/n1")
+    for flags, on_page in zip((["--dry-run"], []), outputs(PAGE, "bankd force-new-cluster"), strict=True):
+        code, shown = typed(tmp_path, "main", *words, *flags)
+        assert code == Exit.OK, shown
+        assert fits(on_page, shown), shown

@@ -22,7 +22,7 @@ from tests.compatibility.write_data import DATA
 from tests.processes.harness.clusters import NODES
 from tests.processes.harness.machines import Machines
 from tests.processes.harness.namespaces import namespaces
-from tests.processes.harness.pages import lasting, section_of, typed
+from tests.processes.harness.pages import missing, section_of, typed
 from tests.processes.harness.waiting import wait_until
 from tests.requirements import needs, needs_root
 
@@ -50,13 +50,11 @@ def follow(machines, title):
         type_all(machines, block)
 
 
-def follow_node_by_node(machines, title):
-    """The same. The last block is for n1, and is repeated for the others."""
-    *once, for_each = blocks_of(title)
-    for block in once:
-        type_all(machines, block)
-    for node in NODES:
-        type_all(machines, for_each.replace("n1", node))
+def type_on_each(machines, *blocks):
+    """Type blocks that are written for n1 for one node after the other."""
+    for number, node in enumerate(NODES, 1):
+        for block in blocks:
+            type_all(machines, block.replace("n1", node).replace("10.0.0.1", f"10.0.0.{number}"))
 
 
 def blocks_of(title):
@@ -66,8 +64,7 @@ def blocks_of(title):
 def type_all(machines, block):
     for machine, command, expected in typed(machines.as_here(block)):
         said = machines.type(machine, command)
-        missing = set(lasting(expected)) - {"..."} - set(lasting(said.splitlines()))
-        assert not missing, f"{command} said:\n{said}"
+        assert not missing(expected, said), f"{command} said:\n{said}"
 
 
 @contextmanager
@@ -110,7 +107,10 @@ def refusal(client):
 
 @pytest.mark.long
 def test_three_new_machines_are_secured_and_get_new_certificates_while_clients_pay(machines):
-    follow(machines, "Three new machines")
+    write, start, connect_to_all = blocks_of("Three new machines")
+    type_all(machines, write)
+    type_on_each(machines, start)
+    type_all(machines, connect_to_all)
     ca = machines.home() / "certs" / "ca.pem"
     assert refusal(connect(machines)) == "TLS_REQUIRED"
     assert refusal(connect(machines, ca=ca)) == "UNAUTHENTICATED"
@@ -132,6 +132,7 @@ def test_three_new_machines_are_secured_and_get_new_certificates_while_clients_p
     with connect(machines, "shop.token", ca=ca) as client:
         follow(machines, "Revoke a caller")
         wait_until("shop is refused", partial(is_refused, client))
+    wait_until("its new token works", lambda: refusal(connect(machines, "shop-2.token", ca=ca)) == "")
 
 
 def loads(machines, node):
@@ -153,7 +154,7 @@ def is_refused(client):
 
 def set_keys_to_accept_tls(file):
     """Write the keys of the page below their headings, and add the headings that the file lacks."""
-    block = re.search(r"^```toml\n(.*?)^```", section_of(PAGE, "Accept TLS"), re.DOTALL | re.MULTILINE)[1]
+    block = re.search(r"^```toml\n(.*?)^```", section_of(PAGE, "2. Accept TLS"), re.DOTALL | re.MULTILINE)[1]
     text = file.read_text()
     for section in block.replace("n1", file.stem).split("\n\n"):
         heading = section.splitlines(keepends=True)[0]
@@ -170,9 +171,9 @@ def test_every_edit_fits_a_file_of_bankd_init_and_leaves_its_gateway_alone(tmp_p
     comments = re.findall("^#.*", file.read_text(), re.MULTILINE)
     set_keys_to_accept_tls(file)
     for title, mode in (
-        ("Accept TLS", "accept"),
-        ("Connect the nodes with TLS", "dial"),
-        ("Require TLS and tokens", "require"),
+        ("2. Accept TLS", "accept"),
+        ("4. Connect the nodes with TLS", "dial"),
+        ("5. Require TLS and tokens", "require"),
     ):
         for edit in re.findall(r"^n1\$ (sed .*)", section_of(PAGE, title), re.MULTILINE):
             subprocess.run(edit, shell=True, check=True)
@@ -215,14 +216,17 @@ def test_cluster_of_the_released_version_is_secured_while_clients_pay(machines):
     machines.type("", "bankctl cluster health --wait")
     ca = machines.home() / "certs" / "ca.pem"
     with paying(connect(machines), "alice") as first:
-        follow(machines, "Secure a running cluster")
+        follow(machines, "1. Make certificates and callers")
         for node in NODES:
             set_keys_to_accept_tls(machines.home(node) / f"{node}.toml")
-        follow_node_by_node(machines, "Accept TLS")
-        follow(machines, "Change the clients")
+        [restart] = blocks_of("2. Accept TLS")
+        type_on_each(machines, restart)
+        type_all(machines, blocks_of("Three new machines")[-1])  # saves a context
     with paying(connect(machines, "admin.token", ca=ca), "alice") as second:
-        follow_node_by_node(machines, "Connect the nodes with TLS")
-        follow_node_by_node(machines, "Require TLS and tokens")
+        type_on_each(machines, *blocks_of("4. Connect the nodes with TLS"), restart)
+        upgrade, require = blocks_of("5. Require TLS and tokens")
+        type_all(machines, upgrade)
+        type_on_each(machines, require, restart)
     assert refusal(connect(machines)) == "TLS_REQUIRED"
     assert refusal(connect(machines, ca=ca)) == "UNAUTHENTICATED"
 

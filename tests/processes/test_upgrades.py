@@ -8,6 +8,7 @@ import signal
 import subprocess
 import sys
 from contextlib import contextmanager, suppress
+from datetime import date
 from pathlib import Path
 from tempfile import TemporaryFile
 
@@ -17,12 +18,13 @@ import pytest
 from bankd.client import legs
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.demo.local_cluster import LocalCluster
-from bankd.errors import BankError, Exit
+from bankd.errors import AccountExpired, BankError, Exit
 from bankd.simulator.history.records import Refused
 from bankd.types import TransferStatus
 from bankd.wire.hello import Hello, PeerRole, check_program
 from tests.compatibility.program import TODAY
 from tests.compatibility.program import early as early
+from tests.compatibility.program import latest as latest
 from tests.compatibility.program import released as released
 from tests.gateway.harness.calls import Bank, refused, transfer_request
 from tests.processes.harness.clusters import (
@@ -36,7 +38,7 @@ from tests.processes.harness.clusters import (
     wait_caught_up,
 )
 from tests.processes.harness.load import WATCHERS
-from tests.processes.harness.pages import lasting, session
+from tests.processes.harness.pages import missing, typed
 from tests.processes.harness.verdict import check_digests
 from tests.processes.harness.waiting import GIVE_UP_S, wait_until
 
@@ -129,13 +131,13 @@ class Operator:
             output.seek(0)
             return output.read(), code
 
-    def follow(self, title, commands=slice(None)):
-        """Type the commands of a section of the page.
+    def follow(self, title, commands=slice(None), node="n1"):
+        """Type the commands of a section of the page, for `node` where the page has n1.
 
         Each says what is printed there, where `...` stands for further lines.
         """
         section = re.search(rf"^## {title}\n(.*?)(?=^## |\Z)", PAGE, re.DOTALL | re.MULTILINE)[1]
-        for command, expected in list(session(section))[commands]:
+        for _, command, expected in list(typed(section.replace("n1", node)))[commands]:
             if "bankd serve" in command:
                 node_id = re.search(r"n\d", command)[0]
                 wait_log_begins_behind(self.cluster, node_id, self._last_index)
@@ -143,8 +145,7 @@ class Operator:
                 self._last_index = status_of(self.cluster, re.search(r"n\d", command)[0]).last_index
             said, code = self.type(command)
             assert code == 0, f"{command} ended with {code}:\n{said}"
-            missing = set(lasting(expected)) - {"..."} - set(lasting(said.splitlines()))
-            assert not missing, f"{command} said:\n{said}"
+            assert not missing(expected, said), f"{command} said:\n{said}"
 
     def leave(self):
         for group in self._groups:
@@ -176,7 +177,11 @@ def test_page_on_upgrades_can_be_followed_while_clients_of_both_versions_pay(clu
         open_accounts(client)
         with paying(cluster, "old", released), paying(cluster, "new", TODAY):
             operator.follow("Prepare")
-            operator.follow("Replace the programs")
+            for node in cluster.nodes:
+                if node != "n1":
+                    assert "n3 must run a newer bankd" in operator.type("bankctl cluster health")[0]
+                operator.follow("Replace the programs", node=node)
+            assert "the cluster version can be raised from 1" in operator.type("bankctl cluster health")[0]
             operator.follow("Go back")
             check_digests(client, cluster.endpoints)
             said, _ = operator.type("bankctl cluster upgrade")
@@ -201,7 +206,8 @@ def test_page_on_upgrades_can_be_followed_while_clients_of_both_versions_pay(clu
 
 def test_page_has_what_is_said_of_an_old_node_after_the_raise():
     old = Hello(PeerRole.PEER, node_id="n3", software="bankd 0.1.0")
-    assert check_program(Hello(PeerRole.PEER, cluster_version=CLUSTER_VERSION_NEWEST), old).message in PAGE
+    refusal = check_program(Hello(PeerRole.PEER, cluster_version=CLUSTER_VERSION_NEWEST), old)
+    assert f'"{refusal.message.rpartition(": ")[2]}"' in PAGE
 
 
 def replace(cluster, node_id, version):
@@ -254,6 +260,40 @@ def test_cluster_of_version_6_is_upgraded_under_load_and_can_go_back_until_the_r
         assert client.get_balance("fees").balance == 3
         make_leader(client, N1)
         assert client.capture("deposit").amount == 50
+
+
+@pytest.mark.long
+def test_cluster_of_0_2_0_decides_transactions_alike_during_its_upgrade_and_then_takes_chains(cluster, latest):
+    """Only the new program has a fast path for transactions, so the digests compare it with the released rules."""
+    spending = {
+        "ends": [legs.open("gift", spend_until=date(2020, 1, 1)), legs.transfer("acct0", "gift", 5)],
+        "chain": legs.spend(["gift", "acct0"], "acct1", 3),
+    }
+    for node in cluster.nodes.values():
+        node.prefix = latest.prefix
+    cluster.start()
+    with cluster.client() as client:
+        open_accounts(client)
+        with paying(cluster, "old", latest):
+            for version, node_id in ((TODAY, N1), (latest, N1), *[(TODAY, name) for name in cluster.nodes]):
+                replace(cluster, node_id, version)
+                make_leader(client, node_id)
+                card = client.hold("acct0", "acct1", 5)
+                client.submit([legs.capture(card, 4), legs.transfer("acct1", "acct0", 1, memo="fee")])
+                for tx_id, steps in spending.items():
+                    with pytest.raises(BankError) as refusal:
+                        client.submit(steps, tx_id=tx_id)
+                    assert refusal.value.reason in ("PROGRAM_TOO_OLD", "CLUSTER_VERSION_TOO_LOW")
+                check_digests(client, cluster.endpoints)
+            assert client.cluster.upgrade().version == CLUSTER_VERSION_NEWEST
+            for tx_id, steps in spending.items():
+                assert not client.submit(steps, tx_id=tx_id).repeated
+            replace(cluster, N1, TODAY)  # It gets both in a snapshot.
+            check_digests(client, cluster.endpoints)
+        make_leader(client, N1)
+        assert [leg.amount for leg in client.get_transaction("chain").legs] == [0, 3]
+        with pytest.raises(AccountExpired):
+            client.transfer("gift", "acct1", 1)
 
 
 @pytest.mark.long

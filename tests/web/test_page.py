@@ -3,7 +3,7 @@
 import hmac
 import json
 import os
-import re
+import shutil
 import subprocess
 import sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -12,6 +12,7 @@ from threading import Thread
 import pytest
 from fastapi.testclient import TestClient
 
+from tests.manual.examples import commands_of
 from tests.requirements import needs
 from tests.test_docs import ROOT, blocks
 from tests.web.server import serving, wait_until
@@ -49,13 +50,14 @@ class Receiver(BaseHTTPRequestHandler):
 def test_the_commands_answer_as_shown_and_the_webhook_gets_each_change(tmp_path):
     needs("curl")
     (tmp_path / "my-bank").mkdir()
-    (tmp_path / "webhook.py").write_text(python_with("WEBHOOK"))
+    shutil.copy(ROOT / "examples" / "webhook.py", tmp_path)
     saved = tmp_path / "webhook.position"
     with (
         serving(tmp_path, tmp_path / "my-bank", "--allow-writes") as server,
         ThreadingHTTPServer(("127.0.0.1", 0), Receiver) as receiver,
     ):
-        calls = re.findall(r"^\$ (curl .*)\n(.*)", PAGE.read_text(), re.MULTILINE)
+        calls = [call for call in commands_of(PAGE.read_text()) if call[0].startswith("curl ")]
+        assert len(calls) == 5
         for line, shown in calls:
             command = line.replace("localhost:7480", server.process.address)
             printed = subprocess.run(command, shell=True, capture_output=True, text=True, check=True).stdout

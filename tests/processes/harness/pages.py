@@ -2,13 +2,7 @@
 
 import re
 
-
-def session(page):
-    """Every command of the page, with what it says there."""
-    for block in re.findall(r"^```console\n\$ (.*?)^```", page, re.DOTALL | re.MULTILINE):
-        for part in block.split("\n$ "):
-            command, *said = part.strip().splitlines()
-            yield command, said
+COMMAND = re.compile(r"^(n\d|)\$ ((?:.*(?:\\|\||&&)\n)*.*)\n((?:(?!n?\d?\$ ).*\n)*)", re.MULTILINE)
 
 
 def lasting(lines):
@@ -19,13 +13,29 @@ def lasting(lines):
     return [re.sub(r" +", " ", re.sub(r" -(?= |$)", " ~", line)) for line in text.splitlines()]
 
 
+def fits(shown, printed):
+    """Whether a page shows what was printed. `...` stands for anything that the page leaves out."""
+    return re.fullmatch(".*".join(map(re.escape, shown.split("..."))), printed, re.DOTALL) is not None
+
+
+def missing(shown, said):
+    """The lines of a page that a command did not say."""
+    lines = lasting(said.splitlines())
+    return [line for line in lasting(shown) if line != "..." and not any(fits(line, one) for one in lines)]
+
+
+def outputs(page, command):
+    """What a page shows below each command that begins with these words."""
+    return ["".join(f"{line}\n" for line in said) for _, words, said in typed(page) if words.startswith(command)]
+
+
 def typed(section):
     """Every command of a section, as (machine, command, what it says there).
 
-    `n1$` means the machine of n1, `$` the reader's own.
+    `n1$` means the machine of n1, `$` the reader's own. A command continues after a `\\`, `|` or `&&`.
     """
     for block in re.findall(r"^```console\n(.*?)^```", section, re.DOTALL | re.MULTILINE):
-        for machine, command, said in re.findall(r"^(n\d|)\$ (.*)\n((?:(?!n?\d?\$ ).*\n)*)", block, re.MULTILINE):
+        for machine, command, said in COMMAND.findall(block):
             yield machine, command, said.splitlines()
 
 

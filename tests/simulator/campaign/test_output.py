@@ -17,8 +17,10 @@ from bankd.simulator.world.plans.text import loads
 
 ROOT = Path(__file__).resolve().parents[3]
 PAGE = ROOT / "docs" / "testing.md"
-HEAD_LINES = 3
 FIRST_FAULT = "   8.000000"
+IMPORTANT = re.compile(
+    r"partition n|c12\.1 move|writes #\d+: (\d|nothing)|is leader|n1->n2 append|n2->n1 append-r|broke"
+)
 OF_THE_MACHINE = re.compile(r" in [\d.]+ s on|[\d.]+ seeds/s|\(\d+ s a second\)")
 
 
@@ -66,4 +68,5 @@ def test_page_quotes_the_report_of_its_plan(tmp_path):
     assert end.returncode == 8
     lines = end.stdout.splitlines(keepends=True)
     first = next(place for place, line in enumerate(lines) if line.startswith(FIRST_FAULT))
-    check(quoted("S4 violated "), "".join([*lines[:HEAD_LINES], "        ...\n", *lines[first:]]))
+    head = next(line for line in lines if line.startswith("   time (s)"))
+    check(quoted("   time (s)"), "".join([head, *filter(IMPORTANT.search, lines[first:])]))

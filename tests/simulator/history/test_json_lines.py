@@ -163,7 +163,7 @@ WRONG: list[tuple[object, str]] = [
      "operation.read is 'fresh', which is none of linearizable, lease, stale, bounded, at_least"),
     (GOOD | {"operation": READ | {"read": "bounded"}}, "operation.max_age_ms is missing"),
     (GOOD | {"\x1b[2J\ud800": 1}, r"\u001b[2J\ud800 is not known"),
-    (GOOD | {"result": {"found": True}}, "result.found can only be false: what is found is said"),
+    (GOOD | {"result": {"found": True}}, "result.found can only be false: for what was found, give its fields instead"),
     (GOOD | {"result": {"balance": 3, "found": False}}, "result.balance is not known"),
     (GOOD | {"result": {"statuses": [1]}}, "result.balance is missing"),
     (MOVED | {"operation": MOVE | {"amounts": [1, 2]}},
@@ -264,9 +264,11 @@ def test_a_history_of_no_call_is_refused(lines: list[str | bytes]) -> None:
         list(read_history(lines, "h"))
 
 
-def test_the_lines_in_the_docs_are_a_right_history() -> None:
-    page = (Path(__file__).parents[3] / "docs" / "testing.md").read_text()
-    lines = page.partition("```json\n")[2].partition("```")[0].splitlines()
-    records = list(read_history(lines, "testing.md"))
+def test_the_example_is_a_right_history_and_has_the_line_of_the_docs() -> None:
+    root = Path(__file__).parents[3]
+    lines = (root / "examples" / "history.jsonl").read_text().splitlines()
+    wrapped = (root / "docs" / "testing.md").read_text().partition("```json\n")[2].partition("```")[0]
+    assert "".join(wrapped.split()) in lines
+    records = list(read_history(lines, "history.jsonl"))
     assert [line_of(record) for record in records] == lines
     assert check(records) == []
