@@ -15,10 +15,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
-from itertools import count, islice
+from itertools import count
 from pathlib import Path
 from subprocess import DEVNULL, PIPE
-from typing import Final
+from typing import Final, NamedTuple
 
 import psycopg
 
@@ -47,6 +47,7 @@ CONTENDED_BATCH_CALLERS: Final = 2
 TUNING: Final = {"shared_buffers": "1GB", "max_wal_size": "8GB", "checkpoint_timeout": "30min"}
 WARM_UP_S: Final = 1
 PGBENCH_S_MAX: Final = 3600  # it is ended when it has reported enough
+STALL_S_MAX: Final = 60  # a server that finishes no transaction for this long has failed
 
 # The bench is an ordinary user: whoever reaches the port while it runs gets no rights on this machine.
 ACCESS: Final = f"host all bench {HOST}/32 trust\nhost replication bench {HOST}/32 trust\n"
@@ -174,11 +175,13 @@ class Postgres:
             try:
                 pgbench.stdin.write(script)
                 pgbench.stdin.close()
-                rates = rates_of_progress(pgbench.stderr)
-                sum(islice(rates, WARM_UP_S))
+                reports = progress_reports(pgbench.stderr)
+                first = next_with_work(reports, Progress(0, 0), 0)  # pgbench's clock also runs while it connects
+                warm = next_with_work(reports, first, WARM_UP_S)
                 meter = Meter(self._cpu_s, partial(process_cpu_s, pgbench.pid))
-                done = sum(islice(rates, seconds))
-                return meter.measured(round(done), done / seconds)
+                last = next_with_work(reports, warm, seconds)
+                done = last.done - warm.done
+                return meter.measured(done, done / (last.at_s - warm.at_s))
             finally:
                 pgbench.kill()
 
@@ -273,17 +276,45 @@ def array(values: Sequence[object]) -> str:
     return f"{{{','.join(map(str, values))}}}"
 
 
-def rates_of_progress(lines: Iterable[str]) -> Iterator[float]:
-    """Transactions per second, from the line that pgbench writes in each second.
+class Progress(NamedTuple):
+    """How many transactions pgbench has finished, so many seconds after its start."""
+
+    at_s: float
+    done: int
+
+
+def progress_reports(lines: Iterable[str]) -> Iterator[Progress]:
+    """Read the line that pgbench writes in each second, or later on a busy machine.
+
+    The rate in a line is for the time since the line before.
 
     Raises:
       SystemFailed: it wrote an error.
     """
+    last = Progress(0, 0)
     for line in lines:
         if "error:" in line:
             raise SystemFailed(line.strip())
-        if found := re.match(r"progress: [\d.]+ s, ([\d.]+) tps", line):
-            yield float(found[1])
+        if found := re.match(r"progress: ([\d.]+) s, ([\d.]+) tps", line):
+            at_s, per_second = map(float, found.groups())
+            last = Progress(at_s, last.done + round(per_second * (at_s - last.at_s)))
+            yield last
+
+
+def next_with_work(reports: Iterator[Progress], since: Progress, seconds: int) -> Progress:
+    """Wait for the first report that is at least `seconds` later than `since`, and has more transactions.
+
+    Raises:
+      SystemFailed: there is none.
+    """
+    for report in reports:
+        waited_s = report.at_s - since.at_s
+        if report.done > since.done:
+            if waited_s >= seconds:
+                return report
+        elif waited_s >= STALL_S_MAX:
+            raise SystemFailed(f"pgbench finished no transaction in {STALL_S_MAX} s")
+    raise SystemFailed("pgbench ended early")
 
 
 def latencies_of_log(log: str) -> list[float]:

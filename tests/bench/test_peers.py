@@ -25,13 +25,35 @@ RATE, LATENCY = (next(row for row in ROWS if row.key == key) for key in ("connec
 
 
 def test_progress_of_pgbench_is_read():
-    assert [*postgres.rates_of_progress(PROGRESS.splitlines())] == [2560.5, 3012.0]
+    assert [*postgres.progress_reports(PROGRESS.splitlines())] == [(1.0, 2560), (2.0, 5572)]
+
+
+def reports_of(rates):
+    return postgres.progress_reports(f"progress: {at_s:.1f} s, {rate:.1f} tps" for at_s, rate in rates.items())
+
+
+@pytest.mark.parametrize(
+    ("rates", "expected"),
+    [
+        pytest.param({1: 100, 2: 100, 3: 100}, (2, 200), id="steady"),
+        pytest.param({1: 0, 2: 0, 3: 0, 4: 50, 5: 100}, (4, 50), id="slow to connect"),
+        pytest.param({1.9: 10, 2: 300, 3: 100}, (2, 49), id="late report"),
+    ],
+)
+def test_measurement_lasts_its_time_and_until_pgbench_has_done_something(rates, expected):
+    assert postgres.next_with_work(reports_of(rates), postgres.Progress(0, 0), seconds=2) == expected
+
+
+@pytest.mark.parametrize(("seconds", "words"), [(5, "ended early"), (100, "no transaction in 60 s")])
+def test_pgbench_that_does_nothing_is_not_awaited_for_ever(seconds, words):
+    with pytest.raises(SystemFailed, match=words):
+        postgres.next_with_work(reports_of(dict.fromkeys(range(1, seconds), 0)), postgres.Progress(0, 0), seconds=2)
 
 
 def test_error_of_pgbench_ends_the_measurement():
     error = "pgbench: error: client 3 script 0 aborted in command 4: ERROR:  deadlock detected"
     with pytest.raises(SystemFailed, match="deadlock"):
-        [*postgres.rates_of_progress([*PROGRESS.splitlines(), error])]
+        [*postgres.progress_reports([*PROGRESS.splitlines(), error])]
 
 
 def test_latencies_of_a_pgbench_log_are_milliseconds():
