@@ -1,5 +1,6 @@
 """Ctrl-C at each place in opening and closing a bank at which Python can deliver it."""
 
+import gc
 import itertools
 import sys
 from contextlib import closing
@@ -54,3 +55,4 @@ def test_interrupt_anywhere_leaves_the_folder_free_and_the_bank_opens_again(make
         assert place > 15
         with bank:
             assert bank.get_balance("ann").balance == 100
+    gc.collect()  # A socket whose closing was interrupted must warn here, and not in a later test.
