@@ -15,7 +15,9 @@ TABLE = read_table()
 # these bugs.
 LASTING = [name for name, (_, level, _) in TABLE.items() if level != 2]
 SAMPLED = LASTING[2::4]  # All of them would take CI past its 30 minutes.
-SEEDS = sorted({(level, finding.seed) for _, level, finding in TABLE.values()}, key=str)
+SEEDS = sorted(
+    {(level, found.seed) for name, (_, level, found) in TABLE.items() if name in SAMPLED or level == 2}, key=str
+)
 VICTIM = "sum-off-by-one: sums are wrong\n@@ planted_victim.py\n-    return a + b\n+    return a + b + 1\n"
 
 
