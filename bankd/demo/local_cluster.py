@@ -17,6 +17,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import cache
 from itertools import count as count_from
 from pathlib import Path
@@ -27,7 +28,9 @@ import attrs
 
 from bankd.client import SyncBankClient
 from bankd.commandline import child
+from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.errors import BankError
+from bankd.status import NodeStatus
 from bankd.types import NodeId
 
 POLL_S: Final = 0.02
@@ -165,6 +168,8 @@ class LocalCluster:
     def start(self) -> None:
         """Start every node and wait until all of them answer and one leads.
 
+        A new cluster has raised its version by then. A write before that would keep it at the first version.
+
         Raises:
           ClusterFailed: a node ended, or none leads in time.
         """
@@ -173,6 +178,11 @@ class LocalCluster:
         self.wait_leader()
         for node in self.nodes.values():
             self.wait_answers(node)
+        deadline = time.monotonic() + START_S_MAX
+        while self._awaits_first_raise():
+            for node in self.nodes.values():
+                self._check(node)
+            self._pause(self.name, deadline)
 
     def join(self, node_id: NodeId) -> Process:
         """Start one more node, which finds the others and waits to be added."""
@@ -212,17 +222,7 @@ class LocalCluster:
 
     def leader(self) -> NodeId | None:
         """Who leads, as that node itself says; None when no node says so now."""
-        leading: list[tuple[int, NodeId]] = []
-        for node_id, address in self.addresses.items():
-            if not self.nodes[node_id].running:
-                continue
-            try:
-                with SyncBankClient(address, cluster=self.name, timeout_s=STATUS_S_MAX) as client:
-                    status = client.cluster.node_status(address)
-            except BankError:
-                continue
-            if status.role == "leader":
-                leading.append((status.term, node_id))
+        leading = [(status.term, status.node_id) for status in self._statuses() if status.role == "leader"]
         return max(leading)[1] if leading else None
 
     def wait_leader(self) -> NodeId:
@@ -245,6 +245,25 @@ class LocalCluster:
         """End every process in an orderly way, the nodes last; one that does not end in time is killed."""
         self._stop([self.gateway, *filter(None, [self.web])])
         self._stop(list(self.nodes.values()))
+
+    def _statuses(self) -> list[NodeStatus]:
+        """The status of each node that answers now."""
+        statuses = []
+        for node_id, address in self.addresses.items():
+            if self.nodes[node_id].running:
+                with suppress(BankError), SyncBankClient(address, cluster=self.name, timeout_s=STATUS_S_MAX) as client:
+                    statuses.append(client.cluster.node_status(address))
+        return statuses
+
+    def _awaits_first_raise(self) -> bool:
+        """Whether the cluster is new, and will raise its version when the leader has heard from all nodes."""
+        statuses = self._statuses()
+        if not statuses:
+            return True
+        is_new = all(status.data_dir_is_new and not status.accounts for status in statuses)
+        newest, *other_programs = {status.cluster_version_max for status in statuses}
+        present = max(CLUSTER_VERSION_FIRST, min(status.cluster_version for status in statuses))
+        return is_new and not other_programs and present < newest
 
     def _stop(self, processes: list[Process]) -> None:
         running = [process for process in processes if process.running]
