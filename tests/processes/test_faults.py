@@ -90,8 +90,8 @@ def test_node_that_runs_out_of_memory_refuses_writes_and_starts_again_with_what_
                     break
             assert results[-1].error.reason == "OUT_OF_MEMORY"
             balance = client.get_balance("acct1").balance
-        assert "memory_space enough=True" in cluster.nodes[N1].log_path.read_text()
         assert cluster.nodes[N1].terminate() == Exit.OK
+        assert "memory_space enough=True" in cluster.nodes[N1].log_path.read_text()
         cluster.start()
         with cluster.client() as client:
             assert client.get_balance("acct1").balance == balance

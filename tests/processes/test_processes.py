@@ -53,7 +53,7 @@ def test_leader_ended_by_sigkill_is_replaced_because_its_port_refuses_connection
     leader = cluster.wait_leader()
     cluster.nodes[leader].kill()
     new = cluster.nodes[cluster.wait_leader()]
-    assert "why=leader_ended" in new.log_path.read_text()
+    wait_until("the new leader's log says why", lambda: "why=leader_ended" in new.log_path.read_text())
 
 
 def test_systemd_hears_that_a_node_has_started_works_and_stops(cluster, tmp_path, monkeypatch):

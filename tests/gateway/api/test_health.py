@@ -17,6 +17,7 @@ from tests.client.fake_server import FakeServer, Refuse
 from tests.gateway.harness.calls import DEADLINE_S
 from tests.gateway.harness.process import GatewayProcess
 from tests.grpc_server.http2_client import Client
+from tests.processes.harness.waiting import wait_until
 
 SERVING = health_pb2.HealthCheckResponse.SERVING
 NOT_SERVING = health_pb2.HealthCheckResponse.NOT_SERVING
@@ -55,8 +56,9 @@ def test_a_gateway_is_serving_while_a_leader_answers_also_for_a_watcher_that_sta
         with node:
             seen.append(next(staying))
         seen.append(next(staying))
+        line = f"health_changed serving=false why='{node.address}: connection refused'"
+        wait_until("the log says why", lambda: line in gateway.stderr)
     assert seen == [NOT_SERVING, NOT_SERVING, SERVING, NOT_SERVING]
-    assert f"health_changed serving=false why='{node.address}: connection refused'" in gateway.stderr
 
 
 def watched(*services):
