@@ -1,5 +1,6 @@
 """What all tests share: which of them take long, their order, and that the same commit gives the same result."""
 
+import gc
 import signal
 
 import pytest
@@ -22,6 +23,9 @@ providers._get_local_constants = lambda: providers._local_constants
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 signal.signal(signal.SIGHUP, signal.SIG_DFL)  # nohup does the same with a hang-up.
+
+# pytest keeps many objects for each test. With the default of 700, full collections visit them again and again.
+gc.set_threshold(50_000)
 
 
 def pytest_configure(config):

@@ -40,7 +40,7 @@ class Cluster:
         self._now_ns = moment("start", self.now)
         self._clients = 0
         for host in self.world.hosts.values():
-            host.wall_ns, host.owns_process = self._clock_ns, False
+            host.wall_ns = self._clock_ns
         self.stepper = Stepper(self.world)
 
     def new_driver(self, host: str, options: ClientOptions | None = None) -> AioDriver:

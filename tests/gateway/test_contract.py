@@ -13,7 +13,6 @@ import pytest
 from bankd.auth.roles import Role
 from bankd.client import TransferRequest
 from bankd.grpc_api import rpc_handlers
-from bankd.node import serve
 from tests.client.fake_server import WAITED_OUT_S
 from tests.gateway.contract_cases import (
     CASES,
@@ -129,7 +128,6 @@ class RealCluster:
 @pytest.mark.parametrize("title", NODE_FAULT_CASES | RESTART_CASES)
 def test_the_contract_holds_when_a_real_node_fails_or_restarts(title, clients, tmp_path, monkeypatch):
     """To save starts, all clients and doors share one node. They take each step in turn, with ids of their own."""
-    monkeypatch.setattr(serve, "freeze_state", lambda: None)  # it would freeze the objects of pytest
     recorded = {}
     with ExitStack() as stack:
         cluster = RealCluster(tmp_path, stack)

@@ -10,7 +10,6 @@ import grpc
 import pytest
 
 from bankd.core.versions import HOLDS_SINCE, TRANSACTIONS_SINCE
-from bankd.node import serve
 from bankd.pb import bank_pb2, ledger_pb2
 from bankd.wire.methods import Method
 from tests.client.fake_server import Hold
@@ -36,8 +35,7 @@ NEW_LEGS = {
 
 
 @pytest.fixture
-def real_node(tmp_path, monkeypatch):
-    monkeypatch.setattr(serve, "freeze_state", lambda: None)  # it would freeze the objects of pytest
+def real_node(tmp_path):
     node = NodeThread(tmp_path, "n1", {"n1": free_address()})
     yield node
     node.stop()

@@ -76,7 +76,7 @@ class Host:
         self.failure: BaseException | None = None
         self.wall_offset_ns = 0
         self.wall_ns: Callable[[], int] = self._wall_ns
-        self.owns_process = True
+        self.owns_process = False
         self.inline = False
         self.free_bytes: int | Exception = FREE_BYTES
         self.open_files_max = 10_000

@@ -78,6 +78,7 @@ class NodeThread:
                 wall_ns=lambda: time.time_ns() + clock_ahead_s * 10**9,
                 cluster_version_max=cluster_version_max,
                 history_file_rows=HISTORY_FILE_ROWS,
+                owns_process=False,
             )
             await serve_with_grpc(self._config(), environment, self._shutdown, on_started=lambda node: started.set())
 

@@ -1,6 +1,5 @@
 """The world of `bankd.testing` as our own tests need it: with nodes that join, and clients that make a history."""
 
-import gc
 from contextlib import AsyncExitStack, asynccontextmanager
 
 import attrs
@@ -145,8 +144,6 @@ def run(world, scenario):
             trio.run(main, clock=MockClock(autojump_threshold=0))
     except BaseExceptionGroup as group:
         raise _only(group) from None
-    finally:
-        gc.unfreeze()  # what a node freezes would outlive its world
 
 
 def run_world(scenario, *, max_in_flight=1000, drain_timeout_s=5.0):

@@ -1,5 +1,6 @@
 """Whole nodes in one loop: what clients and peers see when things go well and when they do not."""
 
+import gc
 import itertools
 import weakref
 
@@ -127,6 +128,7 @@ def test_node_that_restarts_in_its_process_frees_its_old_state_before_it_reads_t
 
     async def scenario(world):
         host = world.hosts["n1"]
+        host.owns_process = True
 
         def collect():
             host._committer = None  # the harness must not hold the node either
@@ -142,6 +144,7 @@ def test_node_that_restarts_in_its_process_frees_its_old_state_before_it_reads_t
             nursery.cancel_scope.cancel()
 
     run_world(scenario)
+    gc.unfreeze()  # what the node has frozen would outlive this test
     assert (alive, len(nodes)) == ([0], 1)
 
 
