@@ -96,10 +96,13 @@ def test_both_tools_send_a_token_over_tls(secured, door, name, tmp_path, monkeyp
     (tmp_path / "metadata.txt").write_text(f"authorization: Bearer {token}\n")
     (tmp_path / "certs").mkdir()
     shutil.copy(secured.ca, tmp_path / "certs" / "ca.pem")
+    # Other tests may have filled the first page of this bank.
+    request = f"-d '{json.dumps({'prefix': name})}'"
     address, method = getattr(secured, door), "bank.v1.LedgerService/ListAccounts"
+    header = "-expand-headers -H 'authorization: Bearer ${BANK_TOKEN}'"
     encrypted = [
-        f"grpcurl -cacert certs/ca.pem -expand-headers -H 'authorization: Bearer ${{BANK_TOKEN}}' {address} {method}",
-        f"buf curl --protocol grpc --cacert certs/ca.pem -H @metadata.txt https://{address}/{method}",
+        f"grpcurl -cacert certs/ca.pem {header} {request} {address} {method}",
+        f"buf curl --protocol grpc --cacert certs/ca.pem -H @metadata.txt {request} https://{address}/{method}",
     ]
     assert [f'"{name}"' in run(command, tmp_path) for command in encrypted] == [True, True]
 
