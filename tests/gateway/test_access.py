@@ -12,7 +12,7 @@ from bankd.grpc_api.errors import TOKEN_NEEDED
 from bankd.grpc_api.rpc_handlers import SERVICES
 from bankd.pb import ledger_pb2
 from tests.gateway.harness.calls import DEADLINE_S, Bank, refused
-from tests.gateway.harness.secured import TOKENS, UNKNOWN_TOKEN
+from tests.gateway.harness.secured import TOKENS, UNKNOWN_TOKEN, run_secured
 from tests.processes.harness.waiting import wait_until
 
 pytestmark = pytest.mark.processes
@@ -150,21 +150,28 @@ def test_tokens_are_in_no_output(secured):
     assert not [token for token in (*TOKENS.values(), UNKNOWN_TOKEN) if token in secured.process.stderr]
 
 
-def test_node_and_gateway_log_denials_and_opening_balances_without_the_token(secured, name):
-    at_node = attrs.evolve(secured, tls_address=secured.node_tls_address)
+@pytest.fixture
+def unused(tmp_path):
+    """A secured bank of its own. In the shared one, earlier denials may have used up the log's lines of this second."""
+    with run_secured(tmp_path) as secured:
+        yield secured
+
+
+def test_node_and_gateway_log_denials_and_opening_balances_without_the_token(unused, name):
+    at_node = attrs.evolve(unused, tls_address=unused.node_tls_address)
     with at_node.channel(TOKENS[Role.OPERATOR]) as channel:
         refused(lambda: Bank(channel).transfer("mine", "b", 1, name))
     with at_node.channel(TOKENS[Role.MANAGER]) as channel:
         Bank(channel).create(name, 7)
-    for place in (secured, at_node):
+    for place in (unused, at_node):
         with place.channel(UNKNOWN_TOKEN) as channel:
             refused(lambda: Bank(channel).account("mine"))
     stranger = r"audit who=\? host=\S+ call=get_account what=.* result=UNAUTHENTICATED"
     for read_log, line in (
-        (secured.node_log.read_text, r"audit who=operator host=\S+ call=transfer what=.* result=PERMISSION_DENIED"),
-        (secured.node_log.read_text, f"audit who=manager .* what='opening balance 7 for {name}' result=OK"),
-        (secured.node_log.read_text, stranger),
-        (lambda: secured.process.stderr, stranger),
+        (unused.node_log.read_text, r"audit who=operator host=\S+ call=transfer what=.* result=PERMISSION_DENIED"),
+        (unused.node_log.read_text, f"audit who=manager .* what='opening balance 7 for {name}' result=OK"),
+        (unused.node_log.read_text, stranger),
+        (lambda: unused.process.stderr, stranger),
     ):
         wait_until(line, lambda read_log=read_log, line=line: re.search(line, read_log()))
         assert not any(token in read_log() for token in (UNKNOWN_TOKEN, *TOKENS.values()))
