@@ -11,6 +11,7 @@ from functools import lru_cache
 from typing import Final
 
 from starlette.datastructures import Headers
+from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from bankd.base.text.hosts import AllowedHosts
@@ -60,7 +61,7 @@ class Guard:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
             return await self._app(scope, receive, send)
-        received = 0
+        received, has_begun = 0, False
 
         async def receive_within_limit() -> Message:
             nonlocal received
@@ -71,7 +72,9 @@ class Guard:
             return message
 
         async def send_with_headers(message: Message) -> None:
+            nonlocal has_begun
             if message["type"] == "http.response.start":
+                has_begun = True
                 own, missing = message.get("headers", ()), _HEADERS.copy()
                 for name, _ in own:
                     missing.pop(name, None)
@@ -91,9 +94,14 @@ class Guard:
                 if name == b"content-length" and value.isdigit() and int(value[:20]) > BODY_BYTES_MAX:
                     raise _TooLarge
             await self._app(scope, receive_within_limit, send_with_headers)
-        except _TooLarge:
-            error = invalid("BODY_TOO_LARGE", f"the body has more than {BODY_BYTES_MAX:,} bytes, which is the limit")
-            await problem(error, 413)(scope, receive, send_with_headers)
+        except* ClientDisconnect:
+            pass  # A lost connection is no fault of the server, so it does not belong in the log.
+        except* _TooLarge:
+            if has_begun:  # A slow page has sent its status already, so it can only end.
+                await send({"type": "http.response.body"})
+            else:
+                message = f"the body has more than {BODY_BYTES_MAX:,} bytes, which is the limit"
+                await problem(invalid("BODY_TOO_LARGE", message), 413)(scope, receive, send_with_headers)
 
 
 def _opens_window(scope: Scope) -> bool:

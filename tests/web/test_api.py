@@ -16,8 +16,8 @@ from bankd.client import BankClient
 from bankd.core.columns import STORED
 from bankd.embedded import open_bank
 from bankd.types import REVERSALS_MAX
-from bankd.web import create_app
-from bankd.web.api import operations, routes
+from bankd.web import create_app, places
+from bankd.web.api import operations
 from bankd.web.api.openapi import EXAMPLES, document
 from tests.web.conftest import TOKENS
 
@@ -443,7 +443,7 @@ def test_only_a_few_reports_are_made_at_once(unchanged, monkeypatch):
         return await read(*arguments, **named)
 
     monkeypatch.setattr(BankClient, "trial_balance", read_late)
-    monkeypatch.setattr(routes, "REPORTS_MAX", 1)
+    monkeypatch.setattr(places.REPORTS, "count", 2)
     with ThreadPoolExecutor() as threads:
         answers = as_completed([threads.submit(unchanged.call, "GET", "trial-balance") for _ in range(2)])
         first = next(answers).result()[0]
@@ -462,7 +462,7 @@ def test_an_update_must_name_a_setting(unchanged, body):
 
 
 def test_a_long_poll_ends_with_the_next_change_and_their_number_is_limited(api, monkeypatch):
-    monkeypatch.setattr(routes, "WAITING_MAX", 1)
+    monkeypatch.setattr(places.LONG_POLLS, "count", 2)
     query = {"after": api.get("changes")["position"], "wait_s": 30}
     with ThreadPoolExecutor() as threads:
         polls = [threads.submit(api.http.get, "/v1/changes", params=query) for _ in range(2)]

@@ -189,6 +189,6 @@ with the public name. The proxy must pass Host on and send X-Forwarded-Proto.
 Put its address into the variable FORWARDED_ALLOW_IPS.
 
 A request may have 64 KiB of headers and a body of 1 MiB. Each worker serves
-128 tokens, 128 long polls, 4 statements and 4 trial balances at once, and
-answers 429 beyond that.""",
+128 tokens, 256 long polls, 8 statements and 8 reports at once, and answers 429
+beyond that. One caller gets at most half of the polls, statements or reports.""",
 )

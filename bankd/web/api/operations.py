@@ -14,6 +14,7 @@ from bankd.client.toolkit.rows import header_of
 from bankd.errors import Code, HoldNotFound, InvalidArgument, NotATransfer, Refusal, TransferNotFound
 from bankd.values.json_result import Json
 from bankd.web.api import answers, inputs
+from bankd.web.places import LONG_POLLS, REPORTS, STATEMENTS, Places
 
 HISTORY_S: Final = 60.0  # for a page of the history: the first may take some seconds for each million transfers
 STATEMENT_LINES_MAX: Final = 50_000  # about 20 MB of JSON
@@ -31,7 +32,7 @@ class Operation:
     function: Callable[..., Awaitable[Any]]
     given: type
     answer: type
-    may_be_large: bool
+    places: Places | None  # for an operation that takes long, or much memory
 
     @property
     def writes(self) -> bool:
@@ -49,10 +50,10 @@ class Operation:
 OPERATIONS: Final[list[Operation]] = []
 
 
-def _operation(route: str, answer: type, *, may_be_large: bool = False) -> Callable[[Function], Function]:
+def _operation(route: str, answer: type, places: Places | None = None) -> Callable[[Function], Function]:
     def add(function: Function) -> Function:
         method, path = route.split()
-        OPERATIONS.append(Operation(method, path, function, get_type_hints(function)["given"], answer, may_be_large))
+        OPERATIONS.append(Operation(method, path, function, get_type_hints(function)["given"], answer, places))
         return function
 
     return add
@@ -238,7 +239,7 @@ async def create_settlement(bank: BankClient, given: inputs.NewSettlement, key: 
     return await bank.settle(**given, tx_id=key)
 
 
-@_operation("GET /v1/statement", answers.Statement, may_be_large=True)
+@_operation("GET /v1/statement", answers.Statement, STATEMENTS)
 async def get_statement(bank: BankClient, given: inputs.StatementQuery) -> object:
     """Read the statement of an account.
 
@@ -247,7 +248,7 @@ async def get_statement(bank: BankClient, given: inputs.StatementQuery) -> objec
     return await bank.statement(**given, lines_max=STATEMENT_LINES_MAX, timeout_s=HISTORY_S)
 
 
-@_operation("GET /v1/trial-balance", answers.TrialBalance, may_be_large=True)
+@_operation("GET /v1/trial-balance", answers.TrialBalance, REPORTS)
 async def get_trial_balance(bank: BankClient, given: inputs.TrialBalanceQuery) -> object:
     """Read the balances of all accounts at one moment, and their sums.
 
@@ -284,7 +285,7 @@ async def list_currencies(bank: BankClient, given: inputs.NoQuery) -> Json:
     return {"currencies": [currency.to_dict() for currency in await bank.list_currencies()]}
 
 
-@_operation("GET /v1/changes", answers.ChangesPage)
+@_operation("GET /v1/changes", answers.ChangesPage, LONG_POLLS)
 async def list_changes(bank: BankClient, given: inputs.ChangesQuery) -> object:
     """Follow the changes of the bank.
 

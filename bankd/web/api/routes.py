@@ -12,24 +12,21 @@ import anyio.to_thread
 import attrs
 from pydantic import TypeAdapter
 from starlette.applications import Starlette
-from starlette.requests import ClientDisconnect, Request
+from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
 from bankd.client import BankClient
 from bankd.client.toolkit.answers import is_repeated
-from bankd.errors import BankError, Code, Overloaded, Refusal, without_tokens
+from bankd.errors import BankError, Code, Refusal, without_tokens
 from bankd.values.json_result import Json
 from bankd.web.api.openapi import DOCUMENT_ROUTES
 from bankd.web.api.operations import OPERATIONS, Operation
 from bankd.web.api.reading import checked, only_value, read_body, read_key, read_query
 from bankd.web.clients import clients_of
+from bankd.web.places import LONG_POLLS, while_connected
 from bankd.web.problems import invalid, problem, status_of
-
-# For each worker. A client has room for 256 calls, and those that wait for changes must leave room for payments.
-WAITING_MAX: Final = 128
-REPORTS_MAX: Final = 4  # statements, and as many trial balances: each is kept in memory as a whole
 
 _REPEATABLE: Final = frozenset({"labels", "statuses", "kinds"})  # parameters of a query
 _encode: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
@@ -50,15 +47,12 @@ class _Endpoint:
 
     operations: list[Operation]
     _adapters: dict[type, TypeAdapter[Any]] = attrs.field(factory=dict)
-    _long_calls: int = 0  # long polls or reports that are under way
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         try:
             response = await self._answer(Request(scope, receive))
         except BankError as error:
             response = problem(error)
-        except ClientDisconnect:
-            return
         await response(scope, receive, send)
 
     async def _answer(self, request: Request) -> Response:
@@ -82,12 +76,11 @@ class _Endpoint:
                 arguments["key"] = read_key([value for name, value in headers.raw if name == b"idempotency-key"])
             given = await self._read_given(operation, request, query)
             try:
-                result = await self._call(operation, bank, given, arguments)
+                body = await _call(operation, request, bank, given, arguments)
             except BankError as error:
                 if status_of(error) not in (402, 409):
                     raise
                 return problem(error, more=await _recorded_refusal(bank, error, arguments.get("key")))
-        body = await anyio.to_thread.run_sync(_to_json, result) if operation.may_be_large else _to_json(result)
         return Response(body, operation.status, media_type="application/json")
 
     async def _read_given(self, operation: Operation, request: Request, query: dict[str, list[str]]) -> Any:
@@ -100,19 +93,6 @@ class _Endpoint:
             raise invalid("FIELD_INVALID", f"{min(query):.64} is not known in the query (a write has a body)")
         return checked(self._adapters[operation.given], read_body(await request.body()))
 
-    async def _call(self, operation: Operation, bank: BankClient, given: Any, arguments: dict[str, str]) -> object:
-        is_long = operation.may_be_large or bool(given.get("wait_s"))
-        if is_long and self._long_calls >= (REPORTS_MAX if operation.may_be_large else WAITING_MAX):
-            message = f"{self._long_calls} requests for {operation.path} are under way already, which is the limit"
-            raise Overloaded(Refusal(Code.RESOURCE_EXHAUSTED, "OVERLOADED", message, retryable=True))
-        self._long_calls += is_long
-        try:
-            return await operation.function(bank, given, **arguments)
-        except ValueError as error:  # The client has refused an argument, and has sent nothing.
-            raise invalid("FIELD_INVALID", str(error)) from None
-        finally:
-            self._long_calls -= is_long
-
     def _no_operation(self, request: Request, method: str, *, has_id: bool) -> Response:
         if not self.operations:
             message = f"there is no route {request.scope['path']:.200} (/v1/docs lists all routes)"
@@ -124,6 +104,21 @@ class _Endpoint:
         response = problem(invalid("METHOD_NOT_ALLOWED", f"this route takes only {', '.join(methods)}"), 405)
         response.headers["allow"] = ", ".join(methods)
         return response
+
+
+async def _call(
+    operation: Operation, request: Request, bank: BankClient, given: Any, arguments: dict[str, Any]
+) -> bytes:
+    """Run the operation, and return the body of its answer."""
+    places = operation.places
+    try:
+        if places is None or (places is LONG_POLLS and not given.get("wait_s")):
+            return _to_json(await operation.function(bank, given, **arguments))
+        async with places.take(bank), while_connected(request.receive):
+            result = await operation.function(bank, given, **arguments)
+            return _to_json(result) if places is LONG_POLLS else await anyio.to_thread.run_sync(_to_json, result)
+    except ValueError as error:  # The client has refused an argument, and has sent nothing.
+        raise invalid("FIELD_INVALID", str(error)) from None
 
 
 def _id_of(request: Request, query: dict[str, list[str]]) -> dict[str, str]:

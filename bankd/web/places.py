@@ -1,0 +1,90 @@
+"""Share the places for long requests among the callers, and stop the request of a caller that has gone.
+
+A caller gets another place only while it has fewer than are free. So one caller alone gets half of the places, a second
+one half of the rest, and the last free place goes only to a caller that has none.
+"""
+
+from collections import Counter
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Final
+
+import anyio
+import attrs
+from anyio.lowlevel import RunVar
+from starlette.requests import ClientDisconnect
+from starlette.types import Receive
+
+from bankd.client import BankClient
+from bankd.errors import Code, Overloaded, Refusal
+
+
+@attrs.define
+class _Use:
+    taken: Counter[BankClient] = attrs.field(factory=Counter)
+    freed: anyio.Event = attrs.field(factory=anyio.Event)
+
+
+class Places:
+    """The places for one kind of request. Each event loop, and so each worker, has `count` of them."""
+
+    def __init__(self, requests: str, count: int) -> None:
+        self.count = count
+        self._requests = requests
+        self._uses = RunVar[_Use](requests)
+
+    @asynccontextmanager
+    async def take(self, caller: BankClient, *, wait: bool = False) -> AsyncIterator[None]:
+        """Hold a place. Each token has a client of its own, so the client stands for the caller.
+
+        Raises:
+          Overloaded: the caller has its share already. With `wait`, it waits for a place instead.
+        """
+        if (use := self._uses.get(None)) is None:
+            self._uses.set(use := _Use())
+        while use.taken[caller] >= self.count - use.taken.total():
+            if not wait:
+                raise self._refusal(use.taken[caller])
+            await use.freed.wait()
+        use.taken[caller] += 1
+        try:
+            yield
+        finally:
+            use.taken -= Counter([caller])  # This also forgets a caller that has no place left.
+            use.freed.set()
+            use.freed = anyio.Event()
+
+    def _refusal(self, taken: int) -> Overloaded:
+        message = (
+            f"too many {self._requests} are under way: you have {taken}, and the limit for one caller is "
+            f"{self.count // 2}, or less while others have some (try again in a second)"
+        )
+        return Overloaded(Refusal(Code.RESOURCE_EXHAUSTED, "OVERLOADED", message, retryable=True))
+
+
+LONG_POLLS: Final = Places("long polls", 256)  # A client has room for 256 calls, so half of them remain for payments.
+STATEMENTS: Final = Places("statements", 8)  # Each is kept in memory as a whole.
+REPORTS: Final = Places("reports", 8)  # A trial balance is, too.
+
+
+@asynccontextmanager
+async def while_connected(receive: Receive) -> AsyncIterator[None]:
+    """Cancel the block when the caller closes its connection. This discards what is left of the request's body.
+
+    Raises:
+      ClientDisconnect: the block was cancelled. The guard then ends the request without an answer.
+    """
+
+    async def wait_gone() -> None:
+        while (await receive())["type"] != "http.disconnect":
+            pass
+        raise ClientDisconnect
+
+    try:
+        async with anyio.create_task_group() as tasks:
+            tasks.start_soon(wait_gone)
+            yield
+            tasks.cancel_scope.cancel()
+    except ExceptionGroup as group:
+        first = group.exceptions[0]  # It has cancelled the other task. Callers expect it without a group.
+        raise first from first.__cause__
