@@ -341,7 +341,7 @@ COMMANDS: Final = (
         (
             Flag("--amount", "return only this much (default: all that is left)", "AMOUNT", check_amount),
             Flag("--tx-id", "id of the reversal, which is a transfer of its own (default: a new one)", "ID"),
-            MEMO, REFERENCE, VALUE_DATE,
+            MEMO, REFERENCE, VALUE_DATE, LABEL,
             Flag("--force", "pay back in spite of a floor, ceiling, freeze or velocity limit; needs a manager's rights"),
         ),
         about=REVERSE_ABOUT,

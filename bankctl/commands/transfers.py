@@ -124,6 +124,7 @@ def reverse(
     memo: str,
     reference: str,
     value_date: date | None,
+    label: Mapping[str, str],
     force: bool,
 ) -> Exit:
     bank, minor_units = context.bank, None
@@ -148,6 +149,7 @@ def reverse(
                 memo=memo,
                 reference=reference,
                 value_date=value_date,
+                labels=label,
                 force=force,
             )
         except InvalidReversal as error:
@@ -167,6 +169,7 @@ def reverse(
                 memo=memo,
                 reference=reference,
                 value_date=value_date,
+                labels=label,
                 force=force,
             )
         except TransferRefused as error:

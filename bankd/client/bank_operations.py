@@ -131,12 +131,14 @@ class BankOperations(Client, Protocol):
         reference: TextLike = "",
         value_date: date | str | None = None,
         force: bool = False,
+        labels: Mapping[str, TextLike] | None = None,
     ) -> Transfer:
         """Pay back the transfer with the id `original`, in whole or in part, and return the reversal.
 
         The reversal is a transfer of its own, with the id `tx_id`. It pays back `amount` minor units, or by default all
         that has not been paid back yet. `original` may be a capture, or one leg of a transaction, such as "order-7#2".
-        `value_date` and `force` work as in `transfer`. The reversal does not inherit the original's value date.
+        `value_date`, `labels` and `force` work as in `transfer`. The reversal inherits neither the original's value
+        date nor its labels.
 
         If `original` is a transaction of several legs and there is no `amount`, this does what `reverse_transaction`
         does. It then returns the row with the id `tx_id`, which is of the kind "transaction" if several legs paid back.
@@ -168,13 +170,14 @@ class BankOperations(Client, Protocol):
                 reference=reference,
                 value_date=value_date,
                 force=force,
+                labels=labels,
                 timeout_s=left_s(),
             )
             return header_of(reversal)
         amount = await _rest(self, first, tx_id, left_s) if amount is None else money("amount", amount)
         reversals.check_left(first, amount)
         tx_id, source, target = id_or_new(self, tx_id), first.target, first.source
-        if value_date is None and force is False:  # a plain transfer, which older clusters accept, too
+        if value_date is None and not labels and force is False:  # a plain transfer, which older clusters accept, too
             row = calls.transfer_row(
                 source, target, amount, tx_id, memo=memo, reference=reference, reverses=first.tx_id,
                 currency=first.currency,
@@ -182,7 +185,7 @@ class BankOperations(Client, Protocol):
             done = await send_row(self, row, left_s())
         else:
             leg = legs.transfer(source, target, amount, currency=first.currency, reverses=first.tx_id, force=force)
-            alone = transaction_row([leg], tx_id, memo, reference, value_date, None)
+            alone = transaction_row([leg], tx_id, memo, reference, value_date, labels)
             [done] = (await send_row(self, alone, left_s())).legs
         if done.error is not None:
             raise reversals.with_limit(first, done, done.error)

@@ -129,6 +129,7 @@ class TransactionOperations(Client, Protocol):
         value_date: date | str | None = None,
         force: bool = False,
         amount: IntLike | None = None,
+        labels: Mapping[str, TextLike] | None = None,
     ) -> Transaction:
         """Pay back what is left of each transfer and capture of the transaction `original`, last first.
 
@@ -137,8 +138,8 @@ class TransactionOperations(Client, Protocol):
         refused although enough is left. Send that refund again with a new id.
 
         The reversal, which is returned, is one transaction with the id `tx_id`. Legs of other kinds, such as `open` or
-        `hold`, are not undone, and no hold reopens. `force` works as in `legs.transfer`, and `value_date` as in
-        `submit`. The reversal does not inherit the original's value date.
+        `hold`, are not undone, and no hold reopens. `force` works as in `legs.transfer`, and `value_date` and `labels`
+        as in `submit`. The reversal inherits neither the original's value date nor its labels.
 
         Raises:
           InvalidReversal: nothing is left, less than `amount` is left, or the original was refused. It is also raised
@@ -163,7 +164,14 @@ class TransactionOperations(Client, Protocol):
                 for leg, part in await _to_pay_back(self, original, total, tx_id, left_s)
             ]
             return await TransactionOperations.try_submit(
-                self, steps, tx_id=tx_id, memo=memo, reference=reference, value_date=value_date, timeout_s=left_s()
+                self,
+                steps,
+                tx_id=tx_id,
+                memo=memo,
+                reference=reference,
+                value_date=value_date,
+                labels=labels,
+                timeout_s=left_s(),
             )
 
         done = await send()

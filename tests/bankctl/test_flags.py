@@ -245,6 +245,7 @@ EFFECTS = {
     "reverse first [--force]": "forced",
     "reverse first [--memo hello]": "memo hello",
     "reverse first [--reference hello]": "reference hello",
+    "reverse first [--label a=b]": "labels a=b",
     "batch pay.txt [--format csv]": "1 committed",
     "batch pay.csv [--run may]": "id batch-may-",
     "batch old.csv [--encoding cp1252]": "memo café",

@@ -317,7 +317,8 @@ def test_a_transaction_takes_every_kind_of_leg(api):
     assert api.post("transfers", "u", {**PAYMENT, "amount": 200})[1]["transaction"]["legs"][0]["exceeded"]
     assert len(api.get("transfers", kinds=["transaction", "hold"])["transfers"]) == 2
     assert [one["code"] for one in api.get("currencies")["currencies"]] == ["", "JPY"]
-    assert api.post("reversals", "v", {"original": "t"})[1]["kind"] == "transaction"
+    _, back = api.post("reversals", "v", {"original": "t", "labels": {"loan": "7"}})
+    assert (back["kind"], back["labels"]) == ("transaction", {"loan": "7"})
 
 
 def grant(api, account, amount, **settings):

@@ -214,6 +214,7 @@ class NewReversal(_Notes, total=False):
     original: Required[Annotated[str, _about("The id of a transfer, a capture, a leg or a transaction.", minLength=1)]]
     amount: Rest
     force: Force
+    labels: Labels
 
 
 class NewLimit(_Body, total=False):

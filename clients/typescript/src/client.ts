@@ -469,16 +469,16 @@ export class BankClient {
    * Pay back what is left of each transfer and capture of the transaction `original`, last first, in one transaction.
    * Other kinds of legs are not undone. With `amount` it pays back only that much in total, and never more to a source
    * than that source gave. All payments must then have one target. If two partial refunds run at the same time, one may
-   * be refused although enough is left. Send that refund again with a new id.
+   * be refused although enough is left. Send that refund again with a new id. It has only the `labels` that you give it.
    *
    * Rejects with an `InvalidReversalError` if too little is left, with a `TransferNotFoundError` if no transaction has
    * that id, and as `submit` does.
    */
   async reverseTransaction(
     original: string,
-    options: WriteOptions & Pick<TransactionRequest, 'memo' | 'reference'> & { amount?: bigint } = {},
+    options: WriteOptions & Pick<TransactionRequest, 'memo' | 'reference' | 'labels'> & { amount?: bigint } = {},
   ): Promise<SentTransaction> {
-    const { timeoutMs, signal, amount, ...fields } = check.withFields('options', options, { ...WRITE_FIELDS, memo: true, reference: true, amount: false });
+    const { timeoutMs, signal, amount, ...fields } = check.withFields('options', options, { ...WRITE_FIELDS, memo: true, reference: true, labels: true, amount: false });
     if (amount !== undefined && check.money('amount', amount) <= 0n) throw invalid('AMOUNT_NOT_POSITIVE', 'amount must be 1 or more minor units');
     const left = this.#countdown({ timeoutMs, signal });
     const send = async () => {

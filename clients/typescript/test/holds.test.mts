@@ -29,7 +29,9 @@ test('a card payment is held, captured with its fee, and refunded', async () => 
   const capture = (await bank.getTransferStatus('paid#1'))!;
   assert.deepEqual([capture.kind, capture.hold, capture.held, capture.released], ['capture', 'card', 0n, 100n]);
   await assert.rejects(bank.release(hold), HoldNotOpenError);
-  assert.deepEqual((await bank.reverseTransaction('paid')).legs.map(({ reverses }) => reverses), ['paid#2', 'paid#1']);
+  const back = await bank.reverseTransaction('paid', { labels: { loan: '7' } });
+  assert.deepEqual(back.legs.map(({ reverses }) => reverses), ['paid#2', 'paid#1']);
+  assert.equal((await bank.getTransaction(back.txId))?.labels['loan'], '7');
   assert.deepEqual(await figures('ann'), [1000n, 0n, 0n, 1000n]);
 });
 

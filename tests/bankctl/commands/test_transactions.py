@@ -295,6 +295,16 @@ def test_a_reversal_may_be_forced_and_have_a_value_date(ask, words):
     assert (back["from"], back["value_date"]) == ("gone", "2023-11-30")
 
 
+@pytest.mark.parametrize(("original", "rows"), [("order", 2), ("order#1", 1)])
+def test_a_reversal_has_only_the_labels_that_it_is_given(ask, original, rows):
+    ask(f"{ORDER} --label loan=7 --label run=3")
+    for _ in range(2):
+        assert ask(f"reverse {original} --label loan=7 --tx-id back").exit is Exit.OK
+    assert len(ask("history --label loan=7 -o jsonl").lines) == 2 + rows
+    assert len(ask("history --label run=3 -o jsonl").lines) == 2
+    assert ask(f"reverse {original} --label loan=8 --tx-id back").exit is Exit.ID_CONFLICT
+
+
 def test_a_whole_transaction_is_reversed_in_one_or_not_at_all(ask):
     ask(ORDER)
     ask("reverse order#1 --amount 0.70")
