@@ -292,9 +292,17 @@ class AccountExpired(LimitExceeded, InsufficientFunds):
 class CeilingExceeded(LimitExceeded):
     """The target would have passed its ceiling: `needed` was to arrive, and only `room` was left (in minor units).
 
+    In a waterfall, `room` is what all targets could take together.
+
     A tenant is not told the figures of an account that it may not read. In that case `metadata` has no "available", and
     `room` is 0.
     """
+
+    @property
+    def left_over(self) -> int | None:
+        """How much of a waterfall or a lone transfer was too much. It is None for other legs, or without `room`."""
+        is_known = "left_over" in self.metadata or ("available" in self.metadata and "leg" not in self.metadata)
+        return self.needed - self.room if is_known else None
 
     @property
     def room(self) -> int:

@@ -148,7 +148,7 @@ class LegKind(StrEnum):
     # The next three kinds occur only in recorded rows. A client cannot send them.
     EXPIRE = "expire"  # the ledger has ended a hold that was due. It is the only row without an id
     TRANSACTION = "transaction"  # the header: it has the id of a transaction of several legs, and comes before them
-    EMPTY = "empty"  # a transfer with `up_to` or `continues` that had nothing to move
+    EMPTY = "empty"  # a transfer with `up_to`, `to_ceiling` or `continues` that had nothing to move
 
 
 PAYMENT_KINDS: Final = (LegKind.TRANSFER, LegKind.CAPTURE)  # they move money, and lists show them by default (K35)

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from bankd.client.core.columns.results import TransferResults
     from bankd.client.dry_run_operations import AccountRequest, DryRunResult
     from bankd.client.hold_results import Hold, HoldsPage
-    from bankd.client.legs import NEVER
+    from bankd.client.legs import NEVER, AtMost
     from bankd.client.results import (
         Account,
         AccountsPage,
@@ -74,6 +74,7 @@ _HOMES = {
     "LimitUse": "results",
     "NEVER": "legs",
     "Prefix": "spending.sources",
+    "AtMost": "legs",
     "RetryPolicy": "retry",
     "Statement": "statements",
     "StatementLine": "statements",
@@ -102,6 +103,7 @@ __all__ = [
     "AccountRequest",
     "AccountsPage",
     "AtLeast",
+    "AtMost",
     "Balance",
     "BalanceSum",
     "BankClient",

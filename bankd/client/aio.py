@@ -143,6 +143,8 @@ class BankClient:
     list_holds = HoldOperations.list_holds
     spend = SpendingOperations.spend
     try_spend = SpendingOperations.try_spend
+    waterfall = SpendingOperations.waterfall
+    try_waterfall = SpendingOperations.try_waterfall
     reserve = SpendingOperations.reserve
     settle = SpendingOperations.settle
     add_currency = TransactionOperations.add_currency

@@ -56,6 +56,7 @@ class BankOperations(Client, Protocol):
         labels: Mapping[str, TextLike] | None = None,
         up_to: bool = False,
         force: bool = False,
+        to_ceiling: bool = False,
     ) -> Transfer:
         """Move `amount` minor units from the account `source` to `target`, and return the recorded transfer.
 
@@ -64,7 +65,7 @@ class BankOperations(Client, Protocol):
 
         Both accounts must have the `currency`, or the default currency if it is empty. `up_to` and `force` work as in
         `legs.transfer`, and `value_date` and `labels` as in `submit`. These four arguments and `currency` need cluster
-        version 7.
+        version 7. `to_ceiling` moves at most what the target can take below its ceiling, and needs version 11.
 
         Raises:
           InsufficientFunds: the source has too little money that is not reserved by holds. The id is used up.
@@ -77,11 +78,13 @@ class BankOperations(Client, Protocol):
             is in the error's `tx_id`.
         """
         tx_id = id_or_new(self, tx_id)
-        if value_date is None and not labels and up_to is force is False:
+        if value_date is None and not labels and up_to is force is to_ceiling is False:
             row = calls.transfer_row(source, target, amount, tx_id, memo=memo, reference=reference, currency=currency)
             transfer = await send_row(self, row, timeout_s)
         else:
-            leg = legs.transfer(source, target, amount, currency=currency, up_to=up_to, force=force)
+            leg = legs.transfer(
+                source, target, amount, currency=currency, up_to=up_to, force=force, to_ceiling=to_ceiling
+            )
             alone = transaction_row([leg], tx_id, memo, reference, value_date, labels)
             [transfer] = (await send_row(self, alone, timeout_s)).legs
         if transfer.error is not None:
@@ -103,6 +106,7 @@ class BankOperations(Client, Protocol):
         labels: Mapping[str, TextLike] | None = None,
         up_to: bool = False,
         force: bool = False,
+        to_ceiling: bool = False,
     ) -> Transfer:
         """Move money as `transfer` does, but return a failure in `Transfer.error` instead of raising it.
 
@@ -113,10 +117,10 @@ class BankOperations(Client, Protocol):
           InvalidArgument: the transfer is invalid whatever the ledger holds, and its id stays unused.
         """
         tx_id = id_or_new(self, tx_id)
-        if value_date is None and not labels and up_to is force is False:
+        if value_date is None and not labels and up_to is force is to_ceiling is False:
             row = calls.transfer_row(source, target, amount, tx_id, memo=memo, reference=reference, currency=currency)
             return await send_row(self, row, timeout_s)
-        leg = legs.transfer(source, target, amount, currency=currency, up_to=up_to, force=force)
+        leg = legs.transfer(source, target, amount, currency=currency, up_to=up_to, force=force, to_ceiling=to_ceiling)
         alone = transaction_row([leg], tx_id, memo, reference, value_date, labels)
         return (await send_row(self, alone, timeout_s)).legs[0]
 

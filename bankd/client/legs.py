@@ -13,6 +13,8 @@ from collections.abc import Iterable, Mapping
 from datetime import date, timedelta
 from typing import Any
 
+import attrs
+
 from bankd.client.core.arguments import (
     EXPIRES_IN_DEFAULT,
     NEVER,
@@ -36,6 +38,7 @@ from bankd.types import NO_END, AccountId, AccountState, LegKind
 
 __all__ = [
     "NEVER",
+    "AtMost",
     "Never",
     "capture",
     "check",
@@ -48,9 +51,25 @@ __all__ = [
     "spend",
     "transfer",
     "update",
+    "waterfall",
 ]
 
 _TRANSFER, _HOLD, _CAPTURE = LegKind.TRANSFER, LegKind.HOLD, LegKind.CAPTURE  # globals are faster than members
+
+
+@attrs.frozen(init=False)
+class AtMost:
+    """An account with a cap, as a source of `spend` or `reserve`, or as a target of `waterfall`.
+
+    The account gives or takes at most `amount` minor units, which may be 0. The rest goes on to the next account. The
+    cap is part of the request, so a retry must name the same one. It needs cluster version 11.
+    """
+
+    account: str
+    amount: int
+
+    def __init__(self, account: TextLike, amount: IntLike) -> None:
+        self.__attrs_init__(text("account", account), money("amount", amount))
 
 
 def transfer(
@@ -67,6 +86,8 @@ def transfer(
     reference: TextLike = "",
     value_date: date | str | None = None,
     continues: bool = False,
+    to_ceiling: bool = False,
+    at_most: IntLike | None = None,
 ) -> Leg:
     """Return a leg that moves `amount` minor units from the account `source` to `target`.
 
@@ -79,14 +100,17 @@ def transfer(
         manager.
       reverses: the id of an earlier transfer or leg, whose money this one pays back.
       continues: move only the part of `amount` that the preceding legs have not covered. `spend` sets this for you.
+      to_ceiling: move at most what the target can take below its ceiling. If that is nothing, or if the target is
+        closed, the leg still succeeds, as a row of the kind "empty". It needs cluster version 11.
+      at_most: a cap on this leg's part of a chain. `AtMost` sets this for you.
     """
     if not (type(source) is type(target) is str and type(amount) is int):  # rare
         source, target, amount = text("source", source), text("target", target), money("amount", amount)
     values = NO_VALUES
     if not (
-        up_to is sweep is force is continues is False
+        up_to is sweep is force is continues is to_ceiling is False
         and currency == reverses == memo == reference == ""
-        and value_date is None
+        and value_date is at_most is None
     ):
         values = notes(memo, reference, value_date) | _named(
             currency=text("currency", currency),
@@ -95,7 +119,10 @@ def transfer(
             sweep=flag("sweep", sweep),
             force=flag("force", force),
             continues=flag("continues", continues),
+            to_ceiling=flag("to_ceiling", to_ceiling),
         )
+        if at_most is not None:
+            values["at_most"] = money("at_most", at_most)
     return Leg(_TRANSFER, source, target, amount, values)  # type: ignore[arg-type]
 
 
@@ -112,6 +139,7 @@ def hold(
     reference: TextLike = "",
     value_date: date | str | None = None,
     continues: bool = False,
+    at_most: IntLike | None = None,
 ) -> Leg:
     """Return a leg that reserves `amount` minor units of the account `source` for `target`.
 
@@ -125,6 +153,7 @@ def hold(
       currency: as in `transfer`.
       force: as in `transfer`.
       continues: as in `transfer`. `reserve` sets this for you.
+      at_most: as in `transfer`.
 
     Raises:
       ValueError: `expires_in` is out of range.
@@ -135,11 +164,13 @@ def hold(
     if not (up_to is force is continues is False and currency == memo == reference == "" and value_date is None):
         values |= notes(memo, reference, value_date) | _named(continues=flag("continues", continues))
         values |= _named(currency=text("currency", currency), up_to=flag("up_to", up_to), force=flag("force", force))
+    if at_most is not None:
+        values["at_most"] = money("at_most", at_most)
     return Leg(_HOLD, source, target, amount, values)  # type: ignore[arg-type]
 
 
 def spend(
-    sources: Iterable[TextLike],
+    sources: Iterable[TextLike | AtMost],
     target: TextLike,
     amount: IntLike,
     *,
@@ -152,7 +183,7 @@ def spend(
 
     Each source gives what it has available, until the amount is reached. If there are several sources, a source that is
     closed or past its `spend_until` gives nothing. If all sources together have too little, the transaction is refused.
-    Keep the legs together and in order. More than one source needs cluster version 10.
+    `AtMost` caps a source. Keep the legs together and in order. More than one source needs cluster version 10.
 
     Raises:
       InvalidArgument: there is no source.
@@ -162,7 +193,7 @@ def spend(
 
 
 def reserve(
-    sources: Iterable[TextLike],
+    sources: Iterable[TextLike | AtMost],
     target: TextLike,
     amount: IntLike,
     *,
@@ -178,6 +209,42 @@ def reserve(
     """
     values = notes(memo, reference, value_date) | _named(currency=text("currency", currency)) | lifetime(expires_in)
     return _chain(_HOLD, sources, target, amount, values)
+
+
+def waterfall(
+    source: TextLike,
+    targets: Iterable[TextLike | AtMost],
+    amount: IntLike,
+    *,
+    currency: str = "",
+    up_to: bool = False,
+    memo: TextLike = "",
+    reference: TextLike = "",
+    value_date: date | str | None = None,
+) -> list[Leg]:
+    """Return a transfer for each target, in order. Together they move exactly `amount` minor units from `source`.
+
+    Each target takes what fits below its ceiling, and `AtMost` caps a target. If money is left after the last target,
+    or if the source has too little, the transaction is refused. With `up_to`, the legs instead move as much as the
+    source has and the targets take. Keep the legs together and in order. They need cluster version 11.
+
+    Raises:
+      InvalidArgument: there is no target.
+    """
+    values = notes(memo, reference, value_date) | _named(currency=text("currency", currency))
+    if flag("up_to", up_to):
+        values |= {"up_to": True, "to_ceiling": True}
+    source, amount = AccountId(text("source", source)), money("amount", amount)
+    accounts = _with_caps("target", targets, '["loan:7:interest", "loan:7:principal"]')
+    first, cap = accounts[0]
+    if len(accounts) == 1 and not up_to and cap.get("at_most", amount) < amount:
+        # The ledger takes the cap of a lone leg for one of its source. A second leg gets the refusal of a waterfall.
+        accounts.append((first, {"at_most": 0}))
+    last = len(accounts) - 1
+    return [
+        Leg(_TRANSFER, source, target, amount, values | cap | _named(to_ceiling=place < last, continues=place > 0))
+        for place, (target, cap) in enumerate(accounts)
+    ]
 
 
 def capture(
@@ -366,18 +433,29 @@ def close_period(
 
 
 def _chain(
-    kind: LegKind, sources: Iterable[TextLike], target: TextLike, amount: IntLike, values: dict[str, Any]
+    kind: LegKind, sources: Iterable[TextLike | AtMost], target: TextLike, amount: IntLike, values: dict[str, Any]
 ) -> list[Leg]:
-    if isinstance(sources, str | bytes | set | frozenset) or not hasattr(sources, "__iter__"):
-        raise TypeError(f'sources must be a list such as ["gift:4", "wallet:ann"], not {type(sources).__name__}')
-    accounts = [AccountId(text("a source", source)) for source in sources]
-    if not accounts:
-        raise InvalidArgument(refuse("NO_SOURCES", "the list of sources is empty"))
+    accounts = _with_caps("source", sources, '["gift:4", "wallet:ann"]')
     target, amount, last = AccountId(text("target", target)), money("amount", amount), len(accounts) - 1
     return [
-        Leg(kind, source, target, amount, values | _named(up_to=place < last, continues=place > 0))
-        for place, source in enumerate(accounts)
+        Leg(kind, source, target, amount, values | cap | _named(up_to=place < last, continues=place > 0))
+        for place, (source, cap) in enumerate(accounts)
     ]
+
+
+def _with_caps(noun: str, given: Iterable[TextLike | AtMost], example: str) -> list[tuple[AccountId, dict[str, int]]]:
+    """Return the sources or the targets of a chain, each with the values that its cap adds to its leg."""
+    if isinstance(given, str | bytes | set | frozenset) or not hasattr(given, "__iter__"):
+        raise TypeError(f"{noun}s must be a list such as {example}, not {type(given).__name__}")
+    accounts = []
+    for one in given:
+        if isinstance(one, AtMost):
+            accounts.append((AccountId(one.account), {"at_most": one.amount}))
+        else:
+            accounts.append((AccountId(text(f"a {noun}", one)), {}))
+    if not accounts:
+        raise InvalidArgument(refuse(f"NO_{noun.upper()}S", f"the list of {noun}s is empty"))
+    return accounts
 
 
 def _of_hold(

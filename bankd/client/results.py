@@ -75,7 +75,7 @@ class Transfer:
 
     - Too little money: what the source had available. In a leg that `continues` others, what all sources could give.
     - Too little left to reverse, capture or release: what was left of the original transfer, or of the hold.
-    - A ceiling: the room below the ceiling.
+    - A ceiling: the room below the ceiling. If the row has `left_over`, what all targets of its waterfall could take.
     - A failed check: the value that the check found.
     """
 
@@ -106,7 +106,7 @@ class Transfer:
     legs: int = 0  # how many legs that transaction has; otherwise 0
     value_date: date | None = None
     labels: Mapping[str, str] = NO_FIELDS  # of its transaction
-    asked: int = 0  # with `up_to`, the most that it could move; in a hold or a release, the requested amount
+    asked: int = 0  # with `up_to` or in a chain, the most that it could move; in a hold or a release, its amount
     up_to: bool = False
     sweep: bool = False
     force: bool = False
@@ -124,6 +124,9 @@ class Transfer:
     expires_ns: int | None = None  # when a hold that took effect is due; None: never
     exceeded: LimitUse | None = None  # with VELOCITY_EXCEEDED, the limit and what was used of it
     continues: bool = False  # it covered only what the preceding legs had not; `asked` is the whole amount
+    to_ceiling: bool = False  # it moved at most what its target could take
+    at_most: int | None = None  # the cap on its part of a chain
+    left_over: int = 0  # with CEILING_EXCEEDED in the last leg of a waterfall, what no target could take
 
     def __bool__(self) -> bool:
         """Return True, with a RuntimeWarning if this is the result of a write that is not `ok`."""
@@ -186,6 +189,9 @@ class Transfer:
                 "asked": str(self.asked) if self.asked else None,
                 "up_to": self.up_to or None,
                 "continues": self.continues or None,
+                "to_ceiling": self.to_ceiling or None,
+                "at_most": None if self.at_most is None else str(self.at_most),
+                "left_over": str(self.left_over) if self.left_over else None,
                 "sweep": self.sweep or None,
                 "force": self.force or None,
                 **{name: setting_json(name, value) for name, value in self.settings.items()},

@@ -152,6 +152,8 @@ class SyncBankClient:
     list_holds = blocking(HoldOperations.list_holds)
     spend = blocking(SpendingOperations.spend)
     try_spend = blocking(SpendingOperations.try_spend)
+    waterfall = blocking(SpendingOperations.waterfall)
+    try_waterfall = blocking(SpendingOperations.try_waterfall)
     reserve = blocking(SpendingOperations.reserve)
     settle = blocking(SpendingOperations.settle)
     add_currency = blocking(TransactionOperations.add_currency)

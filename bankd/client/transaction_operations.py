@@ -134,8 +134,9 @@ class TransactionOperations(Client, Protocol):
         """Pay back what is left of each transfer and capture of the transaction `original`, last first.
 
         With `amount`, it pays back only that many minor units in total, and never more to a source than that source
-        gave. All payments must then have the same target. If two partial refunds run at the same time, one may be
-        refused although enough is left. Send that refund again with a new id.
+        gave. All payments must then have the same target, or be one waterfall, whose last target pays back first. If
+        two partial refunds run at the same time, one may be refused although enough is left. Send that refund again
+        with a new id.
 
         The reversal, which is returned, is one transaction with the id `tx_id`. Legs of other kinds, such as `open` or
         `hold`, are not undone, and no hold reopens. `force` works as in `legs.transfer`, and `value_date` and `labels`
@@ -147,7 +148,7 @@ class TransactionOperations(Client, Protocol):
           TransferRefused: another rule refused a leg, such as the floor of an account that was paid. Nothing moved.
           TransferNotFound: no transaction has the id `original`.
           InvalidArgument: `original` is the id of a single leg (use `reverse` for that), or `amount` is given and the
-            payments have several targets.
+            payments have several targets and are not one waterfall.
           NotAllowed: there is no `amount`, and the caller is a tenant that does not see all legs.
           IdConflict: `tx_id` is recorded with other fields or another total. A call without an `amount` also raises
             this if `tx_id` belongs to a partial reversal and something is still left to pay back.

@@ -143,6 +143,10 @@ OF_LEGS: Final = (
     _of_legs(40, "last_day", Kind.DATE, 10, since=9),
     _of_legs(41, "continues", Kind.FLAG, 1, since=10),
     _of_legs(42, "spend_until", Kind.TIME, since=10),
+    _of_legs(43, "to_ceiling", Kind.FLAG, 1, since=11),
+    _of_legs(44, "at_most", Kind.SIGNED, since=11),  # It is never negative, but a seal keeps a 0 only in this kind.
+    # Without it, a row alone could not tell the refused end of a waterfall from that of a chain of sources.
+    _of_legs(45, "left_over", Kind.NUMBER, compared=False, since=11),
 )
 STORED: Final[Mapping[str, Column]] = {column.name: column for column in (*OPTIONAL, *OF_LEGS)}
 # Snapshots and history files have a fixed place for each of the first three. They store the later ones by number, and

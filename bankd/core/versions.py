@@ -60,6 +60,7 @@ NEW_FIELDS: Final[Mapping[int, tuple[str, ...]]] = {
         "bank.v1.OpenLeg.spend_until",
         "bank.v1.UpdateLeg.spend_until",
     ),
+    11: ("bank.v1.TransferLeg.to_ceiling", "bank.v1.TransferLeg.at_most", "bank.v1.HoldLeg.at_most"),
 }
 
 CLUSTER_VERSION_NEWEST: Final = max(NEW_FIELDS)
@@ -71,6 +72,7 @@ TRANSACTIONS_SINCE: Final = 7  # transactions, currencies, the settings of accou
 HOLDS_SINCE: Final = 8  # holds, and velocity limits
 PERIODS_SINCE: Final = 9  # closed periods
 SPENDING_SINCE: Final = 10  # chains of legs, and `spend_until`
+WATERFALLS_SINCE: Final = 11  # `to_ceiling` and `at_most`
 CALLS_CHECKED_SINCE: Final = 3  # every node checks what its clients may do, so `auth.required` counts
 
 KINDS_OF_HOLDS: Final = frozenset({LegKind.HOLD, LegKind.CAPTURE, LegKind.RELEASE, LegKind.EXPIRE})

@@ -121,7 +121,7 @@ class Leg(_message.Message):
     def __init__(self, transfer: _Optional[_Union[TransferLeg, _Mapping]] = ..., open: _Optional[_Union[OpenLeg, _Mapping]] = ..., update: _Optional[_Union[UpdateLeg, _Mapping]] = ..., check: _Optional[_Union[CheckLeg, _Mapping]] = ..., currency: _Optional[_Union[CurrencyLeg, _Mapping]] = ..., hold: _Optional[_Union[HoldLeg, _Mapping]] = ..., capture: _Optional[_Union[CaptureLeg, _Mapping]] = ..., release: _Optional[_Union[ReleaseLeg, _Mapping]] = ..., close_period: _Optional[_Union[ClosePeriodLeg, _Mapping]] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., value_date: _Optional[str] = ...) -> None: ...
 
 class TransferLeg(_message.Message):
-    __slots__ = ("source", "target", "amount", "currency", "reverses", "up_to", "sweep", "force", "continues")
+    __slots__ = ("source", "target", "amount", "currency", "reverses", "up_to", "sweep", "force", "continues", "to_ceiling", "at_most")
     SOURCE_FIELD_NUMBER: _ClassVar[int]
     TARGET_FIELD_NUMBER: _ClassVar[int]
     AMOUNT_FIELD_NUMBER: _ClassVar[int]
@@ -131,6 +131,8 @@ class TransferLeg(_message.Message):
     SWEEP_FIELD_NUMBER: _ClassVar[int]
     FORCE_FIELD_NUMBER: _ClassVar[int]
     CONTINUES_FIELD_NUMBER: _ClassVar[int]
+    TO_CEILING_FIELD_NUMBER: _ClassVar[int]
+    AT_MOST_FIELD_NUMBER: _ClassVar[int]
     source: str
     target: str
     amount: int
@@ -140,10 +142,12 @@ class TransferLeg(_message.Message):
     sweep: bool
     force: bool
     continues: bool
-    def __init__(self, source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., currency: _Optional[str] = ..., reverses: _Optional[str] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ..., continues: bool = ...) -> None: ...
+    to_ceiling: bool
+    at_most: int
+    def __init__(self, source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., currency: _Optional[str] = ..., reverses: _Optional[str] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ..., continues: bool = ..., to_ceiling: bool = ..., at_most: _Optional[int] = ...) -> None: ...
 
 class HoldLeg(_message.Message):
-    __slots__ = ("source", "target", "amount", "currency", "up_to", "force", "expires_in_ms", "never_expires", "continues")
+    __slots__ = ("source", "target", "amount", "currency", "up_to", "force", "expires_in_ms", "never_expires", "continues", "at_most")
     SOURCE_FIELD_NUMBER: _ClassVar[int]
     TARGET_FIELD_NUMBER: _ClassVar[int]
     AMOUNT_FIELD_NUMBER: _ClassVar[int]
@@ -153,6 +157,7 @@ class HoldLeg(_message.Message):
     EXPIRES_IN_MS_FIELD_NUMBER: _ClassVar[int]
     NEVER_EXPIRES_FIELD_NUMBER: _ClassVar[int]
     CONTINUES_FIELD_NUMBER: _ClassVar[int]
+    AT_MOST_FIELD_NUMBER: _ClassVar[int]
     source: str
     target: str
     amount: int
@@ -162,7 +167,8 @@ class HoldLeg(_message.Message):
     expires_in_ms: int
     never_expires: bool
     continues: bool
-    def __init__(self, source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., currency: _Optional[str] = ..., up_to: bool = ..., force: bool = ..., expires_in_ms: _Optional[int] = ..., never_expires: bool = ..., continues: bool = ...) -> None: ...
+    at_most: int
+    def __init__(self, source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., currency: _Optional[str] = ..., up_to: bool = ..., force: bool = ..., expires_in_ms: _Optional[int] = ..., never_expires: bool = ..., continues: bool = ..., at_most: _Optional[int] = ...) -> None: ...
 
 class CaptureLeg(_message.Message):
     __slots__ = ("source", "target", "amount", "currency", "force", "hold", "rest", "keep_open")
@@ -849,7 +855,7 @@ class ListTransfersResponse(_message.Message):
     def __init__(self, transfers: _Optional[_Iterable[_Union[Transfer, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., balance: _Optional[int] = ..., searched: bool = ...) -> None: ...
 
 class Transfer(_message.Message):
-    __slots__ = ("client_tx_id", "source", "target", "amount", "status", "index", "time_ns", "available", "memo", "reference", "reverses", "balance", "missing", "reason", "currency", "exponent", "value_date", "labels", "caller", "leg", "legs", "asked", "up_to", "sweep", "force", "reversed", "kind", "floor", "ceiling", "state", "account_labels", "exist_ok", "balance_min", "balance_max", "available_min", "available_max", "is_default", "hold", "held", "released", "rest", "keep_open", "expires_in_ms", "never_expires", "velocity", "exceeded", "last_day", "continues", "spend_until")
+    __slots__ = ("client_tx_id", "source", "target", "amount", "status", "index", "time_ns", "available", "memo", "reference", "reverses", "balance", "missing", "reason", "currency", "exponent", "value_date", "labels", "caller", "leg", "legs", "asked", "up_to", "sweep", "force", "reversed", "kind", "floor", "ceiling", "state", "account_labels", "exist_ok", "balance_min", "balance_max", "available_min", "available_max", "is_default", "hold", "held", "released", "rest", "keep_open", "expires_in_ms", "never_expires", "velocity", "exceeded", "last_day", "continues", "spend_until", "to_ceiling", "at_most", "left_over")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -913,6 +919,9 @@ class Transfer(_message.Message):
     LAST_DAY_FIELD_NUMBER: _ClassVar[int]
     CONTINUES_FIELD_NUMBER: _ClassVar[int]
     SPEND_UNTIL_FIELD_NUMBER: _ClassVar[int]
+    TO_CEILING_FIELD_NUMBER: _ClassVar[int]
+    AT_MOST_FIELD_NUMBER: _ClassVar[int]
+    LEFT_OVER_FIELD_NUMBER: _ClassVar[int]
     client_tx_id: str
     source: str
     target: str
@@ -962,7 +971,10 @@ class Transfer(_message.Message):
     last_day: str
     continues: bool
     spend_until: int
-    def __init__(self, client_tx_id: _Optional[str] = ..., source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., status: _Optional[_Union[_bank_pb2.TransferStatus, str]] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., balance: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., value_date: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., caller: _Optional[str] = ..., leg: _Optional[int] = ..., legs: _Optional[int] = ..., asked: _Optional[int] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ..., reversed: _Optional[int] = ..., kind: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., account_labels: _Optional[_Mapping[str, str]] = ..., exist_ok: bool = ..., balance_min: _Optional[int] = ..., balance_max: _Optional[int] = ..., available_min: _Optional[int] = ..., available_max: _Optional[int] = ..., is_default: bool = ..., hold: _Optional[str] = ..., held: _Optional[int] = ..., released: _Optional[int] = ..., rest: bool = ..., keep_open: bool = ..., expires_in_ms: _Optional[int] = ..., never_expires: bool = ..., velocity: _Optional[_Union[VelocityLimits, _Mapping]] = ..., exceeded: _Optional[_Union[_bank_pb2.VelocityUse, _Mapping]] = ..., last_day: _Optional[str] = ..., continues: bool = ..., spend_until: _Optional[int] = ...) -> None: ...
+    to_ceiling: bool
+    at_most: int
+    left_over: int
+    def __init__(self, client_tx_id: _Optional[str] = ..., source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., status: _Optional[_Union[_bank_pb2.TransferStatus, str]] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., balance: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., value_date: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., caller: _Optional[str] = ..., leg: _Optional[int] = ..., legs: _Optional[int] = ..., asked: _Optional[int] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ..., reversed: _Optional[int] = ..., kind: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., account_labels: _Optional[_Mapping[str, str]] = ..., exist_ok: bool = ..., balance_min: _Optional[int] = ..., balance_max: _Optional[int] = ..., available_min: _Optional[int] = ..., available_max: _Optional[int] = ..., is_default: bool = ..., hold: _Optional[str] = ..., held: _Optional[int] = ..., released: _Optional[int] = ..., rest: bool = ..., keep_open: bool = ..., expires_in_ms: _Optional[int] = ..., never_expires: bool = ..., velocity: _Optional[_Union[VelocityLimits, _Mapping]] = ..., exceeded: _Optional[_Union[_bank_pb2.VelocityUse, _Mapping]] = ..., last_day: _Optional[str] = ..., continues: bool = ..., spend_until: _Optional[int] = ..., to_ceiling: bool = ..., at_most: _Optional[int] = ..., left_over: _Optional[int] = ...) -> None: ...
 
 class ListChangesRequest(_message.Message):
     __slots__ = ("account", "after", "limit", "read", "wait_ms", "with_suffix", "after_suffix", "kinds")

@@ -11,6 +11,7 @@ from bankd.core.versions import (
     REVERSALS_SINCE,
     SPENDING_SINCE,
     TRANSACTIONS_SINCE,
+    WATERFALLS_SINCE,
 )
 
 
@@ -81,6 +82,7 @@ class Feature(IntFlag):
     TURNOVER = 1024  # the call GetTurnover
     SEARCH = 2048  # ListTransfers by labels, amounts and a prefix
     SPENDING = 4096  # chains of legs, and `spend_until`
+    WATERFALLS = 65536  # `to_ceiling` and `at_most`
 
 
 NO_FEATURES: Final = Feature(0)
@@ -91,6 +93,7 @@ COLUMN_FEATURES: Final[Mapping[int, Feature]] = {
     REVERSALS_SINCE: Feature.REVERSAL,
     TRANSACTIONS_SINCE: Feature.TRANSACTIONS,
     SPENDING_SINCE: Feature.SPENDING,
+    WATERFALLS_SINCE: Feature.WATERFALLS,
 }
 
 

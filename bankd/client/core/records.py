@@ -21,8 +21,9 @@ from bankd.values.times import to_datetime
 # The columns that `Transfer` has as they are. The others are converted, or belong to its `settings`.
 _AS_THEY_ARE: Final = frozenset(
     {"memo", "reference", "reverses", "currency", "caller", "leg", "legs", "asked", "hold", "held", "released"}
+    | {"at_most", "left_over"}
 )
-_FLAGS: Final = frozenset({"up_to", "sweep", "force", "rest", "keep_open", "continues"})
+_FLAGS: Final = frozenset({"up_to", "sweep", "force", "rest", "keep_open", "continues", "to_ceiling"})
 _BOUNDS: Final = frozenset({"floor", "ceiling", "balance_min", "balance_max", "available_min", "available_max"})
 _new_account: Final = fast_maker(Account)
 

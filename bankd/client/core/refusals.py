@@ -52,6 +52,8 @@ def recorded_error(row: Transfer, reason: Reason) -> BankError:
         ids["needed"] = str(_needed(row))
     if reason is Reason.ACCOUNT_EXPIRED or (reason is Reason.INSUFFICIENT_FUNDS and row.available is not None):
         ids["shortfall"] = str(_needed(row) - (row.available or 0))
+    if row.left_over:
+        ids["left_over"] = str(row.left_over)
     if row.missing:
         ids["missing"] = ",".join(row.missing)
     message = place_of(row) + _cause(row, reason)
@@ -69,7 +71,7 @@ def place_of(row: Transfer) -> str:
 
 def may_be_in_chain(row: Transfer) -> bool:
     """Return whether a row may be one of several sources of a payment. The ledger skips those that are closed."""
-    return row.continues or (row.up_to and not row.sweep and row.leg < row.legs)
+    return row.continues or row.at_most is not None or (row.up_to and not row.sweep and row.leg < row.legs)
 
 
 def repeat_note(when: str) -> str:
@@ -152,8 +154,14 @@ def _cause_in_money(row: Transfer, reason: Reason, either: str, unit: str) -> st
     """Explain a refusal by a bound, a velocity limit, a reversal or a hold. Return None for any other reason."""
     source, target, needed = row.source, row.target, _needed(row)
     match reason:
+        case Reason.CEILING_EXCEEDED if row.left_over:
+            return f"the targets could take {row.available} in all, {needed} offered, {row.left_over} left over {unit}"
         case Reason.INSUFFICIENT_FUNDS if row.available is None:  # A tenant gets no figures of other accounts.
             return f"{'the sources' if row.continues else source} had less than the {needed} needed {unit}"
+        case Reason.INSUFFICIENT_FUNDS if row.to_ceiling:
+            return f"{source} had {row.available}, {needed} needed {unit}"
+        case Reason.INSUFFICIENT_FUNDS if row.at_most is not None:
+            return f"{row.available} could be paid in all, with a cap of {row.at_most} here, {needed} needed {unit}"
         case Reason.INSUFFICIENT_FUNDS if row.continues and row.available is not None:
             return f"the sources had {row.available} in all, {needed} needed, {needed - row.available} missing {unit}"
         case Reason.CEILING_EXCEEDED if row.available is None:

@@ -64,12 +64,13 @@ def parts(original: Transaction, sent: Transaction | None, amount: int) -> list[
     """Return the legs to pay back as `rests` does, but only so much of them that the total is `amount`.
 
     Raises:
-      InvalidArgument: the payments have several targets or currencies.
+      InvalidArgument: the payments have several targets or currencies, and are not one waterfall.
       IdConflict: `sent` is not a reversal of `original` with this total.
       InvalidReversal: less than `amount` is left.
     """
     paid = _paid(original.legs)
-    check_one_target(original.tx_id, paid.values(), "refund an amount of one leg with reverse")
+    if not _is_one_waterfall(original.legs):
+        check_one_target(original.tx_id, paid.values(), "refund an amount of one leg with reverse")
     if sent is not None:
         is_reversal = all(leg.reverses in paid for leg in sent.legs)
         if not is_reversal or sum([leg.amount for leg in sent.legs]) != amount:
@@ -85,6 +86,17 @@ def parts(original: Transaction, sent: Transaction | None, amount: int) -> list[
     )
     metadata = {"reverses": original.tx_id, "available": str(left), "needed": str(amount)}
     raise InvalidReversal(Refusal(Code.FAILED_PRECONDITION, "INVALID_REVERSAL", message, metadata=metadata))
+
+
+def _is_one_waterfall(legs: Sequence[Transfer]) -> bool:
+    """Whether all legs that moved money belong to one waterfall. Its order then says whose part an amount is."""
+    numbers = [leg.leg for leg in _paid(legs).values()]
+    if not numbers:
+        return False
+    first, last = min(numbers), max(numbers)
+    links = [leg for leg in legs if first <= leg.leg <= last]
+    is_whole = len(links) == last - first + 1  # A tenant may not see every leg.
+    return is_whole and links[0].to_ceiling and all(leg.continues for leg in links[1:])
 
 
 def check_one_target(tx_id: str, rows: Iterable[Transfer], advice: str) -> None:

@@ -224,6 +224,9 @@ def _result(sent: commands.Transaction, done: TransactionDone, exponents: dict[s
         return _unrecorded(sent, done, exponents, id_conflict(sent.tx_id, done.differs, differing))
     rows = _rows(sent, done, exponents, Reason.OTHER_LEG_REFUSED.status)
     found: dict[str, Any] = {"available": done.available, "missing": done.missing, "exceeded": done.exceeded}
+    is_in_waterfall = rows[done.leg - 1].continues and rows[done.leg - 2].to_ceiling
+    if is_in_waterfall and reason is Reason.CEILING_EXCEEDED and done.available is not None:
+        found["left_over"] = rows[done.leg - 1].asked - done.available
     rows[done.leg - 1] = cause = attrs.evolve(rows[done.leg - 1], status=reason.status, **found)
     rows = [refused_write(row, reason if row is cause else Reason.OTHER_LEG_REFUSED) for row in rows]
     return _transaction(sent, done, reason.status, rows, cause.error)
@@ -284,7 +287,7 @@ def _add_request(row: Any, leg: Leg, sent: commands.Transaction, exponents: dict
         row.exponent = exponents.get(row.currency, row.exponent)
     if kind is _HOLD or kind is _RELEASE:
         row.amount, row.asked = 0, leg.amount
-    elif row.up_to or row.continues:
+    elif row.up_to or row.continues or row.to_ceiling or row.at_most is not None:
         row.asked = leg.amount
 
 
@@ -298,5 +301,5 @@ def _add_effect(row: Any, leg: Leg, amount: int) -> None:
         row.held, row.released = (None, 0) if row.keep_open else (0, 0 if row.rest else None)
     elif kind is _RELEASE:
         row.held, row.released = 0 if row.rest else None, amount
-    elif row.up_to or row.continues:
+    elif row.up_to or row.continues or row.to_ceiling:
         row.amount, row.kind = amount, kind if amount else LegKind.EMPTY

@@ -37,6 +37,11 @@ async def explain(client: Client, done: Transfer | Transaction, left_s: float, l
     *earlier, leg = done.legs[: done.leg] if isinstance(done, Transaction) else [done]
     if done.reason is Reason.INSUFFICIENT_FUNDS and not leg.continues:
         return
+    if done.reason is Reason.INSUFFICIENT_FUNDS and earlier[-1].to_ceiling:  # A waterfall has only one source.
+        _restate(done, _said(done).replace("the sources had", f"{leg.source} had", 1), {})
+        return
+    if done.reason is Reason.INSUFFICIENT_FUNDS and any(one.at_most is not None for one in earlier):
+        _restate(done, _said(done).replace("the sources had", "the sources could give", 1), {})
     # The refusal has undone what earlier legs did to these accounts, so a read would show other settings.
     updated = {one.source for one in earlier if one.settings and not one.target}
     reader = _Reader(client, leg, updated, countdown(client, min(left_s, LOOK_S_MAX)))

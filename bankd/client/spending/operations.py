@@ -1,4 +1,4 @@
-"""Define the methods that spend from several accounts, once for both clients (see client/operations.py)."""
+"""Define the methods that pay from or to several accounts, once for both clients (see client/operations.py)."""
 
 from collections.abc import Callable, Container, Iterable, Mapping
 from datetime import date, timedelta
@@ -9,6 +9,7 @@ from bankd.client import legs
 from bankd.client.core import calls
 from bankd.client.core.arguments import EXPIRES_IN_DEFAULT, Never
 from bankd.client.core.transactions import transaction_row
+from bankd.client.legs import AtMost
 from bankd.client.operations import Client, countdown, id_or_new, run
 from bankd.client.sending.own_token import TOKEN_IN_WRITE
 from bankd.client.sending.writes import send_row
@@ -25,11 +26,11 @@ from bankd.types import LINEARIZABLE, TransferStatus
 
 
 class SpendingOperations(Client, Protocol):
-    """The methods that spend from several accounts. More than one source needs cluster version 10."""
+    """The methods that pay from or to several accounts. More than one source needs cluster version 10."""
 
     async def spend(
         self: Client,
-        sources: Iterable[TextLike] | Prefix,
+        sources: Iterable[TextLike | AtMost] | Prefix,
         target: TextLike,
         amount: IntLike,
         *,
@@ -46,7 +47,7 @@ class SpendingOperations(Client, Protocol):
         `sources` is a list of accounts, or a `Prefix`. A `Prefix` costs an extra read. Each source gives what it has
         available, until the amount is reached. The transaction has a leg for each source, whose `amount` says what it
         gave. `currency` works as in `legs.transfer`, and the other arguments as in `submit`. `timeout_s` is for all
-        steps.
+        steps. In the list, `AtMost` caps what one source gives.
 
         A repeated call with the same `tx_id` gets the first answer, and moves nothing. That also holds if a `Prefix`
         selects other accounts by then.
@@ -68,7 +69,7 @@ class SpendingOperations(Client, Protocol):
 
     async def try_spend(
         self: Client,
-        sources: Iterable[TextLike] | Prefix,
+        sources: Iterable[TextLike | AtMost] | Prefix,
         target: TextLike,
         amount: IntLike,
         *,
@@ -90,9 +91,71 @@ class SpendingOperations(Client, Protocol):
         notes = memo, reference, value_date, labels
         return await _pay(self, legs.spend, sources, target, amount, currency, tx_id, notes, timeout_s)
 
+    async def waterfall(
+        self: Client,
+        source: TextLike,
+        targets: Iterable[TextLike | AtMost],
+        amount: IntLike,
+        *,
+        tx_id: TextLike | None = None,
+        currency: str = "",
+        up_to: bool = False,
+        memo: TextLike = "",
+        reference: TextLike = "",
+        value_date: date | str | None = None,
+        labels: Mapping[str, TextLike] | None = None,
+        timeout_s: float | None = None,
+    ) -> Transaction:
+        """Pay `amount` minor units from `source` to several accounts in order, and return the transaction.
+
+        Each target takes what fits below its ceiling, and the rest goes on to the next. So an account with the ceiling
+        0 and a balance below 0 is a debt that is never overpaid. A closed target takes nothing, and `AtMost` caps a
+        target. The transaction has a leg for each target, whose `amount` says what it took.
+
+        With `up_to`, it moves as much of `amount` as the source has and the targets take, which may be nothing.
+        `currency` works as in `legs.transfer`, and the other arguments as in `submit`. It needs cluster version 11.
+
+        Raises:
+          CeilingExceeded: the targets could take too little in all, and nothing moved. The error's `left_over` says how
+            much was too much. This error and the next two use up the id.
+          InsufficientFunds: the source had too little. The error's `shortfall` says what the whole amount lacked.
+          TransferRefused: another rule of `transfer` refused a leg, such as the freeze of a target that was to be paid.
+          InvalidArgument: the list is empty, or has the source in it. The id stays unused.
+          IdConflict: the id is recorded with other fields. That first outcome stands.
+          OutcomeUnknown: no answer came, and the money may have moved. Call again with the same id, which is in the
+            error's `tx_id`.
+        """
+        steps = legs.waterfall(source, targets, amount, currency=currency, up_to=up_to)
+        row = transaction_row(steps, id_or_new(self, tx_id), memo, reference, value_date, labels)
+        return _checked(await send_row(self, row, timeout_s))
+
+    async def try_waterfall(
+        self: Client,
+        source: TextLike,
+        targets: Iterable[TextLike | AtMost],
+        amount: IntLike,
+        *,
+        tx_id: TextLike | None = None,
+        currency: str = "",
+        up_to: bool = False,
+        memo: TextLike = "",
+        reference: TextLike = "",
+        value_date: date | str | None = None,
+        labels: Mapping[str, TextLike] | None = None,
+        timeout_s: float | None = None,
+    ) -> Transaction:
+        """Pay as `waterfall` does, but return a failure in `Transaction.error` instead of raising it.
+
+        Raises:
+          InvalidArgument: the call is invalid, and its id stays unused.
+        """
+        steps = legs.waterfall(source, targets, amount, currency=currency, up_to=up_to)
+        row = transaction_row(steps, id_or_new(self, tx_id), memo, reference, value_date, labels)
+        return await send_row(self, row, timeout_s)
+
     async def reserve(
         self: Client,
-        sources: Iterable[TextLike] | Prefix,
+        sources: Iterable[TextLike | AtMost] | Prefix,
         target: TextLike,
         amount: IntLike,
         *,
@@ -165,7 +228,7 @@ def _checked(done: Transaction) -> Transaction:
 async def _pay(
     client: Client,
     chain: Callable[..., list[Leg]],
-    sources: Iterable[TextLike] | Prefix,
+    sources: Iterable[TextLike | AtMost] | Prefix,
     target: TextLike,
     amount: IntLike,
     currency: str,
@@ -177,7 +240,7 @@ async def _pay(
     left_s, tx_id = countdown(client, timeout_s), text("tx_id", id_or_new(client, tx_id))
     target, amount, currency = text("target", target), money("amount", amount), text("currency", currency)
 
-    async def send(accounts: Iterable[TextLike], limited: Container[str] | None = None) -> Transaction:
+    async def send(accounts: Iterable[TextLike | AtMost], limited: Container[str] | None = None) -> Transaction:
         row = transaction_row(chain(accounts, target, amount, currency=currency), tx_id, *notes)
         return await send_row(client, row, left_s(), limited)
 

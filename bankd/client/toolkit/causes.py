@@ -89,7 +89,10 @@ class Wording:
             return self._why_not_empty(source, known.account(source))
         if done.reason is Reason.ACCOUNT_EXPIRED:
             return self.expiry(source, known.account(source))
-        if done.reason is Reason.INSUFFICIENT_FUNDS and done.continues:
+        if done.left_over:
+            return f"the targets could take {found} in all, so {self.money(done, done.left_over)} was left over"
+        may_have_several = (done.continues or done.at_most is not None) and not done.to_ceiling
+        if done.reason is Reason.INSUFFICIENT_FUNDS and may_have_several:
             return self._too_little_in_all(done)
         if use := done.exceeded:
             return self.limit_reached(done, source if use.limit.direction == "out" else done.target, use)

@@ -57,7 +57,8 @@ _RELEASE: Final = LegKind.RELEASE
 _HEADER: Final = Leg(LegKind.TRANSACTION)
 _UNDECIDED: Final = TransactionDone(None, LogIndex(0), TimeNs(0))
 _CHANGE_SETTINGS: Final = (LegKind.OPEN, LegKind.UPDATE)
-_OPEN_AMOUNT: Final = frozenset({"up_to", "rest"})  # the ledger decides the amount of such a leg, so the answer says it
+# The ledger decides the amount of such a leg, so the answer says it.
+_OPEN_AMOUNT: Final = frozenset({"up_to", "to_ceiling", "rest"})
 
 
 @attrs.define(eq=False)
@@ -95,6 +96,8 @@ def _rows_of(transaction: Transaction) -> list[_NewRow]:
     for row in rows:
         if row.leg.kind is not _TRANSFER:
             row.values["kind"] = row.leg.kind
+        if "to_ceiling" in row.values or "at_most" in row.values:  # Alone, such a leg is a chain of one.
+            row.is_in_chain = True
     return rows
 
 

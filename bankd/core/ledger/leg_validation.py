@@ -1,4 +1,4 @@
-"""Check transactions without any state (K16, K23, K27 to K33, K38 to K45, K52, K54), as `validation` checks transfers.
+"""Check transactions without state (K16, K23, K27 to K33, K38 to K45, K52 to K58), as `validation` checks transfers.
 
 A request with one invalid transaction is refused as a whole, and all its ids stay free. The refusal names the
 transaction in `metadata["row"]`, counted from 0, and the leg in `metadata["leg"]`, counted from 1.
@@ -61,13 +61,14 @@ _OF_EVERY_LEG: Final = frozenset({"memo", "reference", "value_date"})
 _OF_TRANSACTION: Final = _OF_EVERY_LEG | {"labels"}
 _SETTINGS: Final = frozenset({"floor", "ceiling", "state", "account_labels", "velocity", "spend_until"})
 _CONDITIONS: Final = frozenset({"balance_min", "balance_max", "available_min", "available_max"})
+_OF_CHAINS: Final = frozenset({"continues", "at_most"})
 _FIELDS: Final[Mapping[LegKind, Set[str]]] = {
-    LegKind.TRANSFER: _OF_EVERY_LEG | {"currency", "reverses", "up_to", "sweep", "force", "continues"},
+    LegKind.TRANSFER: _OF_EVERY_LEG | _OF_CHAINS | {"currency", "reverses", "up_to", "sweep", "force", "to_ceiling"},
     LegKind.OPEN: _OF_EVERY_LEG | _SETTINGS | {"currency", "exist_ok"},
     LegKind.UPDATE: _OF_EVERY_LEG | _SETTINGS,
     LegKind.CHECK: _OF_EVERY_LEG | _CONDITIONS,
     LegKind.CURRENCY: _OF_EVERY_LEG | {"currency", "exponent", "is_default"},
-    LegKind.HOLD: _OF_EVERY_LEG | {"currency", "up_to", "force", "expires_in_ms", "never_expires", "continues"},
+    LegKind.HOLD: _OF_EVERY_LEG | _OF_CHAINS | {"currency", "up_to", "force", "expires_in_ms", "never_expires"},
     LegKind.CAPTURE: _OF_EVERY_LEG | {"currency", "hold", "rest", "keep_open", "force"},
     LegKind.RELEASE: _OF_EVERY_LEG | {"currency", "hold", "rest"},
     LegKind.CLOSE_PERIOD: _OF_EVERY_LEG | {"last_day"},
@@ -137,7 +138,7 @@ def _are_plain_and_valid(sent: TransactionColumns) -> bool:
 @lru_cache(maxsize=256)
 def _is_plain_shape(kind: LegKind, *names: str) -> bool:
     """Whether a leg between two accounts may have these fields together, whatever the other legs are."""
-    fits = kind in WITH_TWO_ACCOUNTS and _FIELDS[kind] >= set(names) and "continues" not in names
+    fits = kind in WITH_TWO_ACCOUNTS and _FIELDS[kind] >= set(names) and _OF_CHAINS.isdisjoint(names)
     return fits and not _contradiction(kind, dict.fromkeys(names, 1))
 
 
@@ -232,9 +233,14 @@ def _validate_leg(leg: Leg) -> Refusal | None:
 
 
 def _validate_link(before: Leg | None, leg: Leg) -> Refusal | None:
-    """Return why a leg cannot continue the one before it (K52), or None."""
+    """Return why a leg cannot continue the one before it (K52, K56), or None."""
+    if before is not None and "to_ceiling" in before.values:
+        fault = _fault_in_waterfall(before, leg)
+        return refuse(LEG_INVALID, fault) if fault else None
     if before is None or "up_to" not in before.values:
-        return refuse(LEG_INVALID, "a leg that continues must follow a leg with up_to")
+        return refuse(LEG_INVALID, "a leg that continues must follow a leg with up_to or to_ceiling")
+    if "to_ceiling" in leg.values:
+        return refuse(LEG_INVALID, "a leg with to_ceiling can only continue a leg with to_ceiling")
     shared = {
         "kind": before.kind is leg.kind,
         "amount": before.amount == leg.amount,
@@ -244,6 +250,22 @@ def _validate_link(before: Leg | None, leg: Leg) -> Refusal | None:
     if differing := [name for name, is_same in shared.items() if not is_same]:
         return refuse(LEG_INVALID, f"a leg that continues must name the same {differing[0]} as the leg before it")
     return None
+
+
+def _fault_in_waterfall(before: Leg, leg: Leg) -> str:
+    earlier, values = before.values, leg.values
+    if leg.kind is not _TRANSFER:
+        return "the legs of a waterfall must be transfers"
+    if before.source != leg.source:
+        return "the legs of a waterfall must name the same source: a chain has one source or one target"
+    if before.amount != leg.amount or earlier.get("currency") != values.get("currency"):
+        return "the legs of a waterfall must name the same amount and currency"
+    # Otherwise a later target could get money that an earlier one was denied.
+    if ("up_to" in earlier) != ("up_to" in values) or ("sweep" in earlier) != ("sweep" in values):
+        return "up_to and sweep must be on all legs of a waterfall, or on none"
+    if "up_to" in values and "to_ceiling" not in values:
+        return "in a waterfall with up_to, the last leg needs to_ceiling, too"
+    return ""
 
 
 def _validate_values(values: Values, allowed: Set[str], whose: str, *, may_remove: bool = False) -> Refusal | None:
@@ -272,9 +294,12 @@ _validate_recent_value: Final = lru_cache(maxsize=256)(_validate_value)
 
 def _contradiction(kind: LegKind, values: Values) -> str:
     """Return why these values, each valid on its own, cannot be combined in one leg, or an empty text."""
-    for flag in ("up_to", "continues"):
-        if flag in values and ("force" in values or "reverses" in values):
-            return f"{flag} cannot be combined with force or with a reversal"
+    if "force" in values or "reverses" in values:
+        for name in ("up_to", "continues", "to_ceiling", "at_most"):
+            if name in values:
+                return f"{name} cannot be combined with force or with a reversal"
+    if values.get("at_most", 0) < 0:
+        return "at_most must be 0 or more minor units"
     if "sweep" in values and "up_to" not in values:
         return "sweep needs up_to"
     if kind in _NAME_A_HOLD and "hold" not in values:

@@ -1,6 +1,6 @@
 """The rules of the bank: whether a leg takes effect, and what it changes.
 
-They are K26 to K32, K38 to K45 and K52 to K55 in docs/guarantees.md.
+They are K26 to K32, K38 to K45 and K52 to K58 in docs/guarantees.md.
 
 There is one method for each kind of leg. Each goes through its rules in order, and the first one that applies decides.
 A leg that is refused has changed nothing. A leg that takes effect notes how to take that back, so that a later leg of
@@ -49,6 +49,7 @@ UndoLog = list[tuple[Callable[..., object], tuple[Any, ...]]]  # what to call, a
 # A global is faster than a member of an enum.
 _OK: Final = Reason.OK
 _CLOSED: Final = AccountState.CLOSED
+_NOTHING_MOVED: Final[Verdict] = (_OK, 0, NO_VALUES)
 _FORCED: Final = make_bounds(NO_FLOOR, NO_CEILING, AccountState.OPEN, NO_END)
 _Sides = tuple[Bounds, Bounds, bool, bool]  # those of source and target, and whether the velocity limits of each count
 
@@ -68,6 +69,7 @@ class Rules:
         self._time_ns = recorder.time_ns
         self._reversals = reversals
         self._given = 0  # what the legs of the current chain have given so far
+        self._is_waterfall = False  # whether that chain is one
 
     def keep(self) -> None:
         """Make the legs so far final, so that `undo` no longer takes them back."""
@@ -142,10 +144,19 @@ class Rules:
         values, is_hold = leg.values, leg.kind is LegKind.HOLD
         if "continues" not in values:
             self._given = 0
+            self._is_waterfall = "to_ceiling" in values
+        if self._is_waterfall:
+            return self._pay_target(source, target, leg.amount - self._given, values)
         if (fault := self._fault_of_accounts(source, target, values, source_may_be_closed=True)) is not None:
             return refusal(fault)
         wanted, payer = leg.amount - self._given, self._accounts.settings.bounds[source]
-        if wanted and payer.state is not _CLOSED and not has_ended(payer.spend_until, self._time_ns):
+        can_pay = payer.state is not _CLOSED and not has_ended(payer.spend_until, self._time_ns)
+        if "at_most" in values and values["at_most"] < wanted:
+            wanted = values["at_most"]
+            if "up_to" not in values:  # No later source pays what the cap leaves open (K58).
+                could_give = min(wanted, self._can_give(source, payer, values)) if can_pay else 0
+                return refusal(Reason.INSUFFICIENT_FUNDS, self._given + could_give)
+        if wanted and can_pay:
             if is_hold:
                 reason, figure, decided = self.hold(leg_id, caller, source, target, wanted, values, ())
             else:
@@ -188,14 +199,63 @@ class Rules:
 
     # Helpers of these legs
 
+    def _pay_target(self, source: int, target: int, still_open: int, values: Values) -> Verdict:
+        """Decide a leg of a waterfall, which moves what its target can take of the open amount (K57)."""
+        fault = self._fault_of_accounts(source, target, values, source_may_be_closed=True, target_may_be_closed=True)
+        if fault is not None:
+            return refusal(fault)
+        bounds = self._accounts.settings.bounds
+        payer, payee = bounds[source], bounds[target]
+        part = min(still_open, values.get("at_most", still_open), self._can_take(target, payee)) if still_open else 0
+        if part < still_open and "to_ceiling" not in values:
+            return Reason.CEILING_EXCEEDED, self._given + part, {"left_over": still_open - part}
+        if part == 0:
+            return _NOTHING_MOVED
+        if payer.state is _CLOSED or has_ended(payer.spend_until, self._time_ns):
+            return _NOTHING_MOVED if "up_to" in values else refusal(Reason.INSUFFICIENT_FUNDS, self._given)
+        if "up_to" in values and payer.state in ALLOW_DEBITS and not self._can_give(source, payer, values):
+            return _NOTHING_MOVED  # `_admit` would refuse a frozen target, although no money reaches it.
+        reason, figure, decided = self._admit(source, target, part, values, (payer, payee, True, True))
+        if reason is _OK:
+            self._move(source, target, figure)
+            self.undo_log.append((self._move, (target, source, figure)))
+            self._given += figure
+        elif reason is Reason.INSUFFICIENT_FUNDS:
+            figure += self._given
+        return reason, figure, decided
+
+    def _can_give(self, source: int, payer: Bounds, values: Values) -> int:
+        """Return the most that the floor and the velocity limits of an account let a leg take from it (K29)."""
+        accounts = self._accounts
+        balance, held = accounts.balances[source], accounts.held[source]
+        funds = available(balance, held, max(payer.floor, 0) if "sweep" in values else payer.floor)
+        usages = accounts.usages.get(source)
+        return min(funds, allowance(usages, self._time_ns)) if usages else funds
+
+    def _can_take(self, target: int, payee: Bounds) -> int:
+        """Return the most that fits below the ceiling of an account, beside its incoming holds (K56)."""
+        if payee.state is _CLOSED:
+            return 0
+        if payee.ceiling == NO_CEILING:
+            return BALANCE_MAX
+        return max(payee.ceiling - self._accounts.balances[target] - self._accounts.incoming[target], 0)
+
     def _fault_of_accounts(
-        self, source: int, target: int, values: Values, *, source_may_be_closed: bool = False
+        self,
+        source: int,
+        target: int,
+        values: Values,
+        *,
+        source_may_be_closed: bool = False,
+        target_may_be_closed: bool = False,
     ) -> Reason | None:
         if source == NO_ACCOUNT or target == NO_ACCOUNT:
             return Reason.INVALID_ACCOUNT
         settings = self._accounts.settings
         bounds = settings.bounds
-        if (bounds[source].state is _CLOSED and not source_may_be_closed) or bounds[target].state is _CLOSED:
+        if bounds[source].state is _CLOSED and not source_may_be_closed:
+            return Reason.ACCOUNT_CLOSED
+        if bounds[target].state is _CLOSED and not target_may_be_closed:
             return Reason.ACCOUNT_CLOSED
         currency = self._accounts.currencies.numbers.get(values.get("currency", ""))
         if not currency == settings.currencies[source] == settings.currencies[target]:
@@ -225,10 +285,9 @@ class Rules:
             return refusal(Reason.ACCOUNT_EXPIRED)
         balance, held = accounts.balances[source], accounts.held[source]
         if "up_to" in values:
-            funds = available(balance, held, max(payer.floor, 0) if "sweep" in values else payer.floor)
-            amount = min(amount, funds, allowance(accounts.usages.get(source, ()), self._time_ns))
+            amount = min(amount, self._can_give(source, payer, values))
             if amount == 0:
-                return _OK, 0, NO_VALUES
+                return _NOTHING_MOVED
         # Where an account has no bound, the limit of 64 bits stands in its place (K9, K28).
         if balance - held - amount < payer.floor:
             if payer.floor == NO_FLOOR:

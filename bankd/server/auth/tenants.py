@@ -155,6 +155,8 @@ def _hidden_in(within: Within, transaction: Transaction) -> str:
 def _hidden_by(within: Within, leg: Leg) -> str:
     if leg.kind not in OPEN_LEGS or not SHOWN_COLUMNS.issuperset(leg.values):
         return "there is something that is about the whole bank"
+    if "to_ceiling" in leg.values and not leg.target.startswith(within):
+        return f"to_ceiling would show what {leg.target!r} can take"
     if leg.source.startswith(within):
         return ""
     if "up_to" in leg.values:
@@ -265,6 +267,8 @@ def _transaction_as_seen(within: Within, sent: Transaction, done: TransactionDon
         return _without_figures(within, done, done.reason, leg.source, leg.target)
     # With several legs, the place of the first difference would confirm a guess of the header's texts.
     is_own = len(sent.legs) == 1 and _is_own_conflict(within, done.differs, leg.source, leg.kind)
+    if "to_ceiling" in leg.values and "to" in done.differs:  # The recorded row may have filled another's account.
+        is_own = False
     return done if is_own else TransactionDone(None, LogIndex(0), TimeNs(0), differs=_ID_TAKEN)
 
 
@@ -272,9 +276,9 @@ def _is_own_conflict(within: Within, differs: tuple[str, ...], source: str, kind
     """Whether the caller certainly sees all fields of the recorded row. Otherwise `differs` would confirm guesses.
 
     A transfer or a hold from another's account may have `up_to`, which the caller does not see. One from its own
-    account may continue another's chain, if it is one of several legs.
+    account may continue another's chain, if it is one of several legs, or may have `to_ceiling`.
     """
-    if "legs" in differs:
+    if "legs" in differs or "to_ceiling" in differs:
         return False
     if source.startswith(within):
         return "from" not in differs

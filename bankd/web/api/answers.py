@@ -124,6 +124,9 @@ class Transfer(_Outcome, _InCurrency, total=False):
     asked: Money
     up_to: bool
     continues: Annotated[bool, Field(description="It asked only for what the legs before it left open of `asked`.")]
+    to_ceiling: Annotated[bool, Field(description="It moved at most what its target could take below its ceiling.")]
+    at_most: Money
+    left_over: Money
     sweep: bool
     force: bool
     hold: str

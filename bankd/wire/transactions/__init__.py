@@ -23,7 +23,14 @@ from bankd.core.ledger.commands import (
     TransactionsDone,
 )
 from bankd.core.velocity import Limit, LimitUse, pack_limits, pack_use, unpack_limits, unpack_use
-from bankd.core.versions import HOLDS_SINCE, KINDS_OF_HOLDS, PERIODS_SINCE, SPENDING_SINCE, TRANSACTIONS_SINCE
+from bankd.core.versions import (
+    HOLDS_SINCE,
+    KINDS_OF_HOLDS,
+    PERIODS_SINCE,
+    SPENDING_SINCE,
+    TRANSACTIONS_SINCE,
+    WATERFALLS_SINCE,
+)
 from bankd.errors import ProtocolError
 from bankd.pb import bank_pb2, entry_pb2
 from bankd.pb import ledger_pb2 as pb
@@ -142,11 +149,14 @@ def version_of_legs(legs: Iterable[Leg]) -> int:
     """Return the first cluster version that has all that these legs use."""
     version = TRANSACTIONS_SINCE
     for leg in legs:
-        if "continues" in leg.values or "spend_until" in leg.values:
-            return SPENDING_SINCE
-        if "last_day" in leg.values:
-            version = PERIODS_SINCE
-        elif leg.kind in KINDS_OF_HOLDS or "velocity" in leg.values:
+        values = leg.values
+        if "to_ceiling" in values or "at_most" in values:
+            return WATERFALLS_SINCE
+        if "continues" in values or "spend_until" in values:
+            version = SPENDING_SINCE
+        elif "last_day" in values:
+            version = max(version, PERIODS_SINCE)
+        elif leg.kind in KINDS_OF_HOLDS or "velocity" in values:
             version = max(version, HOLDS_SINCE)
     return version
 

@@ -38,7 +38,7 @@ def text_of(message, name):
             return f"{limit_text(value.limit)};{value.amount};{value.count};{value.resets_ns}"
     if isinstance(value, str):
         return value
-    keeps_zero = name.startswith(("floor", "ceiling", "available", "balance"))
+    keeps_zero = name.startswith(("floor", "ceiling", "at_most", "available", "balance"))
     return str(int(value)) if value or keeps_zero else ""
 
 

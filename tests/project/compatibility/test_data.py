@@ -27,6 +27,7 @@ from tests.project.compatibility.write_data import (
     BACKUPS,
     DATA,
     shown,
+    shown_capped_legs,
     shown_chain_legs,
     shown_ends,
     shown_hold,
@@ -38,6 +39,7 @@ from tests.project.compatibility.write_data import (
     transactions_with_holds,
     transactions_with_periods,
     transactions_with_spending,
+    transactions_with_waterfalls,
 )
 from tests.storage.replica.test_history import StoredFiles
 
@@ -119,6 +121,10 @@ async def has_everything(bank, stored):
         assert shown_ends((await bank.list_accounts(limit=1000)).accounts) == holds["ends"]
         for tx_id, legs in holds["of spending"].items():
             assert shown_chain_legs(await bank.get_transaction(tx_id)) == legs
+    if "of waterfalls" in holds:
+        assert all(one.repeated for one in await bank.submit_many(transactions_with_waterfalls()))
+        for tx_id, legs in holds["of waterfalls"].items():
+            assert shown_capped_legs(await bank.get_transaction(tx_id)) == legs
 
 
 async def have_equal_states(bank):

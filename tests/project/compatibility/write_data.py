@@ -22,7 +22,7 @@ from tempfile import TemporaryDirectory
 import trio
 
 from bankd.cli.demo.local_cluster import LocalCluster
-from bankd.client import NEVER, NO_FLOOR, Limit, TransactionRequest, TransferRequest, legs
+from bankd.client import NEVER, NO_FLOOR, AtMost, Limit, TransactionRequest, TransferRequest, legs
 from bankd.errors import AccountExists, BankError, InvalidReversal, LimitExceeded
 from bankd.testing.in_process.world import CLUSTER
 from bankd.types import NO_END, SPEND_UNTIL_MIN
@@ -97,6 +97,8 @@ def fill(cluster, bank, version):
         bank.submit_many(transactions_with_periods())
     if version > 9:
         bank.submit_many(transactions_with_spending())
+    if version > 10:
+        bank.submit_many(transactions_with_waterfalls())
 
     cluster.join("n4")  # of this checkout's version
     bank.cluster.add_node("n4")
@@ -134,6 +136,9 @@ def fill(cluster, bank, version):
         sent = transactions_with_spending()
         holds["of spending"] = {one.tx_id: shown_chain_legs(bank.get_transaction(one.tx_id)) for one in sent}
         holds["ends"] = shown_ends(bank.list_accounts(limit=1000).accounts)
+    if version > 10:
+        sent = transactions_with_waterfalls()
+        holds["of waterfalls"] = {one.tx_id: shown_capped_legs(bank.get_transaction(one.tx_id)) for one in sent}
     return holds
 
 
@@ -273,6 +278,23 @@ def transactions_with_spending():
     return [TransactionRequest(one, tx_id) for tx_id, one in steps.items()]
 
 
+def transactions_with_waterfalls():
+    """Return transactions that use all fields of cluster version 11, and meet each outcome of a waterfall."""
+    debts = ["interest", "principal"]
+    steps = {
+        "debts": [legs.open("debtor"), *[legs.open(name, floor=NO_FLOOR, ceiling=0) for name in debts]],
+        "lend": [legs.transfer("interest", "alice", 5), legs.transfer("principal", "debtor", 50)],
+        "overpay": legs.waterfall("alice", debts, 56),
+        "underfunded": legs.waterfall("debtor", debts, 55),
+        "repay": legs.waterfall("debtor", ["gone", AtMost("interest", 0), AtMost("principal", 9), "bob"], 20),
+        "capped spend": legs.spend([AtMost("debtor", 2), "alice"], "bob", 5),
+        "capped reserve": legs.reserve([AtMost("debtor", 0), AtMost("alice", 5)], "bob", 5, expires_in=NEVER),
+        "collect": legs.waterfall("debtor", debts, 99, up_to=True),
+        "write off": [legs.transfer("alice", "principal", 99, to_ceiling=True)],
+    }
+    return [TransactionRequest(one, tx_id) for tx_id, one in steps.items()]
+
+
 def hotel_with_vouchers():
     """Return the hotel's ledger after further entries, which use all of cluster version 10."""
     ledger, end_ns, sources = hotel(), SPEND_UNTIL_MIN + SECOND_NS, ["voucher", "ann"]
@@ -372,6 +394,11 @@ def shown_hold_legs(transaction):
 
 def shown_chain_legs(transaction):
     return [[*older, it.continues] for older, it in zip(shown_hold_legs(transaction), transaction.legs, strict=True)]
+
+
+def shown_capped_legs(transaction):
+    pairs = zip(shown_chain_legs(transaction), transaction.legs, strict=True)
+    return [[*older, it.to_ceiling, it.at_most, it.left_over] for older, it in pairs]
 
 
 def shown_ends(accounts):

@@ -1,7 +1,7 @@
 """Show the ledger to a reader that sees only the accounts *within* some prefixes (K49).
 
 A row belongs to both of its accounts, so such a reader sees each row that names one of its own. It does not see the
-figures that the row has recorded of the other account, nor a payment of that account that found nothing to pay.
+figures that the row has recorded of the other account, nor a payment that may be empty because of that account.
 `bankd/server/auth/tenants.py` applies this to calls and answers.
 """
 
@@ -44,10 +44,13 @@ SHOWN_COLUMNS: Final = frozenset(
     | {"up_to", "sweep", "force", "floor", "ceiling", "state", "account_labels", "exist_ok", "velocity", "undone"}
     | {"balance_min", "balance_max", "available_min", "available_max", "exceeded"}
     | {"hold", "held", "released", "rest", "keep_open", "expires_in_ms", "never_expires", "continues", "spend_until"}
+    | {"to_ceiling", "at_most", "left_over"}
 )
 
-LOWERING_FLAGS: Final = frozenset({"up_to", "continues"})  # With one, a leg may give less than its amount, or nothing.
-_OF_OPEN_AMOUNTS: Final = LOWERING_FLAGS | {"sweep", "asked"}  # They tell how much the sources had.
+# With one of these, a leg may move less than its amount, or nothing.
+LOWERING_FLAGS: Final = frozenset({"up_to", "continues", "to_ceiling"})
+# These tell how much the sources had, or the targets owed.
+_OF_OPEN_AMOUNTS: Final = LOWERING_FLAGS | {"sweep", "asked", "at_most", "left_over"}
 _ABOUT_SOURCE: Final = (Reason.INSUFFICIENT_FUNDS, Reason.CHECK_FAILED)
 _ABOUT_TARGET: Final = (Reason.CEILING_EXCEEDED,)
 _ABOUT_BOTH: Final = (Reason.INVALID_REVERSAL, Reason.HOLD_EXCEEDED)  # The figure follows from rows between the two.
@@ -59,15 +62,18 @@ def sees(within: Within, source: str, target: str) -> bool:
 
 
 def sees_row(within: Within, record: TransferRecord) -> bool:
-    """Whether the reader sees a row. A transfer or hold that gave nothing may say that its source is empty."""
-    if record.source.startswith(within):
+    """Whether the reader sees a row. One that gave nothing may say that its source is empty, or its target full."""
+    has_source, has_target = record.source.startswith(within), record.target.startswith(within)
+    if has_source and (has_target or "to_ceiling" not in record.optional):
         return True
     is_empty = (
         not LOWERING_FLAGS.isdisjoint(record.optional)
         and record.reason is Reason.OK
         and not effective_amount(record.amount, record.optional)
     )
-    return record.target.startswith(within) and not is_empty
+    if not is_empty:
+        return has_source or has_target
+    return has_target and record.optional.keys().isdisjoint(("up_to", "continues"))  # Only the target was the cause.
 
 
 def sees_available(within: Within, reason: int | None, source: str, target: str) -> bool:
@@ -87,8 +93,8 @@ def sees_limit(within: Within, use: LimitUse | None, source: str, target: str) -
 def row_as_seen(within: Within, record: TransferRecord, own_legs: Container[TxId] = ()) -> TransferRecord:
     """Return a row that the reader sees, without what it says about other accounts.
 
-    A leg that continues a chain also says what the sources before it had. So it looks like a plain transfer or hold,
-    unless it is among `own_legs`, which only the other rows of its transaction can tell (`_own_legs`).
+    A leg of a chain also says what the sources before it had, or what the targets before it owed. So it looks like a
+    plain transfer or hold, unless it is among `own_legs`, which only the other rows of its transaction can tell.
     """
     source, target = record.source, record.target
     if record.available is None and not record.optional:
@@ -97,24 +103,35 @@ def row_as_seen(within: Within, record: TransferRecord, own_legs: Container[TxId
     if not sees_limit(within, exceeded_limit(values), source, target):
         values.pop("exceeded", None)
     available = record.available if sees_available(within, record.reason, source, target) else None
-    is_own = record.tx_id in own_legs if "continues" in values else source.startswith(within)
-    if not (is_own or LOWERING_FLAGS.isdisjoint(values)):
+    needs_others = "continues" in values or ("to_ceiling" in values and "leg" in values)
+    is_own = record.tx_id in own_legs if needs_others else _owns(within, record, in_waterfall="to_ceiling" in values)
+    if not is_own and ("at_most" in values or not LOWERING_FLAGS.isdisjoint(values)):
         for name in _OF_OPEN_AMOUNTS:
             values.pop(name, None)
         if record.kind is LegKind.HOLD and (asked := values.get("held", record.optional["asked"])):
             values["asked"] = asked
-        if "continues" in record.optional:  # even a figure of the target includes what the earlier sources gave
+        # Even a figure of the reader's own account shows what the other accounts gave or took.
+        if "continues" in record.optional or "to_ceiling" in record.optional:
             available = None
             values.pop("exceeded", None)
     return attrs.evolve(record, available=available, optional=values)
 
 
+def _owns(within: Within, row: TransferRecord, *, in_waterfall: bool) -> bool:
+    """Whether the accounts of a row that decide its amount are the reader's."""
+    return row.source.startswith(within) and (not in_waterfall or row.target.startswith(within))
+
+
 def _own_legs(within: Within, rows: Iterable[TransferRecord]) -> set[TxId]:
-    """Return the ids of the legs whose source is the reader's, as are all sources before it in its chain."""
-    own = set[TxId]()
+    """Return the ids of the legs that the reader `_owns`, together with all earlier legs of their chains."""
+    own, with_ceiling = set[TxId](), set[TxId]()
     for row in sorted([row for row in rows if "leg" in row.optional], key=lambda row: row.optional["leg"]):
         before = f"{row.tx_id.rpartition('#')[0]}#{row.optional['leg'] - 1}"
-        if row.source.startswith(within) and ("continues" not in row.optional or before in own):
+        continues = "continues" in row.optional
+        if "to_ceiling" in row.optional:
+            with_ceiling.add(row.tx_id)
+        in_waterfall = (before if continues else row.tx_id) in with_ceiling
+        if _owns(within, row, in_waterfall=in_waterfall) and (not continues or before in own):
             own.add(row.tx_id)
     return own
 
