@@ -9,7 +9,8 @@ no conversion rounds.
 
 from collections.abc import Iterable, Mapping, Set
 from decimal import Decimal
-from math import lcm
+from fractions import Fraction
+from math import lcm, log10
 from typing import Final
 
 from bankd.base.text.money_text import parse_signed
@@ -20,6 +21,7 @@ from bankd.types import EXPONENT_MAX
 __all__ = ["split", "to_decimal", "to_minor", "to_text"]
 
 _DIGITS_MAX: Final = 100  # on each side of the point. Written out, Decimal("1e999999999") would take a gigabyte.
+_FRACTION_DIGITS_MAX: Final = 10_000  # enough for a monthly rate that is compounded for a century
 
 
 def to_minor(amount: Decimal | str | int, exponent: int = 2) -> int:
@@ -62,7 +64,7 @@ def to_text(minor: int, exponent: int = 2) -> str:
     return format_money(money("minor", minor), _exponent(exponent))
 
 
-def split(minor: int, shares: Iterable[int | Decimal]) -> list[int]:
+def split(minor: int, shares: Iterable[int | Decimal | Fraction]) -> list[int]:
     """Split minor units in proportion to `shares`, so that the parts add up: `split(100, [1, 1, 1])` is [34, 33, 33].
 
     Each part is first rounded down. The units that are then left go to the parts with the largest remainders, and
@@ -70,8 +72,9 @@ def split(minor: int, shares: Iterable[int | Decimal]) -> list[int]:
     valid amount for a leg. A negative amount is split like the positive amount, and each part is negated.
 
     Raises:
-      TypeError: `minor` is not an int, or a share is neither an int nor a `Decimal`.
-      ValueError: a share is negative, or none is more than 0.
+      TypeError: `minor` is not an int, or a share is not an int, a `Decimal` or a `Fraction`.
+      ValueError: a share is negative, or none is more than 0. Or a numerator, or the common denominator of the shares,
+        has more than 10,000 digits.
     """
     minor, weights = money("minor", minor), _weights(shares)
     if not (total := sum(weights)):
@@ -84,15 +87,28 @@ def split(minor: int, shares: Iterable[int | Decimal]) -> list[int]:
     return parts if minor >= 0 else [-part for part in parts]
 
 
-def _weights(shares: Iterable[int | Decimal]) -> list[int]:
+def _weights(shares: Iterable[int | Decimal | Fraction]) -> list[int]:
     """Return integers in the same proportion as the shares."""
     if isinstance(shares, str | bytes | Mapping | Set) or not isinstance(shares, Iterable):
         raise TypeError(f"shares must be a list such as [97, 3], not {type(shares).__name__}")
-    ratios = [_exact("a share", share, "a Decimal or an int").as_integer_ratio() for share in shares]
+    ratios = [_ratio(share) for share in shares]
     if any(above < 0 for above, _ in ratios):
         raise ValueError("a share must be 0 or more")
-    common = lcm(*{below for _, below in ratios})
+    common = 1
+    for below in {below for _, below in ratios}:
+        common = lcm(common, below)
+        if log10(common) >= _FRACTION_DIGITS_MAX:
+            raise ValueError(f"the common denominator of the shares has more than {_FRACTION_DIGITS_MAX:,} digits")
     return [above * common // below for above, below in ratios]
+
+
+def _ratio(share: object) -> tuple[int, int]:
+    if not isinstance(share, Fraction):
+        return _exact("a share", share, "a Fraction, a Decimal or an int").as_integer_ratio()
+    above, below = int(share.numerator), int(share.denominator)  # A Fraction keeps numpy's integers, which overflow.
+    if log10(max(abs(above), below)) >= _FRACTION_DIGITS_MAX:
+        raise ValueError(f"a share has more than {_FRACTION_DIGITS_MAX:,} digits in its numerator or denominator")
+    return above, below
 
 
 def _exact(name: str, value: object, types: str) -> Decimal:

@@ -71,6 +71,8 @@ def test_what_is_not_exact_is_refused(function, arguments, error, sentence):
     [
         (100, [1, 1, 1], [34, 33, 33]),
         (-100, [1, 1, 1], [-34, -33, -33]),
+        (100, [Fraction(1, 3), Fraction(1, 6), Decimal("0.5"), 0], [33, 17, 50, 0]),
+        (3 * 10**18, [Fraction(1, 3), Fraction(2, 3)], [10**18, 2 * 10**18]),
         (1, [0, 1, 2], [0, 0, 1]),
         (10_00, [Decimal("97.1"), Decimal("2.9")], [971, 29]),
     ],
@@ -85,3 +87,16 @@ def test_parts_add_up_and_each_is_less_than_a_unit_from_its_share(minor, shares)
     parts = split(minor, shares)
     assert sum(parts) == minor
     assert all(abs(part - Fraction(minor * share, sum(shares))) < 1 for part, share in zip(parts, shares, strict=True))
+
+
+@pytest.mark.parametrize(
+    ("shares", "said"),
+    [
+        ([Fraction(-1, 3), 1], "0 or more"),
+        ([Fraction(10**10_001, 3)], "more than 10,000 digits in its numerator"),
+        ([Fraction(1, 3**15_000), Fraction(1, 2**20_000)], "common denominator .* more than 10,000 digits"),
+    ],
+)
+def test_negative_or_endless_fraction_is_refused(shares, said):
+    with pytest.raises(ValueError, match=said):
+        split(100, shares)
