@@ -24,7 +24,8 @@ ONE_CURRENCY: Final = Flag("--currency", "only this currency (default: a report 
 
 CHART_ABOUT: Final = """\
 A chart is a TOML file. Below the line `[accounts]` it has a line for each class, such as `"Liabilities:Customers" = ["wallet:*", "gifts"]`. A class
-begins with Assets, Liabilities, Equity, Income or Expenses. A pattern is an id, or a prefix that ends with `*`, and the longest wins."""
+begins with Assets, Liabilities, Equity, Income or Expenses. A pattern is an id, or a prefix that ends with `*`. A `*` between two colons
+stands for one part of an id, as in `loan:*:principal`. An id wins, and otherwise the pattern with the most characters besides `*`."""
 SEE_CHART: Final = "`bankctl report balance-sheet --help` says how to write a chart."
 JOURNAL_ABOUT: Final = f"""\
 The journal begins with the balances before the period. It has one entry for each day and currency, with the net change of each class, and ends with the

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple, Self
 
 from bankd.base.system.file_errors import read_small_file
 from bankd.base.text import textfile
+from bankd.core.ledger.reads.patterns import WILDCARDS_MAX, Wildcard, is_wildcard, overlap, specificity
 from bankd.errors import FileUnusable
 from bankd.types import ID_BYTES_MAX, OPENING_ACCOUNT
 
@@ -55,17 +56,21 @@ class Chart:
     """The classes of the books, each with the patterns of its accounts.
 
     A class is a path such as "Liabilities:Customers". Its first word is Assets, Liabilities, Equity, Income or
-    Expenses. A pattern is the id of an account, or a prefix that ends with `*`. If several patterns match an account,
-    an exact id wins over a prefix, and a longer prefix wins over a shorter one.
+    Expenses. A pattern is the id of an account, or a prefix that ends with `*`. A `*` between two colons stands for
+    one part of an id, as in `loan:*:principal`. If several patterns match an account, an exact id wins, and otherwise
+    the pattern with the most characters besides its stars.
 
     Raises:
-      ChartInvalid: a class or a pattern is invalid, or a pattern appears in two classes.
+      ChartInvalid: a class or a pattern is invalid, a pattern appears twice, or patterns of two classes could tie.
     """
 
     def __init__(self, classes: Mapping[str, list[str] | tuple[str, ...]]) -> None:
         if mistake := next(_mistakes(classes), None):
             raise ChartInvalid(mistake.message)
-        self.classes: Mapping[str, tuple[str, ...]] = {name: tuple(patterns) for name, patterns in classes.items()}
+        self.classes: Mapping[str, tuple[str, ...]] = {
+            name: tuple([Wildcard(one) if is_wildcard(one) else one for one in patterns])
+            for name, patterns in classes.items()
+        }
 
     def __repr__(self) -> str:
         return f"Chart({self.classes!r})"
@@ -149,6 +154,28 @@ def _mistakes(classes: Mapping[str, object]) -> Iterator[Mistake]:
             if fault := _fault_of_pattern(pattern, class_of):
                 yield Mistake(f"the pattern {_quoted(pattern)} {fault}", (name, pattern))
             class_of[pattern] = name
+    yield from _mistakes_of_wildcards(class_of)
+
+
+def _mistakes_of_wildcards(class_of: Mapping[str, str]) -> Iterator[Mistake]:
+    wildcards = [pattern for pattern in class_of if is_wildcard(pattern)]
+    if len(wildcards) > WILDCARDS_MAX:
+        extra = wildcards[WILDCARDS_MAX]
+        limit = f"a chart has at most {WILDCARDS_MAX} with a * between colons"
+        yield Mistake(f"the pattern {_quoted(extra)} is one too many: {limit}", (class_of[extra], extra))
+        return
+    by_specificity: dict[int, list[str]] = {}
+    for pattern in class_of:
+        if "*" in pattern:  # An exact id wins, so it never ties.
+            by_specificity.setdefault(specificity(pattern), []).append(pattern)
+    for wildcard in wildcards:
+        for rival in by_specificity[specificity(wildcard)]:
+            if class_of[rival] != class_of[wildcard] and overlap(wildcard, rival):
+                message = (
+                    f"the pattern {_quoted(wildcard)} ties with {_quoted(rival)} in {_quoted(class_of[rival])}: an "
+                    f"account can match both, and each has {specificity(rival)} characters besides * (make one longer)"
+                )
+                yield Mistake(message, (class_of[wildcard], wildcard))
 
 
 def _fault_of_class(name: str) -> str:
@@ -164,8 +191,8 @@ def _fault_of_pattern(pattern: str, class_of: Mapping[str, str]) -> str:
     prefix = pattern.removesuffix("*")
     if not pattern or re.search(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]", pattern) or len(prefix.encode()) > ID_BYTES_MAX:
         return f"can match no account: an id has 1 to {ID_BYTES_MAX} bytes, and no control characters"
-    if "*" in prefix:
-        return "has a * before its end: a pattern is an id, or a prefix that ends with *"
+    if "*" in prefix and not is_wildcard(pattern):
+        return "has a * before its end that is not alone between two colons, as it is in loan:*:principal"
     if pattern in class_of:
         return f"is in {_quoted(class_of[pattern])} already: an account has one class"
     return f"is one too many: a chart has at most {PATTERNS_MAX:,}" if len(class_of) == PATTERNS_MAX else ""

@@ -16,6 +16,7 @@ from bankd.client.toolkit.arguments import moment, one_of, start_of_day, text, w
 from bankd.client.toolkit.periods import Period, period_of, time_zone
 from bankd.core.ledger import queries
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, AccountGroup, Boundary, GetTurnover, TurnoverPage
+from bankd.core.ledger.reads.patterns import Wildcard
 from bankd.types import LINEARIZABLE, AtLeast, LogIndex, ReadMode
 from bankd.values.json_result import Json, json_result
 from bankd.wire.turnover import PARTS_MAX
@@ -169,6 +170,7 @@ class TurnoverOperations(Client, Protocol):
           groups: names, each with its patterns, such as `{"Customers": ["wallet:*"], "Fees": ["fees"]}`. The node then
             adds up the accounts of each group. A pattern is an id, or a prefix followed by `*`. If several patterns
             match an account, an exact id wins, and otherwise the longest prefix. There may be at most 5,000 patterns.
+            For patterns such as `loan:*:principal`, pass the `groups` of a `bankd.books.Chart`.
           group: with `groups`, list the accounts of this group instead, or with "" those that match no pattern.
           daily: with `groups`, also return the change of each day. The period may have at most 366 days.
           after: list only the accounts whose ids follow this one.
@@ -250,11 +252,14 @@ def _boundary(period: Period, time_ns: int, begins_day: bool) -> Boundary:
 def _groups(groups: Mapping[str, Iterable[str]]) -> tuple[AccountGroup, ...]:
     if not isinstance(groups, Mapping) or any(isinstance(patterns, str) for patterns in groups.values()):
         raise TypeError('groups must have a list of patterns for each name, as in {"Customers": ["wallet:*"]}')
-    made = [
-        AccountGroup(text("the name of a group", name), tuple([text("a pattern", one) for one in patterns]))
-        for name, patterns in groups.items()
-    ]
+    made = [_group(name, list(patterns)) for name, patterns in groups.items()]
     return tuple(made) or (AccountGroup("empty", ()),)  # without any group, the node would list the accounts
+
+
+def _group(name: str, patterns: list[str]) -> AccountGroup:
+    plain = [text("a pattern", one) for one in patterns if not isinstance(one, Wildcard)]
+    wildcards = [str(one) for one in patterns if isinstance(one, Wildcard)]
+    return AccountGroup(text("the name of a group", name), tuple(plain), tuple(wildcards))
 
 
 def _days(period: Period, query: GetTurnover) -> list[date]:

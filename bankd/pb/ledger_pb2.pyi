@@ -564,12 +564,14 @@ class Boundary(_message.Message):
     def __init__(self, time_ns: _Optional[int] = ..., date: _Optional[str] = ...) -> None: ...
 
 class AccountGroup(_message.Message):
-    __slots__ = ("name", "patterns")
+    __slots__ = ("name", "patterns", "wildcards")
     NAME_FIELD_NUMBER: _ClassVar[int]
     PATTERNS_FIELD_NUMBER: _ClassVar[int]
+    WILDCARDS_FIELD_NUMBER: _ClassVar[int]
     name: str
     patterns: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, name: _Optional[str] = ..., patterns: _Optional[_Iterable[str]] = ...) -> None: ...
+    wildcards: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, name: _Optional[str] = ..., patterns: _Optional[_Iterable[str]] = ..., wildcards: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class GetTurnoverResponse(_message.Message):
     __slots__ = ("lines", "totals", "unmatched_accounts", "next_after", "index", "provisional", "closed")

@@ -85,6 +85,7 @@ class Rpc:
       answer_bytes: about how long the answer is, or a function that says so for a decoded request.
       feature: what a node must announce to get this call.
       later_fields: what it must also announce if one of these attributes is set. An older node would ignore them.
+      nested_features: returns what it must also announce for later fields inside the attributes of a request.
       tenant_fields: the attributes of `request` that a caller with read prefixes may set. None denies it the call.
       is_shown_whole: the answer has only what the query has selected, or what all callers share. Any other answer
         reaches a tenant only if `bankd/server/auth/tenants.py` filters it.
@@ -105,6 +106,7 @@ class Rpc:
     answer_bytes: int | Callable[[Any], int] = ANSWER_BYTES
     feature: Feature = NO_FEATURES
     later_fields: Mapping[Feature, str] = NOTHING
+    nested_features: Callable[[Any], Feature] | None = None
     tenant_fields: str | None = None
     is_shown_whole: bool = False
 
@@ -132,6 +134,8 @@ class Rpc:
     def needed_features(self, request: Any) -> Feature:
         """Return what a node must announce to be sent this request."""
         needed = self.feature
+        if self.nested_features is not None:
+            needed |= self.nested_features(request)
         for feature, names in self.later_fields.items():
             fields = attrs.fields_dict(type(request))
             if any(getattr(request, name) not in (fields[name].default, _ONLY_TRANSFERS) for name in names.split()):
@@ -265,6 +269,7 @@ _ROWS: Final = (
         has_rows=True,
         answer_bytes=_page_of(ACCOUNT_BYTES),
         feature=Feature.TURNOVER,
+        nested_features=turnover.features_of_groups,
         tenant_fields="since until by_value_date prefix groups splits group after limit at_index within progress",
         is_shown_whole=True,
     ),

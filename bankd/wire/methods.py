@@ -82,6 +82,7 @@ class Feature(IntFlag):
     TURNOVER = 1024  # the call GetTurnover
     SEARCH = 2048  # ListTransfers by labels, amounts and a prefix
     SPENDING = 4096  # chains of legs, and `spend_until`
+    WILDCARDS = 8192  # in the groups of GetTurnover
     WATERFALLS = 65536  # `to_ceiling` and `at_most`
 
 
@@ -108,4 +109,5 @@ def features_of(version_max: int) -> int:
         return 0
     features = Feature.UPGRADE | Feature.CLOCK | (Feature.HISTORY if version_max >= REVERSALS_SINCE else 0)
     features |= Feature.TURNOVER | Feature.SEARCH if version_max >= PERIODS_SINCE else 0
+    features |= Feature.WILDCARDS if version_max >= SPENDING_SINCE else 0
     return features | sum(feature for since, feature in COLUMN_FEATURES.items() if since <= version_max)

@@ -9,10 +9,12 @@ import attrs
 
 from bankd.core.days import DAY_NS, ended_everywhere_ns, is_day
 from bankd.core.ledger.queries import TURNOVER_CHANGES_MAX, AccountGroup, Boundary, GetTurnover
+from bankd.core.ledger.reads.patterns import WILDCARDS_MAX, is_wildcard
 from bankd.core.ledger.validation import texts_well_formed, validate_time
 from bankd.errors import Code, Refusal
 from bankd.pb import ledger_pb2
 from bankd.types import ID_BYTES_MAX
+from bankd.wire.methods import NO_FEATURES, Feature
 from bankd.wire.reads import Read, decode_read_mode, needed_mode
 
 PATTERNS_MAX: Final = 5_000  # in all groups together; also the most groups
@@ -29,7 +31,9 @@ TOO_MANY_CHANGES: Final = Refusal(
 
 
 def check_groups(_name: str, groups: Sequence[AccountGroup]) -> Refusal | None:
-    why = _fault_of_groups([group.name for group in groups], [one for group in groups for one in group.patterns])
+    wildcards = [one for group in groups for one in group.wildcards]
+    patterns = [one for group in groups for one in group.patterns] + wildcards
+    why = _fault_of_groups([group.name for group in groups], patterns) or _fault_of_wildcards(wildcards)
     return Refusal(Code.INVALID_ARGUMENT, "GROUPS_INVALID", why) if why else None
 
 
@@ -43,6 +47,19 @@ def _fault_of_groups(names: Sequence[str], patterns: Sequence[str]) -> str:
         if len(set(texts)) < len(texts):
             return f"the {what} {Counter(texts).most_common(1)[0][0]!r} is in the groups more than once"
     return ""
+
+
+def _fault_of_wildcards(wildcards: Sequence[str]) -> str:
+    if len(wildcards) > WILDCARDS_MAX:
+        return f"the groups have at most {WILDCARDS_MAX} wildcards, not {len(wildcards)}"
+    for one in wildcards:
+        if not is_wildcard(one):
+            return f"a wildcard has a * between two colons, and elsewhere only at its end, unlike {one!r}"
+    return ""
+
+
+def features_of_groups(query: GetTurnover) -> Feature:
+    return Feature.WILDCARDS if any(group.wildcards for group in query.groups) else NO_FEATURES
 
 
 def check_together(query: GetTurnover) -> Refusal | None:

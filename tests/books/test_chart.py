@@ -98,6 +98,21 @@ def test_chart_has_a_limit_on_its_patterns():
         Chart({"Assets": [*patterns, "b"]})
 
 
+def test_chart_has_a_limit_on_its_wildcards():
+    wildcards = [f"a:*:{number}" for number in range(500)]
+    assert Chart({"Assets": wildcards}).classes == {"Assets": tuple(wildcards)}
+    with pytest.raises(ChartInvalid, match=r'"b:\*:c" is one too many: a chart has at most 500 with'):
+        Chart({"Assets": [*wildcards, "b:*:c"]})
+
+
+@pytest.mark.parametrize("rival", ["loan:1234:*", "loan:*:fees*", "loan:7:fee*", "loan:12345*"])
+def test_wildcard_that_could_tie_with_a_pattern_of_another_class_is_refused(load, rival):
+    with pytest.raises(ChartInvalid, match=r'chart.toml:3 the pattern "loan:\*:fees" ties with .* in "Income:Fees"'):
+        load(TEXT.replace("ext:*", "loan:*:fees").replace('"fees"', f'"{rival}"'))
+    no_rivals = ["loan:*", "loan:*:fines", "loan::fees", "card:*:fees"]
+    assert len(Chart({"Assets": ["loan:*:fees", rival], "Income": no_rivals}).classes) == 2
+
+
 def test_opening_is_equity_unless_the_chart_names_it():
     assert Chart({"Assets": ["*"]}).groups == {"Assets": ("*",), "Equity:Opening": ("@opening",)}
     assert Chart({"Assets": ["@opening"]}).groups == {"Assets": ("@opening",)}

@@ -6,6 +6,7 @@ from datetime import UTC, date, datetime
 
 import pytest
 
+from bankd.books import Chart, balance_sheet
 from bankd.client import NO_FLOOR, SyncBankClient
 from bankd.core.versions import PERIODS_SINCE
 from bankd.embedded import make_node, open_bank_async
@@ -14,6 +15,7 @@ from bankd.errors import BankError, InvalidArgument
 from tests.client.fake_server import FakeServer
 
 GROUPS = {"Customers": ["wallet:*"], "Processor": ["ext"]}
+LOANS = {"Assets:Loans": ["loan:*:principal"], "Assets:Other": ["loan:*"], "Liabilities": ["*"]}
 
 
 @pytest.fixture
@@ -81,6 +83,18 @@ def test_groups_are_added_up_and_lead_to_their_accounts(bank):
     assert bank.turnover("2036-11", groups={}).unmatched == found.totals
 
 
+def test_a_star_between_colons_is_a_wildcard_only_in_a_chart(bank):
+    debts = {"loan:7:principal": 1, "loan:8:principal": 2, "loan:*:principal": 4, "loan:7:old:principal": 8}
+    for account, amount in debts.items():
+        bank.create_account(account, floor=NO_FLOOR)
+        bank.transfer(account, "ext", amount)
+    chart = Chart(LOANS)
+    lines = {line.name: line.amount for line in balance_sheet(bank, chart, "2036-12").lines}
+    assert (lines["Assets:Loans"], lines["Assets:Other"]) == (7, 8)
+    for groups, count in (LOANS, 1), (chart.groups, 3), (pickle.loads(pickle.dumps(chart)).groups, 3):
+        assert len(bank.turnover("2036-12", groups=groups, group="Assets:Loans").accounts) == count
+
+
 def test_a_closed_period_has_the_index_of_its_closing_whatever_follows(bank):
     closing = bank.close_period("2036-10")
     before = bank.turnover("2036-10")
@@ -136,9 +150,10 @@ async def test_the_async_client_has_the_same_call():
         assert (await bank.turnover(since=date(2020, 1, 1), prefix="a")).accounts[0].credits == 5
 
 
-def test_an_older_node_is_not_asked():
+@pytest.mark.parametrize(("version", "groups"), [(PERIODS_SINCE - 1, None), (PERIODS_SINCE, Chart(LOANS).groups)])
+def test_an_older_node_is_not_asked(version, groups):
     with FakeServer() as server, SyncBankClient(server.address, timeout_s=5) as bank:
-        server.reads = PERIODS_SINCE - 1
+        server.reads = version
         with pytest.raises(BankError) as raised:
-            bank.turnover("2036-11")
+            bank.turnover("2036-11", groups=groups)
         assert (raised.value.reason, server.requests) == ("PROGRAM_TOO_OLD", [])

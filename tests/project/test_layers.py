@@ -79,7 +79,8 @@ ONLY = {
     "server.node": f"{VALUES} base core storage wire server.auth server.monitoring server.process server.turns",
     "server.node.grpc": f"{VALUES} base client core pb server wire",
     "web": f"{CORE_VALUES} base.text books client embedded money",  # It has no rules of its own.
-    "books": f"{CORE_VALUES} base.system base.text client wire.turnover",  # Reports read only through the client.
+    # Reports read only through the client.
+    "books": f"{CORE_VALUES} base.system base.text client core.ledger.reads.patterns wire.turnover",
     "books.export": f"{CORE_VALUES} base.system client core.ledger storage wire",
     "books.seal": f"{CORE_VALUES} base.system base.text books.export.sources core.ledger storage.history",
     "temporal": f"{CORE_VALUES} client core.ledger.validation wire.refusal_codec",

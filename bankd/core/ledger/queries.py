@@ -96,6 +96,7 @@ class Boundary:
 class AccountGroup:
     name: str
     patterns: tuple[str, ...]  # each is an id, or a prefix that ends with `*`
+    wildcards: tuple[str, ...] = ()  # such as `loan:*:principal`
 
 
 @attrs.frozen

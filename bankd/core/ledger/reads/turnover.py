@@ -27,7 +27,6 @@ from bankd.core.ledger.commands import Closing
 from bankd.core.ledger.filed import BalancesWanted, Payments, PaymentsRead, PaymentsWanted
 from bankd.core.ledger.queries import (
     TURNOVER_CHANGES_MAX,
-    AccountGroup,
     Boundary,
     GetTurnover,
     ListAccounts,
@@ -37,6 +36,7 @@ from bankd.core.ledger.queries import (
     selected_prefixes,
 )
 from bankd.core.ledger.reads.past_balances import Past, PastBalances
+from bankd.core.ledger.reads.patterns import Patterns
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.periods import Periods
 from bankd.core.ledger.state.transfers import Transfers
@@ -58,26 +58,6 @@ _NOT_SELECTED: Final = 0  # the line of the accounts that the prefixes leave out
 
 _Wanted = BalancesWanted | PaymentsWanted
 _Steps = Iterator[_Wanted | None]
-
-
-class Patterns:
-    """Finds the group of an account. An id comes before all prefixes, and a longer prefix before a shorter one."""
-
-    def __init__(self, groups: Sequence[AccountGroup]) -> None:
-        places = {pattern: place for place, group in enumerate(groups) for pattern in group.patterns}
-        self._ids = {pattern: place for pattern, place in places.items() if not pattern.endswith("*")}
-        self._prefixes = {pattern[:-1]: place for pattern, place in places.items() if pattern.endswith("*")}
-        self.lengths = sorted(set(map(len, self._prefixes)), reverse=True)
-        self.no_group = len(groups)
-
-    def group_of(self, account: str) -> int:
-        """Return the place of the account's group, or `no_group`."""
-        if account in self._ids:
-            return self._ids[account]
-        for length in self.lengths:
-            if (place := self._prefixes.get(account[:length])) is not None:
-                return place
-        return self.no_group
 
 
 @attrs.define(eq=False)
@@ -165,7 +145,7 @@ class Tally:
         groups, ids, currencies = self.question.groups, self._accounts.ids, self._accounts.settings.currencies
         patterns, prefixes = Patterns(groups), selected_prefixes(self.question.prefix, self.question.within)
         names, lines = [*[group.name for group in groups], ""], dict[tuple[int, int], _Line]()
-        for numbers in _cut(self._count, STEP_ACCOUNTS // (1 + len(patterns.lengths) // 8) or 1):
+        for numbers in _cut(self._count, STEP_ACCOUNTS // (1 + patterns.lookups // 8) or 1):
             for number in numbers:
                 if not ids[number].startswith(prefixes):
                     self._line_of.append(_NOT_SELECTED)

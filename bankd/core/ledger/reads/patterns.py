@@ -1,0 +1,112 @@
+"""Match the ids of accounts with the patterns of groups (K51).
+
+A pattern is an id, a prefix followed by `*`, or a *wildcard* such as `loan:*:principal`. An exact id wins over all
+other patterns. Among those, the one with the most characters besides its stars wins, and then the earlier group.
+
+No account is compared with every pattern. To try all wildcards that have their stars in the same parts, those parts of
+the id are replaced by stars, and the result is looked up like an id.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from bankd.core.ledger.queries import AccountGroup
+
+WILDCARDS_MAX: Final = 500  # At worst, each costs one lookup for every account.
+_SPLIT_LOOKUPS: Final = 8  # Putting stars into an id takes about as long as this many lookups.
+
+
+class Wildcard(str):
+    """A pattern in which a `*` between two colons stands for one part of an id. It may also end with `*`.
+
+    An id may contain stars. So in a plain text, a `*` before the end stands for itself.
+    """
+
+    __slots__ = ()
+
+
+def is_wildcard(pattern: str) -> bool:
+    """Return whether a pattern has stars before its end, and each of them is alone between two colons."""
+    return 0 < len(_starred_parts(pattern)) == pattern.removesuffix("*").count("*")
+
+
+def specificity(pattern: str) -> int:
+    """Return the number of characters besides the stars of a wildcard, or of a prefix in a chart."""
+    return len(pattern) - pattern.count("*")
+
+
+def overlap(one: str, other: str) -> bool:
+    """Return whether some id matches both patterns of a chart."""
+    shorter, longer = sorted((one.split(":"), other.split(":")), key=len)
+    if len(shorter) < len(longer) and not shorter[-1].endswith("*"):
+        return False
+    return all(map(_parts_overlap, shorter, longer))
+
+
+def _parts_overlap(one: str, other: str) -> bool:
+    if one.endswith("*") and other.startswith(one[:-1]):
+        return True
+    return one.startswith(other[:-1]) if other.endswith("*") else one == other
+
+
+def _starred_parts(pattern: str) -> tuple[int, ...]:
+    inner_parts = pattern.split(":")[1:-1]
+    return tuple([number for number, part in enumerate(inner_parts, start=1) if part == "*"])
+
+
+class _Table:
+    """Whole texts and prefixes, each with the place of its group."""
+
+    def __init__(self, places: dict[str, int]) -> None:
+        self.whole = {pattern: place for pattern, place in places.items() if not pattern.endswith("*")}
+        self.prefixes = {pattern[:-1]: place for pattern, place in places.items() if pattern.endswith("*")}
+        self.lengths = sorted(set(map(len, self.prefixes)), reverse=True)
+
+    def longest_prefix(self, text: str) -> str | None:
+        for length in self.lengths:
+            if (prefix := text[:length]) in self.prefixes:
+                return prefix
+        return None
+
+
+class Patterns:
+    """Finds the group of an account. `lookups` says about how much work that is."""
+
+    def __init__(self, groups: Sequence[AccountGroup]) -> None:
+        self._plain = _Table({pattern: place for place, group in enumerate(groups) for pattern in group.patterns})
+        by_stars: dict[tuple[int, ...], dict[str, int]] = {}
+        for place, group in enumerate(groups):
+            for wildcard in group.wildcards:
+                by_stars.setdefault(_starred_parts(wildcard), {})[wildcard] = place
+        self._wildcards = {stars: _Table(places) for stars, places in by_stars.items()}
+        self._no_group = len(groups)
+        self.lookups = len(self._plain.lengths)
+        for stars, table in self._wildcards.items():
+            self.lookups += _SPLIT_LOOKUPS + len(stars) + len(table.lengths)
+
+    def group_of(self, account: str) -> int:
+        """Return the place of the account's group, or the number of groups if no pattern matches."""
+        if account in self._plain.whole:
+            return self._plain.whole[account]
+        prefix = self._plain.longest_prefix(account)
+        best_place = self._no_group if prefix is None else self._plain.prefixes[prefix]
+        if self._wildcards:
+            most = len(prefix or "")
+            for characters, place in self._matching_wildcards(account):
+                if characters > most or (characters == most and place < best_place):
+                    most, best_place = characters, place
+        return best_place
+
+    def _matching_wildcards(self, account: str) -> Iterator[tuple[int, int]]:
+        """Yield the specificity and the group's place for each wildcard that may win."""
+        for stars, table in self._wildcards.items():
+            parts = account.split(":")
+            if len(parts) <= stars[-1]:
+                continue
+            for number in stars:
+                parts[number] = "*"
+            starred = ":".join(parts)
+            if starred in table.whole:
+                yield specificity(starred), table.whole[starred]
+            if (prefix := table.longest_prefix(starred)) is not None:
+                yield specificity(prefix), table.prefixes[prefix]
