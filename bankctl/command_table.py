@@ -82,6 +82,7 @@ GLOBAL_FLAGS: Final = (
 
 SINCE: Final = Flag("--since", "only what was recorded from this time on, such as 2026-11-01", "TIME", parse_moment)
 UNTIL: Final = Flag("--until", "only what was recorded before this time", "TIME", parse_moment)
+BY_AT: Final = Flag("--by", "time or value-date: what decides whether a transfer counts before --at", "ORDER", one_of(ORDERS), "time", ORDERS)  # fmt: skip
 OUTCOMES: Final = ("committed", "insufficient-funds", "invalid-account", "limit-exceeded", "invalid-reversal")
 KIND: Final = Flag(
     "--kind", "rows of these kinds instead of transfers and captures: transfer, hold, capture, release, expire, open, update, check, currency, close_period, transaction, empty, or all", "KIND,...",
@@ -218,7 +219,7 @@ COMMANDS: Final = (
             Flag("--sum", "instead of the accounts, show the sum of their balances for each currency"),
             Flag("--at", "a trial balance: the balances right before this time, such as 2026-12-01, and their sums", "TIME", parse_moment),
             Flag("--at-index", "the same, right after this log index", "INDEX", parse_count),
-            Flag("--by", "time or value-date: what decides whether a transfer counts before --at", "ORDER", one_of(ORDERS), "time", ORDERS),
+            BY_AT,
             TIMEZONE, WIDE, READ,
         ),
         about=ACCOUNTS_ABOUT, timeout_s=None,
@@ -240,7 +241,7 @@ COMMANDS: Final = (
             READ,
             Flag("--at", "the balance right before this time, such as 2026-11-01T12:30", "TIME", parse_moment, timeout_s=HISTORY_S),
             Flag("--at-index", "the balance right after this log index", "INDEX", parse_count, timeout_s=HISTORY_S),
-            TIMEZONE,
+            BY_AT, TIMEZONE,
             Flag("--available", "show what is held, incoming and available, also without a hold"),
         ),
         about=BALANCE_ABOUT,

@@ -7,11 +7,20 @@ from typing import TYPE_CHECKING, Final
 import attrs
 
 from bankctl.command_context import HISTORY_S, LOOK_UP_S, PAGE_ROWS, CommandContext
-from bankctl.commands.accounts import AVAILABLE, FIRST_COLUMNS, HOLDS, LISTED, MOMENT, PastMoment, hold_values, row_of
-from bankctl.commands.books.period import check_whole_days
+from bankctl.commands.accounts import (
+    AVAILABLE,
+    BY_VALUE_DATE,
+    FIRST_COLUMNS,
+    HOLDS,
+    LISTED,
+    MOMENT,
+    DatedMoment,
+    PastMoment,
+    hold_values,
+    row_of,
+)
 from bankctl.errors import CommandFailed, Failure, usage
 from bankctl.outcomes import named_values
-from bankctl.periods import nanoseconds
 from bankctl.printing.columns import (
     CURRENCY,
     INT,
@@ -26,10 +35,8 @@ from bankctl.printing.columns import (
 )
 from bankctl.printing.output import Format, Listing, Record
 from bankctl.rows import needs_wide
-from bankd.base.text.times import local_time
 from bankd.base.text.units import format_money
 from bankd.client import AccountsPage, BalanceSum, Sums, TrialBalance
-from bankd.client.toolkit.periods import Period
 from bankd.client.toolkit.rows import RunningSums
 from bankd.errors import BankError, Code, Exit
 from bankd.types import DEFAULT_CURRENCY, OPENING_ACCOUNT, ReadMode
@@ -58,7 +65,7 @@ SUMS: Final = (*TOTAL, *HOLDS, AVAILABLE)
 PAST_SUMS: Final = (*TOTAL, Column("positive", MONEY), Column("negative", MONEY))
 PAST_ACCOUNTS: Final = (*FIRST_COLUMNS, *CURRENCY)  # the settings and the holds of a past moment are not known
 PAST_HEAD: Final = (Column("index", INT), *MOMENT, Column("provisional", YES_NO))
-DATED_HEAD: Final = (*PAST_HEAD, Column("by", WORD), Column("timezone", WORD))
+DATED_HEAD: Final = (*PAST_HEAD, *BY_VALUE_DATE)
 
 
 @attrs.frozen
@@ -68,26 +75,6 @@ class Selection:
     prefix: str
     labels: Mapping[str, str]
     system: bool
-
-
-@attrs.frozen
-class DatedMoment(PastMoment):
-    """The start of a day, by value date. What was recorded after `after_index` does not count."""
-
-    zone: "tzinfo"
-
-    @classmethod
-    def of_day(cls, at: "datetime | None", at_index: int | None, timezone: "tzinfo") -> "DatedMoment":
-        """Raises CommandFailed (usage)."""
-        if (before := nanoseconds("--at", at, timezone)) is None:
-            raise usage("--by value-date needs --at", "add the first day that does not count, such as --at 2026-12-01")
-        check_whole_days(Period(before, None, timezone), "give --at as a day, such as 2026-12-01")
-        return cls(at_index, before, timezone)
-
-    def __str__(self) -> str:
-        if self.is_far_end:
-            return f"by value date with no end ({self.zone})"
-        return f"by value date before {local_time(self.before or 0, self.zone).date()} ({self.zone})"
 
 
 def list_all(

@@ -3,12 +3,13 @@
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Literal
 
 import attrs
 
 from bankctl.causes import LOOK_S
 from bankctl.command_context import CommandContext, Stopwatch
+from bankctl.commands.books.period import check_whole_days
 from bankctl.commands.legs import read_balances, read_end, read_limits
 from bankctl.currencies import Currencies
 from bankctl.errors import CommandFailed, usage
@@ -37,9 +38,10 @@ from bankctl.printing.columns import (
 from bankctl.printing.limits import USES, use_text
 from bankctl.printing.output import Listing, Record
 from bankctl.rows import SPEND_UNTIL, money_of
-from bankd.base.text.times import rfc3339
+from bankd.base.text.times import local_time, rfc3339
 from bankd.client import Account, Balance, BalanceSum
 from bankd.client.toolkit.answers import read_name
+from bankd.client.toolkit.periods import Period
 from bankd.errors import BankError, Exit
 from bankd.types import NO_CEILING, TIME_NS_MAX, AccountState, AtLeast, Linearizable, ReadMode
 
@@ -79,6 +81,7 @@ MOMENT: Final = (
     Column("after_index", INT, in_table=False),  # of a balance in the past: what counts ends with this index
     Column("before", TIME, in_table=False),  # or right before this time
 )
+BY_VALUE_DATE: Final = (Column("by", WORD), Column("timezone", WORD))
 BALANCE: Final = (
     Column("account", TEXT),
     Column("balance", MONEY),
@@ -191,6 +194,26 @@ class PastMoment:
         return f"after index {self.after_index}" if self.before is None else f"before {to_the_millisecond(self.before)}"
 
 
+@attrs.frozen
+class DatedMoment(PastMoment):
+    """The start of a day, by value date. What was recorded after `after_index` does not count."""
+
+    zone: "tzinfo"
+
+    @classmethod
+    def of_day(cls, at: "datetime | None", at_index: int | None, timezone: "tzinfo") -> "DatedMoment":
+        """Raises CommandFailed (usage)."""
+        if (before := nanoseconds("--at", at, timezone)) is None:
+            raise usage("--by value-date needs --at", "add the first day that does not count, such as --at 2026-12-01")
+        check_whole_days(Period(before, None, timezone), "give --at as a day, such as 2026-12-01")
+        return cls(at_index, before, timezone)
+
+    def __str__(self) -> str:
+        if self.is_far_end:
+            return f"by value date with no end ({self.zone})"
+        return f"by value date before {local_time(self.before or 0, self.zone).date()} ({self.zone})"
+
+
 def list_currencies(context: CommandContext, *, read: ReadMode) -> Exit:
     found = context.bank.list_currencies(read=read, timeout_s=context.left_s())
     rows: list[Row] = [{**attrs.asdict(currency), "code": currency.code or None} for currency in found]
@@ -207,30 +230,38 @@ def balance(
     at_index: int | None,
     timezone: "tzinfo",
     available: bool,
+    by: Literal["time", "value-date"],
 ) -> Exit:
     """Print one line. Scripts find the balance at the same place in it, whether or not the account has holds."""
     if available and (at is not None or at_index is not None):
         raise usage("--available works only for the present balance", "leave out --at and --at-index")
-    moment = PastMoment.of_flags(at, at_index, timezone)
+    is_dated = by == "value-date"
+    moment = DatedMoment.of_day(at, at_index, timezone) if is_dated else PastMoment.of_flags(at, at_index, timezone)
     before_ns = None if moment is None else moment.before
     bank = context.bank
     stopwatch = Stopwatch()
     if moment is None:
         found = bank.get_balance(account, read=read, timeout_s=context.left_s())
     else:
-        found = bank.get_balance_at(account, time=before_ns, index=at_index, read=read, timeout_s=context.left_s())
+        found = bank.get_balance_at(
+            account, time=before_ns, index=at_index, by=by, timezone=timezone, read=read, timeout_s=context.left_s()
+        )
     name = read_name(found.read)
     age_ms = None if isinstance(found.read, Linearizable | AtLeast) else found.age_ms
     row: Row = {"account": account, "balance": found.balance, "index": found.index, "read": name, "age_ms": age_ms}
     row = {**row, "after_index": at_index, "before": before_ns, **currency_values(found.currency, found.exponent)}
     if (holds := hold_values(found, always=available)) or found.expired:
         row = {**row, **holds, "available": found.available, "expired": found.expired or None}
+    columns = (*BALANCE, *BY_VALUE_DATE) if is_dated else BALANCE
+    if is_dated:
+        row = {**row, "by": by, "timezone": str(timezone)}
     how = name if age_ms is None else f"{name} ({how_old(age_ms)})"
     index = f"index {found.index}" if moment is None else f"{moment}, read at index {found.index}"
     text = f"{account}  {money_in(found.balance, row)}   {index}  {how}  {stopwatch}"
-    context.printer.record(Record(BALANCE, row, "   ".join([text, *named_values((*HOLDS, AVAILABLE, EXPIRED), row)])))
+    context.printer.record(Record(columns, row, "   ".join([text, *named_values((*HOLDS, AVAILABLE, EXPIRED), row)])))
     if moment is not None and found.provisional:
-        context.printer.warn(moment.future_warning("this is the balance now, and it may change"))
+        consequence = "more payments may follow" if is_dated else "this is the balance now, and it may change"
+        context.printer.warn(moment.future_warning(consequence))
     return Exit.OK
 
 

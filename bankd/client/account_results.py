@@ -107,8 +107,8 @@ class Balance:
 
     `read` is the read mode that was used. With `Bounded` and `Stale`, `age_ms` says how old the balance may be.
 
-    `provisional` says that `get_balance_at` was asked for a time in the future. The balance is then the present one,
-    and may still change.
+    `provisional` says that `get_balance_at` was asked for a time in the future. The balance then has what is recorded
+    so far, and may still change.
 
     `available` is what the account can pay or reserve: the balance minus `held` and minus the floor, but at least 0. It
     is None if the account has no floor. In a result of `get_balance_at`, `available`, `held` and `incoming` are all

@@ -1,8 +1,9 @@
 """Define the methods that read the history, once for both clients (see operations.py)."""
 
-from collections.abc import AsyncIterator, Collection
+from collections.abc import AsyncIterator, Callable, Collection
+from datetime import UTC, timedelta, tzinfo
 from math import inf
-from typing import Protocol, Unpack, cast
+from typing import Literal, Protocol, Unpack, cast
 
 import attrs
 
@@ -14,9 +15,10 @@ from bankd.client.drivers.watch import OnError, Watch
 from bankd.client.operations import Client, countdown, mode_of, run, wall_ns
 from bankd.client.results import Balance, Change, ChangesPage, Transfer, TransfersPage
 from bankd.client.toolkit.argument_types import Conditions, IntLike, TextLike, TimeLike
-from bankd.client.toolkit.arguments import day, moment, seconds, text, whole
+from bankd.client.toolkit.arguments import day, moment, one_of, seconds, start_of_day, text, whole
+from bankd.client.toolkit.periods import Period, time_zone
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, ListTransfers
-from bankd.types import LINEARIZABLE, AccountId, AtLeast, LegKind, LogIndex, ReadMode
+from bankd.types import LINEARIZABLE, TIME_NS_MAX, AccountId, AtLeast, LegKind, LogIndex, ReadMode, TransferStatus
 
 
 class HistoryOperations(Client, Protocol):
@@ -75,30 +77,48 @@ class HistoryOperations(Client, Protocol):
         index: int | None = None,
         read: ReadMode | None = None,
         timeout_s: float | None = None,
+        by: Literal["time", "value-date"] = "time",
+        timezone: tzinfo | str = UTC,
     ) -> Balance:
         """Return the balance that an account had right before `time`, or right after the log index `index`.
 
-        Give exactly one of the two. A date means the start of that day in UTC. If the time is in the future by this
-        machine's clock, the result is the present balance, and is marked `provisional`. `held`, `incoming` and
-        `available` are None, because they are not known.
+        Give exactly one of the two. A date means the start of that day in `timezone`. If the time is in the future by
+        this machine's clock, the result has what is recorded so far, and is marked `provisional`. `held`, `incoming`
+        and `available` are None, because they are not known.
+
+        With `by="value-date"`, a transfer counts on its value date if it has one, as in `statement`. Then `time` must
+        be the start of a day in `timezone`. A later transfer may be dated back, so to get the same balance again, also
+        pass the `index` of the result.
 
         The read is linearizable unless `read` is given. It can take as long as `list_transfers`.
 
         Raises:
-          AccountNotFound: the account did not exist then.
+          AccountNotFound: the account did not exist then, and no payment counts before then.
           BankError: the log has not reached `index` (reason "NOT_APPLIED").
         """
-        if (time is None) is (index is None):
+        by_value_date = one_of("by", by, ("time", "value-date")) == "value-date"
+        if by_value_date and time is None:
+            raise TypeError("a balance by value date needs time, the first day that does not count")
+        if not by_value_date and (time is None) is (index is None):
             raise TypeError("give either time or index")
         if index is not None and index < 1:
             raise ValueError(f"index must be 1 or more, not {index}")
-        until_ns = None if time is None else moment("time", time)
+        zone = time_zone(timezone)
+        until_ns = None if time is None else moment("time", start_of_day(time, zone))
+        afterwards = Period(until_ns or 0, None, zone)
+        if by_value_date:
+            afterwards.check_whole_days()
         is_future = until_ns is not None and until_ns > wall_ns(self)
         conditions = Conditions(until=until_ns, until_index=index or 0, newest_first=True)
         if read is not None:
             conditions["read"] = read
         left_s = countdown(self, timeout_s)
         page = await HistoryOperations.list_transfers(self, account, limit=1, timeout_s=timeout_s, **conditions)
+        if by_value_date:
+            last_index = min(index or page.index, page.index)
+            moved = await _moved_by_value_dates(self, text("account", account), afterwards, last_index, left_s)
+            balance = page.balance if moved is None else (page.balance or 0) + moved
+            page = attrs.evolve(page, balance=balance, index=last_index)
         found = calls.past_balance(text("account", account), page, index, read_mode(read, None, LINEARIZABLE))
         # Only a transfer that took effect certainly has the currency of the account.
         known: Transfer | Balance | None = next((row for row in page.transfers if row.ok), None)
@@ -228,6 +248,28 @@ def _begin_watch(
     mode, limit_s = mode_of(client, read, None), client._options.limit_s(timeout_s)
     account = None if account is None else text("account", account)
     return Watch(driver, after, account, mode, limit_s, ends_at, on_error, row_kinds(kinds))
+
+
+async def _moved_by_value_dates(
+    client: Client, account: str, afterwards: Period, index: int, left_s: Callable[[], float | None]
+) -> int | None:
+    """Return what value dates add to the balance that was recorded before a period, or None if they move nothing."""
+    if afterwards.since_ns == TIME_NS_MAX:  # A far end such as 9999-12-31 means that every payment counts.
+        return None
+    dated_back = Conditions(since=afterwards.since_ns, value_date_max=afterwards.first_day - timedelta(days=1))
+    dated_ahead = Conditions(until=afterwards.since_ns, value_date_min=afterwards.first_day)
+    moved = None
+    for sign, conditions in (1, dated_back), (-1, dated_ahead):
+        conditions.update({"statuses": [TransferStatus.COMMITTED_OK], "until_index": index, "at_least": index})
+        token = ""
+        while True:
+            page = await run(client, history_call(account, PAGE_RECORDS_MAX, token, conditions), left_s())
+            for transfer in page.transfers:
+                received = -transfer.amount if transfer.source == account else transfer.amount
+                moved = (moved or 0) + sign * received
+            if not (token := page.next_page_token):
+                break
+    return moved
 
 
 def history_call(

@@ -164,6 +164,7 @@ EFFECTS = {
     "account list [--at-index 2]": "ann\t9.00\t",
     f"account list --at {AFTER} {TOKYO}": "had no account",
     f"balance ann [--at {BEFORE}]": "ann  9.00",
+    "balance ann --at 2023-12-01 [--by value-date]": "by value date",
     "balance ann [--at-index 2]": "ann  9.00",
     f"balance ann --at {AFTER} {TOKYO}": "did not exist",
     f"history [--since {AFTER}]": "first",

@@ -14,7 +14,7 @@ from bankd.types import LINEARIZABLE, Stale
 PLAIN = {"reference": "", "value_date": None, "label": {}, "currency": None, "up_to": False, "force": False}
 UNSET = {"currency": None, "floor": None, "ceiling": None, "state": None, "velocity": None, "label": {}}
 UNSET |= {"spend_until": None, "timezone": UTC}
-NOW = {"at": None, "at_index": None, "timezone": UTC, "available": False}  # the balance at no other time
+NOW = {"at": None, "at_index": None, "by": "time", "timezone": UTC, "available": False}  # the present balance
 
 
 def understood(line, **environ):

@@ -1,15 +1,18 @@
 """Statements and times, on a bank in memory. tests/bankctl has more cases of the statement by value date."""
 
 import json
+import random
+from contextlib import suppress
 from datetime import UTC, date, datetime, timedelta
+from itertools import product
 
 import pytest
 
-from bankd.client import NEVER, Limit, legs, statement_operations
+from bankd.client import NEVER, Limit, history_operations, legs, statement_operations
 from bankd.client.toolkit import statement_reader
 from bankd.embedded import make_node, open_bank_async
 from bankd.embedded.sync import SyncEmbeddedBank
-from bankd.errors import AccountNotFound, BankError
+from bankd.errors import AccountNotFound, BankError, InsufficientFunds
 
 
 def at(text):
@@ -87,6 +90,44 @@ def test_months_and_days_begin_in_the_time_zone(bank):
 def test_a_period_is_provisional_until_it_is_over_by_the_clock_of_an_embedded_bank(bank):
     assert [bank.statement("ann", month).provisional for month in ("2036-11", "2036-12")] == [False, True]
     assert not bank.get_balance_at("ann", time=at("2036-12-01")).provisional
+
+
+@pytest.mark.parametrize("zone", ["UTC", "Pacific/Kiritimati", "Pacific/Pago_Pago"])
+def test_a_balance_by_value_date_agrees_with_the_trial_balance(monkeypatch, zone):
+    monkeypatch.setattr(history_operations, "PAGE_RECORDS_MAX", 3)
+    draw, days = random.Random(zone), [date(2036, 11, number) for number in range(1, 12)]
+    now_ns = int(at("2036-11-04").timestamp()) * 10**9
+    with SyncEmbeddedBank(make_node(":memory:", clock_ns=lambda: now_ns)) as bank:
+        for account in "ann", "bob":
+            bank.create_account(account, initial_balance=100)
+        bank.transfer("ann", "bob", 1, value_date=days[0])  # before the accounts were opened
+        bank.transfer("ann", "bob", 2, value_date="9000-01-01")
+        for _ in range(30):
+            now_ns += 4 * 3600 * 10**9
+            payment = (*draw.sample(["ann", "bob"], 2), draw.randint(1, 120))
+            bank.try_transfer(*payment, value_date=draw.choice([None, None, *days]))
+            with suppress(InsufficientFunds):
+                bank.capture(bank.hold(*payment), 1, value_date=draw.choice(days))
+        for day, index in product([*days[1:], date.max], [None, 40]):
+            dated = {"by": "value-date", "timezone": zone}
+            [expected] = bank.trial_balance(at=day, at_index=index, prefix="ann", **dated).accounts
+            found = bank.get_balance_at("ann", time=day, index=index, **dated)
+            assert (found.balance, found.index) == (expected.balance, expected.index)
+            assert found.provisional == expected.provisional
+
+
+@pytest.mark.parametrize(
+    ("arguments", "error", "sentence"),
+    [
+        ({"index": 5}, TypeError, "needs time"),
+        ({"time": at("2036-11-01T12:00")}, ValueError, "whole days"),
+        ({"time": date(2036, 11, 1), "index": 999}, BankError, "the log has reached"),
+        ({"time": date(2036, 9, 1)}, AccountNotFound, "did not exist then"),
+    ],
+)
+def test_a_wrong_moment_for_a_balance_by_value_date_is_refused(bank, arguments, error, sentence):
+    with pytest.raises(error, match=sentence):
+        bank.get_balance_at("ann", by="value-date", **arguments)
 
 
 def test_a_statement_is_ready_for_json(bank):

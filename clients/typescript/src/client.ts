@@ -80,7 +80,7 @@ import {
   type TransactionRequest,
   type TransactionResult,
 } from './transactions.js';
-import { sumBalancesAt, trialBalance, type PastConditions, type PastSums, type TrialBalance } from './trial_balance.js';
+import { sumBalancesAt, trialBalance, type DatedConditions, type PastConditions, type PastSums, type TrialBalance } from './trial_balance.js';
 import { turnover, type Turnover, type TurnoverConditions } from './turnover.js';
 
 const WAIT_MS = 5000; // for a change, in one call
@@ -217,12 +217,12 @@ export class BankClient {
   }
 
   /** The sums of `trialBalance`, without the accounts. */
-  async sumBalancesAt(conditions: PastConditions): Promise<PastSums> {
+  async sumBalancesAt(conditions: PastConditions | DatedConditions): Promise<PastSums> {
     return sumBalancesAt(this.#caller, conditions);
   }
 
   /** The balances of all accounts at a past moment, and their sum for each currency. `timeoutMs` is for each page of 1000. */
-  async trialBalance(conditions: PastConditions): Promise<TrialBalance> {
+  async trialBalance(conditions: PastConditions | DatedConditions): Promise<TrialBalance> {
     return trialBalance(this.#caller, conditions);
   }
 

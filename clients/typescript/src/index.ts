@@ -75,6 +75,6 @@ export type {
 export { NO_CEILING, NO_FLOOR, ROW_KINDS } from './results.js';
 export type { Prefix, ReserveRequest, SettleRequest, SpendRequest } from './spending.js';
 export type { RecordedTransaction, SentTransaction, Transaction, TransactionRequest, TransactionResult } from './transactions.js';
-export type { PastAccount, PastConditions, PastSum, PastSums, TrialBalance } from './trial_balance.js';
+export type { DatedConditions, PastAccount, PastConditions, PastSum, PastSums, TrialBalance } from './trial_balance.js';
 export type { Turnover, TurnoverConditions, TurnoverLine } from './turnover.js';
 export type { Limit, LimitUse } from './velocity.js';

@@ -8,12 +8,25 @@ import { READ_FIELDS, toSelection, type SumConditions } from './conditions.js';
 import { tooOld, unreadable } from './errors.js';
 import { LedgerService, ListAccountsRequestSchema, SumBalancesRequestSchema } from './pb/bankd/pb/ledger_pb.js';
 import type { Account, Currency } from './results.js';
+import { toEnd, turnover } from './turnover.js';
 
 /** It needs `at` or `atIndex`. With both, the earlier moment counts. */
 export interface PastConditions extends Omit<SumConditions, 'system'> {
+  by?: 'time';
   /** Right before this time. */
   at?: Date;
   /** Right after this place in the log. */
+  atIndex?: bigint;
+}
+
+/** A transfer counts on its value date, if it has one. */
+export interface DatedConditions extends Omit<SumConditions, 'system'> {
+  by: 'value-date';
+  /** The first day that does not count, such as '2026-12-01'. */
+  at: string;
+  /** The zone in which that day begins, such as 'Europe/Zurich'. The default is 'UTC'. */
+  timeZone?: string;
+  /** Leave out what was recorded later. */
   atIndex?: bigint;
 }
 
@@ -33,7 +46,7 @@ export interface PastSums {
   readonly sums: readonly PastSum[];
   /** The last place in the log that counts. */
   readonly index: bigint;
-  /** `at` is in the future. The balances are the current ones, and may still change. */
+  /** `at` is in the future. The balances have what is recorded so far, and may still change. */
   readonly provisional: boolean;
 }
 
@@ -42,10 +55,15 @@ export interface TrialBalance extends PastSums {
   readonly accounts: readonly PastAccount[];
 }
 
-const PAST_FIELDS: check.Fields<PastConditions> = { ...READ_FIELDS, prefix: false, labels: false, at: false, atIndex: false };
+const PAST_FIELDS: check.Fields<PastConditions> = { ...READ_FIELDS, prefix: false, labels: false, by: false, at: false, atIndex: false };
+const DATED_FIELDS: check.Fields<DatedConditions> = { ...PAST_FIELDS, timeZone: false };
 const PAGE_SIZE = 1000;
 
-export async function sumBalancesAt(caller: Caller, conditions: PastConditions): Promise<PastSums> {
+export async function sumBalancesAt(caller: Caller, conditions: PastConditions | DatedConditions): Promise<PastSums> {
+  if (isDated(conditions)) {
+    const { sums, index, provisional } = await byValueDate(caller, conditions);
+    return { sums, index, provisional };
+  }
   const { fields, limits } = toRequest(conditions);
   const found = await caller.call(LedgerService.method.sumBalances, create(SumBalancesRequestSchema, fields), limits);
   if (found.atNs !== fields.atNs || found.sums.some(({ positive }) => positive === '')) throw tooOld('has ignored the moment');
@@ -58,7 +76,8 @@ export async function sumBalancesAt(caller: Caller, conditions: PastConditions):
 }
 
 /** The sums come first, and their index fixes the moment for all pages. */
-export async function trialBalance(caller: Caller, conditions: PastConditions): Promise<TrialBalance> {
+export async function trialBalance(caller: Caller, conditions: PastConditions | DatedConditions): Promise<TrialBalance> {
+  if (isDated(conditions)) return byValueDate(caller, conditions);
   const { fields, limits } = toRequest(conditions);
   const sums = await sumBalancesAt(caller, conditions);
   const accounts: PastAccount[] = [];
@@ -73,6 +92,32 @@ export async function trialBalance(caller: Caller, conditions: PastConditions): 
     [after, more] = [page.nextAfter, page.more];
   }
   return { accounts, ...sums };
+}
+
+function isDated(conditions: PastConditions | DatedConditions): conditions is DatedConditions {
+  return check.oneOf(['time', 'value-date'])('by', conditions?.by ?? 'time') === 'value-date';
+}
+
+/** The turnover of an empty period has the balances. The list of accounts adds their other fields, and selects by labels. */
+async function byValueDate(caller: Caller, conditions: DatedConditions): Promise<TrialBalance> {
+  const { at, timeZone = 'UTC', labels, ...shared } = check.withFields('conditions', conditions, DATED_FIELDS);
+  const day = check.day('at', at);
+  const period = toEnd('at', day) === undefined ? { until: day } : { since: day, until: day };
+  const { accounts: lines, index, provisional } = await turnover(caller, { ...shared, ...period, timeZone });
+  const recorded = await trialBalance(caller, { ...shared, ...(labels !== undefined && { labels }), by: 'time', atIndex: index });
+  const balances = new Map(lines.map((line) => [line.name, line.closingBalance]));
+  const accounts = recorded.accounts.flatMap((one) => {
+    const balance = balances.get(one.account);
+    return balance === undefined ? [] : [{ ...one, balance }];
+  });
+  const sums = recorded.sums.map(({ currency }) => sumOf(currency, accounts)).filter((sum) => sum.accounts > 0);
+  return { accounts, sums, index, provisional };
+}
+
+function sumOf(currency: Currency, accounts: readonly PastAccount[]): PastSum {
+  const balances = accounts.filter((one) => one.currency === currency.code).map((one) => one.balance);
+  const add = (amounts: bigint[]) => amounts.reduce((sum, amount) => sum + amount, 0n);
+  return { currency, balance: add(balances), accounts: balances.length, positive: add(balances.filter((one) => one > 0n)) };
 }
 
 function toRequest(conditions: PastConditions) {

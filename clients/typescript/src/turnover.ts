@@ -127,12 +127,12 @@ function toDay(name: string, value: unknown): number {
 }
 
 /** Returns `undefined` for no end. A day after the last that `toDay` accepts means no end, too. */
-function toEnd(until: unknown): number | undefined {
-  if (until === undefined) return undefined;
-  const text = check.day('until', until);
+export function toEnd(name: string, value: unknown): number | undefined {
+  if (value === undefined) return undefined;
+  const text = check.day(name, value);
   const day = Date.parse(text);
   const isFarEnd = day >= Date.UTC(2500, 0) && toText(day) === text;
-  return isFarEnd ? undefined : toDay('until', until);
+  return isFarEnd ? undefined : toDay(name, value);
 }
 
 function toText(day: number): string {
@@ -143,7 +143,7 @@ function periodOf({ month, since, until }: TurnoverConditions): [number | undefi
   if ((month === undefined) === (since === undefined && until === undefined)) {
     throw new TypeError("conditions must have one period: a month such as '2026-11', or since or until");
   }
-  if (month === undefined) return [since === undefined ? undefined : toDay('since', since), toEnd(until)];
+  if (month === undefined) return [since === undefined ? undefined : toDay('since', since), toEnd('until', until)];
   if (!/^\d{4}-(0[1-9]|1[0-2])$/.test(check.text('month', month))) throw new RangeError(`month must be such as '2026-11', not ${check.shown(month)}`);
   const first = new Date(toDay('the first of month', `${month}-01`));
   return [first.getTime(), Date.UTC(first.getUTCFullYear(), first.getUTCMonth() + 1)];

@@ -159,6 +159,22 @@ test('a turnover counts by value date or by time, in any zone, for accounts and 
   for (const wrong of [{ month: '2018-13' }, { since: '2018-02-30' }, { ...asked, timeZone: 'Mars' }]) await assert.rejects(bank.turnover(wrong), RangeError);
 });
 
+test('a trial balance goes by value date on request', async () => {
+  await bank.createAccount('late:ext', { floor: NO_FLOOR });
+  await bank.createAccount('late:ann', { labels: { tier: 'gold' } });
+  const pay = (amount: bigint, valueDate: string) => bank.transfer({ from: 'late:ext', to: 'late:ann', amount, valueDate });
+  const { index } = await pay(1n, '2018-11-03');
+  await pay(2n, '2018-11-04');
+  await pay(4n, '2018-11-05');
+  const asked = { at: '2018-11-05', by: 'value-date', prefix: 'late:', timeZone: 'Europe/Zurich' } as const;
+  const balances = async (other: object) => (await bank.trialBalance({ ...asked, ...other })).accounts.map(({ balance }) => balance);
+  assert.deepEqual(await balances({}), [3n, -3n]);
+  assert.deepEqual(await balances({ atIndex: index, labels: { tier: 'gold' } }), [1n]);
+  assert.deepEqual([await balances({ at: '2018-11-03' }), await balances({ at: '9999-12-31' })], [[], [7n, -7n]]);
+  assert.deepEqual((await bank.sumBalancesAt(asked)).sums.map((sum) => [sum.balance, sum.positive, sum.accounts]), [[0n, 3n, 2]]);
+  for (const wrong of [{ at: new Date() }, { at: undefined }, { by: 'time' }]) await assert.rejects(balances(wrong), TypeError);
+});
+
 test('a gateway without turnover is called too old', async () => {
   const gateway = await FakeGateway.start();
   const older = new BankClient(gateway.address);

@@ -60,12 +60,20 @@ def test_the_trial_balance_by_value_date_has_the_closing_balances_of_the_stateme
     assert balances("--prefix acct2 --sum") == ([], "320")
 
 
+def test_the_balance_of_one_account_goes_by_value_date_on_request(ask):
+    line = "balance acct2 --at 2025-12-01 --by value-date"
+    assert ask(line).out.startswith("acct2  3.20   by value date before 2025-12-01 (UTC), read at index 8")
+    found = ask(f"{line} --at-index 7 --timezone Europe/Zurich -o json").json
+    assert [found[key] for key in ("balance", "index", "by", "timezone")] == ["300", "7", "value-date", "Europe/Zurich"]
+
+
 @pytest.mark.parametrize(
     ("line", "words"),
     [
         ("report turnover", "a report needs its period"),
         ("report turnover --month 2025-11 --since 2025-01-01", "name two periods"),
         ("report turnover --since 2025-11-01T12:00", "whole days"),
+        ("balance acct1 --by value-date", "needs --at"),
         ("account list --by value-date", "needs --at"),
         ("account list --by value-date --at 2025-11-01T12:00", "give --at as a day"),
     ],
