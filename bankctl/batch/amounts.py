@@ -10,41 +10,23 @@ pays nothing, so one clue is enough for it: the mark that the other amounts show
 """
 
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from functools import cached_property
 from typing import Final
 
 import attrs
 
 from bankctl.batch.layout import tidy
+from bankd.base.text.currency_signs import is_sign_of, split_signs
 from bankd.base.text.money_text import SHOWN_CHARS_MAX, parse_money, parse_signed
 from bankd.base.text.units import format_money
 from bankd.types import DEFAULT_CURRENCY, EXPONENT_MAX, Currency
 
-# The codes that each sign can stand for.
-SIGNS: Final[Mapping[str, str]] = {
-    "$": "USD CAD AUD NZD SGD HKD TWD MXN ARS CLP COP UYU DOP BBD BMD BND BSD BZD FJD GYD JMD KYD NAD TTD XCD",
-    "US$": "USD", "C$": "CAD NIO", "CA$": "CAD", "A$": "AUD", "AU$": "AUD", "NZ$": "NZD", "S$": "SGD", "HK$": "HKD",
-    "NT$": "TWD", "MX$": "MXN", "R$": "BRL", "€": "EUR", "£": "GBP EGP FKP GIP SHP", "¥": "JPY CNY", "JP¥": "JPY",
-    "CN¥": "CNY", "円": "JPY", "元": "CNY TWD", "₩": "KRW", "원": "KRW", "₹": "INR", "Rs": "INR PKR LKR NPR",
-    "₽": "RUB", "₴": "UAH", "₺": "TRY", "₪": "ILS", "₫": "VND", "₱": "PHP", "₦": "NGN", "฿": "THB", "₸": "KZT",
-    "₿": "BTC", "kr": "SEK NOK DKK ISK", "zł": "PLN", "Kč": "CZK", "Ft": "HUF", "lei": "RON MDL", "Fr": "CHF",
-    "R": "ZAR", "Rp": "IDR", "RM": "MYR", "KD": "KWD", "BD": "BHD",
-}  # fmt: skip
 GROUP_DIGITS: Final = 3  # between two thousands separators
 EXPONENTS: Final = range(EXPONENT_MAX + 1)
-AMOUNT_CHARS_MAX: Final = 100  # longer cells are not searched for a currency sign
 
-_SIGN: Final = "(?:{})\\.?".format("|".join(map(re.escape, sorted(SIGNS, key=len, reverse=True))))
-_CODE: Final = "[A-Za-z][A-Za-z0-9]{1,11}"
-# A code may touch the number without a space only if it has three letters, so that 12E5 is not 12 of a currency E5.
-_WITH_SIGNS: Final = re.compile(
-    rf"(?P<minus>[-−]?)(?:(?P<before>{_SIGN}|{_CODE}(?= )|[A-Za-z]{{3}}) *)?(?P<number>[-−]?[0-9](?:.*?[0-9])??)"
-    rf"(?: *(?P<after>{_SIGN}|[A-Za-z]{{3}}|(?<= ){_CODE}))?"
-)
 _TWO_MEANINGS: Final = re.compile(r"[1-9][0-9]{0,2}([.,])[0-9]{3}")
 _DECIMALS: Final = re.compile(r"([.,])([0-9]+)\Z")
-_FULL_WIDTH: Final = {0xFFE5: "¥", 0xFFE6: "₩", 0xFF04: "$"}  # as Japanese and Korean programs write these signs
 _OTHER_MARK: Final = {".": ",", ",": "."}
 
 
@@ -147,23 +129,6 @@ def hundredths(units: int, decimals: int) -> int | str:
     """Return a number in hundredths, exactly. It is a text such as "125.5" if they are not whole."""
     whole, rest = divmod(units * 100, 10**decimals)
     return format_money(units, decimals - 2).rstrip("0") if rest else int(whole)
-
-
-def split_signs(text: str) -> tuple[str, tuple[str, ...]]:
-    """Return the number in a text, and the signs or codes of a currency before and after it."""
-    match = _WITH_SIGNS.fullmatch(text.translate(_FULL_WIDTH)) if len(text) <= AMOUNT_CHARS_MAX else None
-    if match is None:
-        return text, ()
-    return match["minus"] + match["number"], tuple(filter(None, match.group("before", "after")))
-
-
-def is_sign_of(sign: str, code: str) -> bool:
-    return sign.upper() == code or code in SIGNS.get(sign.removesuffix("."), "").split()
-
-
-def is_known_sign(sign: str) -> bool:
-    """Whether this is the sign or the code of a well-known currency, and not just any short word."""
-    return sign.removesuffix(".") in SIGNS or any(sign in codes.split() for codes in SIGNS.values())
 
 
 def name_of(currency: Currency) -> str:

@@ -10,9 +10,10 @@ account that is opened in the meantime cannot get an amount with the wrong decim
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Protocol
 
-from bankctl.batch.amounts import Written, is_sign_of, name_of
+from bankctl.batch.amounts import Written, name_of
 from bankctl.batch.layout import BatchInvalid, Fault, words
 from bankctl.batch.payment import Payment
+from bankd.base.text.currency_signs import is_sign_of
 from bankd.base.text.shell import shell_word
 from bankd.types import DEFAULT_CURRENCY, Currency
 

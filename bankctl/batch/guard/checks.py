@@ -9,7 +9,7 @@ from typing import Final
 
 import attrs
 
-from bankctl.batch.amounts import Amounts, is_sign_of
+from bankctl.batch.amounts import Amounts
 from bankctl.batch.guard.lookalikes import Lookalikes
 from bankctl.batch.guard.recent import DAYS, LIMIT_S, Recent
 from bankctl.batch.guard.summary import money, totals_of
@@ -20,6 +20,7 @@ from bankctl.batch.tally import rows_in_words
 from bankctl.command_context import CommandContext
 from bankctl.errors import CommandFailed, Failure, usage
 from bankctl.lookups import Lookups
+from bankd.base.text.currency_signs import is_sign_of
 from bankd.base.text.times import rfc3339
 from bankd.errors import Code, Exit
 from bankd.types import Currency

@@ -30,7 +30,6 @@ from zipfile import BadZipFile
 import attrs
 from openpyxl.styles.numbers import is_builtin
 
-from bankctl.batch.amounts import is_known_sign
 from bankctl.batch.layout import BatchInvalid, Fault, Layout, Naming, to_key, words
 from bankctl.batch.source.csv_file import TITLE_ROWS_MAX, Header, find_header
 from bankctl.batch.source.numbers import FLOAT_DIGITS_MAX, UNITS, exact_text, is_whole
@@ -38,6 +37,7 @@ from bankctl.batch.source.readings import OldRow, Readings
 from bankctl.batch.source.table import FILE_BYTES_MAX, Source, Unreadable, too_large
 from bankctl.batch.source.xlsx_sheets import Area, Book, Cell, Row, Sheet, is_blank, unescape
 from bankctl.batch.source.xlsx_totals import Totals
+from bankd.base.text.currency_signs import is_known_sign
 from bankd.base.text.shell import shell_word
 
 SMALL_CSV_BYTES: Final = 16 * 1024 * 1024

@@ -11,7 +11,7 @@ from typing import Final
 
 import attrs
 
-from bankctl.batch.amounts import Amounts, is_sign_of, name_of
+from bankctl.batch.amounts import Amounts, name_of
 from bankctl.batch.layout import TOTAL, BatchInvalid, Fault, Layout, tidy, words
 from bankctl.batch.reader import to_text
 from bankctl.batch.reading import Reading
@@ -28,6 +28,7 @@ from bankctl.commands.books.reconcile.signs import (
     side_of,
     with_leading_minus,
 )
+from bankd.base.text.currency_signs import is_sign_of
 from bankd.base.text.units import format_money
 from bankd.types import Currency
 

@@ -9,8 +9,8 @@ from typing import Final
 
 import attrs
 
-from bankctl.batch.amounts import AMOUNT_CHARS_MAX
 from bankctl.batch.layout import BatchInvalid, Fault, tidy
+from bankd.base.text.currency_signs import AMOUNT_CHARS_MAX
 
 DEBIT, CREDIT = -1, 1
 SIDES: Final = {
