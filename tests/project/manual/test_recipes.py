@@ -1,16 +1,23 @@
 """The recipes print what their comments say, and move money once wherever their program crashes."""
 
 import re
-from contextlib import suppress
+import sqlite3
+import subprocess
+import sys
+import tempfile
+from contextlib import ExitStack, closing, suppress
 
 import pytest
 
-from bankd.errors import InvalidReversal
+from bankd.embedded import open_bank
+from bankd.errors import InvalidReversal, OutcomeUnknown
 from tests import ROOT
+from tests.project.manual import killed_orders
 from tests.project.manual.examples import python_of, run_checked
 
 BEGINNING, *_PARTS = re.split(r"^## (.*)\n", (ROOT / "docs" / "recipes.md").read_text(), flags=re.MULTILINE)
 RECIPES = dict(zip(_PARTS[::2], map(python_of, _PARTS[1::2]), strict=True))
+SHOP = RECIPES["Your own database"].partition("print(")[0]  # up to its first order
 
 
 class Crash(BaseException):
@@ -39,18 +46,19 @@ class CrashingBank:
 
 
 @pytest.fixture
-def begin():
-    """Return a function that runs the beginning of the page, and returns its names."""
-    banks = []
+def begin(tmp_path, monkeypatch):
+    """Return a function that runs the beginning of the page in a new folder, and returns its names."""
 
     def begin():
+        monkeypatch.chdir(tempfile.mkdtemp(dir=tmp_path))
         exec(python_of(BEGINNING), names := {})
-        banks.append(names["bank"])
+        stack.callback(names["bank"].close)
         return names
 
-    yield begin
-    for bank in banks:
-        bank.close()
+    with ExitStack() as stack:
+        connect = sqlite3.connect
+        monkeypatch.setattr(sqlite3, "connect", lambda path: stack.enter_context(closing(connect(path))))
+        yield begin
 
 
 def money_in(bank):
@@ -59,9 +67,10 @@ def money_in(bank):
 
 @pytest.mark.parametrize("title", RECIPES)
 def test_recipe_ends_with_the_same_money_if_it_crashes_after_every_write(title, begin, capsys):
-    calm, crashing = begin(), begin()
+    calm = begin()
     run_checked(RECIPES[title], calm, capsys)
 
+    crashing = begin()
     bank = crashing["bank"]
     crashing["bank"] = CrashingBank(bank)
     for _ in range(20):
@@ -70,6 +79,52 @@ def test_recipe_ends_with_the_same_money_if_it_crashes_after_every_write(title, 
             break
     assert 2 < len(crashing["bank"].ids) < 20
     assert money_in(bank) == money_in(calm["bank"])
+
+
+def orders_in(db):
+    return dict(db.execute("SELECT id, state FROM orders"))
+
+
+@pytest.mark.faults
+@pytest.mark.processes
+def test_order_and_payment_agree_after_a_kill_at_each_line(tmp_path, monkeypatch):
+    subprocess.run([sys.executable, killed_orders.__file__], input=SHOP.encode(), cwd=tmp_path, check=True, timeout=120)
+    left_by_kills = set()
+    for folder in tmp_path.iterdir():
+        monkeypatch.chdir(folder)
+        with open_bank("bank") as bank, closing(sqlite3.connect("shop.db")) as db:
+            state = orders_in(db).get("7")
+            left_by_kills.add((state, bank.get_balance("sales").balance))
+            exec(SHOP, names := {"bank": bank})
+            with closing(names["db"]):
+                expected = ({"7": "paid"}, 30_00) if state else ({}, 0)
+                assert (orders_in(db), bank.get_balance("sales").balance) == expected
+                assert names["place_order"]("7", "ann", 30_00) == "paid"
+                assert bank.get_balance("sales").balance == 30_00
+    assert left_by_kills == {(None, 0), ("open", 0), ("open", 30_00), ("paid", 30_00)}
+
+
+@pytest.mark.parametrize("fault", ["lose_request", "lose_answer"])
+def test_order_stays_open_while_its_outcome_is_unknown(fault, begin, faulty_bank):
+    faulty_bank.create_account("ann", initial_balance=100_00)
+    exec(SHOP, names := {**begin(), "bank": faulty_bank})
+    getattr(faulty_bank.faults, fault)()
+    with pytest.raises(OutcomeUnknown):
+        names["place_order"]("7", "ann", 30_00)
+    assert orders_in(names["db"]) == {"7": "open"}
+    names["finish_orders"]()
+    assert (orders_in(names["db"]), faulty_bank.get_balance("sales").balance) == ({"7": "paid"}, 30_00)
+
+
+def test_order_that_cannot_be_paid_does_not_stay_open(begin):
+    exec(RECIPES["Your own database"], names := begin())
+    names["bank"].transfer("cards", "ann", 100_00)
+    for order in ("8", "ann", 90_00), ("9", "ann", 0), ("10", "unknown", 1), ("x" * 200, "ann", 1), ("11", "", -1):
+        assert names["place_order"](*order) == "refused"
+    with pytest.raises(sqlite3.IntegrityError):
+        names["place_order"]("12", "ann", 1.5)
+    assert "open" not in orders_in(names["db"]).values()
+    assert names["balances"]("sales") == [30_00]
 
 
 @pytest.mark.parametrize("paid", [True, False])
