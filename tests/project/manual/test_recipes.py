@@ -5,12 +5,18 @@ import sqlite3
 import subprocess
 import sys
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
+from datetime import date, timedelta
+from threading import Barrier
+from types import SimpleNamespace
 
 import pytest
 
+from bankd.books import Chart, balance_sheet
 from bankd.embedded import open_bank
 from bankd.errors import InvalidReversal, OutcomeUnknown
+from bankd.types import LegKind
 from tests import ROOT
 from tests.project.manual import killed_orders
 from tests.project.manual.examples import python_of, run_checked
@@ -34,7 +40,7 @@ class CrashingBank:
     def __getattr__(self, name):
         def call(*arguments, **options):
             write_id = options.get("tx_id") or options.get("request_id")
-            assert write_id or name.startswith(("get_", "iter_")), f"{name} has no id"
+            assert write_id or name.startswith(("get_", "iter_", "statement")), f"{name} has no id"
             try:
                 return getattr(self._bank, name)(*arguments, **options)
             finally:
@@ -165,11 +171,68 @@ def test_card_settles_once_for_more_than_was_authorised(authorised, begin):
     assert money_in(names["bank"])["ann"] == (20_50, 0)
 
 
-def test_instalment_without_funds_is_collected_on_a_later_day(begin):
+def day(number):
+    return date(2027, 1, 1) + timedelta(days=number)
+
+
+@pytest.fixture
+def loans(begin):
+    """The names of the recipe. On day 0, Ben has borrowed 1,000.00 as loan 8, for a fee of 20.00."""
     exec(RECIPES["Loan"], names := begin())
-    bank, last = names["bank"], {"debt": 500_00, "repayment": 500_00}
-    bank.transfer("ann", "cards", 500_00)
-    assert names["collect"]("loan:1", "ann", "2027-03-01", **last) == "try tomorrow"
-    bank.transfer("cards", "ann", 500_00)
-    assert names["collect"]("loan:1", "ann", "2027-03-02", **last) == "paid"
-    assert names["balances"]("loan:1", "interest") == [0, 15_00]
+    names["bank"].create_account("ben")
+    names["lend"]("8", "ben", 1000_00, 20_00, day(0))
+    return SimpleNamespace(**names)
+
+
+def test_twenty_concurrent_repayments_leave_no_refused_row(loans):
+    together = Barrier(20, timeout=60)
+
+    def accrue_and_repay(number):
+        together.wait()
+        loans.accrue("8", "ben", day(3))
+        together.wait()
+        loans.repay("8", "ben", number, 60_00, day(3))
+
+    with ThreadPoolExecutor(20) as pool:
+        list(pool.map(accrue_and_repay, range(20)))
+    assert {row.ok for row in loans.bank.iter_transfers(kinds=list(LegKind))} == {True}
+    assert loans.balances(*loans.debts("8"), "ben") == [0, 0, 0, 1000_00 + 20 * 60_00 - 1020_98]
+
+
+def test_interest_below_a_cent_a_day_adds_up_whichever_days_are_run(loans):
+    loans.lend("9", "ben", 10_00, 0, day(0))
+    for number, cents in (1, 0), (3, 0), (4, 1), (4, 1), (6, 1), (7, 2), (365, 1_20), (100, 1_20):
+        loans.accrue("9", "ben", day(number))
+        assert loans.balances("loan:9:interest") == [-cents]
+
+
+@pytest.mark.parametrize("amount", [500_00, 2000_00])
+def test_interest_follows_the_balances_by_value_date_after_a_back_dated_repayment(loans, amount):
+    loans.accrue("8", "ben", day(10))
+    loans.repay("8", "ben", "late", amount, day(2))
+    for number in 10, 11, 12:
+        loans.accrue("8", "ben", day(number))
+    ends = [loans.bank.get_balance_at("loan:8:principal", time=day(one), by="value-date") for one in range(1, 13)]
+    interest = -sum(end.balance for end in ends) * 12 // 36500
+    assert loans.balances("loan:8:earned") == [interest]
+    assert sum(loans.balances(*loans.debts("8"), "ben")) == amount - 20_00 - interest
+
+
+def test_bounce_takes_back_a_spent_overpayment_and_interest_runs_as_if_nothing_was_paid(loans):
+    loans.repay("8", "ben", "d2", 1100_00, day(1))
+    loans.bank.transfer("ben", "cards", 1080_00)
+    loans.accrue("8", "ben", day(5))
+    loans.bounce("8", "d2", day(1))
+    loans.accrue("8", "ben", day(365))
+    assert loans.balances(*loans.debts("8"), "ben") == [-20_00, -120_00, -1000_00, -80_00]
+    assert sum(row.amount for row in loans.bank.iter_transfers(labels={"loan": "8"}) if row.reverses) == 1100_00
+
+
+def test_loan_that_is_written_off_earns_no_more_and_leaves_the_assets(loans):
+    loans.write_off("8", "ben", day(365))
+    loans.lend("9", "ben", 10_00, 1_00, day(365))
+    loans.accrue("8", "ben", day(400))
+    classes = {"Assets:Loans": ["loan:*:principal"], "Assets:Due": ["loan:*"], "Income": ["loan:*:earned"]}
+    report = balance_sheet(loans.bank, Chart({**classes, "Liabilities": ["*"]}), until=day(401))
+    amounts = {line.name: line.amount for line in report.lines}
+    assert [amounts[name] for name in ("Assets:Loans", "Assets:Due", "Equity:Earnings")] == [10_00, 1_00, 149_58]
