@@ -31,6 +31,8 @@ TxId = NewType("TxId", str)  # a client's id for one intended write
 TimeNs = NewType("TimeNs", int)  # nanoseconds since 1970 UTC, stamped by a leader
 
 AGE_UNKNOWN_MS: Final = 2**63 - 1  # of a stale read: no quorum has confirmed a leader to the node since it started
+# A restore begins the log at a multiple of this. A cluster that commits 1,000 entries a second needs 30 years for them.
+INDEX_STEP: Final = 10**12
 
 # Amounts and balances are ints of minor units ("cents"); balances stay inside a signed 64-bit word.
 BALANCE_MAX: Final = 2**63 - 1

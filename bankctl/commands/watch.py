@@ -106,6 +106,8 @@ def pages(
         account, after=after, kinds=kinds, read=read, timeout_s=timeout_s, duration_s=left_s, on_error=tell
     ):
         told = ""
+        if page.rollback is not None:
+            context.printer.warn_now(str(page.rollback), {"rollback": page.rollback.to_dict()})
         yield page
     raise context.out_of_time()
 

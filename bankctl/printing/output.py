@@ -181,6 +181,13 @@ class Printer:
         else:
             self._say(f"warning: {one_line(text)}")
 
+    def warn_now(self, text: str, fields: Mapping[str, object]) -> None:
+        """Warn in a command that may never end. Programs get an object of its own, which also has `fields`."""
+        if self.for_programs:
+            self._say(dump({"warning": text, **fields}, self.host.stderr))
+        else:
+            self.warn(text)
+
     @property
     def held_warnings(self) -> Sequence[str]:
         """The warnings that are not printed yet, because the output is JSON."""

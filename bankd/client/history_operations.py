@@ -192,6 +192,8 @@ class HistoryOperations(Client, Protocol):
         never if that is None. With `kinds`, it yields rows of these kinds in place of transfers and captures.
 
         It has a connection of its own. It has no gaps and no repeats, even across lost connections and new leaders.
+        If a restore has gone back to before `after`, the watch logs one warning to "bankd.client", and continues. To
+        act on that, use `watch_pages` and the `rollback` of its pages.
 
         A node must answer the first call within `timeout_s`. For one account, that call can take as long as
         `list_transfers`. After that the watch retries until a node answers, and passes each error to `on_error`.
@@ -205,6 +207,10 @@ class HistoryOperations(Client, Protocol):
         async with self._driver.another() as driver:
             watch = _begin_watch(self, driver, account, after, read, timeout_s, duration_s, on_error, kinds)
             while (page := await watch.next_page()) is not None:
+                if page.rollback is not None:
+                    import logging  # Programs that never get here start faster without it.
+
+                    logging.getLogger("bankd.client").warning("%s", page.rollback)
                 for change in page.changes:
                     yield change
 
@@ -225,7 +231,7 @@ class HistoryOperations(Client, Protocol):
         The `position` of a page is where the next one begins.
 
         The first page comes immediately, and another at least every 10 seconds, even if nothing has changed. So any
-        page may be empty.
+        page may be empty. A page has a `rollback` in place of the warning that `watch` logs after a restore.
         """
         async with self._driver.another() as driver:
             watch = _begin_watch(self, driver, account, after, read, timeout_s, duration_s, on_error, kinds)

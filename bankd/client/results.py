@@ -46,6 +46,7 @@ __all__ = [
     "Change",
     "ChangesPage",
     "Fields",
+    "Rollback",
     "Transfer",
     "TransferRequest",
     "TransfersPage",
@@ -294,11 +295,37 @@ class TransfersPage:
 
 @json_result
 @attrs.frozen
+class Rollback:
+    """Says that the bank was restored to a moment before the position of a watch.
+
+    `last_position` is that of the last change that survived, of any account and kind. Changes after it that the program
+    has handled are lost. With `may_have_missed`, the watch followed another history than the restored one, so it may
+    also never have seen some changes up to `last_position`.
+    """
+
+    last_position: str
+    may_have_missed: bool
+
+    def __str__(self) -> str:
+        lost = f"the bank was restored: any changes that this watch handled after {self.last_position} are lost"
+        if self.may_have_missed:
+            return f"{lost}, and it may have missed earlier ones (read again from the beginning, and compare)"
+        return f"{lost} (undo what was done for them)"
+
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON."""
+        return fields_json(self)
+
+
+@json_result
+@attrs.frozen
 class ChangesPage:
     """A page of changes, in log order.
 
     The next page begins after `position`. That is the position of the last change or, if there are no more yet, the end
     of what the node has looked at. If `more` is true, the next page can be read at once, even if this one is empty.
+
+    A page has a `rollback` if a restore has gone back to before the position that was asked for.
     """
 
     changes: tuple[Change, ...]
@@ -306,6 +333,7 @@ class ChangesPage:
     more: bool
     index: int
     age_ms: int
+    rollback: Rollback | None = None
 
     def to_dict(self) -> Json:
         """Return the fields ready for JSON, in the shape of `bankctl -o json`."""

@@ -999,18 +999,28 @@ class ListChangesRequest(_message.Message):
     def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., wait_ms: _Optional[int] = ..., with_suffix: bool = ..., after_suffix: _Optional[str] = ..., kinds: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListChangesResponse(_message.Message):
-    __slots__ = ("changes", "position", "more", "index", "age_ms")
+    __slots__ = ("changes", "position", "more", "index", "age_ms", "rollback")
     CHANGES_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    ROLLBACK_FIELD_NUMBER: _ClassVar[int]
     changes: _containers.RepeatedCompositeFieldContainer[Change]
     position: str
     more: bool
     index: int
     age_ms: int
-    def __init__(self, changes: _Optional[_Iterable[_Union[Change, _Mapping]]] = ..., position: _Optional[str] = ..., more: bool = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ...) -> None: ...
+    rollback: Rollback
+    def __init__(self, changes: _Optional[_Iterable[_Union[Change, _Mapping]]] = ..., position: _Optional[str] = ..., more: bool = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., rollback: _Optional[_Union[Rollback, _Mapping]] = ...) -> None: ...
+
+class Rollback(_message.Message):
+    __slots__ = ("last_position", "may_have_missed")
+    LAST_POSITION_FIELD_NUMBER: _ClassVar[int]
+    MAY_HAVE_MISSED_FIELD_NUMBER: _ClassVar[int]
+    last_position: str
+    may_have_missed: bool
+    def __init__(self, last_position: _Optional[str] = ..., may_have_missed: bool = ...) -> None: ...
 
 class Change(_message.Message):
     __slots__ = ("position", "opened", "transfer")

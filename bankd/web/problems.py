@@ -43,6 +43,8 @@ def status_of(error: BankError) -> int:
     for kind, status in _BY_CLASS:
         if isinstance(error, kind):
             return status
+    if error.reason == "WRONG_CLUSTER":  # The request is right, and works once this server has been restarted.
+        return 503
     return _BY_CODE.get(error.code, 500)
 
 

@@ -226,11 +226,12 @@ def encode_list_changes(query: ListChanges, mode: ReadMode, after: str = "", wai
     return encode_read(query, mode, after=after, after_suffix=suffix, with_suffix=True, wait_ms=wait_ms)
 
 
-def decode_list_changes(body: bytes) -> tuple[list[ReadChange], str, bool, LogIndex, int]:
-    """The changes, the position behind them, and whether there are more."""
+def decode_list_changes(body: bytes) -> tuple[list[ReadChange], str, bool, LogIndex, int, ledger_pb2.Rollback | None]:
+    """The changes, the position behind them, whether there are more, index and age, and what a restore has lost."""
     response = parse(ledger_pb2.ListChangesResponse, body)
     changes = [_change(change) for change in response.changes]
-    return changes, response.position, response.more, LogIndex(response.index), response.age_ms
+    rollback = response.rollback if response.HasField("rollback") else None
+    return changes, response.position, response.more, LogIndex(response.index), response.age_ms, rollback
 
 
 def _change(change: ledger_pb2.Change) -> ReadChange:

@@ -165,11 +165,15 @@ def _check_cluster(ours: Hello, theirs: Hello) -> Refusal | None:
     roles = {ours.role, theirs.role}
     name_needed = PeerRole.CLIENT not in roles
     id_needed = name_needed and PeerRole.MESH not in roles
+    # A client that knows an id stays with that cluster for as long as it runs.
+    is_bound = PeerRole.CLIENT in roles and ours.cluster_id and theirs.cluster_id
+    advice = "; if the bank was restored, restart this client, gateway or web server" if is_bound else ""
     if ours.cluster != theirs.cluster and (name_needed or (ours.cluster and theirs.cluster)):
-        return _refused("WRONG_CLUSTER", f"this is cluster {ours.cluster!r}, the other side means {theirs.cluster!r}")
+        names = f"this is cluster {ours.cluster!r}, the other side means {theirs.cluster!r}"
+        return _refused("WRONG_CLUSTER", f"{names}{advice}")
     if ours.cluster_id != theirs.cluster_id and (id_needed or (ours.cluster_id and theirs.cluster_id)):
         ids = f"this is {ours.cluster_id:016x}, the other side means {theirs.cluster_id:016x}"
-        return _refused("WRONG_CLUSTER", f"two clusters are called {ours.cluster!r}: {ids}")
+        return _refused("WRONG_CLUSTER", f"two clusters are called {ours.cluster!r}: {ids}{advice}")
     return None
 
 

@@ -44,6 +44,7 @@ from bankd.core.ledger.queries import (
     Moment,
     NotFound,
     OtherHistory,
+    Rollback,
     SumBalances,
     SumsFound,
     TransactionFound,
@@ -347,7 +348,14 @@ def encode_changes_page(request: Request, page: ChangesPage, index: LogIndex, ag
         more=page.more,
         index=index,
         age_ms=age_ms,
+        rollback=None if page.rollback is None else _rollback(page.rollback, mark),
     ).SerializeToString()
+
+
+def _rollback(rollback: Rollback, page_mark: Mark | None) -> ledger_pb2.Rollback:
+    mark = page_mark and mark_at(page_mark.bank, rollback.time_ns)
+    position = _suffixed(encode_position(rollback.last_position), mark)
+    return ledger_pb2.Rollback(last_position=position, may_have_missed=rollback.may_have_missed)
 
 
 def _beyond_log(position: ChangePosition, index: LogIndex) -> Refusal:

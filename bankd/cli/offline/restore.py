@@ -22,7 +22,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing, suppress
 from itertools import chain
 from pathlib import Path
-from typing import Final
 
 import attrs
 
@@ -46,11 +45,9 @@ from bankd.storage.replica.start import begin_log_after, cluster_id_of, wal_opti
 from bankd.storage.snapshots.format import SnapshotHeader
 from bankd.storage.snapshots.reader import SnapshotReader
 from bankd.storage.snapshots.store import SnapshotStore
-from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId, Start
+from bankd.types import INDEX_STEP, ClusterId, DirectoryId, LogIndex, NodeId, Start
 from bankd.wire.entries import encode_configuration
 from bankd.wire.snapshots.rows import with_index
-
-INDEX_STEP: Final = 10**12  # a cluster that commits 1,000 entries a second needs 30 years for them
 
 
 @attrs.frozen

@@ -26,6 +26,7 @@ from bankd.client.results import (
     Balance,
     Change,
     ChangesPage,
+    Rollback,
     Transfer,
     TransferRequest,
     TransfersPage,
@@ -250,8 +251,9 @@ def list_changes(
     query = queries.ListChanges(None, _account_or_any(account), _limit(limit, "changes"), kinds=row_kinds(kinds))
 
     def decode(body: bytes) -> ChangesPage:
-        changes, reached, more, index, age_ms = codec.decode_list_changes(body)
-        return ChangesPage(tuple(map(_change, changes)), reached, more, index, age_ms)
+        changes, reached, more, index, age_ms, lost = codec.decode_list_changes(body)
+        rollback = None if lost is None else Rollback(lost.last_position, lost.may_have_missed)
+        return ChangesPage(tuple(map(_change, changes)), reached, more, index, age_ms, rollback)
 
     encode = partial(codec.encode_list_changes, after=position, wait_ms=round(wait_s * 1000))
     return read_call(query, mode, decode, encode)._replace(traced=not wait_s)

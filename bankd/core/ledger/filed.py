@@ -133,6 +133,16 @@ class PageWanted:
     numbers: tuple[int, ...] | None = None  # of the accounts with the query's prefix, if they are few
     # The ids of all accounts, by number. This is the ledger's own list: those that files name never change.
     ids: Sequence[AccountId] = attrs.field(default=(), eq=False, repr=False)
+    step_end: LogIndex | None = None  # for a page of changes: also find the last row up to this log index
+
+
+@attrs.frozen
+class LastRow:
+    """The last row of the log entry at `index`, which has recorded so many `rows`."""
+
+    index: LogIndex
+    rows: int
+    time_ns: int
 
 
 @attrs.frozen(eq=False)
@@ -208,6 +218,7 @@ class PageRead:
     behind: tuple[LogIndex, int] | None = None
     blocks: tuple[bytes, ...] = ()
     first_row: int = 0  # of `blocks`
+    last_of_step: LastRow | None = None  # up to `PageWanted.step_end`, if there is such a row
 
 
 HistoryResult = RowsRead | PageRead | BalancesRead | PaymentsRead

@@ -405,11 +405,21 @@ class ChangeRecord:
 
 
 @attrs.frozen
+class Rollback:
+    """A restore has gone back to before the position of a reader (changes.py)."""
+
+    last_position: ChangePosition  # of the last change that survived before that position
+    time_ns: int  # of that change
+    may_have_missed: bool  # the reader followed another history, which may lack changes up to `last_position`
+
+
+@attrs.frozen
 class ChangesPage:
     changes: tuple[ChangeRecord, ...]
     position: ChangePosition  # where the next page begins
     more: bool  # there are further changes already
     mark: Mark | None = attrs.field(default=None, eq=False)  # of `position`
+    rollback: Rollback | None = None
 
 
 @frozen

@@ -22,6 +22,7 @@ from bankd.core.ledger.filed import (
     FiledTransfer,
     HistoryFile,
     HistoryResult,
+    LastRow,
     PageRead,
     PageWanted,
     PaymentsRead,
@@ -348,7 +349,20 @@ def _read_page(files: HistoryFiles, wanted: PageWanted) -> Work[PageRead]:
     )
     if wanted.after is None:
         return read
+    if wanted.step_end is not None:
+        last = yield from blocking(partial(_last_row, files, wanted.step_end))
+        read = attrs.evolve(read, last_of_step=last)
     return (yield from _with_places(files, page.found, read, end))
+
+
+def _last_row(files: HistoryFiles, index: LogIndex) -> LastRow | None:
+    """Return the last row that was recorded up to this log index, if there is one."""
+    row = files.first_row_behind(index) - 1
+    if row < 0:
+        return None
+    block = files.block_of(row)
+    run = block.run_of(row)
+    return LastRow(LogIndex(block.indexes[run]), row + 1 - files.first_row_of_entry(row), block.times[run])
 
 
 def _with_places(files: HistoryFiles, rows: list[int], read: PageRead, end: int) -> Work[PageRead]:

@@ -4,7 +4,7 @@ No answer passes through these types, so they cost no time. The tests check real
 field that is missing here. The document itself allows further fields, so that a generated client survives an upgrade.
 """
 
-from typing import Annotated, Required
+from typing import Annotated, NotRequired, Required
 
 from pydantic import Field
 from typing_extensions import TypedDict
@@ -273,6 +273,13 @@ class Change(TypedDict, total=False):
     transfer: Transfer
 
 
+class Rollback(TypedDict):
+    """A restore has gone back to before `after`. Changes after `last_position` that you have handled are lost."""
+
+    last_position: str
+    may_have_missed: Annotated[bool, Field(description="You may also lack changes up to `last_position`.")]
+
+
 class ChangesPage(TypedDict):
     """The next page begins after `position`. With `more`, it can be read at once."""
 
@@ -281,6 +288,7 @@ class ChangesPage(TypedDict):
     more: bool
     index: Index
     age_ms: Number
+    rollback: NotRequired[Rollback]
 
 
 class Problem(TypedDict, total=False):

@@ -9,6 +9,10 @@ memory, or their transfers all from files.
 
 In an entry the openings come first, although a transaction may open an account after other rows of its entry. The
 ledger does not record that order.
+
+A restore begins the log at a later multiple of INDEX_STEP, so the log consists of steps. A position in an earlier step,
+after the last change of that step, comes from a part of the log that the restore has dropped. Its page has a
+`Rollback`. That page ends in a later step, so a reader is told once.
 """
 
 from itertools import chain, repeat
@@ -16,7 +20,7 @@ from operator import attrgetter
 
 import attrs
 
-from bankd.core.ledger.filed import PageRead, PageWanted
+from bankd.core.ledger.filed import LastRow, PageRead, PageWanted
 from bankd.core.ledger.queries import (
     PAGE_RECORDS_MAX,
     ChangePosition,
@@ -26,12 +30,18 @@ from bankd.core.ledger.queries import (
     ListTransfers,
     NotFound,
     Position,
+    Rollback,
     TransfersPage,
 )
 from bankd.core.ledger.reads.history import History
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.transfers import Transfers
-from bankd.types import AccountId, LogIndex
+from bankd.types import INDEX_STEP, AccountId, LogIndex
+
+
+def _step_end(position: ChangePosition) -> LogIndex:
+    """Return the last log index of the step that has this position."""
+    return LogIndex((position.index // INDEX_STEP + 1) * INDEX_STEP - 1)
 
 
 @attrs.define(eq=False)
@@ -52,14 +62,19 @@ class Changes:
         if query.after is None or query.after >= latest:
             return ChangesPage((), query.after or latest, more=False)
         limit = min(max(query.limit, 1), PAGE_RECORDS_MAX)
+        step_end = _step_end(query.after)
         if self._is_filed(query.after):
             position = Position(applied_index, len(self._transfers), 0)
             transfers_wanted = ListTransfers(query.account, limit=limit, position=position, kinds=query.kinds)
             openings_before = self._openings_at(query.after.index)
             end = self._transfers.first_row
-            return PageWanted(
+            wanted = PageWanted(
                 transfers_wanted, number, 0, end, 0, wants_balance=False, after=query.after, openings=openings_before
             )
+            last_filed_index, _ = self._transfers.runs.moment(end - 1)
+            # If the files end within the step, their last row has survived after the position.
+            return attrs.evolve(wanted, step_end=step_end) if step_end < last_filed_index else wanted
+        rollback = self._rollback(query.after, self._last_row(step_end)) if step_end < applied_index else None
         first_number, first_row = self._behind(query.after)
         openings = range(first_number, len(self._accounts.ids))[: limit + 1] if number is None else (number,)
         position = Position(applied_index, len(self._transfers), first_row)
@@ -71,13 +86,19 @@ class Changes:
         behind = latest if transfers.next is None else self._position_behind(transfers.next.row - 1)
         found = [change for change in found if change.position <= behind]  # unread rows may precede later ones
         if len(found) > limit:
-            return ChangesPage(tuple(found[:limit]), found[limit - 1].position, more=True)
-        return ChangesPage(tuple(found), behind, more=transfers.next is not None)
+            return ChangesPage(tuple(found[:limit]), found[limit - 1].position, more=True, rollback=rollback)
+        return ChangesPage(tuple(found), behind, more=transfers.next is not None, rollback=rollback)
 
     def filed_page(
         self, wanted: PageWanted, after: ChangePosition, read: PageRead, applied_index: LogIndex
     ) -> ChangesPage:
         """Return the page behind `after`, whose transfers the driver has read from history files."""
+        rollback = None if wanted.step_end is None else self._rollback(after, read.last_of_step)
+        return attrs.evolve(self._filed_changes(wanted, after, read, applied_index), rollback=rollback)
+
+    def _filed_changes(
+        self, wanted: PageWanted, after: ChangePosition, read: PageRead, applied_index: LogIndex
+    ) -> ChangesPage:
         assert read.behind is not None, f"{read} says not where it ends"
         index, decided_there = read.behind
         limit, number = wanted.query.limit, wanted.number
@@ -104,6 +125,25 @@ class Changes:
         first_number, first_row = self._behind(position)
         ids, pairs = self._accounts.ids, self._transfers.accounts_of(first_row, len(self._transfers))
         return {*ids[first_number:], *map(ids.__getitem__, set(chain.from_iterable(pairs)))}
+
+    def _rollback(self, after: ChangePosition, row: LastRow | None) -> Rollback | None:
+        """Return what a reader in an earlier step has lost, if anything. `row` is the last one up to the step's end."""
+        index, opened_ns = self._accounts.created(self._accounts.first_opened_at(_step_end(after) + 1) - 1)
+        if row is not None and row.index >= index:
+            last, time_ns = ChangePosition(row.index, self._openings_at(row.index) + row.rows), row.time_ns
+        else:
+            last, time_ns = ChangePosition(index, self._openings_at(index)), opened_ns
+        if after <= ChangePosition(LogIndex(last.index + 1), 0):  # A restore never splits an entry.
+            return None
+        return Rollback(last, time_ns, may_have_missed=_step_end(last) < _step_end(after))
+
+    def _last_row(self, until: LogIndex) -> LastRow | None:
+        """Return the last row up to this log index, if there is one. No later row may be in a history file."""
+        end = self._first_row_behind(until)
+        if not end:
+            return None
+        index, time_ns = self._transfers.runs.moment(end - 1)
+        return LastRow(index, end - self._first_row_behind(index - 1), time_ns)
 
     def _is_filed(self, position: ChangePosition) -> bool:
         """Whether the next transfer behind this position is in a history file."""

@@ -68,7 +68,7 @@ class ChangeWaits:
         if self._is_closed or not isinstance(result, ReadDone) or wait.query.after is None or wait.until_ns <= now_ns:
             return False
         page = result.answer
-        if not isinstance(page, ChangesPage) or page.changes:
+        if not isinstance(page, ChangesPage) or page.changes or page.rollback is not None:
             return False
         if page.more and not wait.has_waited:
             return False  # the caller is catching up, which it does faster by itself

@@ -1,0 +1,71 @@
+"""A bank is restored from an older backup: what its watches and its clients are told, at each door."""
+
+import subprocess
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from bankd.client import Rollback
+from bankd.embedded import open_bank
+from bankd.errors import Exit
+from bankd.web import create_app
+from tests.bankctl.harness import bankctl
+from tests.client.fake_server import FakeServer
+from tests.web.test_api import PAYMENT, api_of
+
+
+@pytest.fixture(scope="module")
+def restored(tmp_path_factory):
+    old, new, backup = map(str, map(tmp_path_factory.mktemp("restore").joinpath, ("old", "new", "bank.snap")))
+    with open_bank(old, shared=True) as bank:
+        for name in "ann", "shop", "quiet":
+            bank.create_account(name, initial_balance=100)
+        bank.transfer("ann", "shop", 1, tx_id="kept")
+        assert bankctl("--data", old, "snapshot", "save", backup).exit is Exit.OK
+        bank.transfer("ann", "shop", 1, tx_id="lost")
+        *_, kept, lost = [change.position for change in bank.list_changes(after=0).changes]
+    Path(new).mkdir()
+    subprocess.run([sys.executable, "-m", "bankd", "restore", backup, new], check=True, capture_output=True)
+    with open_bank(new, shared=True) as bank:
+        bank.transfer("ann", "shop", 1, tx_id="new")
+        yield SimpleNamespace(bank=bank, folder=new, kept=kept, lost=lost)
+
+
+@pytest.mark.tools
+def test_a_watch_in_python_logs_a_warning_and_continues(restored, caplog):
+    for after in restored.kept, restored.lost:
+        assert next(restored.bank.watch(after=after)).transfer.tx_id == "new"
+    [warning] = [record.getMessage() for record in caplog.records if record.name == "bankd.client"]
+    assert f"after {restored.kept} are lost" in warning
+
+
+@pytest.mark.tools
+def test_a_call_that_would_wait_for_a_change_is_told_once(restored):
+    page = restored.bank.list_changes("quiet", after=restored.lost, wait_s=5)
+    assert (page.changes, page.rollback) == ((), Rollback(restored.kept, may_have_missed=False))
+    assert restored.bank.list_changes("quiet", after=page.position).rollback is None
+
+
+@pytest.mark.tools
+def test_bankctl_warns_and_http_has_a_field(restored):
+    told = {"last_position": restored.kept, "may_have_missed": False}
+    watch = ("--data", restored.folder, "watch", "--after", restored.lost, "--limit", "1")
+    assert bankctl(*watch, "-q").err.startswith("warning: the bank was restored")
+    ran = bankctl(*watch, "-o", "json")
+    assert (ran.exit, ran.json["tx_id"], ran.error["rollback"]) == (Exit.OK, "new", told)
+    for api in api_of(create_app(restored.folder, anonymous="read")):
+        assert api.get("changes", after=restored.lost)["rollback"] == told
+        assert "rollback" not in api.get("changes", after=restored.kept)
+
+
+def test_a_web_server_answers_503_and_asks_for_its_restart():
+    with FakeServer() as old, FakeServer(cluster_id=8) as new:
+        for api in api_of(create_app(f"bank://{old.address},{new.address}", anonymous="write")):
+            api.get("accounts")
+            old.stop()
+            assert api.call("GET", "accounts")[0] == 503
+            status, answer = api.post("transfers", "k", PAYMENT)
+            assert (status, answer["reason"], answer["retryable"]) == (503, "WRONG_CLUSTER", True)
+            assert "if the bank was restored, restart" in answer["detail"]
