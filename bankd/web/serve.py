@@ -6,13 +6,15 @@ travel in an environment variable.
 
 import asyncio
 import json
+import logging
 import multiprocessing
 import os
 import signal
 import socket
 import time
 from collections.abc import Callable, Mapping
-from threading import Thread
+from multiprocessing import resource_tracker
+from threading import Event, Thread
 from typing import Final
 
 import uvicorn
@@ -28,6 +30,11 @@ STOP_S_MAX: Final = 3  # for requests that are under way; a long poll would take
 KEEP_ALIVE_S: Final = 75  # Load balancers keep idle connections for 60 s, and must be the ones that close them.
 POLL_S: Final = 0.02
 
+# uvicorn warns twice of each `Upgrade` header, which Java's client sends and a server may ignore (RFC 9110, 7.8).
+_UPGRADE_WARNINGS: Final = ("Unsupported upgrade request", "No supported WebSocket library")
+# After a malformed body uvicorn warns, answers 400 and closes. h11 raises this if the application answers, too.
+_SECOND_ANSWER: Final = "can't handle event type"
+
 _STOPPING: Final = Refusal(Code.UNAVAILABLE, "SHUTTING_DOWN", "the web server is stopping (send the request again)")
 
 
@@ -40,17 +47,22 @@ def serve(
     certificate: str | None,
     key: str | None,
     access_log: bool,
+    root_path: str,
     on_listening: Callable[[], None],
 ) -> None:
     """Serve `create_app(**arguments)` until SIGTERM or Ctrl-C. The arguments must be plain JSON."""
     os.environ[ARGUMENTS_VARIABLE] = json.dumps(arguments)
     Thread(target=_wait_listening, args=(host, port, on_listening), daemon=True).start()
+    _treat_as_sigterm("SIGHUP")
+    if workers > 1:
+        _keep_terminal_signals_from_workers()
     uvicorn.run(
         f"{__name__}:app_of_worker",
         factory=True,
         host=host,
         port=port,
         workers=workers,
+        root_path=root_path,
         ssl_certfile=certificate,
         ssl_keyfile=key,
         http="h11",  # With httptools, which uvicorn prefers if it is installed, headers have no limit.
@@ -67,10 +79,15 @@ def serve(
 def app_of_worker() -> ASGIApp:
     if (parent := multiprocessing.parent_process()) is not None:
         Thread(target=_end_with, args=(parent,), daemon=True).start()
+    for name in ("uvicorn.error", "asyncio"):
+        logging.getLogger(name).addFilter(_concerns_operator)
     app = create_app(**json.loads(os.environ[ARGUMENTS_VARIABLE]))
 
     async def answer_even_if_stopped(scope: Scope, receive: Receive, send: Send) -> None:
         """Answer even if the request is cancelled at shutdown. uvicorn would answer 500, which callers do not retry."""
+        if scope["type"] == "lifespan":  # uvicorn has set its handlers by now. A second Ctrl-C would abort its stop.
+            _treat_as_sigterm("SIGINT")
+            return await app(scope, receive, send)
         has_begun = False
 
         async def note_and_send(message: Message) -> None:
@@ -81,11 +98,35 @@ def app_of_worker() -> ASGIApp:
         try:
             await app(scope, receive, note_and_send)
         except asyncio.CancelledError:
-            if has_begun or scope["type"] != "http":
-                raise
-            await problem(OutcomeUnknown(_STOPPING), 503)(scope, receive, send)
+            if not has_begun:  # Otherwise uvicorn closes the connection, so the caller sees that the answer is cut.
+                await problem(OutcomeUnknown(_STOPPING), 503)(scope, receive, send)
 
     return answer_even_if_stopped
+
+
+def _concerns_operator(record: logging.LogRecord) -> bool:
+    error = record.exc_info[1] if record.exc_info else None
+    return not (str(record.msg).startswith(_UPGRADE_WARNINGS) or str(error).startswith(_SECOND_ANSWER))
+
+
+def _treat_as_sigterm(name: str) -> None:
+    """Let a signal stop the server in order, unless the system lacks the signal, or it is ignored as under nohup."""
+    number = getattr(signal, name, None)
+    if number is not None and signal.getsignal(number) is not signal.SIG_IGN:
+        signal.signal(number, lambda *_: signal.raise_signal(signal.SIGTERM))
+
+
+def _keep_terminal_signals_from_workers() -> None:
+    """A terminal sends Ctrl-C and SIGHUP to all processes, but only this one should act on them.
+
+    A worker would drop its requests, or print a traceback while it starts. Workers inherit the signals that this thread
+    blocks, and this process stops them with SIGTERM.
+    """
+    if hasattr(signal, "pthread_sigmask"):
+        Thread(target=Event().wait, daemon=True).start()  # This thread receives the signals for the process.
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])
+        resource_tracker.ensure_running()  # Its start unblocks SIGINT, so it must not wait for the first worker.
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
 
 
 def _end_with(parent: multiprocessing.process.BaseProcess) -> None:

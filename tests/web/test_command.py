@@ -1,6 +1,8 @@
 """`bankd web`: what it refuses at its start, and its processes."""
 
 import json
+import selectors
+import signal
 import socket
 import ssl
 import sys
@@ -11,7 +13,7 @@ from bankd.cli import main as cli
 from bankd.cli.demo.local_cluster import answers
 from bankd.embedded import open_bank
 from bankd.web import serve
-from tests.waiting import wait_until
+from tests.waiting import wait_until, whole_log
 from tests.web.server import serving
 from tests.wire.tls.certificates import Certificates, client
 
@@ -67,6 +69,8 @@ def test_flags_decide_what_callers_without_a_token_may_do(start, line, anonymous
         (f"{{open}} {REMOTE} --allow-remote-plaintext", "--allow-remote-anonymous"),
         (f"{{secured}} {REMOTE} --allow-remote-anonymous", "in plain text"),
         ("{secured}&certificate=web.pem&key=web.key", "takes no certificate"),
+        ("folder --root-path bank", "must look like /bank"),
+        ("folder --root-path //other.example", "must look like /bank"),
         ("folder --tls-key web.key", "belong together"),
         ("folder --tls-certificate none.pem --tls-key web.key", "none.pem cannot be used: No such file"),
         ("folder --tls-certificate web.key --tls-key web.key", "cannot be read"),
@@ -106,9 +110,80 @@ def test_it_takes_over_the_folder_of_an_application_and_answers_a_long_poll_when
         poll = server.connect()
         poll.request("GET", f"/v1/changes?wait_s=30&after={server.call('/v1/changes')[1]['position']}")
         assert server.call("/v1/transfers", "k", PAYMENT)[1]["repeated"]
+        server.process.send(signal.SIGHUP)
+        wait_until("it no longer listens", lambda: not answers(server.process.address))
+        server.process.send(signal.SIGINT)
+        wait_until("it has ended", lambda: not server.process.running)
     answer = poll.getresponse()
     assert (answer.status, json.load(answer)["reason"]) == (503, "SHUTTING_DOWN")
     poll.close()
+
+
+@pytest.fixture(scope="module")
+def proxied(tmp_path_factory):
+    """A server below a path. Its log is checked when it has ended."""
+    folder = tmp_path_factory.mktemp("proxied")
+    (folder / "bank").mkdir()
+    with serving(folder, folder / "bank", "--allow-writes", "--root-path", "/my/bank/") as server:
+        yield server
+    assert set(whole_log(server.process).splitlines()[2:]) <= {"WARNING:  Invalid HTTP request received."}
+
+
+def sent(server, line, rest="\r\n"):
+    connection = socket.create_connection(server.process.address.split(":"), timeout=60)
+    connection.sendall(f"{line} HTTP/1.1\r\nHost: localhost\r\n{rest}".encode())
+    return connection
+
+
+@pytest.mark.tools
+@pytest.mark.processes
+def test_below_a_path_of_a_proxy_it_names_that_path(proxied):
+    assert proxied.call("/v1/openapi.json")[1]["servers"] == [{"url": "/my/bank"}]
+    for line, expected in (
+        ("GET /v1/docs", b"http://localhost/my/bank/v1/transfers"),
+        ("GET /static/logo.svg", b"<svg"),
+        ("GET /accounts/", b"location: http://localhost/my/bank/accounts"),
+        ("POST /sign-out", b"Path=/my/bank;"),
+    ):
+        with (
+            sent(proxied, line, "Origin: http://localhost\r\nConnection: close\r\n\r\n") as one,
+            one.makefile("rb") as answer,
+        ):
+            assert expected in answer.read()
+
+
+@pytest.mark.tools
+@pytest.mark.processes
+def test_polls_whose_callers_have_gone_give_up_their_places(proxied):
+    path = f"/v1/changes?after={proxied.call('/v1/changes')[1]['position']}"
+    for _ in range(3):  # Together they are more than the client and the node take at once.
+        polls = [sent(proxied, f"GET {path}&wait_s=30") for _ in range(129)]
+        with selectors.DefaultSelector() as selector:
+            for poll in polls:
+                selector.register(poll, selectors.EVENT_READ)
+            (one_too_many, _), *_ = selector.select(60)
+        assert one_too_many.fileobj.recv(12) == b"HTTP/1.1 429"
+        for poll in polls:
+            poll.close()
+        assert any(proxied.call(f"{path}&wait_s=0.001")[0] == 200 for _ in range(100))
+
+
+@pytest.mark.tools
+@pytest.mark.processes
+def test_cut_requests_and_upgrade_headers_leave_no_traceback_or_advice_in_the_log(proxied):
+    of_write, chunked = "Content-Type: application/json\r\nIdempotency-Key: k\r\n", "Transfer-Encoding: chunked\r\n\r\n"
+    for line in ("POST /sign-in", "POST /v1/transfers", "GET /", "GET /v1/trial-balance", "GET /v1/nothing"):
+        for rest in ("Content-Length: 50\r\n\r\n{", f"{chunked}no length\r\n"):
+            sent(proxied, line, of_write + rest).close()
+    with sent(proxied, "GET /v1/nothing", chunked) as answered:
+        answered.recv(1)
+        answered.sendall(b"no length\r\n")
+        while answered.recv(1000):
+            pass
+    with sent(proxied, "GET /v1/changes?after=0&wait_s=30", f"{chunked}100001\r\n{' ' * 0x100001}") as large:
+        assert large.recv(12) == b"HTTP/1.1 413"
+    for protocol in ("h2c", "websocket"):
+        assert proxied.call("/v1/currencies", headers={"Connection": "Upgrade", "Upgrade": protocol})[0] == 200
 
 
 @pytest.mark.tools

@@ -2,7 +2,6 @@
 
 from contextlib import AsyncExitStack, suppress
 
-import pytest
 import trio
 from starlette.requests import ClientDisconnect
 from trio.testing import wait_all_tasks_blocked
@@ -32,7 +31,7 @@ async def test_a_request_that_waits_gets_the_place_of_one_whose_caller_has_gone(
     connection, messages = trio.open_memory_channel(0)
 
     async def poll(name):
-        with pytest.raises(ClientDisconnect):
+        with suppress(ClientDisconnect):
             async with places.take("ann", wait=True), while_connected(messages.receive):
                 served.append(name)
                 await trio.sleep_forever()

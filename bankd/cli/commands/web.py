@@ -2,6 +2,7 @@
 
 import argparse
 import os
+import re
 import secrets
 import socket
 from contextlib import AbstractContextManager, nullcontext
@@ -16,6 +17,7 @@ from bankd.errors import AddressUnusable, BankError, CertificateUnusable, Code, 
 
 LISTEN_DEFAULT: Final = "127.0.0.1:7480"
 WORKERS_MAX: Final = 64
+ROOT_PATH_CHARACTERS_MAX: Final = 256
 PACKAGES: Final = ("cryptography", "fastapi", "jinja2", "uvicorn")
 
 
@@ -25,6 +27,7 @@ def declare(parser: Parser) -> None:
     )
     add = parser.flags.add_argument
     add("--listen", metavar="HOST:PORT", default=LISTEN_DEFAULT, help=f"default: {LISTEN_DEFAULT}")
+    add("--root-path", metavar="PATH", default="", help="the path below which a proxy serves it, such as /bank")
     add("--chart", metavar="FILE", help="a chart of accounts, for a balance sheet and an income statement")
     add("--workers", metavar="N", type=whole(1, WORKERS_MAX), default=1, help="the number of processes; default: 1")
     add("--tls-certificate", metavar="FILE", help="serve HTTPS with this certificate, followed by its chain")
@@ -54,6 +57,7 @@ def web(options: argparse.Namespace) -> int:
     from bankd.web.app import create_app
     from bankd.web.serve import serve
 
+    root_path = _root_path(options.root_path)
     is_folder = not is_url(options.bank)
     if is_folder and not os.path.isdir(options.bank):  # A mistyped name must not become a new bank.
         raise UsageError(
@@ -81,9 +85,20 @@ def web(options: argparse.Namespace) -> int:
             certificate=options.tls_certificate,
             key=options.tls_key,
             access_log=options.access_log,
+            root_path=root_path,
             on_listening=lambda: _announce(options, port, arguments["anonymous"]),
         )
     return Exit.OK
+
+
+def _root_path(given: str) -> str:
+    """The path appears in cookies and in addresses, so it may have only characters that need no escape."""
+    path = given.removesuffix("/")
+    if len(path) > ROOT_PATH_CHARACTERS_MAX or not re.fullmatch(r"(/[\w~-][\w.~-]*)*", path, re.ASCII):
+        raise UsageError(
+            f"--root-path must look like /bank, with at most {ROOT_PATH_CHARACTERS_MAX} letters, digits and / . _ ~ -"
+        )
+    return path
 
 
 def _open_folder(options: argparse.Namespace) -> AbstractContextManager[object]:
@@ -186,7 +201,11 @@ can read a folder that is served on loopback.
 
 Behind a proxy that does TLS, pass --allow-remote-plaintext, and --allow-host
 with the public name. The proxy must pass Host on and send X-Forwarded-Proto.
-Put its address into the variable FORWARDED_ALLOW_IPS.
+Put its address into the variable FORWARDED_ALLOW_IPS. If the proxy serves the
+bank below a path, it must remove that path from each request. Name the path
+with --root-path.
+
+SIGHUP stops a server that has one worker. It restarts several workers.
 
 A request may have 64 KiB of headers and a body of 1 MiB. Each worker serves
 128 tokens, 256 long polls, 8 statements and 8 reports at once, and answers 429
