@@ -25,6 +25,8 @@ FIRST_DETAIL: Final = len(COLUMNS) - len(DETAILS)
 PAYMENTS: Final = Layout(COLUMNS, REQUIRED, ("amount",), "a payment")
 # What `bankctl export`, `watch` and `history` write besides: the outcome of each row, and the fields of legs.
 RECORD_ONLY: Final = ("status", "change", "position", "time", "balance", "index", "available", "missing")
+# What the rows of the JSON API have besides.
+OF_THE_API: Final = ("ok", "source", "target", "parts", "total", "error", "repeated", "reversed", "reversals")
 RECORDED: Final = Layout(
     (
         *COLUMNS,
@@ -32,6 +34,7 @@ RECORDED: Final = Layout(
         "reason",
         "account",
         "expires_at",
+        *OF_THE_API,
         *(one.name for one in OF_LEGS if one.name not in DETAILS),
     ),
     REQUIRED,

@@ -91,7 +91,7 @@ def read_payments(table: Table) -> list[Payment]:
         try:
             if isinstance(cells, ValueError):
                 raise cells
-            record = record_of(cells) if is_recorded else None
+            record = record_of(cells, ignored) if is_recorded else None
             if record is not None and not has_moved_money(record):
                 unpaid_ids.add(reading.value(str(record.get("tx_id", ""))))
                 continue

@@ -9,7 +9,7 @@ with the amount that it moved, so the sources pay what they paid then, whatever 
 """
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -52,8 +52,13 @@ def has_records(table: Table) -> bool:
     )
 
 
-def record_of(cells: Cells) -> Record:
-    return {name: cell for name, cell in zip(RECORDED.columns, cells, strict=True) if cell not in (None, "")}
+def record_of(cells: Cells, ignored: Collection[str] = ()) -> Record:
+    """Raises ValueError for a row of the API in which only one of the two names of an account was edited."""
+    record = {name: cell for name, cell in zip(RECORDED.columns, cells, strict=True) if cell not in (None, "")}
+    for twin, column in (("source", "from"), ("target", "to")):
+        if twin in record and twin not in ignored and record[twin] != record.get(column):
+            raise ValueError(f"{twin}: differs from the column {column!r} (make them equal, or add --ignore {twin})")
+    return record
 
 
 def has_moved_money(record: Record) -> bool:

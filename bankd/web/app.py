@@ -37,7 +37,7 @@ def create_app(
         that needs no token is refused. For a folder this function raises, and for a URL each request fails.
       allowed_hosts: the names under which the application is reached, besides IP addresses and localhost. "*" allows
         every name.
-      chart: a chart of accounts, or its file. The console then has a balance sheet and an income statement.
+      chart: a chart of accounts, or its file. The balance sheet and the income statement need it.
       session_key: a secret of at least 32 random characters, which encrypts the cookies of the console. Several
         processes need the same one. By default each application makes its own.
       create: whether a missing or empty folder becomes a new bank. That also needs `anonymous="write"`, and never

@@ -12,6 +12,7 @@ import pytest
 from fastapi import FastAPI
 from fastapi.testclient import TestClient
 
+from bankd.books import Chart
 from bankd.client import BankClient
 from bankd.core.columns import STORED
 from bankd.embedded import open_bank
@@ -23,6 +24,7 @@ from tests.web.conftest import TOKENS
 
 OPERATIONS = {one.function.__name__: one for one in operations.OPERATIONS}
 PAYMENT = {"source": "ann", "target": "shop", "amount": 100}
+CHART = Chart({"Liabilities:Customers": ["ann", "gift:*"], "Income:Sales": ["shop"], "Assets:Cash": ["@opening"]})
 JSON = {"content-type": "application/json"}
 
 
@@ -66,7 +68,7 @@ def api_of(app):
 
 @pytest.fixture
 def empty():
-    yield from api_of(create_app(":memory:", anonymous="write", timeout_s=60))
+    yield from api_of(create_app(":memory:", anonymous="write", chart=CHART, timeout_s=60))
 
 
 def with_accounts(api):
@@ -89,7 +91,7 @@ def unchanged():
 
 
 def without_moments(answer):
-    return re.sub(r'"(\d{4}-\d\d-\d\d[^"]*|\d+_\d[^"]*)"|index": "\d+"', "", json.dumps(answer))
+    return re.sub(r'"(\d{4}-\d\d-\d\d[^"]*|\d+_\d[^"]*)"|index": "\d+"|next": "[^"]+"', "", json.dumps(answer))
 
 
 def test_the_examples_of_the_document_are_real(empty):
@@ -215,7 +217,8 @@ def test_an_amount_keeps_all_its_64_bits(api):
         ("accounts", {"account": "c", "spend_until": "2027-02-01T09:00:00"}, "spend_until must be a day such as"),
         ("accounts", {"account": "c", "spend_until": None}, 'or "none"'),
         ("accounts", {"account": "c", "spend_until": "2027-02-30"}, "spend_until day"),
-        ("accounts", {"account": "c", "spend_until": "1970-01-01"}, "spend_until"),
+        ("accounts", {"account": "c", "spend_until": "1970-01-01"}, "spend_until must be from 1971"),
+        ("accounts", {"account": "c", "spend_until": "0001-01-01T00:00:00Z"}, "spend_until must be from 1971"),
     ],
 )
 def test_an_invalid_body_is_refused_with_its_cause(unchanged, path, body, detail):

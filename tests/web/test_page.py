@@ -18,10 +18,9 @@ from tests.project.manual.examples import commands_of
 from tests.project.test_docs import blocks
 from tests.requirements import needs
 from tests.waiting import wait_until
+from tests.web.routes_table import PAGE, with_routes
 from tests.web.server import serving
 from tests.web.test_api import without_moments
-
-PAGE = ROOT / "docs" / "web.md"
 
 
 def python_with(word):
@@ -85,6 +84,14 @@ def test_the_commands_answer_as_shown_and_the_webhook_gets_each_change(tmp_path)
         finally:
             receiver.shutdown()
         assert receiver.changes == server.call("/v1/changes?after=0")[1]["changes"]
+
+        loop = python_with("urlopen").replace("localhost:7480", server.process.address).replace("1000", "1")
+        printed = subprocess.run([sys.executable, "-c", loop], capture_output=True, text=True, check=True).stdout
+        assert printed == "order-7 True 2900\nrefund-7 True 2900\n"
+
+
+def test_the_table_has_every_route():
+    assert PAGE.read_text() == with_routes(PAGE.read_text()), "run `make docs`"
 
 
 def test_the_mounted_application_answers(tmp_path, monkeypatch):

@@ -1,10 +1,10 @@
-"""Describe what the `to_dict` methods of the client's results return, for the OpenAPI document.
+"""Describe the answers for the OpenAPI document: the `to_dict` of the client's results, and what the API adds.
 
 No answer passes through these types, so they cost no time. The tests check real answers against them, and fail for a
 field that is missing here. The document itself allows further fields, so that a generated client survives an upgrade.
 """
 
-from typing import Annotated, NotRequired, Required
+from typing import Annotated, Literal, NotRequired, Required
 
 from pydantic import Field
 from typing_extensions import TypedDict
@@ -17,7 +17,11 @@ Number = Annotated[str, Field(pattern="^-?[0-9]+$")]
 Index = Annotated[str, Field(pattern="^[0-9]+$", description="A log index.")]
 Time = Annotated[str, Field(json_schema_extra={"format": "date-time"})]
 Day = Annotated[str, Field(json_schema_extra={"format": "date"})]
-Source = Annotated[str, Field(alias="from", description="The account that pays.")]
+Source = Annotated[str, Field(description="The account that pays.")]
+Target = Annotated[str, Field(description="The account that is paid.")]
+From = Annotated[str, Field(alias="from", description="The same as `source`.")]
+To = Annotated[str, Field(description="The same as `target`.")]
+By = Literal["time", "value-date"]
 Status = Annotated[str, Field(description="COMMITTED_OK, or a refusal such as COMMITTED_INSUFFICIENT_FUNDS.")]
 Reason = Annotated[str, Field(description="Why it was refused, such as ACCOUNT_FROZEN.")]
 Repeated = Annotated[bool, Field(description="The key was recorded before, and nothing moved now.")]
@@ -29,6 +33,13 @@ class _InCurrency(TypedDict, total=False):
     exponent: Annotated[int, Field(description="The decimals of the currency. If absent, 2.")]
 
 
+class _List(TypedDict):
+    next: Annotated[
+        str | None,
+        Field(description="Pass it as `next` for the following page, even if this one is empty. null at the end."),
+    ]
+
+
 class Refusal(TypedDict):
     code: str
     reason: str
@@ -38,8 +49,8 @@ class Refusal(TypedDict):
 
 
 class Limit(TypedDict, total=False):
-    direction: Required[str]
-    period: Required[str]
+    direction: Required[Literal["out", "in"]]
+    period: Required[Literal["day", "week", "month"]]
     amount: Money
     count: Number
     utc_offset_minutes: Number
@@ -79,7 +90,7 @@ class Account(_InCurrency, total=False):
     repeated: Repeated
 
 
-class AccountsPage(TypedDict, total=False):
+class AccountsPage(_List, total=False):
     accounts: Required[list[Account]]
     more: Required[bool]
     next_after: str
@@ -90,6 +101,7 @@ class AccountsPage(TypedDict, total=False):
 
 
 class _Outcome(TypedDict, total=False):
+    ok: Required[Annotated[bool, Field(description="Whether it took effect. If not, `error` says why.")]]
     status: Required[Status]
     reason: Reason
     error: Refusal
@@ -109,11 +121,15 @@ class Transfer(_Outcome, _InCurrency, total=False):
     tx_id: str
     kind: str
     source: Source
-    to: str
+    target: Target
+    from_: From
+    to: To
     account: str
     amount: Money
     leg: int
-    legs: int
+    legs: Annotated[int, Field(description="The number of legs in its transaction, if that has several.")]
+    parts: Annotated[list["Transfer"], Field(description="In the answer to a reversal, each transfer that paid back.")]
+    total: Annotated[Money, Field(description="The sum of `parts`. It is absent if they have several currencies.")]
     balance: Annotated[Money, Field(description="In the history of one account, its balance after this row.")]
     available: Annotated[Money, Field(description="What the rule that refused it found.")]
     missing: Annotated[str, Field(description="The accounts that did not exist, with commas between them.")]
@@ -131,7 +147,13 @@ class Transfer(_Outcome, _InCurrency, total=False):
     force: bool
     hold: str
     held: Money
-    released: Money
+    released: Annotated[
+        Money,
+        Field(
+            description="What this row gave back to the source of its hold, if anything. The answer to a write may "
+            "lack it, but `/v1/transactions/{id}` and `/v1/holds/{id}` have it."
+        ),
+    ]
     rest: bool
     keep_open: bool
     expires_at: Time
@@ -152,9 +174,7 @@ class Transfer(_Outcome, _InCurrency, total=False):
     last_day: Day
 
 
-class TransfersPage(TypedDict, total=False):
-    """Other pages follow while `next_page_token` is not empty, even if this page is."""
-
+class TransfersPage(_List, total=False):
     transfers: Required[list[Transfer]]
     next_page_token: Required[str]
     index: Required[Index]
@@ -168,12 +188,23 @@ class Transaction(_Outcome, total=False):
     leg: Annotated[int, Field(description="The leg that was refused, counted from 1.")]
 
 
+class DryRun(TypedDict):
+    """What the transactions would do. The `index` and the `time` of a result count only if it is `repeated`."""
+
+    ok: Annotated[bool, Field(description="All would take effect, and the caller may send them.")]
+    denied: Annotated[bool, Field(description="The caller's token may not send some of them. `results` ignores that.")]
+    results: list[Transaction]
+    index: Index
+
+
 class Hold(_InCurrency, total=False):
     """`amount` is the sum of what is still `held`, and of what was `captured`, `released` or has `expired`."""
 
     id: Required[str]
     source: Required[Source]
-    to: Required[str]
+    target: Required[Target]
+    from_: Required[From]
+    to: Required[To]
     state: Required[HoldState]
     amount: Required[Money]
     held: Required[Money]
@@ -188,9 +219,7 @@ class Hold(_InCurrency, total=False):
     repeated: Repeated
 
 
-class HoldsPage(TypedDict):
-    """Other pages follow while `next_after` is not empty."""
-
+class HoldsPage(_List):
     holds: list[Hold]
     next_after: str
     index: Index
@@ -212,7 +241,7 @@ class _Period(TypedDict, total=False):
     since: Time
     until: Time
     timezone: str
-    by: Required[str]
+    by: Required[By]
     index: Required[Index]
     provisional: Provisional
 
@@ -228,12 +257,27 @@ class BalanceSum(_InCurrency, total=False):
     balance: Required[Money]
     accounts: Required[Number]
     positive: Annotated[Money, Field(description="The sum of the balances above 0.")]
+    held: Money
+    incoming: Money
+    available: Annotated[
+        Money,
+        Field(
+            description="What the accounts can spend. It is absent if that is `balance` or unlimited, for a past "
+            "moment, and with `system`."
+        ),
+    ]
+
+
+class Sums(TypedDict, total=False):
+    sums: Required[list[BalanceSum]]
+    index: Required[Index]
+    provisional: Provisional
 
 
 class TrialBalance(TypedDict, total=False):
     accounts: Required[list[Account]]
     sums: Required[list[BalanceSum]]
-    by: Required[str]
+    by: Required[By]
     index: Required[Index]
     provisional: Provisional
 
@@ -248,11 +292,40 @@ class TurnoverLine(_InCurrency, total=False):
     accounts: Required[Number]
 
 
-class Turnover(_Period, total=False):
+class Turnover(_Period, _List, total=False):
     closed: bool
     accounts: Required[list[TurnoverLine]]
     totals: Required[list[TurnoverLine]]
     next_after: str
+
+
+class ReportLine(TypedDict, total=False):
+    kind: Required[Annotated[str, Field(description="heading, class, computed or total. A heading has no amount.")]]
+    name: Required[Annotated[str, Field(description="The whole path of the class, such as Income:Fees.")]]
+    title: Required[str]
+    depth: Required[int]
+    amount: Money
+    previous: Money
+
+
+class Report(_Period, _InCurrency, total=False):
+    """The lines come in their printed order. Assets and expenses have the opposite sign of their balances."""
+
+    title: Required[str]
+    headings: Required[Annotated[list[str], Field(description="The titles of the columns `amount` and `previous`.")]]
+    lines: Required[list[ReportLine]]
+    closed: bool
+    unmatched_accounts: Annotated[list[str], Field(description="The first 10 accounts that have no class.")]
+
+
+class ClosedPeriod(TypedDict):
+    last_day: Day
+    index: Index
+    time: Time
+
+
+class ClosedPeriods(_List):
+    closed_periods: list[ClosedPeriod]
 
 
 class Currency(TypedDict):
@@ -261,7 +334,7 @@ class Currency(TypedDict):
     is_default: bool
 
 
-class Currencies(TypedDict):
+class Currencies(_List):
     currencies: list[Currency]
 
 
@@ -280,8 +353,8 @@ class Rollback(TypedDict):
     may_have_missed: Annotated[bool, Field(description="You may also lack changes up to `last_position`.")]
 
 
-class ChangesPage(TypedDict):
-    """The next page begins after `position`. With `more`, it can be read at once."""
+class ChangesPage(_List):
+    """`next` is null when there are no more changes for now. Later ones begin after `position`."""
 
     changes: list[Change]
     position: str

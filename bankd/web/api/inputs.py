@@ -8,7 +8,7 @@ import re
 from datetime import date, datetime, timedelta
 from typing import Annotated, Any, Final, Literal, Required
 
-from pydantic import ConfigDict, Discriminator, Field, PlainValidator, Tag, WithJsonSchema, with_config
+from pydantic import BeforeValidator, ConfigDict, Discriminator, Field, PlainValidator, Tag, WithJsonSchema, with_config
 from typing_extensions import TypedDict  # pydantic refuses that of `typing` before Python 3.12
 
 from bankd.client.legs import NEVER, Never
@@ -18,7 +18,9 @@ from bankd.types import (
     LEGS_MAX,
     NO_CEILING,
     NO_FLOOR,
+    SPEND_UNTIL_MIN,
     TIME_NS_MAX,
+    VELOCITY_LIMITS_MAX,
     AccountState,
     LegKind,
     TransferStatus,
@@ -67,7 +69,10 @@ def _end(value: object) -> date | int | Never:
         return NEVER
     if not (isinstance(value, str) and _TIME.fullmatch(value)):
         raise ValueError('must be a day such as "2027-02-01", a time such as "2027-02-01T09:00:00Z", or "none"')
-    return _time(value)
+    end = _time(value)
+    if moment("the time", end) < SPEND_UNTIL_MIN:  # The client's message would ask for nanoseconds.
+        raise ValueError('must be from 1971 on (to end it at once, give today; for no end, give "none")')
+    return end
 
 
 def _labels(pairs: list[str]) -> dict[str, str]:
@@ -94,12 +99,41 @@ def _read(validator: Any, description: str, **schema: object) -> Any:
     return PlainValidator(validator), WithJsonSchema({**schema, "description": description})
 
 
+def _number(validator: Any, description: str, pattern: str = _DIGITS) -> Any:
+    """Return the annotations of a number of 64 bits. Answers have it as a text, so a text is accepted, too."""
+    forms = [{"type": "integer", "format": "int64"}, {"type": "string", "pattern": pattern}]
+    return _read(validator, description, anyOf=forms)
+
+
 def _money(description: str, none: int | None = None) -> Any:
     """Return the annotations of an amount. If `none` is given, the text "none" stands for that number."""
-    pattern = _DIGITS if none is None else f"{_DIGITS}|^none$"
-    forms = [{"type": "integer", "format": "int64"}, {"type": "string", "pattern": pattern}]
-    validator = _amount if none is None else lambda value: none if value == "none" else _amount(value)
-    return _read(validator, description, anyOf=forms)
+    if none is None:
+        return _number(_amount, description)
+    return _number(lambda value: none if value == "none" else _amount(value), description, f"{_DIGITS}|^none$")
+
+
+def _items(least: int, most: int, description: str) -> Any:
+    """Return the annotations that every list in a body needs.
+
+    Each fault takes about a kilobyte, and 1 MiB has room for 700,000 of them. So the length is checked first, and the
+    validation ends at the first wrong item.
+    """
+
+    def check_length(value: object) -> object:
+        if isinstance(value, list) and len(value) > most:
+            raise ValueError(f"must have at most {most} items, not {len(value)}")
+        return value
+
+    field = Field(min_length=least, max_length=most, fail_fast=True, description=description)
+    return field, BeforeValidator(check_length)
+
+
+def _few_legs(transactions: object) -> object:
+    if isinstance(transactions, list):
+        lists = [one.get("legs") for one in transactions if isinstance(one, dict)]
+        if (count := sum(len(legs) for legs in lists if isinstance(legs, list))) > LEGS_MAX:
+            raise ValueError(f"must have at most {LEGS_MAX} legs in all, not {count}")
+    return transactions
 
 
 def _about(description: str, **schema: Any) -> Any:
@@ -155,7 +189,7 @@ class NewTransfer(_Payment, total=False):
 
 
 class _Lifetime(_Body, total=False):
-    expires_in_ms: Annotated[timedelta, *_read(_lifetime, "By default 7 days.", type="integer", minimum=1)]
+    expires_in_ms: Annotated[timedelta, *_number(_lifetime, "By default 7 days.")]
     never_expires: bool
 
 
@@ -164,9 +198,7 @@ class NewHold(_Payment, _Lifetime, total=False):
 
 
 class NewSpend(_Notes, total=False):
-    sources: Annotated[
-        list[Id], Field(min_length=1, max_length=LEGS_MAX, description="The accounts that pay, in this order.")
-    ]
+    sources: Annotated[list[Id], *_items(1, LEGS_MAX, "The accounts that pay, in this order.")]
     prefix: Annotated[
         str,
         Field(
@@ -229,7 +261,9 @@ class _Settings(_Body, total=False):
     floor: Annotated[int, *_money('The lowest balance, by default 0. An external account has "none".', NO_FLOOR)]
     ceiling: Annotated[int, *_money('The highest balance, by default "none".', NO_CEILING)]
     state: Annotated[AccountState, Field(strict=False)]
-    velocity: Annotated[list[NewLimit], _about("At most 4 limits. They replace all earlier ones.")]
+    velocity: Annotated[
+        list[NewLimit], *_items(0, VELOCITY_LIMITS_MAX, "At most 4 limits. They replace all earlier ones.")
+    ]
     spend_until: SpendUntil
 
 
@@ -322,8 +356,18 @@ Leg = Annotated[
 
 
 class NewTransaction(_Notes, total=False):
-    legs: Required[Annotated[list[Leg], Field(min_length=1, max_length=LEGS_MAX)]]
+    legs: Required[Annotated[list[Leg], *_items(1, LEGS_MAX, "They run in this order.")]]
     labels: Labels
+
+
+class TriedTransaction(NewTransaction, total=False):
+    tx_id: Annotated[str, _about("The key that the write would have. By default a new one.", minLength=1)]
+
+
+class NewDryRun(_Body):
+    transactions: Annotated[
+        list[TriedTransaction], *_items(1, LEGS_MAX, "At most 1,000 legs in all."), BeforeValidator(_few_legs)
+    ]
 
 
 # Queries. Their values arrive as texts, or as lists of texts for a parameter that may be repeated.
@@ -331,9 +375,17 @@ class NewTransaction(_Notes, total=False):
 _TEXTS: Final = {"type": "string"}
 Time = Annotated[date | int, *_read(_time, "A day such as 2026-11-30, or a time in RFC 3339.", type="string")]
 Limit = Annotated[int, *_read(_limit, "The most rows of a page.", type="integer", minimum=1, maximum=ROWS_MAX)]
-Index = Annotated[int, *_read(_whole, "A log index, such as the `index` of the first page.", type="integer", minimum=1)]
-Units = Annotated[int, *_read(_amount, "Minor units.", type="integer", format="int64", minimum=0)]
-After = Annotated[str, _about("The `next_after` of the page before.")]
+Index = Annotated[int, *_number(_whole, "A log index, such as the `index` of an earlier answer.")]
+Units = Annotated[int, *_number(_amount, "Minor units.")]
+After = Annotated[str, _about("Begin after this id. To read the following page, use `next`.")]
+ValueDay = Annotated[
+    str,
+    _about(
+        "A day. It selects only rows that were sent with a `value_date`. A statement by value date also has the "
+        "others, on the day when they were recorded.",
+        format="date",
+    ),
+]
 Prefix = Annotated[str, _about("Only accounts whose ids begin with this text.")]
 LabelPairs = Annotated[dict[str, str], *_read(_labels, "KEY=VALUE. All must match.", type="array", items=_TEXTS)]
 Kinds = Annotated[list[LegKind], _about("Rows of these kinds, in place of transfers and captures.")]
@@ -346,12 +398,15 @@ class NoQuery(TypedDict):
     pass
 
 
-class AccountsQuery(NoQuery, total=False):
+class SumsQuery(NoQuery, total=False):
     prefix: Prefix
     labels: LabelPairs
     system: Annotated[bool, _about("Include the accounts whose ids begin with @.")]
     at: Time
     at_index: Index
+
+
+class AccountsQuery(SumsQuery, total=False):
     after: After
     limit: Limit
 
@@ -374,10 +429,10 @@ class TransfersQuery(NoQuery, total=False):
     labels: LabelPairs
     amount_min: Units
     amount_max: Units
-    value_date_min: Day
-    value_date_max: Day
+    value_date_min: ValueDay
+    value_date_max: ValueDay
     newest_first: bool
-    page_token: Annotated[str, _about("The `next_page_token` of the page before. Repeat the other parameters.")]
+    page_token: Annotated[str, _about("The `next_page_token` of the page before. `next` does the same in every list.")]
     limit: Limit
 
 
@@ -404,6 +459,11 @@ class TurnoverQuery(_Period, total=False):
     prefix: Prefix
     after: After
     limit: Limit
+
+
+class ReportQuery(_Period, total=False):
+    currency: Currency
+    compare: Annotated[bool, _about("Add the figures of the period before, as `previous`.")]
 
 
 class TrialBalanceQuery(NoQuery, total=False):

@@ -19,7 +19,7 @@ from starlette.routing import Route
 
 from bankd import __version__
 from bankd.web.api.answers import Problem
-from bankd.web.api.operations import OPERATIONS, Operation
+from bankd.web.api.operations import OPERATIONS, Operation, get_transfer
 from bankd.web.api.reading import KEY_PATTERN
 from bankd.web.problems import PROBLEM_JSON
 
@@ -32,8 +32,14 @@ EXAMPLES: Final[dict[str, Any]] = json.loads((_FILES / "examples.json").read_byt
 _DESCRIPTION: Final = """\
 Amounts are whole numbers of minor units: 2900 is 29.00. Answers have them as texts, so that no language rounds them.
 
-Every write needs an `Idempotency-Key`, which becomes its id in the ledger. A key takes effect at most once, forever. \
+Every write needs an `Idempotency-Key`, which becomes its id in the ledger. A key covers the whole bank, with all \
+routes and all callers, and takes effect at most once, forever. There is one exception: the keys that open an account \
+without a currency or settings are kept apart from all others. So give each write a key of its own. Quotes are part of \
+a key: `"order-7"` and `order-7` are two keys, and would pay twice.
+
 If you get 429, 503, 504 or no answer, the write may have taken effect: send it again with the same key.
+
+Every list has a `next`. Pass it back as `?next=`, until it is null.
 
 If the bank has tokens, send yours as `Authorization: Bearer TOKEN`.
 
@@ -43,7 +49,7 @@ _PROBLEMS: Final = {
     401: "The token is missing or invalid.",
     402: "The ledger refused the write. If it recorded that, a new try needs a new key.",
     403: "The caller may not do this, or the server does not allow it.",
-    404: "There is no such account, transaction or hold.",
+    404: "There is no such account, transaction, hold or chart.",
     409: "The key is recorded with other fields, the account exists, or the bank cannot do this in its present state.",
     413: "The body has more than 1 MiB.",
     415: "The content type is not application/json.",
@@ -52,7 +58,10 @@ _PROBLEMS: Final = {
     503: "No node could serve it. Send it again with the same key.",
     504: "No answer came in time. Send it again with the same key.",
 }
-_OF_WRITES: Final = (402, 413, 415)
+_NEXT: Final = {
+    "anyOf": [{"type": "string"}, {"type": "null"}],
+    "description": "The `next` of the page before. You may repeat the other parameters, or leave them out.",
+}
 
 
 class _Schemas(GenerateJsonSchema):
@@ -70,6 +79,8 @@ def _reference(kind: type) -> Schema:
 
 def _parameter(name: str, place: str, schema: Schema, required: bool, example: object = None) -> Schema:
     schema = dict(schema)
+    if name in ("statuses", "kinds"):  # Answers have these as plain texts, because a later version may add values.
+        schema["items"] = {"anyOf": [schema["items"], {"type": "string"}]}
     more = {"description": schema.pop("description", None), "example": example}
     more = {key: value for key, value in more.items() if value is not None}
     return {"name": name, "in": place, "required": required, "schema": schema, **more}
@@ -80,7 +91,8 @@ def _describe(operation: Operation, schemas: Schema, id_place: str = "path") -> 
     example, given = EXAMPLES[name], schemas[operation.given.__name__]
     summary, _, description = (getdoc(operation.function) or "").partition("\n\n")
     answer = {"description": "It took effect, now or before." if operation.writes else "The answer."}
-    statuses = [status for status in _PROBLEMS if operation.writes or status not in _OF_WRITES]
+    is_possible = {402: operation.writes, 413: operation.has_body, 415: operation.has_body}
+    statuses = [status for status in _PROBLEMS if is_possible.get(status, True)]
     described: Schema = {
         "operationId": name if id_place == "path" else f"{name}_by_query",
         "tags": ["bank"],
@@ -99,15 +111,18 @@ def _describe(operation: Operation, schemas: Schema, id_place: str = "path") -> 
         key = {
             **text,
             "pattern": KEY_PATTERN,
-            "description": "The id of this write: 1 to 128 bytes of UTF-8, percent-encoded.",
+            "description": "The id of this write: 1 to 128 bytes of UTF-8, percent-encoded. Quotes are part of it.",
         }
         described["parameters"].append(_parameter("Idempotency-Key", "header", key, True, example["key"]))
+    if operation.has_body:
         described["requestBody"] = {"required": True, "content": _json(_reference(operation.given), example["body"])}
     else:
         described["parameters"] += [
             _parameter(field, "query", schema, field in given.get("required", ()), example.get("query", {}).get(field))
             for field, schema in given["properties"].items()
         ]
+    if operation.is_list:
+        described["parameters"].append(_parameter("next", "query", _NEXT, False))
     return described
 
 
@@ -133,9 +148,10 @@ def document() -> Schema:
     paths: Schema = {}
     for operation in OPERATIONS:
         paths.setdefault(operation.path, {})[operation.method.lower()] = _describe(operation, schemas)
-        if operation.takes_id:
+        # With its query form, the list of transfers would get a union as its type, and its users would not compile.
+        if operation.takes_id and operation.function is not get_transfer:
             _add_query_form(paths, operation, schemas)
-    queries = {one.given.__name__ for one in OPERATIONS if not one.writes}
+    queries = {one.given.__name__ for one in OPERATIONS if not one.has_body}
     problem = {PROBLEM_JSON: {"schema": _reference(Problem)}}
     responses = {str(status): {"description": text, "content": problem} for status, text in _PROBLEMS.items()}
     responses["402"]["content"] = _json(_reference(Problem), EXAMPLES["refusal"]["answer"], PROBLEM_JSON)

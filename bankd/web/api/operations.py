@@ -1,19 +1,23 @@
-"""Define the operations of the API. Each is one call of the Python client.
+"""Define the operations of the API. Each stands for one method of the Python client.
 
 A function gets the caller's client and its checked query or body. A write also gets its `key`, and a path with {id}
-gives its `id`. The name and the docstring of a function appear in the OpenAPI document.
+gives its `id`. A report gets the `chart`. The name and the docstring of a function appear in the OpenAPI document.
 """
 
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from typing import Any, Final, TypeVar, get_type_hints
 
 import attrs
 
-from bankd.client import NEVER, BankClient, Leg, Limit, Prefix, legs
+from bankd.books import Chart
+from bankd.books.reading import read_balance_sheet, read_income_statement
+from bankd.client import NEVER, BankClient, Leg, Limit, Prefix, Transaction, TransactionRequest, legs
 from bankd.client.toolkit.rows import header_of
-from bankd.errors import Code, HoldNotFound, InvalidArgument, NotATransfer, Refusal, TransferNotFound
+from bankd.errors import BankError, Code, HoldNotFound, InvalidArgument, NotATransfer, Refusal, TransferNotFound
 from bankd.values.json_result import Json
 from bankd.web.api import answers, inputs
+from bankd.web.charts import visible_chart
 from bankd.web.places import LONG_POLLS, REPORTS, STATEMENTS, Places
 
 HISTORY_S: Final = 60.0  # for a page of the history: the first may take some seconds for each million transfers
@@ -33,14 +37,20 @@ class Operation:
     given: type
     answer: type
     places: Places | None  # for an operation that takes long, or much memory
+    writes: bool
+    takes_chart: bool
 
     @property
-    def writes(self) -> bool:
+    def is_list(self) -> bool:
+        return "next" in self.answer.__annotations__
+
+    @property
+    def has_body(self) -> bool:
         return self.method != "GET"
 
     @property
     def status(self) -> int:
-        return 201 if self.method == "POST" else 200
+        return 201 if self.method == "POST" and self.writes else 200
 
     @property
     def takes_id(self) -> bool:
@@ -53,7 +63,19 @@ OPERATIONS: Final[list[Operation]] = []
 def _operation(route: str, answer: type, places: Places | None = None) -> Callable[[Function], Function]:
     def add(function: Function) -> Function:
         method, path = route.split()
-        OPERATIONS.append(Operation(method, path, function, get_type_hints(function)["given"], answer, places))
+        takes = get_type_hints(function)
+        OPERATIONS.append(
+            Operation(
+                method,
+                path,
+                function,
+                takes["given"],
+                answer,
+                places,
+                writes="key" in takes,
+                takes_chart="chart" in takes,
+            )
+        )
         return function
 
     return add
@@ -89,6 +111,25 @@ def _leg(number: int, given: Mapping[str, Any]) -> Leg:
         raise ValueError(f"leg {number}: {error}") from None
 
 
+def _with_legs(given: Mapping[str, Any]) -> dict[str, Any]:
+    return {**given, "legs": [_leg(number, leg) for number, leg in enumerate(given["legs"], 1)]}
+
+
+async def _is_one_transfer(bank: BankClient, tx_id: str) -> bool:
+    try:
+        return await bank.get_transfer_status(tx_id) is not None
+    except NotATransfer:
+        return False
+
+
+async def _report_arguments(bank: BankClient, given: inputs.ReportQuery, chart: Chart | None) -> dict[str, Any]:
+    if chart is None:
+        message = "this report needs a chart of accounts (start `bankd web` with --chart FILE)"
+        raise BankError(Refusal(Code.NOT_FOUND, "CHART_NOT_FOUND", message))
+    visible = await visible_chart(bank, chart, timeout_s=HISTORY_S)
+    return {"chart": visible, "month": None, "timeout_s": HISTORY_S, **given}
+
+
 @_operation("POST /v1/accounts", answers.Account)
 async def create_account(bank: BankClient, given: inputs.NewAccount, key: str) -> object:
     """Open an account.
@@ -103,7 +144,7 @@ async def create_account(bank: BankClient, given: inputs.NewAccount, key: str) -
 async def list_accounts(bank: BankClient, given: inputs.AccountsQuery) -> object:
     """List accounts.
 
-    They come in byte order of their ids. For pages of one moment, pass the `index` of the first as `at_index`.
+    They come in byte order of their ids. With `next`, all pages have the balances of the same moment.
     """
     return await bank.list_accounts(**given, timeout_s=HISTORY_S if "at" in given or "at_index" in given else None)
 
@@ -135,9 +176,27 @@ async def create_transfer(bank: BankClient, given: inputs.NewTransfer, key: str)
 async def list_transfers(bank: BankClient, given: inputs.TransfersQuery) -> object:
     """List recorded transfers.
 
-    The oldest come first, and refused ones are included. To read one by its id, read it as a transaction.
+    The oldest come first, and refused ones are included.
     """
     return await bank.list_transfers(**given, timeout_s=HISTORY_S)
+
+
+@_operation("GET /v1/transfers/{id}", answers.Transfer)
+async def get_transfer(bank: BankClient, given: inputs.NoQuery, id: str) -> object:
+    """Read a transfer, with what was paid back of it.
+
+    The id may also be that of a capture, or of one leg such as `order-7#2` (write # as %23). A refused transfer is
+    returned, too, so look at `ok`.
+    404 proves nothing about a write that got no answer: send it again with the same key.
+    """
+    try:
+        found = await bank.get_transfer_status(id)
+    except NotATransfer as error:
+        message = f"{id!r} has several legs, or is a leg that moves no money (read it at /v1/transactions)"
+        raise NotATransfer(attrs.evolve(error.refusal, message=message)) from None
+    if found is None:
+        raise TransferNotFound(Refusal(Code.NOT_FOUND, "TRANSFER_NOT_FOUND", f"no transfer has the id {id!r}"))
+    return found
 
 
 @_operation("POST /v1/transactions", answers.Transaction)
@@ -146,20 +205,39 @@ async def create_transaction(bank: BankClient, given: inputs.NewTransaction, key
 
     Its legs run in order, and all take effect or none. A leg without a `kind` is a transfer.
     """
-    made = [_leg(number, leg) for number, leg in enumerate(given["legs"], 1)]
-    return await bank.submit(**_arguments({**given, "legs": made}), tx_id=key)
+    return await bank.submit(**_with_legs(given), tx_id=key)
 
 
 @_operation("GET /v1/transactions/{id}", answers.Transaction)
 async def get_transaction(bank: BankClient, given: inputs.NoQuery, id: str) -> object:
     """Read what is recorded under a key.
 
-    A transfer is a transaction with one leg. A refused transaction is returned, too, so look at its `status`.
+    A transfer is a transaction with one leg. A refused transaction is returned, too, so look at `ok`.
     404 proves nothing about a write that got no answer: send it again with the same key.
     """
     if (found := await bank.get_transaction(id)) is None:
         raise TransferNotFound(Refusal(Code.NOT_FOUND, "TRANSFER_NOT_FOUND", f"no transaction has the id {id!r}"))
     return found
+
+
+@_operation("POST /v1/dry-runs", answers.DryRun)
+async def dry_run(bank: BankClient, given: inputs.NewDryRun) -> Json:
+    """Try transactions, and record nothing.
+
+    Each sees what the earlier ones would change. To try a transfer or a hold, make it the only leg. A dry run
+    needs no key, and it answers 200 even if the ledger would refuse, so look at `ok`. If your token may use only
+    certain ids, give each `tx_id`.
+    """
+    requests = []
+    for number, transaction in enumerate(given["transactions"], 1):
+        try:
+            requests.append(TransactionRequest(**_with_legs(transaction)))
+        except ValueError as error:
+            raise ValueError(f"transaction {number}: {error}") from None
+    run = await bank.dry_run(requests)
+    is_ok = not run.denied and all(isinstance(result, Transaction) and result.ok for result in run.results)
+    results = [result.to_dict() for result in run.results]
+    return {"ok": is_ok, "denied": run.denied, "results": results, "index": str(run.index)}
 
 
 @_operation("POST /v1/reversals", answers.Transfer)
@@ -168,11 +246,18 @@ async def create_reversal(bank: BankClient, given: inputs.NewReversal, key: str)
 
     An `amount` works for a transfer, a capture, one leg such as `order-7#2`, and a transaction whose payments have one
     target. In a transaction, the last source is paid back first, and no source gets more than it gave.
+    The answer's `parts` and `total` say what was paid back.
     """
-    try:
-        return await bank.reverse(**given, tx_id=key)
-    except NotATransfer:
-        return header_of(await bank.reverse_transaction(**given, tx_id=key))
+    if await _is_one_transfer(bank, given["original"]):
+        row = await bank.reverse(**given, tx_id=key)
+        parts = [row]
+    else:
+        reversal = await bank.reverse_transaction(**given, tx_id=key)
+        row, parts = header_of(reversal), list(reversal.legs)
+    answer: Json = {**row.to_dict(), "parts": [part.to_dict() for part in parts]}
+    if len({part.currency for part in parts}) == 1:
+        answer["total"] = str(sum(part.amount for part in parts))
+    return answer
 
 
 @_operation("POST /v1/holds", answers.Hold)
@@ -200,8 +285,18 @@ async def get_hold(bank: BankClient, given: inputs.NoQuery, id: str) -> object:
 
 @_operation("POST /v1/captures", answers.Transfer)
 async def create_capture(bank: BankClient, given: inputs.NewCapture, key: str) -> object:
-    """Move the money of a hold to its target."""
-    return await bank.capture(**given, tx_id=key)
+    """Move the money of a hold to its target.
+
+    `released` says what went back to the source, and may be 0. It is absent only if the bank could not be read right
+    after the capture. Then read `/v1/holds/{id}`.
+    """
+    done = await bank.capture(**given, tx_id=key)
+    released = done.released
+    if released is None:  # A node's answer to a write lacks it.
+        with suppress(BankError):  # The money has moved, so the answer must not be an error.
+            if (recorded := await bank.get_transaction(key)) is not None:
+                released = recorded.legs[0].released
+    return done if released is None else {**done.to_dict(), "released": str(released)}
 
 
 @_operation("POST /v1/releases", answers.Transfer)
@@ -239,6 +334,12 @@ async def create_settlement(bank: BankClient, given: inputs.NewSettlement, key: 
     return await bank.settle(**given, tx_id=key)
 
 
+@_operation("GET /v1/sums", answers.Sums)
+async def sum_balances(bank: BankClient, given: inputs.SumsQuery) -> object:
+    """Add up the balances of accounts, for each currency."""
+    return await bank.sum_balances(**given, timeout_s=HISTORY_S if "at" in given or "at_index" in given else None)
+
+
 @_operation("GET /v1/statement", answers.Statement, STATEMENTS)
 async def get_statement(bank: BankClient, given: inputs.StatementQuery) -> object:
     """Read the statement of an account.
@@ -271,9 +372,38 @@ async def get_trial_balance(bank: BankClient, given: inputs.TrialBalanceQuery) -
 async def get_turnover(bank: BankClient, given: inputs.TurnoverQuery) -> object:
     """Read the debits and credits of each account in a period.
 
-    `by` is `value-date` by default. For the next page, pass `next_after` as `after`, and `index` as `at_index`.
+    `by` is `value-date` by default. The `totals` of each page are those of all pages.
     """
     return await bank.turnover(**_arguments({"limit": inputs.ROWS_MAX, **given}), timeout_s=HISTORY_S)
+
+
+@_operation("GET /v1/balance-sheet", answers.Report, REPORTS)
+async def get_balance_sheet(bank: BankClient, given: inputs.ReportQuery, chart: Chart | None) -> object:
+    """Read the balance sheet at the end of a period.
+
+    Give `month` or `until`. `by` is `value-date` by default. The server needs a chart of accounts. A tenant gets only
+    the classes in which it has an account.
+    """
+    return await read_balance_sheet(bank, **await _report_arguments(bank, given, chart))
+
+
+@_operation("GET /v1/income-statement", answers.Report, REPORTS)
+async def get_income_statement(bank: BankClient, given: inputs.ReportQuery, chart: Chart | None) -> object:
+    """Read the income statement of a period.
+
+    Give `month` or `since`. All else works as for the balance sheet.
+    """
+    return await read_income_statement(bank, **await _report_arguments(bank, given, chart))
+
+
+@_operation("GET /v1/closed-periods", answers.ClosedPeriods)
+async def list_closed_periods(bank: BankClient, given: inputs.NoQuery) -> Json:
+    """List the closed periods.
+
+    The oldest comes first. A value date must be after the last `last_day`. A transaction with a leg of the kind
+    `close_period` adds one.
+    """
+    return {"closed_periods": [period.to_dict() for period in await bank.list_closed_periods()]}
 
 
 @_operation("GET /v1/currencies", answers.Currencies)

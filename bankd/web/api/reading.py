@@ -16,6 +16,7 @@ from bankd.web.problems import invalid
 
 FAULTS_SHOWN_MAX: Final = 5
 PARAMETERS_MAX: Final = 100
+FIELDS_MAX: Final = 100  # of one object; each wrong field would take a kilobyte while it is validated
 
 KEY_PATTERN: Final = "^(?:[ -$&-~]|%[0-9A-Fa-f]{2})+$"
 
@@ -66,14 +67,18 @@ def read_body(body: bytes) -> object:
         raise invalid("BODY_INVALID", f"the body is not valid JSON: {error}") from None
 
 
-def _without_repeats(pairs: list[tuple[str, object]]) -> dict[str, object]:
+def _to_object(pairs: list[tuple[str, object]]) -> dict[str, object]:
+    if len(pairs) > FIELDS_MAX:
+        raise invalid(
+            "FIELD_INVALID", f"an object in the body has {len(pairs):,} fields, and the limit is {FIELDS_MAX}"
+        )
     if len(fields := dict(pairs)) < len(pairs):
         [(name, _)] = Counter(name for name, _ in pairs).most_common(1)
         raise ValueError(f"it has the field {name[:64]!r} more than once")
     return fields
 
 
-_DECODER: Final = json.JSONDecoder(object_pairs_hook=_without_repeats)
+_DECODER: Final = json.JSONDecoder(object_pairs_hook=_to_object)
 
 
 def checked(adapter: TypeAdapter[Any], given: object) -> Any:
@@ -84,9 +89,16 @@ def checked(adapter: TypeAdapter[Any], given: object) -> Any:
         raise invalid("FIELD_INVALID", "; ".join(map(_explain, faults[:FAULTS_SHOWN_MAX]))) from None
 
 
+def _in_words(place: tuple[int | str, ...]) -> list[str]:
+    match place:
+        case ("transactions", int(number), *rest):
+            return [f"transaction {number + 1}", *_in_words(tuple(rest))]
+        case ("legs", int(number), *rest):  # The next part is the kind of the leg.
+            return [f"leg {number + 1}", *_in_words(tuple(rest[1:]))]
+    return [f"{part!s:.64}" for part in place]
+
+
 def _explain(fault: ErrorDetails) -> str:
-    place = [f"{part!s:.64}" for part in fault["loc"]]
-    if place[:1] == ["legs"] and len(place) > 1:  # The third part is the kind of the leg.
-        place = [f"leg {int(place[1]) + 1}", *place[3:]]
+    place = _in_words(fault["loc"])
     what = _FAULTS.get(fault["type"]) or fault["msg"].removeprefix("Value error, ").replace("Input should", "must")
     return f"{': '.join(place) or 'the body'} {what:.300}"

@@ -23,12 +23,17 @@ from bankd.errors import BankError, Code, Refusal, without_tokens
 from bankd.values.json_result import Json
 from bankd.web.api.openapi import DOCUMENT_ROUTES
 from bankd.web.api.operations import OPERATIONS, Operation
+from bankd.web.api.paging import Query, next_of, resumed
 from bankd.web.api.reading import checked, only_value, read_body, read_key, read_query
 from bankd.web.clients import clients_of
 from bankd.web.places import LONG_POLLS, while_connected
 from bankd.web.problems import invalid, problem, status_of
 
 _REPEATABLE: Final = frozenset({"labels", "statuses", "kinds"})  # parameters of a query
+# The fields of answers that lead to rows. Others, such as `labels`, have keys that users choose.
+_WITH_ROWS: Final = frozenset(
+    {"changes", "holds", "legs", "lines", "parts", "results", "rows", "transfer", "transfers"}
+)
 _encode: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 
@@ -67,30 +72,51 @@ class _Endpoint:
         if arguments.get("id") == "":
             raise invalid("FIELD_INVALID", "id is empty")
         headers = request.headers
-        if operation.writes and headers.get("content-type", "").partition(";")[0].strip().lower() != "application/json":
-            return problem(invalid("CONTENT_TYPE_INVALID", "a write needs Content-Type: application/json"), 415)
+        content_type = headers.get("content-type", "").partition(";")[0].strip().lower()
+        if operation.has_body and content_type != "application/json":
+            return problem(invalid("CONTENT_TYPE_INVALID", "the body needs Content-Type: application/json"), 415)
         scheme, _, token = headers.get("authorization", "").partition(" ")
         token = token.strip() if scheme.lower() == "bearer" else ""
         async with clients_of(request).use(token, writes=operation.writes) as bank:
             if operation.writes:
                 arguments["key"] = read_key([value for name, value in headers.raw if name == b"idempotency-key"])
-            given = await self._read_given(operation, request, query)
+            if operation.takes_chart:
+                arguments["chart"] = request.app.state.chart
             try:
-                body = await _call(operation, request, bank, given, arguments)
+                body = await self._call(operation, request, query, bank, arguments)
             except BankError as error:
                 if status_of(error) not in (402, 409):
                     raise
                 return problem(error, more=await _recorded_refusal(bank, error, arguments.get("key")))
         return Response(body, operation.status, media_type="application/json")
 
-    async def _read_given(self, operation: Operation, request: Request, query: dict[str, list[str]]) -> Any:
+    async def _call(
+        self, operation: Operation, request: Request, query: Query, bank: BankClient, arguments: dict[str, Any]
+    ) -> bytes:
+        """Run the operation, and return the body of its answer."""
+        if operation.is_list:
+            query = resumed(operation.path, query)
+        given = await self._read_given(operation, request, query)
+        places = operation.places
+        try:
+            if places is None or (places is LONG_POLLS and not given.get("wait_s")):
+                return _to_json(operation, query, await operation.function(bank, given, **arguments))
+            async with places.take(bank), while_connected(request.receive):
+                result = await operation.function(bank, given, **arguments)
+                if operation.is_list:  # A page is short, but a whole report would block the other requests.
+                    return _to_json(operation, query, result)
+                return await anyio.to_thread.run_sync(_to_json, operation, query, result)
+        except ValueError as error:  # The client has refused an argument, and has sent nothing.
+            raise invalid("FIELD_INVALID", str(error)) from None
+
+    async def _read_given(self, operation: Operation, request: Request, query: Query) -> Any:
         if operation.given not in self._adapters:
             self._adapters[operation.given] = TypeAdapter(operation.given)
-        if not operation.writes:
+        if not operation.has_body:
             values = {name: many if name in _REPEATABLE else only_value(name, many) for name, many in query.items()}
             return checked(self._adapters[operation.given], values)
         if query:
-            raise invalid("FIELD_INVALID", f"{min(query):.64} is not known in the query (a write has a body)")
+            raise invalid("FIELD_INVALID", f"{min(query):.64} is not known in the query (this route takes a body)")
         return checked(self._adapters[operation.given], read_body(await request.body()))
 
     def _no_operation(self, request: Request, method: str, *, has_id: bool) -> Response:
@@ -106,22 +132,7 @@ class _Endpoint:
         return response
 
 
-async def _call(
-    operation: Operation, request: Request, bank: BankClient, given: Any, arguments: dict[str, Any]
-) -> bytes:
-    """Run the operation, and return the body of its answer."""
-    places = operation.places
-    try:
-        if places is None or (places is LONG_POLLS and not given.get("wait_s")):
-            return _to_json(await operation.function(bank, given, **arguments))
-        async with places.take(bank), while_connected(request.receive):
-            result = await operation.function(bank, given, **arguments)
-            return _to_json(result) if places is LONG_POLLS else await anyio.to_thread.run_sync(_to_json, result)
-    except ValueError as error:  # The client has refused an argument, and has sent nothing.
-        raise invalid("FIELD_INVALID", str(error)) from None
-
-
-def _id_of(request: Request, query: dict[str, list[str]]) -> dict[str, str]:
+def _id_of(request: Request, query: dict[str, list[str]]) -> dict[str, Any]:
     """Return {"id": ...} if the request has an id, which is then removed from the query."""
     if "id" not in request.path_params:
         return {"id": only_value("id", query.pop("id"))} if "id" in query else {}
@@ -137,8 +148,27 @@ async def _recorded_refusal(bank: BankClient, error: BankError, key: str | None)
         with suppress(BankError):  # The refusal is reported even if this read fails.
             if (recorded := await bank.get_transaction(key)) is not None:
                 more["transaction"] = recorded.to_dict()
+                _complete_rows(more["transaction"])
     return more
 
 
-def _to_json(result: Any) -> bytes:
-    return f"{_encode(result if isinstance(result, dict) else result.to_dict())}\n".encode()
+def _to_json(operation: Operation, query: Query, result: Any) -> bytes:
+    answer = result if isinstance(result, dict) else result.to_dict()
+    _complete_rows(answer)
+    if operation.is_list:
+        answer["next"] = next_of(operation.path, query, result)
+    return f"{_encode(answer)}\n".encode()
+
+
+def _complete_rows(part: object) -> None:
+    """Add `ok`, `source` and `target` to each row in a part of an answer. `to_dict` lacks them, as exports do."""
+    if isinstance(part, list):
+        for item in part:
+            _complete_rows(item)
+    elif isinstance(part, dict):
+        if "status" in part:
+            part["ok"] = part["status"] == "COMMITTED_OK"
+        if "to" in part:
+            part["source"], part["target"] = part["from"], part["to"]
+        for name in _WITH_ROWS.intersection(part):
+            _complete_rows(part[name])

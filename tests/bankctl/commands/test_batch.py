@@ -16,6 +16,7 @@ from bankd.core.ledger.commands import SubmitTransfers
 from bankd.core.versions import REVERSALS_SINCE
 from bankd.errors import Code, Exit, Refusal
 from bankd.types import AccountId, TxId
+from tests import ROOT
 from tests.client.fake_server import Answer, DropAfter, NeverAnswer, Refuse
 
 GOOD = b"from,to,amount,tx_id\nacct1,acct2,2.00,\nacct1,acct2,3.00,own\n"
@@ -51,6 +52,18 @@ def test_result_rows_in_json(ask):
         '{"rows":[{"row":"1","tx_id":"t1","from":"acct1","to":"acct2","amount":"200","status":"COMMITTED_OK","index":"3","time":"2023-11-14T22:13:23.000000000Z"},{"row":"2","tx_id":"t2","from":"acct2","to":"acct1","amount":"9900","status":"COMMITTED_INSUFFICIENT_FUNDS","index":"3","time":"2023-11-14T22:13:23.000000000Z","error":"INSUFFICIENT_FUNDS"}]}\n'
     )
     assert ran.err == ""
+
+
+def test_rows_of_the_web_api_are_paid_unless_their_two_names_of_an_account_differ(ask, server):
+    examples = json.loads((ROOT / "bankd/web/api/examples.json").read_text())  # They are real answers.
+    rows = [examples[name]["answer"] for name in ("get_transfer", "create_reversal")]
+    rows += examples["refusal"]["answer"]["transaction"]["legs"]
+    server.bank.open_account("ann", 10**6)
+    server.bank.open_account("shop", 0)
+    edited = ask("batch - --format jsonl", stdin=json.dumps({**rows[0], "target": "acct1"}).encode())
+    assert "target: differs from the column 'to'" in edited.err
+    ran = ask("batch - --format jsonl", stdin="\n".join(map(json.dumps, rows)).encode())
+    assert ask("account show shop -o json").json["balance"] == "2000", ran.err
 
 
 def test_each_row_names_the_accounts_that_were_missing_when_it_was_refused(ask):

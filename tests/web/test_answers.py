@@ -1,0 +1,198 @@
+"""What the answers of the API say, how lists are paged, and the reads for a service's books."""
+
+import json
+import tracemalloc
+from urllib.parse import quote
+
+import pytest
+
+from bankd.books import Chart
+from bankd.client import BankClient
+from bankd.errors import Code, Refusal, Unavailable
+from bankd.web import create_app
+from bankd.web.api.openapi import document
+from tests.web.conftest import TOKENS
+from tests.web.test_api import CHART, JSON, OPERATIONS, PAYMENT, api_of
+
+
+@pytest.fixture(scope="module")
+def api():
+    """The tests share this bank, so each has keys of its own."""
+    for api in api_of(create_app(":memory:", anonymous="write", chart=CHART, timeout_s=60)):
+        for name in ("ann", "shop", "gift:1", "gift:2", "gift:é&+"):
+            api.post("accounts", quote(name), {"account": name, "initial_balance": 10_000})
+        for key in "123":
+            api.post("transfers", f"t{key}", PAYMENT)
+            api.post("holds", f"h{key}", PAYMENT)
+        yield api
+
+
+def moved(rows):
+    return [(row["source"], row["target"], row["amount"]) for row in rows]
+
+
+def test_a_refund_says_what_it_paid_back(api):
+    api.post("transactions", "order", {"legs": [PAYMENT, {**PAYMENT, "source": "gift:1", "amount": 50}]})
+    for _ in range(2):
+        _, part = api.post("reversals", "part", {"original": "order#1", "amount": 30})
+        assert (part["total"], moved(part["parts"])) == ("30", moved([part]))
+        _, rest = api.post("reversals", "rest", {"original": "order"})
+        assert (rest["ok"], rest["legs"], rest["total"]) == (True, 2, "120")
+        assert moved(rest["parts"]) == [("shop", "gift:1", "50"), ("shop", "ann", "70")]
+    leg = api.get("transfers/order%231")
+    assert leg == api.http.get("/v1/transfers", params={"id": "order#1"}).json()
+    assert (leg["reversed"], leg["reversals"]) == ("100", ["part", "rest#2"])
+    assert "/v1/transactions" in api.call("GET", "transfers/order")[1]["detail"]
+    assert api.call("GET", "transfers/nothing")[0] == 404
+
+
+def test_a_refund_in_two_currencies_has_no_total(api):
+    opened = [{"kind": "open", "account": name, "currency": "JPY", "floor": "none"} for name in ("y1", "y2")]
+    in_yen = {"source": "y1", "target": "y2", "amount": 7, "currency": "JPY"}
+    api.post(
+        "transactions", "fx", {"legs": [{"kind": "currency", "code": "JPY", "exponent": 0}, *opened, in_yen, PAYMENT]}
+    )
+    _, refund = api.post("reversals", "fx-back", {"original": "fx"})
+    assert ([part["amount"] for part in refund["parts"]], "total" in refund) == (["100", "7"], False)
+
+
+def test_a_capture_says_what_it_released_and_succeeds_if_that_cannot_be_read(api, monkeypatch):
+    async def fail(*_):
+        raise Unavailable(Refusal(Code.UNAVAILABLE, "NO_LEADER", "there is no leader"))
+
+    api.post("holds", "ride", PAYMENT)
+    assert api.post("captures", "tip", {"hold": "ride", "amount": 10, "final": False})[1]["released"] == "0"
+    assert api.post("captures", "fare", {"hold": "ride", "amount": 60})[1]["released"] == "30"
+    monkeypatch.setattr(BankClient, "get_transaction", fail)
+    status, again = api.post("captures", "fare", {"hold": "ride", "amount": 60})
+    assert (status, "released" in again) == (201, False)
+
+
+def test_a_refused_row_is_not_ok_and_labels_stay_as_they_were_sent(api):
+    labels = {"status": "COMMITTED_OK", "to": "x"}
+    _, refused = api.post("transfers", "much", {**PAYMENT, "amount": 10**9, "labels": labels})
+    for row in (refused["transaction"], *refused["transaction"]["legs"], api.get("transfers/much")):
+        assert (row["ok"], row["labels"]) == (False, labels)
+
+
+@pytest.mark.parametrize("repeats_query", [False, True])
+@pytest.mark.parametrize(
+    ("path", "field", "query"),
+    [
+        ("accounts", "accounts", {"prefix": "gift:", "after": "a"}),
+        ("transfers", "transfers", {"account": "shop", "kinds": ["hold", "transfer"], "newest_first": "true"}),
+        ("holds", "holds", {"account": "ann"}),
+        ("turnover", "accounts", {"since": "2020-01-01T01:00:00+01:00", "by": "time"}),
+        ("changes", "changes", {"after": 0, "account": "ann"}),
+    ],
+)
+def test_next_leads_through_every_list(api, path, field, query, repeats_query):
+    pages = [api.get(path, **query, limit=1)]
+    while pages[-1]["next"] is not None:
+        pages.append(api.get(path, **(query if repeats_query else {}), next=pages[-1]["next"], limit=3))
+    assert len(pages) > 1
+    assert [row for page in pages for row in page[field]] == api.get(path, **query)[field]
+
+
+def test_every_list_has_a_next():
+    assert all(one.is_list for name, one in OPERATIONS.items() if name.startswith("list_"))
+
+
+def test_the_pages_of_accounts_are_of_one_moment(api):
+    first, before = api.get("accounts", prefix="gift:", limit=1), api.get("accounts/gift:2")["balance"]
+    api.post("transfers", "between", {**PAYMENT, "target": "gift:2"})
+    assert [one["balance"] for one in api.get("accounts", next=first["next"])["accounts"]] == [before]
+
+
+def test_a_next_that_does_not_fit_is_refused(api):
+    token = api.get("accounts", limit=1)["next"]
+    for query in (f"holds?next={token}", *(f"accounts?next={one}" for one in (token[:-4], "null", "é"))):
+        assert "next is not from a page" in api.call("GET", query)[1]["detail"]
+    assert "prefix differs" in api.call("GET", f"accounts?next={token}&prefix=g")[1]["detail"]
+
+
+def test_a_dry_run_tries_transactions_in_order_and_records_nothing(api):
+    position = api.get("changes")["position"]
+    most = {"legs": [{**PAYMENT, "amount": 6000}]}
+    status, run = api.post("dry-runs", None, {"transactions": [most, most, {"tx_id": "t1", "legs": [PAYMENT]}]})
+    first, second, recorded = run["results"]
+    assert (status, run["ok"], first["ok"], second["reason"]) == (200, False, True, "INSUFFICIENT_FUNDS")
+    assert (recorded["ok"], recorded["repeated"]) == (True, True)
+    [conflict] = api.post("dry-runs", None, {"transactions": [{"tx_id": "t1", **most}]})[1]["results"]
+    assert (conflict["ok"], conflict["error"]["reason"]) == (False, "ID_CONFLICT")
+    assert api.get("changes", after=position)["changes"] == []
+    for wrong in ({**PAYMENT, "amount": 1.5}, {"kind": "check", "account": "ann"}):
+        _, refused = api.post("dry-runs", None, {"transactions": [most, {"legs": [wrong]}]})
+        assert refused["detail"].startswith("transaction 2: leg 1: ")
+
+
+def test_a_server_that_only_reads_makes_dry_runs_and_says_that_it_has_no_chart():
+    for api in api_of(create_app(":memory:", anonymous="read", timeout_s=60)):
+        assert api.post("dry-runs", None, {"transactions": [{"legs": [{"kind": "open", "account": "a"}]}]})[1]["ok"]
+        assert "--chart" in api.call("GET", "balance-sheet?month=2020-01")[1]["detail"]
+
+
+def test_the_books_of_a_closed_period(api):
+    api.post("transfers", "old", {**PAYMENT, "value_date": "2020-01-05"})
+    _, closing = api.post("transactions", "close", {"legs": [{"kind": "close_period", "day": "2020-01"}]})
+    [period] = api.get("closed-periods")["closed_periods"]
+    assert (period["last_day"], period["index"]) == ("2020-01-31", closing["index"])
+    for path, name in (("income-statement", "Net income"), ("balance-sheet", "Equity:Earnings")):
+        report = api.get(path, month="2020-01", compare="true", at_index=period["index"])
+        assert [(line["amount"], line["previous"]) for line in report["lines"] if line["name"] == name] == [
+            ("100", "0")
+        ]
+        assert api.call("GET", path)[0] == 422
+    assert api.get("sums", prefix="ann")["sums"][0]["held"] == api.get("accounts/ann")["held"]
+    assert {one["balance"] for one in api.get("sums", system="true", at_index=period["index"])["sums"]} == {"0"}
+
+
+def test_a_tenant_learns_nothing_of_others_from_reports_sums_or_dry_runs(secured_url):
+    chart = Chart({"Income:Acme": ["acme:*"], "Income:Initech": ["initech:*"]})
+    admin, acme = TOKENS["admin"], TOKENS["acme"]
+    for api in api_of(create_app(secured_url, chart=chart)):
+        for account in ("acme:b1", "acme:b2", "initech:b"):
+            api.post("accounts", account, {"account": account, "initial_balance": 777}, token=admin)
+        for token in (admin, acme):
+            report = json.dumps(api.get("income-statement", token, since="2020-01-01"))
+            assert ("Acme" in report, "Initech" in report) == (True, token == admin)
+        assert api.call("GET", "sums?prefix=initech:", token=acme)[0] == 403
+        of_admin = api.get("accounts", admin, limit=1)["next"]
+        assert "initech" not in json.dumps(api.get("accounts", acme, next=of_admin, limit=1000))
+        body = {"transactions": [{"legs": [{"source": "initech:b", "target": "acme:b1", "amount": 1}]}]}
+        assert api.post("dry-runs", None, body, token=acme)[0] == 403
+        _, run = api.post("dry-runs", None, body, token=TOKENS["reader"])
+        assert (run["ok"], run["denied"], run["results"][0]["ok"]) == (False, True, True)
+
+
+def fields(count):
+    return dict.fromkeys(map(str, range(count)), 0)
+
+
+@pytest.mark.parametrize(
+    ("path", "body", "detail"),
+    [
+        ("accounts", {"account": "a", "velocity": [0] * 20_000}, "velocity must have at most 4 items"),
+        ("accounts", {"account": "a", "labels": fields(10_000)}, "the limit is 100"),
+        ("transactions", {"legs": [fields(20)] * 1000}, "leg 1: source is missing"),
+        ("dry-runs", {"transactions": [{"legs": [0] * 1000}] * 20}, "at most 1000 legs in all"),
+    ],
+)
+def test_a_body_with_many_faults_takes_little_memory(api, path, body, detail):
+    content = json.dumps(body)
+    assert detail in api.call("POST", path, "k", headers=JSON, content=content)[1]["detail"]
+    tracemalloc.start()
+    try:
+        api.call("POST", path, "k", headers=JSON, content=content)
+        assert tracemalloc.get_traced_memory()[1] < 30 * len(content)
+    finally:
+        tracemalloc.stop()
+
+
+def test_every_list_of_a_body_has_a_limit():
+    of_bodies = [
+        one for one in document()["components"]["schemas"].values() if one.get("additionalProperties") is False
+    ]
+    lists = [field for one in of_bodies for field in one["properties"].values() if field.get("type") == "array"]
+    assert lists
+    assert all("maxItems" in field for field in lists)
