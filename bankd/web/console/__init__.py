@@ -4,6 +4,7 @@ All pages lie directly below the application's root and link to each other by re
 any path. An id is always in the query, because a browser would rewrite an id such as `..` in a path.
 """
 
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -11,13 +12,13 @@ from starlette.applications import Starlette
 from starlette.staticfiles import StaticFiles
 
 from bankd.books import Chart
-from bankd.web.console import account, books, lists, statement, transaction
+from bankd.web.console import account, books, lists, search, statement, transaction
 from bankd.web.console.page import Page
 from bankd.web.console.session import Sessions
 
 PAGES: Final = {
     "/": Page("Overview", lists.overview, "overview.html"),
-    "/search": Page("Search", lists.search, "search.html"),
+    "/search": Page("Search", search.search, "search.html"),
     "/accounts": Page("Accounts", lists.accounts, "accounts.html", menu="Accounts"),
     "/account": Page("Account", account.account, "account.html", menu="Accounts"),
     "/settings": Page("Changes of settings", account.settings, "settings.html", menu="Accounts"),
@@ -30,6 +31,10 @@ PAGES: Final = {
     "/turnover": Page("Turnover", books.turnover, "turnover.html"),
     "/balance-sheet": Page("Balance sheet", books.balance_sheet, "report.html"),
     "/income-statement": Page("Income statement", books.income_statement, "report.html"),
+    "/totals.csv": Page("Totals", books.totals_file),
+    "/turnover.csv": Page("Turnover", books.turnover_file),
+    "/balance-sheet.csv": Page("Balance sheet", partial(books.balance_sheet, as_file=True)),
+    "/income-statement.csv": Page("Income statement", partial(books.income_statement, as_file=True)),
 }
 
 

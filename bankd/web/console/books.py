@@ -1,21 +1,28 @@
-"""The books: totals, turnover, the balance sheet and the income statement.
+"""The books: totals, turnover, the balance sheet and the income statement, as pages and as CSV files.
 
 A figure of a report links to the turnover of its accounts, and each of these to its statement. The links name the log
 index, so the figures on all three pages agree while payments go on.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final
 
+from starlette.responses import Response
+
+from bankd.base.text.spreadsheet import exactly_for_spreadsheet
+from bankd.base.text.units import format_money
 from bankd.books import Chart, Report
 from bankd.books.chart import EQUITY, EXPENSES, INCOME, LIABILITIES
 from bankd.books.reading import read_balance_sheet, read_income_statement
 from bankd.books.reports import BOTH_SIDES, EARNINGS, NET_INCOME, OUTSIDE, UNMAPPED, unmapped_warning
-from bankd.client import TurnoverLine
+from bankd.client import BalanceSum, TurnoverLine
+from bankd.web.charts import visible_chart
 from bankd.web.console.days import Days
-from bankd.web.console.finding import SEARCH_S, SIFTED, fill, first_of
+from bankd.web.console.downloads import LINES_MAX, csv_file
+from bankd.web.console.finding import SIFTED, fill, first_of
 from bankd.web.console.page import HISTORY_S, NotFound, Values, Visit
+from bankd.web.places import REPORTS
 
 LINES: Final = 50
 
@@ -29,43 +36,88 @@ _SECTIONS: Final = {
 
 
 async def totals(visit: Visit) -> Values:
+    sums, held = await _read_totals(visit)
+    return {"sums": sums, "held": held}
+
+
+async def totals_file(visit: Visit) -> Response:
+    sums, held = await _read_totals(visit)
+    records: list[Sequence[object]] = [("currency", "accounts", "above_0", "below_0", "held", "sum")]
+    for one in sums:
+        code, positive = one.currency.code, one.positive or 0
+        figures = positive, one.balance - positive, held.get(code, 0), one.balance
+        records.append((code, one.accounts, *(format_money(figure, one.currency.exponent) for figure in figures)))
+    return await csv_file("totals", records)
+
+
+async def _read_totals(visit: Visit) -> tuple[Sequence[BalanceSum], Mapping[str, int]]:
     """Only the present sums have `held`, and only those of a given log index have `positive`."""
     now = await visit.bank.sum_balances(system=True, timeout_s=HISTORY_S)
     signed = await visit.bank.sum_balances(system=True, at_index=now.index, timeout_s=HISTORY_S)
-    return {"sums": signed.sums, "held": {one.currency.code: one.held for one in now.sums}}
+    return signed.sums, {one.currency.code: one.held for one in now.sums}
 
 
 async def turnover(visit: Visit) -> Values:
     days, code = Days.of(visit), visit.text("currency")
-    groups, group = _selection(visit)
+    groups, group = await _selection(visit)
     read = partial(visit.bank.turnover, prefix=visit.text("prefix"), groups=groups, **days.options)
     whole = await read(limit=None if groups else 1)
 
-    def in_currency(lines: Sequence[TurnoverLine]) -> list[TurnoverLine]:
-        return [line for line in lines if code in ("", line.currency or "default")]
-
     async def read_lines(after: str, count: int) -> tuple[Sequence[TurnoverLine], str]:
         page = await read(group=group, after=after, limit=SIFTED if code else count, at_index=whole.index)
-        return first_of(in_currency(page.accounts), count, page.next_after, lambda line: line.name)
+        return first_of(_in_currency(page.accounts, code), count, page.next_after, lambda line: line.name)
 
     sums = whole.totals if group is None else [one for one in (*whole.groups, *whole.unmatched) if one.name == group]
-    found = await fill(read_lines, visit.text("page"), LINES, SEARCH_S)
-    return {"days": days, "turnover": whole, "sums": in_currency(sums), "found": found}
+    found = await fill(read_lines, visit.text("page"), LINES)
+    return {"days": days, "turnover": whole, "sums": _in_currency(sums, code), "found": found}
 
 
-async def balance_sheet(visit: Visit) -> Values:
-    days, code = Days.of(visit), _code(visit)
-    report = await read_balance_sheet(visit.bank, _chart(visit), None, currency=code, compare=True, **days.options)
-    return _report_values(report, days, None)
+async def turnover_file(visit: Visit) -> Response:
+    days = Days.of(visit)
+    groups, group = await _selection(visit)
+    async with REPORTS.take(visit.bank, wait=True):
+        read = partial(visit.bank.turnover, prefix=visit.text("prefix"), groups=groups, **days.options)
+        whole = await read(group=group, limit=LINES_MAX)
+        if whole.next_after:
+            advice = "choose how they begin, or use `bankctl report turnover`"
+            raise ValueError(f"a download has at most {LINES_MAX:,} accounts ({advice})")
+        lines = _in_currency(whole.accounts, visit.text("currency"))
+        return await csv_file(f"turnover_{days.first}_{days.last}", _turnover_records(lines))
 
 
-async def income_statement(visit: Visit) -> Values:
-    days, code = Days.of(visit), _code(visit)
+def _turnover_records(lines: Sequence[TurnoverLine]) -> Iterator[Sequence[object]]:
+    yield "account", "opening_balance", "paid", "received", "closing_balance", "currency", "entries"
+    for line in lines:
+        figures = line.opening_balance, line.debits, line.credits, line.closing_balance
+        amounts = [format_money(figure, line.exponent) for figure in figures]
+        yield exactly_for_spreadsheet(line.name), *amounts, line.currency, line.count
+
+
+def _in_currency(lines: Sequence[TurnoverLine], code: str) -> list[TurnoverLine]:
+    return [line for line in lines if code in ("", line.currency or "default")]
+
+
+async def balance_sheet(visit: Visit, *, as_file: bool = False) -> Values | Response:
+    days, code, chart = Days.of(visit), _code(visit), await _chart(visit)
+    report = await read_balance_sheet(visit.bank, chart, None, currency=code, compare=True, **days.options)
+    return await _report_file(report, days) if as_file else _report_values(report, days, None)
+
+
+async def income_statement(visit: Visit, *, as_file: bool = False) -> Values | Response:
+    days, code, chart = Days.of(visit), _code(visit), await _chart(visit)
     before = days.before() if days.has_end else None
-    report = await read_income_statement(
-        visit.bank, _chart(visit), None, currency=code, compare=days.has_end, **days.options
-    )
-    return _report_values(report, days, before)
+    report = await read_income_statement(visit.bank, chart, None, currency=code, compare=days.has_end, **days.options)
+    return await _report_file(report, days) if as_file else _report_values(report, days, before)
+
+
+async def _report_file(report: Report, days: Days) -> Response:
+    records = [("class", "kind", *report.headings, "currency")]
+    for line in report.lines:
+        if line.kind != "heading":
+            figures = (line.amount, line.previous)[: len(report.headings)]
+            amounts = [format_money(figure or 0, report.currency.exponent) for figure in figures]
+            records.append((exactly_for_spreadsheet(line.name), line.kind, *amounts, report.currency.code))
+    return await csv_file(f"{report.title.lower()}_{days.first}_{days.last}", records)
 
 
 def _report_values(report: Report, days: Days, before: Days | None) -> Values:
@@ -77,18 +129,18 @@ def _code(visit: Visit) -> str:
     return "" if visit.text("currency") == "default" else visit.text("currency")
 
 
-def _chart(visit: Visit) -> Chart:
+async def _chart(visit: Visit) -> Chart:
     if visit.chart is None:
         raise NotFound("this report needs a chart of accounts (start `bankd web` with --chart FILE)")
-    return visit.chart
+    return await visible_chart(visit.bank, visit.chart, timeout_s=HISTORY_S)
 
 
-def _selection(visit: Visit) -> tuple[Mapping[str, Sequence[str]] | None, str | None]:
+async def _selection(visit: Visit) -> tuple[Mapping[str, Sequence[str]] | None, str | None]:
     """Return the groups and the group with the accounts of one `class`, or of all classes `below` a name."""
     name = visit.text("class") or visit.text("below")
     if not name:
         return None, None
-    groups = _chart(visit).groups
+    groups = (await _chart(visit)).groups
     if name == UNMAPPED or (visit.text("class") and name in groups):
         return groups, "" if name == UNMAPPED else name
     starts = tuple(f"{section}:" for section in _SECTIONS.get(name, (name,)))

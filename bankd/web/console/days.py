@@ -1,5 +1,7 @@
-"""The period of a report, as given in the URL."""
+"""The period of a report, as given in the URL, and the day in the text of a search."""
 
+import re
+from contextlib import suppress
 from datetime import date, datetime, timedelta
 from typing import Final, Literal, Self
 
@@ -11,6 +13,12 @@ from bankd.web.console.page import HISTORY_S, Visit
 
 YEARS: Final = range(1971, 2261)  # Times are nanoseconds since 1970 in 64 bits.
 _DAY: Final = timedelta(days=1)
+_WEEKDAYS: Final = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
+_DAYS_BACK: Final = {"today": 0, "yesterday": 1}
+_NAMED_DAY: Final = re.compile(
+    rf"(?:\A|,? )(?:on )?(?P<last>last )?(?P<day>{'|'.join((*_WEEKDAYS, *_DAYS_BACK))}|\d{{4}}-\d\d-\d\d)(?:\Z|,? )",
+    re.IGNORECASE | re.ASCII,
+)
 
 
 @attrs.frozen
@@ -29,12 +37,11 @@ class Days:
     @classmethod
     def of(cls, visit: Visit) -> Self:
         zone = visit.text("timezone").strip() or "UTC"
-        last = _day(visit, "to", is_end=True)
+        last = read_day(visit, "to", is_end=True)
         in_first_month = datetime.now(time_zone(zone)).date() if last is None or last == date.max else last
-        first = _day(visit, "from") or in_first_month.replace(day=1)
+        first = read_day(visit, "from") or in_first_month.replace(day=1)
         last = last or next_month(first) - _DAY
-        if last < first:
-            raise ValueError("the period ends before it begins (exchange the two days)")
+        check_order(first, last)
         return cls(first, last, zone, "time" if visit.text("by") == "time" else "value-date", visit.whole("at_index"))
 
     @property
@@ -74,7 +81,7 @@ class Days:
         return attrs.evolve(self, first=day.replace(day=1), last=next_month(day) - _DAY)
 
 
-def _day(visit: Visit, name: str, *, is_end: bool = False) -> date | None:
+def read_day(visit: Visit, name: str, *, is_end: bool = False) -> date | None:
     if not visit.text(name):
         return None
     try:
@@ -86,3 +93,24 @@ def _day(visit: Visit, name: str, *, is_end: bool = False) -> date | None:
     except ValueError:
         pass
     raise ValueError(f'"{name}" must be a day such as 2026-11-30, in the years {YEARS[0]} to {YEARS[-1]}')
+
+
+def check_order(first: date, last: date) -> None:
+    if last < first:
+        raise ValueError("the period ends before it begins (exchange the two days)")
+
+
+def split_day(text: str, today: date) -> tuple[str, date | None]:
+    """Take the day out of a text such as `49.90 last Tuesday`. Return the rest, and the day if there is one."""
+    if (named := _NAMED_DAY.search(text)) is None:
+        return text, None
+    rest, word = f"{text[: named.start()]} {text[named.end() :]}".strip(), named["day"].lower()
+    if word in _DAYS_BACK:
+        return rest, today - _DAYS_BACK[word] * _DAY
+    if word in _WEEKDAYS:
+        latest = today - _DAY if named["last"] else today
+        return rest, latest - (latest.weekday() - _WEEKDAYS.index(word)) % 7 * _DAY
+    with suppress(ValueError):
+        if (day := date.fromisoformat(word)).year in YEARS:
+            return rest, day
+    return text, None

@@ -1,7 +1,7 @@
 """Write amounts, times, limits and rows as the console shows them."""
 
 from collections.abc import Iterator
-from datetime import date
+from datetime import UTC, date, datetime, timedelta
 from functools import partial
 from typing import Final, Protocol
 
@@ -50,6 +50,15 @@ def day(when: date) -> str:
     return f"{when.day} {when:%b %Y}"
 
 
+def today() -> date:
+    return datetime.now(UTC).date()
+
+
+def last_week() -> list[date]:
+    """Return today and the seven days before it, the newest first."""
+    return [today() - timedelta(days=back) for back in range(8)]
+
+
 def moment(time_ns: int) -> str:
     when = to_datetime(time_ns)
     return f"{day(when)}, {when:%H:%M:%S}"
@@ -74,7 +83,7 @@ WORDING: Final = Wording(
 
 
 def kind(row: Transfer) -> str:
-    return "Reversal" if row.reverses else _KINDS.get(row.kind, row.kind.capitalize())
+    return "Refund" if row.reverses else _KINDS.get(row.kind, row.kind.capitalize())
 
 
 def figure(row: Transfer) -> int:
@@ -84,6 +93,14 @@ def figure(row: Transfer) -> int:
     if row.kind in (LegKind.RELEASE, LegKind.EXPIRE):
         return row.released or row.asked
     return row.amount if row.ok or row.sweep else row.amount or row.asked
+
+
+def leg_amount(leg: Transfer) -> str:
+    if leg.ok:
+        return money(leg, figure(leg))
+    if leg.continues or not figure(leg):
+        return "the rest"
+    return f"{'up to ' if leg.up_to else ''}{money(leg, figure(leg))}"
 
 
 def rule(reason: Reason) -> str:

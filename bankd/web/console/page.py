@@ -16,6 +16,7 @@ from bankd.types import Currency
 from bankd.web.clients import clients_of
 from bankd.web.console.rendering import render
 from bankd.web.console.session import sign_in_form
+from bankd.web.places import while_connected
 from bankd.web.problems import status_of
 
 # A slower page sends its header first, with a note that it is working. Its status is then 200.
@@ -80,20 +81,11 @@ class Page:
                 note = top + render("working.html", request)
                 await send({"type": "http.response.body", "body": note.encode(), "more_body": True})
 
-        async def stop_if_reader_leaves() -> None:
-            while (await receive())["type"] != "http.disconnect":
-                pass
-            tasks.cancel_scope.cancel()
-
-        answer = None
-        async with anyio.create_task_group() as tasks:
-            tasks.start_soon(stop_if_reader_leaves)
+        async with while_connected(receive), anyio.create_task_group() as tasks:
             if self.template:
                 tasks.start_soon(say_working)
             answer = await self._answer(request, token)
             tasks.cancel_scope.cancel()
-        if answer is None:
-            return
         if isinstance(answer, Response):
             await answer(scope, receive, send)
         elif is_begun:

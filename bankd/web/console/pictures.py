@@ -11,7 +11,8 @@ import attrs
 
 from bankd.client import Transfer
 from bankd.types import LegKind, Reason
-from bankd.web.console.notation import figure, money
+from bankd.web.console.notation import figure
+from bankd.web.console.payment import total_text
 
 BOX_PX: Final = 68  # the height of an account in a flow, with its gap; console.css has the same
 BOXES_MAX: Final = 8  # on each side; the last one then stands for all further accounts
@@ -107,23 +108,7 @@ def _side(legs: Sequence[Transfer], accounts: Sequence[str]) -> tuple[list[Box],
 
 def _box(account: str, legs: Sequence[Transfer]) -> Box:
     is_limit = all(leg.source == account and not leg.ok and (leg.up_to or leg.continues) for leg in legs)
-    return Box(account, f"up to {total(legs)}" if is_limit else total(legs))
-
-
-def total(legs: Sequence[Transfer]) -> str:
-    """Add up each currency by itself. What is only reserved is not added to what is paid.
-
-    Each leg of a refused chain has the whole amount, which counts only once.
-    """
-    groups: dict[tuple[str, bool], list[Transfer]] = {}
-    numbers = {leg.leg for leg in legs}
-    for leg in legs:
-        if leg.ok or not leg.continues or leg.leg - 1 not in numbers:
-            groups.setdefault((leg.currency, leg.kind is LegKind.HOLD), []).append(leg)
-    return ", ".join(
-        money(rows[0], sum(map(figure, rows))) + (" on hold" if is_hold and len(groups) > 1 else "")
-        for (_, is_hold), rows in groups.items()
-    )
+    return Box(account, f"up to {total_text(legs)}" if is_limit else total_text(legs))
 
 
 def _style(leg: Transfer) -> str:

@@ -8,7 +8,7 @@ from starlette.requests import Request
 
 from bankd import __version__
 from bankd.client.toolkit.rows import transaction_id
-from bankd.types import NO_CEILING, NO_FLOOR, OPENING_ACCOUNT, PAYMENT_KINDS
+from bankd.types import NO_CEILING, NO_FLOOR, OPENING_ACCOUNT
 from bankd.web.console import notation
 
 
@@ -22,7 +22,11 @@ def render(template: str, request: Request, /, **values: object) -> str:
     def here(**changes: object) -> str:
         return link(page_name(request), **{**request.query_params, **changes})
 
-    shared = {"query": request.query_params, "here": here, "has_chart": request.app.state.chart is not None}
+    def as_file(**changes: object) -> str:
+        return link(f"{page_name(request)}.csv", **{**request.query_params, **changes, "page": None})
+
+    has_chart = request.app.state.chart is not None
+    shared = {"query": request.query_params, "here": here, "as_file": as_file, "has_chart": has_chart}
     return _TEMPLATES.get_template(template).render(shared | values)
 
 
@@ -46,6 +50,5 @@ _TEMPLATES.globals.update(
     NO_CEILING=NO_CEILING,
     NO_FLOOR=NO_FLOOR,
     OPENING_ACCOUNT=OPENING_ACCOUNT,
-    PAYMENT_KINDS=PAYMENT_KINDS,
 )
 _TEMPLATES.filters["grouped"] = "{:,}".format

@@ -1,14 +1,8 @@
 """The statement of an account, as a page and as a CSV file."""
 
-import csv
-import io
-import re
 from collections.abc import Iterator
 from typing import Final
 
-import anyio
-import anyio.to_thread
-from anyio.lowlevel import RunVar
 from starlette.responses import Response
 
 from bankd.base.text.spreadsheet import exactly_for_spreadsheet
@@ -16,13 +10,11 @@ from bankd.base.text.times import local_rfc3339
 from bankd.base.text.units import format_money
 from bankd.client import Statement
 from bankd.web.console.days import Days
+from bankd.web.console.downloads import LINES_MAX, csv_file
 from bankd.web.console.page import Values, Visit
+from bankd.web.places import STATEMENTS
 
 LINES: Final = 100  # on one page
-LINES_MAX: Final = 50_000  # A statement is kept in memory. `bankctl statement` prints one of any length.
-AT_ONCE: Final = 4  # Further statements wait, and their pages say that they are working.
-
-_TURNS: Final = RunVar[anyio.Semaphore]("turns")  # one for each event loop
 
 
 async def statement(visit: Visit) -> Values:
@@ -40,20 +32,15 @@ async def statement(visit: Visit) -> Values:
 
 async def download(visit: Visit) -> Response:
     days = Days.of(visit)
-    made, file = await _read(visit, days), io.StringIO()
-    await anyio.to_thread.run_sync(csv.writer(file).writerows, _records(made, days))
-    name = f"{re.sub(r'[^A-Za-z0-9_-]', '-', made.account)}_{days.first}_{days.last}.csv"
-    headers = {"content-disposition": f'attachment; filename="statement_{name}"'}
-    return Response(file.getvalue().encode("utf-8-sig"), headers=headers, media_type="text/csv")  # Excel needs the BOM.
+    made = await _read(visit, days)
+    return await csv_file(f"statement_{made.account}_{days.first}_{days.last}", _records(made, days))
 
 
 async def _read(visit: Visit, days: Days) -> Statement:
     options = days.options
     if days.by == "time":
         options["at_index"] = None  # By record time, rows are only ever added at the end.
-    if (turns := _TURNS.get(None)) is None:
-        _TURNS.set(turns := anyio.Semaphore(AT_ONCE))
-    async with turns:
+    async with STATEMENTS.take(visit.bank, wait=True):
         return await visit.bank.statement(visit.id(), lines_max=LINES_MAX, **options)
 
 

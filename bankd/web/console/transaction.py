@@ -1,42 +1,105 @@
-"""The page of a transaction: its legs, what belongs to them, and why it was refused."""
+"""The page of a transaction: its legs, what followed from them, and why it was refused."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Final
 
+import attrs
+
+from bankd.base.text.shell import shell_command
 from bankd.client import Account, BankClient, Transfer
 from bankd.client.toolkit.causes import BY_SETTINGS, NOTHING_KNOWN, Background
 from bankd.errors import AccountNotFound, NotAllowed
-from bankd.types import PAYMENT_KINDS, LegKind, Reason
+from bankd.types import NO_FLOOR, LegKind, Reason
+from bankd.web.console.filters import Filter
+from bankd.web.console.finding import Found
 from bankd.web.console.page import NotFound, Values, Visit
-from bankd.web.console.pictures import flow, total
+from bankd.web.console.payment import Payment, State, has_moved, refund_ids, total_text
+from bankd.web.console.payment_list import find_payments
+from bankd.web.console.pictures import flow
 
 LEGS: Final = 25  # on one page: each may take a further call
+FOLLOWERS_MAX: Final = 50  # Each takes a call. The legs and the holds link to all of them.
 
 
 async def transaction(visit: Visit) -> Values:
     bank = visit.bank
-    found = await bank.get_transaction(visit.id())
-    if found is None:
+    payment = await Payment.read(bank, visit.id())
+    if payment is None:
         raise NotFound(f"no transaction that you may see has the id {visit.id()}")
-    skipped = visit.whole("page") or 0
+    found, stopped, skipped = payment.transaction, payment.stopped, visit.whole("page") or 0
     legs = found.legs[skipped : skipped + LEGS]
-    stopped = next((leg for leg in found.legs if leg.reason not in (Reason.OK, Reason.OTHER_LEG_REFUSED)), None)
-    hold_ids = dict.fromkeys(leg.tx_id if leg.kind is LegKind.HOLD and leg.held else leg.hold for leg in legs)
-    holds = [await bank.get_hold(hold_id) for hold_id in hold_ids if hold_id]
-    paid = [await bank.get_transfer_status(leg.tx_id) for leg in legs if leg.ok and leg.kind in PAYMENT_KINDS]
+    hold_ids = dict.fromkeys(leg.tx_id if leg.tx_id in payment.holds else leg.hold for leg in legs)
+    holds = [payment.holds.get(hold_id) or await bank.get_hold(hold_id) for hold_id in hold_ids if hold_id]
+    followers, has_more = await _followers(bank, payment)
+    refusals = await _refused_followers(bank, payment, visit.text("refusals"))
+    refused = [attrs.evolve(one, account="") for one in refusals.rows]
     return {
+        "payment": payment,
         "transaction": found,
         "legs": legs,
+        "refunds": {leg.tx_id: await refund_ids(bank, leg) for leg in legs},
         "next": skipped + LEGS if found.legs[skipped + LEGS :] else None,
-        "total": total([leg for leg in found.legs if leg.target and leg.kind is not LegKind.RELEASE]),
+        "total": total_text(payment.legs),
         "flow": flow(found.legs),
         "stopped": stopped,
         "known": await _background(bank, stopped) if stopped else NOTHING_KNOWN,
         "holds": [*filter(None, holds)],
-        "reversed": [row for row in paid if row is not None and row.reversals],
+        "followers": sorted([*followers, *refused], key=lambda one: one.transaction.index),
+        "has_more_followers": has_more,
+        "refusals": refusals,
+        "commands": [shell_command("bankctl reverse", tx_id) for tx_id in _ids_to_refund(payment)],
         "accounts": await _accounts(bank, [leg.source for leg in legs if leg.source and not leg.target]),
     }
+
+
+async def _followers(bank: BankClient, payment: Payment) -> tuple[Sequence[Payment], bool]:
+    """Return the captures, releases and refunds that took effect, and whether there are more than FOLLOWERS_MAX."""
+    row_ids = [row.tx_id for hold in payment.holds.values() for row in hold.rows if row.kind is not LegKind.EXPIRE]
+    refunded = [row for row in payment.charges if row.reversed]
+    for row in refunded[:FOLLOWERS_MAX]:
+        row_ids += await refund_ids(bank, row)
+    seen = {leg.tx_id for leg in payment.transaction.legs}
+    followers: list[Payment] = []
+    for row_id in row_ids:
+        if row_id not in seen and (follower := await Payment.read(bank, row_id)):
+            if len(followers) == FOLLOWERS_MAX:
+                return followers, True
+            followers.append(follower)
+            seen.update(leg.tx_id for leg in follower.transaction.legs)
+    return followers, len(refunded) > FOLLOWERS_MAX
+
+
+async def _refused_followers(bank: BankClient, payment: Payment, start: str) -> Found[Payment]:
+    """Search the later refusals, because the ledger links a payment only to what took effect.
+
+    A refund or a capture has the accounts of its leg. So if all legs share an account, its rows are enough.
+    """
+    if not payment.legs:
+        return Found([], "", is_cut=False)
+    first = payment.legs[0]
+    shared = [
+        name for name in (first.source, first.target) if all(name in (leg.source, leg.target) for leg in payment.legs)
+    ]
+    readable = await _accounts(bank, shared)
+    wanted = Filter(
+        account=min(readable, key=lambda name: readable[name].floor == NO_FLOOR, default=""),  # External ones are busy.
+        since=payment.transaction.time_ns,
+        outcome=State.REFUSED,
+        follows=frozenset(row.tx_id for row in (*payment.legs, *payment.captures)),
+    )
+    return await find_payments(bank, wanted, start)
+
+
+def _ids_to_refund(payment: Payment) -> list[str]:
+    """Return what `bankctl reverse` needs to refund the rest.
+
+    It refuses a whole transaction that includes a refund, or of which a tenant sees only some legs.
+    """
+    legs = payment.transaction.legs
+    left = [leg.tx_id for leg in reversed(legs) if has_moved(leg) and not leg.reverses and leg.reversed < leg.amount]
+    is_whole = len(legs) >= legs[0].legs and not any(leg.reverses for leg in legs)
+    return [payment.transaction.tx_id] if left and is_whole else left
 
 
 async def _background(bank: BankClient, row: Transfer) -> Background:

@@ -8,11 +8,19 @@ import pytest
 from bankd.books import Chart
 from bankd.cli.demo import marketplace
 from bankd.client import NEVER, NO_FLOOR, SyncBankClient, legs
+from bankd.web.console import finding, page
 from tests.web.conftest import TOKENS, secured_url  # noqa: F401 - so these tests get a node of their own
 
 HTML = "\"'><img src=x onerror=alert(1)>"
 EVIL = f"acme:{HTML}"
 CHART = Chart(tomllib.loads(marketplace.CHART)["accounts"])
+
+
+@pytest.fixture(autouse=True)
+def patient(monkeypatch):
+    """On a busy machine, too, a page has its own status, and a list is full."""
+    monkeypatch.setattr(page, "WORKING_AFTER_S", 600)
+    monkeypatch.setattr(finding, "SEARCH_S", 600)
 
 
 @pytest.fixture(scope="session")
@@ -33,6 +41,9 @@ def bank_url(secured_url):  # noqa: F811
         bank.try_submit([legs.capture(bank.get_hold("rental-1"))], tx_id="late")
         bank.submit([legs.transfer("ext:cards", f"wallet:{name}", 1) for name in marketplace.CUSTOMERS[:7] * 4]
                     + [legs.transfer("ext:cards", shop, 1) for shop in marketplace.GOODS], tx_id="wide")  # fmt: skip
+        shares = [legs.transfer("ext:cards", "acme:till", 41_11), legs.transfer("ext:cards", "fees", 2_22)]
+        bank.submit(shares, tx_id="shared")
+        bank.reverse("shared#2", tx_id="fee-back")
         spend_credits(bank)
     return secured_url
 

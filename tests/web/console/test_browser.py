@@ -85,7 +85,10 @@ def test_tenant_finds_its_refusal_by_keyboard_and_nothing_of_others(tab, home):
     tab.press(Keys.TAB * 3, "acme-2", Keys.ENTER)
     tab.wait("body", "The transaction with this id")
     assert tab.press(Keys.TAB, Keys.ENTER) == "main"
-    tab.press(Keys.TAB, Keys.ENTER)
+    assert "99.00" not in tab.text("main")
+    tab.browser.find_element(By.TAG_NAME, "summary").send_keys(Keys.ENTER)
+    tab.wait("main", "99.00")
+    tab.browser.find_element(By.LINK_TEXT, "acme-2").send_keys(Keys.ENTER)
     tab.wait("body", "Leg 2 of 2", f"because {EVIL} had 61.77 EUR")
     assert tab.browser.execute_script("return document.cookie") == ""
     tab.browser.get(f"{home}/account?id=wallet:ann")

@@ -4,9 +4,7 @@ import csv
 import html
 import re
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from datetime import UTC, datetime
-from types import SimpleNamespace
 from urllib.parse import parse_qs, urlsplit
 
 import anyio
@@ -15,40 +13,21 @@ import pytest
 from fastapi import FastAPI
 from starlette.testclient import TestClient
 
+from bankd.books import Chart
 from bankd.cli.demo.local_cluster import free_ports
 from bankd.client import BankClient, Transfer, TransfersPage
 from bankd.types import TransferStatus
-from bankd.web import create_app
-from bankd.web.console import account, lists, page, session, statement
+from bankd.web import create_app, places
+from bankd.web.console import books, finding, notation, page, session, statement
 from bankd.web.console.pictures import balance_chart
 from tests.web.conftest import TOKENS
+from tests.web.console.browsing import HOME, console, follow, lines, links, read, sign_in, text_of
 from tests.web.console.conftest import CHART, EVIL, HTML
 
 pytestmark = pytest.mark.processes
 
 OK = TransferStatus.COMMITTED_OK
-HOME = "http://localhost"
 ALWAYS = {"from": "2020-01-01", "to": "2200-12-31"}
-
-
-@pytest.fixture(autouse=True)
-def patient(monkeypatch):
-    """On a busy machine, too, a page has its own status, and a list is full."""
-    monkeypatch.setattr(page, "WORKING_AFTER_S", 600)
-    monkeypatch.setattr(lists, "GLANCE_S", 600)
-    monkeypatch.setattr(lists, "SEARCH_PART_S", 600)
-
-
-def sign_in(web, token, origin=HOME, path="/sign-in", **form):
-    return web.post(path, data={"token": token, **form}, headers={"origin": origin}, follow_redirects=False)
-
-
-@contextmanager
-def console(url, caller=None, home=HOME, **options):
-    with TestClient(create_app(url, **options), home) as web:
-        if caller:
-            assert sign_in(web, TOKENS[caller]).status_code == 303
-        yield web
 
 
 @pytest.fixture(scope="module")
@@ -61,26 +40,6 @@ def web(bank_url):
 def tenant(bank_url):
     with console(bank_url, "acme", chart=CHART) as web:
         yield web
-
-
-def text_of(answer):
-    return " ".join(html.unescape(re.sub(r"<[^>]*>", " ", answer.text.partition("<main")[2])).split())
-
-
-def read(web, path, status=200, **query):
-    answer = web.get(path, params=query or None)
-    assert answer.status_code == status, text_of(answer)
-    return text_of(answer)
-
-
-def links(answer):
-    """Return the address and the text of each link."""
-    found = re.findall(r'<a [^>]*?href="\.(/[^"]*)"[^>]*>(.*?)</a>', answer.text, re.DOTALL)
-    return [(html.unescape(address), html.unescape(text)) for address, text in found]
-
-
-def follow(web, answer, text):
-    return web.get(next(address for address, shown in links(answer) if shown == text))
 
 
 def crawl(web):
@@ -99,7 +58,7 @@ def crawl(web):
 def test_every_link_leads_to_a_page_on_which_html_stays_text(web):
     answers = crawl(web)
     assert {address: one.status_code for address, one in answers.items() if one.status_code not in (200, 404)} == {}
-    assert len({urlsplit(address).path for address in answers}) >= 13
+    assert len({urlsplit(address).path for address in answers}) >= 17
     pages = [one.text for one in answers.values() if "text/html" in one.headers["content-type"]]
     assert not any("<img src=x" in one for one in pages)
     assert sum("&lt;img src=x" in one for one in pages) > 10
@@ -124,20 +83,20 @@ def test_tenant_sees_only_its_own(tenant):
 @pytest.mark.parametrize(
     ("text", "found"),
     [
-        (" wallet:a ", "Accounts that begin with this Account State Held Balance wallet:ann"),
-        ("gift-1", "The transaction with this id Payment Outcome Amount Time (UTC) Wedding bouquet"),
+        (" wallet:a ", "Accounts that begin with this Filter Account State Held Balance wallet:ann"),
+        ("gift-1", "The transaction with this id Payment (times in UTC) State Total Wedding bouquet gift-1"),
         ("INV-1002", "Payments with this reference"),
         ("order=1002", "Payments with this label"),
-        ("tier = plus", "Accounts with this label Account State Held Balance wallet:ann"),
+        ("tier = plus", "Accounts with this label Filter Account State Held Balance wallet:ann"),
         ("77,77", "Paid 77.77 EUR"),
         ("−77.77 eur", "Paid 77.77 EUR"),
         ("7,777 JPY", "Paid 7,777 JPY"),
-        ("77.77 JPY", "Nothing was found"),
-        ("12345.67", "The total of a split payment is not searched"),
-        (HTML, "Payments with this reference"),
+        ("77.77 JPY", "could not read this"),
+        ("12345.67", "Nothing was found"),
+        (HTML, "Payments with these words"),
         ("x" * 200, "Nothing was found"),
-        ("=", "Nothing was found"),
-        ("a\0", "Nothing was found"),
+        ("tier=", "could not read this"),
+        ("a\0", "could not read this"),
         ("", "What are you looking for?"),
     ],
 )
@@ -146,7 +105,7 @@ def test_search_reads_a_text_in_every_way_that_fits(web, text, found):
 
 
 def test_amount_is_not_found_in_a_currency_with_other_decimals(web):
-    assert "JPY" not in read(web, "/search", q="77.77").partition("Payment Outcome")[2]
+    assert "JPY" not in read(web, "/search", q="77.77")
 
 
 def test_search_that_has_not_reached_the_end_says_so_and_goes_on(web, monkeypatch):
@@ -158,33 +117,62 @@ def test_search_that_has_not_reached_the_end_says_so_and_goes_on(web, monkeypatc
         return await list_transfers(self, account, **options)
 
     monkeypatch.setattr(BankClient, "list_transfers", with_an_empty_first_page)
-    monkeypatch.setattr(lists, "SEARCH_PART_S", 0)
+    monkeypatch.setattr(finding, "SEARCH_S", 0)
     first = web.get("/search?q=INV-1002")
     assert "The search has not reached the end" in text_of(first)
     assert "Nothing was found" not in text_of(first)
-    assert "→ fees Paid" in text_of(follow(web, first, "Keep searching"))
+    assert "Paid 24.90 EUR" in text_of(follow(web, first, "Keep searching"))
 
 
 def test_list_of_refusals_has_the_leg_with_the_cause(web):
     shown = read(web, "/payments", show="refused")
-    assert "checked Check of fees Check failed" in shown
+    assert "Check of fees Refused Check failed 0.01 EUR" in shown
     assert "Other leg refused" not in shown
 
 
-def test_pages_of_a_list_have_each_row_once(web):
-    answer, rows = web.get("/account?id=wallet:ann"), []
-    while True:
-        rows += re.findall(r'data-name="Balance">(.*?)<', answer.text)
-        if 'rel="next"' not in answer.text:
-            break
-        answer = follow(web, answer, "Show more")
-    kinds = "&kinds=transfer&kinds=capture&kinds=hold"
-    listed = web.get(
-        f"/v1/transfers?account=wallet:ann{kinds}", headers={"authorization": f"Bearer {TOKENS['reader']}"}
+def test_total_state_and_command_of_a_tenant_come_from_the_legs_that_it_sees(web, tenant):
+    assert lines(web.get("/search?q=43.33")) == [("shared", "Partly refunded 2.22 EUR refunded 43.33 EUR")]
+    assert lines(tenant.get("/search?q=41.11")) == [("shared", "Paid 41.11 EUR")]
+    assert lines(tenant.get("/search?q=43.33")) == []
+    shown = read(tenant, "/transaction", id="shared")
+    assert "bankctl reverse 'shared#1'" in shown
+    assert "fee" not in shown
+
+
+def test_tenant_sees_only_its_classes_of_the_chart(bank_url, tenant):
+    chart = Chart(
+        {"Assets:Acme": ["acme:t*"], "Income:Acme": ["acme:*"], "Assets:Globex": ["*"], "Income:Globex": ["fees"]}
     )
-    assert [row.replace(".", "").lstrip("0") for row in reversed(rows)] == [
-        row["balance"].lstrip("0") for row in listed.json()["transfers"]
-    ]
+    with console(bank_url, "acme", chart=chart) as own:
+        for path in ("/balance-sheet", "/income-statement", "/balance-sheet.csv", "/income-statement.csv"):
+            assert set(re.findall("Acme|Globex", own.get(path).text)) == {"Acme"}
+    assert "Customers" not in read(tenant, "/balance-sheet")  # This chart has no class for the tenant.
+    assert "acme:till" in read(tenant, "/turnover", **{"class": "Unmapped"})
+
+
+@pytest.mark.parametrize(
+    ("address", "record"),
+    [
+        ("/totals", "JPY,2,7777,-7777,0,0"),
+        ("/turnover?currency=JPY&page=yen:in", "entries\r\nyen:in,0,7777,0,-7777,JPY,1"),
+        ("/balance-sheet?currency=JPY", "Liabilities and equity,total,0,0,JPY"),
+        ("/statement?id=yen:out", "closing balance,,,7777,JPY"),
+    ],
+)
+def test_report_can_be_downloaded(web, address, record):
+    assert record in follow(web, web.get(address), "Download CSV").text
+
+
+def test_downloaded_report_has_the_figures_of_its_page(web):
+    shown = web.get("/income-statement", params=ALWAYS)
+    _, *records = csv.reader(follow(web, shown, "Download CSV").text.splitlines())
+    figures = [text.replace("−", "-") for address, text in links(shown) if address.startswith("/turnover?")]
+    assert [figure for record in records for figure in record[2:-1]] == figures != []
+
+
+def test_turnover_that_is_too_long_to_download_names_the_limit(web, monkeypatch):
+    monkeypatch.setattr(books, "LINES_MAX", 3)
+    assert "at most 3 accounts" in read(web, "/turnover.csv", 422)
 
 
 def test_account_has_its_figures_limits_holds_and_changes(web):
@@ -194,7 +182,7 @@ def test_account_has_its_figures_limits_holds_and_changes(web):
     assert "rental-2 wallet:ann → shop:cycles" in shown
     assert "Changed by admin label tier=plus, limit 250.00 EUR out per day" in shown
     assert "Opened by admin label kind=customer" in read(web, "/settings", id="wallet:ann")
-    assert "Paid" not in read(web, "/account", id="wallet:ann", show="refused")
+    assert {text.split()[0] for _, text in lines(web.get("/account?id=wallet:ann&show=refused"))} == {"Refused"}
     assert "Balance 0.00 EUR" in read(web, "/account", id="..")
 
 
@@ -219,8 +207,8 @@ def test_chart_has_room_for_all_balances(balances):
         ("rental-1", "Capture of 46.00 EUR, which released 34.00 EUR rental-1-return"),
         ("rental-1-return", "Capture of the hold rental-1"),
         ("rental-2", "120.00 EUR is still held It expires on"),
-        ("order-1001", "of leg 1 was paid back by refund-1001#3"),
-        ("refund-1001#3", "Reversal of order-1001#1"),
+        ("order-1001", "21.42 EUR refunded by refund-1001#3"),
+        ("refund-1001#3", "Refund of order-1001#1"),
         ("acme-1", f"Where the money went {EVIL} 10.00 EUR acme:till 10.00 EUR"),
         ("wide", "wallet:greta 0.04 EUR Further accounts 0.04 EUR"),
         ("wide", "32 legs in all Show more"),
@@ -260,8 +248,8 @@ def test_tenant_gets_no_figures_of_the_sources_of_others(tenant):
 def test_statement_is_a_file_that_a_spreadsheet_does_not_run(web):
     answer = web.get("/statement.csv", params={"id": EVIL, **ALWAYS})
     assert re.fullmatch(r'attachment; filename="[\w.-]+"', answer.headers["content-disposition"])
-    lines = csv.DictReader(answer.content.decode("utf-8-sig").splitlines())
-    assert [(line["amount"], line["balance"], line["memo"]) for line in lines][2:] == [
+    records = csv.DictReader(answer.content.decode("utf-8-sig").splitlines())
+    assert [(line["amount"], line["balance"], line["memo"]) for line in records][2:] == [
         ("77.77", "77.77", HTML),
         ("-10.00", "67.77", "'=1+1"),
         ("", "67.77", ""),
@@ -284,7 +272,7 @@ def test_statements_beyond_a_few_wait_for_their_turn(bank_url, monkeypatch):
         return made
 
     monkeypatch.setattr(BankClient, "statement", make_slowly)
-    monkeypatch.setattr(statement, "AT_ONCE", 1)
+    monkeypatch.setattr(places.STATEMENTS, "count", 2)
     with console(bank_url, "reader") as web, ThreadPoolExecutor() as threads:
         answers = threads.map(web.get, ["/statement?id=fees", "/statement.csv?id=fees"])
         assert [answer.status_code for answer in answers] == [200, 200]
@@ -295,7 +283,9 @@ def test_statements_beyond_a_few_wait_for_their_turn(bank_url, monkeypatch):
 def test_each_figure_of_a_report_is_the_total_of_the_accounts_that_it_leads_to(web, report):
     answer = web.get(report, params=ALWAYS)
     assert "The chart has no class for .., acme:" in text_of(answer)
-    figures = [(address, text) for address, text in links(answer) if "at_index" in address and text != "0.00"]
+    figures = [
+        (address, text) for address, text in links(answer) if address.startswith("/turnover?") and text != "0.00"
+    ]
     assert len(figures) >= 5
     for address, figure in figures:
         total = re.search(r"Total of \d+ accounts? in EUR \S+ \S+ \S+ \S+ −?(\S+)", read(web, address))
@@ -322,6 +312,11 @@ def test_totals_lead_to_their_accounts(web):
         ("/account?id=fees&page=%ff", 422, "token"),
         ("/transaction?id=wide&page=-1", 422, "whole number"),
         ("/payments?amount=much", 422, "is no amount"),
+        ("/payments?show=lost", 422, "one of: paid, partly refunded"),
+        ("/account?id=fees&from=Tuesday", 422, "must be a day"),
+        ("/payments?from=2026-02-01&to=2026-01-01", 422, "ends before it begins"),
+        (f"/payments?words={'x+' * 129}", 422, "at most 256"),
+        ("/payments?page=0~x~0~", 422, "token"),
         ("/payments?label=x", 422, "name=value"),
         ("/turnover?from=9999-12-31", 422, "must be a day"),
         ("/turnover?from=2026-02-01&to=2026-01-01", 422, "ends before it begins"),
@@ -362,7 +357,7 @@ def test_bank_without_tokens_needs_no_signing_in_and_reports_need_a_chart():
 
 def test_chart_of_a_month_has_the_balance_of_each_day(web, monkeypatch):
     now = datetime(2026, 11, 17, 12, tzinfo=UTC)
-    monkeypatch.setattr(account, "datetime", SimpleNamespace(now=lambda zone: now))
+    monkeypatch.setattr(notation, "today", now.date)
     now_ns, day_ns = int(now.timestamp()) * 10**9, 86_400 * 10**9
     rows = [Transfer("t", "fees", "tax", 1, OK, 1, now_ns - back * day_ns, balance=back * 100) for back in (2, 5)]
     get_account, list_transfers = BankClient.get_account, BankClient.list_transfers

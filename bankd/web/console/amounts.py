@@ -1,0 +1,63 @@
+"""Read an amount as a customer writes it. A search moves no money, so it tries each meaning that the text may have."""
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from typing import Final, Self
+
+import attrs
+
+from bankd.base.text.currency_signs import is_known_sign, is_sign_of, split_signs
+from bankd.base.text.money_text import SHOWN_CHARS_MAX, parse_money
+from bankd.client import Transfer
+from bankd.types import Currency
+from bankd.web.console.notation import InCurrency, figure
+from bankd.web.console.payment import add_up
+
+_SIGNS_BY_NAME: Final = {"euro": "€", "dollar": "$", "pound": "£", "yen": "¥", "franc": "Fr", "rupee": "Rs"}
+_NAME: Final = re.compile(rf"({'|'.join(_SIGNS_BY_NAME)})s?\b", re.IGNORECASE)
+_NO_CENTS: Final = re.compile(r"(?<=[0-9])[.,][-–]+(?![0-9])")  # as in 49,- €
+_THOUSANDS: Final = re.compile(r"([1-9][0-9]{0,2})[.,]([0-9]{3})")
+
+
+@attrs.frozen
+class Amount:
+    meanings: Mapping[str, set[int]]  # in minor units, by the code of the currency
+
+    @classmethod
+    def read(cls, text: str, currencies: Sequence[Currency]) -> Self:
+        """Raise ValueError if the text is not an amount in any of these currencies. A plus or a minus is ignored."""
+        plain = _NO_CENTS.sub("", " ".join(text.split()))  # Pasted amounts often have no-break spaces.
+        if not any(one.code in plain.upper().split() for one in currencies):
+            plain = _NAME.sub(lambda name: _SIGNS_BY_NAME[name[1].lower()], plain)
+        number, signs = split_signs(plain.lstrip("+-−– "))
+        named = [one for one in currencies if all(is_sign_of(sign, one.code) for sign in signs)]
+        if not named and all(is_known_sign(sign) or is_known_sign(sign.upper()) for sign in signs):
+            named = [one for one in currencies if not one.code]  # Without a code, the default currency may be any.
+        meanings = {one.code: _minor_units(number.lstrip("-−"), one.exponent) for one in named}
+        if not any(meanings.values()):
+            advice = "write it as 1250.00, with the decimals of its currency" if named else f"it has no {signs[-1]}"
+            raise ValueError(f"{text[:SHOWN_CHARS_MAX]!r} is no amount in a currency of this bank ({advice})")
+        return cls(meanings)
+
+    def is_in(self, legs: Sequence[Transfer]) -> bool:
+        """Whether this is the amount of a leg, the total of all, or what one account paid or got."""
+        if any(self._is_among(leg, [figure(leg)]) for leg in legs):
+            return True
+        return len(legs) > 1 and any(
+            self._is_among(one, [one.total, *one.paid.values(), *one.got.values(), *(one.got - one.paid).values()])
+            for one in add_up(legs)
+        )
+
+    def _is_among(self, holder: InCurrency, figures: Iterable[int]) -> bool:
+        return not self.meanings.get(holder.currency, set()).isdisjoint(figures)
+
+
+def _minor_units(number: str, exponent: int) -> set[int]:
+    """1,250 and 1.250 mean more than a thousand. In a currency with three decimals they also mean one and a quarter."""
+    twofold = _THOUSANDS.fullmatch(number)
+    found = set()
+    for spelling in (twofold.expand(r"\1\2"), twofold.expand(r"\1.\2")) if twofold else (number,):
+        with suppress(ValueError):
+            found.add(parse_money(spelling, exponent))
+    return found

@@ -1,0 +1,127 @@
+"""The search box. It reads a text in every way that fits: 1042 may be an account, an id, a reference and an amount."""
+
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from datetime import date
+from typing import Final
+
+import attrs
+
+from bankd.client import Account
+from bankd.errors import InvalidArgument, NotAllowed
+from bankd.web.console import notation
+from bankd.web.console.amounts import Amount
+from bankd.web.console.days import split_day
+from bankd.web.console.filters import Filter, read_label
+from bankd.web.console.finding import Found, find_accounts
+from bankd.web.console.lists import FEW
+from bankd.web.console.page import Values, Visit
+from bankd.web.console.payment import Payment
+from bankd.web.console.payment_list import find_payments
+
+SEARCH_CHARS_MAX: Final = 1000  # No id, reference or label is as long.
+SHARE: Final = 0.15  # of a page's time, for each way to read the text
+TOTALS_SHARE: Final = 0.75  # The console adds up totals itself, which takes longer than a search by a node.
+
+_NUMBER: Final = re.compile(r"(?:\A|\s)\W*\d(?![0-9a-fA-F]{7})|\d[.,]\d")  # but not the beginning of a UUID
+_TIME: Final = re.compile(r"\b(?:last|ago|week|weekend|month|morning|evening)\b", re.IGNORECASE)
+
+
+@attrs.frozen
+class Part:
+    """The results of one interpretation of the search text. The list continues at the page `path` with `query`."""
+
+    heading: str
+    path: str
+    query: Mapping[str, str]
+    found: Found[Account] | Found[Payment]
+
+
+async def search(visit: Visit) -> Values:
+    text = visit.text("q").strip()
+    if len(text) > SEARCH_CHARS_MAX:
+        raise ValueError(f"a search has at most {SEARCH_CHARS_MAX:,} characters")
+    results = _Results(visit)
+    if text:
+        await results.read_as_name(text)
+        rest, day = split_day(text, notation.today())
+        if _TIME.search(rest):
+            results.unread.append("write a day as yesterday, last Tuesday or 2026-11-30")
+        await results.read_as_amount(rest, day)
+        await results.read_as_words(rest, day)
+        if day is not None:
+            await results.read_as_words(text, None)  # In "Black Friday", the day is a word of the memo.
+    return {
+        "text": text,
+        "parts": [part for part in results.parts if part.found.rows],
+        "unfinished": [part for part in results.parts if part.found.next and not part.found.rows],
+        "searched": [part.heading for part in results.parts if not part.found.next],
+        "unread": results.unread,
+        "within": max((part.found.within for part in results.parts), default=""),
+    }
+
+
+@attrs.define
+class _Results:
+    visit: Visit
+    parts: list[Part] = attrs.field(factory=list)
+    unread: list[str] = attrs.field(factory=list)  # why the text could not be searched in a way that it suggests
+    _shown: set[str] = attrs.field(factory=set)  # the ids of the payments in `parts`
+
+    async def read_as_name(self, text: str) -> None:
+        # If a text is not valid as an id, a prefix or a reference, then nothing has it.
+        no_such_name = suppress(ValueError, InvalidArgument, NotAllowed)
+        with no_such_name:
+            payment = await Payment.read(self.visit.bank, text)
+            self._add("The transaction with this id", {}, Found([payment] if payment else [], "", is_cut=False))
+        with no_such_name:
+            await self._accounts("that begin with this", {"prefix": text})
+        with no_such_name:
+            await self._payments("with this reference", {"reference": text})
+        if "=" in text:
+            with self._noting_errors():
+                await self._accounts("with this label", {"label": text})
+                await self._payments("with this label", {"label": text})
+
+    async def read_as_amount(self, text: str, day: date | None) -> None:
+        try:
+            amount = Amount.read(text, self.visit.currencies)
+        except ValueError as error:
+            if _NUMBER.search(text):
+                self.unread.append(str(error))
+            return
+        await self._payments("of this amount", {"amount": text}, day, TOTALS_SHARE)
+        if self.parts[-1].found.is_cut:  # A search for single legs reaches much further back in the same time.
+            for minor_units in sorted(set[int]().union(*amount.meanings.values())):
+                await self._payments("with a single leg of this amount", {"amount": text, "leg": str(minor_units)}, day)
+
+    async def read_as_words(self, text: str, day: date | None) -> None:
+        with self._noting_errors():
+            await self._payments("with these words" if text else "made", {"words": text}, day)
+
+    @contextmanager
+    def _noting_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except (ValueError, InvalidArgument) as error:
+            self.unread.append(str(error))
+
+    async def _accounts(self, words: str, query: Mapping[str, str]) -> None:
+        prefix, labels = query.get("prefix", ""), read_label(query.get("label", ""))
+        found = await find_accounts(self.visit.bank, prefix=prefix, labels=labels, limit=FEW, share=SHARE)
+        self.parts.append(Part(f"Accounts {words}", "accounts", query, found))
+
+    async def _payments(
+        self, words: str, query: Mapping[str, str], day: date | None = None, share: float = SHARE
+    ) -> None:
+        if day is not None:
+            words, query = f"{words} on {day:%A}, {notation.day(day)}", {**query, "from": str(day), "to": str(day)}
+        wanted = Filter.of(attrs.evolve(self.visit, query=query))
+        self._add(f"Payments {words}", query, await find_payments(self.visit.bank, wanted, limit=FEW, share=share))
+
+    def _add(self, heading: str, query: Mapping[str, str], found: Found[Payment]) -> None:
+        """Leave out the payments that are shown already. Otherwise one payment would look like a double charge."""
+        new = [payment for payment in found.rows if payment.transaction.tx_id not in self._shown]
+        self._shown.update(payment.transaction.tx_id for payment in new)
+        self.parts.append(Part(heading, "payments", query, attrs.evolve(found, rows=new)))

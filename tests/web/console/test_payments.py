@@ -1,0 +1,251 @@
+"""Payments as customers tell of them: their lines, their states, and how they are found."""
+
+import html
+import re
+import subprocess
+import sys
+from datetime import date, timedelta
+
+import pytest
+
+from bankd.client import NO_FLOOR, legs
+from bankd.embedded import open_bank
+from bankd.errors import TransferRefused
+from bankd.types import Currency
+from bankd.web.console import finding, notation, payment_list, transaction
+from bankd.web.console.amounts import Amount
+from bankd.web.console.days import split_day
+from tests.waiting import wait_until
+from tests.web.console.browsing import console, follow, lines, read, text_of
+
+pytestmark = pytest.mark.processes
+
+ORDER = [legs.transfer("ann", "shop", 45_00), legs.transfer("ann", "fees", 4_90)]
+LINES = {
+    "paid": "Paid 49.90 EUR",
+    "partly": "Partly refunded 4.90 EUR refunded 49.90 EUR",
+    "fee-back": "Refund 4.90 EUR",
+    "too-much": "Refused Invalid reversal 46.00 EUR",
+    "refunded": "Refunded 49.90 EUR",
+    "all-back": "Refund 49.90 EUR",
+    "refused": "Refused Insufficient funds 1,250.00 EUR",
+    "passed-on": "Paid 100.00 EUR",
+    "held": "Held 1.00 EUR captured 19.00 EUR still held 20.00 EUR hold",
+    "captured": "Captured 15.00 EUR captured 20.00 EUR hold",
+    "released": "Released 20.00 EUR hold",
+    "returned": "Refunded 20.00 EUR captured 20.00 EUR hold",
+    "first-night": "Paid 1.00 EUR",
+    "bill": "Paid 15.00 EUR",
+    "wrong-bill": "Refunded 20.00 EUR",
+    "sorry": "Refund 20.00 EUR",
+    "late": "Refused Hold not open 2.00 EUR",
+    "expired": "Expired 20.00 EUR hold",
+}
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory):
+    return tmp_path_factory.mktemp("payments") / "bank"
+
+
+@pytest.fixture(scope="module")
+def bank(folder):
+    """Tests that write use accounts of their own."""
+    with open_bank(folder, shared=True) as bank:
+        bank.add_currency("EUR", exponent=2, default=True)
+        bank.create_account("ann", initial_balance=500_00)
+        bank.submit([legs.open("shop"), legs.open("fees"), legs.open("cards", floor=NO_FLOOR)])
+        bank.submit(ORDER, tx_id="paid", memo="Red shoes, Black Friday", reference="INV-7")
+        bank.submit(ORDER, tx_id="partly", memo="Blue shoes")
+        bank.reverse("partly#2", tx_id="fee-back")
+        with pytest.raises(TransferRefused):
+            bank.reverse("partly#1", amount=46_00, tx_id="too-much")
+        bank.submit(ORDER, tx_id="refunded")
+        bank.reverse_transaction("refunded", tx_id="all-back")
+        bank.try_submit([*ORDER, legs.transfer("ann", "shop", 1200_10)], tx_id="refused")
+        price = legs.transfer("ann", "shop", 100_00, memo="Coat")
+        bank.submit([price, legs.transfer("shop", "fees", 3_00)], tx_id="passed-on")
+        for name in ("held", "captured", "released", "returned"):
+            bank.hold("ann", "shop", 20_00, tx_id=name)
+        bank.capture("held", 1_00, final=False, tx_id="first-night")
+        bank.capture("captured", 15_00, tx_id="bill")
+        bank.release("released", tx_id="cancel")
+        bank.capture("returned", tx_id="wrong-bill")
+        bank.reverse("wrong-bill", tx_id="sorry")
+        bank.try_submit([legs.capture(bank.get_hold("returned"), 2_00)], tx_id="late")
+        bank.hold("ann", "shop", 20_00, tx_id="expired", expires_in=timedelta(milliseconds=1))
+        wait_until("the hold expires", lambda: bank.get_hold("expired").state == "expired")
+        yield bank
+
+
+@pytest.fixture(scope="module")
+def web(bank, folder):
+    with console(folder, anonymous="read") as web:
+        yield web
+
+
+def all_lines(web, address):
+    """Follow a list to its end, and return its lines with the oldest first."""
+    answer = web.get(address)
+    found = lines(answer)
+    while 'rel="next"' in answer.text:
+        answer = follow(web, answer, "Keep searching" if "Keep searching" in answer.text else "Show more")
+        found += lines(answer)
+    return found[::-1]
+
+
+def ids(found):
+    return " ".join(tx_id for tx_id, _ in found if tx_id in LINES)
+
+
+@pytest.fixture(params=["in one page", "in small steps"])
+def steps(request, monkeypatch):
+    """In small steps, the node's pages end within transactions, and the time is up after each transaction."""
+    if request.param == "in small steps":
+        monkeypatch.setattr(payment_list, "SIFTED", 3)
+        monkeypatch.setattr(finding, "SEARCH_S", 0)
+
+
+def test_each_payment_has_one_line_with_its_total_and_its_state_now(web, steps):
+    assert [line for line in all_lines(web, "/payments") if line[0] in LINES] == list(LINES.items())
+
+
+def test_legs_unfold_below_their_payment(web):
+    assert "2 legs ann → shop 45.00 EUR ann → fees (4.90 EUR refunded) 4.90 EUR" in read(web, "/search", q="partly")
+
+
+def test_account_has_its_own_total_state_and_balance(web):
+    assert all_lines(web, "/account?id=ann")[0] == ("paid", "Paid −49.90 EUR 450.10")
+    assert all_lines(web, "/account?id=fees")[1] == ("partly", "Refunded +4.90 EUR 9.80")
+    assert all_lines(web, "/account?id=shop&words=coat") == [
+        ("passed-on", "Paid +97.00 EUR 100.00 in, 3.00 out 187.00")
+    ]
+
+
+@pytest.mark.parametrize(
+    ("address", "found"),
+    [
+        ("/payments?amount=49,90 €", "paid partly refunded all-back"),
+        ("/payments?show=refunded", "refunded wrong-bill"),
+        ("/account?id=ann&amount=1,250 EUR", "refused"),
+    ],
+)
+def test_filter_finds_each_payment_once(web, steps, address, found):
+    assert ids(all_lines(web, address)) == found
+
+
+@pytest.mark.parametrize(
+    ("query", "found"),
+    [
+        *((f"show={state}", state) for state in ("held", "captured", "released", "expired")),
+        ("show=paid", "paid passed-on first-night bill"),
+        ("show=partly refunded", "partly"),
+        ("show=refunded&amount=49.90", "refunded"),
+        ("show=refused", "too-much refused late"),
+        ("show=refund", "fee-back all-back sorry"),
+        ("amount=97", "passed-on"),
+        ("amount=103", ""),
+        ("amount=49.90&prefix=fees", "paid partly refunded all-back"),
+        ("words=SHOES", "paid partly"),
+        ("words=shoes inv red", "paid"),
+        ("to=2020-01-01", ""),
+        ("from=2200-01-01", ""),
+    ],
+)
+def test_filter_selects_payments(web, query, found):
+    assert ids(all_lines(web, f"/payments?{query}")) == found
+
+
+def test_new_payments_do_not_shift_the_next_page(web, bank):
+    bank.create_account("busy")
+    for number in range(27):
+        bank.transfer("cards", "busy", 1, tx_id=f"busy-{number}")
+    first = web.get("/payments?prefix=busy")
+    for _ in range(2):
+        bank.transfer("cards", "busy", 1)
+    assert [tx_id for tx_id, _ in lines(follow(web, first, "Show more"))] == ["busy-1", "busy-0"]
+
+
+def test_amount_and_day_take_one_search_or_one_more_click(web, bank, monkeypatch):
+    day = bank.get_transaction("refused").time.date()
+    monkeypatch.setattr(notation, "today", lambda: day + timedelta(days=3))
+    assert ids(lines(web.get(f"/search?q=€1.250 last {day:%A}"))) == "refused"
+    assert "Nothing was found" in read(web, "/search", q="€1.250 yesterday")
+    assert ids(lines(follow(web, web.get("/search?q=1250"), f"{day:%a} {day.day}"))) == "refused"
+
+
+@pytest.mark.parametrize("text", ["INV-7", "black friday", "paid#2"])
+def test_search_shows_a_payment_once(web, text):
+    assert ids(lines(web.get("/search", params={"q": text}))) == "paid"
+
+
+@pytest.mark.parametrize("text", ["$49.90", "49.9012", "about 50", "49.90 on 3 March", "shoes last week", "x" * 300])
+def test_search_says_what_it_could_not_read(web, text):
+    shown = read(web, "/search", q=text)
+    assert "could not read this" in shown
+    assert "Nothing was found" not in shown
+
+
+def test_search_without_time_for_all_totals_still_finds_a_single_leg(web, monkeypatch):
+    monkeypatch.setattr(finding, "SEARCH_S", 0)
+    answer = web.get("/search?q=100")
+    assert ids(lines(answer)) == "passed-on"
+    assert "The search has not reached the end" in text_of(answer)
+
+
+def test_page_of_a_payment_has_all_that_followed(web, monkeypatch):
+    assert ids(lines(web.get("/transaction?id=partly"))) == "fee-back too-much"
+    assert ids(lines(web.get("/transaction?id=refunded"))) == "all-back"
+    assert ids(lines(web.get("/transaction?id=returned"))) == "wrong-bill sorry late"
+    assert lines(web.get("/transaction?id=released")) == [("cancel", "Released 20.00 EUR hold")]
+    assert "What followed" not in read(web, "/transaction", id="paid")
+    monkeypatch.setattr(transaction, "FOLLOWERS_MAX", 1)
+    assert "may be incomplete" in read(web, "/transaction", id="returned")
+    monkeypatch.setattr(finding, "SEARCH_S", 0)
+    first = web.get("/transaction?id=partly")
+    assert "has not reached the end" in text_of(first)
+    assert ids(lines(follow(web, first, "Keep searching"))) == "fee-back"
+
+
+@pytest.mark.tools
+def test_commands_work_as_they_are_shown(web, bank, folder):
+    name = "-o'$(false)\\;<b>"
+    bank.submit([legs.open(name), legs.transfer("cards", name, 7), legs.transfer("cards", name, 8)], tx_id=name)
+    shell = f'bankctl() {{ "{sys.executable}" -m bankctl --data "{folder}" "$@"; }}; '
+    for path in ("/transaction", "/account"):
+        command = html.unescape(re.search("<pre><code>(.*)</code>", web.get(path, params={"id": name}).text)[1])
+        subprocess.run(["sh", "-c", shell + command], check=True, timeout=60)
+    assert (bank.get_account(name).balance, bank.get_account(name).state) == (0, "frozen")
+    assert "bankctl" not in read(web, "/transaction", id=name)
+    assert "--state open" in read(web, "/account", id=name)
+
+
+@pytest.mark.parametrize(
+    ("text", "meanings"),
+    [
+        *((text, {"EUR": {49_90}}) for text in ("€49.90", "49,90\xa0€", "-€ 49.9", "eur49.90", "49.90 Euros")),
+        *((text, {"EUR": {1250_00}}) for text in ("1,250 EUR", "1.250,00 €", "1\u202f250 €", "1.250,- €")),
+        ("1,250", {"": {1250_00}, "EUR": {1250_00}, "JPY": {1250}, "KWD": {1250, 1250_000}}),
+        ("¥1,250", {"JPY": {1250}}),
+        ("$5", {"": {5_00}}),
+    ],
+)
+def test_amount_is_read_as_people_write_it(text, meanings):
+    currencies = [Currency("", 2), Currency("EUR", 2), Currency("JPY", 0), Currency("KWD", 3)]
+    assert Amount.read(text, currencies).meanings == meanings
+
+
+@pytest.mark.parametrize(
+    ("text", "rest", "day"),
+    [
+        ("49.90 last Tuesday", "49.90", 22),
+        ("49.90 on tuesday", "49.90", 29),
+        ("Wednesday, 49,90 €", "49,90 €", 23),
+        ("yesterday", "", 28),
+        ("shoes 2026-12-01", "shoes", 1),
+        ("2026-12-32", "2026-12-32", None),
+        ("rent-2026-12-01", "rent-2026-12-01", None),
+    ],
+)
+def test_day_is_taken_out_of_a_search_on_a_tuesday(text, rest, day):
+    assert split_day(text, date(2026, 12, 29)) == (rest, day and date(2026, 12, day))
