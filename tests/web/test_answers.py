@@ -56,6 +56,38 @@ def test_a_refund_in_two_currencies_has_no_total(api):
     assert ([part["amount"] for part in refund["parts"]], "total" in refund) == (["100", "7"], False)
 
 
+def test_a_waterfall_pays_debts_in_order_and_is_refunded_from_its_end(api):
+    def amounts(path, key, body):
+        return [leg["amount"] for leg in api.post(path, key, body)[1]["legs"]]
+
+    for debt in ("fees", "principal"):
+        opening = {"kind": "open", "account": debt, "floor": "none", "ceiling": 0}
+        api.post("transactions", debt, {"legs": [opening, {**PAYMENT, "source": debt}]})
+    body = {"source": "ann", "targets": ["fees", "principal"], "amount": 250}
+    status, refused = api.post("waterfalls", "w1", body)
+    assert (status, refused["reason"], refused["metadata"]["left_over"]) == (402, "CEILING_EXCEEDED", "50")
+    capped = {**body, "targets": [{"account": "fees", "at_most": "60"}, "principal", "shop"]}
+    assert amounts("waterfalls", "w2", capped) == ["60", "100", "90"]
+    assert api.post("waterfalls", "w2", {**body, "targets": ["fees", "principal", "shop"]})[0] == 409
+    _, refund = api.post("reversals", "w3", {"original": "w2", "amount": 120})
+    assert moved(refund["parts"]) == [("shop", "ann", "90"), ("principal", "ann", "30")]
+    legs = [{**PAYMENT, "target": "fees", "to_ceiling": True, "at_most": 5}, {**PAYMENT, "continues": True}]
+    assert amounts("transactions", "w4", {"legs": legs}) == ["5", "95"]
+    assert api.post("transfers", "w5", {**PAYMENT, "target": "fees", "to_ceiling": True})[1]["amount"] == "35"
+    assert amounts("waterfalls", "w6", {**body, "up_to": True}) == ["0", "30"]
+
+
+@pytest.mark.parametrize(("path", "field"), [("spends", "amount"), ("reservations", "held")])
+def test_a_source_gives_no_more_than_its_cap(api, path, field):
+    sources = [{"account": "gift:1", "at_most": 20}, {"account": "gift:2", "at_most": 0}, "ann"]
+    _, done = api.post(path, path, {"sources": sources, "target": "shop", "amount": 100})
+    assert [(leg.get(field, "0"), leg.get("at_most")) for leg in done["legs"]] == [
+        ("20", "20"),
+        ("0", "0"),
+        ("80", None),
+    ]
+
+
 def test_a_capture_says_what_it_released_and_succeeds_if_that_cannot_be_read(api, monkeypatch):
     async def fail(*_):
         raise Unavailable(Refusal(Code.UNAVAILABLE, "NO_LEADER", "there is no leader"))

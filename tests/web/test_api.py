@@ -117,7 +117,7 @@ def test_every_write_is_repeated_with_its_first_status(empty):
             first, again = [empty.call(one.method, path, example["key"], json=example["body"]) for _ in range(2)]
             assert (first[0], first[1].get("repeated")) == (402 if name == "refusal" else one.status, None)
             assert (again[0], again[1].get("repeated")) == (first[0], True)
-    assert empty.get("accounts/shop")["balance"] == "9900"
+    assert empty.get("accounts/shop")["balance"] == "9100"
 
 
 @pytest.mark.parametrize(
@@ -212,6 +212,15 @@ def test_an_amount_keeps_all_its_64_bits(api):
         ("spends", {"sources": [], "target": "shop", "amount": 1}, "at least 1"),
         ("spends", {"prefix": "", "target": "shop", "amount": 1}, "prefix is empty"),
         ("reservations", {"prefix": "x", "target": "shop", "amount": 1}, "no account begins with 'x'"),
+        (
+            "spends",
+            {"sources": ["ann", {"account": "b"}], "target": "shop", "amount": 1},
+            "source 2: at_most is missing",
+        ),
+        ("waterfalls", {"source": "ann", "targets": [7], "amount": 1}, "target 1 must be a valid string"),
+        ("waterfalls", {"source": "ann", "targets": [{"account": "b", "at_most": -1}], "amount": 1}, "at_most"),
+        ("waterfalls", {"source": "ann", "targets": [{"account": "b", "at_most": 2**64}], "amount": 1}, "at_most"),
+        ("holds", {**PAYMENT, "to_ceiling": True}, "to_ceiling is not known here"),
         ("settlements", {"reservation": "job"}, "amount is missing"),
         ("accounts", {"account": "c", "spend_until": 1800000000}, "spend_until must be a day such as"),
         ("accounts", {"account": "c", "spend_until": "2027-02-01T09:00:00"}, "spend_until must be a day such as"),

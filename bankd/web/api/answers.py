@@ -141,8 +141,8 @@ class Transfer(_Outcome, _InCurrency, total=False):
     up_to: bool
     continues: Annotated[bool, Field(description="It asked only for what the legs before it left open of `asked`.")]
     to_ceiling: Annotated[bool, Field(description="It moved at most what its target could take below its ceiling.")]
-    at_most: Money
-    left_over: Money
+    at_most: Annotated[Money, Field(description="The cap that it was sent with.")]
+    left_over: Annotated[Money, Field(description="In a refused waterfall, what no target could take.")]
     sweep: bool
     force: bool
     hold: str

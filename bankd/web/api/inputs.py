@@ -151,8 +151,13 @@ Labels = Annotated[dict[str, str], _about("At most 16 pairs, with 512 bytes in a
 UpTo = Annotated[bool, _about("Take what the source has available, at most the amount.")]
 Continues = Annotated[
     bool,
-    _about("Ask only for what the leg before left open. That leg needs `up_to`, and the same amount and target."),
+    _about(
+        "Ask only for what the leg before left open. That leg needs the same amount, and either `up_to` and the same "
+        "target, or `to_ceiling` and the same source."
+    ),
 ]
+ToCeiling = Annotated[bool, _about("Move at most what the target can take below its ceiling.")]
+Cap = Annotated[int, *_money("The most minor units that this part may move. The rest goes on to the next part.")]
 SpendUntil = Annotated[
     date | int | Never,
     *_read(
@@ -185,6 +190,7 @@ class _Payment(_Notes, total=False):
 
 
 class NewTransfer(_Payment, total=False):
+    to_ceiling: ToCeiling
     labels: Labels
 
 
@@ -197,8 +203,30 @@ class NewHold(_Payment, _Lifetime, total=False):
     labels: Labels
 
 
+class AtMost(_Body):
+    """An account with a cap on what it gives or takes."""
+
+    account: Id
+    at_most: Cap
+
+
+Part = Annotated[
+    Annotated[Id, Tag("id")] | Annotated[AtMost, Tag("capped")],
+    Discriminator(lambda part: "capped" if isinstance(part, dict) else "id"),
+]
+
+
+class NewWaterfall(_Notes, total=False):
+    source: Required[Id]
+    targets: Required[Annotated[list[Part], *_items(1, LEGS_MAX, "The accounts that are paid, in this order.")]]
+    amount: Required[Amount]
+    up_to: Annotated[bool, _about("Move as much of the amount as the source has and the targets take.")]
+    currency: Currency
+    labels: Labels
+
+
 class NewSpend(_Notes, total=False):
-    sources: Annotated[list[Id], *_items(1, LEGS_MAX, "The accounts that pay, in this order.")]
+    sources: Annotated[list[Part], *_items(1, LEGS_MAX, "The accounts that pay, in this order.")]
     prefix: Annotated[
         str,
         Field(
@@ -289,11 +317,14 @@ class TransferLeg(_Payment, total=False):
     sweep: Annotated[bool, _about("With up_to, take only the balance above 0.")]
     reverses: Id
     continues: Continues
+    to_ceiling: ToCeiling
+    at_most: Cap
 
 
 class HoldLeg(_Payment, _Lifetime, total=False):
     kind: Required[Literal["hold"]]
     continues: Continues
+    at_most: Cap
 
 
 class _HoldAccounts(_Body, total=False):

@@ -12,7 +12,7 @@ import attrs
 
 from bankd.books import Chart
 from bankd.books.reading import read_balance_sheet, read_income_statement
-from bankd.client import NEVER, BankClient, Leg, Limit, Prefix, Transaction, TransactionRequest, legs
+from bankd.client import NEVER, AtMost, BankClient, Leg, Limit, Prefix, Transaction, TransactionRequest, legs
 from bankd.client.toolkit.rows import header_of
 from bankd.errors import BankError, Code, HoldNotFound, InvalidArgument, NotATransfer, Refusal, TransferNotFound
 from bankd.values.json_result import Json
@@ -86,11 +86,18 @@ def _arguments(given: Mapping[str, Any]) -> dict[str, Any]:
     arguments = dict(given)
     if "velocity" in arguments:
         arguments["velocity"] = [Limit(**limit) for limit in arguments["velocity"]]
+    for name in ("sources", "targets"):
+        if name in arguments:
+            arguments[name] = [_with_cap(part) for part in arguments[name]]
     if "expires_in_ms" in arguments:
         arguments["expires_in"] = arguments.pop("expires_in_ms")
     if arguments.pop("never_expires", False) and arguments.setdefault("expires_in", NEVER) is not NEVER:
         raise ValueError("give expires_in_ms or never_expires, but not both")
     return arguments
+
+
+def _with_cap(part: str | inputs.AtMost) -> str | AtMost:
+    return part if isinstance(part, str) else AtMost(part["account"], part["at_most"])
 
 
 def _with_sources(given: Mapping[str, Any]) -> dict[str, Any]:
@@ -244,9 +251,9 @@ async def dry_run(bank: BankClient, given: inputs.NewDryRun) -> Json:
 async def create_reversal(bank: BankClient, given: inputs.NewReversal, key: str) -> object:
     """Pay a transfer or a transaction back.
 
-    An `amount` works for a transfer, a capture, one leg such as `order-7#2`, and a transaction whose payments have one
-    target. In a transaction, the last source is paid back first, and no source gets more than it gave.
-    The answer's `parts` and `total` say what was paid back.
+    An `amount` works for a transfer, a capture, one leg such as `order-7#2`, a waterfall, and a transaction whose
+    payments have one target. The last leg is paid back first, and none by more than it moved. The answer's `parts` and
+    `total` say what was paid back.
     """
     if await _is_one_transfer(bank, given["original"]):
         row = await bank.reverse(**given, tx_id=key)
@@ -314,6 +321,16 @@ async def create_spend(bank: BankClient, given: inputs.NewSpend, key: str) -> ob
     selects other accounts by then.
     """
     return await bank.spend(**_with_sources(given), tx_id=key)
+
+
+@_operation("POST /v1/waterfalls", answers.Transaction)
+async def create_waterfall(bank: BankClient, given: inputs.NewWaterfall, key: str) -> object:
+    """Pay several accounts in order, such as the debts of a loan.
+
+    Each target takes what fits below its ceiling, and the rest goes on to the next. If the targets take too little in
+    all, nothing moves, and the problem's `metadata` has what is `left_over`.
+    """
+    return await bank.waterfall(**_arguments(given), tx_id=key)
 
 
 @_operation("POST /v1/reservations", answers.Transaction)

@@ -93,8 +93,10 @@ def _in_words(place: tuple[int | str, ...]) -> list[str]:
     match place:
         case ("transactions", int(number), *rest):
             return [f"transaction {number + 1}", *_in_words(tuple(rest))]
-        case ("legs", int(number), *rest):  # The next part is the kind of the leg.
-            return [f"leg {number + 1}", *_in_words(tuple(rest[1:]))]
+        case ("legs" | "sources" | "targets" as items, int(number), _kind, *rest):
+            return [f"{items[:-1]} {number + 1}", *_in_words(tuple(rest))]
+        case ("legs", int(number)):  # Its kind is unknown.
+            return [f"leg {number + 1}"]
     return [f"{part!s:.64}" for part in place]
 
 
