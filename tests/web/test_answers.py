@@ -153,9 +153,9 @@ def test_a_dry_run_tries_transactions_in_order_and_records_nothing(api):
     [conflict] = api.post("dry-runs", None, {"transactions": [{"tx_id": "t1", **most}]})[1]["results"]
     assert (conflict["ok"], conflict["error"]["reason"]) == (False, "ID_CONFLICT")
     assert api.get("changes", after=position)["changes"] == []
-    for wrong in ({**PAYMENT, "amount": 1.5}, {"kind": "check", "account": "ann"}):
+    for wrong in ({**PAYMENT, "amount": 1.5}, {**PAYMENT, "amount": -1}, {"kind": "check", "account": "ann"}):
         _, refused = api.post("dry-runs", None, {"transactions": [most, {"legs": [wrong]}]})
-        assert refused["detail"].startswith("transaction 2: leg 1: ")
+        assert refused["detail"].startswith("transaction 2: ")
 
 
 def test_a_server_that_only_reads_makes_dry_runs_and_says_that_it_has_no_chart():

@@ -241,7 +241,12 @@ async def dry_run(bank: BankClient, given: inputs.NewDryRun) -> Json:
             requests.append(TransactionRequest(**_with_legs(transaction)))
         except ValueError as error:
             raise ValueError(f"transaction {number}: {error}") from None
-    run = await bank.dry_run(requests)
+    try:
+        run = await bank.dry_run(requests)
+    except InvalidArgument as error:
+        row = int(error.metadata.get("row", 0))  # The client counts from 0, and the messages of the API from 1.
+        message = str(error).replace(f"row {row}:", f"transaction {row + 1}:", 1)
+        raise InvalidArgument(attrs.evolve(error.refusal, message=message)) from None
     is_ok = not run.denied and all(isinstance(result, Transaction) and result.ok for result in run.results)
     results = [result.to_dict() for result in run.results]
     return {"ok": is_ok, "denied": run.denied, "results": results, "index": str(run.index)}
