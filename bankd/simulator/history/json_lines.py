@@ -8,7 +8,7 @@ A line has at most 16 MiB of UTF-8. examples/history.jsonl shows the lines.
 - A result is `{"refused": REASON}` if the call certainly had no effect. For a transaction, an id conflict is
   `{"differs": [...]}`.
 - The legs of a transaction have the fields of proto/ledger.proto. The account of an open, update or check is in
-  `source`. If the transaction took effect and a leg has `up_to` or `rest`, as in a chain, the result needs `amounts`.
+  `source`. If the transaction took effect and a leg has `up_to`, `to_ceiling` or `rest`, the result needs `amounts`.
 - A balance needs `held` and `incoming` unless they are 0.
 - A move may have the columns `currencies` and `reverses`. Record all reversals with their original, or none.
 
@@ -271,7 +271,7 @@ def _result(fields: dict[str, Any], operation: Operation) -> Result:
 
 
 def _check_amounts(result: Transacted, legs: tuple[Leg, ...]) -> None:
-    is_needed = result.reason is Reason.OK and any(leg.up_to or leg.continues or leg.rest for leg in legs)
+    is_needed = result.reason is Reason.OK and any(leg.has_open_amount for leg in legs)
     if (is_needed or result.amounts) and len(result.amounts) != len(legs):
         raise FieldWrong(f"result.amounts has {len(result.amounts)} amounts, and not one for each of {len(legs)} legs")
 

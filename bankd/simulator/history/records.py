@@ -146,7 +146,7 @@ class Transacted:
     """The recorded outcome of a transaction. `decided` is as in `Opened`.
 
     `leg` has the cause of a refusal, from 1 on; 0: the answer does not say. `amounts` is what each leg moved,
-    reserved or released, if the transaction took effect and a leg has `up_to` or `rest`.
+    reserved or released, if the transaction took effect and a leg has `up_to`, `to_ceiling` or `rest`.
     """
 
     reason: Reason

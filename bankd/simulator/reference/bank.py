@@ -184,7 +184,7 @@ class ReferenceBank:
             done = attrs.evolve(done, exceeded=refusal.exceeded)
         else:
             outcomes = {transaction.tx_id: Effect(), **dict(zip(leg_ids, effects, strict=True))}
-            has_open_amount = any("up_to" in leg.values or "rest" in leg.values for leg in transaction.legs)
+            has_open_amount = any(leg.values.keys() & {"up_to", "to_ceiling", "rest"} for leg in transaction.legs)
             amounts = tuple(effect.amount for effect in effects) if has_open_amount else ()
             done = TransactionDone(Reason.OK, self.index, self.time_ns, amounts=amounts)
             self.currencies.set(self.index, self.books.currencies)
@@ -203,12 +203,14 @@ class ReferenceBank:
         """Only a transfer and a capture have an amount: what they moved, or what they asked for if they are refused."""
         values = {name: value for name, value in leg.values.items() if name != "currency"}
         kind, moves_money = leg.kind, leg.kind in (LegKind.TRANSFER, LegKind.CAPTURE)
-        if "up_to" in values or "continues" in values or (leg.amount and not moves_money):
+        if values.keys() & {"up_to", "continues", "to_ceiling", "at_most"} or (leg.amount and not moves_money):
             values["asked"] = leg.amount
         if isinstance(outcome, Refusal):
             reason, amount, available, missing = outcome.reason, leg.amount, outcome.available, outcome.missing
             if outcome.exceeded is not None:
                 values["exceeded"] = pack_use(outcome.exceeded)
+            if outcome.left_over:
+                values["left_over"] = outcome.left_over
         else:
             reason, amount, available, missing = Reason.OK, outcome.amount, None, ()
             if kind in (LegKind.HOLD, LegKind.CAPTURE, LegKind.RELEASE):

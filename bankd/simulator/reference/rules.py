@@ -75,6 +75,13 @@ class Leg:
     last_day: str = ""
     continues: bool = False
     spend_until: int | None = None
+    to_ceiling: bool = False
+    at_most: int | None = None
+
+    @property
+    def has_open_amount(self) -> bool:
+        """Whether the bank decides how much it moves, reserves or releases."""
+        return self.up_to or self.to_ceiling or self.continues or self.rest
 
     @property
     def ends_hold(self) -> bool:
@@ -182,6 +189,7 @@ class Refusal(Exception):
     missing: tuple[AccountId, ...] = ()
     exceeded: LimitUse | None = None
     leg: int = 0  # the number of the refused leg, from 1 on
+    left_over: int = 0  # what no target of a waterfall could take
 
 
 @attrs.define(slots=False)
@@ -202,14 +210,19 @@ class Books:
         before = self.copy() if len(legs) > 1 else self
         effects: list[Effect] = []
         taken = 0  # by the earlier legs of the present chain
+        is_waterfall = False
         try:
             for (leg_id, leg), is_in_chain in zip(legs.items(), in_chains([*legs.values()]), strict=True):
                 is_dated_back = self._is_closed(leg.value_date)
                 books = self.copy() if is_dated_back else self  # Every other reason comes first (K46).
                 taken = taken + effects[-1].amount if leg.continues and effects else 0
-                effect = (
-                    books._run_in_chain(leg_id, leg, place, taken) if is_in_chain else books._run(leg_id, leg, place)
-                )
+                is_waterfall = is_waterfall if leg.continues else leg.to_ceiling
+                if is_waterfall:
+                    effect = books._run_in_waterfall(leg_id, leg, place, taken)
+                elif is_in_chain or leg.at_most is not None:
+                    effect = books._run_in_chain(leg_id, leg, place, taken)
+                else:
+                    effect = books._run(leg_id, leg, place)
                 if is_dated_back:
                     raise Refusal(Reason.PERIOD_CLOSED)
                 effects.append(effect)
@@ -282,9 +295,7 @@ class Books:
             raise Refusal(Reason.ACCOUNT_EXPIRED)
         amount, outgoing = leg.amount, source.counters("out", time_ns)
         if leg.up_to:
-            amount = min(amount, source.available, *(counter.room for counter in outgoing))
-        if leg.sweep:
-            amount = min(amount, source.balance - source.held)
+            amount = min(amount, _most_from(source, leg, time_ns))
         if amount <= 0:
             return 0
         _check_bounds(source, target, amount)
@@ -324,7 +335,7 @@ class Books:
             balance=account.balance + balance, held=account.held + held, incoming=account.incoming + incoming
         )
 
-    # Chains (K52, K53)
+    # Chains (K52, K53, K56 to K58)
 
     def _run_in_chain(self, leg_id: str, leg: Leg, place: Place, taken: int) -> Effect:
         """Run a transfer or a hold for what is still open after the earlier legs of its chain have `taken` so much."""
@@ -333,12 +344,36 @@ class Books:
             raise Refusal(Reason.ACCOUNT_CLOSED)
         self._check_currency(leg, source, target)
         still_open = leg.amount - taken
-        if not still_open or source.state is AccountState.CLOSED or source.has_ended(place.time_ns):
-            if still_open and not leg.up_to:
+        part = still_open if leg.at_most is None else min(still_open, leg.at_most)
+        if part < still_open and not leg.up_to:
+            raise Refusal(Reason.INSUFFICIENT_FUNDS, taken + min(part, _most_from(source, leg, place.time_ns)))
+        return self._run_part(leg_id, leg, place, taken, part)
+
+    def _run_in_waterfall(self, leg_id: str, leg: Leg, place: Place, taken: int) -> Effect:
+        """Run a transfer for as much of what is still open as its target and its cap allow."""
+        source, target = self._existing(leg.source, leg.target)
+        self._check_currency(leg, source, target)
+        part = still_open = leg.amount - taken
+        if leg.at_most is not None:
+            part = min(part, leg.at_most)
+        if target.ceiling < INT64_MAX:
+            part = min(part, target.ceiling - target.balance - target.incoming)
+        if part < 0 or target.state is AccountState.CLOSED:
+            part = 0
+        if part < still_open and not leg.to_ceiling:
+            raise Refusal(Reason.CEILING_EXCEEDED, taken + part, left_over=still_open - part)
+        if leg.up_to and source.state not in NO_DEBITS:
+            part = min(part, _most_from(source, leg, place.time_ns))
+        return self._run_part(leg_id, leg, place, taken, part)
+
+    def _run_part(self, leg_id: str, leg: Leg, place: Place, taken: int, part: int) -> Effect:
+        source = self.accounts[leg.source]
+        if not part or source.state is AccountState.CLOSED or source.has_ended(place.time_ns):
+            if part and not leg.up_to:
                 raise Refusal(Reason.INSUFFICIENT_FUNDS, taken)
             return Effect()
         try:
-            return self._run(leg_id, attrs.evolve(leg, amount=still_open), place)
+            return self._run(leg_id, attrs.evolve(leg, amount=part), place)
         except Refusal as refusal:
             if refusal.reason is Reason.INSUFFICIENT_FUNDS:
                 refusal.available = taken + source.available
@@ -497,6 +532,16 @@ def _as_seen_by(leg: Leg, account: Account, name: AccountId, place: Place) -> Ac
     if is_forced:
         account = account._replace(floor=INT64_MIN, ceiling=INT64_MAX, state=AccountState.OPEN)
     return account._replace(velocity=(), spend_until=INT64_MAX) if is_forced or leg.reverses else account
+
+
+def _most_from(source: Account, leg: Leg, time_ns: int) -> int:
+    """Return the most that a source can give to this leg (K29, K53)."""
+    if source.state is AccountState.CLOSED or source.has_ended(time_ns):
+        return 0
+    bounds = [source.available, *(counter.room for counter in source.counters("out", time_ns))]
+    if leg.sweep:
+        bounds.append(source.balance - source.held)
+    return max(min(bounds), 0)
 
 
 def _check_states(source: Account, target: Account) -> None:

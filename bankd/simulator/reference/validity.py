@@ -20,8 +20,8 @@ TEXTS: Final = {"memo", "reference", "value_date"}  # Every leg and every transa
 SETTINGS: Final = {"floor", "ceiling", "state", "account_labels", "velocity", "spend_until"}
 CHECKS: Final = {"balance_min", "balance_max", "available_min", "available_max"}
 FIELDS: Final = {
-    LegKind.TRANSFER: {"currency", "reverses", "up_to", "sweep", "force", "continues"},
-    LegKind.HOLD: {"currency", "up_to", "force", "expires_in_ms", "never_expires", "continues"},
+    LegKind.TRANSFER: {"currency", "reverses", "up_to", "sweep", "force", "continues", "to_ceiling", "at_most"},
+    LegKind.HOLD: {"currency", "up_to", "force", "expires_in_ms", "never_expires", "continues", "at_most"},
     LegKind.CAPTURE: {"currency", "hold", "rest", "keep_open", "force"},
     LegKind.RELEASE: {"currency", "hold", "rest"},
     LegKind.OPEN: {"currency", "exist_ok", *SETTINGS},
@@ -49,13 +49,24 @@ def _of_transaction(transaction: Transaction) -> Tests:
         is_payment = leg.kind in (LegKind.TRANSFER, LegKind.HOLD, LegKind.CAPTURE, LegKind.RELEASE)
         yield from _of_payment(leg) if is_payment else _of_other_leg(leg)
         if "continues" in leg.values:
-            yield "K52", before is not None and "up_to" in before.values and _asks_for(before) == _asks_for(leg)
-            yield "K52", leg.values.keys().isdisjoint({"force", "reverses"})
+            yield from _of_link(before, leg)
+
+
+def _of_link(before: Leg | None, leg: Leg) -> Tests:
+    named = leg.values.keys()
+    yield "K52", named.isdisjoint({"force", "reverses"})
+    if before is not None and "to_ceiling" in before.values:
+        yield "K56", before.source == leg.source and _asks_for(before) == _asks_for(leg)
+        yield "K56", (named ^ before.values.keys()).isdisjoint({"up_to", "sweep"})
+        yield "K56", "to_ceiling" in named or "up_to" not in named
+    else:
+        yield "K52", before is not None and "up_to" in before.values and "to_ceiling" not in named
+        yield "K52", before is not None and before.target == leg.target and _asks_for(before) == _asks_for(leg)
 
 
 def _asks_for(leg: Leg) -> tuple[object, ...]:
     """Return what all legs of a chain must have in common."""
-    return leg.kind, leg.amount, leg.target, leg.values.get("currency")
+    return leg.kind, leg.amount, leg.values.get("currency")
 
 
 def _of_values(values: Mapping[str, Any], allowed: set[str]) -> Tests:
@@ -70,6 +81,7 @@ def _of_payment(leg: Leg) -> Tests:
     yield "K2", leg.source != leg.target
     yield ("K39", leg.amount == 0) if "rest" in named else ("K1", 1 <= leg.amount <= INT64_MAX)
     yield "K29", named.isdisjoint({"force", "reverses"}) if "up_to" in named else "sweep" not in named
+    yield "K56", named.isdisjoint({"force", "reverses"}) or named.isdisjoint({"to_ceiling", "at_most"})
     if leg.kind in (LegKind.CAPTURE, LegKind.RELEASE):
         yield "K39", "hold" in named and not named >= {"rest", "keep_open"}
     yield "K40", not named >= {"expires_in_ms", "never_expires"}
@@ -150,4 +162,5 @@ VALUES: Final[Mapping[str, tuple[str, Callable[[Any], object]]]] = {
     "velocity": ("K43", _are_limits),
     "last_day": ("K45", lambda day: _is_day(day) and day >= "1970-01-01"),
     "spend_until": ("K54", lambda time_ns: 365 * DAY_NS <= time_ns <= INT64_MAX),  # from 1971 on
+    "at_most": ("K58", lambda cap: 0 <= cap <= INT64_MAX),
 }

@@ -21,6 +21,7 @@ from bankd.simulator.world.draw.holds import HoldTeller
 from bankd.simulator.world.draw.periods import closing_legs
 from bankd.simulator.world.draw.spending import PAID, SpendTeller
 from bankd.simulator.world.draw.transactions import DAYS, Teller, given, make_leg
+from bankd.simulator.world.draw.waterfalls import LoanTeller
 from bankd.simulator.world.plans.plan import Move, Submit
 from bankd.simulator.world.random import PPM, Stream
 from bankd.simulator.world.requests import batch_of
@@ -388,5 +389,34 @@ class AimedWithSpending(AimedWithHolds, SpendTeller):
         return malformed
 
 
-class AimedWithEverything(AimedWithPeriods, AimedWithSpending):
-    """Chains meet closed periods, too."""
+class AimedWithWaterfalls(AimedWithSpending, LoanTeller):
+    """Waterfalls offer about what their targets can take, or what their source has."""
+
+    def _hold_legs(self):
+        return super()._hold_legs() if self._one_in(3) else LoanTeller._hold_legs(self)
+
+    def _waterfall(self):
+        legs = super()._waterfall()
+        targets = [self._state_of(name) for name in dict.fromkeys(leg.target for leg in legs)]
+        sums = accumulate(max(-one.balance - one.incoming, 0) for one in targets)
+        amount = self._near(*sums, self._state_of(legs[0].source).balance, lowest=1)
+        return legs if self._one_in(3) else [changed(leg, amount=amount) for leg in legs]
+
+    def _malformed(self, valid):
+        first = make_leg(LegKind.TRANSFER, PAID, "d0", 5, to_ceiling=True)
+        second = make_leg(LegKind.TRANSFER, PAID, "d1", 5, continues=True)
+        wrong = self._pick([
+            *[[changed(first, **fields)] for fields in ({"force": True}, {"reverses": "t"}, {"at_most": -1})],
+            *[[first, changed(second, **fields)] for fields in ({"source": "a0"}, {"amount": 4}, {"currency": "JPY"})],
+            [changed(first, up_to=True), second],
+            [changed(first, up_to=True), changed(second, up_to=True)],
+            [changed(first, to_ceiling=None, up_to=True), changed(first, continues=True)],
+            [make_leg(LegKind.HOLD, PAID, "d0", 5, to_ceiling=True)],
+        ])  # fmt: skip
+        malformed = Transaction(valid.tx_id, wrong)
+        assert broken_rule(malformed), malformed
+        return malformed
+
+
+class AimedWithEverything(AimedWithPeriods, AimedWithWaterfalls):
+    """Chains and waterfalls meet closed periods, too."""

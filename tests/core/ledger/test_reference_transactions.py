@@ -15,6 +15,7 @@ from tests.core.ledger.aimed_calls import (
     AimedWithHolds,
     AimedWithPeriods,
     AimedWithSpending,
+    AimedWithWaterfalls,
 )
 from tests.core.ledger.both_banks import compare, make_small
 from tests.core.ledger.history_files import Files
@@ -62,6 +63,14 @@ def test_they_agree_on_chains_and_on_credit_that_ends():
         assert seen["continues", kind, Reason.OK, True]
         assert seen["continues", when_idle, Reason.OK, False]
         assert seen["continues", kind, Reason.INSUFFICIENT_FUNDS, False]
+
+
+@pytest.mark.seeds
+def test_both_banks_agree_on_waterfalls_and_caps():
+    seen = seen_in(range(3), AimedWithWaterfalls)
+    assert seen["continues", LegKind.TRANSFER, Reason.OK, True]
+    for reason in (Reason.CEILING_EXCEEDED, Reason.INSUFFICIENT_FUNDS, Reason.ACCOUNT_FROZEN):
+        assert seen["continues", LegKind.TRANSFER, reason, False]
 
 
 @pytest.mark.seeds

@@ -6,7 +6,7 @@ It imports the product, so a bug must be installed before.
 import re
 
 from bankd.simulator.campaign.run import CLUSTERS, GOSSIP, Seed
-from bankd.simulator.world.draw import holds, periods, spending, transactions, upgrade
+from bankd.simulator.world.draw import holds, periods, spending, transactions, upgrade, waterfalls
 from bankd.simulator.world.gossip.plan import GossipPlan
 from tests.faults.planted_bugs.hunt import Finding
 
@@ -22,6 +22,7 @@ FEATURES = {
     "holds": (holds.FIRST_SEED, holds.has_holds),
     "periods": (periods.FIRST_SEED, periods.has_periods),
     "spending": (spending.FIRST_SEED, spending.has_spending),
+    "waterfalls": (waterfalls.FIRST_SEED, waterfalls.has_waterfalls),
 }
 
 

@@ -1,4 +1,4 @@
-"""Both checkers judge histories with chains and with credit that ends (K53, K54)."""
+"""Both checkers judge histories with chains and with credit that ends (K53, K54, K57)."""
 
 from functools import partial
 
@@ -7,7 +7,7 @@ import pytest
 from bankd.simulator.history.linearizability import Verdict, search
 from bankd.simulator.history.witness import examine
 from bankd.types import Reason
-from tests.core.ledger.aimed_calls import START_NS, AimedWithSpending
+from tests.core.ledger.aimed_calls import START_NS, AimedWithSpending, AimedWithWaterfalls
 from tests.simulator.history.test_holds import MS, TRAFFIC, Inn, capture, hold, judge_right
 from tests.simulator.history.with_legs import leg, pay, wide_history
 
@@ -27,7 +27,14 @@ def chain(amount):
     return pay("ann", "inn", amount, up_to=True), pay("bob", "inn", amount, continues=True)
 
 
+def waterfall(amount):
+    """The inn is 50 below its ceiling."""
+    steps = pay("ann", "inn", amount, to_ceiling=True), pay("ann", "bob", amount, continues=True)
+    return leg("update", "inn", ceiling=0), *steps
+
+
 RIGHT = {
+    "a waterfall fills its first target": ending().write("w", *waterfall(60), amounts=(0, 50, 10)).read("bob", 60),
     "a chain needs its second source": ending().write("c", *chain(120), amounts=(100, 20)).read("bob", 30),
     "a chain finds too little": ending().write("c", *chain(151), reason=TOO_LITTLE, leg=2, available=150),
     "a chain passes over ended credit": ending().write("c", *chain(20), ms=10, amounts=(0, 20)),
@@ -39,6 +46,7 @@ RIGHT = {
 }  # fmt: skip
 
 WRONG = {
+    "a waterfall passes over a debt": ("R1", ending().write("w", *waterfall(60), amounts=(0, 40, 20))),
     "a chain takes too much": ("R1", ending().write("c", *chain(120), amounts=(100, 50))),
     "a chain takes its second source first": ("R1", ending().write("c", *chain(20), amounts=(0, 20))),
     "spent at the end": ("K54", ending().write("t", PAY, ms=10)),
@@ -68,6 +76,12 @@ def test_a_chain_that_may_have_come_before_or_after_the_end_raises_no_alarm():
 def test_drawn_right_histories_are_right_to_both():
     unjudged, decided = judge_right(with_spending, "retries", range(2))
     assert (unjudged < 0.15, decided) == (True, 1)
+
+
+@pytest.mark.seeds
+def test_drawn_histories_with_waterfalls_are_right_to_both():
+    unjudged, _ = judge_right(partial(wide_history, kind=AimedWithWaterfalls), "retries", range(3))
+    assert unjudged < 0.15
 
 
 @pytest.mark.seeds

@@ -74,8 +74,7 @@ def _legs(call: HistoryCall) -> Iterator[tuple[str, Leg]]:
                     yield one.tx_id, one.legs[0]
         case Transact() as transaction, None | Transacted(reason=Reason.OK) as result:
             for number, (id_, leg) in enumerate(legs_by_id(transaction)):
-                has_open_amount = leg.up_to or leg.continues or leg.rest
-                yield id_, attrs.evolve(leg, amount=result.amounts[number]) if result and has_open_amount else leg
+                yield id_, attrs.evolve(leg, amount=result.amounts[number]) if result and leg.has_open_amount else leg
 
 
 def _sizes_of_holds(calls: Sequence[HistoryCall]) -> Counter[str]:

@@ -31,9 +31,10 @@ from bankd.simulator.world.draw.faults import draw_faults
 from bankd.simulator.world.draw.holds import has_holds, with_holds
 from bankd.simulator.world.draw.membership import draw_changes, draw_joining
 from bankd.simulator.world.draw.periods import has_periods, with_periods
-from bankd.simulator.world.draw.spending import has_spending, with_spending
+from bankd.simulator.world.draw.spending import SpendTeller, has_spending, with_spending
 from bankd.simulator.world.draw.transactions import draw_transactions, fewer_faults, has_transactions
 from bankd.simulator.world.draw.upgrade import FIRST_SEED, UPGRADES_PPM, draw_upgrade, with_memos
+from bankd.simulator.world.draw.waterfalls import LoanTeller, has_waterfalls
 from bankd.simulator.world.plans.plan import DiskOdds, Fault, Limits, NetworkOdds, NodeTraits, Plan, ProductOptions
 from bankd.simulator.world.random import PPM, Stream
 from bankd.types import NodeId
@@ -154,7 +155,7 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
         old_version=TRANSACTIONS_SINCE - 1 if transacts else CLUSTER_VERSION_FIRST,
     )
     if has_spending(seed):
-        return with_spending(plan, count_max)
+        return with_spending(plan, count_max, LoanTeller if has_waterfalls(seed) else SpendTeller)
     with_calls = with_holds(plan, count_max) if has_holds(seed) else plan
     return with_periods(with_calls, plan.traits) if has_periods(seed) else with_calls
 

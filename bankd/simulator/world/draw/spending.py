@@ -37,23 +37,25 @@ def has_spending(seed: int) -> bool:
     return seed >= FIRST_SEED and has_holds(seed) and Stream(seed, "swarm spending").chance(SPENDING_PPM)
 
 
-def with_spending(plan: Plan, count_max: int | None) -> Plan:
-    """Return the plan with calls that grant and spend credit, and perhaps with a leader whose clock jumps ahead."""
+def with_spending(plan: Plan, count_max: int | None, kind: "type[SpendTeller]") -> Plan:
+    """Return the plan with the calls of this kind of teller, and perhaps with a leader whose clock jumps ahead."""
     stream, safety_ns = Stream(plan.seed, "spending"), plan.safety_ns
     # The log gets the time of the clocks that agree, or else that of the earliest one (K15).
     offsets_ns = sorted(its.wall_offset_ns for its in plan.traits)
     start_ns = EPOCH_NS + max(offsets_ns, key=lambda own: sum(abs(own - other) < S for other in offsets_ns))
-    clients, teller = stream.pick(CLIENTS), SpendTeller(Stream(plan.seed, "calls that spend"), plan.faults, start_ns)
+    clients, teller = stream.pick(CLIENTS), kind(Stream(plan.seed, "calls that spend"), plan.faults, start_ns)
     # Follow-ups add about as many calls again, and `count_max` is for all of them.
     moments = draw_moments(stream, clients, safety_ns, plan.faults, count_max and count_max // 2)
     operations = [one for one in teller.operations(safety_ns // 12, moments, clients) if one.at_ns < safety_ns]
     operations.sort(key=lambda one: one.at_ns)
-    plan = attrs.evolve(plan, clients=clients, operations=tuple(operations), old_version=SPENDING_SINCE - 1)
+    plan = attrs.evolve(plan, clients=clients, operations=tuple(operations), old_version=kind.since - 1)
     return with_hasty_leader(plan)
 
 
 class SpendTeller(HoldTeller):
     """Draws the calls of `HoldTeller`, with grants and chains among them. The log's time begins at `start_ns`."""
+
+    since = SPENDING_SINCE  # the cluster version that its calls need
 
     def __init__(self, stream: Stream, faults: Sequence[Fault], start_ns: int = 0) -> None:
         super().__init__(stream, faults)

@@ -23,6 +23,7 @@ from bankd.core.versions import (
     PERIODS_SINCE,
     SPENDING_SINCE,
     TRANSACTIONS_SINCE,
+    WATERFALLS_SINCE,
 )
 from bankd.simulator.history.records import Balance, Open, OutcomeOf
 from bankd.types import LINEARIZABLE, AccountId, AtLeast, Bounded, LegKind, LogIndex, NodeId, ReadMode, Stale, TxId
@@ -297,6 +298,8 @@ class Submit:
 
 def first_version_with(transaction: Transaction) -> int:
     """Return the first cluster version that has all the legs of a transaction."""
+    if any("to_ceiling" in leg.values or "at_most" in leg.values for leg in transaction.legs):
+        return WATERFALLS_SINCE
     if any("continues" in leg.values or "spend_until" in leg.values for leg in transaction.legs):
         return SPENDING_SINCE
     if any(leg.kind is LegKind.CLOSE_PERIOD for leg in transaction.legs):

@@ -29,11 +29,11 @@ from bankd.types import AccountId, LegKind, TxId
 
 SWITCHES: Final = (
     "up_to", "sweep", "force", "exist_ok", "is_default", "rest", "keep_open", "never_expires", "continues",
-    "system", "newest_first",
+    "to_ceiling", "system", "newest_first",
 )  # fmt: skip
 NUMBERS: Final = (
     "floor", "ceiling", "balance_min", "balance_max", "available_min", "available_max", "exponent", "expires_in_ms",
-    "spend_until", "limit",
+    "spend_until", "at_most", "limit",
 )  # fmt: skip
 LIMIT: Final = r"(out|in),(day|week|month),-?[0-9]{1,9}(,[0-9]{0,19}){2}"
 LIMITS: Final = re.compile(rf"none|{LIMIT}(;{LIMIT})*")
@@ -41,12 +41,13 @@ LABELS: Final = ("labels", "account_labels")
 
 TEXTS: Final = ("memo", "reference", "value_date")
 SETTINGS: Final = ("floor", "ceiling", "state", "account_labels", "velocity", "spend_until")
+OF_CHAINS: Final = ("continues", "at_most")
 PAYMENT: Final = ("SOURCE", "TARGET", "AMOUNT")
 # For each part of a call: the words that it always has, and the values that it may have.
 PARTS: Final[Mapping[str, tuple[Sequence[str], Sequence[str]]]] = {
     "tx": (("TX-ID",), (*TEXTS, "labels")),
-    "transfer": (PAYMENT, ("currency", "reverses", "up_to", "sweep", "force", "continues", *TEXTS)),
-    "hold": (PAYMENT, ("currency", "up_to", "force", "expires_in_ms", "never_expires", "continues", *TEXTS)),
+    "transfer": (PAYMENT, ("currency", "reverses", "up_to", "sweep", "force", "to_ceiling", *OF_CHAINS, *TEXTS)),
+    "hold": (PAYMENT, ("currency", "up_to", "force", "expires_in_ms", "never_expires", *OF_CHAINS, *TEXTS)),
     "capture": (PAYMENT, ("currency", "hold", "rest", "keep_open", "force", *TEXTS)),
     "release": (PAYMENT, ("currency", "hold", "rest", *TEXTS)),
     "open": (("ACCOUNT",), ("currency", *SETTINGS, "exist_ok", *TEXTS)),

@@ -71,7 +71,8 @@ class _Follower:
         self._holds: dict[str, _Payment] = {}
         self._counted: dict[str, dict[Limit, list[_Payment]]] = {}  # by account, since it has each limit
         self._still_open = 0  # what the earlier legs of the present chain have not taken
-        self._passed_over = ""  # an earlier source of that chain which could have given more
+        self._passed_over = ""  # an earlier account of that chain which could have given or taken more
+        self._is_waterfall = False
 
     def follow(self, rows: Sequence[TransferRecord]) -> Broken:
         for row in rows:
@@ -88,24 +89,38 @@ class _Follower:
                 yield from self._take_from_hold(row)
             elif row.kind is LegKind.UPDATE or (row.kind is LegKind.OPEN and row.source not in self._existing):
                 yield from self._set(row)
-            if "up_to" in row.optional or "continues" in row.optional:
+            if row.optional.keys() & {"up_to", "continues", "to_ceiling", "at_most"}:
                 yield from self._follow_chain(row)
 
     def _follow_chain(self, row: TransferRecord) -> Broken:
-        """A chain takes no more than its amount, and nothing from a source while an earlier one can give more."""
+        """A chain takes no more than its amount, and turns to an account only when the earlier ones are exhausted."""
         if "continues" not in row.optional:
             self._still_open, self._passed_over = row.optional["asked"], ""
+            self._is_waterfall = "to_ceiling" in row.optional
+        rule, flag = ("K57", "to_ceiling") if self._is_waterfall else ("K53", "up_to")
         taken = row.amount + row.optional.get("held", 0)
-        if taken > self._still_open or (taken < self._still_open and "up_to" not in row.optional):
-            yield "K53", f"{row.tx_id} took {taken}, and {self._still_open} was still open"
+        if taken > self._still_open or (taken < self._still_open and flag not in row.optional):
+            yield rule, f"{row.tx_id} took {taken}, and {self._still_open} was still open"
         if taken and self._passed_over:
-            yield "K53", f"{row.tx_id} took {taken} from {row.source}, although {self._passed_over} had money left"
+            left = "room" if self._is_waterfall else "money"
+            yield rule, f"{row.tx_id} took {taken} from {row.source}, although {self._passed_over} had {left} left"
+        if taken > row.optional.get("at_most", taken):
+            yield "K58", f"{row.tx_id} took {taken}, which is more than its cap of {row.optional['at_most']}"
         self._still_open -= taken
+        if taken != row.optional.get("at_most"):
+            self._passed_over = self._passed_over or self._not_exhausted(row)
+
+    def _not_exhausted(self, row: TransferRecord) -> str:
+        """Return the account of a leg if it certainly could have given more, or in a waterfall taken more."""
+        if self._is_waterfall:
+            target = self._accounts.get(row.target)
+            if target is None or target["state"] == "closed":
+                return ""
+            return row.target if target["balance"] + target["incoming"] < target["ceiling"] else ""
         source = self._accounts.get(row.source)
         if source is None or source["state"] == "closed" or _has_ended(source, row) or self._counted.get(row.source):
-            return
-        if source["balance"] - source["held"] > max(source["floor"], 0):
-            self._passed_over = row.source
+            return ""
+        return row.source if source["balance"] - source["held"] > max(source["floor"], 0) else ""
 
     def _set(self, row: TransferRecord) -> Broken:
         self._existing.add(row.source)
