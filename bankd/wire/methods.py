@@ -83,7 +83,7 @@ class Feature(IntFlag):
     SEARCH = 2048  # ListTransfers by labels, amounts and a prefix
     SPENDING = 4096  # chains of legs, and `spend_until`
     WILDCARDS = 8192  # in the groups of GetTurnover
-    WATERFALLS = 65536  # `to_ceiling` and `at_most`
+    WATERFALLS = 16384  # `to_ceiling` and `at_most`
 
 
 NO_FEATURES: Final = Feature(0)
