@@ -20,10 +20,10 @@ interface Outcome {
   readonly exceeded?: VelocityUse | undefined;
 }
 
-type Placed = Pick<Transfer, 'exponent' | 'kind' | 'leg' | 'legs' | 'caller' | 'asked' | 'continues' | 'settings' | 'hold' | 'held' | 'released' | 'rest' | 'keepOpen' | 'expiresAt'>;
+type Placed = Pick<Transfer, 'exponent' | 'kind' | 'leg' | 'legs' | 'caller' | 'asked' | 'continues' | 'atMost' | 'leftOver' | 'settings' | 'hold' | 'held' | 'released' | 'rest' | 'keepOpen' | 'expiresAt'>;
 
 const ALONE: Placed = {
-  exponent: 2, kind: 'transfer', leg: 0, legs: 0, caller: '', asked: 0n, continues: false, settings: Object.freeze({}),
+  exponent: 2, kind: 'transfer', leg: 0, legs: 0, caller: '', asked: 0n, continues: false, atMost: undefined, leftOver: 0n, settings: Object.freeze({}),
   hold: '', held: undefined, released: undefined, rest: false, keepOpen: false, expiresAt: undefined,
 };
 const BOUNDS = ['floor', 'ceiling', 'balanceMin', 'balanceMax', 'availableMin', 'availableMax'] as const;
@@ -41,8 +41,9 @@ export function toTransfer(row: Row & Partial<Placed>, { status, index, timeNs, 
 /** The fields that all messages about a recorded row have. */
 export function commonFields(message: ListedMessage | GetTransferStatusResponse) {
   const { amount, memo, reference, reverses, valueDate, labels, caller, leg, legs, asked, upTo, continues, sweep, force, hold, held, rest, keepOpen } = message;
+  const ofWaterfall = { toCeiling: message.toCeiling, atMost: message.atMost, leftOver: message.leftOver };
   const ofHold = { hold, held, released: held === undefined ? undefined : message.released, rest, keepOpen };
-  return { amount, memo, reference, reverses, valueDate, labels, caller, leg, legs, asked, upTo, continues, sweep, force, ...ofHold, ...inCurrency(message) };
+  return { amount, memo, reference, reverses, valueDate, labels, caller, leg, legs, asked, upTo, continues, sweep, force, ...ofHold, ...ofWaterfall, ...inCurrency(message) };
 }
 
 export function inCurrency({ currency, exponent = 2 }: { currency: string; exponent?: number | undefined }): InCurrency {

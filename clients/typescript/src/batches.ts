@@ -21,12 +21,12 @@ const BATCH_ROWS = 1000; // transfers, or legs
 // Of a transfer, and of a result. That may be sent again as it is: its id is the same.
 const TRANSFER_FIELDS: check.Fields<TransferRequest> = {
   from: true, to: true, amount: true, txId: false, memo: true, reference: true, reverses: false,
-  currency: false, valueDate: true, labels: true, upTo: false, sweep: false, force: false,
+  currency: false, valueDate: true, labels: true, upTo: false, toCeiling: false, sweep: false, force: false,
 };
 const RESULT_FIELDS: readonly string[] = [
   'status', 'index', 'time', 'available', 'missing', 'repeated', 'ok', 'error', 'balance', 'reversed', 'reversals', 'readIndex', 'ageMs',
   'reason', 'exponent', 'kind', 'leg', 'legs', 'caller', 'asked', 'settings', 'hold', 'held', 'released', 'rest', 'keepOpen', 'expiresAt', 'exceeded',
-  'continues',
+  'continues', 'atMost', 'leftOver',
 ];
 
 type Failed<Asked> = Asked & { readonly ok: false; readonly error: BankError };
@@ -35,13 +35,13 @@ type Failed<Asked> = Asked & { readonly ok: false; readonly error: BankError };
 export function checkTransfer(transfer: TransferRequest, idPrefix: string): Row {
   const fields = check.withFields('transfer', transfer, TRANSFER_FIELDS, RESULT_FIELDS);
   const { from, to, amount, txId = check.makeId(idPrefix), memo = '', reference = '', reverses = '', currency = '', valueDate = '' } = fields;
-  const { labels: given = {}, upTo = false, sweep = false, force = false } = fields;
-  const { asked } = fields as { asked?: unknown }; // in a result with `upTo`, the amount is what it moved
+  const { labels: given = {}, upTo = false, toCeiling = false, sweep = false, force = false } = fields;
+  const { asked } = fields as { asked?: unknown }; // in a result with `upTo` or `toCeiling`, the amount is what it moved
   return {
     txId: check.newId('txId', txId),
     from: check.text('from', from),
     to: check.text('to', to),
-    amount: check.money('amount', (upTo && asked) || amount),
+    amount: check.money('amount', ((upTo || toCeiling) && asked) || amount),
     memo: check.text('memo', memo),
     reference: check.text('reference', reference),
     reverses: check.text('reverses', reverses),
@@ -49,6 +49,7 @@ export function checkTransfer(transfer: TransferRequest, idPrefix: string): Row 
     valueDate: check.day('valueDate', valueDate),
     labels: check.labels('labels', given),
     upTo: check.flag('upTo', upTo),
+    toCeiling: check.flag('toCeiling', toCeiling),
     sweep: check.flag('sweep', sweep),
     force: check.flag('force', force),
   };
@@ -86,8 +87,8 @@ export async function inBatches<Asked extends { readonly txId: string }, Result>
 }
 
 /** Whether a transfer must be sent as a transaction with one leg. In another call, an older gateway would drop these fields. */
-export function needsTransaction({ currency, valueDate, labels, upTo, sweep, force }: Row): boolean {
-  return upTo || sweep || force || currency !== '' || valueDate !== '' || Object.keys(labels).length > 0;
+export function needsTransaction({ currency, valueDate, labels, upTo, toCeiling, sweep, force }: Row): boolean {
+  return upTo || toCeiling || sweep || force || currency !== '' || valueDate !== '' || Object.keys(labels).length > 0;
 }
 
 /** Send one request. It rejects only if it fails as a whole. */

@@ -68,7 +68,7 @@ import {
   type TransfersPage,
 } from './results.js';
 import { checkId, checkPrefix, findSources, mayBeRetry, SETTLE_FIELDS, settlingLegs, SPEND_REQUEST_FIELDS, withLeftOut } from './spending.js';
-import type { ReserveRequest, SettleRequest, SpendRequest } from './spending.js';
+import type { ReserveRequest, SettleRequest, SpendRequest, WaterfallRequest } from './spending.js';
 import {
   checkTransaction,
   reversingLegs,
@@ -468,7 +468,7 @@ export class BankClient {
   /**
    * Pay back what is left of each transfer and capture of the transaction `original`, last first, in one transaction.
    * Other kinds of legs are not undone. With `amount` it pays back only that much in total, and never more to a source
-   * than that source gave. All payments must then have one target. If two partial refunds run at the same time, one may
+   * than that source gave. All payments must then have one target, or be one waterfall. If two partial refunds run at the same time, one may
    * be refused although enough is left. Send that refund again with a new id. It has only the `labels` that you give it.
    *
    * Rejects with an `InvalidReversalError` if too little is left, with a `TransferNotFoundError` if no transaction has
@@ -500,6 +500,18 @@ export class BankClient {
    */
   async spend(request: SpendRequest, options: CallOptions = {}): Promise<SentTransaction> {
     return this.#pay(legs.spend, check.withFields('the request', request, SPEND_REQUEST_FIELDS), options);
+  }
+
+  /**
+   * Pay several accounts in order, such as the debts of a loan. Each target takes what fits below its ceiling, and has a leg whose `amount` says
+   * what it took. A closed target takes nothing. It needs cluster version 11.
+   *
+   * Rejects with a `CeilingExceededError`, whose `leftOver` says how much was too much, with an `InsufficientFundsError`, and as `submit` does.
+   */
+  async waterfall(request: WaterfallRequest, options: CallOptions = {}): Promise<SentTransaction> {
+    const fields = check.withFields('the request', request, { ...SPEND_REQUEST_FIELDS, upTo: false });
+    const { txId = check.makeId(this.#caller.idPrefix), memo, reference, valueDate, labels, ...payment } = fields;
+    return this.submit({ txId, memo, reference, valueDate, labels, legs: legs.waterfall(payment) }, options);
   }
 
   /** Reserve money of several accounts, with a hold for each, whose `held` says what it reserved. `settle` ends them. Otherwise it works like `spend`. */
@@ -576,7 +588,7 @@ export class BankClient {
   async #pay(chain: (fields: ReserveFields) => Leg[], request: ReserveRequest, options: CallOptions): Promise<SentTransaction> {
     const { from, txId = check.makeId(this.#caller.idPrefix), memo, reference, valueDate, labels, ...payment } = request;
     const left = this.#countdown(check.withFields('options', options, CALL_FIELDS));
-    const withSources = (sources: readonly string[]) => ({ txId, memo, reference, valueDate, labels, legs: chain({ ...payment, from: sources }) });
+    const withSources = (sources: ReserveFields['from']) => ({ txId, memo, reference, valueDate, labels, legs: chain({ ...payment, from: sources }) });
     if (Array.isArray(from)) return this.submit(withSources(from), left());
     const prefix = checkPrefix(from);
     checkTransaction(withSources([prefix]), ''); // A wrong argument must not cost a read.

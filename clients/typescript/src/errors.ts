@@ -126,7 +126,14 @@ export class AccountFrozenError extends LimitExceededError {}
 
 /** The target would have passed its ceiling. */
 export class CeilingExceededError extends LimitExceededError {
-  /** What the target could still have taken, in minor units. A tenant gets 0 for an account that it may not read. */
+  /** How much of a waterfall or a lone transfer was too much. It is `undefined` for other legs, and if the caller may not read the target. */
+  get leftOver(): bigint | undefined {
+    const { left_over: leftOver, available, needed, leg } = this.metadata;
+    if (leftOver !== undefined) return BigInt(leftOver);
+    return leg === undefined && available !== undefined && needed !== undefined ? BigInt(needed) - BigInt(available) : undefined;
+  }
+
+  /** What the target, or all targets of a waterfall, could have taken, in minor units. A tenant gets 0 for an account that it may not read. */
   get room(): bigint {
     return BigInt(this.metadata['available'] ?? 0);
   }

@@ -48,7 +48,7 @@ export {
 export type { Hold, HoldConditions, HoldsPage, HoldState, PlacedHold, RecordedHold } from './holds.js';
 export { legs, NEVER } from './legs.js';
 export type { AccountState, CaptureFields, CheckFields, CurrencyFields, HoldFields, HoldName, Leg, OpenFields, ReleaseFields, TransferFields, UpdateFields } from './legs.js';
-export type { ChainFields, ReserveFields, SpendFields } from './legs.js';
+export type { AtMost, ChainFields, ReserveFields, SpendFields, WaterfallFields } from './legs.js';
 export type { BankClientOptions, CallOptions } from './options.js';
 export type {
   Account,
@@ -73,7 +73,7 @@ export type {
   TransferStatus,
 } from './results.js';
 export { NO_CEILING, NO_FLOOR, ROW_KINDS } from './results.js';
-export type { Prefix, ReserveRequest, SettleRequest, SpendRequest } from './spending.js';
+export type { Prefix, ReserveRequest, SettleRequest, SpendRequest, WaterfallRequest } from './spending.js';
 export type { RecordedTransaction, SentTransaction, Transaction, TransactionRequest, TransactionResult } from './transactions.js';
 export type { DatedConditions, PastAccount, PastConditions, PastSum, PastSums, TrialBalance } from './trial_balance.js';
 export type { Turnover, TurnoverConditions, TurnoverLine } from './turnover.js';

@@ -40,13 +40,15 @@ export interface TransferFields extends Notes {
   reverses?: string;
   /** Move what the source has available and its limits allow, at most `amount`. If that is nothing, the leg succeeds as a row of the kind 'empty'. */
   upTo?: boolean;
+  /** Move at most what the target can take below its ceiling, which may be nothing. It needs cluster version 11. */
+  toCeiling?: boolean;
   /** With `upTo`, take only the balance above 0, even if the floor is lower. */
   sweep?: boolean;
   /** Skip the floor, the ceiling, a freeze and velocity limits, as for a chargeback. It needs the role of a manager. */
   force?: boolean;
 }
 
-export interface HoldFields extends Omit<TransferFields, 'reverses' | 'sweep' | 'upTo'> {
+export interface HoldFields extends Omit<TransferFields, 'reverses' | 'sweep' | 'upTo' | 'toCeiling'> {
   /**
    * The time after which the ledger releases what is left, or `NEVER`. The default is 7 days, and the maximum is 3660
    * days. It is rounded up to whole milliseconds.
@@ -59,14 +61,30 @@ export interface HoldFields extends Omit<TransferFields, 'reverses' | 'sweep' | 
 export interface ChainFields {
   /**
    * Move only the part of `amount` that the preceding legs have not covered. The leg right before needs `upTo`, and the
-   * same amount, target and currency. `legs.spend` sets this for you.
+   * same amount, target and currency. In a waterfall it has `toCeiling` and the same source instead. `legs.spend` and
+   * `legs.waterfall` set this for you.
    */
   continues?: boolean;
+  /** A cap on this leg's part of the chain. */
+  atMost?: bigint;
+}
+
+/** An account that gives or takes at most so many minor units, which may be 0. The rest goes on to the next. It needs cluster version 11. */
+export interface AtMost {
+  readonly account: string;
+  readonly atMost: bigint;
+}
+
+export interface WaterfallFields extends Pick<TransferFields, 'from' | 'amount' | 'currency'>, Notes {
+  /** The accounts that are paid, in this order. */
+  to: readonly (string | AtMost)[];
+  /** Move as much of `amount` as the source has and the targets take, which may be nothing. */
+  upTo?: boolean;
 }
 
 export interface SpendFields extends Pick<TransferFields, 'to' | 'amount' | 'currency'>, Notes {
   /** The accounts that pay, in this order. More than one needs cluster version 10. */
-  from: readonly string[];
+  from: readonly (string | AtMost)[];
 }
 
 export interface ReserveFields extends SpendFields, Pick<HoldFields, 'expiresInMs'> {}
@@ -157,8 +175,8 @@ const NOTES = { memo: check.text, reference: check.text, valueDate: check.day };
 const SETTINGS = { floor: check.money, ceiling: check.money, state: check.oneOf(ACCOUNT_STATES), velocity: checkLimits, spendUntil: end };
 const MONEY = { from: check.text, to: check.text, amount: check.money, currency: check.text };
 const RULES: Readonly<Record<Leg['kind'], Readonly<Record<string, Rule>>>> = {
-  transfer: { ...MONEY, reverses: check.text, upTo: check.flag, sweep: check.flag, force: check.flag, continues: check.flag },
-  hold: { ...MONEY, expiresInMs: lifetime, upTo: check.flag, force: check.flag, continues: check.flag },
+  transfer: { ...MONEY, reverses: check.text, upTo: check.flag, sweep: check.flag, toCeiling: check.flag, force: check.flag, continues: check.flag, atMost: check.money },
+  hold: { ...MONEY, expiresInMs: lifetime, upTo: check.flag, force: check.flag, continues: check.flag, atMost: check.money },
   capture: { hold: check.text, ...MONEY, final: check.flag, force: check.flag },
   release: { hold: check.text, ...MONEY },
   open: { account: check.text, ...SETTINGS, labels: check.labels, currency: check.text, existOk: check.flag },
@@ -188,6 +206,11 @@ export const legs = {
   spend: (fields: SpendFields): Leg[] => chain('transfer', fields, SPEND_FIELDS),
   /** A hold for each source. Otherwise it works like `spend`. */
   reserve: (fields: ReserveFields): Leg[] => chain('hold', fields, { ...SPEND_FIELDS, expiresInMs: false }),
+  /**
+   * A transfer for each target. Each takes what fits below its ceiling, and the rest goes on to the next. If money is
+   * left after the last target, the transaction is refused. The legs must stay together, and need cluster version 11.
+   */
+  waterfall,
   /** Move money that a hold has reserved. It cannot fail for funds or for a limit. */
   capture: (hold: HoldName, fields: CaptureFields = {}): Leg => ofHold('capture', hold, fields),
   /** Give reserved money back to the source. The hold ends if nothing is left. */
@@ -209,10 +232,31 @@ function make(kind: Leg['kind'], fields: object, named: object): Leg {
 }
 
 function chain<Fields extends SpendFields>(kind: 'transfer' | 'hold', fields: Fields, known: check.Fields<Fields>): Leg[] {
-  const { from: sources } = check.withFields('the fields of the legs', fields, known);
-  if (!Array.isArray(sources)) throw new TypeError(`from must be an array such as ['gift:4', 'wallet:ann'], not ${check.shown(sources)}`);
+  const sources = withCaps('from', check.withFields('the fields of the legs', fields, known).from);
   if (sources.length === 0) throw invalid('NO_SOURCES', 'the list of sources is empty');
-  return Array.from(sources, (from, place) => make(kind, fields, { from, upTo: place < sources.length - 1, continues: place > 0 }));
+  return sources.map(({ account, ...cap }, place) => make(kind, fields, { from: account, ...cap, upTo: place < sources.length - 1, continues: place > 0 }));
+}
+
+function waterfall(fields: WaterfallFields): Leg[] {
+  const { to, amount, upTo = false } = check.withFields('the fields of the legs', fields, { ...SPEND_FIELDS, upTo: false });
+  const targets = withCaps('to', to);
+  const [first] = targets;
+  if (first === undefined) throw invalid('NO_TARGETS', 'the list of targets is empty');
+  // The ledger takes the cap of a lone leg for one of its source. A second leg gets the refusal of a waterfall.
+  if (targets.length === 1 && !upTo && (first.atMost ?? amount) < amount) targets.push({ account: first.account, atMost: 0n });
+  return targets.map(({ account, ...cap }, place) =>
+    make('transfer', fields, { to: account, ...cap, toCeiling: upTo || place < targets.length - 1, continues: place > 0 }),
+  );
+}
+
+/** The sources or the targets of a chain, each as an object. */
+function withCaps(name: string, accounts: readonly (string | AtMost)[]): { account: string; atMost?: bigint }[] {
+  if (!Array.isArray(accounts)) throw new TypeError(`${name} must be an array such as ['gift:4', 'wallet:ann'], not ${check.shown(accounts)}`);
+  return Array.from(accounts, (one: string | AtMost) => {
+    if (typeof one !== 'object' || one === null) return { account: one };
+    const { account, atMost } = check.withFields('an account with a cap', one, { account: true, atMost: true });
+    return { account, atMost: check.money('atMost', atMost) };
+  });
 }
 
 function ofHold(kind: 'capture' | 'release', hold: HoldName, fields: object): Leg {

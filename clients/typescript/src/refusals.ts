@@ -21,6 +21,7 @@ export function refusalOf(row: Transfer): BankError {
     ...(exceeded && limitMetadata(row, exceeded)),
     ...(available !== undefined && { available: String(available) }),
     ...(hasShortfall && { shortfall: String(needed(row) - (available ?? 0n)) }),
+    ...(row.leftOver > 0n && { left_over: String(row.leftOver) }),
     ...(missing.length > 0 && { missing: missing.join(',') }),
     ...(leg > 0 && { leg: String(leg) }),
   };
@@ -87,6 +88,7 @@ function cause(row: Transfer): string {
   const either = to ? `${from} or ${to}` : from;
   const unit = unitOf(row);
   if (exceeded !== undefined) return limitCause(row, exceeded);
+  if (row.leftOver > 0n) return `the targets could take ${available} in all, ${amount} offered, ${row.leftOver} left over ${unit}`;
   if (row.available === undefined) {
     // A tenant gets no figures of other accounts.
     if (reason === 'INSUFFICIENT_FUNDS') return `${row.continues ? 'the sources could give' : `${from} had`} less than the ${amount} needed ${unit}`;
@@ -95,7 +97,8 @@ function cause(row: Transfer): string {
   }
   switch (reason) {
     case 'INSUFFICIENT_FUNDS':
-      if (row.continues) return `the sources could give ${available} in all, ${amount} needed, ${amount - available} missing ${unit}`;
+      if (row.toCeiling) return `${from} had ${available}, ${amount} needed ${unit}`;
+      if (row.continues || row.atMost !== undefined) return `the sources could give ${available} in all, ${amount} needed, ${amount - available} missing ${unit}`;
       return `${from} had ${available}${row.kind === 'hold' ? ' that no other hold had reserved' : ''}, ${amount} needed ${unit}`;
     case 'INVALID_ACCOUNT':
       return `${missing.join(' and ') || either} did not exist`;

@@ -11,7 +11,7 @@ export const NO_FLOOR = -(2n ** 63n);
 export const NO_CEILING = 2n ** 63n - 1n;
 
 /**
- * The kinds of legs, 'transaction' for the row before several legs, 'empty' for a transfer with `upTo` that found nothing to move, and 'expire'
+ * The kinds of legs, 'transaction' for the row before several legs, 'empty' for a transfer that found nothing to move, and 'expire'
  * for the end of a hold that was due.
  */
 export const ROW_KINDS = ['transfer', 'open', 'update', 'check', 'currency', 'transaction', 'empty', 'hold', 'capture', 'release', 'expire', 'close_period'] as const;
@@ -79,13 +79,19 @@ export interface Transfer extends InCurrency {
   /** The authenticated caller that first sent it. It is empty in the answer to a write. */
   readonly caller: string;
   /**
-   * With `upTo` or `continues`, the most that it could move; `amount` is what it moved. In a hold or a release, the
+   * With `upTo` or in a chain, the most that it could move; `amount` is what it moved. In a hold or a release, the
    * requested amount.
    */
   readonly asked: bigint;
   readonly upTo: boolean;
   /** It covered only the part of `asked` that the preceding legs had not. */
   readonly continues: boolean;
+  /** It moved at most what its target could take. */
+  readonly toCeiling: boolean;
+  /** The cap on its part of a chain. */
+  readonly atMost: bigint | undefined;
+  /** With 'CEILING_EXCEEDED' in the last leg of a waterfall, what no target could take. Otherwise 0. */
+  readonly leftOver: bigint;
   readonly sweep: boolean;
   readonly force: boolean;
   /** The arguments of a leg that is not a transfer. */
@@ -268,5 +274,5 @@ export interface TransferRequest extends TransferFields {
 /** A transfer as it was asked for, complete. */
 export type Row = Pick<
   Transfer,
-  'txId' | 'from' | 'to' | 'amount' | 'memo' | 'reference' | 'reverses' | 'currency' | 'valueDate' | 'labels' | 'upTo' | 'sweep' | 'force'
+  'txId' | 'from' | 'to' | 'amount' | 'memo' | 'reference' | 'reverses' | 'currency' | 'valueDate' | 'labels' | 'upTo' | 'toCeiling' | 'sweep' | 'force'
 >;

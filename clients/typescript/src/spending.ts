@@ -10,7 +10,7 @@ import { toAccount } from './answers.js';
 import * as check from './arguments.js';
 import type { Caller } from './calls.js';
 import { BankError, InsufficientFundsError, invalid, toError, tooOld, TransferRefusedError } from './errors.js';
-import { legs, NO_END, SPEND_FIELDS, type Leg, type Notes, type ReserveFields, type SpendFields } from './legs.js';
+import { legs, NO_END, SPEND_FIELDS, type Leg, type Notes, type ReserveFields, type SpendFields, type WaterfallFields } from './legs.js';
 import type { CallOptions } from './options.js';
 import { LedgerService, ListAccountsRequestSchema, ListCurrenciesRequestSchema, type Account as AccountMessage } from './pb/bankd/pb/ledger_pb.js';
 import { restated } from './refusals.js';
@@ -39,8 +39,10 @@ export interface Prefix {
 
 export interface SpendRequest extends Omit<SpendFields, 'from'>, Pick<TransactionRequest, 'txId' | 'labels'> {
   /** The accounts that pay, in this order, or their prefix. A prefix costs an extra read. */
-  from: readonly string[] | Prefix;
+  from: SpendFields['from'] | Prefix;
 }
+
+export interface WaterfallRequest extends WaterfallFields, Pick<TransactionRequest, 'txId' | 'labels'> {}
 
 export interface ReserveRequest extends SpendRequest, Pick<ReserveFields, 'expiresInMs'> {}
 

@@ -115,7 +115,10 @@ function toRow(asked: Asked, number: number, outcome: TransactionOutcome, curren
   row.exponent ??= currencies.find(({ code }) => code === row.currency)?.exponent ?? 2;
   const amount = outcome.amounts[number - 1] ?? row.amount; // that it moved, reserved or released
   const movesNothing = leg.kind === 'hold' || leg.kind === 'release';
-  const mayMoveLess = row.upTo || row.continues;
+  const mayMoveLess = row.upTo || row.continues || row.toCeiling || row.atMost !== undefined;
+  const before = asked.legs[number - 2];
+  const isInWaterfall = row.continues && before?.kind === 'transfer' && before.toCeiling;
+  if (isInWaterfall && reason === 'CEILING_EXCEEDED' && available !== undefined) row.leftOver = row.amount - available;
   if (mayMoveLess || movesNothing) row.asked = row.amount;
   row.amount = movesNothing ? 0n : amount;
   if (mayMoveLess && !movesNothing && amount === 0n) row.kind = 'empty';
@@ -158,7 +161,8 @@ export function reversingLegs(original: RecordedTransaction, sent: Transaction |
   let rests = [...paid.values()].map((leg) => ({ leg, amount: leg.amount - leg.reversed })).filter(({ amount }) => amount > 0n);
   const isRetry = sent !== null && sent.legs.every(({ reverses }) => paid.has(reverses));
   if (total !== undefined) {
-    checkOneTarget(original.txId, [...paid.values()], 'refund an amount of one leg with a transfer that reverses it');
+    const payments = [...paid.values()];
+    if (!isOneWaterfall(original.legs, payments)) checkOneTarget(original.txId, payments, 'refund an amount of one leg with a transfer that reverses it');
     if (sent !== null && !(isRetry && sum(sent.legs) === total)) throw idConflict(sent.txId, [isRetry ? 'amount' : 'reverses']);
   }
   if (isRetry) {
@@ -187,6 +191,14 @@ export function reversingLegs(original: RecordedTransaction, sent: Transaction |
     missing -= amount;
     return amount > 0n ? [legs.transfer({ from: leg.to, to: leg.from, amount, currency: leg.currency, reverses: leg.txId })] : [];
   });
+}
+
+/** Whether these payments, which come last first, all belong to one waterfall. Its order then says whose part an amount is. */
+function isOneWaterfall(all: readonly Transfer[], payments: readonly Transfer[]): boolean {
+  const [first, last] = [payments.at(-1), payments[0]];
+  if (first === undefined || last === undefined) return false;
+  const continuing = all.filter(({ leg, continues }) => continues && leg > first.leg && leg <= last.leg);
+  return first.toCeiling && continuing.length === last.leg - first.leg;
 }
 
 /** Throw unless these rows pay one account. Otherwise an amount would not say whose part it is. */

@@ -203,3 +203,25 @@ test('a wrong argument is refused before anything is sent', async () => {
   assert.throws(() => legs.open('x', { spendUntil: '2027-02-01' as never }), /must be a valid Date or NEVER/);
   assert.throws(() => legs.open('x', { spendUntil: new Date(1_800_000_000) }), /made from milliseconds/);
 });
+
+test('a waterfall pays debts in order, says what was left over, and is refunded from its end', async () => {
+  const [from, debts] = ['ext', ['w:fees', 'w:loan']];
+  const parts = (done: Transaction) => done.legs.map(({ amount }) => amount);
+  const owing = (debt: string) => [legs.open(debt, { floor: NO_FLOOR, ceiling: 0n }), legs.transfer({ from: debt, to: from, amount: 10n })];
+  await bank.submit({ legs: debts.flatMap(owing) });
+  const message = 'leg 2 of 2: the targets could take 20 in all, 23 offered, 3 left over (minor units)';
+  await assert.rejects(bank.waterfall({ from, to: debts, amount: 23n, txId: 'w-much' }), { name: 'CeilingExceededError', leftOver: 3n, message });
+  assert.equal((await bank.getTransaction('w-much'))!.error!.message, message);
+  await assert.rejects(bank.waterfall({ from, to: ['w:fees'], amount: 23n }), { leftOver: 13n });
+  await assert.rejects(bank.waterfall({ from, to: [{ account: to, atMost: 1n }], amount: 23n }), { leftOver: 22n });
+  const { repeated: _, ...done } = await bank.waterfall({ from, to: [{ account: to, atMost: 0n }, ...debts], amount: 14n });
+  assert.deepEqual(parts(done), [0n, 10n, 4n]);
+  assert.deepEqual(await bank.getTransaction(done.txId), { ...done, legs: done.legs.map((leg) => ({ ...leg, reversed: 0n })) });
+  assert.deepEqual(given(await bank.reverseTransaction(done.txId, { amount: 5n })), ['w:loan 4', 'w:fees 1']);
+  const writtenOff = await bank.transfer({ from, to: 'w:loan', amount: 99n, toCeiling: true });
+  assert.deepEqual([writtenOff.amount, (await bank.transfer(writtenOff)).repeated], [10n, true]);
+  assert.deepEqual(parts(await bank.waterfall({ from, to: debts, amount: 99n, upTo: true })), [1n, 0n]);
+  assert.deepEqual(parts(await bank.spend({ from: [{ account: 'w:fees', atMost: 2n }, 'w:loan'], to: from, amount: 9n })), [2n, 7n]);
+  assert.throws(() => legs.waterfall({ from, to: [], amount: 1n }), { reason: 'NO_TARGETS' });
+  assert.throws(() => legs.waterfall({ from, to: [{ account: to } as never], amount: 1n }), /atMost/);
+});
