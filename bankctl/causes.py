@@ -66,7 +66,7 @@ def missing_at(index: int, opened: Mapping[str, int | None]) -> tuple[str, ...]:
 def ended_sources(context: CommandContext, done: Transaction) -> list[str]:
     """Name the expired sources of a refused payment. Otherwise their balances would make the refusal look wrong."""
     legs = list(done.legs[: done.leg])
-    if not (legs and legs[-1].continues and legs[-1].reason is Reason.INSUFFICIENT_FUNDS):
+    if not (legs and (legs[-1].continues or legs[-1].to_ceiling) and legs[-1].reason is Reason.INSUFFICIENT_FUNDS):
         return []
     first = max([place for place, leg in enumerate(legs) if not leg.continues], default=0)
     names = dict.fromkeys([leg.source for leg in legs[first:][:ONE_BY_ONE_MAX]])

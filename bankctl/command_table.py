@@ -29,8 +29,10 @@ from bankctl.parsing.transaction_table import (
     SETTINGS,
     SPEND,
     SUBMIT,
+    TO_CEILING,
     UPDATE_ACCOUNT,
     VALUE_DATE,
+    WATERFALL,
     ZONE_OF_END,
 )
 from bankctl.periods import parse_moment
@@ -165,7 +167,8 @@ nothing is left to return.
 **A part is returned again each time**, unless you give the reversal an id with --tx-id.
 
 For a whole transaction, one new transaction returns what is left of each of its transfers and captures, last first. Its other legs are not
-undone, and no hold opens again. With --amount it returns only that much, and all payments of the transaction must have gone to one account."""
+undone, and no hold opens again. With --amount it returns only that much, and all payments of the transaction must have gone to one account,
+or be one waterfall."""
 BATCH_DRY_RUN: Final = Flag("--dry-run", "say what would be refused, and why, and send nothing")
 BATCH_ABOUT: Final = """\
 A file names its columns: from, to, amount, and optionally tx_id, memo, reference, reverses, currency, value_date, labels and transaction. Files are read
@@ -313,11 +316,12 @@ COMMANDS: Final = (
         PAYMENT,
         (
             Flag("--tx-id", "id of this transfer (default: a new one)", "ID"),
-            MEMO, REFERENCE, VALUE_DATE, LABEL, *HOW_TO_PAY,
+            MEMO, REFERENCE, VALUE_DATE, LABEL, *HOW_TO_PAY, TO_CEILING,
         ),
         about=TX_ID_ABOUT,
     ),
     SPEND,
+    WATERFALL,
     SUBMIT,
     *HOLD_WRITES,
     Command(

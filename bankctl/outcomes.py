@@ -67,11 +67,15 @@ def action(done: Transfer) -> str:
 
 def open_amount(done: Transfer) -> str:
     """Return what a transfer or a hold asked for if the ledger chose its amount, and otherwise ""."""
-    if done.continues:
-        return f"{'up to ' * done.up_to}the rest of {money_of(done, done.asked or done.amount)}"
-    if not done.up_to:
+    if not (done.continues or done.up_to or done.to_ceiling or done.at_most is not None):
         return ""
-    return "all above 0" if done.sweep and done.asked == BALANCE_MAX else f"up to {money_of(done, done.asked)}"
+    asked = money_of(done, done.asked or done.amount)
+    if done.sweep and done.asked == BALANCE_MAX and not done.continues:
+        asked = "all above 0"
+    else:
+        asked = f"{'up to ' * (done.up_to or done.to_ceiling)}{'the rest of ' * done.continues}{asked}"
+    cap = "" if done.at_most is None else f", at most {money_of(done, done.at_most)}"
+    return f"{asked}{', to the ceiling' * done.to_ceiling}{cap}"
 
 
 def effect_on_hold(done: Transfer) -> str:

@@ -82,7 +82,12 @@ END: Final = Kind(json=bound(rfc3339), cell=bound(to_the_millisecond), csv=bound
 SPEND_UNTIL: Final = Column("spend_until", END, aside=True, rare=True)
 # It covered only what the preceding legs had not.
 CONTINUES: Final = Column("continues", YES_NO, in_table=False, rare=True)
-OF_SPENDING: Final = (CONTINUES, SPEND_UNTIL)  # the newest columns, which come after all others
+OF_SPENDING: Final = (CONTINUES, SPEND_UNTIL)
+OF_WATERFALLS: Final = (  # the newest columns, which come after all others
+    Column("to_ceiling", YES_NO, in_table=False, rare=True),
+    Column("at_most", MONEY, aside=True, rare=True),
+    Column("left_over", MONEY, aside=True, rare=True),
+)
 OTHER_KINDS: Final = (
     Column("kind", WORD, rare=True),
     Column("account", EXACT_TEXT, aside=True, rare=True),
@@ -92,7 +97,7 @@ OTHER_KINDS: Final = (
 )
 
 _TRANSFER: Final = LegKind.TRANSFER  # a global is faster than a member of an enum, and a batch has many rows
-_UNUSUAL: Final = attrgetter("legs", "value_date", "labels", "caller", "up_to", "force")
+_UNUSUAL: Final = attrgetter("legs", "value_date", "labels", "caller", "asked", "up_to", "force")
 
 
 def leg_columns(text: Kind) -> list[Column]:
@@ -105,9 +110,7 @@ def leg_columns(text: Kind) -> list[Column]:
         Column("value_date", WORD),
         Column("labels", USER_LABELS),
         Column("caller", text),
-        Column(
-            "asked", ASKED
-        ),  # with up_to or continues, the most that it was to move; in a hold or a release, its amount
+        Column("asked", ASKED),  # the most that a transfer was to move; in a hold or a release, its amount
         Column("up_to", YES_NO, in_table=False),
         Column("sweep", YES_NO),
         Column("force", YES_NO),
@@ -144,6 +147,9 @@ def leg_values(row: Transfer) -> Row:
         "asked": row.asked or None,
         "up_to": row.up_to or None,
         "continues": row.continues or None,
+        "to_ceiling": row.to_ceiling or None,
+        "at_most": row.at_most,
+        "left_over": row.left_over or None,
         "sweep": row.sweep or None,
         "force": row.force or None,
         "exceeded": row.exceeded,

@@ -152,6 +152,8 @@ class LegMaker:
     ) -> tuple[Leg, Currency]:
         found = self._currencies.named(currency) if currency else self._currencies.of(source, target)
         minor_units = read_amount("AMOUNT", amount, parse_amount, found, command=self._command)
+        if rest.get("at_most") is not None:
+            rest["at_most"] = read_amount("--at-most", rest["at_most"], parse_money, found, command=self._command)
         return make(source, target, minor_units, currency=found.code, **rest), found
 
     def _hold(self, *, expires_in: timedelta | str, **rest: Any) -> MadeLeg:

@@ -21,7 +21,7 @@ TYPED_AS: Final = {
     "account_labels": "--label",
     **{
         name: f"--{name.replace('_', '-')}"
-        for name in ("keep_open", "up_to", "force", "value_date", "exist_ok", "spend_until")
+        for name in ("keep_open", "up_to", "force", "value_date", "exist_ok", "spend_until", "to_ceiling", "at_most")
     },
 }
 

@@ -1,4 +1,4 @@
-"""`spend`, `hold reserve` and `hold settle`: payments from several accounts.
+"""`spend`, `waterfall`, `hold reserve` and `hold settle`: payments from or to several accounts.
 
 Each is one transaction, whose legs the client works out. It is printed as that of `submit` is.
 """
@@ -16,7 +16,7 @@ from bankctl.errors import CommandFailed, Failure, usage
 from bankctl.parsing.slips import warn_of_value_dates
 from bankctl.rows import money_of
 from bankd.base.text.money_text import parse_amount, parse_money
-from bankd.client import NEVER, Prefix, Transaction
+from bankd.client import NEVER, AtMost, Prefix, Transaction
 from bankd.errors import Code, Exit, InvalidArgument
 from bankd.types import Currency
 
@@ -28,6 +28,54 @@ def spend(context: CommandContext, *, tx_id: str | None, **values: Any) -> Exit:
         return context.bank.try_spend(**arguments, tx_id=sent_id, timeout_s=context.left_s())
 
     return send_transaction(context, tx_id, send)
+
+
+def waterfall(
+    context: CommandContext,
+    *,
+    source: str,
+    amount: str,
+    to: Sequence[str],
+    at_most: Sequence[str],
+    tx_id: str | None,
+    currency: str | None,
+    label: Mapping[str, str],
+    **rest: Any,
+) -> Exit:
+    if not to:
+        raise usage("waterfall needs the accounts that are paid", "give --to for each account, in the order of payment")
+    warn_of_value_dates(context.printer, [rest["value_date"]])
+    currencies = Currencies(context)
+    with before_sending("transaction", tx_id):
+        found = currencies.named(currency) if currency else currencies.of(source, *to)
+    targets = with_caps(to, "--to", at_most, found, "waterfall")
+    minor_units = read_amount("AMOUNT", amount, parse_amount, found, command="waterfall")
+
+    def send(sent_id: str) -> Transaction:
+        return context.bank.try_waterfall(
+            source, targets, minor_units, tx_id=sent_id, currency=found.code, labels=label, timeout_s=context.left_s(),
+            **rest,
+        )  # fmt: skip
+
+    return send_transaction(context, tx_id, send)
+
+
+def with_caps(
+    accounts: Sequence[str], flag: str, typed_caps: Sequence[str], currency: Currency, command: str
+) -> list[str | AtMost]:
+    """Return the accounts of `flag`, with the caps of --at-most. Raises CommandFailed (usage)."""
+    capped: dict[str, AtMost] = {}
+    see = f"see bankctl {command} --help"
+    for typed in typed_caps:
+        account, _, amount = typed.rpartition("=")  # An id may contain "=", and an amount may not.
+        if not account:
+            raise usage(f"--at-most needs ACCOUNT=AMOUNT, not {typed!r}", see)
+        if accounts.count(account) != 1:
+            raise usage(f"--at-most names {account}, which must be given exactly once with {flag}", see)
+        if account in capped:
+            raise usage(f"--at-most names {account} twice", see)
+        capped[account] = AtMost(account, read_amount("--at-most", amount, parse_money, currency, command=command))
+    return [capped.get(account, account) for account in accounts]
 
 
 def reserve(context: CommandContext, *, tx_id: str | None, expires_in: timedelta | str, **values: Any) -> Exit:
@@ -49,6 +97,7 @@ def read_payment(
     tx_id: str | None,
     *,
     from_: Sequence[str],
+    at_most: Sequence[str],
     prefix: str | None,
     target: str,
     amount: str,
@@ -69,8 +118,9 @@ def read_payment(
             found = currencies.named(currency)
         else:
             found = currencies.of_prefix(target, prefix) if prefix else currencies.of(target, *from_)
+    sources = with_caps(from_, "--from", at_most, found, command)
     return {
-        "sources": Prefix(prefix) if prefix else from_,
+        "sources": Prefix(prefix) if prefix else sources,
         "target": target,
         "amount": read_amount("AMOUNT", amount, parse_amount, found, command=command),
         "currency": found.code,

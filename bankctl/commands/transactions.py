@@ -28,7 +28,7 @@ from bankctl.printing.columns import (
     to_the_millisecond,
 )
 from bankctl.printing.output import Listing, Record
-from bankctl.rows import AMOUNT, OF_SPENDING, OTHER_KINDS, leg_columns
+from bankctl.rows import AMOUNT, OF_SPENDING, OF_WATERFALLS, OTHER_KINDS, leg_columns
 from bankd.base.text.shell import shell_command
 from bankd.client import Transaction, Transfer
 from bankd.client.toolkit.causes import Background, refused_words
@@ -70,7 +70,7 @@ LEG_COLUMNS: Final = (
     *leg_columns(EXACT_TEXT),
     *OTHER_KINDS,
 )
-LEGS: Final = (*LEG_COLUMNS, *OF_SPENDING)
+LEGS: Final = (*LEG_COLUMNS, *OF_SPENDING, *OF_WATERFALLS)
 PERIODS: Final = (Column("last_day", WORD), Column("time", TIME, "CLOSED"), Column("index", INT))
 
 

@@ -21,12 +21,13 @@ from bankctl.outcomes import STATUS, action, named_values, optional_columns, out
 from bankctl.parsing.slips import warn_of_value_dates
 from bankctl.printing.columns import INT, MONEY, TEXT, TIME, WORD, YES_NO, Column, to_the_millisecond
 from bankctl.printing.output import Record
-from bankctl.rows import AMOUNT, CONTINUES, EXCEEDED, OF_HOLDS, leg_columns, money_of
+from bankctl.rows import AMOUNT, CONTINUES, EXCEEDED, OF_HOLDS, OF_WATERFALLS, leg_columns, money_of
 from bankd.base.text.money_text import parse_amount
 from bankd.base.text.shell import shell_command
 from bankd.base.text.units import format_money
 from bankd.client import Transaction, Transfer
 from bankd.client.toolkit.causes import NOTHING_KNOWN, Background, beside_balance
+from bankd.client.toolkit.rows import is_one_waterfall
 from bankd.core.columns import BY_NAME
 from bankd.core.ledger.validation import validate_account_id, validate_tx_id, validate_value
 from bankd.errors import BankError, Code, Exit, IdConflict, InvalidReversal, NotATransfer, TransferRefused
@@ -48,10 +49,11 @@ COLUMNS: Final = (
     Column("reversals", TEXT),  # by these transfers, with commas between
     *optional_columns(TEXT, later=True),
     *leg_columns(TEXT),
-    Column("kind", WORD, rare=True),  # "empty" if --up-to found nothing to move, or one of the kinds of holds
+    Column("kind", WORD, rare=True),  # "empty" if it found nothing to move, or one of the kinds of holds
     *OF_HOLDS,
     EXCEEDED,
     CONTINUES,
+    *OF_WATERFALLS,
 )
 DONE: Final = {LegKind.TRANSFER: "paid", LegKind.HOLD: "made", LegKind.CAPTURE: "paid", LegKind.RELEASE: "released"}
 # What the line of a transfer names after its id.
@@ -74,6 +76,7 @@ def transfer(
     label: Mapping[str, str],
     currency: str | None,
     up_to: bool,
+    to_ceiling: bool,
     force: bool,
 ) -> Exit:
     def find_currency() -> Currency:
@@ -96,6 +99,7 @@ def transfer(
             value_date=value_date,
             labels=label,
             up_to=up_to,
+            to_ceiling=to_ceiling,
             force=force,
         )
 
@@ -198,7 +202,7 @@ def first_payment(original: str, found: Transaction) -> Transfer:
     if not paid or original != found.tx_id:
         hint = f"see: {shell_command('bankctl status', found.tx_id)}"
         raise usage(f"{original} moved no money, and --amount is for a transfer", hint)
-    if len({leg.target for leg in paid}) > 1:
+    if len({leg.target for leg in paid}) > 1 and not is_one_waterfall(found.legs):
         message = f"transaction {original} paid several accounts, and --amount does not say which one pays back"
         raise usage(message, f"name a leg: {paid[0].tx_id}")
     return paid[0]

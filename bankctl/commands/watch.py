@@ -21,7 +21,7 @@ from bankctl.printing.columns import (
     to_the_millisecond,
 )
 from bankctl.printing.output import Format, Listing
-from bankctl.rows import AMOUNT, OF_SPENDING, OTHER_KINDS, leg_columns, money_of, needs_wide
+from bankctl.rows import AMOUNT, OF_SPENDING, OF_WATERFALLS, OTHER_KINDS, leg_columns, money_of, needs_wide
 from bankd.base.text.shell import shell_word
 from bankd.client import Change, ChangesPage
 from bankd.errors import BankError, Exit
@@ -45,6 +45,7 @@ CHANGES: Final = (
     *leg_columns(EXACT_TEXT),
     *OTHER_KINDS,
     *OF_SPENDING,
+    *OF_WATERFALLS,
 )
 NAMED: Final = [column for column in CHANGES if column.key in ("leg", "value_date", "labels", "caller")]
 

@@ -58,6 +58,7 @@ HOW_TO_PAY: Final = (
     Flag("--up-to", "take as much as FROM has available and its velocity limits allow, at most AMOUNT"),
     Flag("--force", "skip floor, ceiling, freeze and velocity limits; needs a manager's rights"),
 )
+TO_CEILING: Final = Flag("--to-ceiling", "move as much as TO can take below its ceiling, at most AMOUNT")
 HOW_TO_HOLD: Final = (
     Flag("--expires-in", "when it ends by itself, such as 15m, 72h, 30d or never", "TIME", parse_lifetime, "7d", (NO_EXPIRY,)),
     *HOW_TO_PAY,
@@ -105,14 +106,15 @@ SUBMIT_ABOUT: Final = """\
 The legs run in order, and all take effect or none. A refusal names the leg and the cause, and the exit code is 1. With --tx-id it is safe to run the
 same command again. Words within a leg are quoted as in a shell. These are the kinds of legs:
 
-`transfer FROM TO AMOUNT` takes --currency, --up-to and --force like the command, and --reverses TX_ID. With --up-to and --sweep it moves only what FROM
+`transfer FROM TO AMOUNT` takes --currency, --up-to, --to-ceiling and --force like the command, and --reverses TX_ID. With --up-to and --sweep it moves only what FROM
 has above 0.
 
 `hold FROM TO AMOUNT`, `capture HOLD [AMOUNT]` and `release HOLD [AMOUNT]` work like the commands of `bankctl hold`, and take --expires-in, --keep-open,
 --currency, --up-to and --force as those do. Among several legs, a hold has the id of its leg: the first leg of --tx-id order-7 places order-7#1, which a later leg may name.
 
 With --continues, a transfer or a hold asks only for what the legs before it have left open, as in `bankctl spend`. The leg before it needs --up-to, and
-the same TO and AMOUNT: --leg "transfer gift shop 97 --up-to" --leg "transfer ann shop 97 --continues".
+the same TO and AMOUNT: --leg "transfer gift shop 97 --up-to" --leg "transfer ann shop 97 --continues". In a waterfall, the leg before it has --to-ceiling
+and the same FROM instead. --at-most AMOUNT caps one leg of either chain.
 
 `open ACCOUNT` takes --currency, --floor, --ceiling, --state, --velocity, --spend-until and --label. With --exist-ok, an account that exists in this currency stays as it is.
 
@@ -141,6 +143,10 @@ nothing. The payment is one transaction, with a leg for each account. Several ac
 
 With --prefix, the account that ends first pays first, and those without an end follow in the order of their ids. End the prefix with a separator, because
 ann also selects anna:paid. With --tx-id it is safe to run the same command again, even if the prefix selects other accounts by then."""
+WATERFALL_ABOUT: Final = """\
+Each account takes what fits below its ceiling, and the rest goes on to the next. So a debt, which is a balance below 0 with the ceiling 0, is never
+overpaid. If money is left after the last account, or if FROM has too little, nothing moves. The payment is one transaction, with a leg for each account,
+and needs cluster version 11. With --tx-id it is safe to run the same command again."""
 RESERVE_ABOUT: Final = """\
 Chooses the money as `bankctl spend` does, and places a hold on each account that gives some. End the reservation with `bankctl hold settle`, which needs
 the id of this command. With --tx-id it is safe to run the same command again."""
@@ -196,8 +202,10 @@ _NOTES: Final = (
     VALUE_DATE,
     LABEL,
 )
+_CAPS: Final = Flag("--at-most", "a cap for one of these accounts, such as ann:promo=6.00; may be repeated", "ACCOUNT=AMOUNT", collect=tuple)  # fmt: skip
 _FROM_SEVERAL: Final = (
     Flag("--from", "an account that pays; repeat it for each, in the order of spending", "ACCOUNT", collect=tuple),
+    _CAPS,
     Flag("--prefix", "pay from all accounts whose id begins with this, such as ann:", "TEXT"),
     TX_ID, attrs.evolve(CURRENCY, summary="the currency of the payment (default: that of TO); with --prefix, a caller that cannot read TO may have to give it"), *_NOTES,
 )  # fmt: skip
@@ -205,6 +213,18 @@ SPEND: Final = Command(
     ("spend",), "pay from several accounts, one after the other", "bankctl.commands.spending:spend",
     ("spend --from ann:promo --from ann:paid revenue 30.00", "spend --prefix ann: revenue 30.00 --tx-id job-8"),
     PAYMENT[1:], _FROM_SEVERAL, about=SPEND_ABOUT,
+)  # fmt: skip
+WATERFALL: Final = Command(
+    ("waterfall",), "pay several debts, one after the other", "bankctl.commands.spending:waterfall",
+    ("waterfall cards 250.00 --to loan:7:fees --to loan:7:principal", "waterfall ann 80.00 --to fees --to loan --at-most fees=5.00 --up-to"),
+    (PAYMENT[0], PAYMENT[2]),
+    (
+        Flag("--to", "an account that is paid; repeat it for each, in the order of payment", "ACCOUNT", collect=tuple),
+        attrs.evolve(_CAPS, summary="a cap for one of these accounts, such as loan:7:fees=5.00; may be repeated"),
+        Flag("--up-to", "move as much as FROM has and the accounts take, at most AMOUNT"),
+        TX_ID, attrs.evolve(CURRENCY, summary="the currency of the payment (default: that of FROM)"), *_NOTES,
+    ),
+    about=WATERFALL_ABOUT,
 )  # fmt: skip
 HOLD_WRITES: Final = (
     Command(
@@ -248,11 +268,11 @@ def _leg(kind: str, arguments: tuple[Argument, ...], *flags: Flag) -> Command:
 
 
 _CHECKS: Final = ("--balance-min", "--balance-max", "--available-min", "--available-max")
-_CONTINUES: Final = Flag("--continues", "")
+_OF_CHAINS: Final = (Flag("--continues", ""), Flag("--at-most", "an amount", "AMOUNT"))
 LEGS: Final = Grammar(
     (
-        _leg("transfer", PAYMENT, *HOW_TO_PAY, _CONTINUES, Flag("--sweep", ""), Flag("--reverses", "a transfer's id", "TX_ID", default="")),
-        _leg("hold", PAYMENT, *HOW_TO_HOLD, _CONTINUES),
+        _leg("transfer", PAYMENT, *HOW_TO_PAY, TO_CEILING, *_OF_CHAINS, Flag("--sweep", ""), Flag("--reverses", "a transfer's id", "TX_ID", default="")),
+        _leg("hold", PAYMENT, *HOW_TO_HOLD, *_OF_CHAINS),
         _leg("capture", PART_OF_HOLD, *HOW_TO_CAPTURE),
         _leg("release", PART_OF_HOLD),
         _leg("open", (ACCOUNT,), CURRENCY, *SETTINGS, LABEL, Flag("--exist-ok", "")),

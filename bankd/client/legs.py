@@ -110,7 +110,8 @@ def transfer(
     if not (
         up_to is sweep is force is continues is to_ceiling is False
         and currency == reverses == memo == reference == ""
-        and value_date is at_most is None
+        and value_date is None
+        and at_most is None
     ):
         values = notes(memo, reference, value_date) | _named(
             currency=text("currency", currency),

@@ -37,6 +37,7 @@ TOP = [
     "transfer",
     "version",
     "watch",
+    "waterfall",
     "help",
 ]
 

@@ -110,6 +110,7 @@ EFFECTS = {
         for write in (
             *("hold create ann bob 1", "hold capture h1", "hold release h1"),
             *("spend --from ann bob 1", "hold reserve --from ann bob 1", "hold settle h1 1"),
+            "waterfall ann 1 --to bob",
         )
         for flag, value, seen in (
             *(("--tx-id", "mine", "id mine"), ("--memo", "hi", "memo hi"), ("--reference", "hi", "reference hi")),
@@ -121,9 +122,15 @@ EFFECTS = {
         for command in ("spend", "hold reserve")
         for flags, seen in (
             *(("[--from ann]", "ann -> bob"), ("[--prefix a]", "ann -> bob")),
+            ("--from ann [--at-most ann=2]", "at most 2.00"),
             ("--from ann [--currency JPY]", "CURRENCY_MISMATCH"),
         )
     },
+    "waterfall ann 1 [--to bob]": "ann -> bob",
+    "waterfall ann 1 --to bob [--at-most bob=2]": "at most 2.00",
+    "waterfall ann 1 --to bob [--up-to]": "up to 1.00",
+    "waterfall ann 1 --to bob [--currency JPY]": "CURRENCY_MISMATCH",
+    "transfer ann bob 1 [--to-ceiling]": "to the ceiling",
     "hold reserve --from ann bob 1 [--expires-in never]": "never expires",
     "hold settle h1 1 [--force]": "1.00  forced",
     **{
@@ -325,7 +332,7 @@ PLAIN = [
     *("account import new.csv", "account show ann", "account list", "currency add KWD --exponent 3", "currency list"),
     *("period close 2023-10", "period list", "balance ann", "history"),
     *("statement ann --month 2023-11", "watch --after 0 --limit 1", "export all.csv", "transfer ann bob 1"),
-    *("spend --from ann bob 1", "submit --leg 'open eve'"),
+    *("spend --from ann bob 1", "waterfall ann 1 --to bob", "submit --leg 'open eve'"),
     *("hold create ann bob 1", "hold capture h1", "hold release h1", "hold reserve --from ann bob 1"),
     *("hold settle h1 1", "hold release-all shop --yes", "hold list", "hold show h1"),
     *("reverse first", "status first", "batch pay.csv"),

@@ -11,7 +11,15 @@ from bankctl.parsing.parser import HelpRequest, Invocation, parse, wants_json
 from bankd.errors import Exit
 from bankd.types import LINEARIZABLE, Stale
 
-PLAIN = {"reference": "", "value_date": None, "label": {}, "currency": None, "up_to": False, "force": False}
+PLAIN = {
+    "reference": "",
+    "value_date": None,
+    "label": {},
+    "currency": None,
+    "up_to": False,
+    "to_ceiling": False,
+    "force": False,
+}
 UNSET = {"currency": None, "floor": None, "ceiling": None, "state": None, "velocity": None, "label": {}}
 UNSET |= {"spend_until": None, "timezone": UTC}
 NOW = {"at": None, "at_index": None, "by": "time", "timezone": UTC, "available": False}  # the present balance

@@ -23,7 +23,7 @@ from bankctl.lookups import Lookups
 from bankctl.periods import period
 from bankctl.printing.columns import INT, TEXT, Column, Row, has_rare_values
 from bankctl.printing.output import Record
-from bankctl.rows import OF_SPENDING
+from bankctl.rows import OF_SPENDING, OF_WATERFALLS
 from bankd.base.system.os_files import sync_file
 from bankd.client import Change, ChangesPage
 from bankd.client.toolkit.rows import transaction_id
@@ -214,7 +214,10 @@ class Source:
         rows: list[Row] = [{**NO_CODE, **row, "position": lines.position_of(line)} for row in self.rows(found)]
         rows = rows if lines.is_wide else [*map(as_narrow, rows)]
         # The default currency may have got its code since. Earlier programs marked fewer texts in CSV, and left
-        # out the values that came with cluster version 10.
+        # out the values that came with cluster versions 10 and 11. With the latter, a lone leg also lost `asked`.
+        if has_rare_values(OF_WATERFALLS, rows):
+            earlier = [{**row, **dict.fromkeys([column.key for column in OF_WATERFALLS])} for row in rows]
+            rows += earlier + [{**row, "asked": None} for row in earlier]
         rows += [{**row, **dict.fromkeys([column.key for column in OF_SPENDING])} for row in rows]
         expected = [lines.encode([one]).replace(b"'", b"") for row in rows for one in (row, {**row, **NO_CODE})]
         if line.replace(b"'", b"") not in expected:

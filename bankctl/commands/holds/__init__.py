@@ -32,7 +32,7 @@ from bankctl.printing.columns import (
     to_the_millisecond,
 )
 from bankctl.printing.output import Format, Listing, Record
-from bankctl.rows import CONTINUES
+from bankctl.rows import CONTINUES, OF_WATERFALLS
 from bankctl.values import NO_EXPIRY
 from bankd.client import Hold, HoldsPage, TransactionRequest, Transfer, legs
 from bankd.errors import Exit
@@ -56,7 +56,7 @@ HOLDS: Final = (
 )
 SHOWN: Final = (*HOLDS, Column("index", INT))
 # The rows of one hold. CSV and JSON lines have no place for the hold itself, so there each row has its state.
-ROWS: Final = (*transactions.LEG_COLUMNS, Column("hold_state", WORD, in_table=False), CONTINUES)
+ROWS: Final = (*transactions.LEG_COLUMNS, Column("hold_state", WORD, in_table=False), CONTINUES, *OF_WATERFALLS)
 RELEASED: Final = (Column("caller", EXACT_TEXT), Column("released_holds", INT))
 FIGURES: Final = ("captured", "released", "expired", "held")
 MIXED_MOMENTS: Final = (

@@ -18,6 +18,7 @@ import attrs
 from bankd.base.text.times import rfc3339
 from bankd.client.core.refusals import id_conflict, nothing_to_reverse, repeat_note
 from bankd.client.results import Transfer
+from bankd.client.toolkit.rows import is_one_waterfall
 from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.validation import refuse
 from bankd.errors import BankError, Code, IdConflict, InvalidArgument, InvalidReversal, NotATransfer, Refusal
@@ -69,7 +70,7 @@ def parts(original: Transaction, sent: Transaction | None, amount: int) -> list[
       InvalidReversal: less than `amount` is left.
     """
     paid = _paid(original.legs)
-    if not _is_one_waterfall(original.legs):
+    if not is_one_waterfall(original.legs):
         check_one_target(original.tx_id, paid.values(), "refund an amount of one leg with reverse")
     if sent is not None:
         is_reversal = all(leg.reverses in paid for leg in sent.legs)
@@ -86,17 +87,6 @@ def parts(original: Transaction, sent: Transaction | None, amount: int) -> list[
     )
     metadata = {"reverses": original.tx_id, "available": str(left), "needed": str(amount)}
     raise InvalidReversal(Refusal(Code.FAILED_PRECONDITION, "INVALID_REVERSAL", message, metadata=metadata))
-
-
-def _is_one_waterfall(legs: Sequence[Transfer]) -> bool:
-    """Whether all legs that moved money belong to one waterfall. Its order then says whose part an amount is."""
-    numbers = [leg.leg for leg in _paid(legs).values()]
-    if not numbers:
-        return False
-    first, last = min(numbers), max(numbers)
-    links = [leg for leg in legs if first <= leg.leg <= last]
-    is_whole = len(links) == last - first + 1  # A tenant may not see every leg.
-    return is_whole and links[0].to_ceiling and all(leg.continues for leg in links[1:])
 
 
 def check_one_target(tx_id: str, rows: Iterable[Transfer], advice: str) -> None:

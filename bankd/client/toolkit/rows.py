@@ -1,16 +1,27 @@
 """Relate the rows of the history to their transactions, and add up accounts."""
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from bankd.client.results import Account, Transfer, new_transfer
 from bankd.client.transaction_results import BalanceSum, Transaction
-from bankd.types import Currency, LegKind
+from bankd.types import PAYMENT_KINDS, Currency, LegKind
 
 
 def transaction_id(row: Transfer) -> str:
     """Return the id of the transaction that this row belongs to (K23)."""
     return row.tx_id.rpartition("#")[0] if row.leg and row.legs > 1 else row.tx_id
+
+
+def is_one_waterfall(legs: Sequence[Transfer]) -> bool:
+    """Whether all legs that moved money belong to one waterfall. Its order then says whose part an amount is."""
+    numbers = [leg.leg for leg in legs if leg.ok and leg.kind in PAYMENT_KINDS]
+    if not numbers:
+        return False
+    first, last = min(numbers), max(numbers)
+    links = [leg for leg in legs if first <= leg.leg <= last]
+    is_whole = len(links) == last - first + 1  # A tenant may not see every leg.
+    return is_whole and links[0].to_ceiling and all(leg.continues for leg in links[1:])
 
 
 class RunningSums:

@@ -203,7 +203,9 @@ def test_an_import_warns_that_an_opening_balance_comes_before_its_end(ask):
 
 def test_exports_of_an_earlier_program_keep_their_columns_and_are_continued(ask):
     ask("export old.csv --until 2020-01-01 --wide")
-    Path("old.csv").write_text(head := Path("old.csv").read_text().replace(",continues,spend_until", ""))
+    Path("old.csv").write_text(
+        head := Path("old.csv").read_text().replace(",continues,spend_until,to_ceiling,at_most,left_over", "")
+    )
     assert head.endswith(",exceeded\n")
     ask("export old.jsonl")
     *lines, last = Path("old.jsonl").read_text().splitlines()
