@@ -2,6 +2,7 @@
 
 import pytest
 
+from bankd.client.legs import AtMost, waterfall
 from bankd.core.ledger.commands import SubmitTransactions
 from bankd.core.ledger.queries import ListTransfers
 from bankd.errors import Exit
@@ -15,6 +16,8 @@ TRANSACTIONS = [
     transaction("paid", *chain(["ended", "ann", "later"], "shop", 30)),
     transaction("held", *chain(["ended", "ann", "later"], "shop", 30, hold)),
     transaction("much", *chain(["ann", "ended"], "shop", 99)),
+    transaction("spread", *waterfall("ann", [AtMost("ended", 0), "later"], 3)),
+    transaction("left over", *waterfall("ann", [AtMost("later", 1)], 3)),
     transaction("clear", update("later", spend_until=NO_END)),
 ]
 

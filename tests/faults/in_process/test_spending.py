@@ -8,11 +8,10 @@ from functools import partial
 import pytest
 import trio
 
-from bankd.client import NO_FLOOR, Prefix, legs
-from bankd.core.versions import CLUSTER_VERSION_NEWEST, SPENDING_SINCE
+from bankd.client import NO_FLOOR, AtMost, Prefix, legs
+from bankd.core.versions import CLUSTER_VERSION_NEWEST, SPENDING_SINCE, WATERFALLS_SINCE
 from bankd.errors import (
     AccountExpired,
-    BankError,
     DeadlineExceeded,
     InsufficientFunds,
     InvalidReversal,
@@ -264,17 +263,13 @@ def test_spends_and_refunds_that_race_under_faults_keep_the_order_of_the_sources
 # The upgrade
 
 
+async def reasons_of_refusal(bank, writes):
+    return {(await bank.try_submit(steps, tx_id=tx_id)).error.reason for tx_id, steps in writes.items()}
+
+
 @pytest.mark.faults
 def test_chains_and_ends_are_refused_until_the_raise_and_then_kept_beside_the_old_history_files():
     old, new = SPENDING_SINCE - 1, CLUSTER_VERSION_NEWEST
-
-    async def reasons_of_refusal(bank, writes):
-        reasons = set()
-        for tx_id, steps in writes.items():
-            with pytest.raises(BankError) as refused:
-                await bank.submit(steps, tx_id=tx_id)
-            reasons.add(refused.value.reason)
-        return reasons
 
     async def scenario(world):
         await world.start()
@@ -314,5 +309,41 @@ def test_chains_and_ends_are_refused_until_the_raise_and_then_kept_beside_the_ol
             assert old_files
             assert set(old_files) < set(world.node(N1).replica.ledger.filed.files)
             await have_equal_states(world, bank)
+
+    run(World(Settings(reads=old, history_file_rows=4)), scenario)
+
+
+@pytest.mark.faults
+def test_waterfalls_and_caps_are_refused_until_the_raise_and_then_outlast_a_restart():
+    old, new = WATERFALLS_SINCE - 1, CLUSTER_VERSION_NEWEST
+    writes = {
+        "repay": legs.waterfall("a", ["debt", "b"], 9),
+        "spend": legs.spend([AtMost("b", 0), "a"], "revenue", 5),
+        "reserve": legs.reserve([AtMost("b", 0), "a"], "revenue", 5),
+    }
+
+    async def scenario(world):
+        await world.start()
+        async with world.client() as client:
+            bank = client.bank
+            await bank.submit(
+                [*map(legs.open, ("b", "revenue")), legs.open("a", floor=-99), legs.open("debt", ceiling=4)]
+            )
+            assert await reasons_of_refusal(bank, writes) == {"PROGRAM_TOO_OLD"}
+            await install(world, new)
+            assert await reasons_of_refusal(bank, writes) == {"CLUSTER_VERSION_TOO_LOW"}
+            await bank.cluster.snapshot(endpoint=address_of(N1))
+            await install(world, old, N1)
+            await install(world, new, N1)
+            assert (await bank.cluster.upgrade(timeout_s=10.0)).version == new
+            first = [await bank.submit(steps, tx_id=tx_id) for tx_id, steps in writes.items()]
+            assert [[leg.held or leg.amount for leg in done.legs] for done in first] == [[4, 5], [0, 5], [0, 5]]
+            for name in (N1, N2, N3):
+                await bank.cluster.snapshot(endpoint=address_of(name))
+            for name in (N1, N2, N3):
+                await world.crash(name)
+            await world.start()
+            await world.wait_leader()
+            assert [await bank.submit(steps, tx_id=tx_id) for tx_id, steps in writes.items()] == first
 
     run(World(Settings(reads=old, history_file_rows=4)), scenario)

@@ -6,6 +6,7 @@ tests/server/node/admission/test_tenants.py tries every call.
 import attrs
 import pytest
 
+from bankd.client.legs import AtMost, waterfall
 from bankd.core.ledger import queries
 from bankd.core.ledger.commands import SubmitTransactions, SubmitTransfers
 from bankd.core.ledger.queries import selected_prefixes
@@ -242,3 +243,45 @@ def test_a_tenant_may_end_a_chain_with_another_source_and_learns_nothing_of_it()
     assert (
         read(bank, queries.DryRun([paying], keep=queries.Names({"b:2"}))).kept.accounts["b:2"][2].spend_until == NO_END
     )
+
+
+OF_WATERFALLS = {"continues", "to_ceiling", "up_to", "at_most", "asked", "left_over"}
+
+
+@pytest.mark.parametrize(
+    ("source", "targets", "whole"),
+    [
+        ("a:1", ["a:2", "a:3"], ["w#1", "w#2"]),
+        ("a:1", ["a:2", "b:1"], ["w#1"]),
+        ("a:1", ["b:1", "a:2"], []),
+        ("b:1", ["a:2", "a:3"], []),
+    ],
+)
+@pytest.mark.parametrize("amount", [4, 9], ids=["paid", "too much"])
+def test_a_leg_of_a_waterfall_looks_plain_unless_all_accounts_so_far_are_own(bank, source, targets, whole, amount):
+    def telling(rows):
+        return [row.tx_id for row in rows if row.available is not None or OF_WATERFALLS & row.optional.keys()]
+
+    submit(bank, "more", open_("a:2"), open_("a:3"))
+    submit(bank, "w", *waterfall(source, [AtMost(target, 2) for target in targets], amount))
+    assert telling(read(bank, queries.GetTransaction("w")).rows) == whole
+    assert telling([read(bank, queries.GetTransfer(id_)).record for id_ in ("w#1", "w#2")]) == []
+
+
+def test_a_tenant_cannot_learn_what_another_account_can_take(bank):
+    def send(tx_id, *legs):
+        command = SubmitTransactions([transaction(tx_id, *legs)])
+        return (
+            tenants.check_write(WITHIN, command) or outcome_as_seen(WITHIN, command, *bank.apply(command)).outcomes[0]
+        )
+
+    submit(bank, "debts", open_("a:2", ceiling=2), update("b:1", ceiling=3))
+    assert "to_ceiling would show what 'b:1' can take" in send("w", *waterfall("a:1", ["b:1", "a:2"], 9)).message
+    refused = send("w", *waterfall("a:1", ["a:2", "b:1"], 9))
+    assert (refused.reason, refused.available) == (Reason.CEILING_EXCEEDED, None)
+    for tx_id in ("fills", "empty"):
+        submit(bank, tx_id, pay("a:1", "b:1", 9, to_ceiling=True))
+    assert read(bank, queries.GetTransfer("fills")).record.optional == {}
+    assert read(bank, queries.GetTransfer("empty")) == queries.NotFound()
+    for guess in pay("a:1", "b:1", 9), pay("a:1", "a:2", 9, to_ceiling=True):
+        assert send("fills", guess).differs == ("client_tx_id",)
