@@ -128,10 +128,11 @@ class Changes:
 
     def _rollback(self, after: ChangePosition, row: LastRow | None) -> Rollback | None:
         """Return what a reader in an earlier step has lost, if anything. `row` is the last one up to the step's end."""
-        index, opened_ns = self._accounts.created(self._accounts.first_opened_at(_step_end(after) + 1) - 1)
-        if row is not None and row.index >= index:
+        opened_index, opened_ns = self._accounts.created(self._accounts.first_opened_at(_step_end(after) + 1) - 1)
+        if row is not None and row.index >= opened_index:
             last, time_ns = ChangePosition(row.index, self._openings_at(row.index) + row.rows), row.time_ns
         else:
+            index = LogIndex(opened_index)
             last, time_ns = ChangePosition(index, self._openings_at(index)), opened_ns
         if after <= ChangePosition(LogIndex(last.index + 1), 0):  # A restore never splits an entry.
             return None
