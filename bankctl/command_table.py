@@ -1,6 +1,6 @@
 """The table of all commands of bankctl, with their arguments, flags and help texts.
 
-To add a command, add it here or to one of the two parts of this table in `parsing`, and write its function. The parser,
+To add a command, add it here or to one of the parts of this table in `parsing`, and write its function. The parser,
 --help, completion and docs/bankctl.md are made from the table.
 """
 
@@ -12,7 +12,19 @@ from bankctl.command_context import HISTORY_S
 from bankctl.parsing.books_table import BOOKS_COMMANDS
 from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group
 from bankctl.parsing.operator_table import CONFIRMING, OPERATOR_COMMANDS, REMOTE
-from bankctl.parsing.read_flags import FILE, FILE_FLAGS, FILE_FORMATS, MONTH, ORDERS, PREFIX, READ, TIMEZONE
+from bankctl.parsing.read_flags import (
+    FILE,
+    FILE_FLAGS,
+    FILE_FORMATS,
+    MONTH,
+    ORDERS,
+    PREFIX,
+    READ,
+    SINCE,
+    TIMEZONE,
+    UNTIL,
+)
+from bankctl.parsing.reverse_table import REVERSE
 from bankctl.parsing.transaction_table import (
     ACCOUNT,
     ADD_CURRENCY,
@@ -38,7 +50,6 @@ from bankctl.parsing.transaction_table import (
 from bankctl.periods import parse_moment
 from bankctl.values import (
     KINDS,
-    check_amount,
     check_balance,
     one_of,
     parse_count,
@@ -82,8 +93,6 @@ GLOBAL_FLAGS: Final = (
     Flag("--version", "show the version of bankctl", short="-V"),
 )  # fmt: skip
 
-SINCE: Final = Flag("--since", "only what was recorded from this time on, such as 2026-11-01", "TIME", parse_moment)
-UNTIL: Final = Flag("--until", "only what was recorded before this time", "TIME", parse_moment)
 BY_AT: Final = Flag("--by", "time or value-date: what decides whether a transfer counts before --at", "ORDER", one_of(ORDERS), "time", ORDERS)  # fmt: skip
 OUTCOMES: Final = ("committed", "insufficient-funds", "invalid-account", "limit-exceeded", "invalid-reversal")
 KIND: Final = Flag(
@@ -160,15 +169,6 @@ faster, and a later run adds what is new. It needs the extra `parquet`, and take
 locks and atomic renames. For object storage, export to a local folder and copy that."""
 
 TX_ID_ABOUT: Final = "An id moves money once. With --tx-id it is safe to run the same command again."
-REVERSE_ABOUT: Final = """\
-Moves money from the account that was paid to the one that paid. The original transfer stays as it is, and `bankctl status` shows what was
-returned of it. All reversals of a transfer together never return more than it moved. Without --amount, the command sends and records nothing if
-nothing is left to return.
-**A part is returned again each time**, unless you give the reversal an id with --tx-id.
-
-For a whole transaction, one new transaction returns what is left of each of its transfers and captures, last first. Its other legs are not
-undone, and no hold opens again. With --amount it returns only that much, and all payments of the transaction must have gone to one account,
-or be one waterfall."""
 BATCH_DRY_RUN: Final = Flag("--dry-run", "say what would be refused, and why, and send nothing")
 BATCH_ABOUT: Final = """\
 A file names its columns: from, to, amount, and optionally tx_id, memo, reference, reverses, currency, value_date, labels and transaction. Files are read
@@ -339,18 +339,7 @@ COMMANDS: Final = (
         ("hold show stay-4", "hold show order-7#1 -o json"), (HOLD,), (READ,),
         about="Lists the hold with its captures, releases and expiry. In CSV and JSON lines, each of these rows has the state of the hold as hold_state.\nThe exit code is 1 if the hold was refused, and 3 if it is not recorded.",
     ),
-    Command(
-        ("reverse",), "return the money of a transfer or a transaction, or a part of it", "bankctl.commands.transfers:reverse",
-        ("reverse rent-2025-01", "reverse rent-2025-01 --amount 12.50 --tx-id rent-2025-01-back"),
-        (Argument("original", "TX_ID", "the id of a transfer or a capture, of a leg such as order-7#2, or of a whole transaction"),),
-        (
-            Flag("--amount", "return only this much (default: all that is left)", "AMOUNT", check_amount),
-            Flag("--tx-id", "id of the reversal, which is a transfer of its own (default: a new one)", "ID"),
-            MEMO, REFERENCE, VALUE_DATE, LABEL,
-            Flag("--force", "pay back in spite of a floor, ceiling, freeze or velocity limit; needs a manager's rights"),
-        ),
-        about=REVERSE_ABOUT,
-    ),
+    REVERSE,
     Command(
         ("status",), "show the outcome of a transfer, or a transaction with its legs", "bankctl.commands.transfers:status",
         ("status rent-2025-01", "status rent-2025-01 -o json"),

@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from typing import Any, Final
 
 from bankctl.command_context import LOOK_UP_S, PAGE_ROWS, CommandContext
-from bankd.client import Account, Change, Hold, Transfer
+from bankd.client import Account, Change, Hold, Transaction, Transfer
 from bankd.core.ledger.validation import ids_well_formed
 from bankd.errors import AccountNotFound, BankError, NotATransfer
 from bankd.types import DEFAULT_CURRENCY, AtLeast, Currency, LegKind, LogIndex, TransferStatus
@@ -131,6 +131,10 @@ class Lookups:
     def transfers(self, tx_ids: Collection[str], *, at_least: int | None = None) -> Mapping[str, Transfer]:
         """Those of the ids that are on record. `at_least`: as of this index or later."""
         return self._ask_each("get_transfer_status", tx_ids, at_least=at_least)
+
+    def transactions(self, tx_ids: Collection[str], *, at_least: int) -> Mapping[str, Transaction]:
+        """The transactions that are recorded under these ids, as of this index or later."""
+        return self._ask_each("get_transaction", tx_ids, at_least=at_least)
 
     def payment(self, tx_id: str) -> Transfer | None:
         """The transfer or the capture with this id. None also if the id is that of a row of another kind."""

@@ -3,7 +3,7 @@
 `command_table` lists all commands with them.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Sequence
 from keyword import iskeyword
 from typing import Any
 
@@ -78,6 +78,8 @@ class Command:
     about: str = ""
     timeout_s: float | None = 5.0  # for the whole command, unless --timeout is given; None means no limit
     ignores: tuple[str, ...] = ()  # the global flags that cannot affect it; giving one causes a warning
+    # Of a command with several forms: returns the one to run, given the arguments and the names of the typed flags.
+    choose_form: "Callable[[Sequence[str], Collection[str]], Command] | None" = None
 
     @property
     def typed(self) -> str:

@@ -86,6 +86,8 @@ def parse(grammar: Grammar, argv: Sequence[str], environ: Mapping[str, str]) -> 
     if isinstance(found, Group):
         raise usage(f"{found.typed or 'bankctl'} needs one of: {', '.join(grammar.members(found))}", see(found))
     refuse_unknown_flags(grammar, found, given)
+    if found.choose_form is not None:
+        found = found.choose_form(arguments, given)
     if "data" in given and (others := [name for name in OF_SERVERS if name in given]):
         raise usage(f"--data opens a folder, and --{others[0].replace('_', '-')} is for a server", "give one of them")
     if found.path == EXPORT:

@@ -3,7 +3,7 @@
 from typing import Final
 
 from bankctl.parsing.command_types import Argument, Flag
-from bankctl.periods import parse_month, parse_zone
+from bankctl.periods import parse_moment, parse_month, parse_zone
 from bankctl.values import one_of, parse_columns, parse_encoding, parse_heading, parse_read_mode, to_headings
 
 READS: Final = ("linearizable", "stale", "bounded:", "at-least:")
@@ -13,6 +13,8 @@ READ: Final = Flag(
     "--read", "linearizable, stale, bounded:TIME or at-least:INDEX", "MODE", parse_read_mode, "linearizable", READS,
     env="BANKCTL_READ",
 )  # fmt: skip
+SINCE: Final = Flag("--since", "only what was recorded from this time on, such as 2026-11-01", "TIME", parse_moment)
+UNTIL: Final = Flag("--until", "only what was recorded before this time", "TIME", parse_moment)
 MONTH: Final = Flag("--month", "a month, such as 2026-11", "MONTH", parse_month)
 PREFIX: Final = Flag("--prefix", "only accounts whose id begins with this", "TEXT")
 TIMEZONE: Final = Flag(

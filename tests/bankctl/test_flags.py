@@ -254,6 +254,13 @@ EFFECTS = {
     "reverse first [--memo hello]": "memo hello",
     "reverse first [--reference hello]": "reference hello",
     "reverse first [--label a=b]": "labels a=b",
+    "reverse --label job=7 --yes [--dry-run]": "dry run",
+    "reverse --label job=7 [--yes]": "reversed: 1",
+    "reverse --label job=7 [--caller eve]": "no payment",
+    "reverse --label job=7 [--prefix eve]": "no payment",
+    "reverse --label job=7 [--since 2023-12-01]": "no payment",
+    "reverse --label job=7 [--until 2023-11-01]": "no payment",
+    f"reverse --label job=7 --until 2023-11-15 {TOKYO}": "no payment",
     "batch pay.txt [--format csv]": "1 committed",
     "batch pay.csv [--run may]": "id batch-may-",
     "batch old.csv [--encoding cp1252]": "memo café",
@@ -382,6 +389,8 @@ def observe(slept, monkeypatch):
             server.bank.open_account("bob", 0)
             for tx_id in ("first", "second"):
                 server.bank.apply(SubmitTransfers([tx_id], ["ann"], ["bob"], [100]))
+            if "job=7" in line:
+                bankctl("transfer", "ann", "bob", "1", "--label", "job=7", "--endpoints", server.address)
             if line.startswith("hold"):
                 holds = [Transaction(tx_id, [legs.hold("ann", "bob", 100)]) for tx_id in ("h1", "h2")]
                 server.bank.apply(SubmitTransactions(holds, caller="shop"))

@@ -105,6 +105,8 @@ def test_transfer_columns_takes_each_column_by_its_plural():
 @pytest.mark.parametrize("word", ["transfer", "reverse"])
 def test_bankctl_has_a_flag_for_each_column(word):
     [command] = [command for command in COMMANDS if command.path == (word,)]
+    if command.choose_form is not None:
+        command = command.choose_form(["an-id"], ())
     flags = {flag.name for flag in command.flags}
     # A reversal has the currency of its original.
     assert flags >= {column.name for column in GIVEN if (word, column.name) != ("reverse", "currency")}

@@ -1,0 +1,91 @@
+"""The command `reverse`, which has two forms: for one id, and for a selection."""
+
+from collections.abc import Collection, Sequence
+from typing import Final
+
+import attrs
+
+from bankctl.errors import usage
+from bankctl.parsing.command_types import Argument, Command, Flag
+from bankctl.parsing.operator_table import YES
+from bankctl.parsing.read_flags import SINCE, TIMEZONE, UNTIL
+from bankctl.parsing.transaction_table import LABEL, MEMO, REFERENCE, VALUE_DATE
+from bankctl.values import check_amount
+
+REVERSE_ABOUT: Final = """\
+Moves money from the account that was paid to the one that paid. The original transfer stays as it is, and `bankctl status` shows what was
+returned of it. All reversals of a transfer together never return more than it moved. Without --amount, the command sends and records nothing if
+nothing is left to return.
+**A part is returned again each time**, unless you give the reversal an id with --tx-id.
+
+For a whole transaction, one new transaction returns what is left of each of its transfers and captures, last first. Its other legs are not
+undone, and no hold opens again. With --amount it returns only that much, and all payments of the transaction must have gone to one account,
+or be one waterfall.
+
+Without TX_ID, it reverses all payments that match --reference, --label and --caller, between --since and --until. It shows their count and total, and
+asks. It takes whole transactions, at most 100,000 legs, and is safe to run again. The exit code is 1 if some were refused, and 3 if none matches.
+This form has no time limit unless you give --timeout."""
+SEE_HELP: Final = "see bankctl reverse --help"
+
+OF_ONE: Final = (
+    Flag("--amount", "return only this much (default: all that is left)", "AMOUNT", check_amount),
+    Flag("--tx-id", "id of the reversal, which is a transfer of its own (default: a new one)", "ID"),
+)
+OF_BOTH: Final = (
+    MEMO,
+    attrs.evolve(REFERENCE, summary="the reference of the reversal; without TX_ID, select the payments that have it"),
+    VALUE_DATE,
+    attrs.evolve(LABEL, summary="a label of the reversal; without TX_ID, select by it; may be repeated"),
+    Flag("--force", "pay back in spite of a floor, ceiling, freeze or velocity limit; needs a manager's rights"),
+)
+OF_SELECTION: Final = (
+    Flag("--caller", "select the payments that the caller of this name made", "NAME"),
+    Flag("--prefix", "select only payments of accounts whose id begins with this; a tenant needs it", "TEXT"),
+    SINCE,
+    UNTIL,
+    TIMEZONE,
+    Flag("--dry-run", "for a selection: say what would be reversed or refused, and send nothing"),
+    YES,
+)
+
+
+def choose_form(arguments: Sequence[str], given: Collection[str]) -> Command:
+    """Return the form that these arguments and flags mean. Raises CommandFailed (usage) for a mix of both."""
+    if arguments:
+        _refuse(OF_SELECTION, given, "is for a selection, and TX_ID names one payment")
+        return attrs.evolve(REVERSE, flags=(*OF_ONE, *OF_BOTH))
+    if "reference" not in given and "label" not in given:
+        if "caller" not in given:
+            raise usage("reverse needs TX_ID, or a selection by --reference, --label or --caller", SEE_HELP)
+        if "since" not in given:
+            raise usage("--caller alone selects all that this caller has ever paid", "add --since")
+    _refuse(OF_ONE, given, "needs TX_ID")
+    # Without a default, an empty --reference is refused. Otherwise an unset shell variable would widen the selection.
+    flags = [attrs.evolve(flag, default=None) if flag.word == REFERENCE.word else flag for flag in OF_BOTH]
+    run = "bankctl.commands.undo:reverse_selected"
+    return attrs.evolve(REVERSE, run=run, arguments=(), flags=(*flags, *OF_SELECTION), timeout_s=None)
+
+
+def _refuse(flags: Sequence[Flag], given: Collection[str], why: str) -> None:
+    for flag in flags:
+        if flag.name in given:
+            raise usage(f"{flag.word} {why}", SEE_HELP)
+
+
+REVERSE: Final = Command(
+    ("reverse",),
+    "return the money of a payment, a part of it, or of many payments",
+    "bankctl.commands.transfers:reverse",
+    ("reverse rent-2025-01 --amount 12.50 --tx-id rent-2025-01-back", "reverse --label job=7 --since 2026-11-01"),
+    (
+        Argument(
+            "original",
+            "TX_ID",
+            "the id of a transfer or a capture, of a leg such as order-7#2, or of a whole transaction",
+            required=False,
+        ),
+    ),
+    (*OF_ONE, *OF_BOTH, *OF_SELECTION),
+    about=REVERSE_ABOUT,
+    choose_form=choose_form,
+)
