@@ -356,6 +356,48 @@ class ReadBlocksResponse(_message.Message):
     filed: _containers.RepeatedScalarFieldContainer[bytes]
     def __init__(self, state: _Optional[bytes] = ..., first: _Optional[int] = ..., filed: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
+class ReadLogRequest(_message.Message):
+    __slots__ = ("after",)
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    after: int
+    def __init__(self, after: _Optional[int] = ...) -> None: ...
+
+class ReadLogResponse(_message.Message):
+    __slots__ = ("applied_index", "digest", "time_ns", "rows", "first_account", "digest_before", "is_compacted", "terms", "types", "bodies", "digests")
+    APPLIED_INDEX_FIELD_NUMBER: _ClassVar[int]
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
+    TIME_NS_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    FIRST_ACCOUNT_FIELD_NUMBER: _ClassVar[int]
+    DIGEST_BEFORE_FIELD_NUMBER: _ClassVar[int]
+    IS_COMPACTED_FIELD_NUMBER: _ClassVar[int]
+    TERMS_FIELD_NUMBER: _ClassVar[int]
+    TYPES_FIELD_NUMBER: _ClassVar[int]
+    BODIES_FIELD_NUMBER: _ClassVar[int]
+    DIGESTS_FIELD_NUMBER: _ClassVar[int]
+    applied_index: int
+    digest: bytes
+    time_ns: int
+    rows: int
+    first_account: FirstAccount
+    digest_before: bytes
+    is_compacted: bool
+    terms: _containers.RepeatedScalarFieldContainer[int]
+    types: _containers.RepeatedScalarFieldContainer[int]
+    bodies: _containers.RepeatedScalarFieldContainer[bytes]
+    digests: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, applied_index: _Optional[int] = ..., digest: _Optional[bytes] = ..., time_ns: _Optional[int] = ..., rows: _Optional[int] = ..., first_account: _Optional[_Union[FirstAccount, _Mapping]] = ..., digest_before: _Optional[bytes] = ..., is_compacted: bool = ..., terms: _Optional[_Iterable[int]] = ..., types: _Optional[_Iterable[int]] = ..., bodies: _Optional[_Iterable[bytes]] = ..., digests: _Optional[_Iterable[bytes]] = ...) -> None: ...
+
+class FirstAccount(_message.Message):
+    __slots__ = ("account", "index", "time_ns")
+    ACCOUNT_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    TIME_NS_FIELD_NUMBER: _ClassVar[int]
+    account: str
+    index: int
+    time_ns: int
+    def __init__(self, account: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ...) -> None: ...
+
 class ReadSnapshotRequest(_message.Message):
     __slots__ = ("index", "term", "offset")
     INDEX_FIELD_NUMBER: _ClassVar[int]

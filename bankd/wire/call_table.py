@@ -37,6 +37,7 @@ from bankd.pb import bank_pb2, cluster_pb2, ledger_pb2
 from bankd.types import LegKind
 from bankd.wire import operator_calls, reads, turnover
 from bankd.wire.by_name import NOTHING, Converter
+from bankd.wire.frames import FRAME_BYTES_MAX
 from bankd.wire.methods import NO_FEATURES, Feature, Method
 from bankd.wire.operator_calls import PART_BYTES_MAX
 from bankd.wire.records import RECORDS
@@ -408,6 +409,15 @@ _ROWS: Final = (
         encode="responses.encode_blocks",
         answer_bytes=256 * 1024,
         feature=Feature.TRANSACTIONS,
+    ),
+    Rpc(
+        Method.READ_LOG,
+        Access.OPERATE,  # the log holds all writes
+        queries.ReadLog,
+        queries.LogPage,
+        decode="requests.decode_read_log",
+        answer_bytes=FRAME_BYTES_MAX,
+        feature=Feature.READ_LOG,
     ),
     # Calls about a node or the cluster
     Rpc(

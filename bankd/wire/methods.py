@@ -54,6 +54,9 @@ class Method(IntEnum):
     LIST_CLOSED_PERIODS = 26
     GET_TURNOVER = 27
 
+    # bankd.cluster.v1.ClusterService, continued
+    READ_LOG = 28
+
     # between nodes
     RAFT = 32
     MESH = 33
@@ -84,6 +87,7 @@ class Feature(IntFlag):
     SPENDING = 4096  # chains of legs, and `spend_until`
     WILDCARDS = 8192  # in the groups of GetTurnover
     WATERFALLS = 16384  # `to_ceiling` and `at_most`
+    READ_LOG = 32768  # the call ReadLog
 
 
 NO_FEATURES: Final = Feature(0)
@@ -109,5 +113,5 @@ def features_of(version_max: int) -> int:
         return 0
     features = Feature.UPGRADE | Feature.CLOCK | (Feature.HISTORY if version_max >= REVERSALS_SINCE else 0)
     features |= Feature.TURNOVER | Feature.SEARCH if version_max >= PERIODS_SINCE else 0
-    features |= Feature.WILDCARDS if version_max >= SPENDING_SINCE else 0
+    features |= Feature.WILDCARDS | Feature.READ_LOG if version_max >= SPENDING_SINCE else 0
     return features | sum(feature for since, feature in COLUMN_FEATURES.items() if since <= version_max)

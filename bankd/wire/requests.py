@@ -19,7 +19,7 @@ from bankd.core.columns import OPTIONAL, REQUIRED
 from bankd.core.ledger import excerpt
 from bankd.core.ledger.commands import Command, Unreadable
 from bankd.core.ledger.leg_validation import validate_leg_count, validate_transactions
-from bankd.core.ledger.queries import PAGE_RECORDS_DEFAULT, GetBalance
+from bankd.core.ledger.queries import PAGE_RECORDS_DEFAULT, GetBalance, ReadLog
 from bankd.core.ledger.validation import (
     validate_create_account,
     validate_row_count,
@@ -39,6 +39,7 @@ from bankd.types import (
     BATCH_TRANSFERS_MAX,
     DRY_RUN_KEYS_MAX,
     LABELS_MAX,
+    LINEARIZABLE,
     AccountId,
     NodeId,
     frozen,
@@ -155,6 +156,10 @@ def decode_get_balance(_versions: Versions, body: bytes) -> Read | Refusal:
     request = parse(bank_pb2.GetBalanceRequest, body)
     account = AccountId(request.account.id)
     return check_account("account", account) or Read(GetBalance(account), decode_read_mode(request.read))
+
+
+def decode_read_log(_versions: Versions, body: bytes) -> Read:
+    return Read(ReadLog(parse(cluster_pb2.ReadLogRequest, body).after), LINEARIZABLE)
 
 
 def decode_get_turnover(versions: Versions, body: bytes) -> Request | Refusal:

@@ -13,6 +13,7 @@ from itertools import pairwise
 
 import pytest
 
+from bankd.client.core.cluster_calls import read_log
 from bankd.core.ledger.queries import (
     AccountFound,
     AccountsPage,
@@ -27,6 +28,7 @@ from bankd.core.ledger.queries import (
     ListTransfers,
     Position,
     ReadBlocks,
+    ReadLog,
 )
 from bankd.core.raft.messages import (
     AppendRequest,
@@ -117,6 +119,7 @@ def sound_requests():
         Method.GET_NODE_STATUS: [codec.encode_request(GetNodeStatus())],
         Method.GET_DIGEST: [codec.encode_request(GetDigest(INDEX))],
         Method.TRANSFER_LEADERSHIP: [codec.encode_request(TransferLeadership(TO))],
+        Method.READ_LOG: [codec.encode_request(ReadLog(INDEX))],
         Method.READ_BLOCKS: [codec.encode_read(ReadBlocks(False, 700), AtLeast(INDEX))],
         Method.READ_SNAPSHOT: [codec.encode_request(ReadSnapshot(INDEX, TERM, 100))],
     }
@@ -156,6 +159,7 @@ def sound_responses():
         Method.TRIGGER_SNAPSHOT: encode_response(
             Method.TRIGGER_SNAPSHOT, None, SnapshotTaken(INDEX, TERM, 10**6, bytes(16), 15)
         ),
+        Method.READ_LOG: encode_response(Method.READ_LOG, None, shop(3).ledger.read(ReadLog(0))),
         Method.READ_BLOCKS: encode_blocks_found(shop(3).ledger.read(ReadBlocks(False, 7))),
         Method.READ_SNAPSHOT: encode_response(
             Method.READ_SNAPSHOT, None, SnapshotPart(INDEX, TERM, 10**6, bytes(16), 100, b"d" * 200)
@@ -178,6 +182,7 @@ RESPONSE_READERS = {
     Method.GET_DIGEST: lambda body: client_codec.decode_answer(DigestReport, body)[0],
     Method.TRANSFER_LEADERSHIP: lambda body: client_codec.decode_answer(LeadershipMoved, body)[0],
     Method.TRIGGER_SNAPSHOT: lambda body: decode_snapshot_taken(body, INDEX),
+    Method.READ_LOG: read_log(0).decode,
     Method.READ_BLOCKS: lambda body: decode_blocks_found(body, False, 7),
     Method.READ_SNAPSHOT: lambda body: decode_snapshot_part(body, INDEX, TERM, 100),
 }

@@ -4,8 +4,9 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 
 from bankd.client.core.pending import ClientCall, T
+from bankd.core.ledger.queries import LogPage, ReadLog
 from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST
-from bankd.errors import BankError, Code, Refusal
+from bankd.errors import BankError, Code, ProtocolError, Refusal
 from bankd.status import (
     ClusterVersion,
     DigestReport,
@@ -82,6 +83,16 @@ def read_snapshot(snapshot: SnapshotTaken, offset: int) -> ClientCall[SnapshotPa
         return part
 
     return _call(asked.ReadSnapshot(snapshot.index, snapshot.term, offset), decode)
+
+
+def read_log(after: int) -> ClientCall[LogPage]:
+    def decode(body: bytes) -> LogPage:
+        page = decode_answer(LogPage, body)[0]
+        if not len(page.terms) == len(page.types) == len(page.bodies) == len(page.digests):
+            raise ProtocolError("a page of the log whose columns differ in length")
+        return page
+
+    return _call(ReadLog(after), decode)._replace(traced=False)
 
 
 # A leader raises the cluster version to the newest one that its own program reads. So a leader with an old program

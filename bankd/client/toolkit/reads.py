@@ -1,16 +1,16 @@
-"""Reads for reports and exports that the methods of a client do not offer in the form that they need."""
+"""Reads for reports, exports and backups that the methods of a client do not offer in the form that they need."""
 
 from collections.abc import Callable
 from typing import Final, TypeVar
 
-from bankd.client.core import calls
+from bankd.client.core import calls, cluster_calls
 from bankd.client.operations import Client as Client
 from bankd.client.operations import run
 from bankd.client.retry import RetryPolicy
 from bankd.client.sync import SyncBankClient
 from bankd.client.toolkit.blocking import run_blocking
 from bankd.client.turnover import TurnoverOperations
-from bankd.core.ledger.queries import Query
+from bankd.core.ledger.queries import LogPage, Query
 from bankd.types import Currency, ReadMode
 
 T = TypeVar("T")
@@ -23,6 +23,18 @@ async def read_currencies(client: Client, read: ReadMode, timeout_s: float | Non
     return await run(client, calls.list_currencies(read), timeout_s)
 
 
+def read_log(bank: SyncBankClient, after: int, timeout_s: float) -> LogPage:
+    """Return the entries after a log index, from the node that serves this client. Raises BankError."""
+    return run_blocking(run(bank, cluster_calls.read_log(after), timeout_s))
+
+
+def known_endpoints(bank: SyncBankClient) -> tuple[str, ...]:
+    """Return the addresses of the nodes that a client has heard of."""
+    if bank._options.local_node is not None:  # It reports an address at which another bank may listen.
+        return bank._options.endpoints
+    return bank._driver.known_addresses()
+
+
 class NodeReader:
     """A connection of a blocking client to one node, for queries whose answers the caller decodes."""
 
@@ -33,6 +45,10 @@ class NodeReader:
     def read(self, query: Query, mode: ReadMode, decode: Callable[[bytes], T], timeout_s: float) -> T:
         """Return the decoded answer of this node. Raises BankError."""
         return run_blocking(self._driver.run(calls.read_call(query, mode, decode), timeout_s))
+
+    def read_log(self, after: int, timeout_s: float) -> LogPage:
+        """Return this node's entries after a log index. Raises BankError."""
+        return run_blocking(self._driver.run(cluster_calls.read_log(after), timeout_s))
 
     def close(self) -> None:
         self._driver.close()

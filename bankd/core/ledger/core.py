@@ -88,11 +88,13 @@ from bankd.core.ledger.queries import (
     ListCurrencies,
     ListHolds,
     ListTransfers,
+    LogPage,
     Mark,
     NotFound,
     OtherHistory,
     Query,
     ReadBlocks,
+    ReadLog,
     SumBalances,
     TransactionFound,
     TransferFound,
@@ -425,6 +427,9 @@ class Ledger:
                 return self._read_page(query)
             case ReadBlocks():
                 return find_blocks(self._accounts, self._transfers, query, self._head())
+            case ReadLog():
+                rows = self.transfer_count + self.request_count
+                return LogPage(self.applied_index, self.digest, self.last_time_ns, rows, self._marks.first_account)
             case _:
                 assert_never(query)
 

@@ -238,6 +238,13 @@ class ReadBlocks:
     first: int
 
 
+@frozen
+class ReadLog:
+    """The applied entries after a log index. The ledger describes its state, and the replica adds the entries."""
+
+    after: int
+
+
 Query = (
     GetBalance
     | GetTransfer
@@ -254,6 +261,7 @@ Query = (
     | ListTransfers
     | ListChanges
     | ReadBlocks
+    | ReadLog
 )
 
 
@@ -432,6 +440,32 @@ class BlocksFound:
     filed: tuple[bytes, ...] = ()  # or else blocks of a history file, as they are stored
 
 
+@frozen
+class FirstAccount:
+    """What tells one bank from all others: its first account, with the entry that opened it."""
+
+    account: str
+    index: int
+    time_ns: int
+
+
+@frozen
+class LogPage:
+    """The newest state, and some entries on the way to it. See `ReadLogResponse` in proto/cluster.proto."""
+
+    applied_index: int
+    digest: bytes
+    time_ns: int
+    rows: int
+    first_account: FirstAccount | None
+    digest_before: bytes = b""
+    is_compacted: bool = False
+    terms: tuple[int, ...] = ()
+    types: tuple[int, ...] = ()
+    bodies: tuple[bytes, ...] = ()
+    digests: tuple[bytes, ...] = ()
+
+
 @attrs.frozen
 class NotFound:
     """The state has no such account or transfer."""
@@ -458,6 +492,7 @@ Answer = (
     | TransfersPage
     | ChangesPage
     | BlocksFound
+    | LogPage
     | NotFound
     | OtherHistory
 )

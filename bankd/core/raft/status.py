@@ -1,7 +1,7 @@
 """What a Raft node reports about itself: for its driver, for the replica, and for operators."""
 
 from bankd.core.raft.configurations import Addresses, ConfigurationCodec, ConfigurationEntry
-from bankd.core.raft.messages import Configuration
+from bankd.core.raft.messages import Configuration, Entry
 from bankd.core.raft.progress import ProgressView
 from bankd.core.raft.ready import Role
 from bankd.core.raft.replication import Replication
@@ -56,6 +56,11 @@ class RaftStatus:
     def base_index(self) -> LogIndex:
         """The log in memory starts after this index. 0: it is complete."""
         return self._state.log.base_index
+
+    def entries_after(self, index: LogIndex, bytes_max: int) -> tuple[Entry, ...]:
+        """Return the entries after `index` that fit in `bytes_max`, and at least one if there is one."""
+        assert index >= self.base_index, f"the log begins after {self.base_index}, and not after {index}"
+        return self._state.log.slice(LogIndex(index + 1), bytes_max)[0]
 
     def is_disk_stalled(self, ticks: int) -> bool:
         """Whether the oldest write that is not durable has taken at least `ticks`."""

@@ -33,7 +33,7 @@ from typing import Final, assert_never
 
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import RowsRead, RowsWanted
-from bankd.core.ledger.queries import Query
+from bankd.core.ledger.queries import Query, ReadLog
 from bankd.core.raft.core import Raft
 from bankd.core.raft.messages import Configuration, SnapshotRef
 from bankd.core.raft.ready import LeadershipTransferAborted, Persist, Ready, Role, RoleChanged
@@ -41,7 +41,7 @@ from bankd.core.replica import costs, refusals
 from bankd.core.replica.applying import Applied, Applier, EntryCodec
 from bankd.core.replica.clocks import ClockRequest, ClockResponse, Clocks
 from bankd.core.replica.comparison import Comparison, DigestNotice
-from bankd.core.replica.effects import NO_EFFECTS, Effects, ReplicaEvent, Reply, Result, redact_state
+from bankd.core.replica.effects import NO_EFFECTS, Effects, ReadDone, ReplicaEvent, Reply, Result, redact_state
 from bankd.core.replica.events import (
     AgeWanted,
     Calls,
@@ -69,6 +69,7 @@ from bankd.core.replica.events import (
 )
 from bankd.core.replica.history_reads import HistoryReads
 from bankd.core.replica.leadership_transfer_calls import LeadershipTransfer
+from bankd.core.replica.log_reads import with_entries
 from bankd.core.replica.membership_changes import MembershipChanges
 from bankd.core.replica.past_programs import Past
 from bankd.core.replica.proposing import Proposer
@@ -540,6 +541,9 @@ class Replica:
                 continue
             elif self.ledger.prepare(call.query, self.clocks.time_ns):
                 result = self._reads.answer(call, self.ledger, self._now_ns, clock_ns)
+                if isinstance(call.query, ReadLog) and isinstance(result, ReadDone):
+                    after = LogIndex(call.query.after)
+                    result = with_entries(result, after, self.raft, self._applier.digests, clock_ns)
             else:
                 unprepared.append(call)
                 kinds.add(type(call.query))

@@ -18,6 +18,7 @@ from bankd.core.ledger.queries import (
     DryRunDone,
     HoldFound,
     HoldsPage,
+    LogPage,
     SumsFound,
     TransactionFound,
     TransfersPage,
@@ -44,6 +45,7 @@ PAGE_TRANSFER_NS: Final = 10_000  # the same for a transfer of a history
 PAGE_ROW_NS: Final = 100  # read to find them
 PAGE_HOLD_NS: Final = 200  # an open hold that was read for a page
 BLOCK_NS: Final = 500_000  # 512 accounts or rows are copied from memory, and encoded
+PAGE_ENTRY_NS: Final = 2_000  # an entry of the log and its digest; each of its bytes takes about 1 ns more
 PREPARE_NS: Final = 4_000_000  # a step of `Ledger.prepare`
 DIGEST_ACCOUNT_NS: Final = 5  # a digest's report sums up all balances
 
@@ -75,6 +77,8 @@ def answering_ns(result: Result, account_count: int) -> int:
         return PREPARE_NS + PAGE_TRANSFER_NS * (len(page.lines) + len(page.totals))
     if isinstance(page, BlocksFound):
         return READ_NS + BLOCK_NS * (len(page.parts) or 1)
+    if isinstance(page, LogPage):
+        return READ_NS + PAGE_ENTRY_NS * len(page.bodies) + sum(map(len, page.bodies))
     if isinstance(page, DryRunDone):
         return PREPARE_NS + PAGE_TRANSFER_NS * (len(page.outcomes) + len(page.kept.accounts) + len(page.kept.rows))
     return READ_NS + (PREPARE_NS if isinstance(page, SumsFound) else 0)  # the last step of a sum comes with its answer

@@ -27,7 +27,7 @@ MAY = {
     "LIST_CLOSED_PERIODS": "rtmoa",
     "GET_TURNOVER": "rtmoa",
     "GET_DIGEST": "oa", "TRANSFER_LEADERSHIP": "oa", "TRIGGER_SNAPSHOT": "oa", "READ_SNAPSHOT": "oa",
-    "GET_MEMBERS": "rtmoa", "CHANGE_MEMBERS": "oa", "UPGRADE_CLUSTER": "oa", "READ_BLOCKS": "rtmoa",
+    "GET_MEMBERS": "rtmoa", "CHANGE_MEMBERS": "oa", "UPGRADE_CLUSTER": "oa", "READ_BLOCKS": "rtmoa", "READ_LOG": "oa",
 }  # fmt: skip
 
 

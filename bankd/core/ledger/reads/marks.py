@@ -20,7 +20,7 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.queries import ListChanges, ListTransfers, Mark
+from bankd.core.ledger.queries import FirstAccount, ListChanges, ListTransfers, Mark
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import LogIndex
@@ -42,13 +42,18 @@ class Marks:
     _transfers: Transfers
 
     @property
-    def bank(self) -> int:
-        """The number that stands for this bank, or BANK_UNKNOWN while it has no account."""
+    def first_account(self) -> FirstAccount | None:
         first = OPENING_NUMBER + 1
         if len(self._accounts.ids) <= first:
+            return None
+        return FirstAccount(self._accounts.ids[first], *self._accounts.created(first))
+
+    @property
+    def bank(self) -> int:
+        """The number that stands for this bank, or BANK_UNKNOWN while it has no account."""
+        if (first := self.first_account) is None:
             return BANK_UNKNOWN
-        index, time_ns = self._accounts.created(first)
-        hashed = blake2b(f"{index} {time_ns} {self._accounts.ids[first]}".encode(), digest_size=8)
+        hashed = blake2b(f"{first.index} {first.time_ns} {first.account}".encode(), digest_size=8)
         return int.from_bytes(hashed.digest(), "little") % BANK_MAX + 1
 
     def fits(self, query: ListChanges | ListTransfers) -> bool:

@@ -2,9 +2,9 @@
 
 `bankd/server/process/audit_log.py` writes the lines. A forwarded call is logged here, and not by the leader.
 
-A client repeats a membership change until it is complete, and reads a snapshot in many parts. Such calls add a line
-only if it differs from the last one. So a line says that the action began, and `configuration_changed` lines say how it
-went on.
+A client repeats a membership change until it is complete, and reads a snapshot or the log in many parts. Such calls add
+a line only if it differs from the last one. So a line says that the action began, and `configuration_changed` lines say
+how it went on.
 """
 
 import logging
@@ -13,6 +13,7 @@ from functools import partial
 from typing import Final
 
 from bankd.core.ledger.commands import AccountCreated, CreateAccount
+from bankd.core.ledger.queries import ReadLog
 from bankd.errors import Code, ProtocolError, Refusal
 from bankd.server.auth.callers import name_for_log
 from bankd.server.auth.roles import ADMINISTRATIVE
@@ -21,6 +22,7 @@ from bankd.wire.client_codec import decode_create_account
 from bankd.wire.frames import Frame, FrameKind
 from bankd.wire.methods import METHODS, Method
 from bankd.wire.operator_calls import ChangeMembers, GetDigest, ReadSnapshot, TransferLeadership, TriggerSnapshot
+from bankd.wire.reads import Read
 from bankd.wire.refusal_codec import decode_refusal
 from bankd.wire.requests import Write, decode_request
 
@@ -97,6 +99,8 @@ def _describe(method: int, body: bytes) -> tuple[str, bool]:
             return ("try to " if is_dry else "") + ", ".join(changes), True
         case ReadSnapshot(index, term, offset):
             return f"snapshot {index}-{term}" if index else "the newest snapshot", offset > 0
+        case Read(query=ReadLog()):
+            return "the log", True
         case TransferLeadership(target):
             return f"to {target or 'the most up-to-date voter'}", False
         case TriggerSnapshot(index) | GetDigest(index):

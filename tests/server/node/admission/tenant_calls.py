@@ -230,5 +230,5 @@ def _dry_runs():
 def _of_nodes():
     """Their requests may be empty, because a denial does not read them."""
     denied = "GET_MEMBERS GET_DIGEST TRANSFER_LEADERSHIP TRIGGER_SNAPSHOT READ_SNAPSHOT CHANGE_MEMBERS UPGRADE_CLUSTER"
-    denied += " READ_BLOCKS NONE RAFT MESH"
+    denied += " READ_BLOCKS READ_LOG NONE RAFT MESH"
     return [(Method.GET_NODE_STATUS, {}, "cluster_version"), *[(Method[name], {}, DENIED) for name in denied.split()]]
