@@ -179,3 +179,42 @@ class DiskFull(DiskFailed):
     """The disk ran full in the middle of a write. Nothing of that write was acknowledged."""
 
     reason = "DISK_FULL"
+
+
+class ArchiveUnusable(NodeError):
+    """The place of a continuous backup cannot be used: its name, its bucket or the key is wrong, or it is not empty."""
+
+    reason = "ARCHIVE_UNUSABLE"
+    exit_code = Exit.USAGE
+
+
+class ArchiveForeign(ArchiveUnusable):
+    """The archive holds the backup of another bank, or this bank is empty and the archive is not."""
+
+    reason = "ARCHIVE_FOREIGN"
+
+
+class ArchiveUnreachable(NodeError):
+    """The store of an archive failed, or did not answer. Another try may succeed."""
+
+    reason = "ARCHIVE_UNREACHABLE"
+    exit_code = Exit.UNAVAILABLE
+
+
+class ArchiveDamaged(NodeError):
+    """An object of an archive is missing, or is not what was written."""
+
+    reason = "ARCHIVE_DAMAGED"
+
+
+class ArchiveForked(NodeError):
+    """An archive has several histories of its bank, and a person must choose one."""
+
+    reason = "ARCHIVE_FORKED"
+
+
+class MomentNotFound(NodeError):
+    """An archive does not have the time or the index that was asked for."""
+
+    reason = "MOMENT_NOT_FOUND"
+    exit_code = Exit.NOT_FOUND

@@ -90,6 +90,14 @@ def decode_batch(body: bytes, version_max: int = CLUSTER_VERSION_NEWEST) -> Deco
     return DecodedBatch(TimeNs(batch.time_ns), [_command(one, version) for one in batch.commands], version)
 
 
+def time_of_batch(body: bytes) -> TimeNs:
+    """Return the leader's stamp in the body of a COMMANDS entry, without decoding its commands."""
+    try:
+        return TimeNs(pb.SealedBatch.FromString(body).time_ns)
+    except DecodeError:
+        return TimeNs(0)
+
+
 def _decode_one_by_one(body: bytes, version_max: int) -> DecodedBatch:
     """Each command opened alone, so that a bad one costs only itself."""
     try:

@@ -36,9 +36,9 @@ ROW_OF = {name: row for row, names in enumerate(LAYERS) for name in names.split(
 # The folders and modules of a package, from the top down. Each imports only those that come after it.
 FOLDERS = {
     "bankd.cli": ("main", "commands", "offline", "provision", "demo"),
-    "bankd.server": ("node", "gateway", "grpc", "http2", "monitoring", "turns", "auth", "process"),
+    "bankd.server": ("shipper", "node", "gateway", "grpc", "http2", "monitoring", "turns", "auth", "process"),
     "bankd.server.node": ("grpc", "serve", "folder", "monitor", "tasks", "replica_driver", "peers", "admission", "io"),
-    "bankd.storage": ("replica", "snapshots", "history", "log", "files"),
+    "bankd.storage": ("archive", "replica", "snapshots", "history", "log", "files"),
     "bankd.client": ("spending", "sending", "drivers", "core"),  # These and the modules beside them use `toolkit`.
     "bankd.core.ledger": ("core", "reads", "state"),
     "bankd.base": ("terminal", "config", "system", "text"),
@@ -66,6 +66,7 @@ ONLY = {
     "wire.tls": f"{VALUES} base.system.file_errors",
     "wire.tracing": f"{VALUES} core pb wire",
     "storage": f"{CORE_VALUES} base.system core.ledger core.raft.messages core.raft.ready pb",
+    "storage.archive": f"{VALUES} base.system base.text core pb storage wire",
     "storage.replica": f"{VALUES} base core storage wire",
     "client": f"{CORE_VALUES} base.text core.ledger wire",
     "server.auth": f"{CORE_VALUES} core.ledger core.replica.refusals wire.call_table wire.methods",
@@ -76,6 +77,7 @@ ONLY = {
     # A gateway has no state of the bank. So neither it nor the services that it serves know Raft or a node's files.
     "server.grpc": f"{CORE_VALUES} core.ledger pb server wire",
     "server.gateway": f"{CORE_VALUES} base.config base.text client core.ledger pb server wire",
+    "server.shipper": f"{VALUES} client core storage wire.entries",  # It reaches the nodes only as a client.
     "server.node": f"{VALUES} base core storage wire server.auth server.monitoring server.process server.turns",
     "server.node.grpc": f"{VALUES} base client core pb server wire",
     "web": f"{CORE_VALUES} base.text books client embedded money",  # It has no rules of its own.
@@ -92,12 +94,15 @@ ONLY = {
     "simulator.world": f"{VALUES} base.config core server.node.peers.address_book server.node.peers.data_loss "
     "server.turns simulator storage wire",
     "bankctl": f"{CORE_VALUES} base.cluster_view base.system base.terminal base.text books client "
-    "core.ledger.queries.PAGE_RECORDS_MAX core.ledger.validation embedded storage.replica wire.tracing.setup",
+    "core.ledger.filed.HistoryFile "
+    "core.ledger.queries.PAGE_RECORDS_MAX core.ledger.validation embedded server.shipper storage.archive "
+    "storage.replica wire.tracing.setup",
 }
 
 PURE = (
     "types errors node_errors status values core base.cluster_view base.text.shell server.auth server.turns "
-    "simulator.reference simulator.world"
+    "simulator.reference simulator.world storage.archive.catalog storage.archive.pruning storage.archive.timelines "
+    "server.shipper.buffer server.shipper.core server.shipper.joining server.shipper.source"
 )
 # Some pure parts lie above these, but must not import them: they reach the world, or are the generated messages.
 NOT_FOR_THE_PURE = "base.system base.terminal base.text.textfile pb wire.tls wire.tracing"
@@ -109,6 +114,7 @@ PURE_MODULES = frozenset({
 ALSO_PURE = {
     "simulator.reference": {"copy", "datetime"},
     "simulator.world": {"pathlib", "datetime"},
+    "storage.archive.catalog": {"pathlib"},
     "values.times": {"datetime"},
     "values.velocity_limits": {"datetime"},
     "server.auth": {"base64", "tomllib"},

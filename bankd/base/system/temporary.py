@@ -100,7 +100,7 @@ def replacing(files: Mapping[Path, tuple[bytes, int | None]]) -> Iterator[None]:
 def _prepare(stack: ExitStack, target: Path, content: bytes, mode: int | None) -> Callable[[], None]:
     """Do all that may fail before `target` changes, and return the step that changes it."""
     draft = stack.enter_context(temporary_path(target))
-    _write_new(draft, content, 0o666 if mode is None else mode)
+    write_new(draft, content, 0o666 if mode is None else mode)
     inherit_access(draft, target, is_secret=mode is not None)
     if mode is None and must_edit_in_place(target, draft):
         return partial(_overwrite, stack.enter_context(target.open("r+b")), content)
@@ -153,7 +153,8 @@ def _writing(path: Path) -> Iterator[None]:
         raise unwritable(path, error) from None
 
 
-def _write_new(path: Path, content: bytes, mode: int) -> None:
+def write_new(path: Path, content: bytes, mode: int) -> None:
+    """Make a file and sync its content. Raises OSError, also if it exists."""
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | O_BINARY, mode), "wb") as file:
         _write_durably(file, content)
 

@@ -21,6 +21,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, ParamSpec, Protocol, TypeVar
 
+import attrs
+
 from bankd.base.system.file_errors import remedy
 from bankd.base.system.os_files import O_BINARY, pread, pwrite, sync_data, sync_directory
 from bankd.errors import DiskFailed, DiskFull
@@ -35,6 +37,25 @@ class Readable(Protocol):
     """What can be read like a file."""
 
     def pread(self, size: int, offset: int) -> bytes: ...
+
+
+@attrs.frozen(eq=False)
+class BytesFile:
+    """The content of a file in memory, for code that reads files."""
+
+    data: bytes
+
+    def pread(self, size: int, offset: int) -> bytes:
+        return self.data[offset : offset + size]
+
+    def read_ahead(self, size: int, offset: int) -> None:
+        """Do nothing: all data is in memory."""
+
+    def size(self) -> int:
+        return len(self.data)
+
+    def close(self) -> None:
+        """Do nothing: no file is open."""
 
 
 class DiskFile(Protocol):

@@ -10,6 +10,7 @@ from typing import Final
 LOCK: Final = "LOCK"
 SOCKET: Final = "SOCKET"  # the Unix socket of a shared folder, while the folder has a host
 SERVER: Final = "SERVER"  # locked by `bankd serve --shared`
+SHIPPER: Final = "SHIPPER-"  # followed by a hash of an archive's name; locked by the process that ships to it
 META: Final = "META"
 META_RESTORING: Final = "META.restoring"
 PEERS: Final = "PEERS"

@@ -26,6 +26,11 @@ def framed(body: bytes) -> bytes:
     return _FRAME.pack(len(body), crc32c(body)) + body
 
 
+def framed_bytes(data: bytes) -> int:
+    """Return how many bytes the frame at the beginning of `data` claims to have."""
+    return _FRAME.size + int.from_bytes(data[:4], "little")
+
+
 def read_framed(data: bytes, message: Message) -> str | None:
     """Parse a file's bytes into `message`, even if they are damaged.
 

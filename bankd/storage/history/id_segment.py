@@ -64,25 +64,6 @@ class OpenFile(Protocol):
     def close(self) -> None: ...
 
 
-@attrs.frozen(eq=False)
-class BytesFile:
-    """Holds a segment in memory when the disk has no room for it."""
-
-    data: bytes
-
-    def pread(self, size: int, offset: int) -> bytes:
-        return self.data[offset : offset + size]
-
-    def read_ahead(self, size: int, offset: int) -> None:
-        """Do nothing: all data is in memory."""
-
-    def size(self) -> int:
-        return len(self.data)
-
-    def close(self) -> None:
-        """Do nothing: no file is open."""
-
-
 @attrs.frozen
 class Contents:
     """The files and rows that a segment covers.

@@ -24,9 +24,10 @@ from bankd.core.ledger.filed import Filed, HistoryFile, RowKind, of_kind
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.errors import DiskFull
 from bankd.storage.files.damage import damaged
+from bankd.storage.files.disk import BytesFile
 from bankd.storage.history.format import HistoryBlock
 from bankd.storage.history.id_index import IdIndex, filter_bits, merges
-from bankd.storage.history.id_segment import BytesFile, Contents, Segment, SegmentUnusable, encode_segment, names_from
+from bankd.storage.history.id_segment import Contents, Segment, SegmentUnusable, encode_segment, names_from
 from bankd.storage.history.id_table import LINKING_COLUMNS, TableBuilder
 from bankd.storage.history.store import HistoryStore
 from bankd.storage.replica.history_reads import Readers

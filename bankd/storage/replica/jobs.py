@@ -5,6 +5,7 @@ thread, or immediately in a simulation), or None: a few milliseconds of work are
 exception of the call is raised where it was yielded. Closing the generator abandons the work.
 """
 
+import operator
 from collections import deque
 from collections.abc import Callable, Generator
 from enum import Enum
@@ -80,8 +81,8 @@ def keeping_pace(work: Work[T], slices_due: Callable[[], int]) -> Work[T]:
             error = failure
 
 
-def run_blocking(work: Work[T]) -> T:
-    """Run all steps in this thread. Returns the result, or raises what the work raises."""
+def run_blocking(work: Work[T], take_step: Callable[[Callable[[], None]], None] = operator.call) -> T:
+    """Run all steps in this thread, each through `take_step`. Returns the result, or raises what the work raises."""
     error: Exception | None = None
     while True:
         try:
@@ -92,7 +93,7 @@ def run_blocking(work: Work[T]) -> T:
         error = None
         try:
             if step is not None:
-                step()
+                take_step(step)
         except Exception as failure:  # the work handles it, or raises it again
             error = failure
 

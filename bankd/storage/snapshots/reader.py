@@ -22,13 +22,14 @@ import zstandard
 from bankd.core.ledger.filed import HistoryFile
 from bankd.core.raft.messages import SnapshotRef
 from bankd.storage.files.damage import damaged, pread_or_damaged
-from bankd.storage.files.disk import Disk, DiskFile
+from bankd.storage.files.disk import BytesFile, Disk, DiskFile
 from bankd.storage.snapshots.format import (
     CHUNK_BYTES_MAX,
     CHUNK_HEADER_BYTES,
     FOOTER_BYTES,
     HEADER_BYTES_MAX,
     ChunkCodec,
+    SnapshotHeader,
     decode_footer,
     decode_header,
     ends_with_footer,
@@ -45,7 +46,7 @@ OpenHistory = Callable[[HistoryFile], DiskFile]  # raises SnapshotDamaged
 class FilePart:
     """A read-only view of a part of an open file."""
 
-    def __init__(self, file: DiskFile, begin: int, size_bytes: int) -> None:
+    def __init__(self, file: DiskFile | BytesFile, begin: int, size_bytes: int) -> None:
         self._file = file
         self._begin = begin
         self._size_bytes = size_bytes
@@ -64,7 +65,11 @@ class SnapshotReader:
     """One open snapshot. Only one thread may use it at a time."""
 
     def __init__(
-        self, path: Path, file: DiskFile, cluster_id: ClusterId | None, open_history: OpenHistory | None = None
+        self,
+        path: Path,
+        file: DiskFile | BytesFile,
+        cluster_id: ClusterId | None,
+        open_history: OpenHistory | None = None,
     ) -> None:
         """Take over an open file; see `open`. With `cluster_id` None, a snapshot of any cluster is accepted."""
         self.path = path
@@ -174,3 +179,11 @@ class SnapshotReader:
         if size > min(left, _STORED_BYTES_MAX):
             raise ValueError(f"a chunk of at most {min(left, _STORED_BYTES_MAX)} bytes, not {size}")
         return self.pread(CHUNK_HEADER_BYTES + size, offset)
+
+
+def check_bytes(name: str, data: bytes) -> SnapshotHeader:
+    """Verify all checksums of a snapshot in memory, and return its header. Raises as `SnapshotReader.open` does."""
+    reader = SnapshotReader(Path(name), BytesFile(data), None)
+    for _ in reader.chunks():
+        pass
+    return reader.header

@@ -15,10 +15,10 @@ from bankd.core.ledger.state.blocks import ROWS_MAX, EntryRows, RequestRows, Tra
 from bankd.core.ledger.state.transfers import WITH_AVAILABLE
 from bankd.errors import DiskFailed, DiskFull
 from bankd.storage.files.damage import SnapshotDamaged
+from bankd.storage.files.disk import BytesFile
 from bankd.storage.history.account_table import AccountColumns, encode_array
 from bankd.storage.history.columns import ColumnReader, encode_ids, encode_numbers, encode_texts
 from bankd.storage.history.format import file_name
-from bankd.storage.history.id_segment import BytesFile
 from bankd.storage.history.reader import HistoryReader, HistoryUnreadable
 from bankd.storage.history.store import HistoryStore
 from bankd.storage.history.writer import HistoryWriter

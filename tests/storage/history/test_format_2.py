@@ -9,11 +9,11 @@ import pytest
 from bankd.core.columns import STORED, Kind
 from bankd.core.ledger.state.blocks import ROWS_MAX, EntryRows, TransferRows
 from bankd.storage.files.damage import SnapshotDamaged
+from bankd.storage.files.disk import BytesFile
 from bankd.storage.history.account_table import encode_array
 from bankd.storage.history.columns import ColumnReader, encode_bitmap, encode_numbers, encode_repeated
 from bankd.storage.history.directory import BLOCK_BYTES_MAX
 from bankd.storage.history.format import decode_block, encode_block
-from bankd.storage.history.id_segment import BytesFile
 from bankd.storage.history.reader import HistoryReader
 from bankd.storage.history.store import HistoryStore
 from bankd.types import BALANCE_MAX, BALANCE_MIN, Reason

@@ -1,0 +1,84 @@
+from bankd.pb import cluster_pb2 as _cluster_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class Bank(_message.Message):
+    __slots__ = ("format", "first_account")
+    FORMAT_FIELD_NUMBER: _ClassVar[int]
+    FIRST_ACCOUNT_FIELD_NUMBER: _ClassVar[int]
+    format: int
+    first_account: _cluster_pb2.FirstAccount
+    def __init__(self, format: _Optional[int] = ..., first_account: _Optional[_Union[_cluster_pb2.FirstAccount, _Mapping]] = ...) -> None: ...
+
+class Point(_message.Message):
+    __slots__ = ("index", "digest", "time_ns", "seen_ns", "rows")
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
+    TIME_NS_FIELD_NUMBER: _ClassVar[int]
+    SEEN_NS_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    digest: bytes
+    time_ns: int
+    seen_ns: int
+    rows: int
+    def __init__(self, index: _Optional[int] = ..., digest: _Optional[bytes] = ..., time_ns: _Optional[int] = ..., seen_ns: _Optional[int] = ..., rows: _Optional[int] = ...) -> None: ...
+
+class Origin(_message.Message):
+    __slots__ = ("reason", "start", "earlier")
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    START_FIELD_NUMBER: _ClassVar[int]
+    EARLIER_FIELD_NUMBER: _ClassVar[int]
+    reason: str
+    start: Point
+    earlier: _containers.RepeatedCompositeFieldContainer[Earlier]
+    def __init__(self, reason: _Optional[str] = ..., start: _Optional[_Union[Point, _Mapping]] = ..., earlier: _Optional[_Iterable[_Union[Earlier, _Mapping]]] = ...) -> None: ...
+
+class Earlier(_message.Message):
+    __slots__ = ("timeline", "index", "digest", "differs")
+    TIMELINE_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
+    DIFFERS_FIELD_NUMBER: _ClassVar[int]
+    timeline: int
+    index: int
+    digest: bytes
+    differs: bool
+    def __init__(self, timeline: _Optional[int] = ..., index: _Optional[int] = ..., digest: _Optional[bytes] = ..., differs: bool = ...) -> None: ...
+
+class Current(_message.Message):
+    __slots__ = ("end", "last_object", "base")
+    END_FIELD_NUMBER: _ClassVar[int]
+    LAST_OBJECT_FIELD_NUMBER: _ClassVar[int]
+    BASE_FIELD_NUMBER: _ClassVar[int]
+    end: Point
+    last_object: int
+    base: int
+    def __init__(self, end: _Optional[_Union[Point, _Mapping]] = ..., last_object: _Optional[int] = ..., base: _Optional[int] = ...) -> None: ...
+
+class LogSummary(_message.Message):
+    __slots__ = ("before", "end", "base", "entries_crc")
+    BEFORE_FIELD_NUMBER: _ClassVar[int]
+    END_FIELD_NUMBER: _ClassVar[int]
+    BASE_FIELD_NUMBER: _ClassVar[int]
+    ENTRIES_CRC_FIELD_NUMBER: _ClassVar[int]
+    before: Point
+    end: Point
+    base: int
+    entries_crc: int
+    def __init__(self, before: _Optional[_Union[Point, _Mapping]] = ..., end: _Optional[_Union[Point, _Mapping]] = ..., base: _Optional[int] = ..., entries_crc: _Optional[int] = ...) -> None: ...
+
+class Entries(_message.Message):
+    __slots__ = ("terms", "types", "bodies")
+    TERMS_FIELD_NUMBER: _ClassVar[int]
+    TYPES_FIELD_NUMBER: _ClassVar[int]
+    BODIES_FIELD_NUMBER: _ClassVar[int]
+    terms: _containers.RepeatedScalarFieldContainer[int]
+    types: _containers.RepeatedScalarFieldContainer[int]
+    bodies: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, terms: _Optional[_Iterable[int]] = ..., types: _Optional[_Iterable[int]] = ..., bodies: _Optional[_Iterable[bytes]] = ...) -> None: ...

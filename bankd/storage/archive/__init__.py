@@ -1,0 +1,14 @@
+"""The archive of a continuous backup: snapshots of a bank, and all log entries after them, in a folder or on S3.
+
+Applying is deterministic, so a snapshot and the entries after it give the bank at any later moment, and the digests
+prove it. `bankd/server/shipper` writes an archive. This package has its format, and all that reads it.
+
+| module | its job |
+|---|---|
+| `objects` | the names and the bytes of the objects |
+| `store`, `folder_store`, `s3_store`, `location` | what a store must do, the two kinds, and which one a user means |
+| `catalog` | reads and writes the objects, and finds out how far each timeline reaches |
+| `timelines` | decides which timeline is the bank, and which moments can be restored |
+| `pruning` | decides what may be deleted |
+| `replay`, `extract`, `check` | rebuild the bank from the objects |
+"""

@@ -1,0 +1,139 @@
+"""Find out whether an archive can be restored: quickly from the ends of its timelines, or by replaying all of it."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from itertools import zip_longest
+
+import attrs
+
+from bankd.base.system.temporary import temporary_folder
+from bankd.core.ledger.filed import HistoryFile
+from bankd.errors import ArchiveDamaged
+from bankd.storage.archive import objects
+from bankd.storage.archive.catalog import Catalog
+from bankd.storage.archive.extract import last_moment
+from bankd.storage.archive.objects import Point
+from bankd.storage.archive.replay import Replay, Workplace
+from bankd.storage.archive.timelines import Target, Timeline, forks, listed
+from bankd.storage.files.damage import SnapshotDamaged
+from bankd.storage.history.format import file_name
+from bankd.storage.replica.files import verify
+from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.snapshots.reader import check_bytes
+from bankd.types import Report, no_report
+
+
+@attrs.define
+class Findings:
+    newest: Timeline | None
+    faults: list[str]
+    warnings: list[str] = attrs.field(factory=list)
+
+    def add(self, fault: object) -> None:
+        if str(fault) not in self.faults:
+            self.faults.append(str(fault))
+
+
+def check_archive(catalog: Catalog, *, replay: bool = False, report: Report = no_report) -> Findings:
+    """Check an archive. Raises ArchiveUnusable, ArchiveUnreachable and DiskFailed."""
+    timelines, damages = run_blocking(catalog.survey())
+    counting = [one for one in timelines if one.counts]
+    findings = Findings(counting[-1] if counting else None, damages)
+    if not counting:
+        findings.add("the archive has no base yet")
+    if forked := forks(timelines):
+        advice = "stop the wrong bank, and delete its timeline with bankctl backup prune --drop"
+        findings.add(f"the archive has several histories: {listed(forked)} ({advice})")
+    for timeline in timelines:
+        findings.faults += timeline.damages
+    if findings.newest is not None:
+        _check_newest(catalog, findings.newest, findings)
+    for timeline in counting if replay else ():
+        with temporary_folder("replay") as folder:
+            _replay_timeline(Workplace(catalog, folder, report), timeline, findings)
+    return findings
+
+
+def _check_newest(catalog: Catalog, timeline: Timeline, findings: Findings) -> None:
+    if not run_blocking(catalog.has(objects.current_name(timeline.number))):
+        findings.add(objects.missing(objects.current_name(timeline.number)))
+    try:
+        if timeline.bases:
+            _require_files(catalog, run_blocking(catalog.base_header(timeline.number, timeline.bases[-1])).files)
+    except ArchiveDamaged as damage:
+        findings.add(damage)
+
+
+def _replay_timeline(place: Workplace, timeline: Timeline, findings: Findings) -> None:
+    """Replay from each base to the next, and from the last one to the end. Then check all rows."""
+    log_objects = run_blocking(place.catalog.log_objects(timeline.number))
+    expected: Point | None = None  # what the log before the base has led to
+    named: set[int] = set()
+    for base, next_base in zip_longest(timeline.bases, timeline.bases[1:]):
+        try:
+            replay = Replay(place, timeline, base)
+        except ArchiveDamaged as damage:
+            findings.add(damage)
+            continue
+        if expected is not None and expected.index == base and expected.digest != replay.reached.digest:
+            name = objects.base_name(timeline.number, base)
+            findings.add(objects.damaged(name, f"the digest {expected.digest.hex()}, which the log leads to"))
+        try:
+            replay.run(log_objects, Target(index=next_base))
+        except ArchiveDamaged as damage:
+            findings.add(f"{damage}; {last_moment(timeline, replay.proven)}")
+            continue
+        expected = replay.reached
+        named |= replay.bases_named
+        if next_base is None:
+            _check_rows(place, replay, findings)
+    _check_bases_named(place.catalog, timeline, log_objects, named, findings)
+
+
+def _check_rows(place: Workplace, replay: Replay, findings: Findings) -> None:
+    done_bytes = 0
+
+    def watch(size_bytes: int, total_bytes: int) -> None:
+        nonlocal done_bytes
+        done_bytes += size_bytes
+        place.report("bytes of rows checked", done_bytes, total_bytes)
+
+    if (damage := verify(replay.write(replay.reached.index), watch).damage) is not None:
+        findings.add(f"the bank at index {replay.reached.index} is damaged: expected {damage.expected}")
+
+
+def _check_bases_named(
+    catalog: Catalog, timeline: Timeline, log_objects: Sequence[int], named: set[int], findings: Findings
+) -> None:
+    """Find missing bases. Each log object names the newest base of its time."""
+    if not timeline.bases:
+        return
+    oldest, newest = timeline.bases[0], timeline.bases[-1]
+    for base in sorted(named.difference(timeline.bases)):
+        if oldest < base < newest:
+            findings.add(objects.missing(objects.base_name(timeline.number, base)))
+    # A finished prune leaves one object that begins before the oldest base.
+    before = [index for index in log_objects if index <= oldest]
+    with suppress(ArchiveDamaged):  # The replay has reported it, if it matters.
+        if len(before) > 1 and run_blocking(catalog.summary(timeline.number, before[-1])).base:
+            findings.warnings.append(
+                f"the log of timeline {timeline.number} before index {oldest} has no base: "
+                "one was lost, or a prune was interrupted"
+            )
+
+
+def require_sound_base(catalog: Catalog, timeline: int, index: int) -> None:
+    """Read a base, and look for its history files. Raises ArchiveDamaged."""
+    name = objects.base_name(timeline, index)
+    try:
+        header = check_bytes(name, run_blocking(catalog.get(name)))
+    except SnapshotDamaged as damage:
+        raise objects.damaged(name, damage.expected) from damage
+    _require_files(catalog, header.files)
+
+
+def _require_files(catalog: Catalog, files: Sequence[HistoryFile]) -> None:
+    stored = set(run_blocking(catalog.names(objects.FILES)))
+    for file in files:
+        if file_name(file) not in stored:
+            raise objects.missing(objects.history_name(file))

@@ -1,0 +1,115 @@
+"""Turn one moment of an archive into an ordinary backup."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+import attrs
+
+from bankd.base.system.temporary import temporary_folder
+from bankd.base.text.times import rfc3339
+from bankd.errors import ArchiveDamaged
+from bankd.storage.archive import objects
+from bankd.storage.archive.catalog import Catalog
+from bankd.storage.archive.objects import Point
+from bankd.storage.archive.replay import Replay, Workplace
+from bankd.storage.archive.timelines import Target, Timeline, choose, listed
+from bankd.storage.files.pending_file import PendingFile
+from bankd.storage.history.format import file_name
+from bankd.storage.replica.files import read_header
+from bankd.storage.replica.jobs import Work, run_blocking
+from bankd.types import INDEX_STEP, Report, no_report
+
+
+@attrs.frozen
+class Extracted:
+    path: Path  # of a snapshot; its history files and their index lie beside it
+    timeline: int
+    reached: Point  # with the time of the last write
+    warnings: tuple[str, ...]
+
+    def __str__(self) -> str:
+        return f"timeline {self.timeline}, index {self.reached.index}, last write at {rfc3339(self.reached.time_ns)}"
+
+    def copy_to(self, draft: PendingFile) -> None:
+        """Write a backup in one file: the snapshot, and then its history files."""
+        header = read_header(self.path)
+        assert header is not None, "the snapshot was just written"
+        for path in (self.path, *(self.path.with_name(file_name(file)) for file in header.files)):
+            draft.append(path.read_bytes())
+
+
+@contextmanager
+def extracting(catalog: Catalog, target: Target, report: Report = no_report) -> Iterator[Extracted]:
+    """Replay up to the target, and yield the backup, which is deleted afterwards.
+
+    Raises:
+      MomentNotFound, ArchiveForked: the target does not name exactly one moment.
+      ArchiveDamaged: it cannot be reached. The message names the last moment that can.
+      ArchiveUnusable, ArchiveUnreachable, DiskFailed.
+    """
+    timelines, warnings = run_blocking(catalog.survey())
+    timeline = choose(timelines, target)
+    warnings += _doubts(timelines, timeline, target)
+    with temporary_folder("replay") as folder:
+        replay = _begin(Workplace(catalog, folder, report), timeline, target, warnings)
+        if replay is None:
+            others = listed([one for one in timelines if one.start is not None and one is not timeline])
+            raise ArchiveDamaged(
+                f"timeline {timeline.number} has no sound base for that moment: {'; '.join(dict.fromkeys(warnings))} "
+                f"({others or 'no earlier moment can be restored'})"
+            )
+        try:
+            replay.run(run_blocking(_log_objects_from(catalog, timeline, replay.reached.index)), target)
+            reached = replay.reached
+            path = replay.write(max(reached.index, _highest_step(timelines)))
+            replay.prove()
+        except ArchiveDamaged as damage:
+            raise ArchiveDamaged(f"{damage}; {last_moment(timeline, replay.proven)}") from damage
+        del replay  # The caller reads the backup into a ledger of its own.
+        yield Extracted(path, timeline.number, reached, tuple(dict.fromkeys(warnings)))
+
+
+def last_moment(timeline: Timeline, point: Point) -> str:
+    flags = f"--timeline {timeline.number} --index {point.index}"
+    return f"the last moment before it that can be restored is {rfc3339(point.time_ns)} ({flags})"
+
+
+def _doubts(timelines: Sequence[Timeline], chosen: Timeline, target: Target) -> Iterator[str]:
+    yield from chosen.damages
+    if target.until_ns is not None or target.index is not None:
+        return
+    if chosen.current is None:
+        yield f"without {objects.current_name(chosen.number)}, a loss of the newest log objects would not be noticed"
+    for later in timelines[chosen.number :]:
+        if not later.counts and later.end.index > chosen.end.index:
+            yield f"timeline {later.number} had reached index {later.end.index}, but has no base to restore it from"
+
+
+def _begin(place: Workplace, timeline: Timeline, target: Target, warnings: list[str]) -> Replay | None:
+    """Load the last sound base before the target. An older one leads to the same state, and only takes longer."""
+    for base in reversed(timeline.bases):
+        if target.is_before(base, 0):
+            continue
+        try:
+            if not target.is_before(base, run_blocking(place.catalog.base_header(timeline.number, base)).time_ns):
+                return Replay(place, timeline, base)
+        except ArchiveDamaged as damage:
+            warnings.append(str(damage))
+    return None
+
+
+def _log_objects_from(catalog: Catalog, timeline: Timeline, base: int) -> Work[list[int]]:
+    """List the log from the object with the entry after a base on. To list the millions of a month takes minutes."""
+    earlier_base = max((index for index in timeline.bases if index < base), default=0)
+    found = yield from catalog.log_objects(timeline.number, earlier_base)
+    return found if found and found[0] <= base + 1 else (yield from catalog.log_objects(timeline.number))
+
+
+def _highest_step(timelines: Sequence[Timeline]) -> int:
+    """Return where the last step of indexes begins that any timeline has used.
+
+    A restore begins its log at the step after its backup. With the backup at this index, no position of a change that
+    was ever shipped is used again.
+    """
+    return max(one.end.index for one in timelines) // INDEX_STEP * INDEX_STEP

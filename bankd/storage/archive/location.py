@@ -1,0 +1,69 @@
+"""Open the store that a user names: a folder, or a URL such as s3://acme/bank."""
+
+import os
+import re
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Final
+
+from bankd.errors import ArchiveUnusable
+from bankd.storage.archive.catalog import Catalog
+from bankd.storage.archive.folder_store import FolderStore
+from bankd.storage.archive.objects import BANK, PROBE, TIMELINES
+from bankd.storage.archive.store import Store
+
+PREFIX_BYTES_MAX: Final = 900  # S3 allows 1,024 for a whole name.
+
+_SCHEME: Final = re.compile(r"""[\s"']*([A-Za-z][A-Za-z0-9+.-]+:/|[Ss]3:)""")  # A Path drops the second slash.
+_S3_URL: Final = re.compile(r"(?i:s3)://(?P<bucket>[A-Za-z0-9._-]{3,255})(?P<prefix>(/[^/?#@\x00-\x1f]+)*)/?")
+_UNEXPANDED: Final = re.compile(r"\$[{(A-Za-z_]|%\w+%|\{\{|^(None|null|undefined)$")
+
+
+def is_archive(location: str) -> bool:
+    """Return whether a name is meant as an archive, and not as a backup in one file or a folder of those."""
+    return _is_url(location) or any(os.path.exists(Path(location, name)) for name in (BANK, PROBE, TIMELINES))
+
+
+@contextmanager
+def open_catalog(location: str) -> Iterator[Catalog]:
+    """Yield the catalog of an archive, and close its store afterwards. Raises as `open_store` does."""
+    with closing(open_store(location)) as store:
+        yield Catalog(store)
+
+
+def open_store(location: str, *, outside_of: Path | str | None = None) -> Store:
+    """Return the store, without contacting it. `outside_of` is the folder of the bank.
+
+    Raises ArchiveUnusable if the name is not valid.
+    """
+    if not location or (_UNEXPANDED.search(location) and not os.path.exists(location)):
+        raise ArchiveUnusable("the name of the archive is empty, or has a variable that was not expanded (correct it)")
+    if _is_url(location):
+        return _open_bucket(location)
+    folder = Path(os.path.expanduser(location)).absolute()
+    if outside_of is not None and Path(os.path.realpath(folder)).is_relative_to(os.path.realpath(outside_of)):
+        raise ArchiveUnusable(f"{folder} is in the bank's own folder, and would be lost with it (choose another disk)")
+    return FolderStore(folder)
+
+
+def _open_bucket(location: str) -> Store:
+    url = _S3_URL.fullmatch(location.strip())
+    if url is None or {".", ".."} & set(url["prefix"].split("/")):
+        raise ArchiveUnusable(  # The URL is not shown, because a key may have been put into it.
+            "the URL of the archive is not of the form s3://BUCKET/PREFIX "
+            "(keys and the endpoint belong in AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT_URL)"
+        )
+    if len(os.fsencode(url["prefix"])) > PREFIX_BYTES_MAX:
+        raise ArchiveUnusable(f"the prefix in the archive's URL has more than {PREFIX_BYTES_MAX} bytes (shorten it)")
+    try:
+        from bankd.storage.archive.s3_store import S3Store
+    except ModuleNotFoundError as error:
+        if error.name != "boto3":
+            raise
+        raise ArchiveUnusable("an archive on S3 needs the package boto3 (pip install 'bank-cluster[s3]')") from None
+    return S3Store(url["bucket"], url["prefix"].lstrip("/"))
+
+
+def _is_url(location: str) -> bool:
+    return bool(_SCHEME.match(location)) and not os.path.exists(location)

@@ -1,0 +1,194 @@
+"""Name, encode and decode the objects of an archive. This module does no I/O. The fields are in proto/archive.proto.
+
+    BANK                               the format, and which bank this is
+    PROBE                              shows whether the store honours "create only"
+    files/<number>-<hash>.rows         history files as nodes write them, shared by all timelines
+    timelines/<n>/ORIGIN               why the timeline began, and how far the earlier ones had come
+    timelines/<n>/base/<index>.state   a snapshot as nodes write it
+    timelines/<n>/log/<first index>    consecutive entries, with the digests before and after them
+    timelines/<n>/CURRENT              how far the timeline reaches at least, and when the shipper last saw that
+
+A *timeline* is one history of the bank without a gap. A *base* is a state from which its log can be replayed.
+
+BANK, ORIGIN, CURRENT and the head of a log object are framed with a length and a checksum, like a node's META
+(files/framed_file.py). Only CURRENT is ever overwritten.
+"""
+
+import re
+from collections.abc import Iterable, Sequence
+from typing import Any, Final, TypeVar
+
+import attrs
+import zstandard
+from fastcrc.crc32 import iscsi as crc32c
+
+from bankd.core.ledger.filed import HistoryFile
+from bankd.core.ledger.queries import FirstAccount
+from bankd.core.raft.messages import Entry, EntryType
+from bankd.errors import ArchiveDamaged, ProtocolError
+from bankd.pb import archive_pb2 as pb
+from bankd.storage.files.framed_file import framed, framed_bytes, read_framed
+from bankd.storage.history.format import file_name
+from bankd.types import LogIndex, Term
+from bankd.wire.by_name import to_message, to_value
+from bankd.wire.protobuf import parse
+
+FORMAT: Final = 1
+
+BANK: Final = "BANK"
+PROBE: Final = "PROBE"
+FILES: Final = "files"
+TIMELINES: Final = "timelines"
+
+SUMMARY_BYTES_MAX: Final = 512  # the head of a log object has about 130
+ENTRIES_BYTES_MAX: Final = 64 << 20  # of a log object before compression; a shipper stays below a quarter of it
+ZSTD_LEVEL: Final = 1
+
+_NUMBERED: Final = re.compile(r"([0-9]{6}|[0-9]{20})(\.state)?")
+
+
+@attrs.frozen
+class Bank:
+    format: int
+    first_account: FirstAccount
+
+
+@attrs.frozen
+class Point:
+    """The state of the bank after one log entry."""
+
+    index: int
+    digest: bytes
+    time_ns: int = 0  # the log time up to which this state is known to be the newest one
+    seen_ns: int = 0  # by the shipper's clock: every write that was acknowledged before is in this state
+    rows: int = 0
+
+
+@attrs.frozen
+class Earlier:
+    """How far an earlier timeline had come when another one began."""
+
+    timeline: int
+    index: int
+    digest: bytes
+    differs: bool  # the bank was known to have another history
+
+
+@attrs.frozen
+class Origin:
+    reason: str
+    start: Point
+    earlier: tuple[Earlier, ...]
+
+
+@attrs.frozen
+class Current:
+    end: Point
+    last_object: int
+    base: int
+
+
+@attrs.frozen
+class LogSummary:
+    before: Point
+    end: Point
+    base: int
+    entries_crc: int = 0
+
+
+Framed = TypeVar("Framed", Bank, Origin, Current, LogSummary)
+
+# Names
+
+
+def folder_of(timeline: int) -> str:
+    return f"{TIMELINES}/{timeline:06}"
+
+
+def origin_name(timeline: int) -> str:
+    return f"{folder_of(timeline)}/ORIGIN"
+
+
+def current_name(timeline: int) -> str:
+    return f"{folder_of(timeline)}/CURRENT"
+
+
+def base_name(timeline: int, index: int) -> str:
+    return f"{folder_of(timeline)}/base/{index:020}.state"
+
+
+def log_name(timeline: int, first_index: int) -> str:
+    return f"{folder_of(timeline)}/log/{first_index:020}"
+
+
+def history_name(file: HistoryFile) -> str:
+    return f"{FILES}/{file_name(file)}"
+
+
+def numbers_in(names: Iterable[str]) -> list[int]:
+    """Return the numbers in the names of timelines, bases or log objects, ascending. Other names are not ours."""
+    return sorted(int(found[1]) for found in map(_NUMBERED.fullmatch, names) if found)
+
+
+# Bytes
+
+
+def encode(value: Framed) -> bytes:
+    return framed(to_message(_message_class(type(value)), value).SerializeToString())
+
+
+def decode(kind: type[Framed], name: str, data: bytes) -> Framed:
+    """Decode the object with this name. Raises ArchiveDamaged."""
+    message = _message_class(kind)()
+    if (expected := read_framed(data, message)) is not None:
+        raise damaged(name, expected)
+    if not message.ByteSize():  # A file of eight zeros has the right checksum.
+        raise damaged(name, "fields, not zeros")
+    return to_value(kind, message)
+
+
+def _message_class(kind: type) -> Any:
+    return getattr(pb, kind.__name__)
+
+
+def encode_log(summary: LogSummary, terms: Sequence[int], types: Sequence[int], bodies: Sequence[bytes]) -> bytes:
+    assert len(bodies) == summary.end.index - summary.before.index, f"{len(bodies)} entries for {summary}"
+    entries = pb.Entries(terms=terms, types=types, bodies=bodies).SerializeToString()
+    stored = zstandard.compress(entries, ZSTD_LEVEL)
+    return encode(attrs.evolve(summary, entries_crc=crc32c(stored))) + stored
+
+
+def decode_summary(name: str, data: bytes) -> LogSummary:
+    """Decode the head of a log object from its first bytes. Raises ArchiveDamaged."""
+    summary = decode(LogSummary, name, data[: framed_bytes(data)])
+    if not name.endswith(f"/{summary.before.index + 1:020}"):
+        raise damaged(name, f"the entries of this name, not those after index {summary.before.index}")
+    return summary
+
+
+def decode_log(name: str, data: bytes) -> tuple[LogSummary, list[Entry]]:
+    """Decode a whole log object. Raises ArchiveDamaged."""
+    summary, stored = decode_summary(name, data), data[framed_bytes(data) :]
+    if crc32c(stored) != summary.entries_crc:
+        raise damaged(name, f"entries with the checksum {summary.entries_crc:08x}, not {crc32c(stored):08x}")
+    try:
+        if not 0 <= zstandard.frame_content_size(stored) <= ENTRIES_BYTES_MAX:
+            raise damaged(name, f"at most {ENTRIES_BYTES_MAX} bytes of entries")
+        found = parse(pb.Entries, zstandard.decompress(stored))
+        indexes = range(summary.before.index + 1, summary.end.index + 1)
+        rows = zip(indexes, found.terms, map(EntryType, found.types), found.bodies, strict=True)
+        return summary, [Entry(LogIndex(index), Term(term), kind, body) for index, term, kind, body in rows]
+    except (zstandard.ZstdError, ProtocolError, ValueError) as error:
+        raise damaged(name, f"the entries up to index {summary.end.index} ({error})") from error
+
+
+def damaged(name: str, expected: str) -> ArchiveDamaged:
+    return ArchiveDamaged(f"{name} is damaged: expected {expected}")
+
+
+class ObjectMissing(ArchiveDamaged):
+    """An object does not exist. Where that is no damage, the reader catches this."""
+
+
+def missing(name: str) -> ObjectMissing:
+    return ObjectMissing(f"{name} is missing")

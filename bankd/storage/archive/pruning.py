@@ -1,0 +1,95 @@
+"""Decide which objects of an archive may be deleted, and in which order.
+
+Bases go first, the oldest first, and then the log before the oldest base that stays. So if pruning stops at any point,
+each base that is left still has all of its log. A shipper relies on this order, too: while its base exists, no name
+after that base has been freed.
+
+History files are never deleted, because every later base needs them. Neither is ORIGIN, which keeps the number and the
+indexes of its timeline from being used again.
+"""
+
+from bisect import bisect_right
+from collections.abc import Sequence
+
+import attrs
+
+from bankd.errors import ArchiveDamaged
+from bankd.storage.archive import objects
+from bankd.storage.archive.catalog import Catalog
+from bankd.storage.archive.timelines import Timeline, forks, supersedes
+from bankd.storage.replica.jobs import Work
+
+
+@attrs.frozen
+class Deletion:
+    """What to delete of one timeline. `kept_base` is its oldest base afterwards, or None if all of it goes."""
+
+    timeline: int
+    kept_base: int | None
+    bases: Sequence[int]
+    log_objects: Sequence[int]
+
+    @property
+    def first_names(self) -> list[str]:
+        """The objects to delete one after the other. The log objects may then go side by side."""
+        current = [objects.current_name(self.timeline)] if self.kept_base is None else []
+        return current + [objects.base_name(self.timeline, index) for index in self.bases]
+
+
+def plan_prune(catalog: Catalog, timelines: Sequence[Timeline], keep_ns: int, now_ns: int) -> Work[list[Deletion]]:
+    """Plan to keep every moment of the last `keep_ns`, and all of each timeline that is part of a fork.
+
+    That time is counted back from the newest entry, if it is before now. Otherwise a daily job would in the end delete
+    the past of a bank that has stopped.
+    """
+    counting = [one for one in timelines if one.counts]
+    if not counting or counting[-1].start is None:
+        return []
+    newest, spared = counting[-1], forks(timelines)
+    cutoff_ns = min(now_ns, (yield from _newest_entry_ns(catalog, newest))) - keep_ns
+    deletions = []
+    for timeline in timelines:
+        if timeline in spared:
+            continue
+        if supersedes(newest, timeline) and _ended_by_ns(timeline, newest) < cutoff_ns:
+            deletion = yield from plan_drop(catalog, timeline)
+            # The listing may take minutes, in which the timeline's bank may have come back.
+            if (yield from catalog.timeline(timeline.number)) == timeline:
+                deletions.append(deletion)
+        elif timeline.bases:
+            deletions.append((yield from _plan_cut(catalog, timeline, cutoff_ns)))
+    return [deletion for deletion in deletions if deletion.bases or deletion.log_objects]
+
+
+def plan_drop(catalog: Catalog, timeline: Timeline) -> Work[Deletion]:
+    """Plan to delete a whole timeline."""
+    return Deletion(timeline.number, None, timeline.bases, (yield from catalog.log_objects(timeline.number)))
+
+
+def _ended_by_ns(timeline: Timeline, newest: Timeline) -> int:
+    """Return a time after which a superseded timeline has no moment. If its own end is damaged, that is not known."""
+    assert newest.start is not None, "a timeline without a base supersedes nothing"
+    return newest.start.time_ns if timeline.damages else timeline.end.time_ns
+
+
+def _newest_entry_ns(catalog: Catalog, timeline: Timeline) -> Work[int]:
+    """Return about when the last entry was shipped. The end of an idle timeline moves on, and this does not."""
+    if not timeline.last_object:
+        return 0 if timeline.start is None else timeline.start.time_ns
+    return (yield from catalog.summary(timeline.number, timeline.last_object)).end.time_ns
+
+
+def _plan_cut(catalog: Catalog, timeline: Timeline, cutoff_ns: int) -> Work[Deletion]:
+    kept = timeline.bases[0]
+    for index in timeline.bases[1:]:
+        try:
+            header = yield from catalog.base_header(timeline.number, index)
+        except ArchiveDamaged:
+            continue
+        if header.time_ns > cutoff_ns:
+            break
+        kept = index
+    log_objects = yield from catalog.log_objects(timeline.number)
+    # The object with the base's own entry stays, because it may also have the entries after it.
+    needless = log_objects[: max(bisect_right(log_objects, kept) - 1, 0)]
+    return Deletion(timeline.number, kept, [index for index in timeline.bases if index < kept], needless)

@@ -1,0 +1,237 @@
+"""Rebuild a bank from a base and the log after it, in a folder for temporary files.
+
+Entries go through the `Applier` of a node, so they have exactly the effect that they had there. The digest is compared
+at both ends of each log object. Old rows move to history files on the way, so memory does not grow with the log.
+"""
+
+from bisect import bisect_right
+from collections import deque
+from collections.abc import Callable, Generator, Iterable, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing
+from pathlib import Path
+from typing import Final, TypeVar
+
+import attrs
+
+from bankd.core.ledger.filed import FILE_ROWS, HistoryFile, RowsRead
+from bankd.core.raft.configurations import ConfigurationCodec
+from bankd.core.raft.messages import Entry, EntryType
+from bankd.core.replica.applying import Applied, Applier, EntryCodec
+from bankd.core.replica.snapshot_policy import NEVER, NO_SNAPSHOTS
+from bankd.core.replica.writes import Writes
+from bankd.core.versions import HISTORY_SINCE
+from bankd.errors import ArchiveDamaged
+from bankd.storage.archive import objects
+from bankd.storage.archive.catalog import Catalog
+from bankd.storage.archive.objects import LogSummary, Point
+from bankd.storage.archive.timelines import Target, Timeline
+from bankd.storage.files.damage import SnapshotDamaged
+from bankd.storage.files.disk import BytesFile, OsDisk
+from bankd.storage.files.file_names import HISTORY
+from bankd.storage.history.store import HistoryStore
+from bankd.storage.replica.files import create, read_state
+from bankd.storage.replica.history import extend_history
+from bankd.storage.replica.history_reads import HistoryFiles, read_history
+from bankd.storage.replica.indexing import Indexer
+from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.snapshots.format import SnapshotHeader
+from bankd.storage.snapshots.reader import SnapshotReader
+from bankd.storage.snapshots.writer import SnapshotWriter
+from bankd.types import LogIndex, Report
+from bankd.wire.entries import (
+    decode_batch,
+    decode_configuration,
+    encode_batch_head,
+    encode_configuration,
+    time_of_batch,
+)
+from bankd.wire.snapshots.rows import encode_block, with_index
+
+T = TypeVar("T")
+R = TypeVar("R")
+
+REQUESTS_AT_ONCE: Final = 8
+
+
+def side_by_side(call: Callable[[T], R], items: Iterable[T]) -> Generator[R, None, None]:
+    """Yield the result for each item in order, while threads work on the next few."""
+    with ThreadPoolExecutor(REQUESTS_AT_ONCE) as threads:
+        started: deque[Future[R]] = deque()
+        for item in items:
+            started.append(threads.submit(call, item))
+            if len(started) == REQUESTS_AT_ONCE:
+                yield started.popleft().result()
+        while started:
+            yield started.popleft().result()
+
+
+class Workplace:
+    """A folder with copies of the archive's history files. Each is fetched and checked once."""
+
+    def __init__(self, catalog: Catalog, folder: Path, report: Report) -> None:
+        self.catalog = catalog
+        self.report = report
+        self.history = HistoryStore(OsDisk(), folder / HISTORY)
+        self._fetched: set[HistoryFile] = set()
+        self._damaged: dict[HistoryFile, ArchiveDamaged] = {}
+
+    def get(self, name: str) -> bytes:
+        return run_blocking(self.catalog.get(name))
+
+    def fetch_history(self, files: Sequence[HistoryFile]) -> None:
+        """Raises ArchiveDamaged: one of the files is missing or damaged."""
+        for file in self._damaged.keys() & files:
+            raise self._damaged[file]
+        wanted = [file for file in files if file not in self._fetched]
+        with closing(side_by_side(self.get, map(objects.history_name, wanted))) as contents:
+            for done, (file, content) in enumerate(zip(wanted, contents, strict=True), 1):
+                try:
+                    self.history.copy(file, BytesFile(content))
+                except SnapshotDamaged as damage:
+                    expected = f"{damage.expected} (delete this object, and the next base stores it again)"
+                    raise self._damaged.setdefault(
+                        file, objects.damaged(objects.history_name(file), expected)
+                    ) from None
+                self._fetched.add(file)
+                self.report("history files fetched", done, len(wanted))
+
+
+class Replay:
+    """A ledger that begins at a base. `proven` is the last state whose digest was found to be the archive's.
+
+    The constructor and all methods raise ArchiveDamaged. After that, only `proven` may be used.
+    """
+
+    def __init__(self, place: Workplace, timeline: Timeline, base: int) -> None:
+        self._place = place
+        self._timeline = timeline
+        self._indexer = Indexer(place.history)
+        self._header, self._applier = self._load(base)
+        self._unproven: tuple[str, Point, Sequence[Entry]] | None = None  # the rest of the object with the target
+        self.proven = self.reached
+        self.bases_named: set[int] = set()  # by the log objects that were read
+
+    @property
+    def reached(self) -> Point:
+        """The present state, with the time of its last write."""
+        ledger = self._applier.ledger
+        return Point(ledger.applied_index, ledger.digest, ledger.last_time_ns)
+
+    def _load(self, base: int) -> tuple[SnapshotHeader, Applier]:
+        name = objects.base_name(self._timeline.number, base)
+        try:
+            reader = SnapshotReader(Path(name), BytesFile(self._place.get(name)), None)
+            header = reader.header
+            if header.index != base:
+                raise objects.damaged(name, f"the state of this name, not that after index {header.index}")
+            self._place.fetch_history(header.files)
+            ledger = read_state(reader, filed=run_blocking(self._indexer.add(header.files, self._place.report))).ledger
+        except SnapshotDamaged as damage:
+            raise objects.damaged(name, damage.expected) from damage
+        applied = Applied(header.term, header.configuration, header.commands_bytes)
+        codecs = (
+            EntryCodec(encode_batch_head, decode_batch),
+            ConfigurationCodec(encode_configuration, decode_configuration),
+        )
+        return header, Applier(ledger, applied, *codecs, Writes(), NO_SNAPSHOTS)
+
+    def run(self, log_objects: Sequence[int], target: Target) -> None:
+        """Apply the entries up to the target. `log_objects` are the first indexes of the timeline's objects."""
+        first, last = self.reached.index, self._timeline.end.index if target.index is None else target.index
+        needed = log_objects[max(bisect_right(log_objects, first + 1) - 1, 0) : bisect_right(log_objects, last)]
+        names = [objects.log_name(self._timeline.number, index) for index in needed if first < last]
+        with closing(side_by_side(self._place.get, names)) as contents:
+            for name, content in zip(names, contents, strict=True):
+                summary, entries = objects.decode_log(name, content)
+                self.bases_named.add(summary.base)
+                if summary.end.index >= self.reached.index and self._take(name, summary, entries, target):
+                    return
+                self._place.report("log entries replayed", min(self.reached.index, last) - first, last - first)
+        if self.reached.index < last:
+            raise self._missing_next()
+
+    def _take(self, name: str, summary: LogSummary, entries: Sequence[Entry], target: Target) -> bool:
+        """Apply the new entries of one object, and return whether the target is reached."""
+        if summary.before.index > self.reached.index:
+            raise self._missing_next()
+        if summary.before.index == self.reached.index:
+            self._compare(name, summary.before)
+        entries = entries[self.reached.index - summary.before.index :]
+        if target.is_before(summary.end.index, summary.end.time_ns):
+            for count, entry in enumerate(entries):
+                if target.is_before(entry.index, time_of_batch(entry.body) if entry.type is EntryType.COMMANDS else 0):
+                    self._apply(entries[:count])
+                    self._unproven = name, summary.end, entries[count:]
+                    return True
+        self._apply(entries)
+        self._compare(name, summary.end)
+        return self.reached.time_ns == target.until_ns
+
+    def prove(self) -> None:
+        """Go on to the end of the object that has the target, and compare the digest there.
+
+        Each digest is a hash of the one before it. So this proves the state at the target, too.
+        """
+        if self._unproven is not None:
+            name, end, entries = self._unproven
+            self._apply(entries)
+            self._compare(name, end)
+
+    def _apply(self, entries: Sequence[Entry]) -> None:
+        applier, ledger, history = self._applier, self._applier.ledger, self._place.history
+        applier.backlog.extend(entries)
+        while applier.backlog:
+            applier.apply(NEVER, [])
+            if (wanted := applier.wanted) is not None:
+                rows = run_blocking(read_history(HistoryFiles(history, wanted.filed.files), wanted))
+                assert isinstance(rows, RowsRead), "an entry wants only rows"
+                applier.supply(rows)
+        rows_in_memory = ledger.transfer_count - (0 if ledger.filed is None else ledger.filed.rows)
+        if rows_in_memory >= FILE_ROWS and applier.version >= HISTORY_SINCE:
+            filed = run_blocking(
+                extend_history(history, self._indexer, ledger.freeze(), FILE_ROWS, version=applier.version)
+            )
+            assert filed is not None, "the rows fill a file"
+            ledger.file(filed)
+            while ledger.can_forget:
+                ledger.forget()
+
+    def _compare(self, name: str, expected: Point) -> None:
+        if (found := self.reached.digest) != expected.digest:
+            digests = f"the digest {found.hex()} of the replay at index {expected.index}, not {expected.digest.hex()}"
+            raise objects.damaged(name, digests)
+        self.proven = self.reached
+
+    def _missing_next(self) -> ArchiveDamaged:
+        return ArchiveDamaged(
+            f"the log object of timeline {self._timeline.number} with index {self.reached.index + 1} is missing"
+        )
+
+    def write(self, index: int) -> Path:
+        """Write the present state beside its history files, as a snapshot with this index. Return its path."""
+        applier, state = self._applier, self._applier.ledger.freeze()
+        header = attrs.evolve(
+            self._header,
+            index=LogIndex(index),
+            term=applier.applied_term,
+            time_ns=state.head.last_time_ns,
+            commands_bytes=applier.commands_bytes,
+            digest=state.head.digest,
+            configuration=applier.configuration,
+            cluster_version=applier.version,
+            files=() if state.filed is None else state.filed.files,
+        )
+        path = self._place.history.directory / "replayed.state"
+        OsDisk().mkdir(path.parent)
+        draft = create(path)
+        try:
+            writer = SnapshotWriter(draft, header, lambda *_: draft.publish(path.name))
+            blocks = map(encode_block, state.blocks(state.filed))
+            writer.add(with_index(next(blocks), index))
+            for block in blocks:
+                writer.add(block)
+            writer.seal()
+        finally:
+            draft.abandon()  # This does nothing once it is published.
+        return path
