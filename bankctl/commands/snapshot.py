@@ -13,6 +13,7 @@ cover, as for `audit`. If no quorum answers, `--stale` saves what one node has, 
 
 The client resumes after a lost connection. If a node stays away, or its file is damaged or gone, the command starts
 again with the next node, since two nodes may have different bytes for the same state. Each node gets ROUNDS tries.
+History files are the same on all nodes, so one that is damaged comes from another node, without starting again.
 
 Limits: a connection that needs more than two seconds for a part of 1 MiB counts as lost
 (bankd/client/core/connection.py).
@@ -42,6 +43,7 @@ from bankd.status import SnapshotTaken
 from bankd.types import LINEARIZABLE, Stale
 
 if TYPE_CHECKING:
+    from bankd.core.ledger.filed import HistoryFile
     from bankd.storage.replica.files import Found
 
 TAKEN: Final = (
@@ -119,13 +121,16 @@ def save(
     else:
         make_folder(Path(str(to_dir)))
         context.reached = Reached(f"no backup was added to {to_dir}", "the next run keeps the files that are complete")
-    nodes = sources(ask_nodes(context), node)
+    view = ask_nodes(context)
+    nodes = sources(view, node)
     at_least = 0 if stale else acknowledged_index(context)
-    saving = Saving(context, Path(str(file or to_dir)), at_least, in_folder=file is None, replace=force)
+    saving = Saving(
+        context, Path(str(file or to_dir)), at_least, sources(view, None), in_folder=file is None, replace=force
+    )
     source, (path, taken, found, kept) = saving.run(nodes)
     warnings = [missing_writes_warning(source, taken)] if stale else []
     if kept is not None:
-        warnings.append(f"the backup that had this name may hold writes that the new one lacks: it is now {kept}")
+        warnings.append(kept_warning(kept))
     if found is None:
         check = shell_command("bankctl snapshot show", path)
         warnings.append(
@@ -229,6 +234,10 @@ def read_word(stale: bool) -> str:
     return read_name(Stale() if stale else LINEARIZABLE)
 
 
+def kept_warning(kept: Path) -> str:
+    return f"the backup that had this name may hold writes that the new one lacks: it is now {kept}"
+
+
 def entries_left_out(source: NodeView, taken: SnapshotTaken) -> int:
     """Return how many entries the node had in its log before the command, and has not applied.
 
@@ -262,6 +271,7 @@ class Saving:
     context: CommandContext
     path: Path
     at_least: int  # the index that the backup must cover; 0: any
+    reached: Sequence[NodeView]  # all nodes that answer
     in_folder: bool = False  # `path` is a folder for several backups
     replace: bool = False  # in a folder: also what is no backup of this cluster
 
@@ -312,7 +322,9 @@ class Saving:
         taken = take(self.context, source, self.at_least)
         try:
             fetch = partial(self._fetch_range, source, taken)
-            backup = BackupFolder(self.path).fetch(taken.size_bytes, fetch, replace=self.replace)
+            backup = BackupFolder(self.path).fetch(
+                taken.size_bytes, fetch, partial(self._history_file, source, taken), replace=self.replace
+            )
         except SnapshotDamaged as error:
             raise damaged_backup(str(error)) from error
         except SnapshotTooNew:
@@ -328,13 +340,15 @@ class Saving:
         return Saved(self.path / backup.name, taken, found, kept)
 
     def _fetch_range(
-        self, source: NodeView, taken: SnapshotTaken, begin: int, end: int | None, write: Callable[[bytes], object]
+        self, source: NodeView, taken: SnapshotTaken, begin: int, end: int, write: Callable[[bytes], object]
     ) -> None:
         self.context.bank.cluster.fetch_snapshot(
             taken, write, endpoint=source.endpoint, offset=begin, end=end, timeout_s=self.context.at_most_s(PART_S)
         )
 
     def _fetch(self, source: NodeView, taken: SnapshotTaken, append: Callable[[bytes], None]) -> None:
+        from bankd.storage.replica.backup_folder import fetch_stream
+
         context = self.context
         context.printer.note(f"fetching {byte_size(taken.size_bytes)}, index {taken.index}, from {source.name}")
         progress = context.printer.progress(taken.size_bytes, in_bytes=True)
@@ -345,7 +359,25 @@ class Saving:
             context.left_s()  # ends the command when its time is up
 
         with progress:
-            self._fetch_range(source, taken, 0, None, write)
+            fetch_stream(
+                taken.size_bytes,
+                partial(self._fetch_range, source, taken),
+                partial(self._history_file, source, taken),
+                write,
+            )
+
+    def _history_file(self, source: NodeView, taken: SnapshotTaken, file: "HistoryFile", begin: int) -> bytes:
+        """Return the sound content of a history file: the source's, or else that of another node."""
+        from bankd.server.shipper.nodes import Nodes, fetch_history_file
+
+        try:
+            return fetch_history_file(partial(self._fetch_range, source, taken), file, begin)
+        except BankError as error:
+            others = [node.endpoint for node in self.reached if node.name != source.name]
+            if error.code is not Code.DATA_LOSS or not others:
+                raise
+            self.context.printer.warn(f"{source.name}: {error}; taking this file from another node")
+            return Nodes(self.context.bank, others).history_file(file, taken.index)
 
     def _verify(self, taken: SnapshotTaken, path: Path) -> "Found":
         self.context.printer.note("verifying the backup")

@@ -38,9 +38,9 @@ def known_endpoints(bank: SyncBankClient) -> tuple[str, ...]:
 class NodeReader:
     """A connection of a blocking client to one node, for queries whose answers the caller decodes."""
 
-    def __init__(self, bank: SyncBankClient, endpoint: str) -> None:
+    def __init__(self, bank: SyncBankClient, endpoint: str, retry: RetryPolicy | None = None) -> None:
         self.endpoint = endpoint
-        self._driver = bank._driver.pinned_to(endpoint, RetryPolicy())
+        self._driver = bank._driver.pinned_to(endpoint, retry or RetryPolicy())
 
     def read(self, query: Query, mode: ReadMode, decode: Callable[[bytes], T], timeout_s: float) -> T:
         """Return the decoded answer of this node. Raises BankError."""

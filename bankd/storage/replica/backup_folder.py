@@ -1,6 +1,6 @@
-"""Backups in a folder: a snapshot, and beside it the history files that it lists.
+"""Fetch a backup into one file, or into a folder: a snapshot, and beside it the history files that it lists.
 
-Later backups share these files, so each adds only what is new.
+Later backups in the folder share these files. Each adds its own snapshot, and the history files that are new.
 """
 
 from collections.abc import Callable
@@ -13,7 +13,6 @@ import attrs
 from bankd.core.ledger.filed import HistoryFile
 from bankd.errors import DataDirForeign, FileUnusable
 from bankd.storage.files.damage import SnapshotDamaged as SnapshotDamaged  # for those who call `fetch`
-from bankd.storage.files.damage import damaged
 from bankd.storage.files.pending_file import PendingFile
 from bankd.storage.history.format import content_hash
 from bankd.storage.history.format import file_name as history_name
@@ -27,19 +26,40 @@ FIRST_PART: Final = 1  # asking for the first byte gives a whole part, which has
 # A function of (begin, end, take). It reads the stream of a snapshot (storage/snapshots/format.py) from `begin` up to
 # `end` or the end of a part, and passes the bytes to `take`.
 Fetch = Callable[[int, int, Callable[[bytes], object]], None]
+# Returns the sound content of the history file that begins at this byte of the stream.
+FetchHistory = Callable[[HistoryFile, int], bytes]
+
+
+def fetch_stream(size_bytes: int, fetch: Fetch, fetch_history: FetchHistory, write: Callable[[bytes], object]) -> None:
+    """Pass a snapshot of so many bytes to `write`, and then its history files."""
+    first = bytearray()
+    fetch(0, FIRST_PART, first.extend)
+    try:
+        files = decode_header(bytes(first), Path(), None)[0].files
+    except (SnapshotDamaged, DataDirForeign):  # All bytes are then copied as they come, and the caller judges them.
+        files = ()
+    begin = size_bytes - sum(file.size_bytes for file in files)
+    write(bytes(first[:begin]))
+    if len(first) < begin:
+        fetch(len(first), begin, write)
+    for file in files:
+        write(fetch_history(file, begin))
+        begin += file.size_bytes
 
 
 @attrs.frozen
 class BackupFolder:
     path: Path
 
-    def fetch(self, size_bytes: int, fetch: Fetch, *, replace: bool = False) -> "PendingBackup":
+    def fetch(
+        self, size_bytes: int, fetch: Fetch, fetch_history: FetchHistory, *, replace: bool = False
+    ) -> "PendingBackup":
         """Fetch a snapshot of so many bytes, and the history files that are not here yet, or damaged.
 
         `replace`: also a file of the same name that is no backup of this cluster.
 
         Raises:
-          SnapshotDamaged: these are not the bytes of a snapshot, or a history file is not the one that it lists.
+          SnapshotDamaged: these are not the bytes of a snapshot.
           DataDirForeign: a newer program wrote it.
           FileUnusable: nothing can be written here, or there is such a file.
           DiskFull.
@@ -61,7 +81,7 @@ class BackupFolder:
                 fetch(draft.size, own, draft.append)
             begin = own
             for file in header.files:
-                self._fetch_history(file, begin, fetch)
+                self._fetch_history(file, begin, fetch_history)
                 begin += file.size_bytes
         except BaseException:
             draft.abandon()
@@ -78,20 +98,13 @@ class BackupFolder:
             return False
         return header is not None and header.cluster_id == cluster_id
 
-    def _fetch_history(self, file: HistoryFile, begin: int, fetch: Fetch) -> None:
+    def _fetch_history(self, file: HistoryFile, begin: int, fetch_history: FetchHistory) -> None:
         path = self.path / history_name(file)
         if path.is_file() and path.stat().st_size == file.size_bytes and _content_id(path) == file.content_id:
             return
-        draft, found = create(path), content_hash()
-
-        def write(data: bytes) -> None:
-            found.update(data)
-            draft.append(data)
-
+        draft = create(path)
         try:
-            fetch(begin, begin + file.size_bytes, write)
-            if found.digest() != file.content_id:
-                raise damaged(path, 0, f"content {file.content_id.hex()}, not {found.hexdigest()}")
+            draft.append(fetch_history(file, begin))
             draft.publish(path.name)
         finally:
             draft.abandon()  # does nothing once it has its name

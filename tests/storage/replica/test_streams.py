@@ -4,6 +4,7 @@ Who has some of the files gets only the others.
 """
 
 from contextlib import suppress
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from random import Random
@@ -24,6 +25,7 @@ from bankd.core.replica.effects import Effects, SnapshotDue
 from bankd.core.replica.events import ChunkRead, ChunkWritten, HistoryRead, SnapshotReceived, SnapshotSealed
 from bankd.core.versions import CLUSTER_VERSION_NEWEST as NEWEST
 from bankd.errors import DataDirForeign, DiskFailed, Exit
+from bankd.server.shipper.nodes import fetch_history_file
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.history.reader import HistoryUnreadable
 from bankd.storage.replica import files, history_reads
@@ -297,13 +299,13 @@ def test_backup_in_one_file_has_everything_and_any_damage_is_found(tmp_path, ban
     assert files.verify(path).damage is not None
 
 
-def test_each_backup_in_a_folder_adds_only_what_is_new(tmp_path, bank, traffic):
+def test_each_backup_in_a_folder_adds_only_the_new_history_files(tmp_path, bank, traffic):
     node, folder = Node(tmp_path / "n1"), BackupFolder(tmp_path / "backups")
     folder.path.mkdir()
     asked = [[], []]
     for sent in asked:
         snapshot = node.take(bank.ledger)
-        backup = folder.fetch(snapshot.size_bytes, node.fetch(sent))
+        backup = folder.fetch(snapshot.size_bytes, node.fetch(sent), partial(fetch_history_file, node.fetch(sent)))
         backup.draft.publish(backup.name)
         assert files.verify(folder.path / backup.name).damage is None
         last = snapshot
@@ -321,7 +323,7 @@ def test_damaged_history_file_in_a_folder_is_fetched_again(tmp_path, bank):
     folder.path.mkdir()
     snapshot = node.take(bank.ledger)
     for _ in range(2):
-        backup = folder.fetch(snapshot.size_bytes, node.fetch([]))
+        backup = folder.fetch(snapshot.size_bytes, node.fetch([]), partial(fetch_history_file, node.fetch([])))
         backup.draft.publish(backup.name)
         assert files.verify(folder.path / backup.name).damage is None
         rows = next(folder.path.glob("*.rows"))

@@ -1,0 +1,114 @@
+"""Hold the log entries that were read from the bank, until they are in the archive.
+
+A node keeps only a short log. So the shipper reads on while a put is slow or the store is down, up to BYTES_MAX.
+
+Invariant: the entries follow `stored` without a gap, and end at `end`.
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+import attrs
+
+from bankd.core.ledger.queries import LogPage
+from bankd.core.raft.messages import EntryType
+from bankd.storage.archive.objects import Point
+from bankd.wire.entries import time_of_batch
+
+BYTES_MAX: Final = 128 << 20  # some ten seconds of batches at full speed, or an hour of 100 transfers a second
+OBJECT_BYTES: Final = 8 << 20  # With so many, a log object is put without waiting for the interval.
+ENTRY_BYTES: Final = 150  # the memory of an entry besides its body
+
+
+@attrs.frozen
+class Part:
+    """Consecutive entries, as columns, and the state after the last one."""
+
+    end: Point
+    terms: Sequence[int]
+    types: Sequence[int]
+    bodies: Sequence[bytes]
+    digests: Sequence[bytes]
+
+    @property
+    def size_bytes(self) -> int:
+        return sum(map(len, self.bodies)) + ENTRY_BYTES * len(self.bodies)
+
+    def after(self, index: int) -> "Part":
+        first = max(len(self.bodies) - (self.end.index - index), 0)
+        return Part(self.end, self.terms[first:], self.types[first:], self.bodies[first:], self.digests[first:])
+
+
+def newest_point(page: LogPage, asked_ns: int) -> Point:
+    """Return the bank's state when it answered. The read is linearizable, so that has all writes from before."""
+    return Point(page.applied_index, page.digest, page.time_ns, asked_ns, page.rows)
+
+
+class Buffer:
+    def __init__(self, stored: Point) -> None:
+        self.stored = stored  # the end of the timeline's log
+        self.size_bytes = 0
+        self._parts: list[Part] = []
+        self._ahead: Point | None = None  # a state of the bank that the reads have not reached yet
+
+    @property
+    def end(self) -> Point:
+        return self._parts[-1].end if self._parts else self.stored
+
+    @property
+    def is_full(self) -> bool:
+        return self.size_bytes >= BYTES_MAX
+
+    def add(self, page: LogPage, asked_ns: int) -> None:
+        """Add the page that follows `end`. One without entries shows that `end` is still the newest state."""
+        assert page.digest_before == self.end.digest, "a page of another history"
+        end = self._end_of(page, asked_ns)
+        if page.bodies:
+            self._parts.append(Part(end, page.terms, page.types, page.bodies, page.digests))
+            self.size_bytes += self._parts[-1].size_bytes
+        elif self._parts:
+            self._parts[-1] = attrs.evolve(self._parts[-1], end=end)
+        else:
+            self.stored = end
+
+    def _end_of(self, page: LogPage, asked_ns: int) -> Point:
+        before, newest = self.end, newest_point(page, asked_ns)
+        index = before.index + len(page.bodies)
+        if index == newest.index:
+            self._ahead = None
+            return attrs.evolve(newest, time_ns=max(newest.time_ns, before.time_ns))
+        # The reads may never catch up with a busy bank. They still pass the states that earlier pages have named.
+        passed = before
+        if self._ahead is None or self._ahead.index <= index:
+            passed, self._ahead = self._ahead or before, newest
+        writes = [body for kind, body in zip(page.types, page.bodies, strict=True) if kind == EntryType.COMMANDS]
+        time_ns = time_of_batch(writes[-1]) if writes else before.time_ns
+        return Point(index, page.digests[-1], time_ns, passed.seen_ns, passed.rows)
+
+    def next_object(self) -> Part:
+        """Return the oldest entries, as many as belong into one log object. They stay in the buffer."""
+        parts, size_bytes = [], 0
+        for part in self._parts:
+            parts.append(part)
+            size_bytes += part.size_bytes
+            if size_bytes >= OBJECT_BYTES:
+                break
+        return Part(
+            parts[-1].end,
+            [term for part in parts for term in part.terms],
+            [kind for part in parts for kind in part.types],
+            [body for part in parts for body in part.bodies],
+            [digest for part in parts for digest in part.digests],
+        )
+
+    def digest_at(self, index: int) -> bytes | None:
+        """Return the digest after an entry that follows `stored`, or None if it has not been read yet."""
+        assert index > self.stored.index, f"entry {index} has left the buffer"
+        return next((part.digests[index - part.end.index - 1] for part in self._parts if index <= part.end.index), None)
+
+    def drop_through(self, end: Point) -> None:
+        """Forget the entries up to this state, because the archive has them."""
+        assert self.digest_at(end.index) == end.digest, "an object of another history"
+        self.stored = next((part.end for part in self._parts if part.end.index == end.index), end)
+        self._parts = [part.after(end.index) for part in self._parts if part.end.index > end.index]
+        self.size_bytes = sum(part.size_bytes for part in self._parts)

@@ -1,0 +1,35 @@
+"""What a shipper needs from the bank that it copies, and from the clocks of its machine."""
+
+from collections.abc import Callable
+from typing import Final, NamedTuple, Protocol
+
+from bankd.core.ledger.filed import HistoryFile
+from bankd.core.ledger.queries import LogPage
+
+NO_ENTRIES: Final = 2**64 - 1  # A page after this index describes only the newest state.
+
+
+class State(NamedTuple):
+    """A snapshot without its history files."""
+
+    log_index: int
+    files: tuple[HistoryFile, ...]
+    data: bytes
+
+
+class Source(Protocol):
+    """A bank. All methods block, and raise BankError."""
+
+    def read_log(self, after: int) -> LogPage:
+        """Return the entries after an index. The page says "compacted" only if no node that answers has them."""
+
+    def state(self, at_least: int) -> State:
+        """Return a sound snapshot that covers this index. A node takes one only if its newest is older."""
+
+    def history_file(self, file: HistoryFile, at_least: int) -> bytes:
+        """Return the sound content of a file that the snapshot with this index lists."""
+
+
+class Clocks(NamedTuple):
+    monotonic_s: Callable[[], float]
+    wall_ns: Callable[[], int]

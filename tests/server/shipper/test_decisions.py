@@ -1,0 +1,187 @@
+"""What a shipper decides in single situations."""
+
+import pytest
+
+from bankd.core.ledger.queries import FirstAccount
+from bankd.errors import ArchiveForeign, ArchiveForked, ArchiveUnusable, MomentNotFound
+from bankd.server.shipper import buffer, core
+from bankd.storage.archive import objects
+from bankd.storage.archive.timelines import Target, choose
+from tests.server.shipper.world import FILE_ENTRIES, KEEP_S, S, World
+
+
+def write(world, bank, count=3, seconds=2):
+    for _ in range(count):
+        bank.append()
+    world.run(seconds)
+
+
+@pytest.fixture
+def world():
+    world = World()
+    world.shipper = world.start_shipper()
+    write(world, world.bank)
+    write(world, world.bank)
+    return world
+
+
+def reasons(world):
+    return [timeline.origin.reason for timeline in world.check()]
+
+
+def compact(bank):
+    for _ in range(2):
+        bank.append()
+        bank.take_snapshot()
+
+
+def test_a_write_is_in_the_archive_within_two_seconds_also_while_a_base_hangs(world):
+    world.jobs = [job for job in world.jobs if job.begin != world.shipper.save_base]
+    world.store.puts.clear()
+    for _ in range(100):
+        write(world, world.bank, 1, seconds=0.1)
+        assert world.timelines()[0].end.index > world.bank.index - 20
+    assert 8 <= len(world.store.puts) <= 10
+
+
+def test_an_idle_bank_puts_only_its_sign_of_life(world):
+    world.store.puts.clear()
+    world.run(300, poll_s=0.5)
+    assert world.store.puts == [objects.current_name(1)] * len(world.store.puts)
+    assert len(world.store.puts) in (9, 10)
+    assert choose(world.check(), Target(until_ns=world.now_ns - 32 * S)).number == 1
+    with pytest.raises(MomentNotFound, match="timeline 1 has"):
+        choose(world.check(), Target(until_ns=world.now_ns))
+
+
+def test_the_buffer_bridges_a_store_that_is_down_while_the_nodes_drop_their_logs(world):
+    all_jobs, world.jobs = world.jobs, [job for job in world.jobs if job.begin == world.shipper.read]
+    for _ in range(5):
+        write(world, world.bank)
+        world.bank.take_snapshot()
+    world.jobs = all_jobs
+    world.run(2)
+    assert [timeline.end.index for timeline in world.check()] == [world.bank.index]
+
+
+def test_a_full_buffer_stops_growing_and_the_gap_begins_a_timeline(world, monkeypatch):
+    monkeypatch.setattr(buffer, "BYTES_MAX", 1000)
+    all_jobs, world.jobs = world.jobs, [job for job in world.jobs if job.begin == world.shipper.read]
+    write(world, world.bank, 100)
+    assert world.shipper.shipment.buffer.size_bytes < 2000
+    in_gap = Target(until_ns=world.now_ns)
+    compact(world.bank)
+    world.jobs = all_jobs
+    world.run(10)
+    assert (reasons(world), world.forked()) == (["first", "gap"], [])
+    assert choose(world.check(), Target()).number == 2
+    with pytest.raises(MomentNotFound, match=r"timeline 1 has .* timeline 2 has"):
+        choose(world.check(), in_gap)
+
+
+def test_two_shippers_agree_on_the_timeline_after_a_gap(world):
+    world.kill(world.shipper)
+    compact(world.bank)
+    world.bank.restart()
+    shippers = [world.start_shipper() for _ in range(2)]
+    world.run(5)
+    assert (reasons(world), world.forked()) == (["first", "gap"], [])
+    assert [shipper.shipment.timeline for shipper in shippers] == [2, 2]
+
+
+def test_a_restore_supersedes_the_old_bank_until_that_comes_back(world):
+    world.kill(world.shipper)
+    before_restore = Target(until_ns=world.bank.log[world.bank.index].time_ns)
+    world.start_shipper(world.bank.restored(3, step=1))
+    world.run(2)
+    assert (reasons(world), world.forked()) == (["first", "restore"], [])
+    assert choose(world.check(), before_restore).number == 1
+    world.start_shipper()
+    write(world, world.bank)
+    with pytest.raises(ArchiveForked, match="--timeline"):
+        choose(world.check(), Target())
+    assert choose(world.check(), Target(timeline=1)).end.index == world.bank.index
+
+
+@pytest.mark.parametrize("writes_of_copy", [1, 3, 9])
+def test_a_copy_is_a_fork_however_far_it_has_come_and_prune_spares_both(world, writes_of_copy):
+    copy = world.bank.copy()
+    write(world, world.bank, 3)
+    world.kill(world.shipper)
+    write(world, copy, writes_of_copy)
+    world.start_shipper(copy)
+    world.run(2 * KEEP_S, poll_s=1)
+    world.start_prune()
+    write(world, copy)
+    assert (reasons(world), world.forked(), world.seen["deleted"]) == (["first", "fork"], [1, 2], 0)
+
+
+def test_a_copy_does_not_fill_the_names_that_a_prune_has_freed(world, monkeypatch):
+    monkeypatch.setattr(core, "BASE_OBJECTS", 2)
+    monkeypatch.setattr(core, "RENEW_S", 1000)
+    world.start_shipper(copy := world.bank.copy())
+    world.run(2)
+    for _ in range(KEEP_S):
+        write(world, world.bank)
+    world.start_prune()
+    world.run(2)
+    freed = objects.log_name(1, copy.index + 1)
+    write(world, copy, seconds=5)
+    assert freed not in world.store.objects
+    assert world.forked() == [1, 2]
+
+
+@pytest.mark.parametrize(
+    ("limit", "value"), [("BASE_OBJECTS", 4), ("BASE_ROWS", 4 * FILE_ENTRIES), ("BASE_AGE_NS", 8 * S)]
+)
+def test_bases_fall_due_although_the_shipper_restarts_and_fetch_each_file_once(world, monkeypatch, limit, value):
+    monkeypatch.setattr(core, limit, value)
+    for _ in range(12):
+        world.kill(world.shipper)
+        world.shipper = world.start_shipper()
+        write(world, world.bank, FILE_ENTRIES, seconds=3)
+    assert 3 <= len(world.check()[0].bases) <= 8
+    assert len(world.bank.fetched_files) == len(set(world.bank.fetched_files)) > 8
+
+
+def test_a_recent_snapshot_of_the_node_becomes_the_base(world, monkeypatch):
+    write(world, world.bank, 10)
+    world.bank.take_snapshot()
+    write(world, world.bank, 2)
+    monkeypatch.setattr(core, "BASE_OBJECTS", 2)
+    world.run(1)
+    assert world.check()[0].bases[1] == world.bank.index - 2
+
+
+@pytest.mark.parametrize("first_account", [None, FirstAccount("ann", 1, 2)])
+def test_another_bank_and_an_empty_one_are_refused(world, first_account):
+    other = world.bank.copy()
+    other.first_account = first_account
+    world.start_shipper(other)
+    with pytest.raises(ArchiveForeign, match="bankd restore"):
+        world.run(1)
+
+
+def test_nothing_ships_before_the_first_account():
+    world = World()
+    world.bank.first_account = None
+    world.start_shipper()
+    world.run(5)
+    assert world.store.objects.keys() == {objects.PROBE}
+
+
+def test_an_archive_that_has_vanished_is_not_begun_again(world):
+    world.store.objects.clear()
+    with pytest.raises(ArchiveUnusable, match="is gone"):
+        write(world, world.bank)
+    assert world.store.objects == {}
+
+
+def test_a_timeline_with_a_damaged_end_is_not_continued(world):
+    world.shipper.finish()
+    world.run(1)
+    world.kill(world.shipper)
+    world.store.delete(objects.log_name(1, world.timelines()[0].last_object))
+    world.start_shipper()
+    world.run(2)
+    assert choose(world.timelines(), Target()).origin.reason == "damage"
