@@ -84,6 +84,7 @@ nav:
       - Upgrade: docs/upgrade.md
       - Troubleshooting: docs/troubleshooting.md
       - Backup and recovery: docs/backup-and-recovery.md
+      - Lost disks: docs/lost-disks.md
   - Reference:
       - Guarantees: docs/guarantees.md
       - Python API: docs/python-api.md

@@ -9,6 +9,7 @@ from typing import Final
 import attrs
 
 from bankctl.command_context import HISTORY_S
+from bankctl.parsing.backup_table import BACKUP_COMMANDS
 from bankctl.parsing.books_table import BOOKS_COMMANDS
 from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group
 from bankctl.parsing.operator_table import CONFIRMING, OPERATOR_COMMANDS, REMOTE
@@ -47,7 +48,6 @@ from bankctl.parsing.transaction_table import (
     WATERFALL,
     ZONE_OF_END,
 )
-from bankctl.periods import parse_moment
 from bankctl.values import (
     KINDS,
     check_balance,
@@ -60,6 +60,7 @@ from bankctl.values import (
     parse_run,
     to_kinds,
 )
+from bankd.base.text.moments import parse_moment
 from bankd.base.text.money_text import parse_money
 
 COMPLETE: Final = "__complete"  # called by the completion scripts
@@ -367,6 +368,7 @@ COMMANDS: Final = (
     ),
     *BOOKS_COMMANDS,
     *OPERATOR_COMMANDS,
+    *BACKUP_COMMANDS,
     Command(
         ("completion",), "print the completion script of a shell", "bankctl.completion:completion",
         ("completion bash > ~/.local/share/bash-completion/completions/bankctl", "completion fish | source"),
@@ -390,6 +392,7 @@ GROUPS: Final = (
     Group(("period",), "closed periods", ("period close 2026-11", "period list")),
     Group(("cluster",), "the cluster and its nodes", ("cluster status", "cluster health")),
     Group(("context",), "saved clusters, and who you are there", ("context list", "context use bank")),
+    Group(("backup",), "the continuous backup", ("backup run s3://acme/bank", "backup list s3://acme/bank")),
     Group(("snapshot",), "snapshots and backups", ("snapshot save bank.snap", "snapshot show bank.snap")),
     Group(
         ("report",),

@@ -57,6 +57,14 @@ def parse_duration(text: str) -> float:
     return seconds
 
 
+def parse_long_duration(text: str) -> float:
+    """Like `parse_duration`, with days."""
+    seconds = parse_quantity(text, {**SECONDS_PER_UNIT, "d": DAY_S})
+    if not seconds:
+        raise ValueError(f"{text!r} is not a duration: write it as 90s, 2m, 12h or 30d")
+    return seconds
+
+
 def parse_lifetime(text: str) -> timedelta | str:
     """How long a hold lasts, in whole milliseconds, or NO_EXPIRY."""
     if text == NO_EXPIRY:

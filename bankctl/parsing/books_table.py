@@ -6,8 +6,8 @@ import attrs
 
 from bankctl.parsing.command_types import Argument, Command, Flag
 from bankctl.parsing.read_flags import FILE, FILE_FLAGS, MONTH, ORDERS, PREFIX, READ, TIMEZONE
-from bankctl.periods import parse_moment
 from bankctl.values import one_of, parse_code, parse_count
+from bankd.base.text.moments import parse_moment
 
 BACKUP: Final = Flag("--backup", "read this backup, and no cluster", "FILE")
 REPORT_PERIOD: Final = (

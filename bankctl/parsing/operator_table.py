@@ -30,10 +30,11 @@ If the new backup takes the name of one of another cluster, or of one that is fu
 
 If the cluster version is too new for this bankctl, the backup is kept without a replay, and a warning says so. In DIR it is then one file with everything.
 
-Old transfers never change. So with --to-dir each backup adds a small file to DIR, and the history files that are not there yet. Delete old backups
+Old transfers never change. So with --to-dir each backup adds the history files that DIR lacks, and one file with all accounts and up to 262,143 recent transfers. Delete old backups
 (.state) as you like, but no .rows file that a backup still needs.
 
-If the connection is lost, the download continues over a new one. If the node does not come back, the command starts again with another node."""
+If the connection is lost, the download continues over a new one. If the node does not come back, the command starts again with another node.
+A history file that is damaged on one node is taken from another."""
 AUDIT_ABOUT: Final = """\
 Compares all nodes at one log index, and checks that each currency adds up to 0. If holds are open, it lists them and all accounts: what an account has held
 and incoming must be the sum of its open holds, and what a hold has captured, released and still holds must be what it reserved. The bank may go on meanwhile.
@@ -141,7 +142,7 @@ OPERATOR_COMMANDS: Final = (
         ("snapshot save bank.snap", "snapshot save --to-dir backups"),
         (Argument("file", "FILE", "the file to write, with everything", required=False, takes_file=True),),
         (
-            Flag("--to-dir", "write to this folder instead, and only what it lacks", "DIR"),
+            Flag("--to-dir", "write to this folder instead, which keeps old transfers only once", "DIR"),
             Flag("--node", "node to take it from (default: the leader, if there is one)", "NODE"),
             Flag("--force", "replace FILE, or what DIR has of another cluster under the same name"),
             STALE,

@@ -28,6 +28,7 @@ from bankd.types import ReadMode
 if TYPE_CHECKING:
     from bankd.client.aio import BankClient
     from bankd.client.drivers.environment import Environment
+    from bankd.embedded.backup import FolderBackup
     from bankd.embedded.node import EmbeddedNode, ManagedNode
     from bankd.embedded.shared import SharedNode
 
@@ -64,6 +65,8 @@ def open_bank(
     settings: Mapping[str, object] | None = None,
     shared: bool = False,
     create: bool = True,
+    backup: FilePath | None = None,
+    backup_interval_s: float | None = None,
     **options: Unpack[Options],
 ) -> SyncBankClient:
     """Open a bank, and return a blocking client of it. Use it in a `with` block, or call `close`.
@@ -89,6 +92,10 @@ def open_bank(
         replaced, calls raise `Unavailable` until you open it again.
       create: whether a missing or empty folder becomes a new bank. Pass False in production, so that a wrong path or a
         volume that is not mounted is an error. A URL never makes a bank.
+      backup: a folder on another disk, or a URL such as "s3://acme/bank". Each write is copied there about a second
+        after it was acknowledged, and `bankd restore` brings the bank back as of any moment. No write waits for this.
+        While the store cannot be reached, the logger "bankd.backup" warns.
+      backup_interval_s: the seconds between two copies, from 0.1 to 3,600. The default is 1.
       options: the arguments of `SyncBankClient`, such as `timeout_s`. `cluster` also gives a new bank its name.
 
     Raises:
@@ -96,11 +103,16 @@ def open_bank(
       DataDirLocked: the folder is open already, in this process or in another one. With `shared`, this
         means that it was not shared with this process within `timeout_s`.
       DataDirUnusable: the folder cannot be used, or it holds no bank and `create` is False.
+      ArchiveUnusable: `backup` names a wrong place, or the key is wrong. Its subclass `ArchiveForeign` means that the
+        archive holds another bank, which may be the one whose folder was lost.
+      ArchiveUnreachable: the bank is empty, and the store does not say whether it holds one.
       NodeError: the bank cannot start for another reason, which the message explains.
     """
+    _check_backup(where, backup, backup_interval_s)
     if is_url(where, listen, settings):
         return SyncBankClient.from_url(os.fspath(where), **options)
-    return SyncEmbeddedBank(_node_for(where, listen, settings, shared, create, options), **options).__enter__()
+    node = _node_for(where, listen, settings, shared, create, options)
+    return SyncEmbeddedBank(node, _backup_for(node, where, backup, backup_interval_s), **options).__enter__()
 
 
 def open_bank_async(
@@ -110,6 +122,8 @@ def open_bank_async(
     settings: Mapping[str, object] | None = None,
     shared: bool = False,
     create: bool = True,
+    backup: FilePath | None = None,
+    backup_interval_s: float | None = None,
     **options: Unpack[AsyncOptions],
 ) -> "BankClient":
     """Return an async client of a bank, for trio and asyncio.
@@ -120,9 +134,11 @@ def open_bank_async(
     from bankd.client.aio import BankClient  # Imported here, so a blocking program loads no anyio or asyncio.
     from bankd.embedded.aio import EmbeddedBank
 
+    _check_backup(where, backup, backup_interval_s)
     if is_url(where, listen, settings):
         return BankClient.from_url(os.fspath(where), **options)
-    return EmbeddedBank(_node_for(where, listen, settings, shared, create, options), **options)
+    node = _node_for(where, listen, settings, shared, create, options)
+    return EmbeddedBank(node, _backup_for(node, where, backup, backup_interval_s), **options)
 
 
 def make_node(
@@ -214,3 +230,23 @@ def _node_for(
             where, listen=listen, settings=settings, cluster=cluster, timeout_s=timeout_s, create=create
         )
     return make_node(where, listen=listen, settings=settings, cluster=cluster, create=create)
+
+
+def _check_backup(where: FilePath, backup: FilePath | None, interval_s: float | None) -> None:
+    if backup is None:
+        if interval_s is not None:
+            raise ValueError("backup_interval_s is given without backup (add backup=, or leave both out)")
+    elif is_url(where):
+        raise ValueError("backup is for a folder, and a URL names a server (run `bankctl backup run` beside that)")
+    elif os.fspath(where) == MEMORY:
+        raise ValueError(f"{MEMORY!r} is a new bank each time, so it has no backup (give a folder)")
+
+
+def _backup_for(
+    node: "ManagedNode", where: FilePath, backup: FilePath | None, interval_s: float | None
+) -> "FolderBackup | None":
+    if backup is None:
+        return None
+    from bankd.embedded.backup import FolderBackup
+
+    return FolderBackup(node, folder_of(os.fspath(where)), os.fspath(backup), interval_s)

@@ -12,15 +12,17 @@ import anyio.to_thread
 from bankd.client.aio import BankClient
 
 if TYPE_CHECKING:
+    from bankd.embedded.backup import FolderBackup
     from bankd.embedded.node import ManagedNode
 
 
 class EmbeddedBank(BankClient):
     """What `open_bank_async` returns for a folder, or for ":memory:"."""
 
-    def __init__(self, node: "ManagedNode", **options: Any) -> None:
+    def __init__(self, node: "ManagedNode", backup: "FolderBackup | None" = None, **options: Any) -> None:
         super().__init__(node.address, local_node=node, **options)
         self._node = node
+        self._backup = backup
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -36,8 +38,13 @@ class EmbeddedBank(BankClient):
         """
         await super().open()
         try:
+            if self._backup is not None:
+                await anyio.to_thread.run_sync(self._backup.before_start, abandon_on_cancel=True)
             self._node.start()
             await anyio.to_thread.run_sync(self._node.wait_ready, abandon_on_cancel=True)
+            if self._backup is not None:
+                self._backup.start()
+                await anyio.to_thread.run_sync(self._backup.wait_checked, abandon_on_cancel=True)
         except BaseException:
             await self.aclose()
             raise
@@ -50,6 +57,13 @@ class EmbeddedBank(BankClient):
         try:
             await super().aclose()
         finally:
+            with anyio.CancelScope(shield=True):
+                await self._close_backup_and_node()
+
+    async def _close_backup_and_node(self) -> None:
+        try:
+            if self._backup is not None:
+                await anyio.to_thread.run_sync(self._backup.close)
+        finally:
             if (run := self._node.stop()) is not None:
-                with anyio.CancelScope(shield=True):
-                    await anyio.to_thread.run_sync(run.wait_ended)
+                await anyio.to_thread.run_sync(run.wait_ended)

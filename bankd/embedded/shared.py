@@ -12,7 +12,7 @@ another bank or another folder, and acknowledged.py recognizes older files in th
 
 import os
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from enum import Enum, auto
 from functools import partial
 from pathlib import Path
@@ -128,6 +128,7 @@ class SharedNode(ManagedNode):
         self._configure = partial(configure, folder, listen, settings, cluster)
         self.address = self._configure(identity).listen.advertise  # It is never dialled.
         self.clock_ns = time_of_day_ns
+        self.on_connect: Callable[[], None] = lambda: None  # It is called under `forks.guard`.
         self._folder = folder
         self._listens = bool(listen)
         self._timeout_s = timeout_s
@@ -220,6 +221,7 @@ class SharedNode(ManagedNode):
         """Connect to the node of this process, or else to that of another process, or else take the folder over."""
         with forks.guard:
             bank = self._open_bank()
+            self.on_connect()
             if (run := self._live_run()) is not None:
                 return run.listener.connect()
             # Without this step, a call whose outcome is unknown would be sent again to a bank that lacks its id.

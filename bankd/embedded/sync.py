@@ -5,35 +5,50 @@ from typing import TYPE_CHECKING, Any, Self
 from bankd.client.sync import SyncBankClient
 
 if TYPE_CHECKING:
+    from bankd.embedded.backup import FolderBackup
     from bankd.embedded.node import ManagedNode
 
 
 class SyncEmbeddedBank(SyncBankClient):
     """What `open_bank` returns for a folder, or for ":memory:"."""
 
-    def __init__(self, node: "ManagedNode", **options: Any) -> None:
+    def __init__(self, node: "ManagedNode", backup: "FolderBackup | None" = None, **options: Any) -> None:
         super().__init__(node.address, local_node=node, **options)
         self._node = node
+        self._backup = backup
 
     def __enter__(self) -> Self:
         try:
+            if self._backup is not None:
+                self._backup.before_start()
             self._node.open()
+            if self._backup is not None:
+                self._backup.start()
+                self._backup.wait_checked()
             return super().__enter__()
         except BaseException:
-            self._node.close()
+            self._close_backup_and_node()
             raise
 
     def close(self) -> None:
         """Close the bank and release its folder, once no other thread is in a call.
 
-        This waits for a snapshot that is being written, at most for `limits.drain_timeout`.
+        This waits for a snapshot that is being written, at most for `limits.drain_timeout`. With a backup, it first
+        waits up to 5 seconds until the last writes are in the archive.
 
         Closing a closed bank does nothing. A `with` block opens it again; a bank in memory is then empty. After
         Ctrl-C this still waits until the folder is free. A second Ctrl-C ends the wait, and the bank closes by itself.
         """
         try:
             super().close()
-            self._node.close()
+            self._close_backup_and_node()
         except BaseException:  # With `finally`, Ctrl-C could cut the node's only `close` short.
-            self._node.close()
+            self._close_backup_and_node()
             raise
+
+    def _close_backup_and_node(self) -> None:
+        try:
+            if self._backup is not None:
+                self._backup.close()
+        finally:
+            self._node.close()

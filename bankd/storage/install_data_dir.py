@@ -77,10 +77,15 @@ def create_data_dir(disk: Disk, path: Path, identity: Identity, fill: Callable[[
         disk.fsync_dir(path)
 
 
-def _mark_as_restoring(disk: Disk, path: Path, identity: Identity) -> None:
-    names = disk.listdir(path)
-    if META_RESTORING not in names:
+def require_unused(disk: Disk, path: Path) -> None:
+    """Raise DataDirUnusable unless `create_data_dir` may use this existing directory."""
+    if META_RESTORING not in (names := disk.listdir(path)):
         _require_empty(path, names)
+
+
+def _mark_as_restoring(disk: Disk, path: Path, identity: Identity) -> None:
+    require_unused(disk, path)
+    names = disk.listdir(path)
     with closing(disk.create(path / META_RESTORING)) as file:
         file.truncate(0)
         file.pwrite(encode_meta(identity), 0)

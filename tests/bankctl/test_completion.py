@@ -14,6 +14,7 @@ from tests.bankctl.harness import bankctl
 TOP = [
     "account",
     "audit",
+    "backup",
     "balance",
     "batch",
     "bench",
@@ -46,7 +47,7 @@ TOP = [
     ("typed", "offered"),
     [
         ([""], TOP),
-        (["ba"], ["balance", "batch"]),
+        (["ba"], ["backup", "balance", "batch"]),
         (["account", ""], ["close", "create", "import", "list", "show", "update"]),
         (["account", "update", "ann", "--state", "no"], ["no-debits", "no-credits"]),
         (["account", "update", "ann", "--spend-until", ""], ["none"]),

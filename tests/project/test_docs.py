@@ -142,7 +142,8 @@ def test_no_page_is_too_long_to_read():
 
 
 def test_only_the_guarantees_cite_rules_by_number():
-    prose = {name: re.sub(r"^```.*?^```", "", text, flags=re.DOTALL | re.MULTILINE) for name, text in MANUAL.items()}
+    others = r"^```.*?^```|(?<!\()\bS3\b"  # code, and the name of the store
+    prose = {name: re.sub(others, "", text, flags=re.DOTALL | re.MULTILINE) for name, text in MANUAL.items()}
     assert [name for name, text in prose.items() if PROMISE.search(text) or FAULT.search(text)] == ["guarantees.md"]
 
 

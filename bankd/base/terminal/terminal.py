@@ -46,6 +46,7 @@ class Progress:
         self._started_s = now_s()
         self._redraw_at_s = self._started_s + REDRAW_S
         self._done = 0
+        self._stage = ""
 
     def __enter__(self) -> Self:
         return self
@@ -69,6 +70,13 @@ class Progress:
         """So many of that total are done by now. The bar never goes back."""
         self._done, self._total = max(self._done, done), total
         self.show(doing)
+
+    def report(self, stage: str, done: int, total: int) -> None:
+        """Show work that has several stages, each with a bar of its own. This is a `Report`."""
+        if stage != self._stage or done < self._done:
+            self._stage, self._done, self._started_s = stage, 0, self._now_s()
+        self._total = total
+        self.advance(done - self._done, stage)
 
     def show(self, doing: str = "") -> None:
         """Draw the bar now."""

@@ -1,6 +1,7 @@
 """The commands for what a stopped node or a backup holds, and for histories of calls."""
 
 import argparse
+from datetime import UTC
 from pathlib import Path
 from typing import Final
 
@@ -8,6 +9,7 @@ from bankd.base.config import Role
 from bankd.base.system.file_errors import read_small_file, unreadable
 from bankd.base.terminal.output import Output, require_stdout, show, tell, warn_ignored
 from bankd.base.terminal.parser import Command, Parser, UsageError, whole
+from bankd.base.text.moments import parse_moment
 from bankd.cli.commands.options import (
     UNUSED_BY_NODES,
     UNUSED_OFFLINE,
@@ -156,29 +158,69 @@ exit code is 8 if a file is damaged.""",
 
 
 def declare_restore(parser: Parser) -> None:
-    parser.arguments.add_argument("file", metavar="SNAPSHOT", type=Path, help="a backup, from `bankctl snapshot save`")
+    parser.arguments.add_argument(
+        "file",
+        metavar="SNAPSHOT",
+        help="a backup in a file, or the archive of a continuous backup: a folder or s3://...",
+    )
     declare_config(parser, or_folder=True)
     declare_output(parser)
+    flags = parser.flags
+    flags.add_argument(
+        "--until",
+        metavar="TIME",
+        type=time_in_ns,
+        help="of an archive: leave out later writes; UTC unless it has an offset",
+    )
+    flags.add_argument(
+        "--index", metavar="N", type=whole(1, INDEX_MAX), help="the same for the writes after this log index"
+    )
+    flags.add_argument(
+        "--timeline", metavar="N", type=whole(1, INDEX_MAX), help="the history to take, if the archive has several"
+    )
+
+
+def time_in_ns(text: str) -> int:
+    from bankd.client.toolkit.arguments import moment as to_ns
+
+    try:
+        moment = parse_moment(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+    return to_ns("--until", moment.replace(tzinfo=moment.tzinfo or UTC)) + moment.nanosecond
 
 
 def restore(options: argparse.Namespace) -> int:
-    config = load_node(options)
-    warn_of_unused_overrides(options, (*UNUSED_OFFLINE, "gateway."))
-    from bankd.cli.offline.restore import run
+    from bankd.cli.offline.restore import run, run_from_archive
+    from bankd.storage.archive.location import is_archive
+    from bankd.storage.archive.timelines import Target
 
-    return run(options.file, config, as_table=options.output == "table")
+    if options.until is not None and options.index is not None:
+        raise UsageError("--until and --index both name the moment (leave one out)")
+    config = load_node(options, or_new_folder=True)
+    warn_of_unused_overrides(options, (*UNUSED_OFFLINE, "gateway."))
+    target, as_table = Target(options.until, options.index, options.timeline), options.output == "table"
+    if is_archive(options.file):
+        return run_from_archive(options.file, target, config, as_table=as_table)
+    if target != Target():
+        raise UsageError(f"--until, --index and --timeline are for a continuous backup, and {options.file} is none")
+    return run(Path(options.file), config, as_table=as_table)
 
 
 RESTORE: Final = Command(
     "restore",
     "Create the data directory of a node, for a new cluster that starts from a backup.",
-    ("bankd restore backup.snap n1.toml", "bankd restore backup.snap n1.toml --set cluster.name=drill"),
+    ("bankd restore backup.snap n1.toml", "bankd restore s3://acme/bank my-bank --until 2027-01-05T14:01"),
     declare_restore,
     restore,
     details="""\
 Run it on each node of the new cluster. The data directory must be empty, and
 the command needs as much memory as a node. A copy of a node's snap/ and hist/
-folders together is a backup, too.
+folders together is a backup, too. If CONFIG does not exist and its name has no
+dot, it becomes the folder of a bank.
+
+From an archive, the command needs room for the bank in TMPDIR. For a cluster
+of several nodes, first make one file with `bankctl backup extract`.
 
 The new cluster has the bank, the time and the cluster version of the backup.
 Its members are those in cluster.bootstrap. Its id follows from cluster.name,

@@ -38,9 +38,15 @@ def load(options: argparse.Namespace, role: Role | None) -> LoadedConfig:
     return attrs.evolve(loaded, config=with_full_data_dir(loaded.config))
 
 
-def load_node(options: argparse.Namespace) -> Config:
-    """Return the configuration of a node, for a command that takes a file or a folder."""
-    if not os.path.isdir(options.config):
+def load_node(options: argparse.Namespace, *, or_new_folder: bool = False) -> Config:
+    """Return the configuration of a node, for a command that takes a file or a folder.
+
+    With `or_new_folder`, a name that does not exist is a folder, unless it has a dot like a mistyped n1.toml.
+    """
+    is_new_folder = (
+        or_new_folder and not os.path.lexists(options.config or ".") and "." not in os.path.basename(options.config)
+    )
+    if not os.path.isdir(options.config) and not is_new_folder:
         return load(options, Role.NODE).config
     from bankd.server.node.folder import load_folder
 

@@ -17,24 +17,33 @@ second another name. The logs of both begin at the same index.
 """
 
 import json
+import os
 import secrets
+import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing, suppress
+from functools import partial
 from itertools import chain
 from pathlib import Path
 
 import attrs
 
 from bankd.base.config import Config
-from bankd.base.terminal.output import show_outcome
+from bankd.base.terminal.output import show_outcome, tell
+from bankd.base.terminal.parser import UsageError
+from bankd.base.terminal.terminal import Progress
+from bankd.base.text.times import rfc3339
 from bankd.cli.offline.findings import holds_json
 from bankd.core.raft.messages import Configuration
 from bankd.errors import ConfigInvalid, Exit, FileUnusable
+from bankd.storage.archive.extract import extracting
+from bankd.storage.archive.location import open_catalog
+from bankd.storage.archive.timelines import Target
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.files.disk import Disk, OsDisk
 from bankd.storage.files.file_names import HISTORY, IDS_SUFFIX, INDEX_SEGMENT
 from bankd.storage.files.identity import Identity
-from bankd.storage.install_data_dir import create_data_dir
+from bankd.storage.install_data_dir import create_data_dir, require_unused
 from bankd.storage.log.wal import Wal, WalOptions
 from bankd.storage.peer_starts import PeerStarts
 from bankd.storage.replica.account_totals import AccountTotals, add_up_accounts
@@ -64,21 +73,68 @@ class Restored:
 
 def run(file: Path, config: Config, *, as_table: bool) -> int:
     """Restore the backup `file`, print the result and the next step. Raises as `restore`, and FileUnusable."""
-    try:
-        with closing(open_snapshot(file)) as backup:
-            restored = restore(backup, config, OsDisk(), lambda: secrets.randbits(64))
-    except SnapshotDamaged as damage:
-        raise SnapshotDamaged(f"{damage} (nothing was made; restore from another backup)") from damage
+    restored = _restore_file(file, config)
+    name = str(file)
     show_outcome(
-        "\n".join(_as_text(restored, file, config)) if as_table else json.dumps(_as_json(restored, file, config))
+        "\n".join(_as_text(restored, name, config)) if as_table else json.dumps(_as_json(restored, name, config))
     )
     return Exit.OK
 
 
-def restore(backup: SnapshotReader, config: Config, disk: Disk, new_u64: Callable[[], int]) -> Restored:
+def run_from_archive(archive: str, target: Target, config: Config, *, as_table: bool) -> int:
+    """Restore one moment of a continuous backup, and print as `run` does. Raises as `extracting` and `restore`."""
+    if len(config.cluster.bootstrap) > 1:
+        raise UsageError(
+            "all nodes of a cluster must be restored from the same bytes "
+            "(run `bankctl backup extract ARCHIVE bank.snap` once, and restore that file on each node)"
+        )
+    if os.path.isdir(config.node.data_dir):  # The replay may take minutes.
+        require_unused(OsDisk(), Path(config.node.data_dir))
+    with (
+        open_catalog(archive) as catalog,
+        Progress(sys.stderr) as progress,
+        extracting(catalog, target, progress.report) as extracted,
+    ):
+        restored = _restore_file(extracted.path, config)
+    for warning in extracted.warnings:
+        tell(f"warning: {warning}\n")
+    if as_table:
+        first, *rest = _as_text(restored, archive, config)
+        show_outcome("\n".join([first, f"reached  {extracted}", *rest]))
+    else:
+        reached = extracted.reached
+        moment = {
+            "timeline": str(extracted.timeline),
+            "reached_index": str(reached.index),
+            "time": rfc3339(reached.time_ns),
+        }
+        show_outcome(json.dumps(_as_json(restored, archive, config) | moment))
+    return Exit.OK
+
+
+def _restore_file(file: Path, config: Config) -> Restored:
+    try:
+        with (
+            closing(open_snapshot(file)) as backup,
+            Progress(sys.stderr, backup.header.history_bytes, in_bytes=True) as progress,
+        ):
+            return restore(
+                backup, config, OsDisk(), lambda: secrets.randbits(64), partial(progress.advance, doing="checked")
+            )
+    except SnapshotDamaged as damage:
+        raise SnapshotDamaged(f"{damage} (nothing was made; restore from another backup)") from damage
+
+
+def restore(
+    backup: SnapshotReader,
+    config: Config,
+    disk: Disk,
+    new_u64: Callable[[], int],
+    watch: Callable[[int], object] = lambda size: None,
+) -> Restored:
     """Verify the whole backup, then make the data directory that `config` names. Blocks.
 
-    After an interruption, call it again.
+    `watch` gets the size of each history file that was checked. After an interruption, call it again.
 
     Raises:
       ConfigInvalid: this node is not among the first members of the new cluster; nothing was made.
@@ -93,7 +149,7 @@ def restore(backup: SnapshotReader, config: Config, disk: Disk, new_u64: Callabl
     state = read_state(backup)
     frozen = state.ledger.freeze()
     with closing(BackupHistory(backup)) as history:
-        other_rows = history.check(frozen, lambda size: None)
+        other_rows = history.check(frozen, watch)
     accounts, transfers = state.ledger.account_count, state.ledger.transfer_count - other_rows.total()
     identity = _identity(config, backup.ref.content_id, new_u64() or 1)  # 0 stands for "not known"
     bootstrap = config.cluster.bootstrap
@@ -175,7 +231,7 @@ def base_index_after(index: LogIndex) -> LogIndex:
     return LogIndex((index // INDEX_STEP + 1) * INDEX_STEP)
 
 
-def _as_text(restored: Restored, file: Path, config: Config) -> Iterator[str]:
+def _as_text(restored: Restored, file: str, config: Config) -> Iterator[str]:
     identity, header = restored.identity, restored.header
     members = sorted(config.cluster.bootstrap)
     others = [member for member in members if member != identity.node_id]
@@ -188,14 +244,15 @@ def _as_text(restored: Restored, file: Path, config: Config) -> Iterator[str]:
         yield f"holds    {restored.totals.holds_text}. Those whose time has passed expire when the cluster starts"
     yield f"digest   {header.digest.hex()}"
     yield f"log      begins after index {base_index_after(header.index)}, so watches of the old cluster can continue where they were"  # noqa: E501
-    yield f"next     {first}start each with `bankd serve CONFIG`"
+    embedded = "" if others else ", or open the folder with open_bank"
+    yield f"next     {first}start each with `bankd serve CONFIG`{embedded}"
 
 
-def _as_json(restored: Restored, file: Path, config: Config) -> dict[str, object]:
+def _as_json(restored: Restored, file: str, config: Config) -> dict[str, object]:
     """The promise of `-o json`."""
     identity, header = restored.identity, restored.header
     return {
-        "file": str(file),
+        "file": file,
         "data_dir": config.node.data_dir,
         "cluster": identity.cluster,
         "cluster_id": f"{identity.cluster_id:016x}",

@@ -7,6 +7,7 @@ Limits: the id of a cluster is derived from its first members, which only their 
 nodes of a cluster that began with several need these files.
 """
 
+import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
@@ -27,7 +28,7 @@ _OUR_NAMES: Final = (META, PEERS, REFILL, WAL, SNAPSHOTS, HISTORY, NEXT, FORMER)
 
 
 def load_folder(path: Path, *, overrides: Sequence[str], environ: Mapping[str, str]) -> Config:
-    """Return the configuration of the node in an existing folder, with `--set` and the variables BANKD_*.
+    """Return the configuration of the node in a folder, with `--set` and the variables BANKD_*.
 
     Raises as `find_identity` and `folder_config` do.
     """
@@ -35,7 +36,7 @@ def load_folder(path: Path, *, overrides: Sequence[str], environ: Mapping[str, s
     given = [*from_environ(environ), *from_overrides(overrides, faults)]
     if faults:
         raise ConfigInvalid([fault.text for fault in faults])
-    return folder_config(path, find_identity(OsDisk(), path), given)
+    return folder_config(path, find_identity(OsDisk(), path) if os.path.lexists(path) else None, given)
 
 
 def find_identity(disk: Disk, path: Path) -> Identity | None:

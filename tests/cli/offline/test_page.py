@@ -1,4 +1,4 @@
-"""docs/backup-and-recovery.md shows what `bankd verify` and `bankd inspect` print."""
+"""docs/lost-disks.md shows what `bankd verify` and `bankd inspect` print."""
 
 from pathlib import Path
 
@@ -9,7 +9,7 @@ from tests.cli.offline.directories import compacted, make, small_history
 from tests.cli.offline.test_verify import NAMES, flip, zeroed
 from tests.faults.processes.harness.pages import fits, typed
 
-PAGE = ROOT / "docs" / "backup-and-recovery.md"
+PAGE = ROOT / "docs" / "lost-disks.md"
 
 
 def test_every_output_on_the_page_is_what_is_printed(tmp_path, monkeypatch, capsys):

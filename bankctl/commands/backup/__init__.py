@@ -1,0 +1,1 @@
+"""`backup run`, `list`, `check`, `extract` and `prune`: the continuous backup."""

@@ -1,0 +1,84 @@
+"""The part of the table of commands that is about the continuous backup."""
+
+from typing import Final
+
+import attrs
+
+from bankctl.parsing.command_types import Argument, Command, Flag
+from bankctl.parsing.operator_table import REMOTE, YES
+from bankctl.parsing.read_flags import TIMEZONE
+from bankctl.values import parse_count, parse_duration, parse_long_duration
+from bankd.base.text.address import split_address
+from bankd.base.text.moments import parse_moment
+
+ARCHIVE: Final = Argument("archive", "ARCHIVE", "a folder, or a URL such as s3://acme/bank", takes_file=True)
+
+RUN_ABOUT: Final = """\
+Copies each write into the archive, about a second after it was acknowledged, and saves a snapshot from time to time. It needs the role operator.
+Several may run at once. SIGTERM or Ctrl-C ships what is left, for at most 5 s, and ends it.
+
+While the nodes or the store cannot be reached, it warns and keeps trying. With --once it fails after 30 s of that.
+
+S3 needs the extra s3. Keys, region and endpoint come from the environment and the profiles of AWS."""
+CHECK_ABOUT: Final = """\
+Checks both ends of each timeline, that the newest snapshot has its history files, and that there is only one history. That takes a few requests.
+--replay reads every object, replays the whole log, and compares the digests. It needs as much memory as a node, and room for the bank in TMPDIR.
+
+The exit code is 8 if the archive is damaged or too old, or has several histories."""
+PRUNE_ABOUT: Final = """\
+Keeps what is needed to restore every moment of that time, counted back from the newest entry. No transfer is lost: each later moment has the whole history.
+It may run beside a shipper, and may be interrupted. If the archive has several histories, they all stay until you --drop the wrong ones."""
+EXTRACT_ABOUT: Final = """\
+Replays the archive up to a moment, compares the digests, and writes a backup as `snapshot save` does. Without --until and --index that is the last moment.
+A moment that the archive lacks is refused, and never rounded. It needs as much memory as a node, and room for the bank in TMPDIR."""
+
+BACKUP_COMMANDS: Final = (
+    Command(
+        ("backup", "run"), "copy every write to a folder or to S3, until stopped", "bankctl.commands.backup.shipping:run",
+        ("backup run s3://acme/bank", "backup run /mnt/backup/bank --once"), (ARCHIVE,),
+        (
+            Flag("--once", "catch up, and end"),
+            Flag("--interval", "time between two objects of the log, from 100ms to 1h; so much can be lost", "TIME", parse_duration, "1s"),
+            Flag("--metrics", "serve metrics for Prometheus at this address, without TLS or tokens", "HOST:PORT", split_address),
+        ),
+        about=RUN_ABOUT, timeout_s=None,
+    ),
+    Command(
+        ("backup", "list"), "show the times that can be restored", "bankctl.commands.backup.archive:list_all",
+        ("backup list s3://acme/bank", "backup list /mnt/backup/bank -o json"), (ARCHIVE,),
+        about="Each line is a timeline: one history of the bank without a gap. Needs no cluster.", timeout_s=None, ignores=REMOTE,
+    ),
+    Command(
+        ("backup", "check"), "check that an archive is sound and recent", "bankctl.commands.backup.archive:check",
+        ("backup check s3://acme/bank --max-age 2m", "backup check s3://acme/bank --replay"), (ARCHIVE,),
+        (
+            Flag("--max-age", "fail if writes of this age may be missing; an idle shipper reports every 30s", "TIME", parse_long_duration),
+            Flag("--replay", "rehearse a restore of everything"),
+        ),
+        about=CHECK_ABOUT, timeout_s=None, ignores=REMOTE,
+    ),
+    Command(
+        ("backup", "prune"), "delete what only old moments need", "bankctl.commands.backup.pruning:prune",
+        ("backup prune s3://acme/bank --keep 30d", "backup prune s3://acme/bank --drop 3"), (ARCHIVE,),
+        (
+            Flag("--keep", "how far back every moment stays, such as 30d", "TIME", parse_long_duration),
+            Flag("--drop", "delete this whole timeline instead", "NUMBER", parse_count),
+            Flag("--dry-run", "show what would be deleted, and change nothing"),
+            attrs.evolve(YES, summary="with --drop: do not ask for confirmation"),
+        ),
+        about=PRUNE_ABOUT, timeout_s=None, ignores=REMOTE,
+    ),
+    Command(
+        ("backup", "extract"), "write the bank of one moment to a file", "bankctl.commands.backup.archive:extract",
+        ("backup extract s3://acme/bank bank.snap", "backup extract s3://acme/bank before.snap --until 2027-01-05T14:01:00Z"),
+        (ARCHIVE, Argument("file", "FILE", "the backup to write", takes_file=True)),
+        (
+            Flag("--until", "leave out the writes after this time", "TIME", parse_moment),
+            attrs.evolve(TIMEZONE, summary="time zone of --until instead of UTC, such as Europe/Zurich"),
+            Flag("--index", "leave out the writes after this log index", "INDEX", parse_count),
+            Flag("--timeline", "the history to take, if there are several", "NUMBER", parse_count),
+            Flag("--force", "replace FILE"),
+        ),
+        about=EXTRACT_ABOUT, timeout_s=None, ignores=REMOTE,
+    ),
+)  # fmt: skip
