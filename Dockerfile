@@ -14,7 +14,7 @@ COPY pyproject.toml README.md LICENSE /src/
 COPY bankd /src/bankd
 COPY bankctl /src/bankctl
 RUN python3 -m venv /opt/bank-cluster \
-    && /opt/bank-cluster/bin/pip install --no-cache-dir "/src[otel,parquet,tls,web,xlsx]" \
+    && /opt/bank-cluster/bin/pip install --no-cache-dir "/src[otel,parquet,s3,tls,web,xlsx]" \
     && /opt/bank-cluster/bin/pip uninstall --yes pip
 
 FROM python
@@ -23,11 +23,11 @@ ENV PATH="/opt/bank-cluster/bin:$PATH"
 # Kubernetes checks by the number that this is not root.
 RUN groupadd --gid 10001 bank \
     && useradd --uid 10001 --gid bank --no-create-home --home-dir /var/lib/bank-cluster bank \
-    && install --directory --owner bank --group bank /var/lib/bank-cluster
+    && install --directory --owner bank --group bank /var/lib/bank-cluster /var/backups/bank-cluster
 USER 10001:10001
 WORKDIR /var/lib/bank-cluster
 VOLUME /var/lib/bank-cluster
-EXPOSE 7401 7402 7480 50051 50052
+EXPOSE 7401 7402 7403 7480 50051 50052
 STOPSIGNAL SIGTERM
 HEALTHCHECK --start-period=10m CMD ["bankd", "healthcheck", "bankd.toml"]
 ENTRYPOINT ["bankd"]

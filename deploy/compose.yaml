@@ -1,4 +1,4 @@
-# Three nodes, a gateway, the web server, Prometheus and Grafana on one machine, to try them: docs/deploy.md.
+# Three nodes, a gateway, the web server, a backup, Prometheus and Grafana on one machine, to try them: docs/deploy.md.
 name: bank
 
 x-bank: &bank
@@ -28,14 +28,16 @@ services:
     entrypoint: ["sh", "-euc"]
     command:
       - |
-        if test -e complete; then exit; fi
-        rm -rf n?.toml certs tokens.toml admin.token
+        add_shipper() { test -e backup.token || bankd token add backup --role operator --token-file backup.token; }
+        if test -e complete; then add_shipper; exit; fi
+        rm -rf n?.toml certs tokens.toml admin.token backup.token
         bankd init --address n1,n2,n3
         bankd cert ca main
         for node in n1 n2 n3; do bankd cert node $$node --host $$node --host localhost; done
         bankd cert client gateway --host gateway --host localhost
         bankd token add prometheus --role reader > prometheus.token
         bankd token add admin --role admin --token-file admin.token
+        add_shipper
         touch complete
 
   n1:
@@ -79,6 +81,13 @@ services:
     healthcheck: {test: ["CMD", "python3", "-c", "import socket; socket.create_connection(('127.0.0.1', 7480))"]}
     ports: ["127.0.0.1:7480:7480"]
 
+  backup: # A volume on the same disk only shows how it works. Name an s3:// URL, and add the variables AWS_*.
+    <<: *node
+    entrypoint: ["bankctl"]
+    command: ["backup", "run", "/var/backups/bank-cluster", "--token-file=backup.token", "--metrics=0.0.0.0:7403"]
+    healthcheck: {test: ["CMD", "python3", "-c", "import socket; socket.create_connection(('127.0.0.1', 7403))"]}
+    volumes: ["bank:/var/lib/bank-cluster", "backup:/var/backups/bank-cluster"]
+
   prometheus:
     image: prom/prometheus:v3.5.0
     restart: unless-stopped
@@ -102,5 +111,6 @@ services:
 
 volumes:
   bank:
+  backup:
   prometheus:
   grafana:

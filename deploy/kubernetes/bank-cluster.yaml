@@ -5,7 +5,7 @@
 # For Prometheus: use the job and the rules in deploy/prometheus, with the targets bank-0.nodes.bank.svc:7402 and so on.
 # It needs ca.pem, and a token from `bankd token add prometheus --role reader`.
 #
-# For a job that runs bankctl, such as a daily backup: mount its token with `defaultMode: 0440` and an `fsGroup`, as the
+# For a job that runs bankctl, such as a daily audit: mount its token with `defaultMode: 0440` and an `fsGroup`, as the
 # nodes do, and pass --token-file. bankctl refuses a token file that all users can read, which is the default mode.
 apiVersion: v1
 kind: ConfigMap

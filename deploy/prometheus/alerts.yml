@@ -124,6 +124,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} had no room for a snapshot, so its log grows"
+      - alert: BankBackupOld
+        # Of several shippers the best one counts. A shipper that keeps restarting has stored nothing, and one that has
+        # ended has no metrics. With a longer --interval, raise the 120.
+        expr: >-
+          min by (job) (bank_backup_age_seconds) > 120
+          or group by (job) (last_over_time(bank_backup_index[1d])) unless max by (job) (bank_backup_index) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The backup of {{ $labels.job }} lacks the writes of the last minutes
       - alert: BankCertificateExpires
         expr: bank_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}

@@ -13,3 +13,4 @@ scrape_configs:
     static_configs:
       - targets: ["n1:7402", "n2:7402", "n3:7402"]
       - targets: ["gateway:7402"]
+  - {job_name: bank-backup, scrape_interval: 15s, static_configs: [{targets: ["backup:7403"]}]}

@@ -11,6 +11,8 @@ from pathlib import Path
 import pytest
 import yaml
 
+from bankctl.command_table import GRAMMAR
+from bankctl.parsing.parser import parse
 from bankd.base.config import Role, load_config
 from bankd.base.terminal.parser import Parser
 from bankd.cli.main import COMMANDS, main
@@ -125,6 +127,7 @@ def test_compose_starts_nodes_and_a_gateway_with_what_its_setup_has_written(tmp_
     token = (tmp_path / "admin.token").read_text()
     subprocess.run(shell, cwd=tmp_path, env=environ, check=True, capture_output=True)
     assert (tmp_path / "admin.token").read_text() == token, "the next start keeps everything"
+    assert (tmp_path / "backup.token").exists()
     monkeypatch.chdir(tmp_path)
     for name in ("n1", "n2", "n3"):
         command = services[name]["command"]
@@ -180,3 +183,21 @@ def test_web_server_has_tls_on_both_sides_and_serves_no_bank_without_tokens(word
     assert parse_url(options.bank)["ca"].endswith("/ca.pem")
     assert options.tls_certificate.removesuffix(".pem") == options.tls_key.removesuffix(".key")
     assert not options.allow_remote_anonymous
+
+
+def shipper_commands():
+    unit = (DEPLOY / "systemd" / "bank-backup.service").read_text().replace("\\\n", " ")
+    _, deployment = yaml.safe_load_all((DEPLOY / "kubernetes" / "backup.yaml").read_text())
+    return {
+        "compose": (COMPOSE["services"]["backup"]["command"], COMPOSE["services"]["backup"]["environment"]),
+        "kubernetes": (deployment["spec"]["template"]["spec"]["containers"][0]["args"], {}),
+        "systemd": (re.search(r"^ExecStart=\S+/bankctl (.*)", unit, re.MULTILINE)[1].split(), {}),
+    }
+
+
+@pytest.mark.parametrize(("words", "environ"), shipper_commands().values(), ids=shipper_commands())
+def test_shipper_has_tls_its_own_token_and_the_port_that_prometheus_asks(words, environ):
+    asked = parse(GRAMMAR, words, environ)
+    assert asked.command.typed == "backup run"
+    assert (Path(asked.options.ca).name, Path(asked.options.token_file).name) == ("ca.pem", "backup.token")
+    assert f"backup:{asked.values['metrics'][1]}" in (DEPLOY / "prometheus" / "prometheus.yml").read_text()

@@ -331,4 +331,23 @@ def test_alerts_judge_the_holds_of_the_leader_and_come_before_the_reserved_place
 
 def test_every_alert_is_caused():
     caused = {alert for _, _, expected in (*FAULTS, *HOLDS) for alert in expected}
-    assert caused == set(re.findall(r"alert: (\w+)", RULES.read_text()))
+    assert caused | {"BankBackupOld"} == set(re.findall(r"alert: (\w+)", RULES.read_text()))
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize(
+    ("shippers", "fires"),
+    [
+        ([("30", "7")], False),
+        ([("500", "7"), ("1", "9")], False),
+        ([("500", "7")], True),
+        ([("1", "0")], True),  # It keeps restarting.
+        ([("stale", "stale")], True),
+    ],
+)
+def test_backup_is_old_unless_one_shipper_keeps_up(tmp_path, shippers, fires):
+    series = {"bank_node_info": ["1"] * 12}
+    for number, (age_s, index) in enumerate(shippers):
+        series[f'bank_backup_age_seconds{{instance="{number}"}}'] = ["1", *[age_s] * 11]
+        series[f'bank_backup_index{{instance="{number}"}}'] = ["5", *[index] * 11]
+    check(tmp_path, series, {"BankBackupOld": 1} if fires else {})
