@@ -96,11 +96,21 @@ def figure(row: Transfer) -> int:
 
 
 def leg_amount(leg: Transfer) -> str:
+    """A refused leg of a chain records the whole amount, and not the part that it would have moved."""
     if leg.ok:
         return money(leg, figure(leg))
-    if leg.continues or not figure(leg):
-        return "the rest"
-    return f"{'up to ' if leg.up_to else ''}{money(leg, figure(leg))}"
+    if is_open_amount(leg) and figure(leg):
+        return f"up to {money(leg, upper_bound(leg))}"
+    return money(leg, figure(leg)) if figure(leg) else "the rest"
+
+
+def is_open_amount(leg: Transfer) -> bool:
+    """Whether the ledger decides how much of its amount the leg moves."""
+    return leg.up_to or leg.to_ceiling or leg.continues
+
+
+def upper_bound(leg: Transfer) -> int:
+    return figure(leg) if leg.at_most is None else min(figure(leg), leg.at_most)
 
 
 def rule(reason: Reason) -> str:

@@ -6,6 +6,7 @@ Every figure comes from the legs that the node has shown to the caller. So a ten
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum
+from itertools import pairwise
 from typing import Self
 
 import attrs
@@ -69,6 +70,31 @@ def add_up(legs: Sequence[Transfer], amount_of: Callable[[Transfer], int] = figu
 def total_text(legs: Sequence[Transfer], amount_of: Callable[[Transfer], int] = figure) -> str:
     sums = add_up(legs, amount_of)
     return ", ".join(money(one, one.total) + (" on hold" if one.is_reserved and len(sums) > 1 else "") for one in sums)
+
+
+@attrs.frozen
+class Chain:
+    """Legs that share one amount: from several sources, or in a waterfall to several targets."""
+
+    legs: list[Transfer]
+
+    @property
+    def is_waterfall(self) -> bool:
+        return self.legs[0].to_ceiling
+
+    @property
+    def may_move_less(self) -> bool:
+        return self.legs[-1].up_to or self.legs[-1].to_ceiling
+
+
+def chains_of(legs: Sequence[Transfer]) -> dict[str, Chain]:
+    """Return the chain of each leg that is part of one, by the id of the leg."""
+    chains: dict[str, Chain] = {}
+    for before, leg in pairwise(legs):
+        if leg.continues:
+            chain = chains[leg.tx_id] = chains.setdefault(before.tx_id, Chain([before]))
+            chain.legs.append(leg)
+    return chains
 
 
 def has_moved(leg: Transfer) -> bool:

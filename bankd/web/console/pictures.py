@@ -11,7 +11,7 @@ import attrs
 
 from bankd.client import Transfer
 from bankd.types import LegKind, Reason
-from bankd.web.console.notation import figure
+from bankd.web.console.notation import figure, is_open_amount, upper_bound
 from bankd.web.console.payment import total_text
 
 BOX_PX: Final = 68  # the height of an account in a flow, with its gap; console.css has the same
@@ -107,8 +107,11 @@ def _side(legs: Sequence[Transfer], accounts: Sequence[str]) -> tuple[list[Box],
 
 
 def _box(account: str, legs: Sequence[Transfer]) -> Box:
-    is_limit = all(leg.source == account and not leg.ok and (leg.up_to or leg.continues) for leg in legs)
-    return Box(account, f"up to {total_text(legs)}" if is_limit else total_text(legs))
+    """In a refused chain, the account that all legs share has the whole amount. The others have only a bound."""
+    is_shared = legs[1:] and any(leg.continues for leg in legs)
+    if not is_shared and all(not leg.ok and is_open_amount(leg) for leg in legs):
+        return Box(account, f"up to {total_text(legs, upper_bound)}")
+    return Box(account, total_text(legs))
 
 
 def _style(leg: Transfer) -> str:

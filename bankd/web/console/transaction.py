@@ -14,7 +14,7 @@ from bankd.types import NO_FLOOR, LegKind, Reason
 from bankd.web.console.filters import Filter
 from bankd.web.console.finding import Found
 from bankd.web.console.page import NotFound, Values, Visit
-from bankd.web.console.payment import Payment, State, has_moved, refund_ids, total_text
+from bankd.web.console.payment import Payment, State, chains_of, has_moved, refund_ids, total_text
 from bankd.web.console.payment_list import find_payments
 from bankd.web.console.pictures import flow
 
@@ -34,6 +34,10 @@ async def transaction(visit: Visit) -> Values:
     followers, has_more = await _followers(bank, payment)
     refusals = await _refused_followers(bank, payment, visit.text("refusals"))
     refused = [attrs.evolve(one, account="") for one in refusals.rows]
+    chains = chains_of(found.legs)
+    if stopped is not None and stopped.tx_id in chains and chains[stopped.tx_id].is_waterfall:
+        # The last leg lacks this flag, so its cause would be worded as that of several sources.
+        stopped = attrs.evolve(stopped, to_ceiling=True)
     return {
         "payment": payment,
         "transaction": found,
@@ -41,6 +45,7 @@ async def transaction(visit: Visit) -> Values:
         "refunds": {leg.tx_id: await refund_ids(bank, leg) for leg in legs},
         "next": skipped + LEGS if found.legs[skipped + LEGS :] else None,
         "total": total_text(payment.legs),
+        "chains": chains,
         "flow": flow(found.legs),
         "stopped": stopped,
         "known": await _background(bank, stopped) if stopped else NOTHING_KNOWN,

@@ -7,7 +7,7 @@ import pytest
 
 from bankd.books import Chart
 from bankd.cli.demo import marketplace
-from bankd.client import NEVER, NO_FLOOR, SyncBankClient, legs
+from bankd.client import NEVER, NO_FLOOR, AtMost, SyncBankClient, legs
 from bankd.web.console import finding, page
 from tests.web.conftest import TOKENS, secured_url  # noqa: F401 - so these tests get a node of their own
 
@@ -45,6 +45,7 @@ def bank_url(secured_url):  # noqa: F811
         bank.submit(shares, tx_id="shared")
         bank.reverse("shared#2", tx_id="fee-back")
         spend_credits(bank)
+        pay_debts(bank)
     return secured_url
 
 
@@ -56,3 +57,16 @@ def spend_credits(bank):
     bank.try_transfer("credit:old", "fees", 1_00, tx_id="ended")
     bank.try_spend([*ends], "acme:till", 13_00, tx_id="short")
     bank.reserve([*ends], "fees", 7_00, tx_id="reserved")
+
+
+def pay_debts(bank):
+    debts = ["loan:fees", "loan:principal"]
+    for debt in debts:
+        bank.submit([legs.open(debt, floor=NO_FLOOR, ceiling=0), legs.transfer(debt, "ext:bank", 30_00)])
+    capped = [AtMost("loan:fees", 4_00), "loan:principal"]
+    bank.try_submit(legs.waterfall("ext:cards", capped, 50_00), tx_id="overpaid")
+    bank.try_submit(legs.waterfall("credit:paid", [AtMost("loan:fees", 0), debts[1]], 9_00), tx_id="bounced")
+    bank.waterfall("ext:cards", capped, 25_00, tx_id="instalment")
+    bank.waterfall("ext:cards", capped, 99_00, up_to=True, tx_id="collected")
+    bank.transfer("promotions", "loan:fees", 500_00, to_ceiling=True, tx_id="write-off")
+    bank.spend([AtMost("promotions", 6_00), "ext:cards"], "tax", 31_00, tx_id="promoted")
