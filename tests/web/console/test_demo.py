@@ -27,7 +27,7 @@ def test_demo_serves_a_marketplace_that_goes_on():
             assert "Card processor" in read("balance-sheet")
             assert "Unmapped" not in read("balance-sheet")
             first_live = marketplace.FIRST_ORDER + marketplace.PAST_DAYS * marketplace.ORDERS_A_DAY
-            wait_until("a new order is found", lambda: "with this id" in read(f"search?q=order-{first_live}"))
+            wait_until("a new order is found", lambda: "with this id</h2>" in read(f"search?q=order-{first_live}"))
         finally:
             demo.send_signal(signal.SIGINT)
             demo.communicate(timeout=60)
