@@ -31,6 +31,7 @@ from bankd.wire.methods import Method
 from tests import ROOT
 from tests.bankctl.harness import bankctl
 from tests.books.export.banks import Books
+from tests.books.export.test_spending import spending
 from tests.books.export.test_tables import LOGS
 from tests.books.seal import auditor
 from tests.client.fake_server import Answer, Refuse
@@ -79,9 +80,9 @@ def published_changes(books):
 # The format
 
 
-@pytest.mark.parametrize("log", LOGS)
+@pytest.mark.parametrize("log", [*LOGS, "chains"])
 def test_auditor_computes_the_same_seal_from_the_description_on_the_page(log, file):
-    books = Books(LOGS[log], filed=True)
+    books = Books(LOGS[log], filed=True) if log in LOGS else spending(filed=True)
     assert seal(books, "create", file).exit is Exit.OK
     changes, code = published_changes(books), books.ledger.currencies[0].code
     accounts = [change.opened for change in changes if change.HasField("opened")]

@@ -5,7 +5,7 @@ from datetime import date
 import pytest
 
 from bankd import errors
-from bankd.client import NO_FLOOR, AtMost, Limit, legs
+from bankd.client import NO_FLOOR, AtMost, Limit, TransactionRequest, legs
 from bankd.testing import open_memory_bank
 
 DEBTS = ["fees", "interest", "principal"]
@@ -72,11 +72,12 @@ REFUSED = {
 
 
 @pytest.mark.parametrize(("before", "steps", "expected"), PAID.values(), ids=PAID)
-def test_each_account_gets_its_part_and_a_retry_and_a_read_agree(bank, before, steps, expected):
+def test_each_account_gets_its_part_and_a_dry_run_a_retry_and_a_read_agree(bank, before, steps, expected):
     if before:
         bank.submit([before])
+    [dry] = bank.dry_run([TransactionRequest(steps, "pay")]).results
     done = bank.submit(steps, tx_id="pay")
-    assert parts(done) == expected
+    assert parts(done) == parts(dry) == expected
     assert done == bank.submit(steps, tx_id="pay") == bank.get_transaction("pay")
 
 
@@ -85,9 +86,10 @@ def test_a_refusal_moves_nothing_and_has_the_figures_of_the_whole_payment(bank, 
     if before:
         bank.submit([before])
     balances = [one.balance for one in bank.list_accounts().accounts]
+    [dry] = bank.dry_run([TransactionRequest(steps, "pay")]).results
     done = bank.try_submit(steps, tx_id="pay")
     assert done == bank.try_submit(steps, tx_id="pay") == bank.get_transaction("pay")
-    for error in done.error, bank.get_transfer_status(done.legs[done.leg - 1].tx_id).error:
+    for error in done.error, dry.error, bank.get_transfer_status(done.legs[done.leg - 1].tx_id).error:
         assert {name: getattr(error, name) for name in facts} == facts
     assert [one.balance for one in bank.list_accounts().accounts] == balances
 

@@ -87,6 +87,7 @@ class CardTraffic:
         ]
         settings = [update(source, velocity=pack_limits(limits))] * 2 + [update(source, ceiling=140)]
         probes = [check(source, available_min=1000), pay(source, target, 65), pay(source, target, 40, up_to=True)]
+        probes.append(pay(source, target, 60, to_ceiling=True, at_most=amount // 10 * 20))
         return random.choice(settings + probes)
 
     def bank(self, entries):
