@@ -70,13 +70,14 @@ $(MODULES): $(TYPESCRIPT)/package-lock.json
 	cd $(TYPESCRIPT) && { $(NPM_CI) --prefer-offline --silent || $(NPM_CI); }
 	@touch $@
 
-docs: $(STAMP)  ## generate docs/configuration.md from the config classes, docs/bankctl.md and docs/bankd.md from the commands, and the routes in docs/web.md
+docs: $(STAMP)  ## generate docs/configuration.md from the config classes, docs/bankctl.md and docs/bankd.md from the commands, docs/python-api.md from the docstrings, and the routes in docs/web.md
 	$(PY) -c 'from pathlib import Path; from bankd.base.config.render import reference_page; Path("docs/configuration.md").write_text(reference_page())'
 	$(PY) -c 'from pathlib import Path; from bankctl.parsing.help import reference_page; from bankctl.command_table import GRAMMAR; Path("docs/bankctl.md").write_text(reference_page(GRAMMAR))'
 	$(PY) -m tests.project.bankd_page > docs/bankd.md
+	$(PY) -m tests.project.python_page
 	$(PY) -m tests.web.routes_table
 
-# The site is made from the text of the sources. So its tools have an environment of their own, and `make setup` stays short.
+# The site is made from the pages alone. So its tools have an environment of their own, and `make setup` stays short.
 SITE_TOOLS := .tools/site
 
 site: $(SITE_TOOLS)/.installed  ## build the manual as a static site with search, in dist/site

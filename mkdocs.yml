@@ -21,27 +21,6 @@ markdown_extensions:
 plugins:
   - search:
       separator: '[\s\-,:!=\[\]()"/.]+' # With the dot, `get_balance` finds `SyncBankClient.get_balance`.
-  - mkdocstrings:
-      handlers:
-        python:
-          paths: [.]
-          options:
-            extensions: [docs/griffe_extension.py]
-            filters: ["!^_", "!^to_dict$"]
-            heading_level: 3
-            line_length: 80
-            members_order: source
-            merge_init_into_class: true
-            docstring_options: { ignore_init_summary: true }
-            docstring_section_style: list
-            separate_signature: true
-            show_bases: false
-            show_if_no_docstring: true
-            show_root_full_path: false
-            show_root_heading: true
-            show_signature_annotations: true
-            show_source: false
-            signature_crossrefs: true
 validation:
   absolute_links: warn
   anchors: warn

@@ -158,7 +158,7 @@ PAYMENT_KINDS: Final = (LegKind.TRANSFER, LegKind.CAPTURE)  # they move money, a
 
 @unique
 class HoldState(StrEnum):
-    """Whether a hold is open, or how it ended (K41)."""
+    """Whether a hold is open, or how it ended."""
 
     OPEN = "open"
     DUE = "due"  # past its expiry time, but without an `expire` row yet: it counts as held, and cannot be captured
@@ -172,7 +172,7 @@ class HoldState(StrEnum):
 
 @unique
 class AccountState(StrEnum):
-    """Which transfers an account takes part in (K30). Rows and snapshots store these texts."""
+    """Which transfers an account takes part in. Rows and snapshots store these texts."""
 
     OPEN = "open"
     NO_DEBITS = "no-debits"

@@ -31,6 +31,4 @@ def on_files(files, config):
 
 
 def on_page_content(html, **kwargs):
-    # mkdocstrings puts a dash behind a field, even if the field has no description.
-    html = re.sub(r'–\s*<div class="doc-md-description">\s*</div>', "", html)
     return TAG_OR_FLAG.sub(lambda found: f'<span class="flag">{found[1]}</span>' if found[1] else found[0], html)

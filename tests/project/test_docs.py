@@ -20,6 +20,7 @@ from bankd.errors import Exit
 from bankd.server.auth.roles import PAGES as PAGES_SERVED
 from tests import ROOT
 from tests.project.bankd_page import bankd_page
+from tests.project.python_page import python_page
 
 FAULTS_PAGE = ROOT / "tests" / "FAULTS.md"
 BUGS_PAGE = ROOT / "tests" / "faults" / "planted_bugs" / "README.md"
@@ -115,6 +116,11 @@ def test_reference_of_bankd_is_what_its_commands_say():
     assert (ROOT / "docs" / "bankd.md").read_text() == bankd_page(), "run `make docs`"
 
 
+def test_reference_of_python_is_what_the_docstrings_say():
+    page = (ROOT / "docs" / "python-api.md").read_text()
+    assert page.splitlines() == python_page().splitlines(), "run `make docs`"
+
+
 def test_every_exit_code_is_in_the_reference():
     assert [int(code) for code in re.findall(r"^\| (\d+) \|", reference_page(GRAMMAR), re.MULTILINE)] == sorted(Exit)
 
@@ -127,7 +133,7 @@ def test_the_index_and_the_site_list_every_page():
     assert set(re.findall(r": docs/(\S+\.md)$", (ROOT / "mkdocs.yml").read_text(), re.MULTILINE)) == pages
 
 
-GENERATED = {"bankctl.md", "bankd.md", "configuration.md"}
+GENERATED = {"bankctl.md", "bankd.md", "configuration.md", "python-api.md"}
 MANUAL = {page.name: page.read_text() for page in [ROOT / "README.md", *(ROOT / "docs").glob("*.md")]}
 
 

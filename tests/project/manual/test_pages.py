@@ -93,5 +93,5 @@ def test_guide_says_what_to_do_after_each_family_of_errors():
 
 def test_api_reference_has_every_name_of_the_client():
     page = (ROOT / "docs" / "python-api.md").read_text()
-    named = re.findall(r"^::: bankd\.client\.(\w+)$", page, re.MULTILINE) + re.findall(r"`(\w+)`", page)
+    named = re.findall(r"`(\w+)`", page)
     assert set(bankd.client.__all__) - set(named) == set()
