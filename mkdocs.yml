@@ -44,10 +44,12 @@ nav:
       - Transactions: docs/transactions.md
       - Holds: docs/holds.md
       - Spending: docs/spending.md
+      - Watch changes: docs/watch.md
       - Model your money: docs/books.md
       - Batches: docs/batch.md
       - Bulk loads: docs/bulk-loads.md
-      - History: docs/history.md
+      - Answer a customer: docs/support.md
+      - Statements and reports: docs/reports.md
       - Parquet: docs/parquet.md
       - Reconcile: docs/reconcile.md
       - Seals: docs/seals.md

@@ -18,21 +18,29 @@ FILES = {
     "paid.csv": "tx_id,from,to,amount\n000101,firm,eve,100.00\n000102,firm,max,50.00\n",
     "saved.csv": "tx_id,from,to,amount\n101,firm,eve,100.00\n102,firm,max,50.00\n",
 }
+SHOP = """
+    2026-10-28T10:00
+    account create cards --floor none
+    account create ann
+    account create shop
+    account create fees
+    transfer cards ann 100.00 --tx-id top-up-1
+    2026-11-03T10:00
+    transfer ann shop 25.00 --tx-id order-6 --reference INV-6
+    2026-11-17T10:00
+    batch order.csv
+    2026-11-20T10:00
+    transfer ann shop 96.00 --tx-id order-8 --reference INV-8
+"""
 # What happened before the reader of each page begins: commands, and the times at which they are typed.
 BANKS = {
-    "history.md": """
-        2026-10-28T10:00
-        account create cards --floor none
-        account create ann
-        account create shop
-        account create fees
-        transfer cards ann 100.00 --tx-id top-up-1
-        2026-11-03T10:00
-        transfer ann shop 25.00 --tx-id order-6 --reference INV-6
-        2026-11-17T10:00
-        batch order.csv
-        2026-11-20T10:00
-        transfer ann shop 96.00 --tx-id order-8 --reference INV-8
+    "support.md": SHOP,
+    "watch.md": SHOP,
+    "reports.md": f"""{SHOP.rstrip()}
+        {TODAY}
+        reverse order-6 --amount 12.50 --tx-id refund-6
+        reverse order-7#1 --amount 19.00 --tx-id refund-7
+        reverse order-7#2 --amount 1.00 --tx-id refund-7-fee
     """,
     "batch.md": """
         2026-11-20T10:00
