@@ -153,8 +153,8 @@ def test_only_the_guarantees_cite_rules_by_number():
     assert [name for name, text in prose.items() if PROMISE.search(text) or FAULT.search(text)] == ["guarantees.md"]
 
 
-def test_only_the_upgrade_page_names_commits():
-    assert [name for name, text in MANUAL.items() if re.search(r"2fe6bbd|526aefc|0dc212e", text)] == ["upgrade.md"]
+def test_no_page_names_the_commit_of_a_release():
+    assert [name for name, text in MANUAL.items() if re.search(r"2fe6bbd|526aefc|0dc212e|3e8902f", text)] == []
 
 
 # tests/FAULTS.md
