@@ -58,6 +58,7 @@ nav:
       - gRPC: docs/grpc.md
       - Several clusters: docs/several-clusters.md
   - Operate:
+      - Going to production: docs/production.md
       - Deploy: docs/deploy.md
       - Security: docs/security.md
       - Monitor: docs/monitor.md
