@@ -159,7 +159,9 @@ class Shipper:
 
     def _is_put_due(self, shipment: Shipment) -> bool:
         waiting = shipment.buffer
-        is_urgent = shipment.has_ended or waiting.size_bytes >= buffer.OBJECT_BYTES
+        # The last read fails if the nodes have stopped first. What was read before must not wait for it.
+        lacks_last_read = self._is_finishing and shipment.goal is None
+        is_urgent = shipment.has_ended or lacks_last_read or waiting.size_bytes >= buffer.OBJECT_BYTES
         is_awaited = waiting.stored.index < max(shipment.goal or 0, self._fetched[1].log_index if self._fetched else 0)
         is_time = self._clocks.monotonic_s() >= shipment.put_at_s + self._interval_s
         return bool(waiting.size_bytes) and (is_urgent or is_awaited or is_time)

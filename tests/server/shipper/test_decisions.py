@@ -162,6 +162,18 @@ def test_another_bank_and_an_empty_one_are_refused(world, first_account):
         world.run(1)
 
 
+def test_a_shipper_that_ends_after_the_nodes_stores_what_it_has_read():
+    world = World()
+    shipper = world.start_shipper(interval_s=3600)
+    for _ in range(3):
+        write(world, world.bank)
+    assert not world.has_newest_state(*world.check(), world.bank)
+    world.jobs = [job for job in world.jobs if job.begin != shipper.read]  # No read is answered any more.
+    shipper.finish()
+    world.run(1)
+    assert world.has_newest_state(*world.check(), world.bank)
+
+
 def test_nothing_ships_before_the_first_account():
     world = World()
     world.bank.first_account = None
