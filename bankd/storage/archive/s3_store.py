@@ -25,13 +25,17 @@ _ADVICE: Final = {
     "AccessDenied": "let the key list, get and put objects there; only prune must also delete them",
     "NoSuchBucket": "correct the URL, or make the bucket",
     "NotImplemented": "use a store that supports If-None-Match",
+    "RequestTimeTooSkewed": "set the clock of this machine",
     **dict.fromkeys(("InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken"), _KEYS),
     **dict.fromkeys(("NoCredentialsError", "PartialCredentialsError"), _KEYS),
+    "HTTPClientError": _KEYS,  # The request could not be written, as with a line break after a key.
 }
 _PASSING_STATUSES: Final = (408, 409, 429)  # 409: another conditional write of this name is in progress
 _PASSING_ERRORS: Final = (
     exceptions.ConnectionError,
-    exceptions.HTTPClientError,
+    exceptions.ConnectionClosedError,
+    exceptions.ReadTimeoutError,
+    exceptions.ResponseStreamingError,
     exceptions.IncompleteReadError,
     exceptions.FlexibleChecksumError,
     exceptions.CredentialRetrievalError,
@@ -46,6 +50,7 @@ class S3Store:
         self._bucket = bucket
         self._prefix = f"{prefix}/" if prefix else ""
         self._client: Any = None
+        self._is_key_refused = False  # A client keeps its first key, so a new one must read the renewed profile.
         self._lock = Lock()
 
     def create(self, name: str, data: bytes) -> bool:
@@ -97,7 +102,9 @@ class S3Store:
     def _using(self) -> Iterator[Any]:
         try:
             with self._lock:  # Threads may share a client, but not the session that makes it.
-                self._client = self._client or _new_client()
+                if self._client is None or self._is_key_refused:
+                    self.close()
+                    self._client, self._is_key_refused = _new_client(), False
             yield self._client
         except exceptions.ClientError as error:
             code, status = _code_of(error), error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 500)
@@ -115,6 +122,7 @@ class S3Store:
         return ArchiveUnreachable(f"{self.location} cannot be reached: {code} ({advice})")
 
     def _unusable(self, code: str) -> ArchiveUnusable:
+        self._is_key_refused = _ADVICE.get(code) == _KEYS
         return ArchiveUnusable(f"{self.location} cannot be used: {code} ({_ADVICE.get(code, _SETTINGS)})")
 
 
