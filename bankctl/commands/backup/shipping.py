@@ -2,14 +2,13 @@
 
 import time
 from contextlib import ExitStack
+from functools import partial
 from typing import Final
-
-import attrs
 
 from bankctl.command_context import CommandContext
 from bankctl.errors import Reached, usage
 from bankctl.printing.columns import BYTES, INT, TEXT, TIME, Column, Row, to_the_millisecond
-from bankctl.printing.output import Format, Record
+from bankctl.printing.output import Record
 from bankd.base.text.units import byte_size
 from bankd.client import SyncBankClient
 from bankd.errors import ArchiveForeign, ArchiveUnreachable, BankError, Exit, NodeError, NotAllowed
@@ -38,9 +37,9 @@ def run(context: CommandContext, *, archive: str, once: bool, interval: float, m
         raise usage(str(error), "correct it") from None
     store = open_store(archive, outside_of=context.options.data)
     # For programs, warnings are held until the command ends. A service must give them while it runs.
-    printer = context.printer if once else attrs.evolve(context.printer, format=Format.TEXT)
+    warn = context.printer.warn if once else partial(context.printer.warn_now, fields={})
     shipper = RunningShipper(
-        context.make_client(SyncBankClient), store, interval, warn=printer.warn, inform=printer.note
+        context.make_client(SyncBankClient), store, interval, warn=warn, inform=context.printer.note
     )
     context.reached = Reached("the archive may lack the newest writes", "run the command again")
     with ExitStack() as stack:
@@ -63,11 +62,12 @@ def run(context: CommandContext, *, archive: str, once: bool, interval: float, m
 def _watch(context: CommandContext, shipper: RunningShipper, once: bool) -> None:
     """Show the progress of bases until the shipper has finished. Raise a failure that waiting does not help."""
     core, sound_at_s = shipper.core, time.monotonic()
+    done, total = core.base_progress
     with context.printer.progress() as progress:
         while not shipper.wait_until(lambda: core.is_finished and not core.owes_base, timeout_s=0):
             time.sleep(WATCH_S)
             failure = shipper.failure
-            if failure is None:
+            if failure is None or core.base_progress != (done, total):  # The second try of a base may take long.
                 sound_at_s = time.monotonic()
             elif (
                 _is_final(failure, core)

@@ -26,6 +26,8 @@ HURRIED_POLL_S: Final = 0.005  # the same during the first HURRY_S after `finish
 HURRY_S: Final = 1.0
 FINISH_S: Final = 5.0  # how long a program that ends waits for the last writes to be shipped
 RETRY_S_MAX: Final = 2.0  # After failures the pause doubles up to this.
+BASE_RETRY_S_MAX: Final = 20.0  # Each try of a base may make a node write and send a whole snapshot.
+HANG_S: Final = 10.0  # A put that takes longer is reported. In a folder on a lost server it would never fail.
 WARN_AFTER_S: Final = 3.0  # An election is over by then, and is no reason for a warning.
 WARN_AGAIN_S: Final = 60.0
 
@@ -52,12 +54,14 @@ class RunningShipper:
         self.failure_counts = Counter[str]()
         self._bank, self._store = bank, store
         self._warn, self._inform, self._may_ship = warn, inform, may_ship
-        self._turn = threading.Condition(threading.Lock())
+        self._turn = threading.Lock()  # Ctrl-C can leave a Condition locked in `with`, but not a plain lock.
+        self._pause = threading.Condition(self._turn)
+        self._round_began_s: dict[str, float] = {}  # of the jobs that are in a round
         self._running = 0
         self._is_stopped = False
         self._hurry_until_s = -inf
-        self._warn_at_s = inf
-        self._has_warned = False
+        self._failing_since_s = inf
+        self._warned_at_s: float | None = None  # None: it has worked since the last warning
         self._timeline = 0
 
     def start(self) -> None:
@@ -69,7 +73,7 @@ class RunningShipper:
         with self._turn:
             self.core.finish()
             self._hurry_until_s = real_monotonic() + HURRY_S
-            self._turn.notify_all()
+            self._pause.notify_all()
 
     def wait_until(self, is_reached: Callable[[], object], timeout_s: float) -> bool:
         """Return True as soon as the condition holds, or False after the timeout."""
@@ -86,7 +90,7 @@ class RunningShipper:
         """Let each thread end at its next step. A request that hangs is not waited for."""
         with self._turn:
             self._is_stopped = True
-            self._turn.notify_all()
+            self._pause.notify_all()
         self.wait_until(lambda: not self._running, POLL_S)
 
     @property
@@ -97,19 +101,22 @@ class RunningShipper:
     def _repeat(self, job: Callable[[], Work[bool]]) -> None:
         with self._turn:
             self._running += 1
-            retry_s = POLL_S
+            retry_s, retry_s_max = POLL_S, BASE_RETRY_S_MAX if job == self.core.save_base else RETRY_S_MAX
             while not self._is_stopped:
+                self._round_began_s[job.__name__] = real_monotonic()
                 try:
                     has_more = self._run_round(job)
                 except Exception as error:  # Even a bug must not end the backup without a word.
+                    if self._is_stopped:
+                        break
                     self._note_failure(job.__name__, error)
-                    self._turn.wait(retry_s)
-                    retry_s = min(2 * retry_s, RETRY_S_MAX)
+                    self._pause.wait(retry_s)
+                    retry_s = min(2 * retry_s, retry_s_max)
                     continue
                 retry_s = POLL_S
                 self._note_success(job.__name__)
                 if not has_more and not self._is_stopped:
-                    self._turn.wait(HURRIED_POLL_S if real_monotonic() < self._hurry_until_s else POLL_S)
+                    self._pause.wait(HURRIED_POLL_S if real_monotonic() < self._hurry_until_s else POLL_S)
             self._running -= 1
             if not self._running:
                 for used in (self._nodes, self._bank, self._store):
@@ -132,21 +139,26 @@ class RunningShipper:
             self._turn.acquire()
 
     def _note_failure(self, job: str, error: Exception) -> None:
-        if self._is_stopped:
-            return
-        now_s = real_monotonic()
+        del self._round_began_s[job]
         if not self.failures:
-            self._warn_at_s = now_s + WARN_AFTER_S
+            self._failing_since_s = real_monotonic()
         self.failures[job] = error
         self.failure_counts[job] += 1
-        if now_s >= self._warn_at_s:
-            self._warn_at_s, self._has_warned = now_s + WARN_AGAIN_S, True
-            self._warn(f"the backup is falling behind, and keeps trying: {describe(error)}")
+        if real_monotonic() >= self._failing_since_s + WARN_AFTER_S:
+            self._warn_behind(describe(error))
+
+    def _warn_behind(self, why: str) -> None:
+        if self._warned_at_s is None or real_monotonic() >= self._warned_at_s + WARN_AGAIN_S:
+            self._warned_at_s = real_monotonic()
+            self._warn(f"the backup is falling behind, and keeps trying: {why}")
 
     def _note_success(self, job: str) -> None:
+        del self._round_began_s[job]
         self.failures.pop(job, None)
-        if self._has_warned and not self.failures:
-            self._has_warned = False
+        if not self.failures and real_monotonic() >= self._round_began_s.get("ship", inf) + HANG_S:
+            self._warn_behind(f"a request for {self._store.location} has had no answer for over {HANG_S:g} s")
+        elif not self.failures and self._warned_at_s is not None:
+            self._warned_at_s = None
             self._inform(f"the backup to {self._store.location} works again")
         if (shipment := self.core.shipment) is not None and shipment.timeline != self._timeline:
             self._timeline = shipment.timeline
