@@ -4,6 +4,7 @@ The node has its own thread even if the program runs on trio. So a sync of its l
 a task that blocks does not hold up the node's other clients.
 """
 
+from threading import Thread
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
@@ -61,9 +62,16 @@ class EmbeddedBank(BankClient):
                 await self._close_backup_and_node()
 
     async def _close_backup_and_node(self) -> None:
+        if self._backup is not None:
+            # asyncio can cancel a job for a worker thread before it begins. The shipper would then keep its lock.
+            closing = Thread(target=self._close_after, args=(self._backup,), name="backup-close")
+            closing.start()
+            await anyio.to_thread.run_sync(closing.join)
+        elif (run := self._node.stop()) is not None:
+            await anyio.to_thread.run_sync(run.wait_ended)
+
+    def _close_after(self, backup: "FolderBackup") -> None:
         try:
-            if self._backup is not None:
-                await anyio.to_thread.run_sync(self._backup.close)
+            backup.close()
         finally:
-            if (run := self._node.stop()) is not None:
-                await anyio.to_thread.run_sync(run.wait_ended)
+            self._node.close()

@@ -20,7 +20,7 @@ from bankd.embedded import forks, uwsgi
 from bankd.embedded.environment import lacks_bank
 from bankd.embedded.node import ManagedNode
 from bankd.embedded.shared import SharedNode
-from bankd.errors import ArchiveUnreachable, BankError
+from bankd.errors import ArchiveUnreachable, BankError, NodeError
 from bankd.server.shipper.core import INTERVAL_S, check_interval
 from bankd.server.shipper.joining import require_same_bank
 from bankd.server.shipper.threads import FINISH_S, RunningShipper, describe
@@ -31,6 +31,7 @@ from bankd.storage.replica.jobs import run_blocking
 log = logging.getLogger("bankd.backup")
 
 OPEN_S: Final = 5.0  # how long the opening of a bank with accounts waits for the store's first answers
+OPEN_EMPTY_S: Final = 60.0  # An empty bank cannot open without them, so it waits longer.
 
 
 class FolderBackup:
@@ -52,12 +53,17 @@ class FolderBackup:
             node.on_connect = self._continue_after_fork
 
     def before_start(self) -> None:
-        """Make sure that no new bank begins in place of one whose folder was lost. Raises NodeError."""
+        """Make sure that no new bank begins in place of one whose folder was lost. Raises NodeError.
+
+        This also tries a put, because an archive on a disk that is not mounted looks empty until then.
+        """
         if not lacks_bank(self._folder):
             return
         try:
             with open_catalog(self._location) as catalog:
                 archived = run_blocking(catalog.bank())
+                if archived is None:
+                    run_blocking(catalog.require_create_only())
         except ArchiveUnreachable as error:
             raise _may_hide_a_bank(error) from None
         if lacks_bank(self._folder):  # Another process may just have made both the bank and the archive.
@@ -79,19 +85,25 @@ class FolderBackup:
         try:
             shipper.wait_until(lambda: shipper.core.is_prepared or shipper.failure, OPEN_S)
             if not shipper.core.is_prepared:
-                self._judge_failure(shipper.failure or ArchiveUnreachable(f"{self._location} does not answer"))
+                self._judge_delay(shipper)
         except BaseException:
             self._take_shipping()
             shipping.stop()
             raise
 
-    def _judge_failure(self, failure: Exception) -> None:
+    def _judge_delay(self, shipper: RunningShipper) -> None:
         """Raise a failure of the opening, unless it may pass and the bank is certainly not a new one."""
+        with self._new_client() as bank:
+            is_empty = not bank.list_accounts(limit=1).accounts
+        if is_empty:
+            shipper.wait_until(lambda: shipper.core.is_prepared or isinstance(shipper.failure, NodeError), OPEN_EMPTY_S)
+        failure = shipper.failure or ArchiveUnreachable(f"{self._location} does not answer")
+        if shipper.core.is_prepared:
+            return
         if not isinstance(failure, ArchiveUnreachable | BankError):
             raise failure
-        with self._new_client() as bank:
-            if not bank.list_accounts(limit=1).accounts:
-                raise _may_hide_a_bank(failure)
+        if is_empty:
+            raise _may_hide_a_bank(failure)
         log.warning("the bank opens without its backup, which keeps trying: %s", describe(failure))
 
     def close(self) -> None:
@@ -118,10 +130,12 @@ class FolderBackup:
         """Give a forked child a shipper of its own, since its parent may end first. The caller holds `forks.guard`."""
         if self._shipping is not None and self._shipping.process != os.getpid():
             with suppress(RuntimeError):  # Python is ending, and starts no thread.
-                self._begin_shipping()
+                self._begin_shipping(is_checked=True)
 
-    def _begin_shipping(self) -> None:
+    def _begin_shipping(self, *, is_checked: bool = False) -> None:
+        """With `is_checked`, the shipper sends no request to the store before it has its turn."""
         self._shipping = _Shipping(self._new_client(), self._folder, self._location, self._interval_s)
+        self._shipping.shipper.core.is_prepared = is_checked
         _open_backups.add(self)
         self._shipping.shipper.start()
 
