@@ -1,0 +1,86 @@
+"""Real shippers, payments for them to ship, and what an archive holds."""
+
+import os
+import subprocess
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from typing import NamedTuple
+
+from bankd.errors import ArchiveUnusable, BankError
+from bankd.local import Process
+from bankd.storage.archive.location import open_catalog
+from bankd.storage.replica.jobs import run_blocking
+from tests.waiting import POLL_S, wait_until
+
+
+def open_accounts(bank):
+    bank.create_account("ann", initial_balance=10**9)
+    bank.create_account("bob")
+
+
+def pay(bank, tx_id=None):
+    """Return the log index of a new payment."""
+    return bank.transfer("ann", "bob", 1, tx_id=tx_id).index
+
+
+class Payment(NamedTuple):
+    tx_id: str
+    log_index: int
+    acknowledged_s: float
+
+
+@contextmanager
+def paying(bank):
+    """Yield the list of acknowledged payments, which grows until the block ends. Then close the client."""
+    payments, is_over = [], threading.Event()
+
+    def keep_paying():
+        while not is_over.wait(POLL_S / 4):
+            tx_id = f"pay-{len(payments)}"
+            with suppress(BankError):  # The next round sends the same id again.
+                payments.append(Payment(tx_id, pay(bank, tx_id), time.monotonic()))
+
+    with bank, ThreadPoolExecutor(1) as thread:
+        load = thread.submit(keep_paying)
+        try:
+            yield payments
+        finally:
+            is_over.set()
+            load.result()
+
+
+@contextmanager
+def python(log_path, *arguments, environment=None):
+    """Yield a process of Python, and kill it afterwards."""
+    command, environ = [sys.executable, *map(str, arguments)], os.environ | (environment or {})
+    with open(log_path, "wb") as log, subprocess.Popen(command, env=environ, stdout=log, stderr=log) as popen:
+        try:
+            yield Process(log_path.stem, command, log_path, log_path, "", popen=popen)
+        finally:
+            popen.kill()
+
+
+def shipping(cluster, archive, *flags, name="shipper", environment=None):
+    words = ["backup", "run", archive, "--endpoints", ",".join(cluster.endpoints), *flags]
+    return python(cluster.directory / f"{name}.log", "-m", "bankctl", *words, environment=environment)
+
+
+def _timelines(catalog):
+    try:
+        return [timeline for timeline in run_blocking(catalog.survey())[0] if timeline.bases]
+    except ArchiveUnusable:  # There is no archive yet.
+        return []
+
+
+def ends(archive):
+    """Return the last index of each timeline that can be restored."""
+    with open_catalog(archive) as catalog:
+        return [timeline.end.index for timeline in _timelines(catalog)]
+
+
+def wait_shipped(archive, index):
+    with open_catalog(archive) as catalog:
+        wait_until(f"{index} is shipped", lambda: any(one.end.index >= index for one in _timelines(catalog)))

@@ -1,0 +1,73 @@
+"""An HTTP proxy in front of the tests' MinIO, which lets requests fail, hang, or lose their answers."""
+
+import threading
+from collections import deque
+from contextlib import closing, contextmanager, suppress
+from http.client import HTTPConnection
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+from bench.harness.s3 import environment_for
+from tests.waiting import POLL_S
+
+
+class Proxy(ThreadingHTTPServer):
+    """The faults are "fails", "answer lost" and "hangs". A request that hangs arrives once it is `released`."""
+
+    def __init__(self, target):
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.target = target.removeprefix("http://")
+        self.environment = environment_for(self.server_port)
+        self.fault = None  # of every request
+        self.next_puts = deque()  # the faults of the next puts of log objects
+        self.released = threading.Event()
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def do_GET(self):
+        body, fault = self.rfile.read(int(self.headers.get("Content-Length", 0))), self.server.fault
+        if self.command == "PUT" and "/log/" in self.path:
+            with suppress(IndexError):
+                fault = self.server.next_puts.popleft()
+        self.close_connection = True
+        match fault:
+            case "fails":
+                self._answer(503, [], b"")
+            case "answer lost":
+                self._forward(body)
+            case "hangs":
+                self.server.released.wait()
+                self._answer(*self._forward(body))
+            case None:
+                self._answer(*self._forward(body))
+
+    do_PUT = do_GET
+
+    def _forward(self, body):
+        with closing(HTTPConnection(self.server.target)) as store:
+            store.request(self.command, self.path, body, {k: v for k, v in self.headers.items() if k != "Expect"})
+            answer = store.getresponse()
+            return answer.status, answer.getheaders(), answer.read()
+
+    def _answer(self, status, headers, body):
+        self.send_response_only(status)
+        for name, value in (dict(headers) | {"Content-Length": len(body), "Connection": "close"}).items():
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(body)
+
+    def handle(self):
+        with suppress(ConnectionError):  # The shipper was killed, or has given up.
+            super().handle()
+
+
+@contextmanager
+def running_proxy(target):
+    with Proxy(target) as proxy:
+        threading.Thread(target=proxy.serve_forever, args=(POLL_S,)).start()
+        try:
+            yield proxy
+        finally:
+            proxy.released.set()
+            proxy.shutdown()
