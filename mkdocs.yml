@@ -20,7 +20,7 @@ markdown_extensions:
   - toc: { permalink: true }
 plugins:
   - search:
-      separator: '[\s\-,:!=\[\]()"/.]+' # With the dot, `get_balance` finds `SyncBankClient.get_balance`.
+      separator: '[\s\-,:!=\[\]()"/.]+' # With the dot, `get_balance` finds `bank.get_balance`.
 validation:
   absolute_links: warn
   anchors: warn

@@ -23,6 +23,8 @@ from tests import ROOT
 PAGE = ROOT / "docs" / "python-api.md"
 OUTLINE = Path(__file__).with_suffix(".txt")
 SIGNATURE_COLUMNS_MAX = 88
+# Headings call the clients as the guides do. With the names of their classes, the site would cut the headings off.
+VARIABLES = {"SyncBankClient": "bank", "SyncClusterAdmin": "cluster"}
 SECTION = re.compile(r"^(Args|Attributes|Raises|Returns|Yields):\n((?: .*\n?)+)", re.MULTILINE)
 TYPES_LINE = re.compile(r"^TYPES (.*)\n\n", re.MULTILINE)
 
@@ -151,7 +153,7 @@ def class_parts(title, cls, choice):
         yield "\n".join(fields)
     for name in methods:
         if name != "__init__":
-            heading, *parts = function_parts(f"{title}.{name}", getattr(cls, name))
+            heading, *parts = function_parts(f"{VARIABLES.get(title, title)}.{name}", getattr(cls, name))
             yield from (f"#{heading}", *parts)
 
 
@@ -188,6 +190,7 @@ def with_links(page):
 
 def python_page():
     page = re.sub(r"^::: (.*)\n+", entry, OUTLINE.read_text(), flags=re.MULTILINE)
+    page = page.replace("| OrNone", "| None")  # Only a type checker tells the two apart.
     return with_links(page).rstrip() + "\n"
 
 
