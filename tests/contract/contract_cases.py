@@ -573,6 +573,7 @@ ELSEWHERE = {
     "K48": "tests/core/ledger/reads/test_past_balances.py",
     **dict.fromkeys(("K49", "K50"), "tests/server/node/admission/test_tenants.py"),
     "K51": "tests/books/export/test_turnover.py",
+    **dict.fromkeys(("K56", "K57", "K58"), "tests/core/ledger"),
     **dict.fromkeys(("K59", "K60"), "tests/server/shipper and tests/storage/archive"),
     "K40": "tests/server/gateway/test_holds.py, and tests/core",
 }
