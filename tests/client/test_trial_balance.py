@@ -2,7 +2,7 @@
 
 import json
 import pickle
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -38,7 +38,7 @@ def bank():
         bank.create_account("yen:ext", currency="JPY", floor=NO_FLOOR)
         bank.create_account("yen:ann", currency="JPY", labels={"tier": "gold"})
         bank.transfer("yen:ext", "yen:ann", 500, currency="JPY")
-        bank.hold("ann", "bob", 30)
+        bank.hold("ann", "bob", 30, expires_in=timedelta(days=90))  # An expiry could get an entry of its own.
         set_clock("2036-12-01")
         bank.transfer("bob", "ann", 7, tx_id="at midnight")
         bank.create_account("eve", initial_balance=1)
