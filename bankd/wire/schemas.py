@@ -7,6 +7,7 @@ So it reads an entry of an older version with messages that lack the later field
 """
 
 from collections.abc import Collection, Iterator, Mapping
+from functools import cache
 from typing import Final, cast
 
 from google.protobuf.descriptor import FileDescriptor
@@ -27,7 +28,13 @@ BatchClass = type[entry_pb2.CommandBatch]
 
 def batch_class(version: int) -> BatchClass:
     """Return `CommandBatch` with the fields that this cluster version has."""
-    return _BATCH_CLASSES.get(version, entry_pb2.CommandBatch)
+    return _older_batch_class(version) if version in _OLDER_VERSIONS else entry_pb2.CommandBatch
+
+
+@cache
+def _older_batch_class(version: int) -> BatchClass:
+    """Each takes 2 ms to make, and most programs need none."""
+    return without_fields(later_fields(version))
 
 
 def without_fields(removed: Collection[str]) -> BatchClass:
@@ -139,7 +146,6 @@ def _later_fields_by_number(version: int) -> dict[tuple[str, int], tuple[str, in
 
 
 _OLDER_VERSIONS: Final = range(CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST)
-_BATCH_CLASSES: Final = {version: without_fields(later_fields(version)) for version in _OLDER_VERSIONS}
 _LATER_FIELDS: Final[Mapping[int, Mapping[tuple[str, int], tuple[str, int]]]] = {
     version: _later_fields_by_number(version) for version in _OLDER_VERSIONS
 }
