@@ -10,8 +10,6 @@ have no value in those columns.
 from collections.abc import Sequence
 from typing import Final
 
-import attrs
-
 from bankd.core.columns import BY_NAME, NO_VALUES, OPTIONAL, REQUIRED, ValueColumns
 from bankd.core.ledger.commands import CreateAccount, SubmitTransactions, SubmitTransfers
 from bankd.pb import bank_pb2, entry_pb2, ledger_pb2
@@ -50,18 +48,18 @@ def submit_transfers(request: ledger_pb2.SubmitTransfersRequest) -> SubmitTransf
         request.sources[:],  # type: ignore[arg-type]
         request.targets[:],  # type: ignore[arg-type]
         request.amounts[:],
-        # `any` alone would do, but it takes several times as long to find that a column is empty.
-        {one.name: values[:] for one in OPTIONAL if (values := getattr(request, one.plural, ())) and any(values)},
+        {one.name: values for one in OPTIONAL if any(values := getattr(request, one.plural, ())[:])},
     )
 
 
 def with_origin(command: Signed, origin: entry_pb2.Origin) -> Signed:
     """Return a command with what the node that checked its caller's rights has put beside it (K34)."""
     if isinstance(command, SubmitTransactions):
-        return attrs.evolve(command, caller=origin.caller, unforced=frozenset(map(AccountId, origin.unforced)))
-    if not origin.caller:
+        return SubmitTransactions(command.transactions, origin.caller, frozenset(map(AccountId, origin.unforced[:])))
+    if not (caller := origin.caller):
         return command
-    return attrs.evolve(command, optional={**command.optional, "caller": [origin.caller] * len(command.tx_ids)})
+    optional = {**command.optional, "caller": [caller] * len(command.tx_ids)}
+    return SubmitTransfers(command.tx_ids, command.sources, command.targets, command.amounts, optional)
 
 
 def count_rows(request: ledger_pb2.SubmitTransfersRequest) -> int:

@@ -87,7 +87,7 @@ def decode_batch(body: bytes, version_max: int = CLUSTER_VERSION_NEWEST) -> Deco
     if batch.version != version:
         return _decode_one_by_one(body, version_max)
     _check_version(version, version_max)
-    return DecodedBatch(TimeNs(batch.time_ns), [_command(one, version) for one in batch.commands], version)
+    return DecodedBatch(TimeNs(batch.time_ns), [_command(one, version) for one in batch.commands[:]], version)
 
 
 def time_of_batch(body: bytes) -> TimeNs:

@@ -218,7 +218,9 @@ def decode_submit_transactions(versions: Versions, body: bytes) -> Write | Refus
     # that its legs need.
     request = parse_wrapped(raw, max(versions.now, TRANSACTIONS_SINCE)).submit_transactions
     # The count is checked first, so that a huge request is refused before any element is looked at.
-    refusal = validate_leg_count(len(request.transactions)) or validate_leg_count(count_legs(body))
+    refusal = None
+    if len(body) > BATCH_LEGS_MAX:
+        refusal = validate_leg_count(len(request.transactions)) or validate_leg_count(count_legs(body))
     if refusal is None and versions.now < CLUSTER_VERSION_NEWEST:
         legs = [leg for transaction in request.transactions for leg in transaction.legs]
         parts = [getattr(leg, kind) for leg in legs if (kind := leg.WhichOneof("kind"))]

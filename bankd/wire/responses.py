@@ -86,7 +86,7 @@ from bankd.wire.reads import Read
 from bankd.wire.records import account_message, bare_account_message, outcome_fields, row_message
 from bankd.wire.requests import Request, Write
 from bankd.wire.snapshots.block_reads import encode_blocks_found
-from bankd.wire.transactions import currency_message, encode_transactions_done, use_message
+from bankd.wire.transactions import encode_currencies, encode_transactions_done, use_message
 from bankd.wire.turnover import TOO_MANY_CHANGES
 
 ACCOUNT_CREATED: Final = "Account created"
@@ -251,7 +251,7 @@ def encode_transfers(_request: Request, done: TransfersDone, _index: int, _age_m
     if done.details:
         response.details.extend([_detail(row, detail) for row, detail in sorted(done.details.items())])
     if done.currencies:
-        response.currencies.extend(map(currency_message, done.currencies))
+        return response.SerializeToString() + encode_currencies(ledger_pb2.SubmitTransfersResponse, done.currencies)
     return response.SerializeToString()
 
 

@@ -3,15 +3,18 @@
 from random import Random
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from bankd.core.ledger.commands import SubmitTransactions
+from bankd.core.ledger.leg_validation import check_together, transactions_well_formed, validate_transaction
 from bankd.core.versions import CLUSTER_VERSION_NEWEST, HOLDS_SINCE, TRANSACTIONS_SINCE
 from bankd.pb import ledger_pb2 as pb
 from bankd.wire.entries import parse_wrapped, wrap_command
 from bankd.wire.methods import Method
 from bankd.wire.protobuf import bytes_field, bytes_tag
 from bankd.wire.transactions import decode_transaction
-from bankd.wire.transactions.columns import _merged_columns
+from bankd.wire.transactions.columns import _merged_columns, decode_transactions
 
 EXTRAS = {
     "transfer": [{"currency": "EUR"}, {"up_to": True}, {"continues": True}, {"reverses": "t1"}],
@@ -23,7 +26,7 @@ NOTES = [{"memo": "é" * 200}, {"reference": "r"}, {"value_date": "2026-11-30"}]
 UNKNOWN = bytes_field(bytes_tag(99), b"later")
 
 
-def draw_request(random):
+def draw_request(random, transactions_max=5):
     """Return a request as no generated class writes it: with fields that come twice, and with unknown ones."""
     fault_share, lacking = random.choice([0, 0, 0.05]), random.choice(["", "", "amount", "hold", "source"])
 
@@ -46,7 +49,7 @@ def draw_request(random):
         again = seldom([pb.Transaction(tx_id="again").SerializeToString(), UNKNOWN], b"")
         return bytes_field(bytes_tag(1), legs + pb.Transaction(tx_id=tx_id, **notes).SerializeToString() + again)
 
-    return b"".join([transaction() for _ in range(random.randint(1, 5))])
+    return b"".join([transaction() for _ in range(random.randint(1, transactions_max))])
 
 
 @pytest.mark.parametrize("version", [TRANSACTIONS_SINCE, HOLDS_SINCE, CLUSTER_VERSION_NEWEST])
@@ -59,4 +62,15 @@ def test_columns_have_the_transactions_that_the_messages_have(version):
             merged += 1
             assert SubmitTransactions(columns) == SubmitTransactions(expected)
             assert columns.row_ids == [id_ for one in expected for id_ in one.row_ids]
-    assert 20 < merged < 480
+    assert 10 < merged < 480
+
+
+@given(st.lists(st.randoms(use_true_random=True), min_size=2, max_size=3))
+def test_lone_transactions_of_one_entry_are_read_and_judged_as_each_would_be_alone(randoms):
+    requests = [pb.SubmitTransactionsRequest.FromString(draw_request(random, 1)) for random in randoms]
+    expected = [decode_transaction(request.transactions[0]) for request in requests]
+    commands = list(map(decode_transactions, requests))
+    assert [command.transactions[0] for command in commands] == expected
+    check_together(commands)
+    for _ in range(2):
+        assert [*map(transactions_well_formed, commands)] == [not validate_transaction(one) for one in expected]

@@ -21,12 +21,12 @@ from array import array
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from itertools import chain, compress, groupby, repeat
+from functools import cached_property
+from itertools import compress, groupby
 from typing import Any, Final, NamedTuple
 
 import attrs
 
-from bankd.core.columns import by_row
 from bankd.core.ledger.commands import (
     Leg,
     SubmitTransactions,
@@ -139,10 +139,18 @@ class _Applier:
             sent, self._commands = in_columns(list(compress(sent, is_new))), list(compress(self._commands, is_new))
         self._rows = NewRows(recorder, sent, [command.caller for command in self._commands])
         # The rows of the current transaction that the rules have decided.
-        self._first, self._present = 0, list[_NewRow]()
+        self._first = 0
+        self._present: list[_NewRow] = []
         self._refused: dict[int, _NewRow] = {}  # by row
-        self._reversals = Reversals(self._transfers, self._new_original)
-        self._rules = Rules(recorder, self._reversals)
+
+    @cached_property
+    def _reversals(self) -> Reversals:
+        return Reversals(self._transfers, self._new_original)
+
+    @cached_property
+    def _rules(self) -> Rules:
+        """Most entries need no rules."""
+        return Rules(self._recorder, self._reversals)
 
     def apply(self) -> list[TransactionDone]:
         moments = self._decide_all()
@@ -280,22 +288,19 @@ class _Applier:
         """Record the new rows. Return their optional columns."""
         rows, refused = self._rows, self._refused
         sources, targets, statuses = rows.sources, rows.targets, bytes(rows.statuses)
-        named = [refused[place].leg for place in named_rows(statuses, sources, targets)]
-        recorded = TransferRows(
-            ids=rows.ids,
-            sources=array("I", sources),
-            targets=array("I", targets),
-            amounts=array("q", rows.amounts),
-            statuses=statuses,
-            available=array("q", [refused[place].available for place in places(statuses, *WITH_AVAILABLE)]),
-            unknown_pairs=[(leg.source, leg.target) for leg in named],
-            optional=_optional_columns(rows),
-        )
+        available, unknown_pairs, optional = array("q"), [], _optional_columns(rows)
+        if refused:
+            available.extend([refused[place].available for place in places(statuses, *WITH_AVAILABLE)])
+            named = [refused[place].leg for place in named_rows(statuses, sources, targets)]
+            unknown_pairs = [(leg.source, leg.target) for leg in named]
+        numbers = array("I", sources), array("I", targets), array("q", rows.amounts)
+        recorded = TransferRows(rows.ids, *numbers, statuses, available, unknown_pairs, optional)
         self._recorder.record(recorded, sources, targets)
-        kinds = recorded.optional.get("kind", {})
-        changed = [sources[place] for place, kind in kinds.items() if kind in _CHANGE_SETTINGS]
-        self._recorder.trace += (statuses, *map(self._accounts.settings.describe, changed))
-        return recorded.optional
+        self._recorder.trace.append(statuses)
+        for place, kind in optional.get("kind", {}).items():
+            if kind in _CHANGE_SETTINGS:
+                self._recorder.trace.append(self._accounts.settings.describe(sources[place]))
+        return optional
 
     # Answering
 
@@ -303,6 +308,8 @@ class _Applier:
         """Return the answer that each new transaction gets if it took effect."""
         rows, index, time_ns = self._rows, self._recorder.index, self._recorder.time_ns
         answers = [TransactionDone(_OK, index, time_ns)] * len(self._commands)
+        if _OPEN_AMOUNT.isdisjoint(optional):
+            return answers
         with_open_amount = [row for name in _OPEN_AMOUNT for row in optional.get(name, ())]
         for after in {bisect_right(rows.starts, row) for row in with_open_amount}:
             legs = slice(rows.starts[after] - rows.sent.leg_counts[after - 1], rows.starts[after])
@@ -347,15 +354,20 @@ class _Applier:
 
 def _optional_columns(rows: NewRows) -> dict[str, dict[int, Any]]:
     """Return the values of the rows by column, as they are recorded."""
-    optional = defaultdict[str, dict[int, Any]](dict)
-    for place, values in compress(enumerate(rows.values), rows.values):
-        for name, value in values.items():
-            optional[name][place] = value
-    columns: dict[str, list[Any]] = {"kind": ["" if kind is _TRANSFER else kind for kind in rows.kinds]}
-    if len(rows.ids) > len(rows.callers):  # a transaction has several legs
-        counts = rows.sent.row_counts
-        columns["leg"] = list(chain.from_iterable(map(range, counts)))
-        columns["legs"] = [count - 1 for count in counts for _ in range(count)]
-    if any(rows.callers):
-        columns["caller"] = list(chain.from_iterable(map(repeat, rows.callers, rows.sent.row_counts)))
-    return {**optional, **by_row(columns)}
+    optional: defaultdict[str, dict[int, Any]] = defaultdict(dict)
+    kinds, values, place = rows.kinds, rows.values, 0
+    for count, caller in zip(rows.sent.row_counts, rows.callers, strict=True):
+        for leg in range(count):
+            if values[place]:
+                for name, value in values[place].items():
+                    optional[name][place] = value
+            if kinds[place] is not _TRANSFER:
+                optional["kind"][place] = kinds[place]
+            if leg:
+                optional["leg"][place] = leg
+            if count > 1:
+                optional["legs"][place] = count - 1
+            if caller:
+                optional["caller"][place] = caller
+            place += 1
+    return dict(optional)

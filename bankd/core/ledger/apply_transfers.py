@@ -86,7 +86,10 @@ def apply_transfers(recorder: Recorder, batches: Sequence[SubmitTransfers]) -> l
     if "currency" not in rows.optional:
         return parts
     named = [recorder.accounts.currencies.named(batch.optional.get("currency", ())) for batch in batches]
-    return [attrs.evolve(part, currencies=own) for part, own in zip(parts, named, strict=True)]
+    return [
+        TransfersDone(done.index, done.time_ns, part.outcomes, part.details, own)
+        for part, own in zip(parts, named, strict=True)
+    ]
 
 
 def _decide_well_formed(recorder: Recorder, rows: SubmitTransfers, batches: Sequence[SubmitTransfers] = ()) -> Answers:

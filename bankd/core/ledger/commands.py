@@ -170,6 +170,7 @@ class TransactionColumns(Sequence[Transaction]):
     amounts: Sequence[int]
     values: Sequence[Values]
     _objects: dict[int, Transaction] = attrs.field(factory=dict)  # those that exist, by their places
+    is_checked: bool = False  # `leg_validation` has found all of them valid, and need not look again
 
     @staticmethod
     def join(parts: Sequence["TransactionColumns"]) -> "TransactionColumns":

@@ -62,7 +62,7 @@ from bankd.core.ledger.filed import (
     Wanted,
 )
 from bankd.core.ledger.frozen import FrozenState
-from bankd.core.ledger.leg_validation import transactions_well_formed
+from bankd.core.ledger.leg_validation import check_together, transactions_well_formed
 from bankd.core.ledger.openings import Openings
 from bankd.core.ledger.partial_ledger import State
 from bankd.core.ledger.queries import (
@@ -260,6 +260,8 @@ class Ledger:
         recorder.uses_fast_path = self.uses_fast_path
         if self._holds.count and is_due(self._holds.next_expiry_ns or 0, self.last_time_ns):
             apply_expiries(recorder)
+        if len(commands) > 1 and self.uses_fast_path:
+            check_together(commands)
         outcomes: list[Outcome] = []
         for applier, group in groupby(commands, _applier_of):
             run = list(group)

@@ -11,11 +11,12 @@ from typing import Any, Final
 
 import attrs
 
-from bankd.core.columns import STORED, Values
+from bankd.core.columns import NO_VALUES, STORED, Values
 from bankd.core.days import FIRST_DAY
 from bankd.core.labels import KEY_END, PAIR_END
 from bankd.core.ledger.commands import (
     WITH_TWO_ACCOUNTS,
+    Command,
     Leg,
     SubmitTransactions,
     SubmitTransfers,
@@ -28,6 +29,7 @@ from bankd.core.ledger.validation import (
     CLIENT_TX_ID_INVALID,
     SYSTEM_PREFIX,
     are_customers,
+    columns_well_formed,
     cut_id,
     refuse,
     rows_well_formed,
@@ -85,7 +87,7 @@ _PLAIN_SHAPES: Final = frozenset(
 
 def validate_transactions(command: SubmitTransactions, *, first_row: int = 0) -> Refusal | None:
     """Return why this request is refused, or None. `first_row` is its first transaction in the caller's own count."""
-    if not command.transactions:
+    if not command.transactions.tx_ids:
         return refuse(BATCH_EMPTY, "a request must have at least one transaction")
     if (refusal := validate_leg_count(command.leg_count)) is not None:
         return refusal
@@ -108,11 +110,24 @@ def validate_leg_count(legs: int) -> Refusal | None:
 
 def transactions_well_formed(command: SubmitTransactions) -> bool:
     """Whether the ledger may apply this command. It must ask, because a log may hold anything (K14)."""
+    sent = command.transactions
     return (
-        bool(command.transactions)
-        and (_are_plain_and_valid(command.transactions) or not any(map(validate_transaction, command.transactions)))
-        and (not command.caller or validate_value(STORED["caller"], command.caller) is None)
+        bool(sent.tx_ids)
+        and (_are_plain_and_valid(sent) or not any(map(validate_transaction, sent)))
+        and (not command.caller or texts_well_formed((command.caller,), STORED["caller"].limit))
     )
+
+
+def check_together(commands: Sequence[Command]) -> None:
+    """Check the transactions of several commands at once, which takes little longer than those of one.
+
+    If all are valid, `transactions_well_formed` has less to do. Its results stay the same.
+    """
+    parts = [one.transactions for one in commands if type(one) is SubmitTransactions]
+    unchecked = [part for part in parts if part.tx_ids and not part.is_checked]
+    if len(unchecked) > 1 and _are_plain_and_valid(TransactionColumns.join(unchecked)):
+        for part in unchecked:
+            part.is_checked = True
 
 
 def _are_plain_and_valid(sent: TransactionColumns) -> bool:
@@ -120,19 +135,23 @@ def _are_plain_and_valid(sent: TransactionColumns) -> bool:
 
     That is checked column by column, in a fraction of the time. If it is false, they may be valid nevertheless.
     """
+    if sent.is_checked:
+        return True
     if not (1 <= min(sent.leg_counts) <= max(sent.leg_counts) <= LEGS_MAX):
         return False
     notes, values, amounts = list(filter(None, sent.notes)), list(filter(None, sent.values)), sent.amounts
     shapes = {(kind, *own) for kind, own in zip(sent.kinds, sent.values, strict=True) if own or kind is not _TRANSFER}
     if not (all(starmap(_is_plain_shape, shapes)) and all(map(_OF_EVERY_LEG.issuperset, notes))):
         return False
-    if values:  # A leg with `rest` must have the amount 0. So it counts as 1 if it has, and else as the invalid 0.
+    # A leg with `rest` must have the amount 0. So it counts as 1 if it has, and else as the invalid 0.
+    if values and "rest" in chain(*shapes):
         amounts = [int(one == 0) if "rest" in own else one for one, own in zip(amounts, sent.values, strict=True)]
-    return (
+    sent.is_checked = (
         texts_well_formed(sent.tx_ids, HEADER_ID_BYTES_MAX)
         and rows_well_formed(SubmitTransfers(sent.tx_ids, sent.sources, sent.targets, amounts))
         and (not (notes or values) or _are_valid_values(notes + values))
     )
+    return sent.is_checked
 
 
 @lru_cache(maxsize=256)
@@ -144,16 +163,22 @@ def _is_plain_shape(kind: LegKind, *names: str) -> bool:
 
 def _are_valid_values(rows: Sequence[Values]) -> bool:
     """Whether all these values are valid, and none is 0 or empty."""
-    columns = {name: [row[name] for row in rows if name in row] for name in set().union(*rows)}
-    return all(all(column) and values_well_formed(STORED[name], column) for name, column in columns.items())
+    columns: dict[str, list[Any]] = {}
+    for row in rows:
+        for name, value in row.items():
+            columns.setdefault(name, []).append(value)
+    return all(map(all, columns.values())) and columns_well_formed(columns)
 
 
-def is_plain_transaction(tx_id: str, legs: Sequence[Leg]) -> bool:
+def is_plain_transaction(tx_id: str, legs: Sequence[Leg], notes: Values = NO_VALUES) -> bool:
     """Whether this is a valid transaction of a few transfers, holds and captures, with short ids in ASCII.
 
-    Its legs name at most a currency, a hold and `rest`. A client asks this first, which takes a third of the time of
-    `validate_transaction`. If it is false, the transaction may be valid nevertheless.
+    It has no labels, and its legs name at most a currency, a hold and `rest`. A client asks this first, which takes a
+    third of the time of `validate_transaction`. If it is false, the transaction may be valid nevertheless.
     """
+    for name, value in notes.items():
+        if not (name in _OF_EVERY_LEG and value and values_well_formed(STORED[name], (value,))):
+            return False
     ids = [tx_id]
     for leg in legs:
         kind, source, target, values = leg.kind, leg.source, leg.target, leg.values

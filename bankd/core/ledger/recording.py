@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from itertools import chain
 from struct import pack
+from typing import Final
 
 import attrs
 
@@ -15,6 +16,8 @@ from bankd.core.ledger.state.periods import Periods
 from bankd.core.ledger.state.transfers import Transfers
 from bankd.core.ledger.state.usages import describe
 from bankd.types import AccountId, LegKind, LogIndex, TimeNs
+
+_PLACES: Final = {name: place for place, name in enumerate(STORED)}  # The digest has the columns in this order.
 
 
 @attrs.define(eq=False)  # not frozen, which would triple the cost: each log entry makes one
@@ -57,7 +60,7 @@ class Recorder:
             of_targets,
         )
         # A column without values adds nothing, so that the digest equals that of the programs that do not know it.
-        for name in filter(rows.optional.__contains__, STORED) if rows.optional else ():
+        for name in sorted(rows.optional, key=_PLACES.__getitem__) if rows.optional else ():
             label = STORED[name].digest_label
             values = rows.optional[name]  # one format for all takes two thirds of the time of one for each
             joined = (("\0%d %s" * len(values))[1:] % tuple(chain.from_iterable(values.items()))).encode()

@@ -24,6 +24,7 @@ from bankd.core.ledger.state.transfers import NO_ACCOUNT
 from bankd.types import BALANCE_MAX, LegKind, Reason
 
 # A global is faster than a member of an enum.
+_OK: Final = Reason.OK
 _TRANSFER: Final = LegKind.TRANSFER
 _HOLD: Final = LegKind.HOLD
 _CAPTURE: Final = LegKind.CAPTURE
@@ -52,7 +53,7 @@ class NewRows:
         self.targets = list(map(number_of, sent.targets, repeat(NO_ACCOUNT)))
         self.amounts = list(sent.amounts)
         self.values = list(sent.values)  # a mapping is replaced and never changed, because rows share them
-        self.statuses = bytearray([Reason.OK]) * len(self.ids)
+        self.statuses = bytearray([_OK]) * len(self.ids)
         for start, legs in zip(self.starts, sent.leg_counts, strict=False):
             if legs > 1:
                 self._insert_header(start)

@@ -21,7 +21,7 @@ from collections.abc import Callable, Mapping, Sequence
 from operator import eq, lt
 from typing import Any, Final
 
-from bankd.core.columns import OPTIONAL, STORED, Column, Kind
+from bankd.core.columns import OPTIONAL, STORED, Column, Kind, ValueColumns
 from bankd.core.days import is_day
 from bankd.core.labels import KEY_END, PAIR_END, labels_fit
 from bankd.core.ledger.commands import CreateAccount, SubmitTransfers
@@ -59,6 +59,7 @@ TIME_NOT_NANOSECONDS: Final = "TIME_NOT_NANOSECONDS"
 
 SYSTEM_PREFIX: Final = "@"  # of accounts that belong to the system: clients may only read them
 
+_TEXT, _ID, _NUMBER = Kind.TEXT, Kind.ID, Kind.NUMBER  # a global is faster than a member of an enum
 _CONTROL_BYTES: Final = bytes([*range(0x20), 0x7F])
 # U+0080-009F in UTF-8, where 0xC2 is always the first byte of a character.
 _CONTROL_PAIR: Final = re.compile(rb"\xc2[\x80-\x9f]")
@@ -170,8 +171,13 @@ def rows_well_formed(command: SubmitTransfers) -> bool:
         and True not in map(eq, command.sources, command.targets)
         and ids_well_formed([*command.tx_ids, *accounts])
         and not _names_system_account(accounts)
-        and (not optional or all(values_well_formed(STORED[name], optional[name]) for name in optional))
+        and (not optional or columns_well_formed(optional))
     )
+
+
+def columns_well_formed(columns: ValueColumns) -> bool:
+    """Whether all values of these optional columns are valid."""
+    return all(map(values_well_formed, map(STORED.__getitem__, columns), columns.values()))
 
 
 def malformed_rows(command: SubmitTransfers) -> list[bool]:
@@ -186,12 +192,13 @@ def ids_well_formed(ids: Sequence[str]) -> bool:
 
 def values_well_formed(column: Column, values: Sequence[Any]) -> bool:
     """Whether these values, of which there is at least one, are valid in an optional column."""
-    if column.kind is Kind.NUMBER:
+    kind = column.kind
+    if kind is _TEXT or kind is _ID:
+        return texts_well_formed(values, column.limit)
+    if kind is _NUMBER:
         return bool(0 <= min(values) <= max(values) <= column.limit)
-    if column.kind in _SHAPES:
-        is_valid, _ = _SHAPES[column.kind]
-        return all(value == "" or is_valid(value) for value in set(values))
-    return texts_well_formed(values, column.limit)
+    is_valid, _ = _SHAPES[kind]
+    return all(map(is_valid, set(values) - {""}))
 
 
 def _are_labels(packed: str) -> bool:
@@ -233,14 +240,14 @@ _SHAPES: Final[Mapping[Kind, tuple[Callable[[Any], object], str]]] = {
 def texts_well_formed(texts: Sequence[str], bytes_max: int) -> bool:
     """Whether each text has at most so many bytes of UTF-8, and no control characters."""
     joined = "".join(texts)
+    if len(joined) <= bytes_max and joined.isascii():
+        return joined.isprintable()
     try:
         raw = joined.encode()
     except UnicodeEncodeError:  # a lone surrogate: not UTF-8
         return False
     if len(raw.translate(None, _CONTROL_BYTES)) != len(raw):
         return False
-    if len(raw) <= bytes_max:  # then no text is longer
-        return joined.isascii() or _CONTROL_PAIR.search(raw) is None
     if joined.isascii():
         return max(map(len, texts)) <= bytes_max
     return _CONTROL_PAIR.search(raw) is None and max([len(text.encode()) for text in texts]) <= bytes_max

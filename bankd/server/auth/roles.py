@@ -139,6 +139,8 @@ def unforced_accounts(rights: Rights, command: Command) -> Set[AccountId]:
     """Return the accounts of forced legs whose rules this caller may not skip (K29). The write must be allowed."""
     if rights.role is not Role.MANAGER or not isinstance(command, SubmitTransactions):
         return frozenset()
+    if not any("force" in values for values in command.transactions.values):
+        return frozenset()
     forced = [leg for one in command.transactions for leg in one.legs if "force" in leg.values]
     return {account for leg in forced for account in (leg.source, leg.target) if not rights.has(account)}
 
@@ -194,6 +196,10 @@ def _payees(rights: Rights, command: Command | None) -> Iterable[AccountId]:
 
 def _check_legs(rights: Rights, command: SubmitTransactions) -> Refusal | None:
     """Return the refusal for the first leg that a teller or manager may not send, or None."""
+    sent = command.transactions
+    are_payments = _PAYING.issuperset(sent.kinds) and all(map(_OF_MANAGERS.isdisjoint, sent.values))
+    if are_payments and all(map(rights.has, set(sent.sources))):
+        return None  # This saves making an object of each leg.
     for transaction in command.transactions:
         for number, leg in enumerate(transaction.legs, 1):
             if missing := _missing_account(rights, leg) or _missing_role(rights, leg):

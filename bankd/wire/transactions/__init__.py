@@ -6,6 +6,7 @@ nothing is checked here: the ledger refuses what is invalid.
 """
 
 from collections.abc import Callable, Iterable, Mapping
+from functools import lru_cache
 from operator import attrgetter
 from sys import intern
 from typing import Any, Final, cast
@@ -49,6 +50,8 @@ from bankd.wire.by_name import to_message, to_value
 from bankd.wire.protobuf import bytes_field, bytes_tag, known, parse, varint
 
 ID_CONFLICT: Final = "ID_CONFLICT"
+
+WriteResponse = type[Any]  # SubmitTransfersResponse or SubmitTransactionsResponse
 
 _KINDS: Final[Mapping[str, LegKind]] = {kind.value: kind for kind in LegKind}
 _OF_STATUS: Final = {int(status): Reason(status) for status in TransferStatus if status is not TransferStatus.UNKNOWN}
@@ -203,9 +206,7 @@ def encode_transactions_done(done: TransactionsDone) -> bytes:
             before, field = outcome, bytes_field(_OUTCOMES, head + amounts)
         parts.append(field)
     if done.currencies:
-        parts.append(
-            pb.SubmitTransactionsResponse(currencies=map(currency_message, done.currencies)).SerializeToString()
-        )
+        parts.append(encode_currencies(pb.SubmitTransactionsResponse, done.currencies))
     return b"".join(parts)
 
 
@@ -214,7 +215,7 @@ def _outcome_message(outcome: TransactionDone) -> pb.TransactionOutcome:
     message, reason = pb.TransactionOutcome(), outcome.reason
     message.index, message.time_ns, message.repeated = outcome.index, outcome.time_ns, outcome.repeated
     if reason is not None:
-        message.status = cast("Any", reason.status)
+        message.status = bank_pb2.COMMITTED_OK if reason is _OK else cast("Any", reason.status)
     if reason is not _OK:
         message.reason, message.leg = ID_CONFLICT if reason is None else reason.name, outcome.leg
         message.missing.extend(outcome.missing)
@@ -262,6 +263,12 @@ def decode_reason(status: int, name: str) -> Reason:
     of_status = known(_OF_STATUS, status, "transfer status")
     reason = Reason.__members__.get(name) if name else None
     return reason if reason is not None and reason.status == status else of_status
+
+
+@lru_cache(maxsize=64)
+def encode_currencies(response: WriteResponse, currencies: tuple[Currency, ...]) -> bytes:
+    """Return the last field of the answer to a write. Most writes of an application name the same currencies."""
+    return bytes(response(currencies=map(currency_message, currencies)).SerializeToString())
 
 
 def currency_message(currency: Currency) -> pb.Currency:

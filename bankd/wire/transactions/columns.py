@@ -13,7 +13,7 @@ A column does not say which legs lack a value. So it is used only if every leg o
 other request is read message by message, with the same result.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
 from itertools import chain
 from typing import Any, Final, NamedTuple
@@ -21,15 +21,14 @@ from typing import Any, Final, NamedTuple
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from bankd.core.columns import NO_VALUES, Values
-from bankd.core.ledger.commands import WITH_TWO_ACCOUNTS, SubmitTransactions, TransactionColumns
+from bankd.core.ledger.commands import WITH_TWO_ACCOUNTS, Leg, SubmitTransactions, TransactionColumns
 from bankd.pb import entry_pb2
 from bankd.pb import ledger_pb2 as pb
 from bankd.types import LegKind
 from bankd.wire.schemas import without_fields
 from bankd.wire.transactions import decode_notes, decode_transaction
 
-MERGED_TRANSACTIONS_MIN: Final = 3  # fewer are read faster message by message
-
+_FEW_TRANSACTIONS: Final = 2
 _KEPT_FORM_BYTES_MAX: Final = 256  # a longer form is not kept, because it may have megabytes
 _NAME_A_HOLD: Final = frozenset({LegKind.CAPTURE, LegKind.RELEASE})
 _NOT_IN_FORMS: Final = {
@@ -41,44 +40,48 @@ _Forms: Final = type(without_fields(_NOT_IN_FORMS)().commands.add().submit_trans
 
 
 class _Form(NamedTuple):
-    """The legs of a transaction, without their accounts, amounts and holds."""
+    """The legs of some transactions, without their accounts, amounts and holds. Many requests share one form."""
 
-    kinds: list[LegKind]
-    values: list[Values]
+    leg_counts: tuple[int, ...]
+    kinds: tuple[LegKind, ...]
+    values: tuple[Values, ...]
+    counts: Mapping[LegKind, int]  # how many legs each kind has
 
 
 def decode_transactions(request: pb.SubmitTransactionsRequest) -> SubmitTransactions:
     """Decode a request, which loses the fields that its schema does not know."""
-    columns = _merged_columns(request) if len(request.transactions) >= MERGED_TRANSACTIONS_MIN else None
+    columns = _merged_columns(request)
     return SubmitTransactions(list(map(decode_transaction, request.transactions[:])) if columns is None else columns)
 
 
 def _merged_columns(request: pb.SubmitTransactionsRequest) -> TransactionColumns | None:
-    """Return the transactions of a request, or None if they must be read one by one."""
+    """Return the transactions of a request, or None if they are read one by one."""
     # A client may write a field twice. These bytes have each at most once, so a full column has one value of each leg.
     request.DiscardUnknownFields()
     body = request.SerializeToString()
-    merged, forms = entry_pb2.MergedRequest.FromString(body).transactions, _forms(body)
-    kinds = list(chain.from_iterable([form.kinds for form in forms]))
-    if len(merged.tx_ids) < len(forms) or not WITH_TWO_ACCOUNTS.issuperset(kinds):
+    merged = entry_pb2.MergedRequest.FromString(body).transactions
+    tx_ids, legs = merged.tx_ids[:], merged.legs
+    if len(tx_ids) <= _FEW_TRANSACTIONS and len(UnknownFieldSet(legs)):
+        return None  # A leg has its own notes, or another kind. Such forms seldom repeat.
+    leg_counts, kinds, values, counts = _form_of(body)
+    if len(tx_ids) < len(leg_counts) or not kinds or not WITH_TWO_ACCOUNTS.issuperset(counts):
         return None
-    of_kind = {kind: getattr(merged.legs, kind) for kind in set(kinds)}
-    counts = {kind: kinds.count(kind) for kind in of_kind}
+    of_kinds, holds = {}, {}
     try:
-        sources = _in_order(kinds, {kind: _full(legs.sources, counts[kind], "") for kind, legs in of_kind.items()})
-        targets = _in_order(kinds, {kind: _full(legs.targets, counts[kind], "") for kind, legs in of_kind.items()})
-        amounts = _in_order(kinds, {kind: _full(legs.amounts, counts[kind], 0) for kind, legs in of_kind.items()})
-        holds = {kind: iter(_full(of_kind[kind].holds, counts[kind], "")) for kind in _NAME_A_HOLD & of_kind.keys()}
+        for kind, count in counts.items():
+            own = getattr(legs, kind)
+            of_kinds[kind] = _full(own.sources, count, ""), _full(own.targets, count, ""), _full(own.amounts, count, 0)
+            if kind in _NAME_A_HOLD:
+                holds[kind] = iter(_full(own.holds, count, ""))
     except _HasGaps:
         return None
-    values = list(chain.from_iterable([form.values for form in forms]))
-    for leg, kind in enumerate(kinds) if holds else ():
-        if kind in holds and (hold := next(holds[kind])):
-            values[leg] = {**values[leg], "hold": hold}
+    sources, targets, amounts = _in_order(kinds, of_kinds)
+    if holds:
+        names = [next(holds[kind]) if kind in holds else "" for kind in kinds]
+        values = tuple([{**one, "hold": name} if name else one for one, name in zip(values, names, strict=True)])
     has_notes = len(UnknownFieldSet(merged)) > 0
-    notes = list(map(decode_notes, request.transactions[:])) if has_notes else [NO_VALUES] * len(forms)
-    leg_counts = [len(form.kinds) for form in forms]
-    return TransactionColumns(merged.tx_ids[:], leg_counts, notes, kinds, sources, targets, amounts, values)  # type: ignore[arg-type]
+    notes = list(map(decode_notes, request.transactions[:])) if has_notes else [NO_VALUES] * len(tx_ids)
+    return TransactionColumns(tx_ids, leg_counts, notes, kinds, sources, targets, amounts, values)  # type: ignore[arg-type]
 
 
 class _HasGaps(Exception):
@@ -92,24 +95,32 @@ def _full(column: Sequence[Any], legs: int, absent: object) -> Sequence[Any]:
     return column[:] or [absent] * legs
 
 
-def _in_order(kinds: Sequence[LegKind], columns: Mapping[LegKind, Sequence[Any]]) -> Sequence[Any]:
-    """Join the columns of the kinds to one, in the order of the legs."""
+def _in_order(kinds: Sequence[LegKind], columns: Mapping[LegKind, Sequence[Sequence[Any]]]) -> Iterable[Sequence[Any]]:
+    """Join the columns of the kinds, in the order of the legs."""
     if len(columns) == 1:
         return columns[kinds[0]]
-    unread = {kind: iter(column) for kind, column in columns.items()}
-    return [next(unread[kind]) for kind in kinds]
+    unread = {kind: zip(*own, strict=True) for kind, own in columns.items()}
+    return zip(*[next(unread[kind]) for kind in kinds], strict=True)
 
 
-def _forms(body: bytes) -> list[_Form]:
+def _form_of(body: bytes) -> _Form:
     request = _Forms.FromString(body)
     request.DiscardUnknownFields()
-    encoded = entry_pb2.SealedRequest.FromString(request.SerializeToString()).transactions[:]
-    return [_recent_form(one) if len(one) <= _KEPT_FORM_BYTES_MAX else _decode_form(one) for one in encoded]
+    encoded = request.SerializeToString()
+    return _recent_form(encoded) if len(encoded) <= _KEPT_FORM_BYTES_MAX else _decode_form(encoded)
 
 
 def _decode_form(encoded: bytes) -> _Form:
-    legs = decode_transaction(pb.Transaction.FromString(encoded)).legs
-    return _Form([leg.kind for leg in legs], [leg.values for leg in legs])
+    sealed = entry_pb2.SealedRequest.FromString(encoded).transactions[:]
+    each = [_recent_legs(one) if len(one) <= _KEPT_FORM_BYTES_MAX else _decode_legs(one) for one in sealed]
+    legs = list(chain.from_iterable(each))
+    kinds, values = tuple([leg.kind for leg in legs]), tuple([leg.values for leg in legs])
+    return _Form(tuple(map(len, each)), kinds, values, {kind: kinds.count(kind) for kind in set(kinds)})
+
+
+def _decode_legs(encoded: bytes) -> Sequence[Leg]:
+    return decode_transaction(pb.Transaction.FromString(encoded)).legs
 
 
 _recent_form: Final = lru_cache(maxsize=256)(_decode_form)
+_recent_legs: Final = lru_cache(maxsize=256)(_decode_legs)

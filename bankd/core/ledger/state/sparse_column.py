@@ -34,7 +34,7 @@ class SparseColumn:
 
     def extend(self, first: int, values: Mapping[int, Any]) -> None:
         """Append the values of a block. Row 0 of the block is row `first` here."""
-        self.rows.extend([first + row for row in values])
+        self.rows.fromlist([first + row for row in values])
         self.values.extend(map(shared, values.values()) if self._repeats else values.values())
 
     def block(self, begin: int, end: int) -> dict[int, Any]:

@@ -268,9 +268,10 @@ class Transfers:
             return  # only retries: an entry without rows would make the bisection longer
         self.runs.append(len(self), index, time_ns)
         self._append(rows)
-        if rows.optional:
-            kinds = rows.optional.get("kind", NO_VALUES)
+        if "kind" in rows.optional:
+            kinds = rows.optional["kind"]
             self.other_rows += len(kinds) - countOf(kinds.values(), LegKind.CAPTURE)
+        if "reverses" in rows.optional:
             possible = self._add_reversals(rows)
             assert possible, "a reversal returned more than was left"
         assert len(self._statuses) == len(self.index.ids), f"{len(self.index.ids)} ids for {len(self._statuses)} rows"

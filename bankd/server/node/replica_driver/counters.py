@@ -85,13 +85,14 @@ class Counters:
         """Count the refusals that a write has recorded. A transaction counts once, and a retry not at all."""
         reasons: list[Reason | None]
         if isinstance(result, TransactionsDone):
-            reasons = [outcome.reason for outcome in result.outcomes if not outcome.repeated]
+            reasons = [one.reason for one in result.outcomes if one.reason is not Reason.OK and not one.repeated]
         elif isinstance(result, TransfersDone) and result.details:
             rows = [(result.outcomes[row], detail) for row, detail in result.details.items() if not detail.repeated]
             reasons = [detail.reason or Reason(status) for status, detail in rows if status < ROW_MALFORMED]
         else:
             return
-        self.ledger_refusals.update(reason for reason in reasons if reason not in (None, Reason.OK))
+        if reasons:
+            self.ledger_refusals.update(reason for reason in reasons if reason not in (None, Reason.OK))
 
     def count_role_change(self, event: RoleChanged) -> None:
         self.elections += event.role is Role.CANDIDATE
