@@ -29,7 +29,7 @@ from bankd.client.hold_results import Hold
 from bankd.client.toolkit.argument_types import IntLike, TextLike, TimeLike
 from bankd.client.toolkit.arguments import flag, money, one_of, text, whole
 from bankd.client.toolkit.periods import last_day
-from bankd.core.columns import NO_VALUES
+from bankd.core.columns import NO_VALUES, Values
 from bankd.core.ledger.commands import Leg
 from bankd.core.ledger.validation import refuse
 from bankd.core.velocity import NO_LIMITS, Limit
@@ -106,13 +106,15 @@ def transfer(
     """
     if not (type(source) is type(target) is str and type(amount) is int):  # rare
         source, target, amount = text("source", source), text("target", target), money("amount", amount)
-    values = NO_VALUES
-    if not (
+    values: Values
+    if (
         up_to is sweep is force is continues is to_ceiling is False
-        and currency == reverses == memo == reference == ""
+        and reverses == memo == reference == ""
         and value_date is None
         and at_most is None
     ):
+        values = NO_VALUES if currency == "" else {"currency": text("currency", currency)}
+    else:
         values = notes(memo, reference, value_date) | _named(
             currency=text("currency", currency),
             reverses=text("reverses", reverses),
@@ -123,7 +125,7 @@ def transfer(
             to_ceiling=flag("to_ceiling", to_ceiling),
         )
         if at_most is not None:
-            values["at_most"] = money("at_most", at_most)
+            values = {**values, "at_most": money("at_most", at_most)}
     return Leg(_TRANSFER, source, target, amount, values)  # type: ignore[arg-type]
 
 

@@ -5,17 +5,31 @@ caches cold after each wait, so its time depends on how much code it runs. This 
 client's processor time. The decoders return None for any other answer, and leave it to protobuf.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from functools import lru_cache
 from typing import Final
 
+from google.protobuf.message import DecodeError
+
+from bankd.core.columns import NO_VALUES, OPTIONAL, Values
 from bankd.core.ledger.commands import Leg
 from bankd.pb import ledger_pb2
-from bankd.pb.bank_pb2 import AccountId, GetBalanceRequest, GetBalanceResponse, ReadOptions
-from bankd.pb.ledger_pb2 import SubmitTransfersRequest, SubmitTransfersResponse
+from bankd.pb.bank_pb2 import COMMITTED_OK, AccountId, GetBalanceRequest, GetBalanceResponse, ReadOptions
+from bankd.pb.ledger_pb2 import (
+    SubmitTransactionsResponse,
+    SubmitTransfersRequest,
+    SubmitTransfersResponse,
+    TransactionOutcome,
+)
 from bankd.types import LegKind, TransferStatus
 from bankd.wire.protobuf import bytes_field, bytes_tag, fixed64_tag, varint, varint_tag
+from bankd.wire.transactions import WriteResponse
+
+Committed = tuple[int, int, Mapping[str, int]]  # an entry's index and time, and the exponents of the named currencies
 
 SHORT_BYTES_MAX: Final = 123  # of an id: its length, and that of a message around it, then take a byte each
+TRANSFER_TEXTS: Final = {column.name: bytes_tag(column.number) for column in OPTIONAL if not column.kind.is_number}
+_CURRENCIES_BYTES_MAX: Final = 128  # a longer end of an answer is not kept, because it may have megabytes
 _VARINT_BYTES_MAX: Final = 9  # 63 bits: a longer one is a negative number, or too large for an index
 
 # A tag, a length and the content for each field. A packed column of one number is written like a text.
@@ -53,31 +67,76 @@ _CURRENCY: Final = bytes_tag(_FIELDS.CURRENCY_FIELD_NUMBER)
 _HOLD: Final = bytes_tag(_FIELDS.HOLD_FIELD_NUMBER)
 _REST: Final = _FIELDS(rest=True).SerializeToString()
 _LEGS: Final = bytes_tag(ledger_pb2.Transaction.LEGS_FIELD_NUMBER)
+_NOTES: Final = {
+    name: bytes_tag(ledger_pb2.Transaction.DESCRIPTOR.fields_by_name[name].number)
+    for name in ("memo", "reference", "value_date")
+}
+_OUTCOME: Final = bytes_tag(SubmitTransactionsResponse.OUTCOMES_FIELD_NUMBER)
+_OK_OUTCOME: Final = TransactionOutcome(status=COMMITTED_OK).SerializeToString()
+_OK_AT_INDEX: Final = _OK_OUTCOME + varint_tag(TransactionOutcome.INDEX_FIELD_NUMBER)
+_OUTCOME_TIME: Final = fixed64_tag(TransactionOutcome.TIME_NS_FIELD_NUMBER)
 _KINDS: Final = {
     kind: bytes_tag(ledger_pb2.Leg.DESCRIPTOR.fields_by_name[kind].number)
     for kind in (LegKind.TRANSFER, LegKind.HOLD, LegKind.CAPTURE)
 }
 
 
-def encode_lone_transfer(tx_id: str, source: str, target: str, amount: int) -> bytes:
-    """Return the request for one transfer. Each id has at most SHORT_BYTES_MAX bytes, and the amount is positive."""
+def encode_lone_transfer(tx_id: str, source: str, target: str, amount: int, texts: Values = NO_VALUES) -> bytes:
+    """Return the request for one transfer. Each id has at most SHORT_BYTES_MAX bytes, and the amount is positive.
+
+    `texts` are valid values of the columns in TRANSFER_TEXTS.
+    """
     ids, sources, targets, amounts = tx_id.encode(), source.encode(), target.encode(), varint(amount)
-    return _TRANSFER % (len(ids), ids, len(sources), sources, len(targets), targets, len(amounts), amounts)
+    body = _TRANSFER % (len(ids), ids, len(sources), sources, len(targets), targets, len(amounts), amounts)
+    return body + _encode_texts(TRANSFER_TEXTS, texts) if texts else body
 
 
-def decode_committed(body: bytes) -> tuple[int, int] | None:
-    """Return the index and the time of the entry in which the transfer took effect."""
+def _encode_texts(tags: Mapping[str, bytes], texts: Values) -> bytes:
+    return b"".join([bytes_field(tag, texts[name].encode()) for name, tag in tags.items() if name in texts])
+
+
+def decode_committed(body: bytes) -> Committed | None:
+    """Decode the answer to one transfer that has just taken effect."""
     if not body.startswith(_INDEX):
         return None
     index, end = _read_varint(body, 1)
     time = end + 1
-    if not end or body[end:time] != _TIME or body[time + 8 :] != _COMMITTED:
+    if not end or body[end:time] != _TIME or not body.startswith(_COMMITTED, time + 8):
         return None
-    return index, int.from_bytes(body[time : time + 8], "little")
+    return _committed(SubmitTransfersResponse, index, body[time : time + 8], body[time + 8 + len(_COMMITTED) :])
 
 
-def encode_plain_transaction(tx_id: str, legs: Sequence[Leg]) -> bytes:
-    """Return the request for one transaction whose legs are plain (`leg_validation.is_plain_transaction`)."""
+def decode_committed_transaction(body: bytes) -> Committed | None:
+    """Decode the answer to one transaction that has just taken effect, with the amounts that it named."""
+    if not (body.startswith(_OUTCOME) and body.startswith(_OK_AT_INDEX, 2)):
+        return None
+    index, end = _read_varint(body, 2 + len(_OK_AT_INDEX))
+    time, outcome_end = end + 1, 2 + body[1]
+    if not end or body[end:time] != _OUTCOME_TIME or not time + 8 == outcome_end <= len(body):
+        return None
+    return _committed(SubmitTransactionsResponse, index, body[time:outcome_end], body[outcome_end:])
+
+
+def _committed(response: WriteResponse, index: int, time: bytes, rest: bytes) -> Committed | None:
+    if len(rest) > _CURRENCIES_BYTES_MAX:
+        return None
+    exponents = _exponents(response, rest) if rest else NO_VALUES
+    return None if exponents is None else (index, int.from_bytes(time, "little"), exponents)
+
+
+@lru_cache(maxsize=64)
+def _exponents(response: WriteResponse, rest: bytes) -> Mapping[str, int] | None:
+    """Return the exponents of the currencies at the end of an answer, or None if anything else is there."""
+    try:
+        currencies = response.FromString(rest).currencies
+    except DecodeError:
+        return None
+    has_only_these = response(currencies=currencies).SerializeToString() == rest
+    return {one.code: one.exponent for one in currencies} if has_only_these else None
+
+
+def encode_plain_transaction(tx_id: str, legs: Sequence[Leg], notes: Values = NO_VALUES) -> bytes:
+    """Return the request for one plain transaction (`leg_validation.is_plain_transaction`)."""
     encoded = b""
     for leg in legs:
         source, target = leg.source.encode(), leg.target.encode()
@@ -92,6 +151,8 @@ def encode_plain_transaction(tx_id: str, legs: Sequence[Leg]) -> bytes:
             encoded += b"%b%c%b%c%b" % (_LEGS, size + 2, _KINDS[leg.kind], size, own)
         else:
             encoded += bytes_field(_LEGS, bytes_field(_KINDS[leg.kind], own))
+    if notes:
+        encoded += _encode_texts(_NOTES, notes)
     return bytes_field(_TRANSACTIONS, _TRANSACTION % (len(tx_id), tx_id.encode(), encoded))
 
 

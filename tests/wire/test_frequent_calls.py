@@ -6,12 +6,13 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from bankd.core.ledger.commands import Leg, Transaction
+from bankd.core.columns import to_columns
+from bankd.core.ledger.commands import Leg, Transaction, TransactionDone, TransactionsDone, TransfersDone
 from bankd.core.ledger.leg_validation import is_plain_transaction, validate_transaction
 from bankd.core.ledger.queries import BalanceFound
 from bankd.pb.bank_pb2 import GetBalanceResponse
 from bankd.pb.ledger_pb2 import SubmitTransfersResponse, TransferDetail
-from bankd.types import BALANCE_MAX, LINEARIZABLE, LegKind, TransferStatus
+from bankd.types import BALANCE_MAX, LINEARIZABLE, Currency, LegKind, Reason, TransferStatus
 from bankd.wire.client_codec import (
     decode_get_balance,
     decode_submit_transfers,
@@ -20,14 +21,16 @@ from bankd.wire.client_codec import (
 )
 from bankd.wire.frequent_calls import (
     SHORT_BYTES_MAX,
+    TRANSFER_TEXTS,
     decode_committed,
+    decode_committed_transaction,
     decode_latest_balance,
     encode_latest_balance,
     encode_lone_transfer,
     encode_plain_transaction,
 )
-from bankd.wire.responses import encode_balance
-from bankd.wire.transactions import transactions_request
+from bankd.wire.responses import encode_balance, encode_transfers
+from bankd.wire.transactions import decode_transactions_done, encode_transactions_done, transactions_request
 
 OK = bytes([TransferStatus.COMMITTED_OK])
 
@@ -35,17 +38,56 @@ ids = st.text(min_size=1).filter(lambda text: len(text.encode()) <= SHORT_BYTES_
 
 
 @pytest.mark.seeds
-@given(ids, ids, ids, st.integers(1, BALANCE_MAX))
-def test_request_of_one_transfer_is_that_of_a_batch(tx_id, source, target, amount):
-    assert encode_lone_transfer(tx_id, source, target, amount) == encode_submit_transfers(
-        [tx_id], [source], [target], [amount]
+@given(ids, ids, ids, st.integers(1, BALANCE_MAX), st.dictionaries(st.sampled_from([*TRANSFER_TEXTS]), ids))
+@example("t", "a", "b", 1, {"memo": "é" * 100})
+def test_request_of_one_transfer_is_that_of_a_batch(tx_id, source, target, amount, texts):
+    assert encode_lone_transfer(tx_id, source, target, amount, texts) == encode_submit_transfers(
+        [tx_id], [source], [target], [amount], to_columns([texts])
     )
 
 
-@given(st.integers(1, 2**63 - 1), st.integers(1, 2**64 - 1))
-def test_answer_to_a_transfer_that_took_effect_is_read(index, time_ns):
-    body = SubmitTransfersResponse(index=index, time_ns=time_ns, outcomes=OK).SerializeToString()
-    assert decode_committed(body) == (index, time_ns)
+@given(st.integers(1, 2**63 - 1), st.integers(1, 2**64 - 1), st.sampled_from([{}, {"EUR": 2}, {"JPY": 0, "BTC": 8}]))
+def test_answer_to_a_write_that_took_effect_is_read(index, time_ns, exponents):
+    transfer, transaction = answers(index, time_ns, exponents)
+    assert decode_committed(transfer) == decode_committed_transaction(transaction) == (index, time_ns, exponents)
+
+
+def answers(index, time_ns, exponents):
+    """Return a node's answers to a transfer and to a transaction."""
+    currencies = tuple(Currency(*one) for one in exponents.items())
+    return (
+        encode_transfers(None, TransfersDone(index, time_ns, OK, {}, currencies), 0, 0),
+        encode_transactions_done(TransactionsDone([TransactionDone(Reason.OK, index, time_ns)], currencies)),
+    )
+
+
+@given(st.integers(0, 30), st.integers(0, 30), st.binary(max_size=2))
+def test_whatever_is_read_of_a_changed_answer_is_what_protobuf_reads(begin, end, middle):
+    transfer, transaction = (body[:begin] + middle + body[end:] for body in answers(300, 7, {"JPY": 0}))
+    if read := decode_committed(transfer):
+        done = decode_submit_transfers(transfer, 1)
+        assert (done.index, done.time_ns, exponents_of(done), done.outcomes, done.details) == (*read, OK, {})
+    if read := decode_committed_transaction(transaction):
+        done = decode_transactions_done(transaction, 1)
+        assert (done.outcomes, exponents_of(done)) == ([TransactionDone(Reason.OK, *read[:2])], read[2])
+
+
+def exponents_of(done):
+    return {one.code: one.exponent for one in done.currencies}
+
+
+@pytest.mark.parametrize(
+    "outcomes",
+    [
+        [],
+        [TransactionDone(Reason.OK, 1, 2)] * 2,
+        [TransactionDone(Reason.OK, 1, 2, repeated=True)],
+        [TransactionDone(Reason.OK, 1, 2, amounts=(5,))],
+        [TransactionDone(Reason.INSUFFICIENT_FUNDS, 1, 2, leg=1)],
+    ],
+)
+def test_any_other_answer_to_a_transaction_is_left_to_protobuf(outcomes):
+    assert decode_committed_transaction(encode_transactions_done(TransactionsDone(outcomes, ()))) is None
 
 
 @pytest.mark.parametrize(
@@ -71,7 +113,7 @@ def test_any_other_answer_is_left_to_the_decoder_of_batches(response):
 def test_whatever_is_read_is_what_the_decoder_of_batches_reads(body):
     if (read := decode_committed(body)) is not None:
         done = decode_submit_transfers(body, 1)
-        assert (done.index, done.time_ns, done.outcomes, done.details) == (*read, OK, {})
+        assert (done.index, done.time_ns, exponents_of(done), done.outcomes, done.details) == (*read, OK, {})
 
 
 @given(ids)
@@ -111,7 +153,7 @@ def test_whatever_is_read_as_a_balance_is_what_protobuf_reads(body):
 
 
 def plain_or_not(random):
-    """Return the id and the legs of a transaction that is plain, or has one fault, or one thing that is not plain."""
+    """Return the fields of a transaction that is plain, or has one fault, or one thing that is not plain."""
 
     def seldom(usual, *others):
         return random.choice(others) if random.random() < 0.04 else usual
@@ -129,7 +171,9 @@ def plain_or_not(random):
         amount = seldom(0 if "rest" in values else random.choice([1, 128, BALANCE_MAX]), 0, 1, -1, BALANCE_MAX + 1)
         return Leg(kind, name("a"), name("b"), amount, seldom(values, {}))
 
-    return name("t"), [leg() for _ in range(seldom(random.randint(1, 3), 0, 17))]
+    notes = random.choice([{}, {"reference": name("r"), "memo": "é" * 70}, {"value_date": seldom("2026-11-30", "x")}])
+    notes |= seldom({}, {"labels": "k"}, {"currency": "EUR"})
+    return name("t"), [leg() for _ in range(seldom(random.randint(1, 3), 0, 17))], notes
 
 
 def test_a_plain_transaction_is_valid_and_has_the_bytes_that_protobuf_makes():
@@ -138,4 +182,6 @@ def test_a_plain_transaction_is_valid_and_has_the_bytes_that_protobuf_makes():
     assert 1000 < len(plain) < 2500
     for one in plain:
         assert validate_transaction(one) is None, one
-        assert encode_plain_transaction(one.tx_id, one.legs) == transactions_request([one]).SerializeToString()
+        assert (
+            encode_plain_transaction(one.tx_id, one.legs, one.values) == transactions_request([one]).SerializeToString()
+        )

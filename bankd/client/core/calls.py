@@ -304,7 +304,8 @@ def transfer_row(source: TextLike, target: TextLike, amount: IntLike, tx_id: Tex
     for name, value in given.items():
         if value is not _EMPTY[name] and (value := _TAKE[name](name, value)):
             row.optional = {**row.optional, name: value}
-            row.since = needed_version(row.optional)
+    if row.optional:
+        row.since = needed_version(row.optional)
     return row
 
 

@@ -148,15 +148,15 @@ class ClientCore:
         """Return the connection on which the driver may send this call itself, or None if the core must handle it.
 
         That needs a ready connection whose node has answered before, no other call in progress, and a call that needs
-        no features and no span. The driver takes the call's number from `next_call_id`. It calls `sent` unless the next
-        bytes that arrive are the answer.
+        no span, and no feature that the node lacks. The driver takes the call's number from `next_call_id`. It calls
+        `sent` unless the next bytes that arrive are the answer.
         """
         connection = self._connector.current
         if (
             connection is None
             or self._in_flight
             or self._has_cancelled
-            or call.features
+            or (call.features and (call.for_node is not None or call.features not in connection.features))
             or self._spans is not None
             or not self._connector.is_proven
             or not connection.is_quiet

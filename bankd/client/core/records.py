@@ -38,6 +38,8 @@ def fields_of(values: Values) -> dict[str, Any]:
     Raises:
       ProtocolError: a value is unknown to this program.
     """
+    if _AS_THEY_ARE.issuperset(values):
+        return {**values}
     fields: dict[str, Any] = {}
     settings: dict[str, Any] = {}
     try:

@@ -4,7 +4,7 @@ A transaction is validated and encoded in the task of its caller, so a faulty on
 then the bytes of its transactions, one after the other, which is how protobuf writes a repeated field.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate
 from typing import Any, ClassVar, Final, Self
 
@@ -29,7 +29,7 @@ from bankd.core.ledger.leg_validation import is_plain_transaction, validate_tran
 from bankd.errors import BankError, InvalidArgument, ProtocolError
 from bankd.types import BATCH_LEGS_MAX, LEGS_MAX, LegKind, LogIndex, Reason, TimeNs, TransferStatus, TxId
 from bankd.wire.frames import REQUEST_BYTES_MAX
-from bankd.wire.frequent_calls import encode_plain_transaction
+from bankd.wire.frequent_calls import decode_committed_transaction, encode_plain_transaction
 from bankd.wire.methods import Method, transaction_features
 from bankd.wire.refusal_codec import to_error
 from bankd.wire.transactions import decode_transactions_done, transactions_request, version_of_legs
@@ -63,7 +63,14 @@ class TransactionRow(BatchRow[Transaction]):
         return sum([legs <= GATHERED_LEGS_MAX for legs in accumulate([len(row.transaction.legs) for row in rows])])
 
     def lone_call(self) -> ClientCall[list[Transaction]]:
-        return self.batch([self]).call()
+        features = transaction_features(self.since)
+        return ClientCall(self.method, self.body, self._decode_lone, write=True, features=features)
+
+    def _decode_lone(self, body: bytes) -> list[Transaction]:
+        if (committed := decode_committed_transaction(body)) is None:
+            return self.batch([self]).decode(body)
+        index, time_ns, exponents = committed
+        return [_result(self.transaction, TransactionDone(_OK, LogIndex(index), TimeNs(time_ns)), exponents)]
 
     def contains(self, text: str) -> bool:
         return text.encode() in self.body
@@ -153,8 +160,8 @@ def transaction_row(
     if not (memo == reference == "" and value_date is labels is None):
         values = notes(memo, reference, value_date, packed_labels(labels))
     transaction = commands.Transaction(TxId(text("tx_id", tx_id)), _legs(legs), values)
-    if not values and is_plain_transaction(transaction.tx_id, transaction.legs):
-        body = encode_plain_transaction(transaction.tx_id, transaction.legs)
+    if is_plain_transaction(transaction.tx_id, transaction.legs, values):
+        body = encode_plain_transaction(transaction.tx_id, transaction.legs, values)
     elif (refusal := validate_transaction(transaction)) is None:
         body = transactions_request((transaction,)).SerializeToString()
     else:
@@ -212,7 +219,7 @@ def _numbered_row(number: int, request: TransactionRequest, make_id: Callable[[]
         raise to_error(attrs.evolve(error.refusal, message=f"row {number}: {error}", metadata=metadata)) from None
 
 
-def _result(sent: commands.Transaction, done: TransactionDone, exponents: dict[str, int]) -> Transaction:
+def _result(sent: commands.Transaction, done: TransactionDone, exponents: Mapping[str, int]) -> Transaction:
     reason, count = done.reason, len(sent.legs)
     if reason is _OK and len(done.amounts) in (0, count):
         return _transaction(sent, done, _COMMITTED_OK, _rows(sent, done, exponents, _COMMITTED_OK), None)
@@ -233,7 +240,7 @@ def _result(sent: commands.Transaction, done: TransactionDone, exponents: dict[s
 
 
 def _unrecorded(
-    sent: commands.Transaction, done: TransactionDone, exponents: dict[str, int], error: BankError
+    sent: commands.Transaction, done: TransactionDone, exponents: Mapping[str, int], error: BankError
 ) -> Transaction:
     rows = _rows(sent, done, exponents, TransferStatus.UNKNOWN)
     return _transaction(sent, done, TransferStatus.UNKNOWN, [attrs.evolve(row, error=error) for row in rows], error)
@@ -258,7 +265,7 @@ def _transaction(
 
 
 def _rows(
-    sent: commands.Transaction, done: TransactionDone, exponents: dict[str, int], status: TransferStatus
+    sent: commands.Transaction, done: TransactionDone, exponents: Mapping[str, int], status: TransferStatus
 ) -> list[Transfer]:
     """Return the row of each leg as the ledger records it (K23), all with this status."""
     tx_id, count, index, time_ns = sent.tx_id, len(sent.legs), done.index, done.time_ns
@@ -278,7 +285,7 @@ def _rows(
     return rows
 
 
-def _add_request(row: Any, leg: Leg, sent: commands.Transaction, exponents: dict[str, int]) -> None:
+def _add_request(row: Any, leg: Leg, sent: commands.Transaction, exponents: Mapping[str, int]) -> None:
     """Copy the arguments of a leg into its row, which is not frozen yet."""
     row.kind = kind = leg.kind
     if values := {**sent.values, **leg.values} if sent.values else leg.values:

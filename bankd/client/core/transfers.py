@@ -16,15 +16,14 @@ from bankd.client.core.refusals import id_conflict, malformed
 from bankd.client.results import Transfer, new_transfer
 from bankd.client.toolkit.argument_types import IntLike
 from bankd.client.toolkit.arguments import whole
-from bankd.core.columns import NO_VALUES, OPTIONAL, REQUIRED, Values, needed_version, to_columns
+from bankd.core.columns import BY_NAME, NO_VALUES, OPTIONAL, REQUIRED, Values, needed_version, to_columns
 from bankd.core.ledger.commands import RowDetail, SubmitTransfers, TransfersDone
-from bankd.core.ledger.validation import SYSTEM_PREFIX, rows_well_formed, validate_transfers
-from bankd.core.versions import CLUSTER_VERSION_FIRST
+from bankd.core.ledger.validation import SYSTEM_PREFIX, rows_well_formed, validate_transfers, values_well_formed
 from bankd.errors import BankError, Code, Refusal
 from bankd.types import BALANCE_MAX, BATCH_TRANSFERS_MAX, ROW_ID_CONFLICT, ROW_MALFORMED, Reason, TransferStatus
 from bankd.wire.client_codec import decode_submit_transfers, encode_submit_transfers
 from bankd.wire.frames import REQUEST_BYTES_MAX
-from bankd.wire.frequent_calls import SHORT_BYTES_MAX, decode_committed, encode_lone_transfer
+from bankd.wire.frequent_calls import SHORT_BYTES_MAX, TRANSFER_TEXTS, decode_committed, encode_lone_transfer
 from bankd.wire.methods import COLUMN_FEATURES, Feature, Method
 
 # The fields of a row, in the order of the columns of SubmitTransfers.
@@ -57,10 +56,12 @@ class TransferRow(BatchRow[Transfer]):
         A batch of one row has the same bytes and the same result, but takes more time (wire/frequent_calls.py).
         """
         tx_id, source, target, amount = self.idempotency_key, self.source, self.target, self.amount
+        for name, value in self.optional.items():
+            if name not in TRANSFER_TEXTS or not values_well_formed(BY_NAME[name], (value,)):
+                return None
         ids = f"{tx_id}{source}{target}"
         if (
-            self.since == CLUSTER_VERSION_FIRST
-            and tx_id
+            tx_id
             and source
             and target
             and source != target
@@ -70,8 +71,9 @@ class TransferRow(BatchRow[Transfer]):
             and ids.isascii()
             and ids.isprintable()
         ):
-            body = encode_lone_transfer(tx_id, source, target, amount)
-            return ClientCall(Method.SUBMIT_TRANSFERS, body, partial(_decode_lone, self), write=True)
+            body = encode_lone_transfer(tx_id, source, target, amount, self.optional)
+            features = COLUMN_FEATURES[self.since]
+            return ClientCall(Method.SUBMIT_TRANSFERS, body, partial(_decode_lone, self), write=True, features=features)
         return None
 
     def contains(self, text: str) -> bool:
@@ -181,8 +183,11 @@ def _decode_lone(row: TransferRow, body: bytes) -> list[Transfer]:
     committed = decode_committed(body)
     if committed is None:
         return _decode(row.batch([row]).read, 1, body)
-    index, time_ns = committed
-    return [new_transfer(row.idempotency_key, row.source, row.target, row.amount, _OK, index, time_ns)]
+    index, time_ns, exponents = committed
+    result = new_transfer(row.idempotency_key, row.source, row.target, row.amount, _OK, index, time_ns, **row.optional)
+    if result.currency in exponents:
+        _set(result, "exponent", exponents[result.currency])
+    return [result]
 
 
 def _set_exponents(results: Sequence[Transfer], done: TransfersDone) -> None:

@@ -11,10 +11,11 @@ from threading import Event
 
 import pytest
 
-from bankd.client import SyncBankClient
+from bankd.client import SyncBankClient, legs
 from bankd.client.core.client import ClientCore
 from bankd.client.drivers import sockets
 from bankd.client.drivers.poller import Poller
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import BankError, Code, OutcomeUnknown, Refusal
 from tests.client.fake_server import (
     Answer,
@@ -41,6 +42,7 @@ CALLS = {
     "invalid transfer": lambda client: client.transfer("a", "a", 7, tx_id="t"),
     "transfer without an exception": lambda client: client.try_transfer("a", "b", 5000, tx_id="t"),
     "transfer in other letters": lambda client: client.transfer("a", "ü", 7, tx_id="t"),
+    "transaction": lambda client: client.submit([legs.transfer("a", "b", 7)] * 2, tx_id="t", reference="r"),
     "balance": lambda client: client.get_balance("a"),
     "balance of no account": lambda client: client.get_balance("nobody"),
     "status": lambda client: client.get_transfer_status("t"),
@@ -65,7 +67,7 @@ def connect(tls, ca):
     for account in ("b", "ü"):
         bank.open_account(account, 0)
     with FakeServer(bank) as server, SyncBankClient(server.address, ca=ca) as client:
-        server.tls = tls
+        server.tls, server.reads = tls, CLUSTER_VERSION_NEWEST
         client.get_balance("a")
         yield client, server
 
@@ -98,6 +100,8 @@ def test_lone_call_needs_no_core(standing_connection, monkeypatch):
     with standing_connection() as (client, _server), monkeypatch.context() as patch:
         patch.delattr(ClientCore, "received")
         assert client.transfer("a", "b", 7).amount == 7
+        assert client.transfer("a", "b", 7, reference="r", memo="für").memo == "für"
+        assert client.submit([legs.transfer("a", "b", 7)] * 2, reference="r").legs[1].reference == "r"
 
 
 def test_call_without_an_answer_is_unknown_at_its_deadline(standing_connection):
