@@ -5,7 +5,7 @@ task takes the turns, and sleeps while there are no events.
 
 Under load this sleep makes the batches: events that other tasks post before the loop runs again join the same turn.
 While at most one call waits, there is nothing to gather, and `post_now` takes the turn itself. That saves a lone caller
-one pass of the scheduler at every hop.
+one pass of the scheduler at every hop. A single node commits by its own sync, so it takes the turn that answers, too.
 
 A failed turn or write ends the node in one place, whichever task noticed it: the loop's task raises the error. A
 replica whose effects were carried out only in part must not continue, and a connection must not treat the error as its
@@ -77,6 +77,8 @@ class ReplicaLoop:
         self._tick_timer = trio.CancelScope()
         self._appends_timer = trio.CancelScope()
         self._failure: Exception | None = None
+        self._is_posting = False  # `post_now` takes a turn
+        self._write_needs_turn = False  # the write of that turn is durable, and Raft has more to do
 
     def post(self, event: Event) -> None:
         """Post one event for the loop's next turn."""
@@ -93,7 +95,15 @@ class ReplicaLoop:
         Only tasks may call this. It raises nothing: a turn that fails ends the node through `run`.
         """
         self.turns.events += events
-        if self.replica.waiting_calls > LONE_CALLS_MAX or self._turn():
+        if self.replica.waiting_calls > LONE_CALLS_MAX:
+            self._wake.set()
+            return
+        self._is_posting, self._write_needs_turn = True, False
+        has_more = self._turn()
+        self._is_posting = False
+        if self._write_needs_turn:
+            has_more = self._turn()
+        if has_more:
             self._wake.set()
 
     async def run(self) -> None:
@@ -146,7 +156,10 @@ class ReplicaLoop:
         if self._failure is not None:
             return
         if self.turns.durable(write_seq, messages):
-            self._wake.set()
+            if self._is_posting:
+                self._write_needs_turn = True
+            else:
+                self._wake.set()
         if self._watch is not None:
             self._watch((Persisted(write_seq),), NO_EFFECTS)
 

@@ -103,6 +103,15 @@ async def test_failure_is_raised_by_the_loop_and_not_in_the_task_that_posted(out
         await loop.run()
 
 
+async def test_single_node_answers_a_lone_write_without_its_task():
+    outside = Nowhere()
+    loop, _ = make(outside)
+    for _ in range(TICKS):
+        loop.post_now([TICKED])
+    loop.post_now([Calls([WriteCall("a", create("a"), raw_of(create("a")), deadline_ns=2**62)])])
+    assert [(reply_to, result.success) for reply_to, result in outside.replies] == [("a", True)]
+
+
 async def test_loop_waits_longer_for_a_sync_while_no_other_call_waits():
     loop, committer = make(Nowhere())
     for _ in range(TICKS):
