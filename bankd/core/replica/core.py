@@ -404,7 +404,7 @@ class Replica:
     def _wants_entry(self) -> bool:
         """Whether this leader has something to propose: writes, or the expiry of holds."""
         if self._writes.queued:
-            return True
+            return not self._proposer.gathers(self._now_ns)
         ledger = self.ledger
         if (expiry_ns := ledger.next_expiry_ns) is None or self._no_room is not None:
             return False
@@ -498,6 +498,8 @@ class Replica:
 
     def _apply(self) -> None:
         self._apply_ns_left = self._applier.apply(self._apply_ns_left, self._replies)
+        if self._may_propose:
+            self._proposer.applied(self._now_ns)
         if self._applier.wanted is not None:
             self._history.want(self._applier.wanted, for_entry=True)
         self._report_backlog()

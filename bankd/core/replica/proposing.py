@@ -5,9 +5,13 @@ chosen. But timestamps strictly increase along the log, whatever the clocks say 
 later than that of the last applied entry, and than the last one proposed in this term.
 
 Only an entry ends holds that are due (K40). So a leader that has no write proposes one without commands.
+
+An entry costs the nodes several times as much as one more small write in it. So while an entry waits for its quorum,
+small writes gather for the next one. They lose up to one round trip, so they gather only if the network is quick.
 """
 
 from collections.abc import Sequence
+from typing import Final
 
 import attrs
 
@@ -20,6 +24,13 @@ from bankd.core.replica.events import WriteCall
 from bankd.core.replica.writes import Writes, split_into_entries
 from bankd.types import TimeNs
 
+# Load makes most commits slow, but a slow network makes all of them slow. So one quick commit counts for a while.
+QUICK_COMMIT_NS: Final = 5_000_000
+QUICK_FOR_NS: Final = 1_000_000_000
+LATE_COMMIT_NS: Final = 20_000_000  # Writes no longer wait for an entry of this age.
+SMALL_WRITE_BYTES: Final = 512  # A larger write is mostly a batch, whose client sends the next one meanwhile.
+GATHERED_WRITES_MAX: Final = 16  # More would save little, and leave the followers idle.
+
 
 class Proposer:
     """Proposes the writes of a leader."""
@@ -30,6 +41,24 @@ class Proposer:
         self._writes = writes
         self._entry_bytes_max = entry_bytes_max
         self._last_stamp = TimeNs(0)
+        self._proposed_ns = 0  # when the last entry was proposed
+        self._quick_until_ns = 0
+
+    def applied(self, now_ns: int) -> None:
+        """Note how long the entry took that this leader has just applied."""
+        if now_ns - self._writes.last_proposed_ns <= QUICK_COMMIT_NS:
+            self._quick_until_ns = now_ns + QUICK_FOR_NS
+
+    def gathers(self, now_ns: int) -> bool:
+        """Whether the queued writes wait until the last entry is committed."""
+        writes = self._writes
+        return (
+            now_ns < self._quick_until_ns
+            and self._raft.commit_index < self._raft.last_index
+            and now_ns - self._proposed_ns < LATE_COMMIT_NS
+            and len(writes.queued) < GATHERED_WRITES_MAX
+            and writes.queued_bytes <= SMALL_WRITE_BYTES * len(writes.queued)
+        )
 
     def elected(self) -> None:
         """Forget the timestamps of earlier terms: their entries are applied before the next proposal, or lost."""
@@ -66,6 +95,7 @@ class Proposer:
                 answer(call.reply_to, why)
         else:
             self._last_stamp = stamp
+            self._proposed_ns = now_ns
             self._writes.add_proposed(index, self._raft.term, stamp, now_ns, calls)
 
     def _decode_again(self, calls: Sequence[WriteCall], body: bytes) -> Sequence[WriteCall]:

@@ -8,7 +8,7 @@ To Raft this looks like a network that delays messages and keeps their order. No
 it on disk.
 
 Limits: if a member that is needed stalls or fails, one commit takes up to HOLD_NS_MAX longer. After that commit the
-member is spare itself.
+member is spare itself. A spare member's log is up to GATHER_NS + HOLD_NS_MAX behind.
 """
 
 from collections.abc import Callable, Sequence
@@ -19,10 +19,13 @@ from bankd.core.replica.events import PeerMessage
 from bankd.server.turns.ticks import NEVER_NS
 from bankd.types import NodeId
 
-GATHER_NS: Final = 8_000_000  # A spare member gets at most one small append in this time.
-# Held appends leave after this time if no further append comes. It exceeds GATHER_NS, so that the timer never fires
-# while a caller writes steadily.
+GATHER_NS: Final = 40_000_000  # A spare member gets one message for the small appends of this time.
+PAUSE_NS: Final = 7_000_000  # An append that comes this long after the last one would wait alone, so it is not held.
+# Held appends leave after this time, unless further appends show that entries are committed without them.
 HOLD_NS_MAX: Final = 10_000_000
+# Moving a timer takes time. This is just often enough that it never fires while a caller writes steadily.
+RENEW_NS: Final = HOLD_NS_MAX - PAUSE_NS
+HELD_ENTRIES_MAX: Final = 32  # Raft stops sending to a member that has not answered 64 appends.
 HELD_BYTES_MAX: Final = 16 * 1024  # Entries that are larger together are worth a write of their own.
 
 
@@ -41,10 +44,13 @@ class SpareAppends:
         self._release_at = release_at
         self._held: dict[NodeId, AppendRequest] = {}
         self._gathers_until_ns: dict[NodeId, int] = {}
+        self._last_append_ns = 0
+        self._commit_index = 0  # of the last append that was held
+        self._timer_set_ns = 0
 
     def send(self, messages: Sequence[PeerMessage], now_ns: int) -> None:
         """Send the messages, but hold appends that can wait. These leave before any other message to their member."""
-        was_holding = bool(self._held)
+        was_holding, commit_index = bool(self._held), self._commit_index
         due: list[PeerMessage] = []
         for message in messages:
             if isinstance(message, AppendRequest):
@@ -54,8 +60,12 @@ class SpareAppends:
             else:
                 due.append(message)
         self._send(due)
-        if was_holding is not bool(self._held):
-            self._release_at(NEVER_NS if was_holding else now_ns + HOLD_NS_MAX)
+        if not self._held:
+            if was_holding:
+                self._release_at(NEVER_NS)
+        elif not was_holding or (self._commit_index > commit_index and now_ns >= self._timer_set_ns + RENEW_NS):
+            self._timer_set_ns = now_ns
+            self._release_at(now_ns + HOLD_NS_MAX)
 
     def release(self) -> None:
         """Send all appends that are held."""
@@ -63,14 +73,16 @@ class SpareAppends:
         self._send([*held.values()])
 
     def _take_append(self, append: AppendRequest, due: list[PeerMessage], now_ns: int) -> None:
-        peer = append.to
+        if now_ns >= self._last_append_ns + PAUSE_NS:
+            self._gathers_until_ns.clear()
+        peer, self._last_append_ns = append.to, now_ns
         if (held := self._held.pop(peer, None)) is not None:
             if (both := _joined(held, append)) is None:
                 due.append(held)
             else:
                 append = both
         if now_ns < self._gathers_until_ns.get(peer, 0) and self._is_spare(peer) and _is_small(append):
-            self._held[peer] = append
+            self._held[peer], self._commit_index = append, append.commit_index
         else:
             self._gathers_until_ns[peer] = now_ns + GATHER_NS
             due.append(append)
@@ -91,4 +103,4 @@ def _is_small(append: AppendRequest) -> bool:
     size_bytes = 0
     for entry in append.entries:
         size_bytes += len(entry.body)
-    return bool(append.entries) and size_bytes <= HELD_BYTES_MAX
+    return 0 < len(append.entries) <= HELD_ENTRIES_MAX and size_bytes <= HELD_BYTES_MAX

@@ -18,6 +18,7 @@ from bankd.core.replica.events import (
     TransferLeadershipCall,
     WriteCall,
 )
+from bankd.core.replica.proposing import GATHERED_WRITES_MAX
 from bankd.core.replica.writes import split_into_entries
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Code, Refusal, UnknownEntryVersion
@@ -104,6 +105,32 @@ def commit_and_depose(group, *, by):
         leader.step(Received(AppendResponse(N1, follower, term, True, last)), group.now_ns)
     leader.step(Received(by), group.now_ns)
     group.carry_out(N1)
+
+
+@pytest.mark.parametrize(
+    ("last_commit_ns", "waited_ns", "writes", "rows", "entries"),
+    [
+        pytest.param(MS, 0, 3, 1, 1, id="small writes gather"),
+        pytest.param(MS, 0, GATHERED_WRITES_MAX + 1, 1, 2, id="many writes"),
+        pytest.param(MS, 0, 3, 100, 3, id="batches"),
+        pytest.param(40 * MS, 0, 3, 1, 3, id="a slow network"),
+        pytest.param(MS, 20 * MS, 3, 1, 2, id="a late quorum"),
+    ],
+)
+def test_writes_share_an_entry_while_a_quick_commit_is_on_its_way(last_commit_ns, waited_ns, writes, rows, entries):
+    group = led()
+    raft = group.replicas[N1].raft
+    group.write(N1, "committed", create("a"))
+    group.now_ns += last_commit_ns
+    group.settle()
+    group.write(N1, "on its way", create("b"))
+    group.now_ns += waited_ns
+    before = raft.last_index
+    for number in range(writes):
+        group.write(N1, f"w{number}", SubmitTransfers([f"t{number}"] * rows, ["a"] * rows, ["b"] * rows, [1] * rows))
+    group.exchange()
+    assert raft.commit_index == before + entries
+    assert [len(group.answers[f"w{number}"].outcomes) for number in range(writes)] == [rows] * writes
 
 
 def test_deposed_leader_answers_committed_writes_that_it_applies_later(monkeypatch):  # K11

@@ -254,7 +254,7 @@ def test_a_snapshot_is_due_after_an_entry_that_waited():
     due = len(group.snapshots_due[N1])
     for tx_id in ("t3", "t4", "t5"):
         group.write(N1, f"{tx_id} again", transfer(tx_id, "a", "b", 1))
-    group.settle()
+        group.settle()
     while group.wanted:
         group.bring()
     assert applied(group) == 16

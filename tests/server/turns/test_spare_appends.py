@@ -2,7 +2,15 @@ import attrs
 import pytest
 
 from bankd.core.raft.messages import AppendRequest, Entry, EntryType, HeartbeatRequest
-from bankd.server.turns.spare_appends import GATHER_NS, HELD_BYTES_MAX, HOLD_NS_MAX, SpareAppends
+from bankd.core.raft.options import RaftOptions
+from bankd.server.turns.spare_appends import (
+    GATHER_NS,
+    HELD_BYTES_MAX,
+    HELD_ENTRIES_MAX,
+    HOLD_NS_MAX,
+    PAUSE_NS,
+    SpareAppends,
+)
 from bankd.server.turns.ticks import NEVER_NS
 
 
@@ -44,11 +52,11 @@ def leader():
 
 
 def test_a_spare_member_gets_appends_that_follow_closely_as_one(leader):
-    for index in (2, 3):
-        leader.wait(0.4 * GATHER_NS)
+    for index in range(2, 9):
+        leader.wait(GATHER_NS / 8)
         assert leader.send(append("n2", index), append("n3", index)) == [append("n2", index)]
-    leader.wait(0.4 * GATHER_NS)
-    assert leader.send(append("n2", 4), append("n3", 4)) == [append("n2", 4), append("n3", 2, 4)]
+    leader.wait(GATHER_NS / 8)
+    assert leader.send(append("n2", 9), append("n3", 9)) == [append("n2", 9), append("n3", 2, 9)]
     leader.wait(100 * HOLD_NS_MAX)
     assert leader.take() == []
 
@@ -67,18 +75,25 @@ def test_the_timer_sends_to_every_spare_member(leader):
 
 
 def test_after_a_pause_nothing_is_held(leader):
-    leader.wait(GATHER_NS)
+    leader.wait(PAUSE_NS)
     assert leader.send(append("n3", 2)) == [append("n3", 2)]
 
 
-def test_what_is_held_leaves_in_time_without_a_further_append(leader):
-    for first in (2, 5):
-        assert leader.send(append("n3", first)) == []
-        leader.wait(0.5 * GATHER_NS)
-        assert leader.send(append("n3", first + 1)) == []
-        leader.wait(1.01 * HOLD_NS_MAX - 0.5 * GATHER_NS)
-        assert leader.take() == [append("n3", first, first + 1)]
-        assert leader.send(append("n3", first + 2)) == [append("n3", first + 2)]
+@pytest.mark.parametrize(("commit_index", "left_ns"), [(1, HOLD_NS_MAX / 2), (2, HOLD_NS_MAX)])
+def test_what_is_held_waits_longer_only_while_entries_are_committed_without_it(leader, commit_index, left_ns):
+    leader.send(append("n3", 2))
+    leader.wait(HOLD_NS_MAX / 2)
+    assert leader.send(attrs.evolve(append("n3", 3), commit_index=commit_index)) == []
+    leader.wait(left_ns - 1)
+    assert leader.take() == []
+    leader.wait(1)
+    assert leader.take() == [attrs.evolve(append("n3", 2, 3), commit_index=commit_index)]
+
+
+def test_appends_leave_before_raft_would_stop_sending(leader):
+    last = 2 + HELD_ENTRIES_MAX
+    assert leader.send(*[append("n3", index) for index in range(2, last + 1)]) == [append("n3", 2, last)]
+    assert last < RaftOptions().inflight_messages_max
 
 
 def test_a_member_that_is_needed_now_gets_all_that_was_held(leader):
