@@ -6,24 +6,31 @@ its stdin:
     python -m bench.harness.callers bank ACCOUNTS SECONDS ENDPOINTS [CA]
     python -m bench.harness.callers postgres ACCOUNTS SECONDS CONNECTION
 
-With `bank-checkouts` or `postgres-checkouts`, each call also pays the fee account and the tax account.
+With `bank-checkouts` or `postgres-checkouts`, each call also pays the fee account and the tax account. A *real*
+payment, as in `bank-real-transfers`, also has a currency, a reference and a memo. The bank also needs a token.
 """
 
 import json
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Mapping
-from itertools import repeat
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+from itertools import count, repeat
 from os import getpid, urandom
 from random import Random
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import attrs
 
 from bankd.client.core.ids import IdSource
 
+if TYPE_CHECKING:
+    import psycopg
+
 PROCESSES: Final = 16
+CURRENCY: Final = "EUR"
+TRANSFER: Final = "SELECT transfer(%s, %s, %s, 1)"
 # PostgreSQL keeps a row locked until a standby has the commit, so callers that change one row take turns. Its users
 # therefore split a busy account into several rows, and each call picks one of them at random.
 BUSY_ROWS: Final = 64
@@ -95,25 +102,47 @@ def bank_checkouts(accounts: int, endpoints: str) -> Payment:
     return checkout
 
 
-def postgres(_accounts: int, address: str) -> Payment:
-    return _function_of_postgres(address, "SELECT transfer(%s, %s, %s, 1)")
+def _orders() -> Iterator[tuple[str, str, str]]:
+    """Yield the currency, the reference and the memo of real payments."""
+    shop = getpid()
+    return ((CURRENCY, f"order-{shop}-{order}", f"Your order {order}, thank you") for order in count(100_000))
 
 
-def postgres_checkouts(accounts: int, address: str) -> Payment:
-    one_row = f"floor(random() * {BUSY_ROWS})::integer"
-    fees, tax = f"{accounts - 2 * BUSY_ROWS} + {one_row}", f"{accounts - BUSY_ROWS} + {one_row}"
-    return _function_of_postgres(address, f"SELECT checkout(%s, %s, ARRAY[%s, {fees}, {tax}], ARRAY[78, 3, 19])")
+def bank_real(accounts: int, endpoints: str, token: str, *, is_checkout: bool) -> Payment:
+    from bankd.client import SyncBankClient, legs
 
-
-def _function_of_postgres(address: str, statement: str) -> Payment:
-    """The parameters of the statement are an id, a source and a target."""
-    import psycopg
-
-    connection = psycopg.connect(address, autocommit=True)
-    ids = IdSource(urandom, time.time_ns)  # as the bank's client makes them
+    client, orders = SyncBankClient(endpoints.split(","), timeout_s=30, token=token), _orders()
+    fees, tax = f"acct{accounts - 2}", f"acct{accounts - 1}"
 
     def pay(source: int, target: int) -> None:
-        row = connection.execute(statement, (ids.make(), source, target), prepare=True).fetchone()
+        buyer, seller, (currency, reference, memo) = f"acct{source}", f"acct{target}", next(orders)
+        if is_checkout:
+            shares = (seller, 78), (fees, 3), (tax, 19)
+            parts = [legs.transfer(buyer, payee, amount, currency=currency) for payee, amount in shares]
+            client.submit(parts, reference=reference, memo=memo)
+        else:
+            client.transfer(buyer, seller, 1, currency=currency, reference=reference, memo=memo)
+
+    return pay
+
+
+def postgres(statement: str, accounts: int, address: str, *, is_real: bool = False) -> Payment:
+    """In the statement, `{legs}` stands for the payees of a checkout and their amounts."""
+    import psycopg
+
+    one_row = f"floor(random() * {BUSY_ROWS})::integer"
+    fees, tax = f"{accounts - 2 * BUSY_ROWS} + {one_row}", f"{accounts - BUSY_ROWS} + {one_row}"
+    statement = statement.format(legs=f"ARRAY[%s, {fees}, {tax}], ARRAY[78, 3, 19]")
+    return function_of_postgres(psycopg.connect(address, autocommit=True), statement, is_real=is_real)
+
+
+def function_of_postgres(connection: "psycopg.Connection", statement: str, *, is_real: bool = False) -> Payment:
+    """The parameters of the statement are an id, a source and a target, and then the texts of a real payment."""
+    ids = IdSource(urandom, time.time_ns)  # as the bank's client makes them
+    texts: Iterator[tuple[str, ...]] = _orders() if is_real else repeat(())
+
+    def pay(source: int, target: int) -> None:
+        row = connection.execute(statement, (ids.make(), source, target, *next(texts)), prepare=True).fetchone()
         assert row == (True,), "a payment was refused"
 
     return pay
@@ -122,8 +151,12 @@ def _function_of_postgres(address: str, statement: str) -> Payment:
 WORKS: Final[Mapping[str, Callable[..., Payment]]] = {
     "bank": bank,
     "bank-checkouts": bank_checkouts,
-    "postgres": postgres,
-    "postgres-checkouts": postgres_checkouts,
+    "bank-real-transfers": partial(bank_real, is_checkout=False),
+    "bank-real-checkouts": partial(bank_real, is_checkout=True),
+    "postgres": partial(postgres, TRANSFER),
+    "postgres-checkouts": partial(postgres, "SELECT checkout(%s, %s, {legs})"),
+    "postgres-real-transfers": partial(postgres, "SELECT real_transfer(%s, %s, %s, 1, %s, %s, %s)", is_real=True),
+    "postgres-real-checkouts": partial(postgres, "SELECT real_checkout(%s, %s, {legs}, %s, %s, %s)", is_real=True),
 }
 
 

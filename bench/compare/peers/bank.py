@@ -1,5 +1,6 @@
 """bank-cluster: three nodes as they come, and the Python clients."""
 
+import os
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
@@ -9,21 +10,25 @@ from typing import Final
 import trio
 
 from bankd import __version__
-from bankd.client import BankClient
+from bankd.client import BankClient, TransactionRequest, legs
 from bankd.local import LocalCluster
+from bankd.server.auth.callers import hash_token, make_token
 from bench.compare.peers.books import Books, Pair, check_card_payments
 from bench.compare.peers.system import Measured, Meter
 from bench.harness import callers, workloads
+from bench.harness.callers import CURRENCY
 from bench.harness.cpu import process_cpu_s
 from bench.harness.workloads import CALL_S_MAX, Rate
 
 CALLERS: Final = 64
+SETTINGS: Final = {"storage": 'min_free = "0B"'}
 
 
 class Bank:
-    """Servers that are up."""
+    """Servers that are up. Real payments have a cluster of their own, because one with tokens checks every call."""
 
-    def __init__(self, cluster: LocalCluster, accounts: int) -> None:
+    def __init__(self, cluster: LocalCluster, with_tokens: LocalCluster, token: str, accounts: int) -> None:
+        self._with_tokens, self._token = with_tokens, token
         self._cluster = cluster
         self._accounts = accounts
 
@@ -42,6 +47,8 @@ class Bank:
             "connections": partial(trio.run, self._connections),
             "processes": partial(self._processes, "bank"),
             "processes-checkouts": partial(self._processes, "bank-checkouts"),
+            "real-transfers": partial(self._real_payments, "bank-real-transfers"),
+            "real-checkouts": partial(self._real_payments, "bank-real-checkouts"),
             "batches": partial(self._through_one_client, workloads.batches),
             "batches-1000": partial(self._through_one_client, workloads.batches, accounts=1000),
             "history": partial(self._through_one_client, workloads.batches),
@@ -98,23 +105,45 @@ class Bank:
         total = callers.run_processes(work, self._accounts, seconds, ",".join(self._cluster.endpoints))
         return meter.measured(total.transfers, total.per_second, total.cpu_s)
 
+    def _real_payments(self, work: str, seconds: int) -> Measured:
+        meter = _meter_of(self._with_tokens)
+        total = callers.run_processes(work, self._accounts, seconds, ",".join(self._with_tokens.endpoints), self._token)
+        return meter.measured(total.transfers, total.per_second, total.cpu_s)
+
     async def _failover(self, _seconds: int) -> Measured:
         async with workloads.separate_clients(self._cluster.endpoints, 1) as [client]:
             return Measured(await workloads.failover_s(client, self._cluster) * 1e3)
 
     def _meter(self) -> Meter:
-        """Blocks while it asks which node leads: that changes with each failover."""
-        leader = self._cluster.nodes[self._cluster.wait_leader()]
-        return Meter(self._cpu_s, leader_cpu_s=partial(process_cpu_s, leader.pid))
+        return _meter_of(self._cluster)
 
-    def _cpu_s(self) -> float:
-        return sum(process_cpu_s(node.pid) for node in self._cluster.nodes.values())
+
+def _meter_of(cluster: LocalCluster) -> Meter:
+    """Blocks while it asks which node leads: that changes with each failover."""
+    leader, nodes = cluster.nodes[cluster.wait_leader()], cluster.nodes.values()
+    return Meter(lambda: sum(process_cpu_s(one.pid) for one in nodes), leader_cpu_s=partial(process_cpu_s, leader.pid))
+
+
+@contextmanager
+def _with_tokens(directory: Path, token: str, accounts: int) -> Iterator[LocalCluster]:
+    """Three nodes with accounts in a currency. The token is that of a teller, who may pay from all of them."""
+    tokens = directory / "tokens.toml"
+    auth = f'tokens = "{tokens}"\nrequired = false'  # A required token needs TLS, which the peers do not use either.
+    with LocalCluster(directory, name="real", settings={**SETTINGS, "auth": auth}) as cluster:
+        tokens.write_text(f'[shop]\nrole = "teller"\nprefixes = ["acct"]\ntoken = "{hash_token(token)}"\n')
+        cluster.start()
+        with cluster.client(timeout_s=CALL_S_MAX) as client:
+            client.add_currency(CURRENCY, exponent=2)
+            names = map(workloads.account, range(accounts))
+            openings = [legs.open(name, currency=CURRENCY, floor=-workloads.OPENING) for name in names]
+            client.submit_many([TransactionRequest([opening]) for opening in openings])
+        yield cluster
 
 
 @contextmanager
 def running(directory: Path, accounts: int) -> Iterator[Bank]:
     """Three nodes with open accounts."""
-    with LocalCluster(directory, name="bench", settings={"storage": 'min_free = "0B"'}) as cluster:
+    with LocalCluster(directory, name="bench", settings=SETTINGS) as cluster:
         cluster.start()
 
         async def open_accounts() -> None:
@@ -122,4 +151,6 @@ def running(directory: Path, accounts: int) -> Iterator[Bank]:
                 await workloads.open_accounts(client, accounts)
 
         trio.run(open_accounts)
-        yield Bank(cluster, accounts)
+        token = make_token(os.urandom(32))
+        with _with_tokens(directory / "real", token, accounts) as with_tokens:
+            yield Bank(cluster, with_tokens, token, accounts)

@@ -34,6 +34,7 @@ class Row:
 
 ROWS: Final = (
     Row("one-caller", "one caller, p50", "ms"),
+    Row("one-python-caller", "the same, PostgreSQL from Python", "ms", our_key="one-caller"),
     Row("shared-client", "64 callers in one process, which share a client"),
     Row("hot-account", "64 callers, all paying into one account"),
     Row("hot-account-one-row", "the same, PostgreSQL without splitting", our_key="hot-account"),
@@ -44,6 +45,8 @@ ROWS: Final = (
     Row("connections", "64 connections from one process"),
     Row("processes", "16 Python processes, one connection each"),
     Row("processes-checkouts", "the same, checkouts of three legs"),
+    Row("real-transfers", "16 processes, real transfers"),
+    Row("real-checkouts", "16 processes, real checkouts"),
     Row("batches-1000", "batches of 1,000, among 1,000 accounts"),
     Row("batches-1000-each", "the same, PostgreSQL row by row", our_key="batches-1000"),
     Row("batches", "batches of 1,000, among all accounts"),

@@ -37,6 +37,7 @@ MISSING: Final = (
 )
 HOST: Final = "127.0.0.1"
 SCHEMA: Final = Path(__file__).with_name("schema.sql")
+REAL_PAYMENTS: Final = SCHEMA.with_name("real_payments.sql")
 STANDBYS: Final = ("standby1", "standby2")
 CALLERS: Final = 64
 BATCH_CALLERS: Final = 4
@@ -118,13 +119,14 @@ class Postgres:
         version = run([self._programs / "postgres", "--version"], directory=self._servers[0].directory).split()[2]
         return (
             f"{version}, a primary and two standbys, of which one must have a transaction on its disk; "
-            f"clients: pgbench, and psycopg {psycopg.__version__} for batches and for the 16 processes"
+            f"clients: pgbench, and psycopg {psycopg.__version__} for batches and for callers in Python"
         )
 
     @property
     def works(self) -> Mapping[str, Callable[[int], Measured]]:
         return {
             "one-caller": self._one_caller,
+            "one-python-caller": self._one_python_caller,
             "shared-client": partial(self._pgbench, TRANSFER),  # a connection has one transaction at a time
             "hot-account": partial(self._pgbench, HOT_TRANSFER, rows=BUSY_ROWS),
             "hot-account-one-row": partial(self._pgbench, HOT_TRANSFER, rows=1),
@@ -135,6 +137,8 @@ class Postgres:
             "connections": partial(self._pgbench, TRANSFER),
             "processes": partial(self._processes, "postgres"),
             "processes-checkouts": partial(self._processes, "postgres-checkouts"),
+            "real-transfers": partial(self._processes, "postgres-real-transfers"),
+            "real-checkouts": partial(self._processes, "postgres-real-checkouts"),
             "batches": partial(self._batches, "transfer_set", self._accounts),
             "batches-each": partial(self._batches, "transfer_each", self._accounts),
             "batches-1000": partial(self._batches, "transfer_set", 1000, senders=CONTENDED_BATCH_CALLERS),
@@ -162,6 +166,16 @@ class Postgres:
         latencies_ms = latencies_of_log(path.read_text())
         path.unlink()
         return meter.measured(len(latencies_ms), statistics.median(latencies_ms))
+
+    def _one_python_caller(self, seconds: int) -> Measured:
+        with self.connect() as connection:
+            transfer, latencies_ms = callers.function_of_postgres(connection, callers.TRANSFER), []
+            transfer(0, 1)
+            meter, began = Meter(self._cpu_s), time.perf_counter()
+            while (start := time.perf_counter()) < began + seconds:
+                transfer(*pair(next(self._numbers), self._accounts))
+                latencies_ms.append((time.perf_counter() - start) * 1e3)
+            return meter.measured(len(latencies_ms), statistics.median(latencies_ms))
 
     def _pgbench(self, script: str, seconds: int, rows: int = 1) -> Measured:
         """Measure the work between two of pgbench's reports, after each connection has warmed up.
@@ -358,6 +372,8 @@ def running(directory: Path, accounts: int) -> Iterator[Postgres]:
             connection.execute(
                 "INSERT INTO accounts SELECT number, %s FROM generate_series(0, %s) AS number", (OPENING, accounts - 1)
             )
+            connection.execute(REAL_PAYMENTS.read_bytes())
+            connection.execute("INSERT INTO wallets SELECT *, %s FROM accounts", [callers.CURRENCY])
             connection.execute("VACUUM ANALYZE")
         yield postgres
 

@@ -246,6 +246,18 @@ def test_checkout_in_postgres_pays_all_legs_once_or_none(server, buyer, seller):
 
 
 @pytest.mark.tools
+@pytest.mark.parametrize(("function", "payees"), [("real_transfer", "2, 5"), ("real_checkout", "ARRAY[2], ARRAY[5]")])
+def test_real_payment_in_postgres_checks_its_currency_and_records_its_texts(server, function, payees):
+    with server.connect() as connection, connection.transaction(force_rollback=True):
+        for tx_id, currency in [(ID, "EUR"), (OTHER_ID, "USD")] * 2:
+            paid = connection.execute(f"SELECT {function}(%s, 1, {payees}, %s, 'order', 'thanks')", (tx_id, currency))
+            assert paid.fetchone() == (currency == "EUR",)
+        recorded = connection.execute(f"SELECT currency, reference, memo, caller FROM {function}s WHERE succeeded")
+        assert recorded.fetchall() == [("EUR", "order", "thanks", "bench")]
+        assert connection.execute("SELECT balance FROM wallets WHERE id = 2").fetchone() == (postgres.OPENING + 5,)
+
+
+@pytest.mark.tools
 @pytest.mark.parametrize(("buyer", "merchant"), [(1, 2), (2, 1)])
 def test_hold_in_postgres_reserves_funds_until_it_is_captured_once_or_expires(server, buyer, merchant):
     accounts, ids = f"{buyer}, {merchant}", [f"'{UUID(int=number)}'" for number in range(8)]
