@@ -83,7 +83,7 @@ class FolderBackup:
             return
         shipping.was_awaited, shipper = True, shipping.shipper
         try:
-            shipper.wait_until(lambda: shipper.core.is_prepared or shipper.failure, OPEN_S)
+            _wait_for_store(shipper, OPEN_S)
             if not shipper.core.is_prepared:
                 self._judge_delay(shipper)
         except BaseException:
@@ -96,7 +96,7 @@ class FolderBackup:
         with self._new_client() as bank:
             is_empty = not bank.list_accounts(limit=1).accounts
         if is_empty:
-            shipper.wait_until(lambda: shipper.core.is_prepared or isinstance(shipper.failure, NodeError), OPEN_EMPTY_S)
+            _wait_for_store(shipper, OPEN_EMPTY_S)
         failure = shipper.failure or ArchiveUnreachable(f"{self._location} does not answer")
         if shipper.core.is_prepared:
             return
@@ -176,6 +176,11 @@ class _Shipping:
     def stop(self) -> None:
         self.shipper.stop()
         self._lock.close()
+
+
+def _wait_for_store(shipper: RunningShipper, timeout_s: float) -> None:
+    """Wait until the archive is accepted, or has failed. A read that a busy node lets time out says nothing of it."""
+    shipper.wait_until(lambda: shipper.core.is_prepared or isinstance(shipper.failure, NodeError), timeout_s)
 
 
 def _open_lock(folder: Path, location: str) -> BinaryIO:
