@@ -44,6 +44,7 @@ hold release h1
 hold release-all admin --yes
 hold show h1
 spend --from a b 0.10
+waterfall a 0.10 --to b
 hold reserve --from a b 0.10 --tx-id r1
 hold settle r1 0.05
 reverse t1
@@ -65,6 +66,11 @@ cluster remove-node n1 --yes
 snapshot trigger
 snapshot save {folder}/bank.snap --force
 snapshot show {folder}/bank.snap
+backup run {folder}/archive --once
+backup list {folder}/archive
+backup check {folder}/archive
+backup extract {folder}/archive {folder}/moment.snap --force
+backup prune {folder}/archive --keep 30d
 report turnover --month 2026-01
 report balance-sheet --month 2026-01 --chart chart.toml
 report income --month 2026-01 --chart chart.toml

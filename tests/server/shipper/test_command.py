@@ -7,6 +7,8 @@ from urllib.request import urlopen
 import pytest
 
 from bankd.cli.main import main
+from bankd.client import SyncBankClient
+from bankd.client.toolkit.reads import read_log
 from bankd.errors import Exit
 from bankd.local import LocalCluster, free_ports
 from bankd.server.auth.callers import hash_token
@@ -61,7 +63,7 @@ def test_once_catches_up_and_mistakes_end_the_command(cluster, on_s3):
 
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGTERM, -signal.SIGTERM), (signal.SIGINT, Exit.OK)])
 def test_a_signal_ships_what_the_interval_held_back(cluster, bank, in_folder, number, code):
-    with shipping(cluster, in_folder, "--interval=1h", environment={"BANKCTL_TOKEN": "bank_operator"}) as shipper:
+    with shipping(cluster, in_folder, "--interval=1h") as shipper:
         wait_shipped(in_folder, 1)
         wait_shipped(in_folder, first := pay(bank))
         last = pay(bank)
@@ -70,8 +72,15 @@ def test_a_signal_ships_what_the_interval_held_back(cluster, bank, in_folder, nu
         assert shipper.wait() == code
     assert ends(in_folder) == [last]
     assert f"index {last}" in whole_log(shipper)
+
+
+def test_the_reads_of_one_connection_are_audited_once(cluster):
+    for _ in range(2):
+        with SyncBankClient(cluster.endpoints, token="bank_operator") as bank:
+            for after in range(3):
+                read_log(bank, after, GIVE_UP_S)
     cluster.stop()
-    assert whole_log(cluster.nodes[N1]).count("read_log") == 1
+    assert whole_log(cluster.nodes[N1]).count("read_log") == 2
 
 
 def test_a_full_disk_shows_in_the_metrics_and_leaves_no_gap(cluster, bank, tmp_path):
