@@ -43,7 +43,7 @@ def run(folder, *command):
 
 def test_schemathesis_finds_no_server_error_and_no_answer_outside_the_document(server, tmp_path):
     (tmp_path / "schemathesis.toml").write_text('[parameters]\n"query.wait_s" = 0\n')
-    flags = ("--checks", CHECKS, "--phases", "examples,fuzzing", "--max-examples", "15", "--seed", "1")
+    flags = ("--checks", CHECKS, "--phases", "examples,fuzzing", "--max-examples", "20", "--seed", "1")
     printed = run(
         tmp_path, sys.executable, "-m", "schemathesis.cli", "run", f"{server.url}/v1/openapi.json", *flags, "--no-color"
     )
