@@ -32,6 +32,8 @@ POLL_S: Final = 0.02
 
 # uvicorn warns twice of each `Upgrade` header, which Java's client sends and a server may ignore (RFC 9110, 7.8).
 _UPGRADE_WARNINGS: Final = ("Unsupported upgrade request", "No supported WebSocket library")
+# Every stop during a long poll would log this as an error, although the caller is told to send its request again.
+_CANCELLED_AT_STOP: Final = "Cancel %s running task(s)"
 # After a malformed body uvicorn warns, answers 400 and closes. h11 raises this if the application answers, too.
 _SECOND_ANSWER: Final = "can't handle event type"
 
@@ -106,7 +108,8 @@ def app_of_worker() -> ASGIApp:
 
 def _concerns_operator(record: logging.LogRecord) -> bool:
     error = record.exc_info[1] if record.exc_info else None
-    return not (str(record.msg).startswith(_UPGRADE_WARNINGS) or str(error).startswith(_SECOND_ANSWER))
+    is_routine = str(record.msg).startswith((*_UPGRADE_WARNINGS, _CANCELLED_AT_STOP))
+    return not (is_routine or str(error).startswith(_SECOND_ANSWER))
 
 
 def _treat_as_sigterm(name: str) -> None:

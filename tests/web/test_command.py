@@ -117,6 +117,7 @@ def test_it_takes_over_the_folder_of_an_application_and_answers_a_long_poll_when
     answer = poll.getresponse()
     assert (answer.status, json.load(answer)["reason"]) == (503, "SHUTTING_DOWN")
     poll.close()
+    assert "ERROR" not in whole_log(server.process)
 
 
 @pytest.fixture(scope="module")
