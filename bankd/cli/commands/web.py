@@ -203,7 +203,8 @@ Behind a proxy that does TLS, pass --allow-remote-plaintext, and --allow-host
 with the public name. The proxy must pass Host on and send X-Forwarded-Proto.
 Put its address into the variable FORWARDED_ALLOW_IPS. If the proxy serves the
 bank below a path, it must remove that path from each request. Name the path
-with --root-path.
+with --root-path. Let the proxy redirect /bank to /bank/, because the links of
+the console are relative.
 
 SIGHUP stops a server that has one worker. It restarts several workers.
 
