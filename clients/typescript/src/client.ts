@@ -62,6 +62,7 @@ import {
   type ListedTransfer,
   type OpenedAccount,
   type RecordedTransfer,
+  type Rollback,
   type SentTransfer,
   type Sums,
   type TransferRequest,
@@ -334,15 +335,23 @@ export class BankClient {
   /**
    * Every opened account and decided transfer in the order of the log, as they come, without gaps and repeats. It ends with the `signal`, or when
    * the program leaves its loop. If no gateway answers the first call within `timeoutMs`, that is an error. Later it waits until one answers.
+   *
+   * If a restore has gone back to before its position, it emits one process warning with the code 'BANK_RESTORED', and
+   * continues. To act on that, use `getChangesPage` and the `rollback` of its pages.
    */
   async *watch(conditions: ChangeConditions = {}): AsyncGenerator<Change, void, void> {
     check.withFields('conditions', conditions, CHANGES_FIELDS);
     const { signal } = conditions;
-    let page = await this.getChangesPage({ ...conditions, limit: PAGE_SIZE });
+    const nextPage = async (from: { after?: string; waitMs?: number }) => {
+      const page = await this.getChangesPage({ ...conditions, ...from, limit: PAGE_SIZE });
+      if (page.rollback) warnOfRollback(page.rollback);
+      return page;
+    };
+    let page = await nextPage({});
     for (;;) {
       yield* page.changes;
       try {
-        page = await this.getChangesPage({ ...conditions, after: page.position, limit: PAGE_SIZE, waitMs: WAIT_MS });
+        page = await nextPage({ after: page.position, waitMs: WAIT_MS });
       } catch (error) {
         if (!(error instanceof BankError && error.retryable)) throw error;
         page = { ...page, changes: [] };
@@ -375,8 +384,9 @@ export class BankClient {
     });
     // Twice: one try may only take a half, if there are several gateways.
     const limits = { timeoutMs: parseTimeout(timeoutMs) + 2 * waitMs, signal, hasNewCondition: request.kinds.length > 0 };
-    const { changes, position, more, index, ageMs } = await this.#caller.call(LedgerService.method.listChanges, request, limits);
-    return { changes: changes.map(toChange), position, more, index, ageMs: Number(ageMs) };
+    const { changes, position, more, index, ageMs, rollback } = await this.#caller.call(LedgerService.method.listChanges, request, limits);
+    const page = { changes: changes.map(toChange), position, more, index, ageMs: Number(ageMs) };
+    return rollback ? { ...page, rollback: { lastPosition: rollback.lastPosition, mayHaveMissed: rollback.mayHaveMissed } } : page;
   }
 
   /**
@@ -646,4 +656,12 @@ export class BankClient {
 function openedBefore(account: string, note: string): BankError {
   const message = `${account} was opened before, by another request${note}`;
   return toError({ code: 'ALREADY_EXISTS', reason: 'ACCOUNT_EXISTS', message, retryable: false, metadata: { account } });
+}
+
+function warnOfRollback({ lastPosition, mayHaveMissed }: Rollback): void {
+  const lost = `the bank was restored: any changes that this watch handled after ${lastPosition} are lost`;
+  const message = mayHaveMissed
+    ? `${lost}, and it may have missed earlier ones (read again from the beginning, and compare)`
+    : `${lost} (undo what was done for them)`;
+  process.emitWarning(message, { code: 'BANK_RESTORED' });
 }

@@ -64,6 +64,7 @@ export type {
   OpenedAccount,
   Reason,
   RecordedTransfer,
+  Rollback,
   RowKind,
   SentTransfer,
   Sums,

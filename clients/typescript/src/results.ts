@@ -255,12 +255,22 @@ export interface Change {
   readonly transfer: ListedTransfer | undefined;
 }
 
+/** Says that the bank was restored to a moment before the position of a watch. */
+export interface Rollback {
+  /** Of the last change that survived, of any account and kind. Later changes that the program has handled are lost. */
+  readonly lastPosition: string;
+  /** The watch followed another history than the restored one, so it may also lack changes up to `lastPosition`. */
+  readonly mayHaveMissed: boolean;
+}
+
 export interface ChangesPage extends AsOf {
   readonly changes: readonly Change[];
   /** For the `after` of the next page. */
   readonly position: string;
   /** Whether the next page can be read at once. */
   readonly more: boolean;
+  /** Only if a restore has gone back to before `after`. The next page does not have it again. */
+  readonly rollback?: Rollback;
 }
 
 /** One intended transfer. `currency`, `valueDate`, `labels`, `upTo`, `sweep` and `force` need cluster version 7. */

@@ -284,6 +284,18 @@ test('a watch goes on where it was when no gateway could answer', async () => {
   await failure(bank.watch({ after: 'nowhere' }).next(), InvalidArgumentError);
 });
 
+test('a watch warns once of a restore, also if it must retry afterwards', async (context) => {
+  const warn = context.mock.method(process, 'emitWarning', () => {});
+  gateway.lostPosition = '4';
+  for await (const { position } of bank.watch({ after: '3' })) {
+    if (position === '5') gateway.script.push({ refuse: 'UNAVAILABLE', retryAfterS: LATER });
+    if (position === '6') break;
+  }
+  assert.equal(warn.mock.callCount(), 1);
+  assert.match(String(warn.mock.calls[0]?.arguments[0]), /after 2_1 are lost/);
+  assert.deepEqual((await bank.getChangesPage({ after: '4' })).rollback, { lastPosition: '2_1', mayHaveMissed: false });
+});
+
 test('a watch asks for suffixes, and goes on where they are not known', async () => {
   const suffix = (gateway.suffix = 'kqzmxwimfhjqtrb');
   const seen: string[] = [];

@@ -38,6 +38,8 @@ export class FakeGateway {
   /** That it adds to positions if it is asked to; empty: it is of an older version. */
   suffix = '';
   readonly suffixesSent: string[] = [];
+  /** The position whose page has a rollback. */
+  lostPosition = '';
   address = '';
   onCall = () => {};
   onHealthCheck: () => unknown = () => {};
@@ -126,7 +128,8 @@ export class FakeGateway {
     const index = BigInt(after) + 1n;
     const position = withSuffix && this.suffix ? `${index}-${this.suffix}` : String(index);
     const what = { case: 'transfer' as const, value: create(TransferSchema, { clientTxId: `change ${index}`, status: this.outcome }) };
-    const page = { changes: [create(ChangeSchema, { position, what })], position, index };
+    const lost = after === this.lostPosition && { rollback: { lastPosition: '2_1' } };
+    const page = { changes: [create(ChangeSchema, { position, what })], position, index, ...lost };
     return toBinary(ListChangesResponseSchema, create(ListChangesResponseSchema, page));
   }
 
