@@ -1,6 +1,6 @@
 """Define the dry run and its values, once for both clients (see operations.py)."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import groupby
 from typing import Any, Protocol
 
@@ -61,6 +61,7 @@ class DryRunOperations(Client, Protocol):
         read: ReadMode | None = None,
         at_index: IntLike | None = None,
         timeout_s: float | None = None,
+        on_progress: Callable[[int], object] | None = None,
     ) -> DryRunResult:
         """Return the results that these writes would have, in order. Nothing is recorded, and no id is used up.
 
@@ -70,7 +71,7 @@ class DryRunOperations(Client, Protocol):
 
         `read` says how fresh the state must be. With `at_index`, the run begins with the state right after that log
         index, if the node can still go back to it. `timeout_s` is for the whole run. Without it, each request of 1,000
-        legs has the client's timeout.
+        legs has the client's timeout. After each request, `on_progress` gets the number of writes decided so far.
 
         Raises:
           InvalidArgument: a write is invalid whatever the ledger holds. `metadata["row"]` is its number, from 0 on.
@@ -84,6 +85,8 @@ class DryRunOperations(Client, Protocol):
         parts = DryRunRequests(steps, mode_of(self, read, None), whole("at_index", at_index or 0))
         for call in parts.calls():
             await run(self, call, None if timeout_s is None else left_s())
+            if on_progress is not None:
+                on_progress(len(parts.results))
         return DryRunResult(tuple(parts.results), parts.indexes[0], parts.indexes[-1], parts.is_denied)
 
 

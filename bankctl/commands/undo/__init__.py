@@ -63,9 +63,8 @@ def reverse_selected(
     )
     with printer.progress() as progress:
         undos = [plan_undo(original) for original in select(context, wanted, progress)]
-    with printer.progress(len(undos)) as progress:
-        progress.show("dry run")
-        is_allowed = rehearse(context, planned(undos), terms)
+    with printer.progress() as progress:
+        is_allowed = rehearse(context, planned(undos), terms, progress)
     if not is_allowed:
         if not dry_run:
             raise NotAllowed(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", DENIED))
@@ -113,13 +112,18 @@ def select(context: CommandContext, wanted: Conditions, progress: Progress) -> l
     return [found[tx_id] for tx_id in legs_by_id]
 
 
-def rehearse(context: CommandContext, undos: Sequence[Undo], terms: Terms) -> bool:
+def rehearse(context: CommandContext, undos: Sequence[Undo], terms: Terms, progress: Progress) -> bool:
     """Find a free id for each reversal, and mark those that would be refused. Return False if rights are missing."""
     if not undos:
         return True
     has_new_ids = True
     while has_new_ids:
-        dry = context.bank.dry_run([undo.request(terms) for undo in undos], timeout_s=context.left_s())
+        progress.reach(0, len(undos), "dry run")
+        dry = context.bank.dry_run(
+            [undo.request(terms) for undo in undos],
+            timeout_s=context.left_s(),
+            on_progress=lambda count: progress.report("dry run", count, len(undos)),
+        )
         results = [result for result in dry.results if isinstance(result, Transaction)]
         has_new_ids = False
         for undo, result in zip(undos, results, strict=True):

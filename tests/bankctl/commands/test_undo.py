@@ -1,5 +1,6 @@
 """`reverse` with a selection."""
 
+import re
 import shlex
 
 import attrs
@@ -44,6 +45,10 @@ def test_it_shows_count_and_total_and_sends_only_after_a_yes(ask):
     assert "to reverse: 2 payments, total 3.50" in declined.err
     assert ask("reverse --label job=7", stdin=Keyboard(b"yes\n"), terminal=True).exit is Exit.OK
     assert balances(ask) == [400, 0]
+
+
+def test_the_bar_follows_the_dry_run(ask):
+    assert re.findall(r"dry run \[[#.]+\] (\S+)", ask(f"{UNDO} --dry-run", terminal=True).err) == ["0/2", "2/2"]
 
 
 def test_a_second_run_sends_nothing_although_the_reversals_have_the_label(ask, server):
