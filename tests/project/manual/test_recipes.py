@@ -199,6 +199,13 @@ def test_twenty_concurrent_repayments_leave_no_refused_row(loans):
     assert loans.balances(*loans.debts("8"), "ben") == [0, 0, 0, 1000_00 + 20 * 60_00 - 1020_98]
 
 
+def test_a_back_dated_write_off_refunds_no_interest_that_was_never_paid(loans):
+    loans.accrue("8", "ben", day(35))
+    loans.write_off("8", "ben", day(30))
+    loans.accrue("8", "ben", day(36))
+    assert loans.balances(*loans.debts("8"), "ben") == [0, 0, 0, 1000_00]
+
+
 def test_interest_below_a_cent_a_day_adds_up_whichever_days_are_run(loans):
     loans.lend("9", "ben", 10_00, 0, day(0))
     for number, cents in (1, 0), (3, 0), (4, 1), (4, 1), (6, 1), (7, 2), (365, 1_20), (100, 1_20):
