@@ -234,6 +234,8 @@ def waterfall(
     Raises:
       InvalidArgument: there is no target.
     """
+    if isinstance(targets, Mapping):  # Its amounts would be ignored, and the first account might get everything.
+        raise TypeError(f"targets must be a list, not {type(targets).__name__}: write a cap as AtMost(account, amount)")
     values = notes(memo, reference, value_date) | _named(currency=text("currency", currency))
     if flag("up_to", up_to):
         values |= {"up_to": True, "to_ceiling": True}

@@ -13,7 +13,14 @@ import attrs
 from bankd.base.text.times import rfc3339
 from bankd.client.core import calls
 from bankd.client.core.records import mark_as_write
-from bankd.client.core.refusals import limit_cause, limit_metadata, may_be_in_chain, place_of, repeat_note
+from bankd.client.core.refusals import (
+    limit_cause,
+    limit_metadata,
+    may_be_in_chain,
+    place_of,
+    recorded_error,
+    repeat_note,
+)
 from bankd.client.operations import Client, countdown, run
 from bankd.client.results import Account, Transfer
 from bankd.client.transaction_results import Transaction
@@ -37,8 +44,10 @@ async def explain(client: Client, done: Transfer | Transaction, left_s: float, l
     *earlier, leg = done.legs[: done.leg] if isinstance(done, Transaction) else [done]
     if done.reason is Reason.INSUFFICIENT_FUNDS and not leg.continues:
         return
-    if done.reason is Reason.INSUFFICIENT_FUNDS and earlier[-1].to_ceiling:  # A waterfall has only one source.
-        _restate(done, _said(done).replace("the sources had", f"{leg.source} had", 1), {})
+    if done.reason is Reason.INSUFFICIENT_FUNDS and earlier[-1].to_ceiling:
+        # A waterfall has only one source, and the cap of a target is never why that source had too little.
+        said = str(recorded_error(attrs.evolve(leg, at_most=None), done.reason)).removesuffix(_ending(done))
+        _restate(done, said.replace("the sources had", f"{leg.source} had", 1), {})
         return
     if done.reason is Reason.INSUFFICIENT_FUNDS and any(one.at_most is not None for one in earlier):
         _restate(done, _said(done).replace("the sources had", "the sources could give", 1), {})

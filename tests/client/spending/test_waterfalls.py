@@ -99,6 +99,12 @@ def test_errors_say_what_was_left_over_or_missing(bank):
         bank.waterfall("ext", DEBTS, 120)
     assert "ann had 60 in all, 80 needed, 20 missing" in str(bank.try_waterfall("ann", DEBTS, 80).error)
     assert "could give 6 in all" in str(bank.try_spend([AtMost("ann", 6), "shop"], "ext", 9).error)
+    assert "ann had 60 in all" in str(bank.try_waterfall("ann", ["fees", AtMost("shop", 90)], 80).error)
+
+
+def test_a_mapping_of_targets_is_refused_because_its_amounts_would_be_ignored():
+    with pytest.raises(TypeError, match="AtMost"):
+        legs.waterfall("ext", {"shop": 3, "ann": 7}, 10)
 
 
 def test_a_transfer_to_the_ceiling_takes_what_is_owed_and_is_then_empty(bank):
