@@ -64,6 +64,8 @@ class Reports:
             return str(db.execute("SELECT position FROM progress").fetchone()[0])
 
     def store(self, page: ChangesPage) -> None:
+        if page.rollback is not None:
+            log.error("the bank was restored, so the reports may be wrong: stop the shop, and delete %s", self._path)
         # A watch also has opened accounts, refused transfers, and the transfers of other programs.
         transfers = [change.transfer for change in page.changes if change.transfer is not None]
         paid = [transfer for transfer in transfers if transfer.ok and transfer.currency in DECIMALS]

@@ -6,6 +6,8 @@ from datetime import UTC, datetime
 
 import pytest
 
+from bankd.client import ChangesPage, Rollback
+
 from .. import reports as reports_module
 from ..reports import Reports
 
@@ -64,3 +66,9 @@ def test_restarts_and_a_second_worker_count_nothing_twice(shop, bank, tmp_path):
         assert first.position() == page.position
         more = page.more
     assert Reports(path).totals("2030-01") == TOTALS
+
+
+def test_a_restore_of_the_bank_is_logged(tmp_path, caplog):
+    page = ChangesPage((), "9", more=False, index=9, age_ms=0, rollback=Rollback("5_1", may_have_missed=False))
+    Reports(str(tmp_path / "reports.db")).store(page)
+    assert "the bank was restored" in caplog.text
