@@ -22,6 +22,7 @@ from bankd.web.console.payment_list import find_payments
 
 SEARCH_CHARS_MAX: Final = 1000  # No id, reference or label is as long.
 SHARE: Final = 0.15  # of a page's time, for each way to read the text
+EXACT_SHARE: Final = 0.5  # A search for a reference or a label is so fast that it may reach the end.
 TOTALS_SHARE: Final = 0.75  # The console adds up totals itself, which takes longer than a search by a node.
 
 _NUMBER: Final = re.compile(r"(?:\A|\s)\W*\d(?![0-9a-fA-F]{7})|\d[.,]\d")  # but not the beginning of a UUID
@@ -78,11 +79,11 @@ class _Results:
         with no_such_name:
             await self._accounts("that begin with this", {"prefix": text})
         with no_such_name:
-            await self._payments("with this reference", {"reference": text})
+            await self._payments("with this reference", {"reference": text}, share=EXACT_SHARE)
         if "=" in text:
             with self._noting_errors():
                 await self._accounts("with this label", {"label": text})
-                await self._payments("with this label", {"label": text})
+                await self._payments("with this label", {"label": text}, share=EXACT_SHARE)
 
     async def read_as_amount(self, text: str, day: date | None) -> None:
         try:
