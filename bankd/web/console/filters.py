@@ -89,8 +89,10 @@ class Filter:
 
     @property
     def conditions(self) -> Conditions:
+        # If all legs have texts of their own, only the header has those of the transaction.
+        header = [LegKind.TRANSACTION] if self.words or self.reference else []
         return Conditions(
-            kinds=OUTCOMES.get(self.outcome, _LISTED_KINDS),
+            kinds=[*OUTCOMES.get(self.outcome, _LISTED_KINDS), *header],
             statuses=_REFUSED if self.outcome == State.REFUSED else (),
             prefix=self.prefix,
             since=self.since,
@@ -105,7 +107,8 @@ class Filter:
 
     def may_fit(self, rows: Sequence[Transfer], *, is_split: bool) -> bool:
         """Judge a transaction by its listed rows. `is_split` says that the node's next page may have more of them."""
-        if is_split:
+        rows = [row for row in rows if row.kind is not LegKind.TRANSACTION]
+        if is_split or not rows:
             return True
         if self.follows and self.follows.isdisjoint(row.reverses or row.hold for row in rows):
             return False
@@ -121,7 +124,8 @@ class Filter:
             return False
         if self.amount and not self.amount.is_in(payment.legs):
             return False
-        texts = " ".join(f"{leg.memo} {leg.reference}" for leg in legs).casefold()
+        texts = " ".join(f"{leg.memo} {leg.reference}" for leg in legs)
+        texts = f"{payment.transaction.memo} {payment.transaction.reference} {texts}".casefold()
         return self.outcome in ("", payment.state) and all(word.casefold() in texts for word in self.words)
 
 

@@ -22,6 +22,7 @@ from bankd.web.console.page import HISTORY_S
 from bankd.web.console.payment import Payment, refund_ids
 
 FIRST_ROWS: Final = 100  # for the first call; they usually fill a list that has no conditions
+FEW_ROWS: Final = 300  # The payments of so many rows can all be looked up.
 
 _CURSOR: Final = re.compile(r"([0-9]{1,18})~([^~]*)~([0-9]{1,4})~(.*)", re.DOTALL)
 
@@ -78,6 +79,8 @@ class _Listing:
         count = min(cursor.skipped + FIRST_ROWS, SIFTED)
         conditions = self.wanted.conditions
         conditions["until_index"] = cursor.until_index
+        if self.wanted.words and self.wanted.account and await self._has_few_rows():
+            del conditions["text"]  # An account's history lacks the headers, so a node would miss their texts.
         while True:
             page = await self.bank.list_transfers(
                 self.wanted.account or None, limit=count, page_token=cursor.token, timeout_s=HISTORY_S, **conditions
@@ -93,6 +96,17 @@ class _Listing:
             if len(self.found) >= self.limit or anyio.current_time() >= deadline:
                 break
         return Found(self.found, str(cursor), is_cut=len(self.found) < self.limit, reached_ns=self.reached_ns)
+
+    async def _has_few_rows(self) -> bool:
+        page = await self.bank.list_transfers(
+            self.wanted.account,
+            limit=FEW_ROWS,
+            since=self.wanted.since,
+            until=self.wanted.until,
+            until_index=self.cursor.until_index,
+            timeout_s=HISTORY_S,
+        )
+        return not page.next_page_token
 
     async def _take(self, page: TransfersPage, deadline: float) -> bool:
         """Take the payments of a page until the list is full or the time is up. Return whether the page is done."""

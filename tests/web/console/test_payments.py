@@ -166,6 +166,20 @@ def test_new_payments_do_not_shift_the_next_page(web, bank):
     assert [tx_id for tx_id, _ in lines(follow(web, first, "Show more"))] == ["busy-1", "busy-0"]
 
 
+def test_texts_of_a_payment_are_found_although_its_legs_have_their_own(web, bank):
+    bank.create_account("florist")
+    parts = [legs.transfer("cards", "florist", 11, memo=name, reference=name) for name in ("price", "tip")]
+    bank.submit(parts, tx_id="flowers", memo="Wedding bouquet", reference="F-9")
+    for address in (
+        "/search?q=wedding",
+        "/payments?reference=F-9",
+        "/payments?words=bouquet tip&amount=0.22&show=paid",
+        "/account?id=florist&words=wedding",
+    ):
+        assert [tx_id for tx_id, _ in lines(web.get(address))] == ["flowers"], address
+    assert lines(web.get("/account?id=florist&words=funeral")) == []
+
+
 def test_amount_and_day_take_one_search_or_one_more_click(web, bank, monkeypatch):
     day = bank.get_transaction("refused").time.date()
     monkeypatch.setattr(notation, "today", lambda: day + timedelta(days=3))
