@@ -16,7 +16,8 @@ _DAY: Final = timedelta(days=1)
 _WEEKDAYS: Final = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
 _DAYS_BACK: Final = {"today": 0, "yesterday": 1}
 _NAMED_DAY: Final = re.compile(
-    rf"(?:\A|,? )(?:on )?(?P<last>last )?(?P<day>{'|'.join((*_WEEKDAYS, *_DAYS_BACK))}|\d{{4}}-\d\d-\d\d)(?:\Z|,? )",
+    rf"(?:\A|,? )(?:on )?(?P<last>last )?(?P<day>{'|'.join((*_WEEKDAYS, *_DAYS_BACK))}|\d{{4}}-\d\d-\d\d)"
+    r"[,.?!]?(?:\Z| )",
     re.IGNORECASE | re.ASCII,
 )
 

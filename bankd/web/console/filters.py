@@ -20,6 +20,7 @@ from bankd.web.console.page import Visit
 from bankd.web.console.payment import Payment, State
 
 WORDS_BYTES_MAX: Final = 256  # No memo is longer.
+_PUNCTUATION: Final = "\"'“”„,.;!?"  # around a word that is pasted from a ticket
 _REFUSED: Final = sorted(set(TransferStatus) - {TransferStatus.UNKNOWN, TransferStatus.COMMITTED_OK})
 _LISTED_KINDS: Final = (*PAYMENT_KINDS, LegKind.HOLD)
 # The outcomes that can be chosen, each with the kinds of rows that lead to such a payment.
@@ -68,7 +69,7 @@ class Filter:
             outcome=outcome,
             amount=Amount.read(amount, visit.currencies) if amount else None,
             leg=visit.whole("leg"),
-            words=tuple(words.split()),
+            words=tuple(word.strip(_PUNCTUATION) or word for word in words.split()),
             reference=visit.text("reference"),
             labels=read_label(visit.text("label")),
         )

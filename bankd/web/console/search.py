@@ -8,6 +8,7 @@ from typing import Final
 
 import attrs
 
+from bankd.base.text.currency_signs import is_known_sign, split_signs
 from bankd.client import Account
 from bankd.errors import InvalidArgument, NotAllowed
 from bankd.web.console import notation
@@ -26,7 +27,11 @@ EXACT_SHARE: Final = 0.5  # A search for a reference or a label is so fast that 
 TOTALS_SHARE: Final = 0.75  # The console adds up totals itself, which takes longer than a search by a node.
 
 _NUMBER: Final = re.compile(r"(?:\A|\s)\W*\d(?![0-9a-fA-F]{7})|\d[.,]\d")  # but not the beginning of a UUID
-_TIME: Final = re.compile(r"\b(?:last|ago|week|weekend|month|morning|evening)\b", re.IGNORECASE)
+_TIME: Final = re.compile(
+    r"\b(?:last|ago|week|weekend|month|morning|evening|mon|tue|wed|thu|fri|sat|sun"
+    r"|january|february|march|april|may|june|july|august|september|october|november|december)\b",
+    re.IGNORECASE,
+)
 
 
 @attrs.frozen
@@ -89,7 +94,8 @@ class _Results:
         try:
             amount = Amount.read(text, self.visit.currencies)
         except ValueError as error:
-            if _NUMBER.search(text):
+            _, signs = split_signs(text)
+            if _NUMBER.search(text) or any(map(is_known_sign, signs)):
                 self.unread.append(str(error))
             return
         await self._payments("of this amount", {"amount": text}, day, TOTALS_SHARE)

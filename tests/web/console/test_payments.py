@@ -188,12 +188,15 @@ def test_amount_and_day_take_one_search_or_one_more_click(web, bank, monkeypatch
     assert ids(lines(follow(web, web.get("/search?q=1250"), f"{day:%a} {day.day}"))) == "refused"
 
 
-@pytest.mark.parametrize("text", ["INV-7", "black friday", "paid#2"])
+@pytest.mark.parametrize("text", ["INV-7", "black friday", '"red shoes"', "red, black.", "paid#2"])
 def test_search_shows_a_payment_once(web, text):
     assert ids(lines(web.get("/search", params={"q": text}))) == "paid"
 
 
-@pytest.mark.parametrize("text", ["$49.90", "49.9012", "about 50", "49.90 on 3 March", "shoes last week", "x" * 300])
+@pytest.mark.parametrize(
+    "text",
+    ["$49.90", "USD50", "49.9012", "about 50", "49.90 on 3 March", "shoes last week", "shoes in May", "x" * 300],
+)
 def test_search_says_what_it_could_not_read(web, text):
     shown = read(web, "/search", q=text)
     assert "could not read this" in shown
@@ -256,6 +259,7 @@ def test_amount_is_read_as_people_write_it(text, meanings):
         ("49.90 on tuesday", "49.90", 29),
         ("Wednesday, 49,90 €", "49,90 €", 23),
         ("yesterday", "", 28),
+        ("shoes yesterday.", "shoes", 28),
         ("shoes 2026-12-01", "shoes", 1),
         ("2026-12-32", "2026-12-32", None),
         ("rent-2026-12-01", "rent-2026-12-01", None),
