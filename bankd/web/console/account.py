@@ -24,7 +24,10 @@ async def account(visit: Visit) -> Values:
     bank, wanted = visit.bank, Filter.of(visit, visit.id())
     found = await bank.get_account(visit.id())
     # With this index, the balance in the first line equals the one shown above the list.
-    activity = await find_payments(bank, wanted, visit.text("page"), until_index=found.index)
+    until_index = found.index
+    if visit.text("page"):  # The addresses of earlier versions name it for their later pages.
+        until_index = visit.whole("at_index") or until_index
+    activity = await find_payments(bank, wanted, visit.text("page"), until_index=until_index)
     if days := DAYS_BACK.get(visit.text("span") or ("" if wanted.is_empty else "month")):
         points = await _balances_by_day(bank, found, days)
     else:

@@ -89,11 +89,15 @@ class Filter:
         return asks_for_refunded and self == Filter(self.account, self.prefix, outcome=self.outcome)
 
     @property
+    def kinds(self) -> Sequence[LegKind]:
+        return OUTCOMES.get(self.outcome, _LISTED_KINDS)
+
+    @property
     def conditions(self) -> Conditions:
         # If all legs have texts of their own, only the header has those of the transaction.
         header = [LegKind.TRANSACTION] if self.words or self.reference else []
         return Conditions(
-            kinds=[*OUTCOMES.get(self.outcome, _LISTED_KINDS), *header],
+            kinds=[*self.kinds, *header],
             statuses=_REFUSED if self.outcome == State.REFUSED else (),
             prefix=self.prefix,
             since=self.since,

@@ -15,6 +15,7 @@ import attrs
 from bankd.client import BankClient, Transfer, TransfersPage
 from bankd.client.toolkit.rows import transaction_id
 from bankd.errors import NotAllowed
+from bankd.types import PAYMENT_KINDS, LegKind
 from bankd.web.console import finding
 from bankd.web.console.filters import Filter
 from bankd.web.console.finding import ROWS, SIFTED, Found
@@ -25,6 +26,8 @@ FIRST_ROWS: Final = 100  # for the first call; they usually fill a list that has
 FEW_ROWS: Final = 300  # The payments of so many rows can all be looked up.
 
 _CURSOR: Final = re.compile(r"([0-9]{1,18})~([^~]*)~([0-9]{1,4})~(.*)", re.DOTALL)
+_NODE_TOKEN: Final = re.compile(r"[0-9a-z.-]+")  # Earlier versions listed rows, and put this alone into an address.
+_KINDS_OF_SAVED_ACTIVITY: Final = (*PAYMENT_KINDS, LegKind.HOLD, LegKind.RELEASE, LegKind.EXPIRE)
 
 
 @attrs.define
@@ -35,9 +38,12 @@ class _Cursor:
     token: str = ""
     skipped: int = 0  # how many rows after the token are done
     last_id: str = ""  # of the last transaction that is done, whose other legs may still follow
+    saved_token: str = ""  # from an address of an earlier version
 
     @classmethod
-    def read(cls, text: str) -> Self:
+    def read(cls, text: str, until_index: int) -> Self:
+        if not text or _NODE_TOKEN.fullmatch(text):
+            return cls(until_index, saved_token=text)
         if (parts := _CURSOR.fullmatch(text)) is None:
             raise ValueError("the page token of this address is invalid (copy all of it, or open the first page)")
         return cls(int(parts[1]), parts[2], int(parts[3]), parts[4])
@@ -53,8 +59,7 @@ async def find_payments(
 
     A tenant may not list the whole bank, so it gets the payments of its first prefix.
     """
-    cursor = _Cursor.read(start) if start else _Cursor(until_index)
-    listing = _Listing(bank, wanted, cursor, limit, finding.SEARCH_S * share)
+    listing = _Listing(bank, wanted, _Cursor.read(start, until_index), limit, finding.SEARCH_S * share)
     try:
         return await listing.fill()
     except NotAllowed as error:
@@ -76,6 +81,8 @@ class _Listing:
 
     async def fill(self) -> Found[Payment]:
         cursor, deadline = self.cursor, anyio.current_time() + self.limit_s
+        if cursor.saved_token:
+            cursor.until_index = await self._index_of_saved_page()
         count = min(cursor.skipped + FIRST_ROWS, SIFTED)
         conditions = self.wanted.conditions
         conditions["until_index"] = cursor.until_index
@@ -96,6 +103,20 @@ class _Listing:
             if len(self.found) >= self.limit or anyio.current_time() >= deadline:
                 break
         return Found(self.found, str(cursor), is_cut=len(self.found) < self.limit, reached_ns=self.reached_ns)
+
+    async def _index_of_saved_page(self) -> int:
+        """Return the log index at which a saved page began, or else that of the first page."""
+        cursor, wanted = self.cursor, self.wanted
+        if wanted.amount:  # That list had no totals, so its later pages would skip matches.
+            return cursor.until_index
+        # A node accepts a token only with the conditions that it was made for.
+        conditions = wanted.conditions
+        conditions["kinds"] = _KINDS_OF_SAVED_ACTIVITY if wanted.account else wanted.kinds
+        conditions["until_index"] = cursor.until_index
+        page = await self.bank.list_transfers(
+            wanted.account or None, limit=1, page_token=cursor.saved_token, timeout_s=HISTORY_S, **conditions
+        )
+        return page.transfers[0].index if page.transfers else cursor.until_index
 
     async def _has_few_rows(self) -> bool:
         page = await self.bank.list_transfers(

@@ -180,6 +180,15 @@ def test_texts_of_a_payment_are_found_although_its_legs_have_their_own(web, bank
     assert lines(web.get("/account?id=florist&words=funeral")) == []
 
 
+def test_saved_address_of_a_later_page_of_rows_opens_at_the_same_payment(web, bank):
+    kinds, index = ["transfer", "capture", "hold"], bank.get_transaction("bill").index
+    of_bank = bank.list_transfers(prefix="ann", kinds=kinds, newest_first=True, limit=2)
+    assert lines(web.get(f"/payments?prefix=ann&page={of_bank.next_page_token}"))[0][0] == "sorry"
+    kinds += ["release", "expire"]
+    own = bank.list_transfers("ann", kinds=kinds, newest_first=True, limit=2, until_index=index)
+    assert lines(web.get(f"/account?id=ann&at_index={index}&page={own.next_page_token}"))[0][0] == "returned"
+
+
 def test_amount_and_day_take_one_search_or_one_more_click(web, bank, monkeypatch):
     day = bank.get_transaction("refused").time.date()
     monkeypatch.setattr(notation, "today", lambda: day + timedelta(days=3))
