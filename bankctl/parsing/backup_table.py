@@ -46,7 +46,7 @@ BACKUP_COMMANDS: Final = (
     Command(
         ("backup", "list"), "show the times that can be restored", "bankctl.commands.backup.archive:list_all",
         ("backup list s3://acme/bank", "backup list /mnt/backup/bank -o json"), (ARCHIVE,),
-        about="Each line is a timeline: one history of the bank without a gap. Needs no cluster.", timeout_s=None, ignores=REMOTE,
+        about="A timeline is one history of the bank without a gap. Needs no cluster.", timeout_s=None, ignores=REMOTE,
     ),
     Command(
         ("backup", "check"), "check that an archive is sound and recent", "bankctl.commands.backup.archive:check",

@@ -28,17 +28,19 @@ def prune(
 ) -> Exit:
     if (keep is None) == (drop is None):
         raise usage("prune needs either a time to keep or a timeline to drop", "give --keep 30d, or --drop NUMBER")
+    if yes and drop is None:
+        context.printer.warn("--yes is ignored: only --drop asks for confirmation")
     with open_catalog(archive) as catalog:
         timelines, _ = run_blocking(catalog.survey())
-        if keep is not None:
-            deletions = _plan_keeping(context, catalog, timelines, keep)
-        else:
-            timeline = _droppable(timelines, drop)
-            if not yes and not dry_run:
-                ask_user(
-                    context, f"{timeline}.", "This deletes it, with all writes that only it has.", answer=str(drop)
-                )
-            deletions = [run_blocking(plan_drop(catalog, timeline))]
+        try:
+            if keep is not None:
+                deletions = _plan_keeping(context, catalog, timelines, keep)
+            else:
+                deletions = [_plan_dropping(context, catalog, _droppable(timelines, drop), asks=not (yes or dry_run))]
+            for deletion in deletions:
+                _require_other_base(catalog, timelines, deletion)
+        except ArchiveDamaged as damage:
+            raise ArchiveDamaged(f"{damage}; nothing was deleted (see bankctl backup check --replay)") from damage
         if not dry_run:
             context.reached = Reached("some objects may be deleted, and none that must stay", "run the command again")
             for deletion in deletions:
@@ -58,18 +60,30 @@ def _plan_keeping(
         context.printer.warn(
             f"the timelines {numbers} are different histories, and stay until you --drop the wrong ones"
         )
-    deletions = run_blocking(plan_prune(catalog, timelines, int(keep_s * 1e9), time.time_ns()))
-    # If the base that stays is damaged, the older ones are the only way to a restore.
-    try:
-        for deletion in deletions:
-            if deletion.kept_base is not None:
-                require_sound_base(catalog, deletion.timeline, deletion.kept_base)
-            else:
-                newest = [one for one in timelines if one.counts][-1]
-                require_sound_base(catalog, newest.number, newest.bases[-1])
-    except ArchiveDamaged as damage:
-        raise ArchiveDamaged(f"{damage} (nothing was deleted; see bankctl backup check --replay)") from damage
-    return deletions
+    return run_blocking(plan_prune(catalog, timelines, int(keep_s * 1e9), time.time_ns()))
+
+
+def _plan_dropping(context: CommandContext, catalog: Catalog, timeline: Timeline, *, asks: bool) -> Deletion:
+    if asks:
+        ask_user(
+            context, f"{timeline}.", "This deletes it, with all writes that only it has.", answer=str(timeline.number)
+        )
+    deletion = run_blocking(plan_drop(catalog, timeline))
+    now = run_blocking(catalog.timeline(timeline.number))
+    if (now.end.index, now.bases) != (timeline.end.index, timeline.bases):
+        raise usage(f"timeline {timeline.number} has grown meanwhile, so nothing was deleted", "stop its bank first")
+    return deletion
+
+
+def _require_other_base(catalog: Catalog, timelines: Sequence[Timeline], deletion: Deletion) -> None:
+    """Raise ArchiveDamaged if the base that stays is damaged. The others may then be the only way to a restore."""
+    if not deletion.bases:
+        return
+    if deletion.kept_base is not None:
+        require_sound_base(catalog, deletion.timeline, deletion.kept_base, deletion)
+    else:
+        newest = [one for one in timelines if one.bases and one.number != deletion.timeline][-1]
+        require_sound_base(catalog, newest.number, newest.bases[-1], deletion)
 
 
 def _droppable(timelines: Sequence[Timeline], number: int | None) -> Timeline:

@@ -147,6 +147,9 @@ class Catalog:
         stored += [] if origin is None else [origin.start]
         claimed = [Point(index, b"") for index in bases[-1:]] + ([] if current is None else [current.end])
         stored_end, end = max(stored, key=_progress), max(stored + claimed, key=_progress)
+        if not end.digest:  # Only a name proves this index. The times that sound objects prove can still be restored.
+            known = stored + claimed + ([] if start is None else [start])
+            end = attrs.evolve(end, time_ns=max(point.time_ns for point in known))
         if stored_end.index < end.index and (last is not None or not last_object):
             damages.append(
                 f"the log of timeline {number} ends at index {stored_end.index}, and had reached {end.index}"

@@ -1,20 +1,28 @@
 """Find out whether an archive can be restored: quickly from the ends of its timelines, or by replaying all of it."""
 
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
+from functools import partial
 from itertools import zip_longest
 
 import attrs
 
-from bankd.base.system.temporary import temporary_folder
 from bankd.core.ledger.filed import HistoryFile
 from bankd.errors import ArchiveDamaged
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.extract import last_moment
 from bankd.storage.archive.objects import Point
-from bankd.storage.archive.replay import Replay, Workplace
-from bankd.storage.archive.timelines import Target, Timeline, forks, listed
+from bankd.storage.archive.pruning import Deletion
+from bankd.storage.archive.replay import (
+    Replay,
+    Workplace,
+    get_history_file,
+    log_names,
+    side_by_side,
+    temporary_workplace,
+)
+from bankd.storage.archive.timelines import Target, Timeline, forks, listed, passed_over
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.history.format import file_name
 from bankd.storage.replica.files import verify
@@ -30,7 +38,7 @@ class Findings:
     warnings: list[str] = attrs.field(factory=list)
 
     def add(self, fault: object) -> None:
-        if str(fault) not in self.faults:
+        if not any(known.startswith(str(fault)) for known in self.faults):
             self.faults.append(str(fault))
 
 
@@ -48,9 +56,11 @@ def check_archive(catalog: Catalog, *, replay: bool = False, report: Report = no
         findings.faults += timeline.damages
     if findings.newest is not None:
         _check_newest(catalog, findings.newest, findings)
+        # A timeline that was dropped has no log, and is no reason to warn again and again.
+        findings.warnings += passed_over([one for one in timelines if one.last_object], findings.newest)
     for timeline in counting if replay else ():
-        with temporary_folder("replay") as folder:
-            _replay_timeline(Workplace(catalog, folder, report), timeline, findings)
+        with temporary_workplace(catalog, report) as place:
+            _replay_timeline(place, timeline, findings)
     return findings
 
 
@@ -70,24 +80,43 @@ def _replay_timeline(place: Workplace, timeline: Timeline, findings: Findings) -
     expected: Point | None = None  # what the log before the base has led to
     named: set[int] = set()
     for base, next_base in zip_longest(timeline.bases, timeline.bases[1:]):
+        last = next_base or timeline.end.index
         try:
             replay = Replay(place, timeline, base)
         except ArchiveDamaged as damage:
             findings.add(damage)
+            _check_sums(place, log_names(timeline, log_objects, base, last), findings)
             continue
         if expected is not None and expected.index == base and expected.digest != replay.reached.digest:
             name = objects.base_name(timeline.number, base)
             findings.add(objects.damaged(name, f"the digest {expected.digest.hex()}, which the log leads to"))
         try:
-            replay.run(log_objects, Target(index=next_base))
+            replay.run(log_objects, Target(index=last))
         except ArchiveDamaged as damage:
             findings.add(f"{damage}; {last_moment(timeline, replay.proven)}")
+            _check_sums(place, log_names(timeline, log_objects, replay.proven.index, last), findings)
             continue
         expected = replay.reached
         named |= replay.bases_named
         if next_base is None:
             _check_rows(place, replay, findings)
+        del replay  # Otherwise two ledgers are in memory while the next base is loaded.
     _check_bases_named(place.catalog, timeline, log_objects, named, findings)
+
+
+def _check_sums(place: Workplace, names: Sequence[str], findings: Findings) -> None:
+    """Read the log objects that no replay reaches, so that one fault does not hide the next."""
+
+    def damage_of(name: str) -> ArchiveDamaged | None:
+        try:
+            objects.decode_log(name, place.get(name))
+        except ArchiveDamaged as damage:
+            return damage
+        return None
+
+    with closing(side_by_side(damage_of, names)) as damages:
+        for damage in filter(None, damages):
+            findings.add(damage)
 
 
 def _check_rows(place: Workplace, replay: Replay, findings: Findings) -> None:
@@ -96,7 +125,7 @@ def _check_rows(place: Workplace, replay: Replay, findings: Findings) -> None:
     def watch(size_bytes: int, total_bytes: int) -> None:
         nonlocal done_bytes
         done_bytes += size_bytes
-        place.report("bytes of rows checked", done_bytes, total_bytes)
+        place.report("MiB of rows checked", done_bytes >> 20, total_bytes >> 20)
 
     if (damage := verify(replay.write(replay.reached.index), watch).damage) is not None:
         findings.add(f"the bank at index {replay.reached.index} is damaged: expected {damage.expected}")
@@ -122,14 +151,23 @@ def _check_bases_named(
             )
 
 
-def require_sound_base(catalog: Catalog, timeline: int, index: int) -> None:
-    """Read a base, and look for its history files. Raises ArchiveDamaged."""
+def require_sound_base(catalog: Catalog, timeline: int, index: int, in_place_of: Deletion) -> None:
+    """Make sure that a base can replace those that are to be deleted. Raises ArchiveDamaged.
+
+    A replay from an older base makes the later history files again. So the deletion removes the way around damage in
+    these files, and they are read. The earlier files only have to exist.
+    """
     name = objects.base_name(timeline, index)
     try:
         header = check_bytes(name, run_blocking(catalog.get(name)))
     except SnapshotDamaged as damage:
         raise objects.damaged(name, damage.expected) from damage
     _require_files(catalog, header.files)
+    later_files = set(header.files)
+    with suppress(ArchiveDamaged):
+        later_files -= set(run_blocking(catalog.base_header(in_place_of.timeline, in_place_of.bases[0])).files)
+    for _ in side_by_side(partial(get_history_file, catalog), later_files):
+        pass
 
 
 def _require_files(catalog: Catalog, files: Sequence[HistoryFile]) -> None:

@@ -1,19 +1,18 @@
 """Turn one moment of an archive into an ordinary backup."""
 
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import attrs
 
-from bankd.base.system.temporary import temporary_folder
 from bankd.base.text.times import rfc3339
 from bankd.errors import ArchiveDamaged
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.objects import Point
-from bankd.storage.archive.replay import Replay, Workplace
-from bankd.storage.archive.timelines import Target, Timeline, choose, listed
+from bankd.storage.archive.replay import Replay, Workplace, temporary_workplace
+from bankd.storage.archive.timelines import Target, Timeline, choose, listed, passed_over
 from bankd.storage.files.pending_file import PendingFile
 from bankd.storage.history.format import file_name
 from bankd.storage.replica.files import read_header
@@ -51,13 +50,12 @@ def extracting(catalog: Catalog, target: Target, report: Report = no_report) -> 
     timelines, warnings = run_blocking(catalog.survey())
     timeline = choose(timelines, target)
     warnings += _doubts(timelines, timeline, target)
-    with temporary_folder("replay") as folder:
-        replay = _begin(Workplace(catalog, folder, report), timeline, target, warnings)
+    with temporary_workplace(catalog, report) as place:
+        replay = _begin(place, timeline, target, warnings)
         if replay is None:
-            others = listed([one for one in timelines if one.start is not None and one is not timeline])
             raise ArchiveDamaged(
-                f"timeline {timeline.number} has no sound base for that moment: {'; '.join(dict.fromkeys(warnings))} "
-                f"({others or 'no earlier moment can be restored'})"
+                f"timeline {timeline.number} has no sound base for that moment: {'; '.join(dict.fromkeys(warnings))}; "
+                f"{_other_moments(place, timelines, timeline, target)}"
             )
         try:
             replay.run(run_blocking(_log_objects_from(catalog, timeline, replay.reached.index)), target)
@@ -71,8 +69,11 @@ def extracting(catalog: Catalog, target: Target, report: Report = no_report) -> 
 
 
 def last_moment(timeline: Timeline, point: Point) -> str:
-    flags = f"--timeline {timeline.number} --index {point.index}"
-    return f"the last moment before it that can be restored is {rfc3339(point.time_ns)} ({flags})"
+    return f"the last moment before it that can be restored is {_moment(timeline, point)}"
+
+
+def _moment(timeline: Timeline, point: Point) -> str:
+    return f"{rfc3339(point.time_ns)} (--timeline {timeline.number} --index {point.index})"
 
 
 def _doubts(timelines: Sequence[Timeline], chosen: Timeline, target: Target) -> Iterator[str]:
@@ -81,22 +82,34 @@ def _doubts(timelines: Sequence[Timeline], chosen: Timeline, target: Target) -> 
         return
     if chosen.current is None:
         yield f"without {objects.current_name(chosen.number)}, a loss of the newest log objects would not be noticed"
-    for later in timelines[chosen.number :]:
-        if not later.counts and later.end.index > chosen.end.index:
-            yield f"timeline {later.number} had reached index {later.end.index}, but has no base to restore it from"
+    yield from passed_over(timelines, chosen)
 
 
 def _begin(place: Workplace, timeline: Timeline, target: Target, warnings: list[str]) -> Replay | None:
     """Load the last sound base before the target. An older one leads to the same state, and only takes longer."""
     for base in reversed(timeline.bases):
-        if target.is_before(base, 0):
-            continue
         try:
-            if not target.is_before(base, run_blocking(place.catalog.base_header(timeline.number, base)).time_ns):
+            if not _is_too_late(place.catalog, timeline, base, target):
                 return Replay(place, timeline, base)
         except ArchiveDamaged as damage:
             warnings.append(str(damage))
     return None
+
+
+def _is_too_late(catalog: Catalog, timeline: Timeline, base: int, target: Target) -> bool:
+    if target.until_ns is None:
+        return target.is_before(base, 0)
+    return target.is_before(base, run_blocking(catalog.base_header(timeline.number, base)).time_ns)
+
+
+def _other_moments(place: Workplace, timelines: Sequence[Timeline], chosen: Timeline, target: Target) -> str:
+    """Say what is left if no base before the target is sound."""
+    for base in chosen.bases:
+        with suppress(ArchiveDamaged):
+            if _is_too_late(place.catalog, chosen, base, target):
+                return f"the first moment that can be restored is {_moment(chosen, Replay(place, chosen, base).proven)}"
+    others = [one for one in timelines if one.start is not None and one is not chosen]
+    return f"try another --timeline: {listed(others)}" if others else "no other moment can be restored"
 
 
 def _log_objects_from(catalog: Catalog, timeline: Timeline, base: int) -> Work[list[int]]:

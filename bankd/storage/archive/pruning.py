@@ -28,11 +28,12 @@ class Deletion:
     kept_base: int | None
     bases: Sequence[int]
     log_objects: Sequence[int]
+    has_current: bool = False  # CURRENT goes, too.
 
     @property
     def first_names(self) -> list[str]:
         """The objects to delete one after the other. The log objects may then go side by side."""
-        current = [objects.current_name(self.timeline)] if self.kept_base is None else []
+        current = [objects.current_name(self.timeline)] if self.has_current else []
         return current + [objects.base_name(self.timeline, index) for index in self.bases]
 
 
@@ -58,12 +59,14 @@ def plan_prune(catalog: Catalog, timelines: Sequence[Timeline], keep_ns: int, no
                 deletions.append(deletion)
         elif timeline.bases:
             deletions.append((yield from _plan_cut(catalog, timeline, cutoff_ns)))
-    return [deletion for deletion in deletions if deletion.bases or deletion.log_objects]
+    return [deletion for deletion in deletions if deletion.first_names or deletion.log_objects]
 
 
 def plan_drop(catalog: Catalog, timeline: Timeline) -> Work[Deletion]:
     """Plan to delete a whole timeline."""
-    return Deletion(timeline.number, None, timeline.bases, (yield from catalog.log_objects(timeline.number)))
+    log_objects = yield from catalog.log_objects(timeline.number)
+    has_current = yield from catalog.has(objects.current_name(timeline.number))
+    return Deletion(timeline.number, None, timeline.bases, log_objects, has_current)
 
 
 def _ended_by_ns(timeline: Timeline, newest: Timeline) -> int:

@@ -6,14 +6,16 @@ at both ends of each log object. Old rows move to history files on the way, so m
 
 from bisect import bisect_right
 from collections import deque
-from collections.abc import Callable, Generator, Iterable, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
 import attrs
 
+from bankd.base.system.temporary import temporary_folder
 from bankd.core.ledger.filed import FILE_ROWS, HistoryFile, RowsRead
 from bankd.core.raft.configurations import ConfigurationCodec
 from bankd.core.raft.messages import Entry, EntryType
@@ -21,7 +23,7 @@ from bankd.core.replica.applying import Applied, Applier, EntryCodec
 from bankd.core.replica.snapshot_policy import NEVER, NO_SNAPSHOTS
 from bankd.core.replica.writes import Writes
 from bankd.core.versions import HISTORY_SINCE
-from bankd.errors import ArchiveDamaged
+from bankd.errors import ArchiveDamaged, DiskFull
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.objects import LogSummary, Point
@@ -29,6 +31,7 @@ from bankd.storage.archive.timelines import Target, Timeline
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.files.disk import BytesFile, OsDisk
 from bankd.storage.files.file_names import HISTORY
+from bankd.storage.history.format import content_hash
 from bankd.storage.history.store import HistoryStore
 from bankd.storage.replica.files import create, read_state
 from bankd.storage.replica.history import extend_history
@@ -66,6 +69,23 @@ def side_by_side(call: Callable[[T], R], items: Iterable[T]) -> Generator[R, Non
             yield started.popleft().result()
 
 
+def log_names(timeline: Timeline, log_objects: Sequence[int], after: int, last: int) -> list[str]:
+    """Return the names of the log objects that may have the entries from `after + 1` to `last`."""
+    needed = log_objects[max(bisect_right(log_objects, after + 1) - 1, 0) : bisect_right(log_objects, last)]
+    return [objects.log_name(timeline.number, index) for index in needed if after < last]
+
+
+def get_history_file(catalog: Catalog, file: HistoryFile) -> bytes:
+    """Return the content of a history file. Raises ArchiveDamaged."""
+    name, found = objects.history_name(file), content_hash()
+    content = run_blocking(catalog.get(name))
+    found.update(content)
+    if found.digest() != file.content_id:
+        advice = "if the bank still runs, delete this object, and the next base stores it again"
+        raise objects.damaged(name, f"the hash in its name, not {found.hexdigest()} ({advice})")
+    return content
+
+
 class Workplace:
     """A folder with copies of the archive's history files. Each is fetched and checked once."""
 
@@ -84,17 +104,28 @@ class Workplace:
         for file in self._damaged.keys() & files:
             raise self._damaged[file]
         wanted = [file for file in files if file not in self._fetched]
-        with closing(side_by_side(self.get, map(objects.history_name, wanted))) as contents:
-            for done, (file, content) in enumerate(zip(wanted, contents, strict=True), 1):
+        with closing(side_by_side(partial(get_history_file, self.catalog), wanted)) as contents:
+            for done, file in enumerate(wanted, 1):
                 try:
-                    self.history.copy(file, BytesFile(content))
-                except SnapshotDamaged as damage:
-                    expected = f"{damage.expected} (delete this object, and the next base stores it again)"
-                    raise self._damaged.setdefault(
-                        file, objects.damaged(objects.history_name(file), expected)
-                    ) from None
+                    self.history.copy(file, BytesFile(next(contents)))
+                except ArchiveDamaged as damage:
+                    self._damaged[file] = damage
+                    raise
                 self._fetched.add(file)
                 self.report("history files fetched", done, len(wanted))
+
+
+@contextmanager
+def temporary_workplace(catalog: Catalog, report: Report) -> Iterator[Workplace]:
+    """Yield a workplace among the system's temporary files. Raises FileUnusable."""
+    with temporary_folder("replay") as folder:
+        try:
+            yield Workplace(catalog, folder, report)
+        except DiskFull as error:
+            if str(folder) not in str(error):  # The caller also writes to other disks.
+                raise
+            advice = "free some, or set TMPDIR to a folder on a larger disk"
+            raise DiskFull(f"{folder.parent} has no room for a copy of the bank ({advice})") from error
 
 
 class Replay:
@@ -109,7 +140,7 @@ class Replay:
         self._indexer = Indexer(place.history)
         self._header, self._applier = self._load(base)
         self._unproven: tuple[str, Point, Sequence[Entry]] | None = None  # the rest of the object with the target
-        self.proven = self.reached
+        self.proven = self._as_offered(self.reached)
         self.bases_named: set[int] = set()  # by the log objects that were read
 
     @property
@@ -125,6 +156,8 @@ class Replay:
             header = reader.header
             if header.index != base:
                 raise objects.damaged(name, f"the state of this name, not that after index {header.index}")
+            if (digest := self._digest_in_log(base)) and digest != header.digest:
+                raise objects.damaged(name, f"the digest {digest.hex()}, which the log has at this index")
             self._place.fetch_history(header.files)
             ledger = read_state(reader, filed=run_blocking(self._indexer.add(header.files, self._place.report))).ledger
         except SnapshotDamaged as damage:
@@ -136,11 +169,20 @@ class Replay:
         )
         return header, Applier(ledger, applied, *codecs, Writes(), NO_SNAPSHOTS)
 
+    def _digest_in_log(self, index: int) -> bytes:
+        """Return the digest at this index if a log object ends there. A base of another history has sound checksums."""
+        if index == self._timeline.end.index:
+            return self._timeline.end.digest
+        with suppress(ArchiveDamaged):
+            return run_blocking(self._place.catalog.summary(self._timeline.number, index + 1)).before.digest
+        return b""
+
     def run(self, log_objects: Sequence[int], target: Target) -> None:
         """Apply the entries up to the target. `log_objects` are the first indexes of the timeline's objects."""
         first, last = self.reached.index, self._timeline.end.index if target.index is None else target.index
-        needed = log_objects[max(bisect_right(log_objects, first + 1) - 1, 0) : bisect_right(log_objects, last)]
-        names = [objects.log_name(self._timeline.number, index) for index in needed if first < last]
+        if self.proven.time_ns == target.until_ns:
+            return
+        names = log_names(self._timeline, log_objects, first, last)
         with closing(side_by_side(self._place.get, names)) as contents:
             for name, content in zip(names, contents, strict=True):
                 summary, entries = objects.decode_log(name, content)
@@ -166,7 +208,7 @@ class Replay:
                     return True
         self._apply(entries)
         self._compare(name, summary.end)
-        return self.reached.time_ns == target.until_ns
+        return self.proven.time_ns == target.until_ns
 
     def prove(self) -> None:
         """Go on to the end of the object that has the target, and compare the digest there.
@@ -201,7 +243,12 @@ class Replay:
         if (found := self.reached.digest) != expected.digest:
             digests = f"the digest {found.hex()} of the replay at index {expected.index}, not {expected.digest.hex()}"
             raise objects.damaged(name, digests)
-        self.proven = self.reached
+        self.proven = self._as_offered(self.reached)
+
+    def _as_offered(self, point: Point) -> Point:
+        """Give a state a time that --until accepts. Its last write may be older than the timeline."""
+        start = self._timeline.start or point
+        return attrs.evolve(point, time_ns=max(point.time_ns, start.time_ns))
 
     def _missing_next(self) -> ArchiveDamaged:
         return ArchiveDamaged(

@@ -42,10 +42,11 @@ class Timeline:
         return bool(self.bases) or self.current is not None
 
     def __str__(self) -> str:
-        if self.start is None:
-            return f"timeline {self.number} has no sound base"
-        times = f"{rfc3339(self.start.time_ns)} to {rfc3339(self.end.time_ns)}"
-        return f"timeline {self.number} has {times} (index {self.start.index} to {self.end.index})"
+        extent = "no sound base"
+        if (start := self.start) is not None:
+            times = f"{rfc3339(start.time_ns)} to {rfc3339(self.end.time_ns)}"
+            extent = f"{times} (index {start.index} to {self.end.index})"
+        return ", and ".join([f"timeline {self.number} has {extent}", *self.damages])
 
 
 @attrs.frozen
@@ -115,6 +116,15 @@ def choose(timelines: Sequence[Timeline], target: Target) -> Timeline:
     if len(fitting) > 1:
         raise ArchiveForked(f"{moment} is in several timelines: {listed(fitting)} (choose one with --timeline)")
     return fitting[0]
+
+
+def passed_over(timelines: Sequence[Timeline], chosen: Timeline) -> list[str]:
+    """Return a warning for each later timeline with writes that cannot be restored, because it has no base."""
+    return [
+        f"timeline {later.number} had reached index {later.end.index}, but has no base to restore it from"
+        for later in timelines
+        if later.number > chosen.number and not later.counts and later.end.index > chosen.end.index
+    ]
 
 
 def listed(timelines: Sequence[Timeline]) -> str:
