@@ -1,6 +1,7 @@
 """The commands for what a stopped node or a backup holds, and for histories of calls."""
 
 import argparse
+import os
 from datetime import UTC
 from pathlib import Path
 from typing import Final
@@ -202,7 +203,7 @@ def restore(options: argparse.Namespace) -> int:
     target, as_table = Target(options.until, options.index, options.timeline), options.output == "table"
     if is_archive(options.file):
         return run_from_archive(options.file, target, config, as_table=as_table)
-    if target != Target():
+    if target != Target() and os.path.exists(options.file):  # A mistyped name gets the error of a missing file.
         raise UsageError(f"--until, --index and --timeline are for a continuous backup, and {options.file} is none")
     return run(Path(options.file), config, as_table=as_table)
 

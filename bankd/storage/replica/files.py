@@ -138,6 +138,8 @@ def read_header(path: Path) -> SnapshotHeader | None:
 
 def refuse_backup_folder(path: Path) -> None:
     """Raise FileUnusable if this is a folder with snapshots, as `snapshot save --to-dir` makes one."""
+    if path.is_dir():
+        os.scandir(path).close()  # A folder of backups is closed to other users, and `glob` would hide that error.
     named = [file for suffix in SNAPSHOT_SUFFIXES for file in path.glob(f"[0-9]*-[0-9]*{suffix}")]
     if backups := [file for file in named if file.is_file()]:
         raise FileUnusable(f"{path} is a folder of backups (name one of them; {_say_newest(backups)})")
