@@ -421,7 +421,8 @@ def path_of(line):
 
 def test_every_command_and_every_flag_has_its_line():
     tried = {(path_of(with_and_without(line)[0]), re.search(r"\[(--[\w-]+)", line)[1]) for line in EFFECTS}
-    commands = [one for one in COMMANDS if one.path[0] != "backup"]  # Those need an archive, and a real bank.
+    # The group `backup` needs a real bank. Its table is in tests/storage/archive/reading/test_commands.py.
+    commands = [one for one in COMMANDS if one.path[0] != "backup"]
     assert tried == {(command.path, flag.word) for command in commands for flag in command.flags}
     assert [*map(path_of, PLAIN)] == [command.path for command in commands]
     # The printer and the parser take care of the others, in the same way for all commands.

@@ -7,6 +7,7 @@ import resource
 import shutil
 import sys
 from contextlib import chdir, contextmanager
+from functools import partial
 from pathlib import Path
 from random import Random
 
@@ -15,10 +16,12 @@ import pytest
 from bankd.base.terminal.output import Stdout
 from bankd.cli import main as cli
 from bankd.cli.demo.local_cluster import LocalCluster
+from bankd.server.shipper.nodes import fetch_history_file
 from bankd.storage.replica.backup_folder import BackupFolder
 from tests.bankctl.harness import bankctl
 from tests.client.fake_server import FakeServer
 from tests.core.ledger.test_history_files import Traffic
+from tests.project.compatibility.test_archive import unpack_archive
 from tests.storage.replica.test_streams import Node, bank_after
 
 CONFIG = """
@@ -89,6 +92,13 @@ TABLE = [
     ("bankd sim --seed 1 --history out/h", "out", OUTPUT),
     ("bankctl snapshot save out/b.snap", "out", OUTPUT),
     ("bankctl snapshot save --to-dir out", "out", {"read-only": DENIED, "unsearchable": "Permission denied"}),
+    ("bankctl backup extract archive out/b.snap", "out", OUTPUT),
+    ("bankctl backup list archive", "archive", {"unreadable": DENIED, "file": "Not a directory"}),
+    ("bankctl backup check archive --replay", "archive/timelines/*/log/*", {"unreadable": DENIED, "grown": "damaged"}),
+    ("bankctl backup prune archive --keep 1m", "archive/timelines/*/base", {"read-only": DENIED}),
+    ("bankd restore archive out/bank", "archive", {"missing": "No such file", "unreadable": DENIED}),
+    ("bankd restore archive out/bank", "archive/files/*.rows", {"unreadable": DENIED, "grown": "damaged"}),
+    ("bankd restore archive out/bank", "out", {"read-only": "Permission denied"}),
     ("bankctl export out/e.csv", "out", OUTPUT),
     ("bankctl batch token --format csv", "token", {"missing": "No such file", "unreadable": "Permission denied"}),
     ("bankctl account import token --format csv", "token", {"folder": "Is a directory", "grown": "not UTF-8"}),
@@ -117,7 +127,11 @@ def sound(tmp_path_factory):
     with chdir(tmp_path_factory.mktemp("sound")):
         Path("backups").mkdir()
         size_bytes = node.take(bank_after(Traffic(Random(3))).ledger).size_bytes
-        BackupFolder(Path("backups")).fetch(size_bytes, node.fetch([])).draft.publish("b.state")
+        fetch = node.fetch([])
+        BackupFolder(Path("backups")).fetch(size_bytes, fetch, partial(fetch_history_file, fetch)).draft.publish(
+            "b.state"
+        )
+        unpack_archive("archive")
         Path("n1.toml").write_text(CONFIG)
         Path("out").mkdir()
         for command in ("cert ca main", "cert node n1", "token add web --role admin --token-file token"):

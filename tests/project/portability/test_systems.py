@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from bankd.cli.demo.local_cluster import LocalCluster
+from tests.project.compatibility.test_archive import unpack_archive
 from tests.waiting import whole_log
 
 pytestmark = [pytest.mark.processes, pytest.mark.tools]
@@ -100,6 +101,12 @@ def test_bankctl_on_windows_saves_a_context_a_backup_and_an_export(mac, tmp_path
     on_windows("export", tmp_path / "all.csv", "--context", "mac", **home)
     assert len((tmp_path / "all.csv").read_text().splitlines()) >= 3
     assert sorted(os.listdir(tmp_path)) == [".config", "all.csv", "bank.snap"]
+
+
+def test_bankctl_on_windows_extracts_a_backup_from_an_archive(tmp_path):
+    moments = unpack_archive(tmp_path / "archive")
+    extracted = on_windows("backup", "extract", tmp_path / "archive", tmp_path / "bank.snap", "-o", "json")
+    assert json.loads(extracted)["digest"] == moments[-1].digest
 
 
 def test_offline_commands_can_be_imported_on_macos():

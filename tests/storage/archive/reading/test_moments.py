@@ -1,0 +1,112 @@
+"""Each moment of an archive is a state that the bank had, and other moments are refused."""
+
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+
+from bankd.base.text.times import rfc3339
+from bankd.embedded import open_bank
+from bankd.errors import Exit
+from bankd.storage.archive import replay
+from tests.bankctl.harness import bankctl
+from tests.storage.archive.reading.archives import bankd
+from tests.storage.archive.reading.banks import FILE_ROWS, SETTINGS, shipped_bank
+
+
+@pytest.mark.seeds
+def test_every_index_gives_the_digest_that_the_bank_had(archive, moments):
+    assert [len(names) for names in (archive.bases(), archive.log(), archive.rows())] == [3, 9, 4]
+    for moment in moments:
+        assert archive.digest(f"--index {moment.log_index}") == moment.digest
+
+
+@pytest.mark.seeds
+def test_a_time_has_the_write_of_that_nanosecond_and_no_later_one(archive, moments):
+    for before, moment in pairwise(moments):
+        assert archive.digest(f"--until {rfc3339(moment.time_ns)}") == moment.digest
+        if before is not moments[0]:  # The timeline began after that write.
+            assert archive.digest(f"--until {rfc3339(moment.time_ns - 1)}") == before.digest
+
+
+@pytest.mark.seeds
+def test_a_replay_that_writes_history_files_itself_gives_the_same_digests(archive, moments, monkeypatch):
+    monkeypatch.setattr(replay, "FILE_ROWS", FILE_ROWS)
+    assert archive.run("check --replay").exit is Exit.OK
+    stored = {Path(name).name for name in archive.rows()}
+    for name in (*archive.bases()[1:], *archive.rows()[1:]):
+        archive.store.delete(name)
+    for moment in moments[::3]:
+        assert archive.digest(f"--index {moment.log_index}") == moment.digest
+    assert archive.restore("new").exit is Exit.OK
+    assert {path.name for path in Path("new/hist").glob("*.rows")} >= stored
+    assert bankd("verify new").exit is Exit.OK
+
+
+def test_both_ends_that_list_shows_can_be_restored(archive, moments):
+    [shown] = archive.timelines()
+    for moment, time, index in ((moments[0], "since", "first_index"), (moments[-1], "until", "last_index")):
+        assert archive.digest(f"--until {shown[time]}") == archive.digest(f"--index {shown[index]}") == moment.digest
+    assert archive.digest() == shown["digest"] == moments[-1].digest
+
+
+@pytest.mark.parametrize(
+    "flags",
+    [
+        *("--until 0001-01-01", "--until 2025-01-05T13:50", "--until 2025-01-05T15:00", "--index 1", "--index 99"),
+        *("--until 9999-12-31T23:59:59.999999999", "--timeline 2"),
+    ],
+)
+def test_a_moment_outside_is_refused_with_those_that_exist(archive, flags):
+    [shown] = archive.timelines()
+    for ran in (archive.run(f"extract new {flags}"), archive.restore(f"new {flags}")):
+        assert ran.exit is Exit.NOT_FOUND
+        assert f"timeline 1 has {shown['since']} to {shown['until']}" in ran.err
+    assert not Path("new").exists()
+
+
+@pytest.mark.faults
+def test_a_moment_in_a_gap_is_refused_and_both_sides_are_kept(archive, old_bank, moments):
+    with shipped_bank(old_bank, archive, minute=60) as unshipped:
+        unshipped.pay("in-the-gap")
+        in_gap = unshipped.newest()
+        unshipped.pay("later")
+        unshipped.bank.cluster.snapshot()
+    with shipped_bank(old_bank, archive, minute=120) as shipped:
+        shipped.ship()
+        assert archive.digest() == shipped.newest().digest.hex()
+    assert [(one["state"], one["reason"]) for one in archive.timelines()] == [
+        ("superseded", "first"),
+        ("current", "gap"),
+    ]
+    for flags in (f"--index {in_gap.applied_index}", f"--until {rfc3339(in_gap.time_ns)}"):
+        ran = archive.restore(f"new {flags}")
+        assert (ran.exit, "timeline 1 has" in ran.err, "timeline 2 has" in ran.err) == (Exit.NOT_FOUND, True, True)
+    assert archive.digest(f"--until {rfc3339(moments[5].time_ns)}") == moments[5].digest
+
+
+def test_a_restored_bank_has_the_money_and_knows_the_old_ids(archive):
+    assert archive.restore("new").exit is Exit.OK
+    with open_bank("new", settings=SETTINGS, create=False) as bank:
+        for tx_id in ("old-5", "pay-1-3", "late-2"):
+            bank.transfer("ann", "bob", 1, tx_id=tx_id)
+        assert bank.get_account("bob").balance == FILE_ROWS + 3 * (FILE_ROWS + 7 - 2 + 1 + 20 - 1)
+
+
+@pytest.mark.faults
+def test_an_extracted_file_can_be_exported_and_checked_against_a_seal(archive, old_bank, moments):
+    assert bankctl("--data", str(old_bank), "seal", "create", "bank.seal").exit is Exit.OK
+    archive.restore("new")
+    with shipped_bank("new", archive, minute=60) as shipped:  # From now on, extracted files have a higher index.
+        shipped.pay("after")
+        shipped.ship()
+    for file, flags in {
+        "new.snap": "",
+        "old.snap": "--timeline 1",
+        "early.snap": f"--index {moments[3].log_index}",
+    }.items():
+        archive.run(f"extract {file} {flags}")
+        checked = bankctl("seal", "check", "bank.seal", "--backup", file)
+        assert checked.exit is (Exit.UNHEALTHY if file == "early.snap" else Exit.OK), checked
+        exported = bankctl("export", f"books-{file}", "--format", "parquet", "--backup", file)
+        assert exported.exit is Exit.OK, exported
