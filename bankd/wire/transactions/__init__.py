@@ -51,7 +51,7 @@ from bankd.wire.protobuf import bytes_field, bytes_tag, known, parse, varint
 
 ID_CONFLICT: Final = "ID_CONFLICT"
 
-WriteResponse = type[Any]  # SubmitTransfersResponse or SubmitTransactionsResponse
+WriteResponse = Any  # the class SubmitTransfersResponse or SubmitTransactionsResponse
 
 _KINDS: Final[Mapping[str, LegKind]] = {kind.value: kind for kind in LegKind}
 _OF_STATUS: Final = {int(status): Reason(status) for status in TransferStatus if status is not TransferStatus.UNKNOWN}
