@@ -86,7 +86,7 @@ def seconds_lost(bank, payments, killed_s):
 
 @pytest.mark.parametrize(
     ("disaster", "archive"),
-    [(lost_folder, "in_folder"), (lost_folder, "on_s3"), (lost_cluster, "on_s3")],
+    [(lost_folder, "in_folder"), (lost_folder, "on_s3"), (lost_cluster, "in_folder"), (lost_cluster, "on_s3")],
     indirect=["archive"],
 )
 def test_every_write_that_is_two_seconds_old_is_restored_and_its_retry_is_a_repeat(disaster, archive, tmp_path):
