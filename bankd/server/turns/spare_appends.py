@@ -7,8 +7,9 @@ them as one message. Each time such a message leaves, the members compete again,
 To Raft this looks like a network that delays messages and keeps their order. No entry is committed before a quorum has
 it on disk.
 
-Limits: if a member that is needed stalls or fails, one commit takes up to HOLD_NS_MAX longer. After that commit the
-member is spare itself. A spare member's log is up to GATHER_NS + HOLD_NS_MAX behind.
+Limits: if a member that is needed stalls or fails, the held appends leave up to HOLD_NS_MAX after the last commit that
+it took part in. After the next commit the member is spare itself. A spare member's
+log is up to GATHER_NS + HOLD_NS_MAX behind.
 """
 
 from collections.abc import Callable, Sequence
