@@ -1,5 +1,7 @@
 """Every role on every call, and every row of a batch (tests/FAULTS.md, X02)."""
 
+from itertools import product
+
 import pytest
 
 from bankd.core.ledger.commands import CreateAccount, Leg, SubmitTransactions, SubmitTransfers, Transaction
@@ -215,3 +217,20 @@ def test_target_prefixes_limit_whom_a_caller_pays_or_holds_for(command, denied):
         assert refusal.message.endswith(f"begin with 'shop-1' or 'rich' or 'bank-', and {denied!r} does not")
     else:
         assert refusal is None
+
+
+@pytest.mark.parametrize("role", [Role.TELLER, Role.MANAGER])
+def test_the_shortcut_for_payments_allows_what_the_loop_over_legs_allows(role):
+    """A check of one's own account is always allowed, and is no payment. So it sends the request through the loop."""
+    accounts, flags = ["own:a", "other"], [{}, *({name: True} for name in ("force", "up_to", "floor", "rest"))]
+    for fields in product(LegKind, accounts, accounts, [1], flags):
+        legs = [Leg(LegKind.TRANSFER, "own:b", "other", 1), Leg(*fields)]
+        alone, with_check = (
+            check_call(
+                Rights(role, prefixes=("own:",)),
+                Method.SUBMIT_TRANSACTIONS,
+                SubmitTransactions([Transaction("t", sent)]),
+            )
+            for sent in (legs, [*legs, Leg(LegKind.CHECK, "own:a")])
+        )
+        assert alone == with_check, fields
