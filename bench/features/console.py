@@ -38,7 +38,14 @@ ADDRESSES = (
     "accounts",
     "totals",
     "turnover",
+    "balance-sheet",
+    "income-statement",
 )
+CHART = """[accounts]
+"Assets:Cards" = ["cards"]
+"Income:Fees" = ["fees"]
+"Liabilities:Customers" = ["*"]
+"""
 PAGES = 10  # of each address, after the first
 SLOW_S = 300
 WALLETS = [f"wallet:{number}" for number in range(10_000)]
@@ -90,7 +97,8 @@ def main() -> None:
     folder, host = parser.parse_args().folder, f"127.0.0.1:{free_ports(1)[0]}"
     if not Path(folder).exists():
         make_bank(folder)
-    with subprocess.Popen([sys.executable, "-m", "bankd", "web", folder, "--listen", host]) as server:
+    (chart := Path(folder, "chart.toml")).write_text(CHART)
+    with subprocess.Popen([sys.executable, "-m", "bankd", "web", folder, "--listen", host, "--chart", chart]) as server:
         try:
             while server.poll() is None and not answers(host):
                 time.sleep(0.1)
