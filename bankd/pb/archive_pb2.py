@@ -22,28 +22,29 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
-from bankd.pb import cluster_pb2 as bankd_dot_pb_dot_cluster__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16\x62\x61nkd/pb/archive.proto\x12\x10\x62\x61nkd.archive.v1\x1a\x16\x62\x61nkd/pb/cluster.proto\"M\n\x04\x42\x61nk\x12\x0e\n\x06\x66ormat\x18\x01 \x01(\r\x12\x35\n\rfirst_account\x18\x02 \x01(\x0b\x32\x1e.bankd.cluster.v1.FirstAccount\"V\n\x05Point\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x0c\x12\x0f\n\x07time_ns\x18\x03 \x01(\x06\x12\x0f\n\x07seen_ns\x18\x04 \x01(\x06\x12\x0c\n\x04rows\x18\x05 \x01(\x04\"l\n\x06Origin\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12&\n\x05start\x18\x02 \x01(\x0b\x32\x17.bankd.archive.v1.Point\x12*\n\x07\x65\x61rlier\x18\x03 \x03(\x0b\x32\x19.bankd.archive.v1.Earlier\"K\n\x07\x45\x61rlier\x12\x10\n\x08timeline\x18\x01 \x01(\r\x12\r\n\x05index\x18\x02 \x01(\x04\x12\x0e\n\x06\x64igest\x18\x03 \x01(\x0c\x12\x0f\n\x07\x64iffers\x18\x04 \x01(\x08\"R\n\x07\x43urrent\x12$\n\x03\x65nd\x18\x01 \x01(\x0b\x32\x17.bankd.archive.v1.Point\x12\x13\n\x0blast_object\x18\x02 \x01(\x04\x12\x0c\n\x04\x62\x61se\x18\x03 \x01(\x04\"~\n\nLogSummary\x12\'\n\x06\x62\x65\x66ore\x18\x01 \x01(\x0b\x32\x17.bankd.archive.v1.Point\x12$\n\x03\x65nd\x18\x02 \x01(\x0b\x32\x17.bankd.archive.v1.Point\x12\x0c\n\x04\x62\x61se\x18\x03 \x01(\x04\x12\x13\n\x0b\x65ntries_crc\x18\x04 \x01(\x07\"7\n\x07\x45ntries\x12\r\n\x05terms\x18\x01 \x03(\x04\x12\r\n\x05types\x18\x02 \x03(\r\x12\x0e\n\x06\x62odies\x18\x03 \x03(\x0c\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16\x62\x61nkd/pb/archive.proto\x12\x10\x62\x61nkd.archive.v1\"M\n\x04\x42\x61nk\x12\x0e\n\x06\x66ormat\x18\x01 \x01(\r\x12\x35\n\rfirst_account\x18\x02 \x01(\x0b\x32\x1e.bankd.archive.v1.FirstAccount\"?\n\x0c\x46irstAccount\x12\x0f\n\x07\x61\x63\x63ount\x18\x01 \x01(\t\x12\r\n\x05index\x18\x02 \x01(\x04\x12\x0f\n\x07time_ns\x18\x03 \x01(\x06\"V\n\x05Point\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x0c\x12\x0f\n\x07time_ns\x18\x03 \x01(\x06\x12\x0f\n\x07seen_ns\x18\x04 \x01(\x06\x12\x0c\n\x04rows\x18\x05 \x01(\x04\"l\n\x06Origin\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12&\n\x05start\x18\x02 \x01(\x0b\x32\x17.bankd.archive.v1.Point\x12*\n\x07\x65\x61rlier\x18\x03 \x03(\x0b\x32\x19.bankd.archive.v1.Earlier\"K\n\x07\x45\x61rlier\x12\x10\n\x08timeline\x18\x01 \x01(\r\x12\r\n\x05index\x18\x02 \x01(\x04\x12\x0e\n\x06\x64igest\x18\x03 \x01(\x0c\x12\x0f\n\x07\x64iffers\x18\x04 \x01(\x08\"R\n\x07\x43urrent\x12$\n\x03\x65nd\x18\x01 \x01(\x0b\x32\x17.bankd.archive.v1.Point\x12\x13\n\x0blast_object\x18\x02 \x01(\x04\x12\x0c\n\x04\x62\x61se\x18\x03 \x01(\x04\"~\n\nLogSummary\x12\'\n\x06\x62\x65\x66ore\x18\x01 \x01(\x0b\x32\x17.bankd.archive.v1.Point\x12$\n\x03\x65nd\x18\x02 \x01(\x0b\x32\x17.bankd.archive.v1.Point\x12\x0c\n\x04\x62\x61se\x18\x03 \x01(\x04\x12\x13\n\x0b\x65ntries_crc\x18\x04 \x01(\x07\"7\n\x07\x45ntries\x12\r\n\x05terms\x18\x01 \x03(\x04\x12\r\n\x05types\x18\x02 \x03(\r\x12\x0e\n\x06\x62odies\x18\x03 \x03(\x0c\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'bankd.pb.archive_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_BANK']._serialized_start=68
-  _globals['_BANK']._serialized_end=145
-  _globals['_POINT']._serialized_start=147
-  _globals['_POINT']._serialized_end=233
-  _globals['_ORIGIN']._serialized_start=235
-  _globals['_ORIGIN']._serialized_end=343
-  _globals['_EARLIER']._serialized_start=345
-  _globals['_EARLIER']._serialized_end=420
-  _globals['_CURRENT']._serialized_start=422
-  _globals['_CURRENT']._serialized_end=504
-  _globals['_LOGSUMMARY']._serialized_start=506
-  _globals['_LOGSUMMARY']._serialized_end=632
-  _globals['_ENTRIES']._serialized_start=634
-  _globals['_ENTRIES']._serialized_end=689
+  _globals['_BANK']._serialized_start=44
+  _globals['_BANK']._serialized_end=121
+  _globals['_FIRSTACCOUNT']._serialized_start=123
+  _globals['_FIRSTACCOUNT']._serialized_end=186
+  _globals['_POINT']._serialized_start=188
+  _globals['_POINT']._serialized_end=274
+  _globals['_ORIGIN']._serialized_start=276
+  _globals['_ORIGIN']._serialized_end=384
+  _globals['_EARLIER']._serialized_start=386
+  _globals['_EARLIER']._serialized_end=461
+  _globals['_CURRENT']._serialized_start=463
+  _globals['_CURRENT']._serialized_end=545
+  _globals['_LOGSUMMARY']._serialized_start=547
+  _globals['_LOGSUMMARY']._serialized_end=673
+  _globals['_ENTRIES']._serialized_start=675
+  _globals['_ENTRIES']._serialized_end=730
 # @@protoc_insertion_point(module_scope)

@@ -1,4 +1,3 @@
-from bankd.pb import cluster_pb2 as _cluster_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -12,8 +11,18 @@ class Bank(_message.Message):
     FORMAT_FIELD_NUMBER: _ClassVar[int]
     FIRST_ACCOUNT_FIELD_NUMBER: _ClassVar[int]
     format: int
-    first_account: _cluster_pb2.FirstAccount
-    def __init__(self, format: _Optional[int] = ..., first_account: _Optional[_Union[_cluster_pb2.FirstAccount, _Mapping]] = ...) -> None: ...
+    first_account: FirstAccount
+    def __init__(self, format: _Optional[int] = ..., first_account: _Optional[_Union[FirstAccount, _Mapping]] = ...) -> None: ...
+
+class FirstAccount(_message.Message):
+    __slots__ = ("account", "index", "time_ns")
+    ACCOUNT_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    TIME_NS_FIELD_NUMBER: _ClassVar[int]
+    account: str
+    index: int
+    time_ns: int
+    def __init__(self, account: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ...) -> None: ...
 
 class Point(_message.Message):
     __slots__ = ("index", "digest", "time_ns", "seen_ns", "rows")

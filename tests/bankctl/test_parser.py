@@ -92,7 +92,7 @@ def test_words_become_a_command_with_values(line, command, values):
         ("create a", "unknown command 'create'; did you mean account create?"),
         ("account crate", "unknown command 'account crate'; did you mean create? (see bankctl account --help)"),
         ("account", "account needs one of: close, create, import, list, show, update"),
-        ("-q", "bankctl needs one of: account, audit, balance, "),
+        ("-q", "bankctl needs one of: account, audit, backup, "),
         ("balance", "balance needs ACCOUNT (see bankctl balance --help)"),
         ("transfer a", "transfer needs TO AMOUNT"),
         ("status", "status needs TX_ID; did you mean cluster status? (see bankctl status --help)"),

@@ -14,7 +14,7 @@ from bankd.storage.archive.location import open_store
 from tests.storage.archive.reading.archives import Archive
 from tests.storage.archive.reading.banks import Moment, shipped_bank
 
-PACKED = Path(__file__).with_name("backups") / "archive-1.tar.xz"
+PACKED = Path(__file__).with_name("archive-1.tar.xz")
 
 
 def unpack_archive(folder):

@@ -11,6 +11,7 @@ import pytest
 from tests import ROOT
 from tests.project.packaging.test_install import install, run, uv
 from tests.project.packaging.test_install import wheel as wheel
+from tests.requirements import needs
 from tests.temporal.processes import needs_temporal
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
@@ -53,6 +54,7 @@ TRIALS = {
         ),
         *(f"tests/bankctl/commands/test_batch_{of}.py" for of in ("parquet", "from_duckdb")),
     ),
+    "s3": named("tests/server/shipper/test_stores.py", "only_one_of", "both_stores", "a_wrong_url"),
     "temporal": ("tests/temporal/test_workflows.py", "-k", "not test_example and not capture and not test_signal"),
     "tls": ("tests/cli/provision/test_certificates.py",),
     "web": (
@@ -86,6 +88,8 @@ def test_every_extra_has_a_trial():
 def test_an_extra_works_with_its_oldest_versions(python, extra):
     if extra == "temporal":
         needs_temporal()
+    if extra == "s3":
+        needs("minio")
     installed = uv(ROOT, "pip", "freeze", "--python", python)
     for requirement in EXTRAS[extra]:
         name, bound = re.match(r"([\w-]+)>=([\d.]+)", requirement).groups()

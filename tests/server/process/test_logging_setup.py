@@ -226,5 +226,11 @@ def test_table_of_loggers_has_those_of_the_program():
         module = ".".join(file.relative_to(root).with_suffix("").parts)
         used |= {name or module for name in re.findall(r'getLogger\((?:__name__|"(.+)")\)', file.read_text())}
     # No server has these, so no configuration sets their level.
-    used -= {"bankd.embedded", "bankd.temporal.payments", "bankd.temporal.reconciliation"}
+    used -= {
+        "bankd.backup",
+        "bankd.client",
+        "bankd.embedded",
+        "bankd.temporal.payments",
+        "bankd.temporal.reconciliation",
+    }
     assert used == {f"{parent}.{last}" for parent, names in LOGGERS.items() for last in names.split()}
