@@ -103,5 +103,5 @@ def test_the_readme_on_a_package_index_has_no_relative_links(wheel):
         metadata = message_from_bytes(archive.read(name))
     readme = metadata.get_payload()
     assert metadata["Description-Content-Type"] == "text/markdown"
-    assert "The tutorial goes on to a wallet" in readme  # the text of a link stays
+    assert "CHANGELOG.md lists the changes" in readme  # the text of a link stays
     assert re.findall(r"\]\((?!https://)[^)]*\)", readme) == []
