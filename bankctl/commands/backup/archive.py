@@ -18,7 +18,6 @@ from bankd.base.text.times import rfc3339
 from bankd.base.text.units import byte_size, rough_duration
 from bankd.errors import Exit
 from bankd.storage.archive.check import check_archive
-from bankd.storage.archive.extract import extracting
 from bankd.storage.archive.location import open_catalog
 from bankd.storage.archive.timelines import Target, Timeline, forks
 from bankd.storage.replica import files
@@ -102,7 +101,12 @@ def _lines(row: Row) -> str:
 def check(context: CommandContext, *, archive: str, max_age: float | None, replay: bool) -> Exit:
     now_ns = time.time_ns()  # A replay may take hours, and judges the archive as it is now.
     with open_catalog(archive) as catalog, context.printer.progress() as progress:
-        findings = check_archive(catalog, replay=replay, report=progress.report)
+        if replay:
+            from bankd.storage.archive.replay_check import check_by_replay  # It loads numpy.
+
+            findings = check_by_replay(catalog, progress.report)
+        else:
+            findings = check_archive(catalog)
     for warning in findings.warnings:
         context.printer.warn(warning)
     lines, faults = [f"archive  {catalog.store.location}"], findings.faults
@@ -148,6 +152,8 @@ def extract(
     timeline: int | None,
     force: bool,
 ) -> Exit:
+    from bankd.storage.archive.extract import extracting  # It loads numpy.
+
     if until is not None and index is not None:
         raise usage("--until and --index both name the moment", "leave one out")
     if file == "-":

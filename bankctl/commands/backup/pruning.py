@@ -14,9 +14,9 @@ from bankd.errors import ArchiveDamaged, Exit
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.check import require_sound_base
+from bankd.storage.archive.fetching import side_by_side
 from bankd.storage.archive.location import open_catalog
 from bankd.storage.archive.pruning import Deletion, plan_drop, plan_prune
-from bankd.storage.archive.replay import side_by_side
 from bankd.storage.archive.timelines import Timeline, forks
 from bankd.storage.replica.jobs import run_blocking
 

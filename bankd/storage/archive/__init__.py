@@ -10,5 +10,6 @@ prove it. `bankd/server/shipper` writes an archive. This package has its format,
 | `catalog` | reads and writes the objects, and finds out how far each timeline reaches |
 | `timelines` | decides which timeline is the bank, and which moments can be restored |
 | `pruning` | decides what may be deleted |
-| `replay`, `extract`, `check` | rebuild the bank from the objects |
+| `fetching`, `check` | read many objects at once, and find the damage that shows without a replay |
+| `replay`, `extract`, `replay_check` | rebuild the bank from the objects; only these load numpy |
 """

@@ -1,9 +1,8 @@
-"""Find out whether an archive can be restored: quickly from the ends of its timelines, or by replaying all of it."""
+"""Find out without a replay whether an archive can be restored, and whether a base can replace older ones."""
 
 from collections.abc import Sequence
-from contextlib import closing, suppress
+from contextlib import suppress
 from functools import partial
-from itertools import zip_longest
 
 import attrs
 
@@ -11,42 +10,35 @@ from bankd.core.ledger.filed import HistoryFile
 from bankd.errors import ArchiveDamaged
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
-from bankd.storage.archive.extract import last_moment
-from bankd.storage.archive.objects import Point
+from bankd.storage.archive.fetching import get_history_file, side_by_side
 from bankd.storage.archive.pruning import Deletion
-from bankd.storage.archive.replay import (
-    Replay,
-    Workplace,
-    get_history_file,
-    log_names,
-    side_by_side,
-    temporary_workplace,
-)
-from bankd.storage.archive.timelines import Target, Timeline, forks, listed, passed_over
+from bankd.storage.archive.timelines import Timeline, forks, listed, passed_over
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.history.format import file_name
-from bankd.storage.replica.files import verify
 from bankd.storage.replica.jobs import run_blocking
 from bankd.storage.snapshots.reader import check_bytes
-from bankd.types import Report, no_report
 
 
 @attrs.define
 class Findings:
-    newest: Timeline | None
+    timelines: Sequence[Timeline]  # those that count, the oldest first
     faults: list[str]
     warnings: list[str] = attrs.field(factory=list)
+
+    @property
+    def newest(self) -> Timeline | None:
+        return self.timelines[-1] if self.timelines else None
 
     def add(self, fault: object) -> None:
         if not any(known.startswith(str(fault)) for known in self.faults):
             self.faults.append(str(fault))
 
 
-def check_archive(catalog: Catalog, *, replay: bool = False, report: Report = no_report) -> Findings:
-    """Check an archive. Raises ArchiveUnusable, ArchiveUnreachable and DiskFailed."""
+def check_archive(catalog: Catalog) -> Findings:
+    """Check the ends of the timelines. Raises ArchiveUnusable and ArchiveUnreachable."""
     timelines, damages = run_blocking(catalog.survey())
     counting = [one for one in timelines if one.counts]
-    findings = Findings(counting[-1] if counting else None, damages)
+    findings = Findings(counting, damages)
     if not counting:
         findings.add("the archive has no base yet")
     if forked := forks(timelines):
@@ -58,9 +50,6 @@ def check_archive(catalog: Catalog, *, replay: bool = False, report: Report = no
         _check_newest(catalog, findings.newest, findings)
         # A timeline that was dropped has no log, and is no reason to warn again and again.
         findings.warnings += passed_over([one for one in timelines if one.last_object], findings.newest)
-    for timeline in counting if replay else ():
-        with temporary_workplace(catalog, report) as place:
-            _replay_timeline(place, timeline, findings)
     return findings
 
 
@@ -72,83 +61,6 @@ def _check_newest(catalog: Catalog, timeline: Timeline, findings: Findings) -> N
             _require_files(catalog, run_blocking(catalog.base_header(timeline.number, timeline.bases[-1])).files)
     except ArchiveDamaged as damage:
         findings.add(damage)
-
-
-def _replay_timeline(place: Workplace, timeline: Timeline, findings: Findings) -> None:
-    """Replay from each base to the next, and from the last one to the end. Then check all rows."""
-    log_objects = run_blocking(place.catalog.log_objects(timeline.number))
-    expected: Point | None = None  # what the log before the base has led to
-    named: set[int] = set()
-    for base, next_base in zip_longest(timeline.bases, timeline.bases[1:]):
-        last = next_base or timeline.end.index
-        try:
-            replay = Replay(place, timeline, base)
-        except ArchiveDamaged as damage:
-            findings.add(damage)
-            _check_sums(place, log_names(timeline, log_objects, base, last), findings)
-            continue
-        if expected is not None and expected.index == base and expected.digest != replay.reached.digest:
-            name = objects.base_name(timeline.number, base)
-            findings.add(objects.damaged(name, f"the digest {expected.digest.hex()}, which the log leads to"))
-        try:
-            replay.run(log_objects, Target(index=last))
-        except ArchiveDamaged as damage:
-            findings.add(f"{damage}; {last_moment(timeline, replay.proven)}")
-            _check_sums(place, log_names(timeline, log_objects, replay.proven.index, last), findings)
-            continue
-        expected = replay.reached
-        named |= replay.bases_named
-        if next_base is None:
-            _check_rows(place, replay, findings)
-        del replay  # Otherwise two ledgers are in memory while the next base is loaded.
-    _check_bases_named(place.catalog, timeline, log_objects, named, findings)
-
-
-def _check_sums(place: Workplace, names: Sequence[str], findings: Findings) -> None:
-    """Read the log objects that no replay reaches, so that one fault does not hide the next."""
-
-    def damage_of(name: str) -> ArchiveDamaged | None:
-        try:
-            objects.decode_log(name, place.get(name))
-        except ArchiveDamaged as damage:
-            return damage
-        return None
-
-    with closing(side_by_side(damage_of, names)) as damages:
-        for damage in filter(None, damages):
-            findings.add(damage)
-
-
-def _check_rows(place: Workplace, replay: Replay, findings: Findings) -> None:
-    done_bytes = 0
-
-    def watch(size_bytes: int, total_bytes: int) -> None:
-        nonlocal done_bytes
-        done_bytes += size_bytes
-        place.report("MiB of rows checked", done_bytes >> 20, total_bytes >> 20)
-
-    if (damage := verify(replay.write(replay.reached.index), watch).damage) is not None:
-        findings.add(f"the bank at index {replay.reached.index} is damaged: expected {damage.expected}")
-
-
-def _check_bases_named(
-    catalog: Catalog, timeline: Timeline, log_objects: Sequence[int], named: set[int], findings: Findings
-) -> None:
-    """Find missing bases. Each log object names the newest base of its time."""
-    if not timeline.bases:
-        return
-    oldest, newest = timeline.bases[0], timeline.bases[-1]
-    for base in sorted(named.difference(timeline.bases)):
-        if oldest < base < newest:
-            findings.add(objects.missing(objects.base_name(timeline.number, base)))
-    # A finished prune leaves one object that begins before the oldest base.
-    before = [index for index in log_objects if index <= oldest]
-    with suppress(ArchiveDamaged):  # The replay has reported it, if it matters.
-        if len(before) > 1 and run_blocking(catalog.summary(timeline.number, before[-1])).base:
-            findings.warnings.append(
-                f"the log of timeline {timeline.number} before index {oldest} has no base: "
-                "one was lost, or a prune was interrupted"
-            )
 
 
 def require_sound_base(catalog: Catalog, timeline: int, index: int, in_place_of: Deletion) -> None:

@@ -5,13 +5,10 @@ at both ends of each log object. Old rows move to history files on the way, so m
 """
 
 from bisect import bisect_right
-from collections import deque
-from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
+from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
 
 import attrs
 
@@ -26,12 +23,12 @@ from bankd.core.versions import HISTORY_SINCE
 from bankd.errors import ArchiveDamaged, DiskFull
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
+from bankd.storage.archive.fetching import get_history_file, side_by_side
 from bankd.storage.archive.objects import LogSummary, Point
 from bankd.storage.archive.timelines import Target, Timeline
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.files.disk import BytesFile, OsDisk
 from bankd.storage.files.file_names import HISTORY
-from bankd.storage.history.format import content_hash
 from bankd.storage.history.store import HistoryStore
 from bankd.storage.replica.files import create, read_state
 from bankd.storage.replica.history import extend_history
@@ -51,39 +48,11 @@ from bankd.wire.entries import (
 )
 from bankd.wire.snapshots.rows import encode_block, with_index
 
-T = TypeVar("T")
-R = TypeVar("R")
-
-REQUESTS_AT_ONCE: Final = 8
-
-
-def side_by_side(call: Callable[[T], R], items: Iterable[T]) -> Generator[R, None, None]:
-    """Yield the result for each item in order, while threads work on the next few."""
-    with ThreadPoolExecutor(REQUESTS_AT_ONCE) as threads:
-        started: deque[Future[R]] = deque()
-        for item in items:
-            started.append(threads.submit(call, item))
-            if len(started) == REQUESTS_AT_ONCE:
-                yield started.popleft().result()
-        while started:
-            yield started.popleft().result()
-
 
 def log_names(timeline: Timeline, log_objects: Sequence[int], after: int, last: int) -> list[str]:
     """Return the names of the log objects that may have the entries from `after + 1` to `last`."""
     needed = log_objects[max(bisect_right(log_objects, after + 1) - 1, 0) : bisect_right(log_objects, last)]
     return [objects.log_name(timeline.number, index) for index in needed if after < last]
-
-
-def get_history_file(catalog: Catalog, file: HistoryFile) -> bytes:
-    """Return the content of a history file. Raises ArchiveDamaged."""
-    name, found = objects.history_name(file), content_hash()
-    content = run_blocking(catalog.get(name))
-    found.update(content)
-    if found.digest() != file.content_id:
-        advice = "if the bank still runs, delete this object, and the next base stores it again"
-        raise objects.damaged(name, f"the hash in its name, not {found.hexdigest()} ({advice})")
-    return content
 
 
 class Workplace:

@@ -12,6 +12,7 @@ import pytest
 
 from tests import ROOT
 from tests.client.fake_server import FakeServer
+from tests.project.compatibility.test_archive import unpack_archive
 from tests.server.gateway.harness.calls import DEADLINE_S, Bank, transfer_request
 from tests.server.gateway.harness.process import GatewayProcess, free_address
 
@@ -50,6 +51,10 @@ def test_bankctl_verifies_backups_and_a_gateway_runs_without_numpy(tmp_path, mon
     shown = subprocess.run(command, capture_output=True, text=True)
     assert shown.returncode == 0, shown.stderr
     assert json.loads(shown.stdout)["transfers"] == "60"
+
+    unpack_archive(tmp_path / "archive")
+    checked = subprocess.run([*command[:3], "backup", "check", tmp_path / "archive"], capture_output=True, text=True)
+    assert checked.returncode == 0, checked.stderr
 
     with FakeServer() as node:
         node.bank.open_account("a", 100)

@@ -72,7 +72,7 @@ def test_a_prune_may_end_after_any_deletion(archive, moments, whole_timeline):
 @pytest.mark.faults
 @in_both_stores
 def test_a_shipper_goes_on_between_the_deletions(archive, old_bank, monkeypatch):
-    monkeypatch.setattr("bankd.storage.archive.replay.REQUESTS_AT_ONCE", 1)
+    monkeypatch.setattr("bankd.storage.archive.fetching.REQUESTS_AT_ONCE", 1)
     with shipped_bank(old_bank, archive, minute=60) as shipped:
 
         def write(number):

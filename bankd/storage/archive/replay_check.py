@@ -1,0 +1,109 @@
+"""Prove that every moment of an archive can be restored, by replaying all of it."""
+
+from collections.abc import Sequence
+from contextlib import closing, suppress
+from itertools import zip_longest
+
+from bankd.errors import ArchiveDamaged
+from bankd.storage.archive import objects
+from bankd.storage.archive.catalog import Catalog
+from bankd.storage.archive.check import Findings, check_archive
+from bankd.storage.archive.extract import last_moment
+from bankd.storage.archive.fetching import side_by_side
+from bankd.storage.archive.objects import Point
+from bankd.storage.archive.replay import (
+    Replay,
+    Workplace,
+    log_names,
+    temporary_workplace,
+)
+from bankd.storage.archive.timelines import Target, Timeline
+from bankd.storage.replica.files import verify
+from bankd.storage.replica.jobs import run_blocking
+from bankd.types import Report, no_report
+
+
+def check_by_replay(catalog: Catalog, report: Report = no_report) -> Findings:
+    """Make the quick check, and replay each timeline. Raises ArchiveUnusable, ArchiveUnreachable and DiskFailed."""
+    findings = check_archive(catalog)
+    for timeline in findings.timelines:
+        with temporary_workplace(catalog, report) as place:
+            _replay_timeline(place, timeline, findings)
+    return findings
+
+
+def _replay_timeline(place: Workplace, timeline: Timeline, findings: Findings) -> None:
+    """Replay from each base to the next, and from the last one to the end. Then check all rows."""
+    log_objects = run_blocking(place.catalog.log_objects(timeline.number))
+    expected: Point | None = None  # what the log before the base has led to
+    named: set[int] = set()
+    for base, next_base in zip_longest(timeline.bases, timeline.bases[1:]):
+        last = next_base or timeline.end.index
+        try:
+            replay = Replay(place, timeline, base)
+        except ArchiveDamaged as damage:
+            findings.add(damage)
+            _check_sums(place, log_names(timeline, log_objects, base, last), findings)
+            continue
+        if expected is not None and expected.index == base and expected.digest != replay.reached.digest:
+            name = objects.base_name(timeline.number, base)
+            findings.add(objects.damaged(name, f"the digest {expected.digest.hex()}, which the log leads to"))
+        try:
+            replay.run(log_objects, Target(index=last))
+        except ArchiveDamaged as damage:
+            findings.add(f"{damage}; {last_moment(timeline, replay.proven)}")
+            _check_sums(place, log_names(timeline, log_objects, replay.proven.index, last), findings)
+            continue
+        expected = replay.reached
+        named |= replay.bases_named
+        if next_base is None:
+            _check_rows(place, replay, findings)
+        del replay  # Otherwise two ledgers are in memory while the next base is loaded.
+    _check_bases_named(place.catalog, timeline, log_objects, named, findings)
+
+
+def _check_sums(place: Workplace, names: Sequence[str], findings: Findings) -> None:
+    """Read the log objects that no replay reaches, so that one fault does not hide the next."""
+
+    def damage_of(name: str) -> ArchiveDamaged | None:
+        try:
+            objects.decode_log(name, place.get(name))
+        except ArchiveDamaged as damage:
+            return damage
+        return None
+
+    with closing(side_by_side(damage_of, names)) as damages:
+        for damage in filter(None, damages):
+            findings.add(damage)
+
+
+def _check_rows(place: Workplace, replay: Replay, findings: Findings) -> None:
+    done_bytes = 0
+
+    def watch(size_bytes: int, total_bytes: int) -> None:
+        nonlocal done_bytes
+        done_bytes += size_bytes
+        place.report("MiB of rows checked", done_bytes >> 20, total_bytes >> 20)
+
+    if (damage := verify(replay.write(replay.reached.index), watch).damage) is not None:
+        findings.add(f"the bank at index {replay.reached.index} is damaged: expected {damage.expected}")
+
+
+def _check_bases_named(
+    catalog: Catalog, timeline: Timeline, log_objects: Sequence[int], named: set[int], findings: Findings
+) -> None:
+    """Find missing bases. Each log object names the newest base of its time."""
+    if not timeline.bases:
+        return
+    oldest, newest = timeline.bases[0], timeline.bases[-1]
+    for base in sorted(named.difference(timeline.bases)):
+        if oldest < base < newest:
+            findings.add(objects.missing(objects.base_name(timeline.number, base)))
+    # A finished prune leaves one object that begins before the oldest base.
+    before = [index for index in log_objects if index <= oldest]
+    with suppress(ArchiveDamaged):  # The replay has reported it, if it matters.
+        if len(before) > 1 and run_blocking(catalog.summary(timeline.number, before[-1])).base:
+            findings.warnings.append(
+                f"the log of timeline {timeline.number} before index {oldest} has no base: "
+                "one was lost, or a prune was interrupted"
+            )
