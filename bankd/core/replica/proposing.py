@@ -25,7 +25,7 @@ from bankd.core.replica.writes import Writes, split_into_entries
 from bankd.types import TimeNs
 
 # Load makes most commits slow, but a slow network makes all of them slow. So one quick commit counts for a while.
-QUICK_COMMIT_NS: Final = 5_000_000
+QUICK_COMMIT_NS: Final = 2_000_000
 QUICK_FOR_NS: Final = 1_000_000_000
 LATE_COMMIT_NS: Final = 20_000_000  # Writes no longer wait for an entry of this age.
 SMALL_WRITE_BYTES: Final = 512  # A larger write is mostly a batch, whose client sends the next one meanwhile.

@@ -113,6 +113,7 @@ def commit_and_depose(group, *, by):
         pytest.param(MS, 0, 3, 1, 1, id="small writes gather"),
         pytest.param(MS, 0, GATHERED_WRITES_MAX + 1, 1, 2, id="many writes"),
         pytest.param(MS, 0, 3, 100, 3, id="batches"),
+        pytest.param(3 * MS, 0, 3, 1, 3, id="nodes in several zones"),
         pytest.param(40 * MS, 0, 3, 1, 3, id="a slow network"),
         pytest.param(MS, 20 * MS, 3, 1, 2, id="a late quorum"),
     ],
