@@ -377,7 +377,7 @@ class Saving:
             if error.code is not Code.DATA_LOSS or not others:
                 raise
             self.context.printer.warn(f"{source.name}: {error}; taking this file from another node")
-            return Nodes(self.context.bank, others).history_file(file, taken.index)
+            return Nodes(self.context.bank, others, self.context.at_most_s).history_file(file, taken.index)
 
     def _verify(self, taken: SnapshotTaken, path: Path) -> "Found":
         self.context.printer.note("verifying the backup")

@@ -33,12 +33,19 @@ PART_S: Final = 10.0  # for one part of a file
 class Nodes:
     """A `Source`. Threads may read the log side by side, and one at a time may fetch files.
 
-    `endpoints` are the nodes to fetch from. By default they are all that the client knows.
+    `endpoints` are the nodes to fetch from. By default they are all that the client knows. `at_most_s` may shorten the
+    time for each call that fetches a file.
     """
 
-    def __init__(self, bank: SyncBankClient, endpoints: Sequence[str] = ()) -> None:
+    def __init__(
+        self,
+        bank: SyncBankClient,
+        endpoints: Sequence[str] = (),
+        at_most_s: Callable[[float], float] = lambda limit_s: limit_s,
+    ) -> None:
         self._bank = bank
         self._given_endpoints = endpoints
+        self._at_most_s = at_most_s
         self._read_s = READ_S
         self._readers: dict[str, NodeReader] = {}  # They stay connected, because each connection is audited.
         self._snapshots: dict[str, tuple[SnapshotTaken, SnapshotHeader]] = {}  # the last one seen on each node
@@ -126,7 +133,7 @@ class Nodes:
         return fetch_history_file(partial(self._fetch, endpoint, taken), file, begin)
 
     def _newest_snapshot(self, endpoint: str, at_least: int) -> tuple[SnapshotTaken, SnapshotHeader]:
-        taken = self._bank.cluster.snapshot(endpoint, at_least=at_least, timeout_s=TAKE_S)
+        taken = self._bank.cluster.snapshot(endpoint, at_least=at_least, timeout_s=self._at_most_s(TAKE_S))
         first_part = _gather(partial(self._fetch, endpoint, taken), 0, FIRST_PART)
         self._snapshots[endpoint] = taken, decode_header(first_part, Path(f"snapshot {taken.index}"), None)[0]
         return self._snapshots[endpoint]
@@ -134,7 +141,9 @@ class Nodes:
     def _fetch(
         self, endpoint: str, taken: SnapshotTaken, begin: int, end: int, take: Callable[[bytes], object]
     ) -> None:
-        self._bank.cluster.fetch_snapshot(taken, take, endpoint=endpoint, offset=begin, end=end, timeout_s=PART_S)
+        self._bank.cluster.fetch_snapshot(
+            taken, take, endpoint=endpoint, offset=begin, end=end, timeout_s=self._at_most_s(PART_S)
+        )
 
 
 def fetch_history_file(fetch: Fetch, file: HistoryFile, begin: int) -> bytes:

@@ -5,8 +5,10 @@ from pathlib import Path
 
 import pytest
 
+from bankctl.command_context import CommandContext
 from bankd.errors import Exit
 from bankd.local import LocalCluster
+from bankd.server.shipper.nodes import Nodes
 from tests.bankctl.harness import bankctl
 from tests.storage.archive.reading.archives import bankd, flipped
 from tests.waiting import GIVE_UP_S
@@ -33,7 +35,23 @@ def flipped_files(cluster, numbers):
         path.write_bytes(data)
 
 
-def test_three_nodes_begin_from_one_file_and_stand_in_for_each_others_history_files(archive, moments, tmp_path):
+def run_out_of_time_before_another_node_is_asked(monkeypatch):
+    fetch = Nodes.history_file
+
+    def nothing_left(context):
+        raise context.out_of_time()
+
+    def fetch_late(*arguments):
+        monkeypatch.setattr(CommandContext, "left_s", nothing_left)
+        fetch(*arguments)
+        pytest.fail("a file was fetched after the timeout")
+
+    monkeypatch.setattr(Nodes, "history_file", fetch_late)
+
+
+def test_three_nodes_begin_from_one_file_and_stand_in_for_each_others_history_files(
+    archive, moments, tmp_path, monkeypatch
+):
     with LocalCluster(tmp_path / "cluster") as cluster:
         assert "bankctl backup extract" in archive.restore(cluster.nodes["n1"].config_path).err
         archive.run("extract bank.snap")
@@ -59,3 +77,8 @@ def test_three_nodes_begin_from_one_file_and_stand_in_for_each_others_history_fi
         with flipped_files(cluster, {"n1": 3, "n2": 3, "n3": 3}):
             ran = bankctl("snapshot", "save", "lost.snap", environ=environ)
         assert ("error: SNAPSHOT_DAMAGED" in ran.err, Path("lost.snap").exists()) == (True, False)
+
+        run_out_of_time_before_another_node_is_asked(monkeypatch)
+        with flipped_files(cluster, {"n2": 1}):
+            ran = bankctl("snapshot", "save", "late.snap", "--node=n2", "--timeout=5m", environ=environ)
+        assert (ran.exit, Path("late.snap").exists()) == (Exit.UNAVAILABLE, False), ran.err
