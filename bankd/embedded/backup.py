@@ -25,6 +25,7 @@ from bankd.server.shipper.core import INTERVAL_S, check_interval
 from bankd.server.shipper.joining import require_same_bank
 from bankd.server.shipper.threads import FINISH_S, RunningShipper, describe
 from bankd.storage.archive.location import open_catalog, open_store
+from bankd.storage.archive.probe import probe
 from bankd.storage.files.file_names import SHIPPER
 from bankd.storage.replica.jobs import run_blocking
 
@@ -63,7 +64,7 @@ class FolderBackup:
             with open_catalog(self._location) as catalog:
                 archived = run_blocking(catalog.bank())
                 if archived is None:
-                    run_blocking(catalog.require_create_only())
+                    run_blocking(probe(catalog))
         except ArchiveUnreachable as error:
             raise _may_hide_a_bank(error) from None
         if lacks_bank(self._folder):  # Another process may just have made both the bank and the archive.

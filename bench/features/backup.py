@@ -48,7 +48,7 @@ def timelines_of(archive: str) -> list[Timeline]:
 
 def stored_bytes(archive: str, folder: str) -> int:
     with open_catalog(archive) as catalog:
-        return sum(len(catalog.store.get(f"{folder}/{name}")) for name in catalog.store.names(folder))
+        return sum(len(catalog.store.get(f"{folder}/{name}")) for name in catalog.store.listing(folder))
 
 
 @contextmanager

@@ -17,6 +17,7 @@ from bankd.server.shipper.source import NO_ENTRIES, Clocks, Source
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.objects import Bank, Earlier, Origin, Point
+from bankd.storage.archive.probe import probe
 from bankd.storage.archive.timelines import Timeline
 from bankd.storage.replica.jobs import Work, blocking
 from bankd.types import INDEX_STEP
@@ -83,7 +84,7 @@ class Joiner:
         if archived is None and self._has_seen_archive:
             raise ArchiveUnusable(f"the archive in {location} is gone (mount its disk, or restart to begin a new one)")
         if not self._is_probed:
-            yield from self._catalog.require_create_only()
+            yield from probe(self._catalog)
             self._is_probed = True
         if own is None:
             return False

@@ -39,7 +39,7 @@ class Catalog:
         return (yield from blocking(partial(self.store.get, name, 1))) is not None
 
     def names(self, folder: str, after: str = "") -> Work[list[str]]:
-        return blocking(partial(self.store.names, folder, after))
+        return list((yield from blocking(partial(self.store.listing, folder, after))))
 
     # These raise ArchiveDamaged if the object is damaged, and its subclass ObjectMissing if there is none.
 
@@ -89,16 +89,6 @@ class Catalog:
                 "(correct the name; a new archive needs an empty folder or prefix)"
             )
         return None
-
-    def require_create_only(self) -> Work[None]:
-        """Raise ArchiveUnusable if the store overwrites an object that it is told to create."""
-        for _ in range(2):
-            if not (yield from self.create(objects.PROBE, b"bank-cluster tests here that nothing is overwritten\n")):
-                return
-        raise ArchiveUnusable(
-            f"{self.store.location} ignores If-None-Match, so one history could overwrite another "
-            "(use a store with conditional writes, or a folder)"
-        )
 
     def survey(self) -> Work[tuple[list[Timeline], list[str]]]:
         """Return all timelines, and the damage of BANK. Raises ArchiveUnusable if there is no archive."""

@@ -19,7 +19,8 @@ REQUESTS_AT_ONCE: Final = 8
 
 def side_by_side(call: Callable[[T], R], items: Iterable[T]) -> Generator[R, None, None]:
     """Yield the result for each item in order, while threads work on the next few."""
-    with ThreadPoolExecutor(REQUESTS_AT_ONCE) as threads:
+    threads = ThreadPoolExecutor(REQUESTS_AT_ONCE)
+    try:
         started: deque[Future[R]] = deque()
         for item in items:
             started.append(threads.submit(call, item))
@@ -27,6 +28,8 @@ def side_by_side(call: Callable[[T], R], items: Iterable[T]) -> Generator[R, Non
                 yield started.popleft().result()
         while started:
             yield started.popleft().result()
+    finally:
+        threads.shutdown(wait=False)  # After Ctrl-C, a thread may retry until the caller closes the store.
 
 
 def get_history_file(catalog: Catalog, file: HistoryFile) -> bytes:

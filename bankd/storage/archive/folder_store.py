@@ -55,13 +55,13 @@ class FolderStore:
             except FileNotFoundError:
                 return None
 
-    def names(self, folder: str, after: str = "") -> list[str]:
+    def listing(self, folder: str, after: str = "") -> dict[str, bool]:
         with self._using():
             try:
                 with os.scandir(self.root / folder) as found:
-                    return [entry.name for entry in found if entry.name > after]
+                    return {entry.name: False for entry in found if entry.name > after}
             except FileNotFoundError:
-                return []
+                return {}
 
     def delete(self, name: str) -> None:
         with self._using():

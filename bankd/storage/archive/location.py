@@ -11,7 +11,7 @@ from bankd.errors import ArchiveUnusable
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.folder_store import FolderStore
 from bankd.storage.archive.objects import BANK, PROBE, TIMELINES
-from bankd.storage.archive.store import Store
+from bankd.storage.archive.store import Patience, Store
 
 PREFIX_BYTES_MAX: Final = 900  # S3 allows 1,024 for a whole name.
 
@@ -26,13 +26,13 @@ def is_archive(location: str) -> bool:
 
 
 @contextmanager
-def open_catalog(location: str) -> Iterator[Catalog]:
+def open_catalog(location: str, patience: Patience | None = None) -> Iterator[Catalog]:
     """Yield the catalog of an archive, and close its store afterwards. Raises as `open_store` does."""
-    with closing(open_store(location)) as store:
+    with closing(open_store(location, patience=patience)) as store:
         yield Catalog(store)
 
 
-def open_store(location: str, *, outside_of: Path | str | None = None) -> Store:
+def open_store(location: str, *, outside_of: Path | str | None = None, patience: Patience | None = None) -> Store:
     """Return the store, without contacting it. `outside_of` is the folder of the bank.
 
     Raises ArchiveUnusable if the name is not valid.
@@ -40,14 +40,14 @@ def open_store(location: str, *, outside_of: Path | str | None = None) -> Store:
     if not location or (_UNEXPANDED.search(location) and not os.path.exists(location)):
         raise ArchiveUnusable("the name of the archive is empty, or has a variable that was not expanded (correct it)")
     if _is_url(location):
-        return _open_bucket(location)
+        return _open_bucket(location, patience)
     folder = Path(os.path.expanduser(location)).absolute()
     if outside_of is not None and Path(os.path.realpath(folder)).is_relative_to(os.path.realpath(outside_of)):
         raise ArchiveUnusable(f"{folder} is in the bank's own folder, and would be lost with it (choose another disk)")
     return FolderStore(folder)
 
 
-def _open_bucket(location: str) -> Store:
+def _open_bucket(location: str, patience: Patience | None) -> Store:
     url = _S3_URL.fullmatch(location.strip())
     if url is None or {".", ".."} & set(url["prefix"].split("/")):
         raise ArchiveUnusable(  # The URL is not shown, because a key may have been put into it.
@@ -62,7 +62,7 @@ def _open_bucket(location: str) -> Store:
         if error.name != "boto3":
             raise
         raise ArchiveUnusable("an archive on S3 needs the package boto3 (pip install 'bank-cluster[s3]')") from None
-    return S3Store(url["bucket"], url["prefix"].lstrip("/"))
+    return S3Store(url["bucket"], url["prefix"].lstrip("/"), patience)
 
 
 def _is_url(location: str) -> bool:

@@ -1,136 +1,166 @@
 """Keep the objects of an archive in a bucket of S3, or of a store with its API.
 
-Keys, region and endpoint come from where boto3 looks for them: the environment and the profiles of AWS. Messages have
-only the code of an error, because the text that a store or boto3 gives with it may repeat a key.
+Keys, region and endpoint come from where boto3 looks for them: the environment and the profiles of AWS. The retries
+are ours, because those of boto3 end once the headers of an answer have come, and never read a renewed profile.
 """
 
-from collections.abc import Iterator
-from contextlib import contextmanager
-from threading import Lock
-from typing import Any, Final
+from base64 import b64encode
+from collections.abc import Callable
+from functools import partial
+from hashlib import md5
+from math import inf
+from random import uniform
+from threading import Event, Lock
+from time import monotonic
+from typing import Any, Final, TypeVar
 
 import boto3
 from botocore import exceptions
 from botocore.config import Config
 
-from bankd.errors import ArchiveUnreachable, ArchiveUnusable
+from bankd.errors import ArchiveUnreachable
+from bankd.storage.archive.s3_errors import KeyRefused, code_of, translate
+from bankd.storage.archive.store import ObjectCold, Patience, cold
+
+T = TypeVar("T")
 
 CONNECT_S: Final = 3.0
 SILENCE_S: Final = 10.0  # A request that hangs for this long is given up.
-TRIES: Final = 3
-
-_KEYS: Final = "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE"
-_SETTINGS: Final = "check the URL, AWS_PROFILE, AWS_DEFAULT_REGION and AWS_ENDPOINT_URL"
-_ADVICE: Final = {
-    "AccessDenied": "let the key list, get and put objects there; only prune must also delete them",
-    "NoSuchBucket": "correct the URL, or make the bucket",
-    "NotImplemented": "use a store that supports If-None-Match",
-    "RequestTimeTooSkewed": "set the clock of this machine",
-    **dict.fromkeys(("InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken"), _KEYS),
-    **dict.fromkeys(("NoCredentialsError", "PartialCredentialsError"), _KEYS),
-    "HTTPClientError": _KEYS,  # The request could not be written, as with a line break after a key.
-}
-_PASSING_STATUSES: Final = (408, 409, 429)  # 409: another conditional write of this name is in progress
-_PASSING_ERRORS: Final = (
-    exceptions.ConnectionError,
-    exceptions.ConnectionClosedError,
-    exceptions.ReadTimeoutError,
-    exceptions.ResponseStreamingError,
-    exceptions.IncompleteReadError,
-    exceptions.FlexibleChecksumError,
-    exceptions.CredentialRetrievalError,
-)
+TRIES: Final = 3  # of a request without `Patience`
+PAUSE_S_MIN: Final = 0.5  # The pause between two tries grows by this, up to the maximum.
+PAUSE_S_MAX: Final = 4.0
+COLD_CLASSES: Final = ("GLACIER", "DEEP_ARCHIVE")  # GLACIER_IR can be read at once.
 
 
 class S3Store:
     """A `Store` below a prefix of a bucket."""
 
-    def __init__(self, bucket: str, prefix: str) -> None:
+    def __init__(self, bucket: str, prefix: str, patience: Patience | None = None) -> None:
         self.location = f"s3://{bucket}/{prefix}".rstrip("/")
         self._bucket = bucket
         self._prefix = f"{prefix}/" if prefix else ""
+        self._patience = patience
         self._client: Any = None
-        self._is_key_refused = False  # A client keeps its first key, so a new one must read the renewed profile.
+        self._warned_at_s = -inf
+        self._has_connected = False  # Until then the endpoint may be mistyped, which a user wants to know at once.
         self._lock = Lock()
+        self._closed = Event()
 
     def create(self, name: str, data: bytes) -> bool:
-        with self._using() as client:
-            try:
-                client.put_object(Bucket=self._bucket, Key=self._prefix + name, Body=data, IfNoneMatch="*")
-            except exceptions.ClientError as error:
-                if _code_of(error) == "PreconditionFailed":
-                    return False
-                raise
-        return True
+        return self._request(partial(self._put, name, data, IfNoneMatch="*"))
 
     def replace(self, name: str, data: bytes) -> None:
-        with self._using() as client:
-            client.put_object(Bucket=self._bucket, Key=self._prefix + name, Body=data)
+        self._request(partial(self._put, name, data))
 
     def get(self, name: str, bytes_max: int | None = None) -> bytes | None:
         part = {} if bytes_max is None else {"Range": f"bytes=0-{bytes_max - 1}"}
-        with self._using() as client:
-            try:
-                return bytes(client.get_object(Bucket=self._bucket, Key=self._prefix + name, **part)["Body"].read())
-            except exceptions.ClientError as error:
-                if _code_of(error) == "NoSuchKey":
-                    return None
-                if _code_of(error) == "InvalidRange":  # The object is empty.
-                    return b""
-                raise
+        return self._request(partial(self._get, name, **part))
 
-    def names(self, folder: str, after: str = "") -> list[str]:
+    def listing(self, folder: str, after: str = "") -> dict[str, bool]:
         prefix = f"{self._prefix}{folder}/" if folder else self._prefix
-        start = {"StartAfter": prefix + after} if after else {}
-        found: list[str] = []
-        with self._using() as client:
-            pages = client.get_paginator("list_objects_v2")
-            for page in pages.paginate(Bucket=self._bucket, Prefix=prefix, Delimiter="/", **start):
-                found += [one["Key"].removeprefix(prefix) for one in page.get("Contents", ())]
-                found += [one["Prefix"].removeprefix(prefix).rstrip("/") for one in page.get("CommonPrefixes", ())]
-        return list(filter(None, found))  # Consoles mark a folder by an object with the folder's own name.
+        query = {"Prefix": prefix, "Delimiter": "/"} | ({"StartAfter": prefix + after} if after else {})
+        found: dict[str, bool] = {}
+        while True:
+            page = self._request(lambda client: client.list_objects_v2(Bucket=self._bucket, **query))
+            for one in page.get("Contents", ()):
+                found[one["Key"].removeprefix(prefix)] = one.get("StorageClass") in COLD_CLASSES
+            for one in page.get("CommonPrefixes", ()):
+                found[one["Prefix"].removeprefix(prefix).rstrip("/")] = False
+            if not page.get("IsTruncated"):
+                found.pop("", None)  # Consoles mark a folder by an object with the folder's own name.
+                return found
+            if page.get("NextContinuationToken") in (None, query.get("ContinuationToken")):
+                raise ArchiveUnreachable(f"{self.location} does not continue a listing (it must support ListObjectsV2)")
+            query["ContinuationToken"] = page["NextContinuationToken"]
 
     def delete(self, name: str) -> None:
-        with self._using() as client:
-            client.delete_object(Bucket=self._bucket, Key=self._prefix + name)
+        self._request(lambda client: client.delete_object(Bucket=self._bucket, Key=self._prefix + name))
 
     def close(self) -> None:
+        self._closed.set()
         if self._client is not None:
             self._client.close()
 
-    @contextmanager
-    def _using(self) -> Iterator[Any]:
+    def _put(self, name: str, data: bytes, client: Any, **condition: str) -> bool:
+        # Some stores lack the trailing checksums that boto3 would send, and a bucket with Object Lock needs a checksum.
+        checksum = b64encode(md5(data, usedforsecurity=False).digest()).decode()
         try:
-            with self._lock:  # Threads may share a client, but not the session that makes it.
-                if self._client is None or self._is_key_refused:
-                    self.close()
-                    self._client, self._is_key_refused = _new_client(), False
-            yield self._client
+            client.put_object(Bucket=self._bucket, Key=self._prefix + name, Body=data, ContentMD5=checksum, **condition)
         except exceptions.ClientError as error:
-            code, status = _code_of(error), error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 500)
-            may_pass = (
-                (status >= 500 and code not in _ADVICE) or status in _PASSING_STATUSES or code == "RequestTimeout"
-            )
-            raise (self._unreachable(code) if may_pass else self._unusable(code)) from None
-        except _PASSING_ERRORS as error:
-            raise self._unreachable(type(error).__name__) from None
-        except (exceptions.BotoCoreError, ValueError) as error:  # ValueError: the endpoint is no URL
-            raise self._unusable(type(error).__name__) from None
+            if condition and code_of(error) == "PreconditionFailed":
+                return False
+            raise
+        return True
 
-    def _unreachable(self, code: str) -> ArchiveUnreachable:
-        advice = "check the store, the network and AWS_ENDPOINT_URL"
-        return ArchiveUnreachable(f"{self.location} cannot be reached: {code} ({advice})")
+    def _get(self, name: str, client: Any, **part: str) -> bytes | None:
+        try:
+            return bytes(client.get_object(Bucket=self._bucket, Key=self._prefix + name, **part)["Body"].read())
+        except exceptions.ClientError as error:
+            match code_of(error):
+                case "NoSuchKey":
+                    return None
+                case "InvalidRange":  # The object is empty.
+                    return b""
+                case "InvalidObjectState":
+                    raise cold(name) from None
+            raise
 
-    def _unusable(self, code: str) -> ArchiveUnusable:
-        self._is_key_refused = _ADVICE.get(code) == _KEYS
-        return ArchiveUnusable(f"{self.location} cannot be used: {code} ({_ADVICE.get(code, _SETTINGS)})")
+    def _request(self, send: Callable[[Any], T]) -> T:
+        """Call `send` with a client, and again after failures that may pass."""
+        failures: list[float] = []  # their times
+        while True:
+            try:
+                return self._try_with_newest_key(send)
+            except ArchiveUnreachable as error:
+                failures.append(monotonic())
+                if len(failures) >= TRIES and not self._keeps_trying(error, failures[0]):
+                    raise
+                pause_s = min(PAUSE_S_MIN * len(failures), PAUSE_S_MAX)
+                if self._closed.wait(uniform(pause_s / 2, pause_s)):
+                    raise
+
+    def _keeps_trying(self, error: ArchiveUnreachable, failing_since_s: float) -> bool:
+        """Return whether there is patience left. Warn only once for all requests that fail together."""
+        if self._patience is None or not self._has_connected or monotonic() > failing_since_s + self._patience.wait_s:
+            return False
+        with self._lock:
+            if self._warned_at_s < failing_since_s:
+                self._warned_at_s = monotonic()
+                self._patience.warn(f"trying again for up to {self._patience.wait_s:g} s: {error}")
+        return True
+
+    def _try_with_newest_key(self, send: Callable[[Any], T]) -> T:
+        try:
+            return self._try(send, renew=False)
+        except KeyRefused:  # A client keeps its first key, so a new client must read the renewed profile.
+            return self._try(send, renew=True)
+
+    def _try(self, send: Callable[[Any], T], *, renew: bool) -> T:
+        try:
+            answer = send(self._shared_client(renew))
+        except ObjectCold:
+            raise
+        except Exception as error:  # The providers of keys also raise RuntimeError, OSError, ValueError and others.
+            self._has_connected |= not isinstance(error, exceptions.ConnectionError)
+            raise translate(error, self.location) from None
+        self._has_connected = True
+        return answer
+
+    def _shared_client(self, renew: bool) -> Any:
+        with self._lock:  # Threads may share a client, but not the session that makes it.
+            if self._client is None or renew:
+                old, self._client = self._client, _new_client()
+                if old is not None:
+                    old.close()
+            return self._client
 
 
 def _new_client() -> Any:
-    retries = {"mode": "standard", "total_max_attempts": TRIES}
-    config = Config(connect_timeout=CONNECT_S, read_timeout=SILENCE_S, retries=retries)
+    config = Config(
+        connect_timeout=CONNECT_S,
+        read_timeout=SILENCE_S,
+        retries={"mode": "standard", "total_max_attempts": 1},
+        request_checksum_calculation="when_required",
+        response_checksum_validation="when_required",  # Each object of an archive has its own checksum.
+    )
     return boto3.Session().client("s3", config=config)
-
-
-def _code_of(error: Any) -> str:
-    return str(error.response.get("Error", {}).get("Code", "an unknown error"))

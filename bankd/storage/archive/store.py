@@ -1,6 +1,28 @@
 """What an archive needs from the place that keeps its objects."""
 
+from collections.abc import Callable
 from typing import Protocol
+
+import attrs
+
+from bankd.errors import ArchiveDamaged
+
+
+class ObjectCold(ArchiveDamaged):
+    """An object is in a storage class that cannot be read. Readers go around it, as they do with damage."""
+
+
+def cold(name: str) -> ObjectCold:
+    advice = "restore it in the store, copy it to STANDARD, and remove the bucket's lifecycle rule"
+    return ObjectCold(f"{name} is in a cold storage class such as Glacier, and cannot be read ({advice})")
+
+
+@attrs.frozen
+class Patience:
+    """How long a request outlasts an outage of a bucket, for a restore or a replay that would have to begin again."""
+
+    warn: Callable[[str], None]  # is called once for each outage, from any thread
+    wait_s: float = 90.0
 
 
 class Store(Protocol):
@@ -20,13 +42,16 @@ class Store(Protocol):
         """Store an object durably, in place of one that has this name."""
 
     def get(self, name: str, bytes_max: int | None = None) -> bytes | None:
-        """Return an object or its first bytes, or None if there is none."""
+        """Return an object or its first bytes, or None if there is none. Raises ObjectCold, too."""
 
-    def names(self, folder: str, after: str = "") -> list[str]:
-        """Return the last parts of the names right below a folder, in any order, if they sort after `after`."""
+    def listing(self, folder: str, after: str = "") -> dict[str, bool]:
+        """Return the last parts of the names right below a folder, in any order, if they sort after `after`.
+
+        The value of a name says whether its object is in a cold storage class.
+        """
 
     def delete(self, name: str) -> None:
         """Delete an object if it exists."""
 
     def close(self) -> None:
-        """Close idle connections."""
+        """Close idle connections, and end the retries of other threads."""

@@ -48,13 +48,13 @@ def test_only_one_of_simultaneous_puts_creates_an_object(archive, size_bytes):
 
 def test_both_stores_answer_alike(archive):
     with closing(open_store(archive)) as store:
-        assert (store.names(""), store.get("a/1")) == ([], None)
+        assert (store.listing(""), store.get("a/1")) == ({}, None)
         for name, data in ("a/1", b""), ("a/2", b"old"), ("a/2", b"new"), ("a/3/x", b"x"), ("a/4", b"x"):
             store.replace(name, data)
         for _ in range(2):
             store.delete("a/4")
         assert [store.get("a/1", 9), store.get("a/2", 2), store.get("a/2", 9)] == [b"", b"ne", b"new"]
-        assert sorted(store.names("a", after="1")) == ["2", "3"]
+        assert sorted(store.listing("a", after="1")) == ["2", "3"]
 
 
 def refusal(folder, archive):
@@ -127,9 +127,9 @@ def test_a_refused_key_is_read_again(on_s3, minio, use_store):
     use_store(minio | {"AWS_ACCESS_KEY_ID": "the-old-key"})
     with closing(open_store(on_s3)) as store:
         with pytest.raises(ArchiveUnusable):
-            store.names("")
+            store.listing("")
         use_store(minio)
-        assert store.names("") == []
+        assert store.listing("") == {}
 
 
 @pytest.fixture

@@ -46,17 +46,17 @@ class MemoryStore:
         return is_new
 
     def replace(self, name, data):
-        assert name.endswith("/CURRENT")
+        assert name.endswith(("/CURRENT", "PROBE"))
         self.puts.append(name)
         self.objects[name] = data
 
     def get(self, name, bytes_max=None):
         return self.objects[name][:bytes_max] if name in self.objects else None
 
-    def names(self, folder, after=""):
+    def listing(self, folder, after=""):
         prefix = f"{folder}/" if folder else ""
         below = {name.removeprefix(prefix).partition("/")[0] for name in self.objects if name.startswith(prefix)}
-        return sorted((name for name in below if name > after), reverse=True)
+        return {name: False for name in sorted(below, reverse=True) if name > after}
 
     def delete(self, name):
         self.objects.pop(name, None)

@@ -67,7 +67,7 @@ class Archive:
         return {int(one["timeline"]): one["state"] for one in self.timelines()}
 
     def names(self, folder):
-        return [f"{folder}/{name}" for name in sorted(self.store.names(folder))]
+        return [f"{folder}/{name}" for name in sorted(self.store.listing(folder))]
 
     def bases(self, timeline=1):
         return self.names(f"timelines/{timeline:06}/base")

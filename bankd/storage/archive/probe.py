@@ -1,0 +1,32 @@
+"""Try each kind of request that a shipper needs, so that a wrong store fails before the bank takes payments."""
+
+from typing import Final
+
+from bankd.errors import ArchiveUnusable
+from bankd.storage.archive.catalog import Catalog
+from bankd.storage.archive.objects import PROBE, ObjectMissing
+from bankd.storage.replica.jobs import Work
+
+_CONTENT: Final = b"bank-cluster tests here that nothing is overwritten\n"
+_NEVER_STORED: Final = f"{PROBE}-ABSENT"
+
+
+def probe(catalog: Catalog) -> Work[None]:
+    """Raise ArchiveUnusable if a shipper cannot work with the store. Call `Catalog.bank` first, which tries a listing.
+
+    The object stays, because a shipper need not have the right to delete.
+    """
+    location = catalog.store.location
+    if (yield from catalog.create(PROBE, _CONTENT)) and (yield from catalog.create(PROBE, _CONTENT)):
+        raise ArchiveUnusable(
+            f"{location} ignores If-None-Match, so one history could overwrite another "
+            "(use a store with conditional writes, or a folder)"
+        )
+    yield from catalog.replace(PROBE, _CONTENT)  # A policy may allow only conditional puts, and CURRENT needs others.
+    try:
+        stored = yield from catalog.get(PROBE)  # With KMS, reading needs another right than writing.
+    except ObjectMissing:
+        stored = None
+    # S3 answers 403 instead of 404 for a missing name, if the key may not list that name.
+    if stored != _CONTENT or (yield from catalog.has(_NEVER_STORED)):
+        raise ArchiveUnusable(f"{location} does not return what was stored (check AWS_ENDPOINT_URL, and any cache)")
