@@ -135,11 +135,12 @@ def encryption(tls: TlsSection, *, is_node: bool) -> Iterator[Conflict]:
 
 def timing(config: Config) -> Iterator[Conflict]:
     raft = config.raft
-    if raft.heartbeat_s * HEARTBEATS_PER_ELECTION_TIMEOUT > raft.election_timeout_s:
+    # In floats, three times 0.1 s is more than 0.3 s.
+    heartbeat_ms_max = round(raft.election_timeout_s * 1000 / HEARTBEATS_PER_ELECTION_TIMEOUT, 6)
+    if round(raft.heartbeat_s * 1000, 6) > heartbeat_ms_max:
         yield Conflict(
             ("raft.heartbeat", "raft.election_timeout"),
-            f"is more than a third of raft.election_timeout "
-            f"(at most {raft.election_timeout_s / HEARTBEATS_PER_ELECTION_TIMEOUT * 1000:.0f}ms)",
+            f"is more than a third of raft.election_timeout (at most {int(heartbeat_ms_max)}ms)",
         )
 
 

@@ -103,5 +103,7 @@ def test_the_readme_on_a_package_index_has_no_relative_links(wheel):
         metadata = message_from_bytes(archive.read(name))
     readme = metadata.get_payload()
     assert metadata["Description-Content-Type"] == "text/markdown"
-    assert "CHANGELOG.md lists the changes" in readme  # the text of a link stays
+    link_texts = re.findall(r"\[([^]]+)\]\(", (ROOT / "README.md").read_text())
+    assert link_texts
+    assert [text for text in link_texts if text not in readme] == []
     assert re.findall(r"\]\((?!https://)[^)]*\)", readme) == []
