@@ -82,6 +82,8 @@ nav:
       - Storage: docs/storage.md
       - Gossip: docs/gossip.md
   - Develop:
+      - Contributing: CONTRIBUTING.md
+      - Report a vulnerability: SECURITY.md
       - Development: docs/development.md
       - Testing: docs/testing.md
       - Benchmarks: bench/README.md
