@@ -1,6 +1,6 @@
 # A node, a gateway, the web server and bankctl: docker build --tag bank-cluster .
 # It has Debian's Python, which is built with link-time optimisation.
-# Package versions are not pinned: Debian deletes the old ones.
+# constraints.txt pins the Python packages. Debian's are not pinned, because Debian deletes the old ones.
 FROM debian:trixie-slim AS python
 # hadolint ignore=DL3008
 RUN apt-get update \
@@ -10,11 +10,12 @@ RUN apt-get update \
 FROM python AS installed
 # hadolint ignore=DL3008
 RUN apt-get update && apt-get install --yes --no-install-recommends python3-venv
-COPY pyproject.toml README.md LICENSE /src/
+COPY pyproject.toml constraints.txt README.md LICENSE /src/
 COPY bankd /src/bankd
 COPY bankctl /src/bankctl
 RUN python3 -m venv /opt/bank-cluster \
-    && /opt/bank-cluster/bin/pip install --no-cache-dir "/src[otel,parquet,s3,tls,web,xlsx]" \
+    && /opt/bank-cluster/bin/pip install --no-cache-dir --constraint /src/constraints.txt \
+        "/src[otel,parquet,s3,tls,web,xlsx]" \
     && /opt/bank-cluster/bin/pip uninstall --yes pip
 
 FROM python

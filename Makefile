@@ -1,7 +1,10 @@
-# Every command of this project. `make help` lists them; CI runs `make site`, `make test` and `make test-long`.
+# Every command of this project. `make help` lists them; CI runs `make site`, `make test`, `make test-long` and
+# `make test-newest`.
 
 PY      := .venv/bin/python
 STAMP   := .venv/.installed
+INSTALL := -m pip install --quiet --disable-pip-version-check --constraint constraints.txt
+PROJECT := --build-constraint constraints.txt --no-compile --editable .
 PROTOS  := $(sort $(wildcard proto/*.proto))
 
 # The calls of these two are served by the gateway, so they get stubs. The virtual path makes protoc
@@ -30,7 +33,7 @@ NEED_PYTHON = @test -n "$(PYTHON)" || { echo "error: PYTHON_MISSING: no Python >
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup proto proto-python proto-typescript typescript docs site format check lint test test-short test-long e2e demo bench bench-peers performance campaign faults planted clean
+.PHONY: help setup constraints proto proto-python proto-typescript typescript docs site format check lint test test-short test-long test-newest coverage e2e demo bench bench-peers performance campaign faults planted clean
 
 help:  ## list the commands
 	@sed -n 's/^\([a-z0-9-]*\):.*##  *\(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 20
@@ -39,12 +42,19 @@ setup: $(STAMP)  ## make .venv with the project and everything that its tests ne
 
 # pip before 25.1 knows no dependency groups, hence the upgrade first. The stamp comes last: an
 # interrupted setup is simply run again.
-$(STAMP): pyproject.toml
+$(STAMP): pyproject.toml constraints.txt
 	$(NEED_PYTHON)
 	$(PYTHON) -m venv --clear .venv
-	$(PY) -m pip install --quiet --disable-pip-version-check --upgrade pip
-	$(PY) -m pip install --quiet --disable-pip-version-check --no-compile --editable . --group dev
+	$(PY) $(INSTALL) --upgrade pip
+	$(PY) $(INSTALL) $(PROJECT) --group dev
 	@touch $@
+
+# It takes .venv as it is: after a change to pyproject.toml, the old constraints may allow no setup.
+constraints:  ## renew constraints.txt: pin the newest versions that pyproject.toml allows
+	@test -x .venv/bin/uv || { $(PYTHON) -m venv .venv && $(PY) $(INSTALL) uv; }
+	.venv/bin/uv pip compile --quiet --upgrade --universal --python-version 3.11 --no-annotate --all-extras \
+		--group dev --group site --group install --custom-compile-command "make constraints" \
+		--output-file constraints.txt pyproject.toml
 
 proto: proto-python proto-typescript  ## generate the messages of the nodes and of clients/typescript from proto/
 
@@ -84,11 +94,11 @@ site: $(SITE_TOOLS)/.installed  ## build the manual as a static site with search
 	$(SITE_TOOLS)/bin/mkdocs build
 	@echo "to read it: $(SITE_TOOLS)/bin/python -m http.server --bind 127.0.0.1 --directory dist/site"
 
-$(SITE_TOOLS)/.installed: pyproject.toml
+$(SITE_TOOLS)/.installed: pyproject.toml constraints.txt
 	$(NEED_PYTHON)
 	$(PYTHON) -m venv --clear $(SITE_TOOLS)
-	$(SITE_TOOLS)/bin/pip install --quiet --disable-pip-version-check --upgrade pip
-	$(SITE_TOOLS)/bin/pip install --quiet --disable-pip-version-check --group site
+	$(SITE_TOOLS)/bin/python $(INSTALL) --upgrade pip
+	$(SITE_TOOLS)/bin/python $(INSTALL) --group site
 	@touch $@
 
 format: $(STAMP)  ## format the sources with ruff
@@ -105,10 +115,12 @@ lint: $(STAMP)
 
 # The same commit gives the same result: seeds are fixed, and so is the order of sets. There are more workers than
 # the two cores that we plan for, because some tests mostly wait (tests/conftest.py).
-PYTEST := PYTHONHASHSEED=0 $(PY) -m pytest --dist loadgroup --no-loadscope-reorder
+IN_GROUPS := --dist loadgroup --no-loadscope-reorder
+PYTEST    := PYTHONHASHSEED=0 $(PY) -m pytest $(IN_GROUPS)
 
 # The marks of tests/markers.py.
 LONG := seeds or clusters or faults or tools
+QUICK := --numprocesses 3 -m "not ($(LONG))"
 
 # In a fresh checkout, each worker would compile all tests for itself. So one process does that first, beside the linter.
 COMPILED := .venv/.compiled
@@ -117,7 +129,7 @@ test: $(STAMP)  ## the linter, and the tests that need only Python and little ti
 	@$(MAKE) --no-print-directory --jobs=2 lint test-short
 
 test-short: $(COMPILED)
-	$(PYTEST) --numprocesses 3 -m "not ($(LONG))"
+	$(PYTEST) $(QUICK)
 
 $(COMPILED): $(STAMP)
 	$(PY) -m pytest --collect-only -qq >/dev/null || true
@@ -125,6 +137,24 @@ $(COMPILED): $(STAMP)
 
 test-long: $(STAMP)  ## all other tests: many seeds, faults, and other tools; LONG=seeds runs one kind
 	$(PYTEST) --numprocesses 4 -m "$(LONG)"
+
+# These files need the tools that only the group "dev" has.
+NEED_DEV := tests/books/test_journal.py tests/books/test_reports.py tests/project/test_generated_code.py \
+	tests/server/grpc/test_protos.py
+NEWEST_PYTHON ?= python3.15
+NEWEST        := .tools/newest
+
+test-newest:  ## the quick tests on another Python, NEWEST_PYTHON=python3.15
+	$(NEWEST_PYTHON) -m venv --clear $(NEWEST)
+	$(NEWEST)/bin/python $(INSTALL) --upgrade pip
+	$(NEWEST)/bin/python $(INSTALL) $(PROJECT) --group test
+	PYTHONHASHSEED=0 $(NEWEST)/bin/python -m pytest $(IN_GROUPS) $(QUICK) $(addprefix --ignore=,$(NEED_DEV))
+
+coverage: $(STAMP)  ## list the lines that the quick tests never run; TESTS=tests/client runs all tests of a path instead
+	$(PY) -m coverage erase
+	-PYTHONHASHSEED=0 $(PY) -m coverage run -m pytest $(IN_GROUPS) $(or $(TESTS),$(QUICK))
+	$(PY) -m coverage combine --quiet
+	$(PY) -m coverage report
 
 e2e: $(STAMP)  ## only the tests that start real processes
 	$(PY) -m pytest -m processes
@@ -179,5 +209,5 @@ planted: $(STAMP)  ## search for every planted bug, and renew the table in tests
 	$(PY) -m tests.faults.planted_bugs --all
 
 clean:  ## remove everything that make made
-	rm -rf .venv .mypy_cache .ruff_cache .pytest_cache .hypothesis dist $(SITE_TOOLS) $(addprefix $(TYPESCRIPT)/,node_modules dist build)
+	rm -rf .venv .mypy_cache .ruff_cache .pytest_cache .hypothesis dist $(SITE_TOOLS) $(NEWEST) .tools/coverage $(addprefix $(TYPESCRIPT)/,node_modules dist build)
 	find bankd bankctl tests bench -name __pycache__ -type d -prune -exec rm -rf {} +
