@@ -14,8 +14,8 @@ from types import FrameType
 
 from bankctl.command_context import CommandContext, may_create_bank
 from bankctl.command_table import COMPLETE, GRAMMAR
+from bankctl.command_table.ignored_flags import ignored_flags
 from bankctl.errors import ENDINGS, failure_of_ending
-from bankctl.parsing.ignored_flags import ignored_flags
 from bankctl.parsing.parser import HelpRequest, Invocation, parse, wants_json
 from bankctl.printing.columns import TEXT, Column
 from bankctl.printing.output import Format, Host, Printer, Record

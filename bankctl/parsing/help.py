@@ -13,7 +13,7 @@ FLAG_COLUMNS = ("flag", "meaning", "default", "environment")
 PAGE_HEAD = """\
 # bankctl
 
-<!-- Made by `make docs` from bankctl/command_table.py; do not edit. -->
+<!-- Made by `make docs` from bankctl/command_table/; do not edit. -->
 
 `bankctl` is the command line for users and operators of a cluster. `bankctl help COMMAND` shows the same text as this
 page. Amounts have the decimals of their [currency](transactions.md), by default two, such as `12.50`.

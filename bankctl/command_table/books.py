@@ -4,8 +4,8 @@ from typing import Final
 
 import attrs
 
+from bankctl.command_table.read_flags import FILE, FILE_FLAGS, MONTH, ORDERS, PREFIX, READ, TIMEZONE
 from bankctl.parsing.command_types import Argument, Command, Flag
-from bankctl.parsing.read_flags import FILE, FILE_FLAGS, MONTH, ORDERS, PREFIX, READ, TIMEZONE
 from bankctl.values import one_of, parse_code, parse_count
 from bankd.base.text.moments import parse_moment
 

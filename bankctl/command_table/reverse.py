@@ -5,11 +5,11 @@ from typing import Final
 
 import attrs
 
+from bankctl.command_table.operations import YES
+from bankctl.command_table.read_flags import SINCE, TIMEZONE, UNTIL
+from bankctl.command_table.transactions import LABEL, MEMO, REFERENCE, VALUE_DATE
 from bankctl.errors import usage
 from bankctl.parsing.command_types import Argument, Command, Flag
-from bankctl.parsing.operator_table import YES
-from bankctl.parsing.read_flags import SINCE, TIMEZONE, UNTIL
-from bankctl.parsing.transaction_table import LABEL, MEMO, REFERENCE, VALUE_DATE
 from bankctl.values import check_amount
 
 REVERSE_ABOUT: Final = """\

@@ -8,10 +8,10 @@ from typing import Final
 
 import attrs
 
+from bankctl.command_table.operations import CONFIRM, IRREVERSIBLE, YES
+from bankctl.command_table.read_flags import TIMEZONE
 from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group
 from bankctl.parsing.limits import parse_limit, to_limit_changes
-from bankctl.parsing.operator_table import CONFIRM, IRREVERSIBLE, YES
-from bankctl.parsing.read_flags import TIMEZONE
 from bankctl.periods import parse_end
 from bankctl.values import (
     NO_BOUND,

@@ -1,6 +1,6 @@
 """The table of all commands of bankctl, with their arguments, flags and help texts.
 
-To add a command, add it here or to one of the parts of this table in `parsing`, and write its function. The parser,
+To add a command, add it here or to one of the other modules of this folder, and write its function. The parser,
 --help, completion and docs/bankctl.md are made from the table.
 """
 
@@ -9,11 +9,10 @@ from typing import Final
 import attrs
 
 from bankctl.command_context import HISTORY_S
-from bankctl.parsing.backup_table import BACKUP_COMMANDS
-from bankctl.parsing.books_table import BOOKS_COMMANDS
-from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group
-from bankctl.parsing.operator_table import CONFIRMING, OPERATOR_COMMANDS, REMOTE
-from bankctl.parsing.read_flags import (
+from bankctl.command_table.backup import BACKUP_COMMANDS
+from bankctl.command_table.books import BOOKS_COMMANDS
+from bankctl.command_table.operations import CONFIRMING, OPERATOR_COMMANDS, REMOTE
+from bankctl.command_table.read_flags import (
     FILE,
     FILE_FLAGS,
     FILE_FORMATS,
@@ -25,8 +24,8 @@ from bankctl.parsing.read_flags import (
     TIMEZONE,
     UNTIL,
 )
-from bankctl.parsing.reverse_table import REVERSE
-from bankctl.parsing.transaction_table import (
+from bankctl.command_table.reverse import REVERSE
+from bankctl.command_table.transactions import (
     ACCOUNT,
     ADD_CURRENCY,
     CLOSE_ACCOUNT,
@@ -48,6 +47,7 @@ from bankctl.parsing.transaction_table import (
     WATERFALL,
     ZONE_OF_END,
 )
+from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group
 from bankctl.values import (
     KINDS,
     check_balance,
