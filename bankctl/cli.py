@@ -106,7 +106,7 @@ def as_utf8(word: str) -> str:
 
 
 def complete(typed: Sequence[str], printer: Printer) -> Exit:
-    from bankctl.completion import candidates
+    from bankctl.commands.completion import candidates
 
     printer.raw("".join(f"{word}\n" for word in candidates(GRAMMAR, typed)))
     return Exit.OK

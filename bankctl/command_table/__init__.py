@@ -194,7 +194,7 @@ In JSON and CSV results, `group` is the row's value in the column transaction, a
 
 COMMANDS: Final = (
     Command(
-        ("account", "create"), "open an account", "bankctl.commands.accounts:create",
+        ("account", "create"), "open an account", "bankctl.commands.accounts.account:create",
         ("account create acct1 --initial 12.50", "account create ext:yen --currency JPY --floor none"),
         (ACCOUNT,),
         (Flag("--initial", "opening balance, in the default currency", "AMOUNT", parse_money, "0.00"), CURRENCY, *SETTINGS, ZONE_OF_END, LABEL),
@@ -203,16 +203,16 @@ COMMANDS: Final = (
     UPDATE_ACCOUNT,
     CLOSE_ACCOUNT,
     Command(
-        ("account", "import"), "open the accounts of a file", "bankctl.commands.account_import:import_accounts",
+        ("account", "import"), "open the accounts of a file", "bankctl.commands.accounts.account_import:import_accounts",
         ("account import accounts.csv --dry-run", "account import - --format jsonl < accounts.jsonl"), (FILE,),
         (*FILE_FLAGS, BATCH_DRY_RUN), about=IMPORT_ABOUT, timeout_s=None,
     ),
     Command(
-        ("account", "show"), "show an account, its settings, and how it was opened", "bankctl.commands.accounts:show",
+        ("account", "show"), "show an account, its settings, and how it was opened", "bankctl.commands.accounts.account:show",
         ("account show acct1", "account show acct1 --read stale"), (ACCOUNT,), (READ,),
     ),
     Command(
-        ("account", "list"), "list accounts, sorted by id", "bankctl.commands.account_list:list_all",
+        ("account", "list"), "list accounts, sorted by id", "bankctl.commands.accounts.account_list:list_all",
         ("account list --at 2026-12-01 -o csv", "account list --prefix shop: --label tier=gold --sum"), (),
         (
             Flag("--after", "list only accounts after this one", "ACCOUNT", default=""),
@@ -230,16 +230,16 @@ COMMANDS: Final = (
     ),
     ADD_CURRENCY,
     Command(
-        ("currency", "list"), "list the currencies and their decimals", "bankctl.commands.accounts:list_currencies",
+        ("currency", "list"), "list the currencies and their decimals", "bankctl.commands.accounts.account:list_currencies",
         ("currency list", "currency list -o json"), (), (READ,),
     ),
     CLOSE_PERIOD,
     Command(
-        ("period", "list"), "list the closed periods", "bankctl.commands.transactions:list_periods",
+        ("period", "list"), "list the closed periods", "bankctl.commands.payments.transactions:list_periods",
         ("period list", "period list -o json"), (), (READ,),
     ),
     Command(
-        ("balance",), "show the balance of an account", "bankctl.commands.accounts:balance",
+        ("balance",), "show the balance of an account", "bankctl.commands.accounts.account:balance",
         ("balance acct1", "balance acct1 --read bounded:500ms -o json"), (ACCOUNT,),
         (
             READ,
@@ -251,7 +251,7 @@ COMMANDS: Final = (
         about=BALANCE_ABOUT,
     ),
     Command(
-        ("history",), "list the transfers of an account, or of all", "bankctl.commands.history:history",
+        ("history",), "list the transfers of an account, or of all", "bankctl.commands.history.listing:history",
         ("history acct1 --since 2026-11-01", "history --caller shop --newest-first --limit 20"),
         (Argument("account", "ACCOUNT", "only transfers from or to this account", required=False),),
         (
@@ -273,7 +273,7 @@ COMMANDS: Final = (
         about=HISTORY_ABOUT, timeout_s=None,
     ),
     Command(
-        ("statement",), "list what changed the balance of an account in a month", "bankctl.commands.statement:statement",
+        ("statement",), "list what changed the balance of an account in a month", "bankctl.commands.books.statement:statement",
         ("statement acct1 --month 2026-11 --by value-date", "statement acct1 --month 2026-11 --timezone Europe/Zurich -o csv"), (ACCOUNT,),
         (
             MONTH, SINCE, UNTIL,
@@ -285,7 +285,7 @@ COMMANDS: Final = (
         about=STATEMENT_ABOUT, timeout_s=None,
     ),
     Command(
-        ("watch",), "show every opened account and decided transfer as it comes", "bankctl.commands.watch:watch",
+        ("watch",), "show every opened account and decided transfer as it comes", "bankctl.commands.history.watch:watch",
         ("watch", "watch acct1 --after 4182_1 -o jsonl"),
         (Argument("account", "ACCOUNT", "only its opening, and the transfers from or to it", required=False),),
         (
@@ -296,7 +296,7 @@ COMMANDS: Final = (
         about=WATCH_ABOUT, timeout_s=None,
     ),
     Command(
-        ("export",), "write every opened account and decided transfer to a file or a folder", "bankctl.commands.export:export",
+        ("export",), "write every opened account and decided transfer to a file or a folder", "bankctl.commands.history.export:export",
         ("export history.csv", "export acct1.jsonl --account acct1 --since 2026-11-01"),
         (Argument("file", "FILE", "a .csv or .jsonl file, or a folder for Parquet; if it exists, it is continued", takes_file=True),),
         (
@@ -312,7 +312,7 @@ COMMANDS: Final = (
         about=EXPORT_ABOUT, timeout_s=None,
     ),
     Command(
-        ("transfer",), "move money from one account to another", "bankctl.commands.transfers:transfer",
+        ("transfer",), "move money from one account to another", "bankctl.commands.payments.transfers:transfer",
         ("transfer acct1 acct2 30.00", "transfer acct1 acct2 30.00 --tx-id rent-2025-01"),
         PAYMENT,
         (
@@ -342,13 +342,13 @@ COMMANDS: Final = (
     ),
     REVERSE,
     Command(
-        ("status",), "show the outcome of a transfer, or a transaction with its legs", "bankctl.commands.transfers:status",
+        ("status",), "show the outcome of a transfer, or a transaction with its legs", "bankctl.commands.payments.transfers:status",
         ("status rent-2025-01", "status rent-2025-01 -o json"),
         (Argument("tx_id", "TX_ID", "the id of the transfer or the transaction"),), (READ,),
         about="The exit code is 0 if it was committed, 1 if it was refused, and 3 if it is not recorded.",
     ),
     Command(
-        ("batch",), "send the transfers of a file", "bankctl.commands.batch:batch",
+        ("batch",), "send the transfers of a file", "bankctl.commands.batch.command:batch",
         ("batch payments.csv --confirm", "batch - --format jsonl -o csv < payments.jsonl"),
         (FILE,),
         (
@@ -370,7 +370,7 @@ COMMANDS: Final = (
     *OPERATOR_COMMANDS,
     *BACKUP_COMMANDS,
     Command(
-        ("completion",), "print the completion script of a shell", "bankctl.completion:completion",
+        ("completion",), "print the completion script of a shell", "bankctl.commands.completion:completion",
         ("completion bash > ~/.local/share/bash-completion/completions/bankctl", "completion fish | source"),
         (Argument("shell", "SHELL", "bash, zsh or fish", one_of(SHELLS), offers=SHELLS),), ignores=(*REMOTE, "--output", "--excel"),
     ),

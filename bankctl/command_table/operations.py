@@ -75,21 +75,21 @@ waits for it."""
 
 OPERATOR_COMMANDS: Final = (
     Command(
-        ("cluster", "status"), "show the leader and the state of every node", "bankctl.commands.cluster:status",
+        ("cluster", "status"), "show the leader and the state of every node", "bankctl.commands.cluster.status:status",
         ("cluster status", "cluster status -o json"),
     ),
     Command(
-        ("cluster", "members"), "list all nodes, also dead ones and those that wait to be added", "bankctl.commands.cluster:members",
+        ("cluster", "members"), "list all nodes, also dead ones and those that wait to be added", "bankctl.commands.cluster.status:members",
         ("cluster members", "cluster members -o csv"),
     ),
     Command(
-        ("cluster", "health"), "check that all nodes answer and agree", "bankctl.commands.cluster:health",
+        ("cluster", "health"), "check that all nodes answer and agree", "bankctl.commands.cluster.status:health",
         ("cluster health", "cluster health --wait --timeout 5m"), (),
         (Flag("--wait", "repeat until all checks pass, for at most 60 s or --timeout", timeout_s=60.0),),
         about="Asks every node, and makes one linearizable read, which needs a quorum. The exit code is 8 if a check fails.",
     ),
     Command(
-        ("cluster", "top"), "watch the cluster: nodes, throughput, latency, elections", "bankctl.commands.top:top",
+        ("cluster", "top"), "watch the cluster: nodes, throughput, latency, elections", "bankctl.commands.cluster.top:top",
         ("cluster top", "cluster top --interval 10s -o json"), (),
         (
             Flag("--interval", "time between two samples", "TIME", parse_duration, "1s"),
@@ -98,27 +98,27 @@ OPERATOR_COMMANDS: Final = (
         about=TOP_ABOUT, timeout_s=None,
     ),
     Command(
-        ("cluster", "transfer-leader"), "hand leadership to another node", "bankctl.commands.cluster:transfer_leader",
+        ("cluster", "transfer-leader"), "hand leadership to another node", "bankctl.commands.cluster.status:transfer_leader",
         ("cluster transfer-leader", "cluster transfer-leader n2"),
         (Argument("node", "NODE", "the new leader (default: the most up-to-date voter)", required=False, may_be_empty=True),),
     ),
     Command(
-        ("cluster", "upgrade"), "raise the cluster version after all nodes got a new program", "bankctl.commands.irreversible.upgrade:upgrade",
+        ("cluster", "upgrade"), "raise the cluster version after all nodes got a new program", "bankctl.commands.cluster.upgrade:upgrade",
         ("cluster upgrade --dry-run", "cluster upgrade --confirm"), (), IRREVERSIBLE, about=UPGRADE_ABOUT,
     ),
     Command(
-        ("cluster", "add-node"), "add a running node to the cluster", "bankctl.commands.members:add_node",
+        ("cluster", "add-node"), "add a running node to the cluster", "bankctl.commands.cluster.members:add_node",
         ("cluster add-node n4", "cluster add-node n4 --address 10.0.0.4:7401 --learner"), (NEW_NODE,),
         (ADDRESS, Flag("--learner", "it receives all data, and does not vote"), DRY_RUN),
         about=ADD_ABOUT, timeout_s=None,
     ),
     Command(
-        ("cluster", "promote"), "let a learner vote", "bankctl.commands.members:promote",
+        ("cluster", "promote"), "let a learner vote", "bankctl.commands.cluster.members:promote",
         ("cluster promote n4", "cluster promote n4 -o json"), (Argument("node", "NODE", "the learner"),),
         about="Waits until the node has caught up.", timeout_s=None,
     ),
     Command(
-        ("cluster", "replace-node"), "replace a node by a new one, or by itself with an empty disk", "bankctl.commands.members:replace_node",
+        ("cluster", "replace-node"), "replace a node by a new one, or by itself with an empty disk", "bankctl.commands.cluster.members:replace_node",
         ("cluster replace-node n3 n4", "cluster replace-node n3 --yes"),
         (
             Argument("old", "OLD", "the node to replace"),
@@ -127,18 +127,18 @@ OPERATOR_COMMANDS: Final = (
         (ADDRESS, DRY_RUN, YES), about=REPLACE_ABOUT, timeout_s=None,
     ),
     Command(
-        ("cluster", "remove-node"), "remove a node from the cluster", "bankctl.commands.members:remove_node",
+        ("cluster", "remove-node"), "remove a node from the cluster", "bankctl.commands.cluster.members:remove_node",
         ("cluster remove-node n3", "cluster remove-node n3 --dry-run"), (Argument("node", "NODE", "the node to remove"),),
         (DRY_RUN, YES), about="The removed node ends by itself. The removal is refused if the other nodes would have no quorum.", timeout_s=None,
     ),
     Command(
-        ("snapshot", "trigger"), "make a node take a snapshot", "bankctl.commands.snapshot:trigger",
+        ("snapshot", "trigger"), "make a node take a snapshot", "bankctl.commands.backup.snapshot:trigger",
         ("snapshot trigger", "snapshot trigger n2 -o json"),
         (Argument("node", "NODE", "which node (default: the leader)", required=False),), (STALE,),
         about="Waits until the snapshot is durable on the node, which may then delete the log before it.", timeout_s=300.0,
     ),
     Command(
-        ("snapshot", "save"), "save a backup of the whole bank to a file", "bankctl.commands.snapshot:save",
+        ("snapshot", "save"), "save a backup of the whole bank to a file", "bankctl.commands.backup.snapshot:save",
         ("snapshot save bank.snap", "snapshot save --to-dir backups"),
         (Argument("file", "FILE", "the file to write, with everything", required=False, takes_file=True),),
         (
@@ -150,20 +150,20 @@ OPERATOR_COMMANDS: Final = (
         about=SAVE_ABOUT, timeout_s=None,
     ),
     Command(
-        ("snapshot", "show"), "check a backup and show what it holds", "bankctl.commands.snapshot:show",
+        ("snapshot", "show"), "check a backup and show what it holds", "bankctl.commands.backup.snapshot:show",
         ("snapshot show bank.snap", "snapshot show bank.snap -o json"),
         (Argument("file", "FILE", "a backup, or a node's own .snap file", takes_file=True),),
         about="Reads and replays the whole file, as a node would. Needs no cluster. The exit code is 8 if the file is damaged.", timeout_s=None,
         ignores=REMOTE,
     ),
     Command(
-        ("audit",), "check that currencies and holds add up, and all nodes agree", "bankctl.commands.audit:audit",
+        ("audit",), "check that currencies and holds add up, and all nodes agree", "bankctl.commands.cluster.audit:audit",
         ("audit", "audit --ended-holds -o json"), (),
         (Flag("--ended-holds", "check the holds that have ended, too; this reads the whole history"),),
         about=AUDIT_ABOUT, timeout_s=None,
     ),
     Command(
-        ("bench", "run"), "measure transfers against a running cluster", "bankctl.commands.bench:run",
+        ("bench", "run"), "measure transfers against a running cluster", "bankctl.commands.bench.command:run",
         ("bench run --duration 10s --verify", "bench run --concurrency 8 --batch 1000"), (),
         (
             Flag("--concurrency", "callers at the same time", "COUNT", parse_count, "64"),

@@ -62,7 +62,7 @@ def choose_form(arguments: Sequence[str], given: Collection[str]) -> Command:
     _refuse(OF_ONE, given, "needs TX_ID")
     # Without a default, an empty --reference is refused. Otherwise an unset shell variable would widen the selection.
     flags = [attrs.evolve(flag, default=None) if flag.word == REFERENCE.word else flag for flag in OF_BOTH]
-    run = "bankctl.commands.undo:reverse_selected"
+    run = "bankctl.commands.payments.undo:reverse_selected"
     return attrs.evolve(REVERSE, run=run, arguments=(), flags=(*flags, *OF_SELECTION), timeout_s=None)
 
 
@@ -75,7 +75,7 @@ def _refuse(flags: Sequence[Flag], given: Collection[str], why: str) -> None:
 REVERSE: Final = Command(
     ("reverse",),
     "return the money of a payment, a part of it, or of many payments",
-    "bankctl.commands.transfers:reverse",
+    "bankctl.commands.payments.transfers:reverse",
     ("reverse rent-2025-01 --amount 12.50 --tx-id rent-2025-01-back", "reverse --label job=7 --since 2026-11-01"),
     (
         Argument(

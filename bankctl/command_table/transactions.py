@@ -159,18 +159,18 @@ For an admin. Revoke the caller first, or it can place new holds meanwhile. The 
 If it is interrupted, run it again: it releases the holds that are still open."""
 
 UPDATE_ACCOUNT: Final = Command(
-    ("account", "update"), "change the bounds, state, limits or labels of an account", "bankctl.commands.transactions:update_account",
+    ("account", "update"), "change the bounds, state, limits or labels of an account", "bankctl.commands.payments.transactions:update_account",
     ("account update ann --floor=-500.00 --ceiling 10000.00", "account update eve --state frozen --velocity out/day=1000.00"),
     (ACCOUNT,), (*SETTINGS, ZONE_OF_END, NEW_LABEL, TX_ID, attrs.evolve(MEMO, summary="text that is kept with the change, such as its reason")), about=UPDATE_ABOUT,
 )  # fmt: skip
 CLOSE_ACCOUNT: Final = Command(
-    ("account", "close"), "close an account", "bankctl.commands.transactions:close_account",
+    ("account", "close"), "close an account", "bankctl.commands.payments.transactions:close_account",
     ("account close bob", "account close bob --sweep-to ann"),
     (ACCOUNT,), (Flag("--sweep-to", "first move its money to this account", "ACCOUNT"), Flag("--sweep-expired", "also move credit whose --spend-until has passed"), TX_ID),
     about=CLOSE_ABOUT,
 )  # fmt: skip
 ADD_CURRENCY: Final = Command(
-    ("currency", "add"), "add a currency, or name the default one", "bankctl.commands.irreversible.ledger:add_currency",
+    ("currency", "add"), "add a currency, or name the default one", "bankctl.commands.books.settings:add_currency",
     ("currency add JPY --exponent 0", "currency add EUR --default"), (CODE,), (*DEFINITION, *IRREVERSIBLE), about=CURRENCY_ABOUT,
 )  # fmt: skip
 PERIOD: Final = Argument("day", "PERIOD", "a month such as 2026-11, or a last day such as 2026-11-15", parse_last_day)
@@ -179,11 +179,11 @@ Closes the period and all days before it. From then on their statements never ch
 one of these days is refused. This cannot be undone. The last day must have ended in every time zone, which it has at
 12:00 UTC of the next day. Only an admin may close a period, and the cluster needs version 9."""
 CLOSE_PERIOD: Final = Command(
-    ("period", "close"), "close a month, so that its statements never change", "bankctl.commands.irreversible.ledger:close_period",
+    ("period", "close"), "close a month, so that its statements never change", "bankctl.commands.books.settings:close_period",
     ("period close 2026-11 --confirm", "period close 2026-12-15 --dry-run"), (PERIOD,), (TX_ID, *IRREVERSIBLE), about=PERIOD_ABOUT,
 )  # fmt: skip
 SUBMIT: Final = Command(
-    ("submit",), "make a transaction of several legs, all or none", "bankctl.commands.transactions:submit",
+    ("submit",), "make a transaction of several legs, all or none", "bankctl.commands.payments.transactions:submit",
     (
         'submit --leg "transfer ann shop 97" --leg "transfer ann fees 3"',
         'submit --tx-id new-7 --leg "open eve" --leg "transfer ext eve 5.00"',
@@ -210,12 +210,12 @@ _FROM_SEVERAL: Final = (
     TX_ID, attrs.evolve(CURRENCY, summary="the currency of the payment (default: that of TO); with --prefix, a caller that cannot read TO may have to give it"), *_NOTES,
 )  # fmt: skip
 SPEND: Final = Command(
-    ("spend",), "pay from several accounts, one after the other", "bankctl.commands.spending:spend",
+    ("spend",), "pay from several accounts, one after the other", "bankctl.commands.payments.spending:spend",
     ("spend --from ann:promo --from ann:paid revenue 30.00", "spend --prefix ann: revenue 30.00 --tx-id job-8"),
     PAYMENT[1:], _FROM_SEVERAL, about=SPEND_ABOUT,
 )  # fmt: skip
 WATERFALL: Final = Command(
-    ("waterfall",), "pay several debts, one after the other", "bankctl.commands.spending:waterfall",
+    ("waterfall",), "pay several debts, one after the other", "bankctl.commands.payments.spending:waterfall",
     ("waterfall cards 250.00 --to loan:7:fees --to loan:7:principal", "waterfall ann 80.00 --to fees --to loan --at-most fees=5.00 --up-to"),
     (PAYMENT[0], PAYMENT[2]),
     (
@@ -243,12 +243,12 @@ HOLD_WRITES: Final = (
         PART_OF_HOLD, (attrs.evolve(TX_ID, summary="id of this release (default: a new one)"), *_NOTES), about=RELEASE_ABOUT,
     ),
     Command(
-        ("hold", "reserve"), "reserve money of several accounts, one after the other", "bankctl.commands.spending:reserve",
+        ("hold", "reserve"), "reserve money of several accounts, one after the other", "bankctl.commands.payments.spending:reserve",
         ("hold reserve --prefix ann: revenue 50.00 --tx-id job-9", "hold reserve --from gift --from ann shop 97.00 --expires-in 1h"),
         PAYMENT[1:], (*_FROM_SEVERAL, HOW_TO_HOLD[0]), about=RESERVE_ABOUT,
     ),
     Command(
-        ("hold", "settle"), "pay a part of a reservation, and release the rest", "bankctl.commands.spending:settle",
+        ("hold", "settle"), "pay a part of a reservation, and release the rest", "bankctl.commands.payments.spending:settle",
         ("hold settle job-9 12.00 --tx-id job-9-done", "hold settle job-9 0"),
         (Argument("reservation", "RESERVATION", "the id of a `hold reserve`"), Argument("amount", "AMOUNT", "such as 12.50, or 0 to release all", check_balance)),
         (TX_ID, HOW_TO_CAPTURE[1], *_NOTES), about=SETTLE_ABOUT,

@@ -9,8 +9,8 @@ from io import BytesIO, StringIO
 import pytest
 
 from bankctl.cli import run
-from bankctl.commands import account_import
-from bankctl.commands.export import lines as export
+from bankctl.commands.accounts import account_import
+from bankctl.commands.history.export import lines as export
 from bankctl.printing.output import Host
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Code, Exit, Refusal

@@ -12,7 +12,8 @@ from types import SimpleNamespace
 import pytest
 
 from bankctl.command_table import COMMANDS, GLOBAL_FLAGS, GRAMMAR, REMOTE
-from bankctl.commands import cluster, members, top
+from bankctl.commands.cluster import members, top
+from bankctl.commands.cluster import status as cluster
 from bankctl.load_generator import Load
 from bankctl.parsing.parser import parse
 from bankd.client import legs

@@ -6,7 +6,7 @@ from uuid import UUID
 import pytest
 
 from bankctl.batch.computed_ids import NAMES_BYTES_MAX
-from bankctl.commands.batch import how_to_go_on
+from bankctl.commands.batch.command import how_to_go_on
 from bankd.client import SyncBankClient
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit

@@ -2,8 +2,8 @@
 
 import pytest
 
-from bankctl.commands import cluster as commands
-from bankctl.commands import top
+from bankctl.commands.cluster import status as commands
+from bankctl.commands.cluster import top
 from bankd.errors import Exit
 from bankd.server.auth.roles import PERMISSION_DENIED
 from tests.bankctl.harness import ask

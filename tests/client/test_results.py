@@ -7,7 +7,8 @@ import pickle
 import attrs
 import pytest
 
-from bankctl.commands import accounts, transfers
+from bankctl.commands.accounts import account as accounts
+from bankctl.commands.payments import transfers
 from bankctl.printing.columns import to_json
 from bankd.client import (
     Account,

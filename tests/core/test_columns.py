@@ -11,7 +11,7 @@ import pytest
 from bankctl.batch.reader import to_value
 from bankctl.batch.reading import Reading
 from bankctl.command_table import COMMANDS
-from bankctl.commands import transfers as transfer_commands
+from bankctl.commands.payments import transfers as transfer_commands
 from bankd.client import Transfer, TransferRequest
 from bankd.client.bank_operations import BankOperations
 from bankd.core import columns

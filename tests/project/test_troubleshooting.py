@@ -13,7 +13,7 @@ import pytest
 
 from bankctl.command_context import CommandContext
 from bankctl.command_table import GRAMMAR
-from bankctl.commands.cluster import health, status
+from bankctl.commands.cluster.status import health, status
 from bankctl.parsing.parser import parse
 from bankctl.printing.output import Host, Printer
 from bankd import errors

@@ -1,1 +1,1 @@
-"""`backup run`, `list`, `check`, `extract` and `prune`: the continuous backup."""
+"""The continuous backup (`backup`), and backups in single files (`snapshot`)."""

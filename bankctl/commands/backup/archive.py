@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from bankctl.command_context import CommandContext
-from bankctl.commands.snapshot import BACKUP, holdings, kept_warning, refuse_target, row_of, verify
+from bankctl.commands.backup.snapshot import BACKUP, holdings, kept_warning, refuse_target, row_of, verify
 from bankctl.errors import Reached, usage
 from bankctl.periods import nanoseconds
 from bankctl.printing.columns import INT, TEXT, TIME, YES_NO, Column, Row, to_the_millisecond

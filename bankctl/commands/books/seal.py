@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from bankctl.command_context import CommandContext
-from bankctl.commands.export.stored_rows import nodes_to_read, open_nodes
+from bankctl.commands.history.export.stored_rows import nodes_to_read, open_nodes
 from bankctl.errors import usage
 from bankctl.printing.columns import INT, TEXT, TIME, WORD, YES_NO, Column, Row, to_the_millisecond
 from bankctl.printing.output import Listing, Record

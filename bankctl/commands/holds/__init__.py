@@ -11,10 +11,10 @@ import attrs
 
 from bankctl.causes import hold_fate
 from bankctl.command_context import LOOK_UP_S, PAGE_ROWS, CommandContext
-from bankctl.commands import transactions
-from bankctl.commands.legs import TypedLeg, hold_not_found, make_legs
-from bankctl.commands.sending import before_sending
-from bankctl.commands.transfers import send_once
+from bankctl.commands.payments import transactions
+from bankctl.commands.payments.legs import TypedLeg, hold_not_found, make_legs
+from bankctl.commands.payments.sending import before_sending
+from bankctl.commands.payments.transfers import send_once
 from bankctl.confirmation import ask_user
 from bankctl.errors import Reached
 from bankctl.outcomes import effect_on_hold, named_values, outcome, row_of

@@ -7,7 +7,7 @@ import pytest
 from bankctl.batch.account_file import read_accounts
 from bankctl.batch.layout import BatchInvalid, Naming
 from bankctl.batch.source.table import Source
-from bankctl.commands import account_import
+from bankctl.commands.accounts import account_import
 from bankd.client import NO_CEILING, NO_FLOOR, DryRunResult, SyncBankClient, legs
 from bankd.core.versions import CLUSTER_VERSION_NEWEST, TRANSACTIONS_SINCE
 from bankd.errors import Code, Exit, Refusal

@@ -361,7 +361,7 @@ def test_list_of_accounts_is_of_one_moment_or_says_that_it_is_not(ask, server, m
         return respond(method, attrs.evolve(request, query=query))
 
     monkeypatch.setattr(server, "_respond", respond_to_page)
-    monkeypatch.setattr("bankctl.commands.account_list.PAGE_ROWS", 1)
+    monkeypatch.setattr("bankctl.commands.accounts.account_list.PAGE_ROWS", 1)
     ran = ask("account list --system -o json")
     balances = [int(account["balance"]) for account in ran.json["accounts"]]
     assert (ran.exit, len(balances), sum(balances) == 0) == (Exit.OK, 3, adds_up)

@@ -11,7 +11,7 @@ import attrs
 import pytest
 import zstandard
 
-from bankctl.commands import snapshot
+from bankctl.commands.backup import snapshot
 from bankd.cli.main import main
 from bankd.embedded import open_bank
 from bankd.errors import Exit, FileUnusable

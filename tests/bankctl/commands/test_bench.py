@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from bankctl.commands.bench import HEADING
+from bankctl.commands.bench.command import HEADING
 from bankctl.load_generator import Latencies, Load, Plan, Verdict
 from bankd.client import BankClient
 from bankd.core.ledger.commands import SubmitTransfers, TransfersDone

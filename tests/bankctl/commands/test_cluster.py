@@ -3,7 +3,7 @@
 import attrs
 import pytest
 
-from bankctl.commands import cluster as commands
+from bankctl.commands.cluster import status as commands
 from bankd.base.cluster_view import checks_of, unfinished_change, view_of
 from bankd.errors import Code, Exit, Refusal, Unavailable
 from bankd.server.node.admission.supplies import history_shortage

@@ -8,11 +8,11 @@ from io import StringIO
 
 import pytest
 
-from bankctl import export_file
 from bankctl.batch.layout import BatchInvalid, Naming
 from bankctl.batch.reader import read_batch
 from bankctl.batch.source.table import Source
-from bankctl.commands.export import lines as export
+from bankctl.commands.history.export import export_file
+from bankctl.commands.history.export import lines as export
 from bankctl.printing.columns import TEXT, Column
 from bankd.base.text.spreadsheet import exactly_for_spreadsheet, for_spreadsheet, from_spreadsheet
 from bankd.client import SyncBankClient, TransferRequest

@@ -8,8 +8,10 @@ import attrs
 import pytest
 
 from bankctl import causes
-from bankctl.commands import account_list, holds, transactions
-from bankctl.commands.export import lines as export
+from bankctl.commands import holds
+from bankctl.commands.accounts import account_list
+from bankctl.commands.history.export import lines as export
+from bankctl.commands.payments import transactions
 from bankd.client import SyncBankClient
 from bankd.core.ledger.queries import AccountsPage
 from bankd.core.versions import CLUSTER_VERSION_NEWEST, TRANSACTIONS_SINCE

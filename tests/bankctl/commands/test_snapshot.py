@@ -8,7 +8,7 @@ import pytest
 
 from bankctl.command_context import CommandContext
 from bankctl.command_table import GRAMMAR
-from bankctl.commands import snapshot
+from bankctl.commands.backup import snapshot
 from bankctl.errors import CommandFailed
 from bankctl.parsing.parser import Invocation, parse
 from bankctl.printing.output import Host, Printer

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from bankctl import causes
-from bankctl.commands import transactions
+from bankctl.commands.payments import transactions
 from bankd.core.versions import SPENDING_SINCE
 from bankd.errors import Exit, Refusal
 from bankd.server.auth.tenants import narrow

@@ -13,8 +13,8 @@ import attrs
 import pytest
 
 from bankctl.cli import run
-from bankctl.cluster_history import History, Sample
-from bankctl.cluster_picture import ASCII_BARS, BARS, picture
+from bankctl.commands.cluster.top_history import History, Sample
+from bankctl.commands.cluster.top_picture import ASCII_BARS, BARS, picture
 from bankctl.printing.output import Host
 from bankctl.printing.screen import ENTER, LEAVE, Screen
 from bankctl.printing.table import width

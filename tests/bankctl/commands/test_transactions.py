@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 import attrs
 import pytest
 
-from bankctl.commands.export import lines as export
+from bankctl.commands.history.export import lines as export
 from bankd.client import SyncBankClient, legs
 from bankd.core.ledger.commands import SubmitTransactions, Transaction
 from bankd.core.ledger.queries import SumBalances
@@ -381,7 +381,7 @@ def test_the_history_of_a_caller_has_its_rows_of_all_kinds_and_says_what_it_lack
 
 
 def test_a_value_that_comes_after_the_columns_were_chosen_has_a_warning(ask, monkeypatch):
-    monkeypatch.setattr("bankctl.commands.history.PAGE_ROWS", 1)
+    monkeypatch.setattr("bankctl.commands.history.listing.PAGE_ROWS", 1)
     ask("transfer acct1 acct2 1")
     ask("transfer acct1 acct2 1 --label a=b")
     assert ask("history -o csv").err.startswith("warning: there is no column for the labels of some rows: add --wide")

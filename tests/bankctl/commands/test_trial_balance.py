@@ -6,7 +6,7 @@ import json
 import attrs
 import pytest
 
-from bankctl.commands import account_list
+from bankctl.commands.accounts import account_list
 from bankd.core.ledger.reads.past_balances import PastBalances
 from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.errors import Exit

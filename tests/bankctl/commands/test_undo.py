@@ -6,8 +6,8 @@ import shlex
 import attrs
 import pytest
 
-from bankctl.commands import undo
-from bankctl.commands.undo import plan
+from bankctl.commands.payments import undo
+from bankctl.commands.payments.undo import plan
 from bankd.client import SyncBankClient
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit

@@ -6,7 +6,7 @@ from itertools import count
 import attrs
 import pytest
 
-from bankctl.commands.snapshot import lines_of, row_of
+from bankctl.commands.backup.snapshot import lines_of, row_of
 from bankd.cli.main import main
 from bankd.cli.offline.force_new_cluster import check_survivor, create_cluster
 from bankd.cli.offline.verify import examine

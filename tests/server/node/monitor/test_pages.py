@@ -9,7 +9,7 @@ import trio
 from anyio.streams.tls import TLSStream
 from prometheus_client.parser import text_string_to_metric_families
 
-from bankctl.commands.cluster import CLUSTER, NODES, node_row, summary
+from bankctl.commands.cluster.status import CLUSTER, NODES, node_row, summary
 from bankctl.printing.columns import to_json
 from bankd.base.cluster_view import check_sum, view_of
 from bankd.base.config import Config

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from bankctl.commands.undo.plan import Outcome, Undo
+from bankctl.commands.payments.undo.plan import Outcome, Undo
 from bankctl.printing.columns import (
     CURRENCY,
     EXACT_TEXT,

@@ -30,7 +30,7 @@ from bankctl.batch.source.readings import Readings
 from bankctl.batch.source.table import Source
 from bankctl.batch.tally import NOT_SENT, Tally
 from bankctl.command_context import CommandContext
-from bankctl.commands import dry_run as dry
+from bankctl.commands.batch import dry_run as dry
 from bankctl.confirmation import wants_confirmation
 from bankctl.errors import CommandFailed, Reached, usage
 from bankctl.lookups import Lookups

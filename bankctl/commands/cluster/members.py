@@ -11,7 +11,7 @@ from time import monotonic, sleep
 from typing import Final
 
 from bankctl.command_context import CommandContext, Stopwatch
-from bankctl.commands.cluster import PAUSE_S, ask_nodes, node_named
+from bankctl.commands.cluster.status import PAUSE_S, ask_nodes, node_named
 from bankctl.confirmation import ask_user
 from bankctl.errors import Reached, refusal
 from bankctl.printing.columns import INT, TEXT, YES_NO, Column, Row

@@ -3,7 +3,7 @@
 from typing import Final
 
 from bankctl.command_context import CommandContext, Stopwatch
-from bankctl.commands.irreversible.forecast import Forecast, may_go_on
+from bankctl.commands.forecast import Forecast, may_go_on
 from bankctl.printing.columns import INT, Column
 from bankctl.printing.output import Record
 from bankd.core.versions import CLUSTER_VERSION_NEWEST

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 import attrs
 
 from bankctl.command_context import HISTORY_S, LOOK_UP_S, PAGE_ROWS, CommandContext
-from bankctl.commands.accounts import (
+from bankctl.commands.accounts.account import (
     AVAILABLE,
     BY_VALUE_DATE,
     FIRST_COLUMNS,

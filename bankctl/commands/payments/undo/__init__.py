@@ -12,9 +12,9 @@ from datetime import date, datetime, tzinfo
 from typing import Final
 
 from bankctl.command_context import HISTORY_S, CommandContext
-from bankctl.commands.history import pages
-from bankctl.commands.undo import report
-from bankctl.commands.undo.plan import Outcome, Terms, Undo, in_requests, plan_undo, planned, transaction_id
+from bankctl.commands.history.listing import pages
+from bankctl.commands.payments.undo import report
+from bankctl.commands.payments.undo.plan import Outcome, Terms, Undo, in_requests, plan_undo, planned, transaction_id
 from bankctl.confirmation import ask_user
 from bankctl.errors import Reached, usage
 from bankctl.lookups import Lookups

@@ -15,7 +15,7 @@ from typing import Final
 import attrs
 
 from bankctl.command_context import LOOK_UP_S, CommandContext
-from bankctl.commands.cluster import ask_nodes
+from bankctl.commands.cluster.status import ask_nodes
 from bankctl.commands.holds.audit import Findings, audit_holds
 from bankctl.lookups import Lookups
 from bankctl.printing.columns import INT, LABELS, MONEY, TEXT, YES_NO, Column, Row

@@ -9,8 +9,8 @@ import attrs
 
 from bankctl.causes import LOOK_S, cause, ended_sources, find_background, held_back
 from bankctl.command_context import CommandContext, Stopwatch
-from bankctl.commands.legs import MadeLeg, TypedLeg, make_legs, parse_legs
-from bankctl.commands.sending import before_sending, begin, id_conflict, refused_before, send_again, was_sent
+from bankctl.commands.payments.legs import MadeLeg, TypedLeg, make_legs, parse_legs
+from bankctl.commands.payments.sending import before_sending, begin, id_conflict, refused_before, send_again, was_sent
 from bankctl.confirmation import ask_user, wants_confirmation
 from bankctl.errors import CommandFailed, failure_of, how_to_extend, usage
 from bankctl.outcomes import STATUS, WORDS, action, named_values, optional_columns, outcome, row_of

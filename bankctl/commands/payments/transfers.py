@@ -12,8 +12,8 @@ import attrs
 
 from bankctl.causes import LOOK_S, cause, find_background, find_missing, hold_fate
 from bankctl.command_context import CommandContext, Stopwatch
-from bankctl.commands import transactions
-from bankctl.commands.sending import before_sending, begin, id_conflict, refused_before, send_again, was_sent
+from bankctl.commands.payments import transactions
+from bankctl.commands.payments.sending import before_sending, begin, id_conflict, refused_before, send_again, was_sent
 from bankctl.currencies import Currencies, read_amount
 from bankctl.errors import CommandFailed, Failure, failure_of, usage
 from bankctl.lookups import Lookups

@@ -5,7 +5,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from bankctl.command_context import CommandContext
-from bankctl.commands.cluster import ask_nodes, node_named
+from bankctl.commands.cluster.status import ask_nodes, node_named
 from bankctl.errors import CommandFailed, Failure, refusal
 from bankd.base.cluster_view import NodeView
 from bankd.core.versions import CLUSTER_VERSION_NEWEST

@@ -10,8 +10,8 @@ from typing import Final
 
 import attrs
 
-from bankctl.cluster_history import ClusterChange, History, Sample, suspicions
-from bankctl.commands.cluster import NODES, node_row, short_id
+from bankctl.commands.cluster.status import NODES, node_row, short_id
+from bankctl.commands.cluster.top_history import ClusterChange, History, Sample, suspicions
 from bankctl.printing.columns import milliseconds, to_cells
 from bankctl.printing.output import BOLD, RED, styled, visible
 from bankctl.printing.table import GAP, aligned, filled, width

@@ -10,7 +10,7 @@ import attrs
 from bankctl.causes import LOOK_S
 from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.commands.books.period import check_whole_days
-from bankctl.commands.legs import read_balances, read_end, read_limits
+from bankctl.commands.payments.legs import read_balances, read_end, read_limits
 from bankctl.currencies import Currencies
 from bankctl.errors import CommandFailed, usage
 from bankctl.lookups import Lookups

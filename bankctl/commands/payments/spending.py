@@ -8,9 +8,9 @@ from datetime import timedelta
 from typing import Any
 
 from bankctl.command_context import CommandContext
-from bankctl.commands.sending import before_sending
-from bankctl.commands.transactions import as_recorded, send_transaction
-from bankctl.commands.transfers import warn_if_ended
+from bankctl.commands.payments.sending import before_sending
+from bankctl.commands.payments.transactions import as_recorded, send_transaction
+from bankctl.commands.payments.transfers import warn_if_ended
 from bankctl.currencies import Currencies, read_amount
 from bankctl.errors import CommandFailed, Failure, usage
 from bankctl.parsing.slips import warn_of_value_dates

@@ -16,9 +16,15 @@ from typing import Final
 import attrs
 
 from bankctl.command_context import HISTORY_S, PAGE_ROWS, CommandContext
-from bankctl.commands.watch import CHANGES, row_of_change
+from bankctl.commands.history.export.export_file import (
+    ExportFile,
+    Lines,
+    NotContinuable,
+    open_for_export,
+    without_suffix,
+)
+from bankctl.commands.history.watch import CHANGES, row_of_change
 from bankctl.errors import Reached, usage
-from bankctl.export_file import ExportFile, Lines, NotContinuable, open_for_export, without_suffix
 from bankctl.lookups import Lookups
 from bankctl.periods import period
 from bankctl.printing.columns import INT, TEXT, Column, Row, has_rare_values

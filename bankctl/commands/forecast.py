@@ -1,4 +1,8 @@
-"""What --dry-run prints, and what --confirm shows before it asks."""
+"""Say what a command that cannot be undone would do: `period close`, `currency add` or `cluster upgrade`.
+
+--dry-run then ends, and --confirm asks. If the command would be refused, both fail as the command would, but nothing is
+sent, so no refusal is recorded and no id is used up.
+"""
 
 from collections.abc import Callable
 from typing import Final

@@ -1,0 +1,1 @@
+"""`bench run`: measure a running cluster under load."""

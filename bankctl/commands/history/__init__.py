@@ -1,0 +1,1 @@
+"""`history`, `watch` and `export`: the commands that read the rows of the history."""

@@ -1,0 +1,1 @@
+"""The commands that send transfers and transactions, and pay them back."""
