@@ -12,13 +12,13 @@ from collections.abc import Sequence
 from importlib import import_module
 from types import FrameType
 
-from bankctl.command_context import CommandContext, may_create_bank
 from bankctl.command_table import COMPLETE, GRAMMAR
 from bankctl.command_table.ignored_flags import ignored_flags
 from bankctl.errors import ENDINGS, failure_of_ending
 from bankctl.parsing.parser import HelpRequest, Invocation, parse, wants_json
 from bankctl.printing.columns import TEXT, Column
 from bankctl.printing.output import Format, Host, Printer, Record
+from bankctl.session.command_context import CommandContext, may_create_bank
 from bankd import __version__
 from bankd.base.terminal.output import discard_output, prepare_streams
 from bankd.base.terminal.terminal import END_SIGNALS

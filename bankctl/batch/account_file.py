@@ -24,14 +24,15 @@ import attrs
 from bankctl.batch.account_lists import ACCOUNTS, SETTINGS, Record, account_records, layout_of
 from bankctl.batch.amounts import Amounts, name_of
 from bankctl.batch.cells import is_pointed_date, read_date
-from bankctl.batch.layout import TOTAL, TOTAL_ADVICE, BatchInvalid, Fault, tidy, words
+from bankctl.batch.layout import TOTAL, TOTAL_ADVICE, BatchInvalid, Fault, words
 from bankctl.batch.older_versions import former_name, former_reading
 from bankctl.batch.reader import to_labels, to_text
 from bankctl.batch.reading import Reading
 from bankctl.batch.source.numbers import integer_text
 from bankctl.batch.source.table import Source, Table
-from bankctl.periods import end_ns, parse_end
+from bankctl.parsing.periods import end_ns, parse_end
 from bankd.base.text.shell import shell_word
+from bankd.base.text.tidy import tidy
 from bankd.client import Account, Leg, legs
 from bankd.core.labels import unpack_labels
 from bankd.core.ledger.validation import validate_account_id

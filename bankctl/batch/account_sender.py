@@ -19,9 +19,9 @@ from bankctl.batch.account_file import NewAccount
 from bankctl.batch.older_versions import maybe_opened_formerly
 from bankctl.batch.sender import CHUNK_S
 from bankctl.batch.tally import CHUNK_ROWS, CONTINUES_AFTER, IN_DOUBT, NOT_SENT
-from bankctl.command_context import CommandContext
 from bankctl.errors import exit_code
-from bankctl.lookups import Lookups
+from bankctl.ledger.lookups import Lookups
+from bankctl.session.command_context import CommandContext
 from bankd.client import Account, AccountRequest, DryRunResult, Leg, Transaction, TransactionRequest, legs
 from bankd.errors import AccountExists, BankError, OutcomeUnknown, Unavailable
 from bankd.types import BALANCE_MAX, AccountId, AtLeast, LogIndex

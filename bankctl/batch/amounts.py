@@ -16,9 +16,9 @@ from typing import Final
 
 import attrs
 
-from bankctl.batch.layout import tidy
 from bankd.base.text.currency_signs import is_sign_of, split_signs
 from bankd.base.text.money_text import SHOWN_CHARS_MAX, parse_money, parse_signed
+from bankd.base.text.tidy import tidy
 from bankd.base.text.units import format_money
 from bankd.types import DEFAULT_CURRENCY, EXPONENT_MAX, Currency
 

@@ -13,7 +13,7 @@ from datetime import date
 from functools import cached_property, lru_cache
 from typing import Final
 
-from bankctl.batch.layout import tidy
+from bankd.base.text.tidy import tidy
 
 MONTHS: Final = "january february march april may june july august september october november december".split()  # noqa: SIM905
 MONTH_CHARS_MIN: Final = 3

@@ -36,7 +36,7 @@ from typing import Final, Protocol, TypeVar
 import attrs
 
 from bankctl.batch.computed_ids import HASH_DIGITS, Ids, needs_ids
-from bankctl.batch.layout import BatchInvalid, Cells, Fault, tidy
+from bankctl.batch.layout import BatchInvalid, Cells, Fault
 from bankctl.batch.ledger import EitherPrefix, Ledger, Records, request_of, written_values
 from bankctl.batch.payment import FIRST_DETAIL, Payment
 from bankctl.batch.reading import Reading
@@ -44,8 +44,9 @@ from bankctl.batch.sent_before import SENT_BEFORE, find_spelling
 from bankctl.batch.source.readings import Readings
 from bankctl.batch.source.table import Source
 from bankctl.batch.transactions import groups_of
-from bankctl.lookups import Lookups
+from bankctl.ledger.lookups import Lookups
 from bankd.base.text.spreadsheet import has_at_sign
+from bankd.base.text.tidy import tidy
 from bankd.client import Transfer, TransferRequest
 from bankd.core.labels import pack_labels
 from bankd.core.ledger.validation import validate_account_id

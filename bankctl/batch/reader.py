@@ -22,7 +22,7 @@ import attrs
 
 from bankctl.batch.amounts import Amounts, Written, hundredths
 from bankctl.batch.cells import read_date, read_labels
-from bankctl.batch.layout import TOTAL, TOTAL_ADVICE, BatchInvalid, Cells, Fault, tidy
+from bankctl.batch.layout import TOTAL, TOTAL_ADVICE, BatchInvalid, Cells, Fault
 from bankctl.batch.older_versions import former_reading, with_former
 from bankctl.batch.payment import (
     AS_WRITTEN,
@@ -43,6 +43,7 @@ from bankctl.batch.source.csv_file import find_split_thousands
 from bankctl.batch.source.table import Source, Table
 from bankctl.batch.transactions import number_legs
 from bankd.base.text.money_text import parse_amount
+from bankd.base.text.tidy import tidy
 from bankd.client.toolkit.requests import are_transfers_valid
 from bankd.core.columns import NO_VALUES, Column, Kind
 from bankd.core.labels import pack_labels

@@ -6,8 +6,8 @@ two accounts.
 
 import attrs
 
-from bankctl.batch.layout import tidy
 from bankd.base.text.spreadsheet import from_spreadsheet, is_shortened
+from bankd.base.text.tidy import tidy
 from bankd.core.ledger.validation import SYSTEM_PREFIX
 
 

@@ -18,7 +18,7 @@ from bankctl.batch.layout import BatchInvalid, Cells, Fault
 from bankctl.batch.payment import PAYMENTS, RECORD_ONLY, RECORDED, Payment
 from bankctl.batch.source.numbers import integer_text
 from bankctl.batch.source.table import Table
-from bankctl.lookups import Lookups
+from bankctl.ledger.lookups import Lookups
 from bankd.types import EXPONENT_MAX, LEGS_MAX, OPENING_ACCOUNT, PAYMENT_KINDS, LegKind, TransferStatus
 
 RECORDED_COLUMNS_MIN: Final = 4  # of those that only records have: so many are in no file of payments

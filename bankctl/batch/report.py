@@ -11,10 +11,10 @@ import attrs
 
 from bankctl.batch.plan import Step
 from bankctl.batch.tally import error_words
-from bankctl.causes import cause
-from bankctl.outcomes import STATUS, WORDS, optional_columns, row_of
+from bankctl.ledger.causes import cause
+from bankctl.ledger.outcomes import STATUS, WORDS, optional_columns, row_of
+from bankctl.ledger.rows import EXCEEDED, leg_columns
 from bankctl.printing.columns import INT, MONEY, TEXT, TIME, USER_LABELS, YES_NO, Column, Row, currency_values, money_in
-from bankctl.rows import EXCEEDED, leg_columns
 from bankd.base.text.units import format_money
 from bankd.client import Transaction, Transfer
 from bankd.client.toolkit.causes import refused_words

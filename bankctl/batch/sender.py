@@ -16,10 +16,10 @@ import attrs
 from bankctl.batch.plan import Plan, Step
 from bankctl.batch.report import Result, Sums, rows_of, unanswered, word_of
 from bankctl.batch.tally import CHUNK_ROWS, IN_DOUBT, NOT_SENT, Tally
-from bankctl.causes import find_missing
-from bankctl.command_context import CommandContext
 from bankctl.errors import OutOfTime
+from bankctl.ledger.causes import find_missing
 from bankctl.printing.columns import Row
+from bankctl.session.command_context import CommandContext
 from bankd.client import Transfer
 from bankd.core.columns import OPTIONAL
 from bankd.errors import BankError, OutcomeUnknown, Unavailable

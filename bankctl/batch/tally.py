@@ -9,8 +9,8 @@ from typing import Final, TypeVar
 
 import attrs
 
-from bankctl.command_context import CommandContext
 from bankctl.errors import CommandFailed, Reached, exit_code, failure_of
+from bankctl.session.command_context import CommandContext
 from bankd.client.toolkit.answers import NOT_SENT as NOT_SENT
 from bankd.errors import BankError, Code, Exit, Refusal
 

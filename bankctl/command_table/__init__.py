@@ -8,7 +8,6 @@ from typing import Final
 
 import attrs
 
-from bankctl.command_context import HISTORY_S
 from bankctl.command_table.backup import BACKUP_COMMANDS
 from bankctl.command_table.books import BOOKS_COMMANDS
 from bankctl.command_table.operations import CONFIRMING, OPERATOR_COMMANDS, REMOTE
@@ -48,7 +47,7 @@ from bankctl.command_table.transactions import (
     ZONE_OF_END,
 )
 from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group
-from bankctl.values import (
+from bankctl.parsing.values import (
     KINDS,
     check_balance,
     one_of,
@@ -60,6 +59,7 @@ from bankctl.values import (
     parse_run,
     to_kinds,
 )
+from bankctl.session.command_context import HISTORY_S
 from bankd.base.text.moments import parse_moment
 from bankd.base.text.money_text import parse_money
 

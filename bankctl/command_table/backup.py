@@ -7,7 +7,7 @@ import attrs
 from bankctl.command_table.operations import REMOTE, YES
 from bankctl.command_table.read_flags import TIMEZONE
 from bankctl.parsing.command_types import Argument, Command, Flag
-from bankctl.values import parse_count, parse_duration, parse_long_duration
+from bankctl.parsing.values import parse_count, parse_duration, parse_long_duration
 from bankd.base.text.address import split_address
 from bankd.base.text.moments import parse_moment
 

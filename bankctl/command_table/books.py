@@ -6,7 +6,7 @@ import attrs
 
 from bankctl.command_table.read_flags import FILE, FILE_FLAGS, MONTH, ORDERS, PREFIX, READ, TIMEZONE
 from bankctl.parsing.command_types import Argument, Command, Flag
-from bankctl.values import one_of, parse_code, parse_count
+from bankctl.parsing.values import one_of, parse_code, parse_count
 from bankd.base.text.moments import parse_moment
 
 BACKUP: Final = Flag("--backup", "read this backup, and no cluster", "FILE")

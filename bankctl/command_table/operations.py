@@ -5,7 +5,7 @@ from typing import Final
 import attrs
 
 from bankctl.parsing.command_types import Argument, Command, Flag
-from bankctl.values import parse_context, parse_count, parse_duration, parse_switch
+from bankctl.parsing.values import parse_context, parse_count, parse_duration, parse_switch
 
 # The global flags that have no effect on a command that contacts no node.
 REMOTE: Final = (
@@ -55,7 +55,7 @@ ADDRESS: Final = Flag(
 DRY_RUN: Final = Flag("--dry-run", "show the resulting members, or why the change is refused, and change nothing")
 YES: Final = Flag("--yes", "do not ask for confirmation")
 CONFIRM: Final = Flag("--confirm", "say what will happen, and ask first; a context can make this the default", parse=parse_switch, env="BANKCTL_CONFIRM")  # fmt: skip
-CONFIRMING: Final = (CONFIRM, YES)  # see bankctl/confirmation.py
+CONFIRMING: Final = (CONFIRM, YES)  # see bankctl/session/confirmation.py
 IRREVERSIBLE: Final = (Flag("--dry-run", "say what would happen, or why it would be refused, and change nothing"), *CONFIRMING)  # fmt: skip
 TOP_ABOUT: Final = """\
 On a terminal it draws the newest sample in place. Elsewhere it prints each sample: as plain lines, with -o json as one object in a line, and with

@@ -3,8 +3,8 @@
 from typing import Final
 
 from bankctl.parsing.command_types import Argument, Flag
-from bankctl.periods import parse_month, parse_zone
-from bankctl.values import one_of, parse_columns, parse_encoding, parse_heading, parse_read_mode, to_headings
+from bankctl.parsing.periods import parse_month, parse_zone
+from bankctl.parsing.values import one_of, parse_columns, parse_encoding, parse_heading, parse_read_mode, to_headings
 from bankd.base.text.moments import parse_moment
 
 READS: Final = ("linearizable", "stale", "bounded:", "at-least:")

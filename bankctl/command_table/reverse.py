@@ -10,7 +10,7 @@ from bankctl.command_table.read_flags import SINCE, TIMEZONE, UNTIL
 from bankctl.command_table.transactions import LABEL, MEMO, REFERENCE, VALUE_DATE
 from bankctl.errors import usage
 from bankctl.parsing.command_types import Argument, Command, Flag
-from bankctl.values import check_amount
+from bankctl.parsing.values import check_amount
 
 REVERSE_ABOUT: Final = """\
 Moves money from the account that was paid to the one that paid. The original transfer stays as it is, and `bankctl status` shows what was

@@ -12,8 +12,8 @@ from bankctl.command_table.operations import CONFIRM, IRREVERSIBLE, YES
 from bankctl.command_table.read_flags import TIMEZONE
 from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group
 from bankctl.parsing.limits import parse_limit, to_limit_changes
-from bankctl.periods import parse_end
-from bankctl.values import (
+from bankctl.parsing.periods import parse_end
+from bankctl.parsing.values import (
     NO_BOUND,
     NO_EXPIRY,
     check_amount,

@@ -10,9 +10,9 @@ as short as its shell allows.
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from bankctl.command_context import CommandContext
 from bankctl.parsing.command_types import Command, Flag, Grammar, Group
 from bankctl.parsing.parser import HELP
+from bankctl.session.command_context import CommandContext
 from bankd.errors import Exit
 
 FILES: Final = ":files"

@@ -5,13 +5,13 @@ from typing import Final
 
 import attrs
 
-from bankctl import contexts
-from bankctl.command_context import CommandContext, make_client
-from bankctl.contexts import DEFAULT, Contexts, Target
 from bankctl.errors import usage
 from bankctl.parsing.parser import TOKEN_VARIABLE
 from bankctl.printing.columns import TEXT, YES_NO, Column, Row
 from bankctl.printing.output import Listing, Record
+from bankctl.session import contexts
+from bankctl.session.command_context import CommandContext, make_client
+from bankctl.session.contexts import DEFAULT, Contexts, Target
 from bankd.base.text.shell import shell_command
 from bankd.errors import Exit
 

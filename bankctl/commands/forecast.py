@@ -9,11 +9,11 @@ from typing import Final
 
 import attrs
 
-from bankctl.command_context import CommandContext
-from bankctl.confirmation import ask_user, wants_confirmation
 from bankctl.errors import NOTHING_CHANGED
 from bankctl.printing.columns import TEXT, YES_NO, Column, Row
 from bankctl.printing.output import Record
+from bankctl.session.command_context import CommandContext
+from bankctl.session.confirmation import ask_user, wants_confirmation
 
 DRY_RUN: Final = (Column("dry_run", YES_NO), Column("changes", YES_NO), Column("effect", TEXT))
 

@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple
 
-from bankctl.values import check_balance
+from bankctl.parsing.values import check_balance
 from bankd.base.text.money_text import SHOWN_CHARS_MAX
 from bankd.core.velocity import DIRECTIONS, NO_LIMITS, PERIODS, UTC_OFFSETS_MINUTES, Limit
 

@@ -15,12 +15,12 @@ from typing import Final
 
 import trio
 
-from bankctl.load_generator import for_each
 from bankd.client import BankClient, TransactionRequest, legs
 from bankd.local import LocalCluster
 from bench.harness import page, workloads
 from bench.harness.cpu import status_of
 from bench.harness.table import markdown, number
+from bench.harness.workloads import for_each
 
 TIERS: Final = ("gold", "silver", "bronze")
 CHUNK: Final = 1000  # accounts in one request

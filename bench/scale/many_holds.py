@@ -17,14 +17,13 @@ from uuid import uuid4
 import attrs
 import trio
 
-from bankctl.load_generator import for_each
 from bankd.client import BankClient, TransactionRequest, legs
 from bankd.local import LocalCluster
 from bankd.types import HOLDS_MAX, LegKind
 from bench.harness import page, workloads
 from bench.harness.cpu import status_of
 from bench.harness.table import markdown, number
-from bench.harness.workloads import BATCH, Rate, account, pair
+from bench.harness.workloads import BATCH, Rate, account, for_each, pair
 from bench.scale.full_load import elections
 
 AMOUNT: Final = 25_00

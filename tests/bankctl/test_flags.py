@@ -12,9 +12,9 @@ from types import SimpleNamespace
 import pytest
 
 from bankctl.command_table import COMMANDS, GLOBAL_FLAGS, GRAMMAR, REMOTE
+from bankctl.commands.bench.load_generator import Load
 from bankctl.commands.cluster import members, top
 from bankctl.commands.cluster import status as cluster
-from bankctl.load_generator import Load
 from bankctl.parsing.parser import parse
 from bankd.client import legs
 from bankd.core.ledger.commands import SubmitTransactions, SubmitTransfers, Transaction

@@ -7,7 +7,7 @@ from datetime import UTC
 import pytest
 
 from bankctl.errors import CommandFailed
-from bankctl.periods import nanoseconds, parse_moment, parse_zone
+from bankctl.parsing.periods import nanoseconds, parse_moment, parse_zone
 from bankd.base.text.times import rfc3339
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from bankctl import command_context
+from bankctl.session import command_context
 from bankd.core.versions import CLUSTER_VERSION_NEWEST, HOLDS_SINCE
 from bankd.errors import Exit
 from tests.bankctl.harness import Keyboard, bankctl

@@ -1,6 +1,6 @@
 import pytest
 
-from bankctl.values import parse_count, parse_duration, parse_read_mode
+from bankctl.parsing.values import parse_count, parse_duration, parse_read_mode
 from bankd.client.toolkit.answers import read_name
 from bankd.types import LINEARIZABLE, AtLeast, Bounded, LogIndex, Stale
 

@@ -7,8 +7,8 @@ import anyio
 import pytest
 from starlette.testclient import TestClient
 
-from bankctl.command_context import FIRST_WRITES
 from bankctl.command_table import GRAMMAR
+from bankctl.session.command_context import FIRST_WRITES
 from bankd.cli.main import main
 from bankd.embedded import environment, open_bank, open_bank_async
 from bankd.errors import DataDirUnusable, Exit

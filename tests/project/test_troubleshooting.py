@@ -11,11 +11,11 @@ from pathlib import Path
 import attrs
 import pytest
 
-from bankctl.command_context import CommandContext
 from bankctl.command_table import GRAMMAR
 from bankctl.commands.cluster.status import health, status
 from bankctl.parsing.parser import parse
 from bankctl.printing.output import Host, Printer
+from bankctl.session.command_context import CommandContext
 from bankd import errors
 from bankd.base.config import Config
 from bankd.cli.main import SystemRefused

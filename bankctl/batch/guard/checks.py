@@ -17,9 +17,9 @@ from bankctl.batch.layout import words
 from bankctl.batch.plan import Plan
 from bankctl.batch.report import DAY_CHARS
 from bankctl.batch.tally import rows_in_words
-from bankctl.command_context import CommandContext
 from bankctl.errors import CommandFailed, Failure, usage
-from bankctl.lookups import Lookups
+from bankctl.ledger.lookups import Lookups
+from bankctl.session.command_context import CommandContext
 from bankd.base.text.currency_signs import is_sign_of
 from bankd.base.text.times import rfc3339
 from bankd.errors import Code, Exit

@@ -18,7 +18,7 @@ from itertools import islice
 from math import inf
 from typing import Final
 
-from bankctl.command_context import PAGE_ROWS, CommandContext
+from bankctl.session.command_context import PAGE_ROWS, CommandContext
 from bankd.client import Transfer, TransferRequest
 from bankd.errors import AccountNotFound, BankError, NotAllowed
 

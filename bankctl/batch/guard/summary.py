@@ -8,7 +8,7 @@ from bankctl.batch.payment import Payment
 from bankctl.batch.plan import Plan
 from bankctl.batch.report import Result, Sums, kind_of
 from bankctl.batch.source.table import Source
-from bankctl.lookups import Lookups
+from bankctl.ledger.lookups import Lookups
 from bankd.base.text.units import format_money
 from bankd.types import Currency
 

@@ -23,8 +23,9 @@ from typing import Final
 import attrs
 
 from bankctl.batch.amounts import GROUP_DIGITS
-from bankctl.batch.layout import Cells, Layout, Naming, find_unknown_columns, how_to_name, tidy, words
+from bankctl.batch.layout import Cells, Layout, Naming, find_unknown_columns, how_to_name, words
 from bankd.base.text.currency_signs import is_known_sign, split_signs
+from bankd.base.text.tidy import tidy
 
 SEPARATORS: Final = (",", ";", "\t", "|")
 TITLE_ROWS_MAX: Final = 50

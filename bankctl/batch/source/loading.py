@@ -12,8 +12,8 @@ import attrs
 from bankctl.batch.layout import BatchInvalid, Layout, Naming, words
 from bankctl.batch.source.readings import Readings
 from bankctl.batch.source.table import FILE_BYTES_MAX, Source, Unreadable
-from bankctl.command_context import CommandContext
 from bankctl.errors import CommandFailed, Failure, needing_extra, usage
+from bankctl.session.command_context import CommandContext
 from bankd.base.text.shell import shell_word
 from bankd.base.text.units import byte_size
 from bankd.errors import Code, Exit

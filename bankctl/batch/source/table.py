@@ -13,11 +13,12 @@ from typing import Final, TypeVar
 import attrs
 
 from bankctl.batch.cells import PointedDates
-from bankctl.batch.layout import AS_NAMED, BatchInvalid, Cells, Fault, Layout, Naming, tidy
+from bankctl.batch.layout import AS_NAMED, BatchInvalid, Cells, Fault, Layout, Naming
 from bankctl.batch.source.csv_file import column_names, csv_records
 from bankctl.batch.source.json_file import json_records
 from bankctl.batch.source.numbers import UNITS, in_units, is_whole
 from bankd.base.text.textfile import MARKS, NotText, decode
+from bankd.base.text.tidy import tidy
 from bankd.base.text.units import byte_size
 
 T = TypeVar("T")

@@ -30,7 +30,7 @@ from zipfile import BadZipFile
 import attrs
 from openpyxl.styles.numbers import is_builtin
 
-from bankctl.batch.layout import BatchInvalid, Fault, Layout, Naming, to_key, words
+from bankctl.batch.layout import BatchInvalid, Fault, Layout, Naming, words
 from bankctl.batch.source.csv_file import TITLE_ROWS_MAX, Header, find_header
 from bankctl.batch.source.numbers import FLOAT_DIGITS_MAX, UNITS, exact_text, is_whole
 from bankctl.batch.source.readings import OldRow, Readings
@@ -39,6 +39,7 @@ from bankctl.batch.source.xlsx_sheets import Area, Book, Cell, Row, Sheet, is_bl
 from bankctl.batch.source.xlsx_totals import Totals
 from bankd.base.text.currency_signs import is_known_sign
 from bankd.base.text.shell import shell_word
+from bankd.base.text.tidy import to_key
 
 SMALL_CSV_BYTES: Final = 16 * 1024 * 1024
 GROWTH_MAX: Final = 1000  # from a workbook to its CSV; about the most that ZIP itself can save

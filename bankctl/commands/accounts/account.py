@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING, Final, Literal
 
 import attrs
 
-from bankctl.causes import LOOK_S
-from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.commands.books.period import check_whole_days
 from bankctl.commands.payments.legs import read_balances, read_end, read_limits
-from bankctl.currencies import Currencies
 from bankctl.errors import CommandFailed, usage
-from bankctl.lookups import Lookups
-from bankctl.outcomes import named_values
+from bankctl.ledger.causes import LOOK_S
+from bankctl.ledger.currencies import Currencies
+from bankctl.ledger.lookups import Lookups
+from bankctl.ledger.outcomes import named_values
+from bankctl.ledger.rows import SPEND_UNTIL, money_of
 from bankctl.parsing.limits import LimitChanges
-from bankctl.periods import nanoseconds
+from bankctl.parsing.periods import nanoseconds
 from bankctl.printing.columns import (
     BOUND,
     CURRENCY,
@@ -37,7 +37,7 @@ from bankctl.printing.columns import (
 )
 from bankctl.printing.limits import USES, use_text
 from bankctl.printing.output import Listing, Record
-from bankctl.rows import SPEND_UNTIL, money_of
+from bankctl.session.command_context import CommandContext, Stopwatch
 from bankd.base.text.times import local_time, rfc3339
 from bankd.client import Account, Balance, BalanceSum
 from bankd.client.toolkit.answers import read_name

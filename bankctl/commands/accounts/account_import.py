@@ -18,12 +18,12 @@ from bankctl.batch.layout import BatchInvalid
 from bankctl.batch.older_versions import choose_accounts_reading
 from bankctl.batch.source.loading import FileFlags, read_readings, refuse_file
 from bankctl.batch.tally import CHUNK_ROWS, NOT_SENT, Tally, error_words
-from bankctl.command_context import LOOK_UP_S, CommandContext
 from bankctl.commands.batch.dry_run import AsOf, choose_index, head_of, warn_of
 from bankctl.errors import OutOfTime
-from bankctl.lookups import Lookups
+from bankctl.ledger.lookups import Lookups
 from bankctl.printing.columns import CURRENCY, INT, MONEY, TEXT, YES_NO, Column, Row, currency_values, money_in
 from bankctl.printing.output import Listing
+from bankctl.session.command_context import LOOK_UP_S, CommandContext
 from bankd.client import Account
 from bankd.errors import AccountExists, BankError, Code, Exit, NotAllowed, Refusal
 from bankd.types import LINEARIZABLE

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from bankctl.command_context import HISTORY_S, LOOK_UP_S, PAGE_ROWS, CommandContext
 from bankctl.commands.accounts.account import (
     AVAILABLE,
     BY_VALUE_DATE,
@@ -20,7 +19,8 @@ from bankctl.commands.accounts.account import (
     row_of,
 )
 from bankctl.errors import CommandFailed, Failure, usage
-from bankctl.outcomes import named_values
+from bankctl.ledger.outcomes import named_values
+from bankctl.ledger.rows import needs_wide
 from bankctl.printing.columns import (
     CURRENCY,
     INT,
@@ -34,7 +34,7 @@ from bankctl.printing.columns import (
     money_in,
 )
 from bankctl.printing.output import Format, Listing, Record
-from bankctl.rows import needs_wide
+from bankctl.session.command_context import HISTORY_S, LOOK_UP_S, PAGE_ROWS, CommandContext
 from bankd.base.text.units import format_money
 from bankd.client import AccountsPage, BalanceSum, Sums, TrialBalance
 from bankd.client.toolkit.rows import RunningSums

@@ -6,12 +6,12 @@ from datetime import UTC, datetime, tzinfo
 from pathlib import Path
 from typing import Final
 
-from bankctl.command_context import CommandContext
 from bankctl.commands.backup.snapshot import BACKUP, holdings, kept_warning, refuse_target, row_of, verify
 from bankctl.errors import Reached, usage
-from bankctl.periods import nanoseconds
+from bankctl.parsing.periods import nanoseconds
 from bankctl.printing.columns import INT, TEXT, TIME, YES_NO, Column, Row, to_the_millisecond
 from bankctl.printing.output import Listing, Record, one_line
+from bankctl.session.command_context import CommandContext
 from bankd.base.system.file_errors import unwritable
 from bankd.base.system.replaced_files import file_behind
 from bankd.base.text.times import rfc3339

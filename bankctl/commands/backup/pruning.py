@@ -5,11 +5,11 @@ from collections.abc import Sequence
 from contextlib import closing
 from typing import Final
 
-from bankctl.command_context import CommandContext
-from bankctl.confirmation import ask_user
 from bankctl.errors import Reached, usage
 from bankctl.printing.columns import INT, TEXT, YES_NO, Column, Row
 from bankctl.printing.output import Record
+from bankctl.session.command_context import CommandContext
+from bankctl.session.confirmation import ask_user
 from bankd.errors import ArchiveDamaged, Exit
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog

@@ -5,10 +5,10 @@ from contextlib import ExitStack
 from functools import partial
 from typing import Final
 
-from bankctl.command_context import CommandContext
 from bankctl.errors import Reached, usage
 from bankctl.printing.columns import BYTES, INT, TEXT, TIME, Column, Row, to_the_millisecond
 from bankctl.printing.output import Record
+from bankctl.session.command_context import CommandContext
 from bankd.base.text.units import byte_size
 from bankd.client import SyncBankClient
 from bankd.errors import ArchiveForeign, ArchiveUnreachable, BankError, Exit, NodeError, NotAllowed

@@ -27,11 +27,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import attrs
 
-from bankctl.command_context import QUORUM_S, CommandContext, Stopwatch
 from bankctl.commands.cluster.status import ask_nodes, node_named
 from bankctl.errors import CommandFailed, Reached, failure_of, usage
 from bankctl.printing.columns import BYTES, INT, TEXT, TIME, YES_NO, Column, Row, to_the_millisecond
 from bankctl.printing.output import Record, one_line
+from bankctl.session.command_context import QUORUM_S, CommandContext, Stopwatch
 from bankd.base.cluster_view import ClusterView, NodeView
 from bankd.base.system.file_errors import unwritable
 from bankd.base.system.replaced_files import file_behind

@@ -29,13 +29,13 @@ from bankctl.batch.source.loading import FileFlags, read_readings, refuse_file
 from bankctl.batch.source.readings import Readings
 from bankctl.batch.source.table import Source
 from bankctl.batch.tally import NOT_SENT, Tally
-from bankctl.command_context import CommandContext
 from bankctl.commands.batch import dry_run as dry
-from bankctl.confirmation import wants_confirmation
 from bankctl.errors import CommandFailed, Reached, usage
-from bankctl.lookups import Lookups
+from bankctl.ledger.lookups import Lookups
 from bankctl.parsing.slips import warn_of_value_dates
 from bankctl.printing.output import Listing, Printer
+from bankctl.session.command_context import CommandContext
+from bankctl.session.confirmation import wants_confirmation
 from bankd.base.text.shell import shell_word
 from bankd.base.text.times import rfc3339
 from bankd.errors import BankError, Exit, Unavailable

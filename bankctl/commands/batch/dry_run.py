@@ -17,13 +17,13 @@ from bankctl.batch.plan import Plan
 from bankctl.batch.report import DAY_CHARS, FIRST_COLUMNS, LATER_COLUMNS, Result, kind_of, rows_of, transfers_of
 from bankctl.batch.source.table import Source
 from bankctl.batch.tally import CHUNK_ROWS, SEVERITY
-from bankctl.command_context import HISTORY_S, LOOK_UP_S, CommandContext
-from bankctl.confirmation import ask_user
 from bankctl.errors import exit_code, refusal
-from bankctl.lookups import Lookups
-from bankctl.outcomes import outcome
+from bankctl.ledger.lookups import Lookups
+from bankctl.ledger.outcomes import outcome
 from bankctl.printing.columns import INT, MONEY, TEXT, YES_NO, Column, Row, how_old, money_in
 from bankctl.printing.output import Listing, Record
+from bankctl.session.command_context import HISTORY_S, LOOK_UP_S, CommandContext
+from bankctl.session.confirmation import ask_user
 from bankd.base.text.times import rfc3339
 from bankd.client import DryRunResult, Transfer, TransferRequest
 from bankd.client.toolkit.answers import read_name

@@ -3,15 +3,15 @@
 from secrets import token_hex
 from typing import TYPE_CHECKING, Final
 
-from bankctl.command_context import CommandContext
 from bankctl.errors import Reached, usage
 from bankctl.printing.columns import INT, NUMBER, TEXT, YES_NO, Column, Row
 from bankctl.printing.output import Format, Listing, Printer, Record
+from bankctl.session.command_context import CommandContext
 from bankd.errors import Exit
 from bankd.types import BATCH_TRANSFERS_MAX
 
 if TYPE_CHECKING:
-    from bankctl.load_generator import Interval, Plan, Verdict
+    from bankctl.commands.bench.load_generator import Interval, Plan, Verdict
 
 INTERVALS: Final = (
     Column("elapsed_s", NUMBER),
@@ -39,7 +39,8 @@ IN_FLIGHT_MIN: Final = 256
 
 
 def run(context: CommandContext, *, concurrency: int, batch: int, duration: float, accounts: int, verify: bool) -> Exit:
-    from bankctl.load_generator import Plan, run_in_time
+    from bankctl.commands.bench.load_generator import Plan
+    from bankctl.session.tasks import run_in_time
 
     if batch > BATCH_TRANSFERS_MAX:
         raise usage(f"--batch: a call holds at most {BATCH_TRANSFERS_MAX} transfers", "choose a smaller batch")
@@ -50,7 +51,7 @@ def run(context: CommandContext, *, concurrency: int, batch: int, duration: floa
 
 
 async def measure(context: CommandContext, plan: "Plan", verify: bool) -> Exit:
-    from bankctl.load_generator import Load
+    from bankctl.commands.bench.load_generator import Load
     from bankd.client import BankClient
 
     printer = context.printer

@@ -3,7 +3,7 @@
 from datetime import datetime, time, tzinfo
 
 from bankctl.errors import usage
-from bankctl.periods import period
+from bankctl.parsing.periods import period
 from bankd.base.text.times import local_rfc3339
 from bankd.client.toolkit.periods import Period, next_month
 from bankd.types import TIME_NS_MAX

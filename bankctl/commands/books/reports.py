@@ -6,13 +6,13 @@ from typing import Any, Final, Literal
 
 import attrs
 
-from bankctl.command_context import HISTORY_S, CommandContext
 from bankctl.commands.books.period import check_whole_days, period_of_flags
 from bankctl.commands.books.turnover import CURRENCY, head_of
 from bankctl.errors import usage
 from bankctl.printing.columns import MONEY, SMALL_INT, TEXT, WORD, Column, Row
 from bankctl.printing.output import Format, Listing, visible_lines
 from bankctl.printing.table import width
+from bankctl.session.command_context import HISTORY_S, CommandContext
 from bankd.base.text.units import format_money
 from bankd.books.beancount import journal_text
 from bankd.books.chart import Chart, ChartInvalid

@@ -6,11 +6,11 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final
 
-from bankctl.command_context import CommandContext
 from bankctl.commands.history.export.stored_rows import nodes_to_read, open_nodes
 from bankctl.errors import usage
 from bankctl.printing.columns import INT, TEXT, TIME, WORD, YES_NO, Column, Row, to_the_millisecond
 from bankctl.printing.output import Listing, Record
+from bankctl.session.command_context import CommandContext
 from bankd.base.cluster_view import NodeView
 from bankd.base.system.file_errors import unwritable
 from bankd.base.system.temporary import temporary_path, write_new_files

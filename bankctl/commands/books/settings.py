@@ -4,14 +4,14 @@ from datetime import date, timedelta
 
 import attrs
 
-from bankctl.causes import cause
-from bankctl.command_context import CommandContext
 from bankctl.commands.forecast import Forecast, may_go_on
 from bankctl.commands.payments.legs import TypedLeg, make_legs
 from bankctl.commands.payments.sending import before_sending, id_conflict
 from bankctl.commands.payments.transactions import send_transaction, try_legs
-from bankctl.currencies import Currencies
 from bankctl.errors import HINTS_BY_REASON, CommandFailed, Failure, failure_of
+from bankctl.ledger.causes import cause
+from bankctl.ledger.currencies import Currencies
+from bankctl.session.command_context import CommandContext
 from bankd.client import Leg, Transaction, TransactionRequest, legs
 from bankd.errors import Code, Exit, IdConflict
 from bankd.types import DEFAULT_CURRENCY, LegKind

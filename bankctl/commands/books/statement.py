@@ -9,13 +9,13 @@ from typing import Final
 
 import attrs
 
-from bankctl.command_context import HISTORY_S, PAGE_ROWS, CommandContext
 from bankctl.commands.books.period import for_people, period_of_flags
 from bankctl.errors import CommandFailed, failure_of, refusal, usage
-from bankctl.outcomes import optional_columns, row_of
+from bankctl.ledger.outcomes import optional_columns, row_of
+from bankctl.ledger.rows import HOLD, leg_columns, needs_wide
 from bankctl.printing.columns import EXACT_TEXT, INT, MONEY, TEXT, TIME, WORD, Column, Row, currency_values
 from bankctl.printing.output import Listing, Record
-from bankctl.rows import HOLD, leg_columns, needs_wide
+from bankctl.session.command_context import HISTORY_S, PAGE_ROWS, CommandContext
 from bankd.base.text.times import is_utc, local_rfc3339
 from bankd.client import Account, StatementLine
 from bankd.client.toolkit.blocking import run_blocking

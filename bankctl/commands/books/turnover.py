@@ -4,12 +4,12 @@ from collections.abc import Iterator
 from datetime import datetime, tzinfo
 from typing import Final, Literal
 
-from bankctl.command_context import HISTORY_S, PAGE_ROWS, CommandContext
 from bankctl.commands.books.period import period_in_words, period_of_flags
-from bankctl.outcomes import named_values
+from bankctl.ledger.outcomes import named_values
 from bankctl.printing.columns import EXACT_TEXT, INT, MONEY, SMALL_INT, TIME, WORD, YES_NO, Column, Row
 from bankctl.printing.output import Format, Listing, Record
 from bankctl.printing.table import GAP
+from bankctl.session.command_context import HISTORY_S, PAGE_ROWS, CommandContext
 from bankd.client import Turnover, TurnoverLine
 from bankd.client.toolkit.periods import Period
 from bankd.errors import Exit

@@ -14,12 +14,12 @@ from typing import Final
 
 import attrs
 
-from bankctl.command_context import LOOK_UP_S, CommandContext
 from bankctl.commands.cluster.status import ask_nodes
 from bankctl.commands.holds.audit import Findings, audit_holds
-from bankctl.lookups import Lookups
+from bankctl.ledger.lookups import Lookups
 from bankctl.printing.columns import INT, LABELS, MONEY, TEXT, YES_NO, Column, Row
 from bankctl.printing.output import Listing, Record
+from bankctl.session.command_context import LOOK_UP_S, CommandContext
 from bankd.base.cluster_view import ClusterView, NodeView, why_not_counted, why_unreachable
 from bankd.base.text.units import format_money
 from bankd.client import BalanceSum

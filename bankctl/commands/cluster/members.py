@@ -10,12 +10,12 @@ from functools import partial
 from time import monotonic, sleep
 from typing import Final
 
-from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.commands.cluster.status import PAUSE_S, ask_nodes, node_named
-from bankctl.confirmation import ask_user
 from bankctl.errors import Reached, refusal
 from bankctl.printing.columns import INT, TEXT, YES_NO, Column, Row
 from bankctl.printing.output import Record
+from bankctl.session.command_context import CommandContext, Stopwatch
+from bankctl.session.confirmation import ask_user
 from bankd.base.cluster_view import ClusterView, NodeView
 from bankd.base.terminal.terminal import MembershipProgress
 from bankd.base.text.shell import shell_command

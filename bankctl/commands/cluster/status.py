@@ -5,11 +5,11 @@ from typing import Final
 
 import attrs
 
-from bankctl.command_context import QUORUM_S, CommandContext, Stopwatch
 from bankctl.commands.cluster.security_checks import security_checks
 from bankctl.errors import CommandFailed, Failure
 from bankctl.printing.columns import BYTES, INT, LABELS, MICROS, MILLIS, MONEY, TEXT, YES_NO, Column, Row
 from bankctl.printing.output import Listing, Record
+from bankctl.session.command_context import QUORUM_S, CommandContext, Stopwatch
 from bankd.base.cluster_view import (
     Check,
     ClusterView,

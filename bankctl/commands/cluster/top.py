@@ -11,13 +11,13 @@ from typing import Final
 
 import attrs
 
-from bankctl.command_context import CommandContext
 from bankctl.commands.cluster.status import CLUSTER, NODES, ask_nodes, node_row, summary
 from bankctl.commands.cluster.top_history import ClusterChange, History, Sample
 from bankctl.commands.cluster.top_picture import ASCII_BARS, BARS, picture
 from bankctl.printing.columns import INT, MICROS, NUMBER, TEXT, TIME, Column, Row
 from bankctl.printing.output import Format, Listing, Printer, Record
 from bankctl.printing.screen import Screen
+from bankctl.session.command_context import CommandContext
 from bankd.base.terminal.terminal import end_signals_interrupt, ignore_end_signals, size_of
 from bankd.errors import BankError, Exit, NotAllowed
 

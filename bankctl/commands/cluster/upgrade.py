@@ -2,10 +2,10 @@
 
 from typing import Final
 
-from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.commands.forecast import Forecast, may_go_on
 from bankctl.printing.columns import INT, Column
 from bankctl.printing.output import Record
+from bankctl.session.command_context import CommandContext, Stopwatch
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 

@@ -7,14 +7,14 @@ from typing import Final, Unpack
 
 import attrs
 
-from bankctl.command_context import HISTORY_S, PAGE_ROWS, CommandContext
-from bankctl.currencies import Currencies, read_amount
 from bankctl.errors import usage
-from bankctl.outcomes import STATUS, WORDS, optional_columns, row_of
-from bankctl.periods import period
+from bankctl.ledger.currencies import Currencies, read_amount
+from bankctl.ledger.outcomes import STATUS, WORDS, optional_columns, row_of
+from bankctl.ledger.rows import AMOUNT, OF_SPENDING, OF_WATERFALLS, OTHER_KINDS, leg_columns, needs_wide
+from bankctl.parsing.periods import period
 from bankctl.printing.columns import EXACT_TEXT, INT, MONEY, TEXT, TIME, Column
 from bankctl.printing.output import Listing
-from bankctl.rows import AMOUNT, OF_SPENDING, OF_WATERFALLS, OTHER_KINDS, leg_columns, needs_wide
+from bankctl.session.command_context import HISTORY_S, PAGE_ROWS, CommandContext
 from bankd.base.text.money_text import parse_money
 from bankd.client import TransfersPage
 from bankd.client.toolkit.argument_types import Conditions

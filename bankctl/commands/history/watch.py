@@ -6,8 +6,8 @@ from typing import Final
 
 import attrs
 
-from bankctl.command_context import HISTORY_S, CommandContext
-from bankctl.outcomes import STATUS, action, named_values, optional_columns, outcome, row_of
+from bankctl.ledger.outcomes import STATUS, action, named_values, optional_columns, outcome, row_of
+from bankctl.ledger.rows import AMOUNT, OF_SPENDING, OF_WATERFALLS, OTHER_KINDS, leg_columns, money_of, needs_wide
 from bankctl.printing.columns import (
     EXACT_TEXT,
     INT,
@@ -21,7 +21,7 @@ from bankctl.printing.columns import (
     to_the_millisecond,
 )
 from bankctl.printing.output import Format, Listing
-from bankctl.rows import AMOUNT, OF_SPENDING, OF_WATERFALLS, OTHER_KINDS, leg_columns, money_of, needs_wide
+from bankctl.session.command_context import HISTORY_S, CommandContext
 from bankd.base.text.shell import shell_word
 from bankd.client import Change, ChangesPage
 from bankd.errors import BankError, Exit

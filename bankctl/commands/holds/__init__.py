@@ -9,15 +9,15 @@ from typing import Final
 
 import attrs
 
-from bankctl.causes import hold_fate
-from bankctl.command_context import LOOK_UP_S, PAGE_ROWS, CommandContext
 from bankctl.commands.payments import transactions
 from bankctl.commands.payments.legs import TypedLeg, hold_not_found, make_legs
 from bankctl.commands.payments.sending import before_sending
 from bankctl.commands.payments.transfers import send_once
-from bankctl.confirmation import ask_user
 from bankctl.errors import Reached
-from bankctl.outcomes import effect_on_hold, named_values, outcome, row_of
+from bankctl.ledger.causes import hold_fate
+from bankctl.ledger.outcomes import effect_on_hold, named_values, outcome, row_of
+from bankctl.ledger.rows import CONTINUES, OF_WATERFALLS
+from bankctl.parsing.values import NO_EXPIRY
 from bankctl.printing.columns import (
     CURRENCY,
     EXACT_TEXT,
@@ -32,8 +32,8 @@ from bankctl.printing.columns import (
     to_the_millisecond,
 )
 from bankctl.printing.output import Format, Listing, Record
-from bankctl.rows import CONTINUES, OF_WATERFALLS
-from bankctl.values import NO_EXPIRY
+from bankctl.session.command_context import LOOK_UP_S, PAGE_ROWS, CommandContext
+from bankctl.session.confirmation import ask_user
 from bankd.client import Hold, HoldsPage, TransactionRequest, Transfer, legs
 from bankd.errors import Exit
 from bankd.types import HoldState, LegKind, ReadMode, Reason

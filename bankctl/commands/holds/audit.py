@@ -14,10 +14,10 @@ from typing import Final
 
 import attrs
 
-from bankctl.command_context import HISTORY_S, LOOK_UP_S, PAGE_ROWS, CommandContext
 from bankctl.errors import OutOfTime
-from bankctl.lookups import Lookups
-from bankctl.rows import HOLD_KINDS, money_of
+from bankctl.ledger.lookups import Lookups
+from bankctl.ledger.rows import HOLD_KINDS, money_of
+from bankctl.session.command_context import HISTORY_S, LOOK_UP_S, PAGE_ROWS, CommandContext
 from bankd.client import Account, Hold, Transfer
 from bankd.errors import BankError, NotAllowed
 from bankd.types import LINEARIZABLE, LegKind

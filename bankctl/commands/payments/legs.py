@@ -13,16 +13,16 @@ from typing import Any, Final, NamedTuple
 
 import attrs
 
-from bankctl.command_context import CommandContext
 from bankctl.command_table.transactions import LEGS
-from bankctl.currencies import READS, Currencies, read_amount
 from bankctl.errors import CommandFailed, Failure, usage
-from bankctl.lookups import Lookups
+from bankctl.ledger.currencies import READS, Currencies, read_amount
+from bankctl.ledger.lookups import Lookups
 from bankctl.parsing.limits import LimitChanges
 from bankctl.parsing.parser import parse_within
+from bankctl.parsing.periods import end_ns
 from bankctl.parsing.slips import warn_of_currency, warn_of_end, warn_of_value_dates
-from bankctl.periods import end_ns
-from bankctl.values import NO_BOUND
+from bankctl.parsing.values import NO_BOUND
+from bankctl.session.command_context import CommandContext
 from bankd.base.text.money_text import parse_amount, parse_money, parse_signed
 from bankd.client import NEVER, Account, Leg, Limit, Transfer, legs
 from bankd.errors import BankError, Code, Exit

@@ -6,9 +6,9 @@ from typing import Final
 
 import attrs
 
-from bankctl.command_context import CommandContext
 from bankctl.errors import CommandFailed, Failure, failure_of
 from bankctl.printing.columns import to_the_millisecond
+from bankctl.session.command_context import CommandContext
 from bankd.base.text.shell import shell_word
 from bankd.errors import BankError, IdConflict, TransferRefused
 

@@ -7,14 +7,14 @@ from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from typing import Any
 
-from bankctl.command_context import CommandContext
 from bankctl.commands.payments.sending import before_sending
 from bankctl.commands.payments.transactions import as_recorded, send_transaction
 from bankctl.commands.payments.transfers import warn_if_ended
-from bankctl.currencies import Currencies, read_amount
 from bankctl.errors import CommandFailed, Failure, usage
+from bankctl.ledger.currencies import Currencies, read_amount
+from bankctl.ledger.rows import money_of
 from bankctl.parsing.slips import warn_of_value_dates
-from bankctl.rows import money_of
+from bankctl.session.command_context import CommandContext
 from bankd.base.text.money_text import parse_amount, parse_money
 from bankd.client import NEVER, AtMost, Prefix, Transaction
 from bankd.errors import Code, Exit, InvalidArgument

@@ -7,13 +7,12 @@ from typing import Any, Final
 
 import attrs
 
-from bankctl.causes import LOOK_S, cause, ended_sources, find_background, held_back
-from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.commands.payments.legs import MadeLeg, TypedLeg, make_legs, parse_legs
 from bankctl.commands.payments.sending import before_sending, begin, id_conflict, refused_before, send_again, was_sent
-from bankctl.confirmation import ask_user, wants_confirmation
 from bankctl.errors import CommandFailed, failure_of, how_to_extend, usage
-from bankctl.outcomes import STATUS, WORDS, action, named_values, optional_columns, outcome, row_of
+from bankctl.ledger.causes import LOOK_S, cause, ended_sources, find_background, held_back
+from bankctl.ledger.outcomes import STATUS, WORDS, action, named_values, optional_columns, outcome, row_of
+from bankctl.ledger.rows import AMOUNT, OF_SPENDING, OF_WATERFALLS, OTHER_KINDS, leg_columns
 from bankctl.parsing.slips import warn_of_value_dates
 from bankctl.printing.columns import (
     EXACT_TEXT,
@@ -28,7 +27,8 @@ from bankctl.printing.columns import (
     to_the_millisecond,
 )
 from bankctl.printing.output import Listing, Record
-from bankctl.rows import AMOUNT, OF_SPENDING, OF_WATERFALLS, OTHER_KINDS, leg_columns
+from bankctl.session.command_context import CommandContext, Stopwatch
+from bankctl.session.confirmation import ask_user, wants_confirmation
 from bankd.base.text.shell import shell_command
 from bankd.client import Transaction, Transfer
 from bankd.client.toolkit.causes import Background, refused_words

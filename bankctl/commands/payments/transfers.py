@@ -10,18 +10,18 @@ from typing import Final
 
 import attrs
 
-from bankctl.causes import LOOK_S, cause, find_background, find_missing, hold_fate
-from bankctl.command_context import CommandContext, Stopwatch
 from bankctl.commands.payments import transactions
 from bankctl.commands.payments.sending import before_sending, begin, id_conflict, refused_before, send_again, was_sent
-from bankctl.currencies import Currencies, read_amount
 from bankctl.errors import CommandFailed, Failure, failure_of, usage
-from bankctl.lookups import Lookups
-from bankctl.outcomes import STATUS, action, named_values, optional_columns, outcome, row_of
+from bankctl.ledger.causes import LOOK_S, cause, find_background, find_missing, hold_fate
+from bankctl.ledger.currencies import Currencies, read_amount
+from bankctl.ledger.lookups import Lookups
+from bankctl.ledger.outcomes import STATUS, action, named_values, optional_columns, outcome, row_of
+from bankctl.ledger.rows import AMOUNT, CONTINUES, EXCEEDED, OF_HOLDS, OF_WATERFALLS, leg_columns, money_of
 from bankctl.parsing.slips import warn_of_value_dates
 from bankctl.printing.columns import INT, MONEY, TEXT, TIME, WORD, YES_NO, Column, to_the_millisecond
 from bankctl.printing.output import Record
-from bankctl.rows import AMOUNT, CONTINUES, EXCEEDED, OF_HOLDS, OF_WATERFALLS, leg_columns, money_of
+from bankctl.session.command_context import CommandContext, Stopwatch
 from bankd.base.text.money_text import parse_amount
 from bankd.base.text.shell import shell_command
 from bankd.base.text.units import format_money

@@ -9,7 +9,6 @@ from typing import Final
 import attrs
 import trio
 
-from bankctl.load_generator import for_each
 from bankd.client import BankClient
 from bankd.core.ledger.filed import FILE_ROWS
 from bankd.core.replica.snapshot_policy import ENTRY_ROWS, SNAPSHOT_ROWS
@@ -18,6 +17,7 @@ from bankd.status import NodeStatus
 from bankd.types import NodeId
 from bench.harness import workloads
 from bench.harness.cpu import anonymous_bytes
+from bench.harness.workloads import for_each
 
 ACCOUNTS: Final = 100_000
 CALLERS: Final = 64

@@ -5,8 +5,8 @@ import re
 import attrs
 import pytest
 
-from bankctl import command_context
-from bankctl.causes import missing_at
+from bankctl.ledger.causes import missing_at
+from bankctl.session import command_context
 from bankd.errors import Code, Exit, Refusal
 from tests.client.fake_server import Answer, DropAfter, NeverAnswer, Refuse
 from tests.core.ledger.bank import batch

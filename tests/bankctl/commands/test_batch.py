@@ -10,7 +10,7 @@ from bankctl.batch.ids import requests_for
 from bankctl.batch.reader import read_batch
 from bankctl.batch.source.table import FILE_BYTES_MAX, Source
 from bankctl.batch.tally import CHUNK_ROWS
-from bankctl.lookups import ONE_BY_ONE_MAX
+from bankctl.ledger.lookups import ONE_BY_ONE_MAX
 from bankd.base.text.spreadsheet import for_spreadsheet, from_spreadsheet
 from bankd.core.ledger.commands import SubmitTransfers
 from bankd.core.versions import REVERSALS_SINCE

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from bankctl.contexts import Target
+from bankctl.session.contexts import Target
 from bankd.errors import Exit
 from tests.bankctl.harness import Ran, bankctl
 from tests.client.fake_server import FakeServer

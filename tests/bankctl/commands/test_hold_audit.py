@@ -6,8 +6,8 @@ from random import Random
 import attrs
 import pytest
 
-from bankctl import lookups
 from bankctl.commands.holds import audit as hold_audit
+from bankctl.ledger import lookups
 from bankd.client import legs
 from bankd.core.ledger import queries
 from bankd.core.ledger.commands import SubmitTransactions, Transaction

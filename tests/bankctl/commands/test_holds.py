@@ -7,11 +7,11 @@ import shlex
 import attrs
 import pytest
 
-from bankctl import causes
 from bankctl.commands import holds
 from bankctl.commands.accounts import account_list
 from bankctl.commands.history.export import lines as export
 from bankctl.commands.payments import transactions
+from bankctl.ledger import causes
 from bankd.client import SyncBankClient
 from bankd.core.ledger.queries import AccountsPage
 from bankd.core.versions import CLUSTER_VERSION_NEWEST, TRANSACTIONS_SINCE

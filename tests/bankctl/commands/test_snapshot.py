@@ -6,12 +6,12 @@ from io import BytesIO, StringIO
 
 import pytest
 
-from bankctl.command_context import CommandContext
 from bankctl.command_table import GRAMMAR
 from bankctl.commands.backup import snapshot
 from bankctl.errors import CommandFailed
 from bankctl.parsing.parser import Invocation, parse
 from bankctl.printing.output import Host, Printer
+from bankctl.session.command_context import CommandContext
 from bankd.core.replica.refusals import snapshot_under_way
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Code, Exit, Refusal

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from bankctl import causes
 from bankctl.commands.payments import transactions
+from bankctl.ledger import causes
 from bankd.core.versions import SPENDING_SINCE
 from bankd.errors import Exit, Refusal
 from bankd.server.auth.tenants import narrow

@@ -9,10 +9,9 @@ from typing import Final, Literal, Unpack
 
 import attrs
 
-from bankctl.batch.layout import BatchInvalid, Naming, tidy, to_key, words
+from bankctl.batch.layout import BatchInvalid, Naming, words
 from bankctl.batch.source.loading import FileFlags, read_source, refuse_file
 from bankctl.batch.source.table import Source
-from bankctl.command_context import HISTORY_S, CommandContext
 from bankctl.commands.books.period import period_in_words, period_of_flags
 from bankctl.commands.books.reconcile.file import COLUMNS, Fees, FileReader, FileRow, layout_with
 from bankctl.commands.books.reconcile.items import (
@@ -26,11 +25,13 @@ from bankctl.commands.books.reconcile.items import (
     usable_references,
 )
 from bankctl.errors import refusal, usage
-from bankctl.lookups import Lookups
-from bankctl.outcomes import named_values
+from bankctl.ledger.lookups import Lookups
+from bankctl.ledger.outcomes import named_values
 from bankctl.printing.columns import CURRENCY, EXACT_TEXT, INT, MONEY, TIME, WORD, Column, Row, currency_values
 from bankctl.printing.output import Format, Listing, Record
 from bankctl.printing.table import GAP
+from bankctl.session.command_context import HISTORY_S, CommandContext
+from bankd.base.text.tidy import tidy, to_key
 from bankd.client.toolkit.periods import Period
 from bankd.errors import AccountNotFound, Exit
 from bankd.types import LINEARIZABLE, Currency

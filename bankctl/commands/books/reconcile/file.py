@@ -12,7 +12,7 @@ from typing import Final
 import attrs
 
 from bankctl.batch.amounts import Amounts, name_of
-from bankctl.batch.layout import TOTAL, BatchInvalid, Fault, Layout, tidy, words
+from bankctl.batch.layout import TOTAL, BatchInvalid, Fault, Layout, words
 from bankctl.batch.reader import to_text
 from bankctl.batch.reading import Reading
 from bankctl.batch.source.numbers import in_units
@@ -29,6 +29,7 @@ from bankctl.commands.books.reconcile.signs import (
     with_leading_minus,
 )
 from bankd.base.text.currency_signs import is_sign_of
+from bankd.base.text.tidy import tidy
 from bankd.base.text.units import format_money
 from bankd.types import Currency
 

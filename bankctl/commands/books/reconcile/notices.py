@@ -10,9 +10,9 @@ from typing import Final
 
 import attrs
 
-from bankctl.batch.layout import tidy
 from bankctl.commands.books.reconcile.rows import Row
 from bankctl.commands.books.reconcile.signs import ZERO
+from bankd.base.text.tidy import tidy
 
 LINES_SHOWN: Final = 20  # in one warning
 TEXT_CHARS_MAX: Final = 100  # of a cell, for a look at what it is

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import attrs
 
-from bankctl.batch.layout import BatchInvalid, Fault, Layout, Naming, tidy, to_key
+from bankctl.batch.layout import BatchInvalid, Fault, Layout, Naming
 from bankctl.batch.source.csv_file import (
     csv_rows,
     find_header,
@@ -27,6 +27,7 @@ from bankctl.batch.source.csv_file import (
 from bankctl.batch.source.json_file import json_values, listed_lines, only_object
 from bankctl.batch.source.table import Table
 from bankctl.commands.books.reconcile.signs import side_of
+from bankd.base.text.tidy import tidy, to_key
 
 MONEY: Final = ("amount", "debit", "credit")
 REMEMBERED_KEYS: Final = 64  # The objects of a JSON file have few different sets of keys.

@@ -9,8 +9,9 @@ from typing import Final
 
 import attrs
 
-from bankctl.batch.layout import BatchInvalid, Fault, tidy
+from bankctl.batch.layout import BatchInvalid, Fault
 from bankd.base.text.currency_signs import AMOUNT_CHARS_MAX
+from bankd.base.text.tidy import tidy
 
 DEBIT, CREDIT = -1, 1
 SIDES: Final = {

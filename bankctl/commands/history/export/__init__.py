@@ -3,10 +3,10 @@
 import os
 from typing import Any
 
-from bankctl.command_context import CommandContext
 from bankctl.commands.history.export.lines import export_lines
 from bankctl.commands.history.export.parquet import export_parquet
 from bankctl.errors import usage
+from bankctl.session.command_context import CommandContext
 from bankd.errors import Exit
 from bankd.types import ReadMode
 

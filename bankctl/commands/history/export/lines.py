@@ -15,7 +15,6 @@ from typing import Final
 
 import attrs
 
-from bankctl.command_context import HISTORY_S, PAGE_ROWS, CommandContext
 from bankctl.commands.history.export.export_file import (
     ExportFile,
     Lines,
@@ -25,11 +24,12 @@ from bankctl.commands.history.export.export_file import (
 )
 from bankctl.commands.history.watch import CHANGES, row_of_change
 from bankctl.errors import Reached, usage
-from bankctl.lookups import Lookups
-from bankctl.periods import period
+from bankctl.ledger.lookups import Lookups
+from bankctl.ledger.rows import OF_SPENDING, OF_WATERFALLS
+from bankctl.parsing.periods import period
 from bankctl.printing.columns import INT, TEXT, Column, Row, has_rare_values
 from bankctl.printing.output import Record
-from bankctl.rows import OF_SPENDING, OF_WATERFALLS
+from bankctl.session.command_context import HISTORY_S, PAGE_ROWS, CommandContext
 from bankd.base.system.os_files import sync_file
 from bankd.client import Change, ChangesPage
 from bankd.client.toolkit.rows import transaction_id

@@ -6,11 +6,11 @@ from pathlib import Path
 from typing import Final
 
 from bankctl.batch.tally import rows_in_words
-from bankctl.command_context import CommandContext
 from bankctl.commands.history.export.stored_rows import nodes_to_read, open_nodes
 from bankctl.errors import Reached, needing_extra, usage
 from bankctl.printing.columns import INT, TEXT, Column, Row
 from bankctl.printing.output import Record
+from bankctl.session.command_context import CommandContext
 from bankd.base.system.file_errors import explain
 from bankd.errors import Exit, FileUnusable
 from bankd.types import ReadMode

@@ -4,9 +4,9 @@ from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from bankctl.command_context import CommandContext
 from bankctl.commands.cluster.status import ask_nodes, node_named
 from bankctl.errors import CommandFailed, Failure, refusal
+from bankctl.session.command_context import CommandContext
 from bankd.base.cluster_view import NodeView
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import BankError, Code, Exit

@@ -11,16 +11,16 @@ from collections.abc import Mapping, Sequence
 from datetime import date, datetime, tzinfo
 from typing import Final
 
-from bankctl.command_context import HISTORY_S, CommandContext
 from bankctl.commands.history.listing import pages
 from bankctl.commands.payments.undo import report
 from bankctl.commands.payments.undo.plan import Outcome, Terms, Undo, in_requests, plan_undo, planned, transaction_id
-from bankctl.confirmation import ask_user
 from bankctl.errors import Reached, usage
-from bankctl.lookups import Lookups
+from bankctl.ledger.lookups import Lookups
+from bankctl.parsing.periods import period
 from bankctl.parsing.slips import warn_of_value_dates
-from bankctl.periods import period
 from bankctl.printing.output import Format
+from bankctl.session.command_context import HISTORY_S, CommandContext
+from bankctl.session.confirmation import ask_user
 from bankd.base.terminal.terminal import Progress
 from bankd.client import Transaction
 from bankd.client.toolkit.argument_types import Conditions

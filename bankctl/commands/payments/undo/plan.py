@@ -15,7 +15,7 @@ from typing import Final
 
 import attrs
 
-from bankctl.causes import cause
+from bankctl.ledger.causes import cause
 from bankd.client import Transaction, TransactionRequest, Transfer, legs
 from bankd.types import LEGS_MAX, PAYMENT_KINDS
 

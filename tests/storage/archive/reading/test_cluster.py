@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from bankctl.command_context import CommandContext
+from bankctl.session.command_context import CommandContext
 from bankd.errors import Exit
 from bankd.local import LocalCluster
 from bankd.server.shipper.nodes import Nodes

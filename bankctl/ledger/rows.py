@@ -10,8 +10,7 @@ from typing import Final
 
 import attrs
 
-from bankctl.command_context import CommandContext
-from bankctl.currencies import Currencies
+from bankctl.ledger.currencies import Currencies
 from bankctl.printing.columns import (
     BOUND,
     EXACT_TEXT,
@@ -30,6 +29,7 @@ from bankctl.printing.columns import (
     to_the_millisecond,
 )
 from bankctl.printing.limits import LIMITS, USE
+from bankctl.session.command_context import CommandContext
 from bankd.base.text.times import rfc3339
 from bankd.base.text.units import format_money
 from bankd.client import NEVER, Account, Hold, Transfer

@@ -8,12 +8,12 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Final
 
-from bankctl.command_context import CommandContext
 from bankctl.errors import CommandFailed
-from bankctl.lookups import ONE_BY_ONE_MAX, Lookups
+from bankctl.ledger.lookups import ONE_BY_ONE_MAX, Lookups
+from bankctl.ledger.rows import money_of
 from bankctl.printing.columns import currency_values, to_the_millisecond
 from bankctl.printing.limits import limit_text, use_text
-from bankctl.rows import money_of
+from bankctl.session.command_context import CommandContext
 from bankd.client import Transaction, Transfer
 from bankd.client.toolkit.causes import BY_SETTINGS, NOTHING_KNOWN, Background, Wording
 from bankd.errors import BankError, InsufficientFunds

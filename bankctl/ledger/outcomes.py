@@ -3,9 +3,9 @@
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from bankctl.causes import cause
+from bankctl.ledger.causes import cause
+from bankctl.ledger.rows import HOLD_KINDS, SETTINGS, SPEND_UNTIL, leg_values, money_of
 from bankctl.printing.columns import CURRENCY, INT, Column, Kind, Row, currency_values, to_cells, to_the_millisecond
-from bankctl.rows import HOLD_KINDS, SETTINGS, SPEND_UNTIL, leg_values, money_of
 from bankd.client import Transfer
 from bankd.client.toolkit.causes import NOTHING_KNOWN, Background, refused_words
 from bankd.core import columns

@@ -13,6 +13,7 @@ from unicodedata import normalize
 
 from bankd.base.terminal.output import suggestion
 from bankd.base.text.money_text import parse_amount, parse_signed
+from bankd.base.text.tidy import to_key
 from bankd.base.text.units import SECONDS_PER_UNIT, parse_quantity
 from bankd.client.toolkit.periods import last_day
 from bankd.types import (
@@ -136,15 +137,11 @@ def parse_encoding(text: str) -> str:
 
 
 def parse_columns(text: str) -> tuple[str, ...]:
-    from bankctl.batch.layout import to_key
-
     return tuple(to_key(name) for name in text.split(",") if name)
 
 
 def parse_heading(text: str) -> tuple[str, str]:
     """A heading of a file and the column that it means, as in Employee=to."""
-    from bankctl.batch.layout import to_key
-
     heading, _, column = map(to_key, text.rpartition("="))
     if not heading or not column:
         raise ValueError(f"{text!r} is not a heading and a column: write it as Employee=to")

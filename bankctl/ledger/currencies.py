@@ -9,9 +9,9 @@ Decimals are never guessed: without a currency, the command fails and sends noth
 from collections.abc import Callable, Collection
 from typing import Final
 
-from bankctl.command_context import CommandContext
 from bankctl.errors import CommandFailed, Failure, usage
-from bankctl.lookups import ONE_BY_ONE_MAX, Lookups, if_known
+from bankctl.ledger.lookups import ONE_BY_ONE_MAX, Lookups, if_known
+from bankctl.session.command_context import CommandContext
 from bankd.errors import BankError, Code, Exit
 from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, Currency, ReadMode, Stale
 

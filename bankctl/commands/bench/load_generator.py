@@ -1,7 +1,6 @@
 """Send random transfers from many concurrent callers, measure them, and check afterwards that the bank is right.
 
-This is the part of bankctl that runs on trio. Each caller sends its next transfer when it has the answer to the last
-one (a closed loop).
+Each caller sends its next transfer when it has the answer to the last one (a closed loop).
 
 Every acknowledged transfer changes the expected balances. `verify` first sends each transfer with an unknown outcome
 again under its id, so that it is recorded either way. Then it compares all balances, and looks up a sample of the
@@ -10,27 +9,22 @@ acknowledged transfers (CHECKED_MAX): each must be recorded, and sending it agai
 
 import signal
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Callable
 from itertools import count
-from math import inf
 from random import Random
 from time import perf_counter
-from typing import Final, TypeVar
+from typing import Final
 
 import attrs
 import trio
 
-from bankctl.command_context import PAGE_ROWS, CommandContext
-from bankctl.errors import ENDINGS
+from bankctl.session.command_context import PAGE_ROWS
+from bankctl.session.tasks import for_each
 from bankd.client import BankClient, Transfer, TransferRequest
-from bankd.errors import BankError
 from bankd.types import TransferStatus
-
-T = TypeVar("T")
 
 INITIAL_BALANCE: Final = 1_000_000_00  # minor units; far more than random transfers take away
 AMOUNT_MAX: Final = 100
-TASKS: Final = 64  # for opening accounts and for verifying
 CHECKED_MAX: Final = 10_000
 SETTLE_S: Final = 30.0  # to settle one unknown outcome: some failovers long
 
@@ -238,48 +232,3 @@ class Load:
             balances |= {account.account: account.balance for account in page.accounts}
             after = page.accounts[-1].account
         return balances
-
-
-def run_tasks(main: Callable[[], Awaitable[T]]) -> T:
-    """Do what `trio.run` does. What ends a command, such as Ctrl-C in a task, is raised without its exception group."""
-    try:
-        return trio.run(main)
-    except BaseExceptionGroup as group:
-        ending: BaseException | None
-        ending, bugs = group.split(ENDINGS)
-        if ending is None or bugs is not None:
-            raise
-        while isinstance(ending, BaseExceptionGroup):
-            ending = ending.exceptions[0]
-        raise ending from None
-
-
-def run_in_time(context: CommandContext, main: Callable[[], Awaitable[T]]) -> T:
-    """Do what `run_tasks` does, within what is left of --timeout. Raises OutOfTime if that is not enough."""
-
-    async def limited() -> T:
-        with trio.move_on_after(context.left_s() or inf):
-            return await main()
-        raise context.out_of_time()
-
-    return run_tasks(limited)
-
-
-async def for_each(items: Iterable[T], act: Callable[[T], Awaitable[None]], tasks: int = TASKS) -> None:
-    """Call `act` for every item, `tasks` at a time. The first BankError is raised, and the rest is skipped."""
-    left = iter(items)
-    failures: list[BankError] = []
-
-    async def work() -> None:
-        try:
-            for item in left:  # shared: each item goes to one task
-                await act(item)
-        except BankError as error:
-            failures.append(error)
-            nursery.cancel_scope.cancel()
-
-    async with trio.open_nursery() as nursery:
-        for _ in range(tasks):
-            nursery.start_soon(work)
-    if failures:
-        raise failures[0]

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Final, Self, TypeVar
 
 import attrs
 
-from bankctl import contexts
-from bankctl.contexts import Target
 from bankctl.errors import CommandFailed, Failure, OutOfTime, Reached, exit_code, failure_of, usage
 from bankctl.parsing.parser import TOKEN_VARIABLE, Invocation, Options
 from bankctl.printing.output import Host, Listing, Printer, Record
+from bankctl.session import contexts
+from bankctl.session.contexts import Target
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX
 from bankd.errors import BankError, Code, Exit, NotAllowed, OutcomeUnknown
 from bankd.types import LINEARIZABLE, ReadMode

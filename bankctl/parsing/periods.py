@@ -8,7 +8,7 @@ from datetime import UTC, datetime, time, tzinfo
 from typing import Final
 
 from bankctl.errors import usage
-from bankctl.values import NO_BOUND, NO_EXPIRY
+from bankctl.parsing.values import NO_BOUND, NO_EXPIRY
 from bankd.base.terminal.output import suggestion
 from bankd.base.text.moments import Moment, parse_moment
 from bankd.client.toolkit.arguments import moment as to_ns

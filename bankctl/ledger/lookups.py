@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any, Final
 
-from bankctl.command_context import LOOK_UP_S, PAGE_ROWS, CommandContext
+from bankctl.session.command_context import LOOK_UP_S, PAGE_ROWS, CommandContext
 from bankd.client import Account, Change, Hold, Transaction, Transfer
 from bankd.core.ledger.validation import ids_well_formed
 from bankd.errors import AccountNotFound, BankError, NotATransfer
@@ -155,7 +155,7 @@ class Lookups:
         ids = [id_ for id_ in ids if ids_well_formed((id_,))]
         options = {"at_least": self._at_least if at_least is None else at_least}
         if len(ids) > ONE_BY_ONE_MAX:
-            from bankctl.load_generator import run_in_time
+            from bankctl.session.tasks import run_in_time
 
             return run_in_time(self._context, lambda: self._side_by_side(call, ids, options))
         found = {}
@@ -165,7 +165,7 @@ class Lookups:
         return {id_: answer for id_, answer in found.items() if answer is not None}
 
     async def _side_by_side(self, call: str, ids: Sequence[str], options: Mapping[str, object]) -> dict[str, Any]:
-        from bankctl.load_generator import for_each
+        from bankctl.session.tasks import for_each
         from bankd.client import BankClient
 
         found: dict[str, Any] = {}

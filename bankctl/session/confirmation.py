@@ -9,9 +9,9 @@ Such a command has the flags `CONFIRMING` of the table, and does this before it 
         ask_user(context, "This closes all days up to 2026-11-30.")
 """
 
-from bankctl.command_context import CommandContext
 from bankctl.errors import usage
 from bankctl.printing.output import one_line
+from bankctl.session.command_context import CommandContext
 from bankd.base.terminal import terminal
 
 

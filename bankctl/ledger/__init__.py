@@ -1,0 +1,1 @@
+"""What several commands ask the ledger, and how they put its rows and refusals into words."""

@@ -1,0 +1,60 @@
+"""Run many calls of a command at once, on trio. Commands import this module late, because trio takes 0.1 s to load."""
+
+from collections.abc import Awaitable, Callable, Iterable
+from math import inf
+from typing import Final, TypeVar
+
+import trio
+
+from bankctl.errors import ENDINGS
+from bankctl.session.command_context import CommandContext
+from bankd.errors import BankError
+
+T = TypeVar("T")
+
+TASKS: Final = 64
+
+
+def run_tasks(main: Callable[[], Awaitable[T]]) -> T:
+    """Do what `trio.run` does. What ends a command, such as Ctrl-C in a task, is raised without its exception group."""
+    try:
+        return trio.run(main)
+    except BaseExceptionGroup as group:
+        ending: BaseException | None
+        ending, bugs = group.split(ENDINGS)
+        if ending is None or bugs is not None:
+            raise
+        while isinstance(ending, BaseExceptionGroup):
+            ending = ending.exceptions[0]
+        raise ending from None
+
+
+def run_in_time(context: CommandContext, main: Callable[[], Awaitable[T]]) -> T:
+    """Do what `run_tasks` does, within what is left of --timeout. Raises OutOfTime if that is not enough."""
+
+    async def limited() -> T:
+        with trio.move_on_after(context.left_s() or inf):
+            return await main()
+        raise context.out_of_time()
+
+    return run_tasks(limited)
+
+
+async def for_each(items: Iterable[T], act: Callable[[T], Awaitable[None]], tasks: int = TASKS) -> None:
+    """Call `act` for every item, `tasks` at a time. The first BankError is raised, and the rest is skipped."""
+    left = iter(items)
+    failures: list[BankError] = []
+
+    async def work() -> None:
+        try:
+            for item in left:  # shared: each item goes to one task
+                await act(item)
+        except BankError as error:
+            failures.append(error)
+            nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(tasks):
+            nursery.start_soon(work)
+    if failures:
+        raise failures[0]

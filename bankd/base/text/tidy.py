@@ -1,0 +1,26 @@
+"""Clean up a text that a person typed or pasted.
+
+Spaces around it, no-break spaces, invisible characters and the two forms in which Unicode writes "é" come from
+keyboards, web pages and spreadsheets. Two values that differ in nothing else are the same.
+"""
+
+from typing import Final
+from unicodedata import normalize
+
+_SPACES: Final = "\u00a0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a\u202f\u205f\u3000"
+_INVISIBLE: Final = "\u00ad\u200b\u200e\u200f\u202a\u202b\u202c\u202d\u202e\u2060\u2066\u2067\u2068\u2069\ufeff"
+_AS_MEANT: Final = {**dict.fromkeys(map(ord, _SPACES), " "), **dict.fromkeys(map(ord, _INVISIBLE))}
+
+
+def tidy(text: str) -> str:
+    """The value that was meant. A quote after a space is CSV's, as in `alice, "bob"`."""
+    meant = text if text.isascii() else normalize("NFC", text.translate(_AS_MEANT))
+    meant = meant.strip()
+    if meant[:1] == '"' == meant[-1:] and len(meant) > 1 and text[0].isspace():
+        return meant[1:-1].replace('""', '"').strip()
+    return meant
+
+
+def to_key(heading: str) -> str:
+    """The name of a column: `Tx ID` and `TX_ID` are `tx_id`."""
+    return tidy(heading).casefold().replace(" ", "_").replace("-", "_")
