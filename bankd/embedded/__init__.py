@@ -10,12 +10,11 @@ the folder, one of them runs the node for all (shared.py).
 
 import os
 import re
-import select
-import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypedDict, Unpack
 
+from bankd.base.system.os_sockets import is_monkey_patched
 from bankd.client.drivers.clocks import time_of_day_ns
 from bankd.client.retry import RetryPolicy
 from bankd.client.sync import SyncBankClient
@@ -89,7 +88,8 @@ def open_bank(
         and `listen.allow_remote_plaintext`. An example is `{"storage.min_free": "100MiB"}`.
       shared: whether other processes may have the folder open, too. One of them runs the bank, with its own `listen`
         and `settings`, and another takes over when it ends. A URL is always shared. If the folder is deleted or
-        replaced, calls raise `Unavailable` until you open it again.
+        replaced, calls raise `Unavailable` until you open it again. On Windows only the clients of one process can
+        share a folder.
       create: whether a missing or empty folder becomes a new bank. Pass False in production, so that a wrong path or a
         volume that is not mounted is an error. A URL never makes a bank.
       backup: a folder on another disk, or a URL such as "s3://acme/bank". Each write is copied there about a second
@@ -189,9 +189,7 @@ def _folder_of(where: FilePath) -> Path | None:
 
     Raises CannotEmbed if this process cannot run a node, and ValueError for an invalid name.
     """
-    if sys.platform == "win32":
-        raise CannotEmbed("an embedded bank needs Linux or macOS (on Windows use WSL, or the URL of a server)")
-    if not (hasattr(select, "epoll") or hasattr(select, "kqueue")):  # trio needs one, and monkey patching removes both.
+    if is_monkey_patched():
         raise CannotEmbed(
             "an embedded bank cannot run under gevent or eventlet (run `bankd serve FOLDER`, and open its URL)"
         )

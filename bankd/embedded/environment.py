@@ -11,18 +11,19 @@ It differs from the environment of `bankd serve` in these points:
 """
 
 import os
-import resource
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from socket import SO_SNDBUF, SOL_SOCKET, socket, socketpair
+from socket import SO_SNDBUF, SOL_SOCKET, socket
 from typing import Final, Never
 
 import attrs
 import trio
 
+from bankd.base.system.os_process import soft_limit
+from bankd.base.system.os_sockets import HAS_UNIX_SOCKETS, socket_pair
 from bankd.base.text.shell import shell_command
 from bankd.client.drivers.clocks import real_monotonic
 from bankd.client.toolkit.options import DEFAULT_ENDPOINT, SCHEME
@@ -42,6 +43,10 @@ from bankd.storage.files.lock import OsLock
 from bankd.storage.replica.start import Opened
 
 BUFFER_BYTES: Final = 256 * 1024  # for each socket of a pair; with less, a batch needs many thread switches
+ONE_PROCESS_ONLY: Final = (
+    "on Windows only one process at a time can open a folder (close the bank there; or open it there with "
+    f'listen="{DEFAULT_ENDPOINT}", and use {SCHEME}://{DEFAULT_ENDPOINT} here)'
+)
 
 
 class RealClock(trio.abc.Clock):
@@ -71,7 +76,7 @@ class PairListener(trio.abc.Listener[Transport]):
 
     def connect(self) -> socket:
         """Return the client's end of a new connection. Any thread that holds `forks.guard` may call this."""
-        ours, theirs = socketpair()
+        ours, theirs = socket_pair()
         for end in (ours, theirs):
             end.setblocking(False)
             end.setsockopt(SOL_SOCKET, SO_SNDBUF, BUFFER_BYTES)
@@ -140,7 +145,7 @@ class FolderDisk(OsDisk):
             f"or serve it with `{serve}`, and open {SCHEME}://{DEFAULT_ENDPOINT})"
         )
         with forks.guard:
-            return forks.close_in_children(OsLock(directory, advice))
+            return forks.close_in_children(OsLock(directory, advice if HAS_UNIX_SOCKETS else f": {ONE_PROCESS_ONLY}"))
 
     def _open(self, path: Path, flags: int) -> OsFile:
         with forks.guard:
@@ -206,5 +211,4 @@ async def _read_supplies(disk: Disk, path: str, memory_limit_bytes: int | None) 
 
 
 def _open_files_max() -> int:
-    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return FILES_WANTED if soft == resource.RLIM_INFINITY else soft
+    return soft_limit("RLIMIT_NOFILE") or FILES_WANTED

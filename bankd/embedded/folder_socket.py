@@ -7,18 +7,20 @@ crash, and a client that is refused knows that no process takes calls there.
 import errno
 import logging
 import os
+import socket
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from socket import AF_UNIX, SOMAXCONN, socket
 from typing import Final
 
 import attrs
 import trio
 
 from bankd.base.system.file_errors import explain
+from bankd.base.system.os_sockets import HAS_UNIX_SOCKETS
 from bankd.embedded import forks
+from bankd.embedded.environment import ONE_PROCESS_ONLY
 from bankd.server.node.io.environment import Environment
 from bankd.server.node.io.transport import TcpTransport, Transport
 from bankd.server.node.tasks.run import Listeners
@@ -33,7 +35,7 @@ CHECK_S: Final = 1.0  # how often an idle listener checks that its socket still 
 _NO_SOCKETS: Final = (errno.EOPNOTSUPP, errno.ENOTSUP, errno.EPERM, errno.EINVAL, errno.ENOSYS)
 
 
-def dial(folder: Path) -> socket | None:
+def dial(folder: Path) -> socket.socket | None:
     """Return a non-blocking connection to the host of the folder, or None if no process listens. Never waits.
 
     Raises:
@@ -41,7 +43,7 @@ def dial(folder: Path) -> socket | None:
       OSError: this process may not connect, or can open no more files.
     """
     with ExitStack() as undo:
-        connection = undo.enter_context(socket(AF_UNIX))
+        connection = undo.enter_context(socket.socket(socket.AF_UNIX))
         connection.setblocking(False)
         try:
             with _address_in(folder) as address:
@@ -57,11 +59,13 @@ def why_no_socket(folder: Path) -> str | None:
 
     A host without a socket cannot tell other processes so. They find out by making a socket of their own.
     """
+    if not HAS_UNIX_SOCKETS:
+        return ONE_PROCESS_ONLY
     if os.path.isdir(folder / SOCKET):
         return f"{folder / SOCKET} is a directory, so the socket cannot be made (remove that directory)"
     name = f".{SOCKET}-{os.urandom(4).hex()}"  # A name with a dot does not keep a new bank from beginning.
     try:
-        with socket(AF_UNIX) as probe, _address_in(folder, name) as address:
+        with socket.socket(socket.AF_UNIX) as probe, _address_in(folder, name) as address:
             probe.bind(address)
     except OSError as error:
         if error.errno in _NO_SOCKETS:
@@ -83,7 +87,7 @@ class FolderListener(trio.abc.Listener[Transport]):
 
     def __init__(self, folder: Path, ready: trio.Event, on_wake: Callable[[], None] = lambda: None) -> None:
         self._folder, self._ready, self._on_wake = folder, ready, on_wake
-        self._socket: socket | None = None
+        self._socket: socket.socket | None = None
         self._file: os.stat_result | None = None  # the file that `_socket` is bound to
         self._directory: os.stat_result | None = None
 
@@ -130,16 +134,16 @@ class FolderListener(trio.abc.Listener[Transport]):
         path.unlink(missing_ok=True)
         with ExitStack() as undo:
             with forks.guard:
-                listening = undo.enter_context(forks.close_in_children(socket(AF_UNIX)))
+                listening = undo.enter_context(forks.close_in_children(socket.socket(socket.AF_UNIX)))
             with _address_in(self._folder) as address:
                 listening.bind(address)
             path.chmod(0o600)  # This is early enough, because the kernel refuses all connections until `listen`.
-            listening.listen(SOMAXCONN)
+            listening.listen(socket.SOMAXCONN)
             listening.setblocking(False)
             self._socket, self._file = listening, path.stat()
             undo.pop_all()
 
-    def _accept_now(self) -> socket | None:
+    def _accept_now(self) -> socket.socket | None:
         """Accept a connection, and close it in forked children.
 
         Otherwise the client would not notice the host's death.

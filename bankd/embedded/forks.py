@@ -5,10 +5,11 @@ and the port taken after the parent dies. They would also keep closed connection
 disk. So the child closes them right after the fork.
 """
 
-import os
 import threading
 from typing import Final, Protocol, TypeVar
 from weakref import WeakSet
+
+from bankd.base.system.os_process import around_forks
 
 
 class Closable(Protocol):
@@ -38,4 +39,4 @@ def _begin_child() -> None:
         _parents_own.pop().close()
 
 
-os.register_at_fork(before=guard.acquire, after_in_parent=guard.release, after_in_child=_begin_child)
+around_forks(before=guard.acquire, in_parent=guard.release, in_child=_begin_child)

@@ -8,14 +8,16 @@ and no other process competes with the server for the folder's lock. The kernel 
 """
 
 import os
-import pwd
 import tempfile
-from contextlib import suppress
+import weakref
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final
 
 from bankd.base.system.file_errors import explain
-from bankd.base.system.os_files import lock_file
+from bankd.base.system.os_files import lock_file, open_directory
+from bankd.base.system.os_process import user_id, user_name
+from bankd.base.system.os_sockets import HAS_UNIX_SOCKETS
 from bankd.base.text.shell import shell_word
 from bankd.embedded import forks
 from bankd.embedded.acknowledged import Acknowledged
@@ -46,9 +48,12 @@ class KnownBank:
         self.identity = _identity_in(folder)
         self.acknowledged = Acknowledged()
         self._folder = folder
+        self._opened = ExitStack()
+        weakref.finalize(self, self._opened.close)  # A program may drop its client without `close`.
         try:
-            self._descriptor = os.open(folder / WAL, os.O_RDONLY)
-            self._log = os.fstat(self._descriptor)
+            if (descriptor := open_directory(folder / WAL)) is not None:
+                self._opened.callback(os.close, descriptor)
+            self._log = os.stat(folder / WAL if descriptor is None else descriptor)
         except OSError as error:
             raise DataDirUnusable(f"{folder / WAL} cannot be opened: {explain(error)}") from error
 
@@ -64,9 +69,7 @@ class KnownBank:
 
     def close(self) -> None:
         """Calling this again does nothing."""
-        descriptor, self._descriptor = self._descriptor, -1
-        if descriptor >= 0:
-            os.close(descriptor)
+        self._opened.close()
 
 
 class HostDisk(FolderDisk):
@@ -115,9 +118,9 @@ def _identity_in(folder: Path) -> Identity:
 
 def require_owner(folder: Path) -> None:
     """Raise NotOwner if this process would create files that the folder's owner cannot open."""
-    if (owner := _owner_of(folder)) not in (None, os.geteuid()) and owner != _owner_of_new_files(folder):
+    if (owner := _owner_of(folder)) not in (None, user_id()) and owner != _owner_of_new_files(folder):
         raise NotOwner(
-            f"the bank in {folder} belongs to the user {_user_name(owner)}, and only that user may run it "
+            f"the bank in {folder} belongs to the user {user_name(owner)}, and only that user may run it "
             "(run this program as that user; root can also connect while the owner has it open with shared=True)"
         )
 
@@ -131,7 +134,8 @@ def _owner_of(folder: Path) -> int | None:
         return (folder / META).stat().st_uid
     with suppress(OSError):
         owner = folder.stat().st_uid
-        return None if owner == ROOT and os.access(folder, os.W_OK, effective_ids=True) else owner
+        is_writable = os.access(folder, os.W_OK, effective_ids=os.access in os.supports_effective_ids)
+        return None if owner == ROOT and is_writable else owner
     return None
 
 
@@ -140,13 +144,6 @@ def _owner_of_new_files(folder: Path) -> int | None:
     with suppress(OSError), tempfile.TemporaryFile(prefix=".", dir=folder) as file:
         return os.fstat(file.fileno()).st_uid
     return None
-
-
-def _user_name(user: int) -> str:
-    try:
-        return pwd.getpwuid(user).pw_name
-    except KeyError:
-        return str(user)
 
 
 def is_claimed(folder: Path) -> bool:
@@ -169,6 +166,8 @@ def pid_in(path: Path) -> str:
 
 def keep_running(folder: Path) -> str:
     """Return the advice for a bank that may be slow to start."""
+    if not HAS_UNIX_SOCKETS:  # There is no server for a shared folder then.
+        return "if the bank takes long to start, keep one client open"
     return f"if the bank takes long to start, keep it running with `bankd serve {shell_word(folder)} --shared`"
 
 

@@ -19,11 +19,13 @@ from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
+from socket import socket
 from typing import Final
 
 import trio
 
 from bankd.base.config import Config
+from bankd.base.system.os_sockets import HAS_UNIX_SOCKETS
 from bankd.client.drivers.clocks import real_monotonic
 from bankd.embedded import forks, uwsgi
 from bankd.embedded.environment import FolderDisk, PairListener, RealClock, guest_environment
@@ -115,6 +117,12 @@ class Run:
         """Why the node takes no connections from this process, or None if it does."""
         return self._refusal if self.is_ours else _forked(self._folder, self._process)
 
+    def hosts(self, folder: Path) -> bool:
+        """Whether the node takes calls as the host of this shared folder."""
+        if self._folder is None or not isinstance(self._disk, HostDisk) or not self.is_ready or self.is_stopped:
+            return False
+        return self._folder.resolve() == folder.resolve()
+
     def wait_ready(self) -> None:
         """Wait until the node has applied its log and takes calls.
 
@@ -182,7 +190,7 @@ class Run:
             disk, self.listener, listens=self._listens, is_shared=is_shared, clock_ns=self._clock_ns
         )
         with ExitStack() as stack:
-            if self._folder is not None and is_shared:
+            if self._folder is not None and is_shared and HAS_UNIX_SOCKETS:
                 listener = FolderListener(self._folder, self._ready, partial(self._hand_over_if_claimed, self._folder))
                 stack.callback(listener.close)
                 environment = also_listening(environment, listener)
@@ -276,6 +284,12 @@ def _forked(folder: Path | None, parent: int) -> Refusal:
 
 
 _runs: Final[set[Run]] = set()  # the runs whose threads are still alive
+
+
+def dial_within_process(folder: Path) -> socket | None:
+    """Return a connection to the host of a shared folder if it runs in this process, and otherwise None."""
+    with forks.guard:
+        return next((run.listener.connect() for run in _runs if run.hosts(folder)), None)
 
 
 @atexit.register

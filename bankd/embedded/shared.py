@@ -5,12 +5,13 @@ The *host* is the process that holds the folder's lock. It runs the node, and li
 connection and finds no host tries to become the host (hosting.py). If it loses that race, its connection closes, and
 it tries again after its usual backoff. Its calls are sent again with their ids, as after a change of the leader.
 
+On Windows, Python has no Unix sockets. There only the clients in the host's own process reach it.
+
 Invariant: from `open` to `close`, a client speaks only to the bank that it saw first. Another bank at the same path,
 or an older copy, does not know the ids of earlier tries, and would pay them again. `KnownBank` recognizes
 another bank or another folder, and acknowledged.py recognizes older files in the same folder.
 """
 
-import os
 import time
 from collections.abc import Callable, Mapping
 from enum import Enum, auto
@@ -22,6 +23,8 @@ from typing import Final
 import attrs
 
 from bankd.base.system.file_errors import explain
+from bankd.base.system.os_process import user_id
+from bankd.base.system.os_sockets import HAS_UNIX_SOCKETS
 from bankd.client.drivers.clocks import real_monotonic, time_of_day_ns
 from bankd.embedded import forks
 from bankd.embedded.environment import lacks_bank
@@ -38,7 +41,7 @@ from bankd.embedded.hosting import (
     require_owner,
 )
 from bankd.embedded.node import ManagedNode, configure, identity_if_any
-from bankd.embedded.run import CLOSED, Run
+from bankd.embedded.run import CLOSED, Run, dial_within_process
 from bankd.errors import (
     CannotEmbed,
     Code,
@@ -122,7 +125,7 @@ class SharedNode(ManagedNode):
         timeout_s: float,
         create: bool,
     ) -> None:
-        if os.geteuid() != ROOT and (create or not lacks_bank(folder)):  # An empty mount point is no bank of root's.
+        if user_id() != ROOT and (create or not lacks_bank(folder)):  # An empty mount point is no bank of root's.
             require_owner(folder)
         identity = identity_if_any(folder)
         self._configure = partial(configure, folder, listen, settings, cluster)
@@ -182,7 +185,7 @@ class SharedNode(ManagedNode):
     def _has_host(self) -> bool:
         """Return whether a process listens in the folder. Raises NodeError if its socket takes no connection."""
         try:
-            connection = dial(self._folder)
+            connection = _dial_host(self._folder)
         except BlockingIOError:
             raise DataDirLocked(_other_host(self._folder).silence.message) from None
         except OSError as error:
@@ -282,7 +285,7 @@ class SharedNode(ManagedNode):
           Unavailable: the socket takes no connection.
         """
         try:
-            connection = dial(self._folder)
+            connection = _dial_host(self._folder)
         except BlockingIOError:  # The host is alive and holds the lock, so a takeover would fail.
             self._host = _other_host(self._folder)
             raise Unavailable(self._host.silence) from None
@@ -327,6 +330,10 @@ class SharedNode(ManagedNode):
             run.stop()
             raise
         return run
+
+
+def _dial_host(folder: Path) -> socket | None:
+    return dial(folder) if HAS_UNIX_SOCKETS else dial_within_process(folder)
 
 
 def _require_in_place(bank: KnownBank) -> None:

@@ -1,8 +1,6 @@
 """Start the bank of one test, hand out its clients, and end it. This needs no test framework."""
 
 import os
-import select
-import sys
 from collections.abc import Callable
 from contextlib import ExitStack
 from datetime import date
@@ -10,11 +8,10 @@ from functools import partial
 from types import TracebackType
 from typing import Final, Generic, Self, TypeVar
 
+from bankd.base.system.os_sockets import is_monkey_patched
 from bankd.errors import CannotEmbed
 
-if sys.platform == "win32":
-    raise CannotEmbed("the bank of a test needs Linux or macOS (on Windows use WSL)")
-if not (hasattr(select, "epoll") or hasattr(select, "kqueue")):  # trio needs one, and monkey patching removes both.
+if is_monkey_patched():
     raise CannotEmbed("the bank of a test cannot run under gevent or eventlet (test without monkey patching)")
 
 from bankd.client.toolkit.arguments import whole

@@ -119,11 +119,12 @@ def test_bank_runs_on_macos_and_empties_the_cache_of_the_drive(folder, tmp_path)
 
 
 @pytest.mark.tools
-def test_windows_opens_urls_and_says_what_a_folder_needs(folder):
+def test_windows_opens_urls_and_folders(folder):
     address = f"127.0.0.1:{free_ports(1)[0]}"
     with open_bank(folder, listen=address):
         assert python(imitating("win32"), "-c", OPENS, f"bank://{address}").stdout == "1\n"
-    assert "needs Linux or macOS" in python(imitating("win32"), "-c", OPENS, folder).stdout
+    ran = python(imitating("win32", with_trio=True), "-c", OPENS, folder)
+    assert (ran.stdout, ran.stderr) == ("1\n", "")
 
 
 AS_UNDER_GEVENT = "import select; del select.epoll\n"  # eventlet removes it, too.

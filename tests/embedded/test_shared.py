@@ -1,5 +1,6 @@
 """A shared folder whose users are all in this process. Each `open_bank` competes for the lock as a process would."""
 
+import gc
 import logging
 import os
 import re
@@ -353,3 +354,16 @@ def test_memory_cannot_be_shared_and_a_url_always_is(folder):
     address = free_address()
     with open_bank(folder, listen=address), share(f"bank://{address}") as remote:
         assert remote.get_balance("ann").balance == 100
+
+
+@pytest.mark.filterwarnings("ignore::ResourceWarning")
+def test_client_that_is_dropped_without_close_keeps_no_file_open(folder):
+    def open_files():
+        gc.collect()
+        return len(os.listdir("/dev/fd"))
+
+    with share(folder):
+        before = open_files()
+        for _ in range(20):
+            share(folder).transfer("ann", "bob", 1)
+        wait_until(lambda: open_files() < before + 10)

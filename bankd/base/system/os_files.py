@@ -1,12 +1,14 @@
 """The calls on open files that differ between Linux, macOS and Windows. All of them raise OSError.
 
-Nodes run on Linux, and for development on macOS. On Windows only `bankctl` uses files, each from one thread.
+Banks run on Linux, and for development on macOS and Windows.
 """
 
 import errno
 import os
 import sys
+import threading
 from collections.abc import Callable
+from operator import attrgetter
 from pathlib import Path
 from typing import Final
 
@@ -14,6 +16,9 @@ try:
     import fcntl
 except ImportError:  # Windows lacks it.
     fcntl = None  # type: ignore[assignment]
+
+if sys.platform == "win32":
+    from bankd.base.system import windows_files
 
 # A flag for `os.open`. Without it Windows changes line ends, and takes the byte 1A for the end of the file.
 O_BINARY: Final[int] = getattr(os, "O_BINARY", 0)
@@ -23,8 +28,34 @@ _F_FULLFSYNC: Final[int | None] = getattr(fcntl, "F_FULLFSYNC", None)
 # The file systems of macOS that lack F_FULLFSYNC answer with one of these, such as SMB, WebDAV and ZFS.
 _NOT_SUPPORTED: Final = (errno.ENOTSUP, errno.EINVAL, errno.ENOTTY)
 
-# Windows lets no other process read a byte that is locked. So the lock is on a byte that no file reaches.
-_LOCKED_BYTE: Final = 2**40
+_position: Final = threading.RLock()  # Without pread(2), threads that share a file also share its position.
+
+# The time of the last change in a result of `stat`. On Windows `st_ctime` is the time of creation.
+changed_ns: Final[Callable[[os.stat_result], int]] = attrgetter(
+    "st_mtime_ns" if sys.platform == "win32" else "st_ctime_ns"
+)
+
+
+def open_file(path: Path, flags: int) -> int:
+    """Open a file so that it can be renamed and deleted while it is open, which `os.open` prevents on Windows.
+
+    `flags` is O_RDONLY or O_RDWR, and may include O_CREAT. A new file gets the mode 0600.
+    """
+    if sys.platform == "win32":
+        return windows_files.open_file(path, flags)
+    return os.open(path, flags, 0o600)
+
+
+def open_directory(path: Path) -> int | None:
+    """Return a descriptor of a directory, or None on Windows, where `os.open` opens no directory."""
+    return os.open(path, os.O_RDONLY | os.O_DIRECTORY) if hasattr(os, "O_DIRECTORY") else None
+
+
+def delete_file(path: Path) -> None:
+    """Delete a file, and free its name at once. Windows may keep the name until the last reader closes the file."""
+    if sys.platform == "win32":
+        path = path.rename(path.with_name(f".deleted-{os.urandom(8).hex()}"))
+    os.unlink(path)
 
 
 def sync_file(descriptor: int) -> None:
@@ -48,9 +79,8 @@ sync_data: Final[Callable[[int], None]] = getattr(os, "fdatasync", sync_file) if
 
 
 def sync_directory(path: Path) -> None:
-    """Make the names in a directory durable. This does nothing on Windows, where `os.open` opens no directory."""
-    if hasattr(os, "O_DIRECTORY"):
-        descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    """Make the names in a directory durable. This does nothing on Windows."""
+    if (descriptor := open_directory(path)) is not None:
         try:
             sync_file(descriptor)
         finally:
@@ -58,13 +88,15 @@ def sync_directory(path: Path) -> None:
 
 
 def _seek_and_read(descriptor: int, size: int, offset: int) -> bytes:
-    os.lseek(descriptor, offset, os.SEEK_SET)
-    return os.read(descriptor, size)
+    with _position:
+        os.lseek(descriptor, offset, os.SEEK_SET)
+        return os.read(descriptor, size)
 
 
 def _seek_and_write(descriptor: int, data: bytes | bytearray, offset: int) -> int:
-    os.lseek(descriptor, offset, os.SEEK_SET)
-    return os.write(descriptor, data)
+    with _position:
+        os.lseek(descriptor, offset, os.SEEK_SET)
+        return os.write(descriptor, data)
 
 
 pread: Final[Callable[[int, int, int], bytes]] = getattr(os, "pread", _seek_and_read)
@@ -78,21 +110,14 @@ def lock_file(descriptor: int, *, shared: bool = False) -> None:
       BlockingIOError: another process holds the lock.
     """
     if sys.platform == "win32":
-        import msvcrt
-
-        position = os.lseek(descriptor, 0, os.SEEK_CUR)
-        os.lseek(descriptor, _LOCKED_BYTE, os.SEEK_SET)
-        try:
-            msvcrt.locking(descriptor, msvcrt.LK_NBLCK, 1)
-        except PermissionError:
-            raise BlockingIOError(errno.EAGAIN, os.strerror(errno.EAGAIN)) from None
-        finally:
-            os.lseek(descriptor, position, os.SEEK_SET)
+        windows_files.lock_file(descriptor)
     elif fcntl is not None:
         fcntl.flock(descriptor, (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | fcntl.LOCK_NB)
 
 
 def unlock_file(descriptor: int) -> None:
     """Release the lock of `lock_file`, also for the copies of the descriptor that forked children hold."""
-    if fcntl is not None:
+    if sys.platform == "win32":
+        windows_files.unlock_file(descriptor)
+    elif fcntl is not None:
         fcntl.flock(descriptor, fcntl.LOCK_UN)

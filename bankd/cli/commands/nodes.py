@@ -82,8 +82,8 @@ SERVE: Final = Command(
 def gateway(options: argparse.Namespace) -> int:
     config = load(options, Role.GATEWAY).config
     warn_of_unused_overrides(options, UNUSED_BY_GATEWAYS)
+    from bankd.base.system.os_process import raise_open_files_max
     from bankd.server.gateway.serve import run
-    from bankd.server.process.descriptors import raise_open_files_max
     from bankd.server.process.logging_setup import configure_logging, keep_stderr_from_blocking, reload_logging
 
     keep_stderr_from_blocking()

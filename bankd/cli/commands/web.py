@@ -52,8 +52,8 @@ def require_packages() -> None:
 
 def web(options: argparse.Namespace) -> int:
     require_packages()
+    from bankd.base.system.os_process import raise_open_files_max
     from bankd.embedded import is_url
-    from bankd.server.process.descriptors import raise_open_files_max
     from bankd.web.app import create_app
     from bankd.web.serve import serve
 

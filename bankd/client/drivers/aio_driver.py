@@ -17,12 +17,13 @@ from functools import partial
 from itertools import repeat
 from math import inf
 from os import getpid
+from socket import AF_INET, AF_INET6
 from types import TracebackType
 from typing import Any, Final, Self, TypeVar
 
 import anyio
 import attrs
-from anyio.abc import ByteStream, TaskGroup, UNIXSocketStream
+from anyio.abc import ByteStream, SocketStream, TaskGroup, UNIXSocketStream
 
 from bankd.client.core.batches import USUAL_PACE, Batch, BatchRow, Pace, result_of, send_batches
 from bankd.client.core.call_errors import describe
@@ -409,7 +410,9 @@ class AioDriver:
     async def _open_stream(self, connection: Connection, loop: Loop) -> ByteStream:
         local_node = self._options.local_node
         if local_node is not None and connection.address == local_node.address:
-            return await UNIXSocketStream.from_socket(local_node.connect())
+            local = local_node.connect()
+            is_tcp = local.family in (AF_INET, AF_INET6)  # as a pair of sockets is on Windows
+            return await (SocketStream if is_tcp else UNIXSocketStream).from_socket(local)
         if self._environment.connect is not connect_tcp:  # a program's own way to connect gets the name of the host
             return await self._environment.connect(*split_address(connection.address))
         lookup = look_up(self._lookups, connection.address)

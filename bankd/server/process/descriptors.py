@@ -1,12 +1,10 @@
-"""Raise the limit of open files, and divide it between the kinds of connection.
+"""Divide the limit of open files between the kinds of connection.
 
 A node stops when its log cannot open the next segment, so connections must never use up the descriptors. Some are
 reserved for the node itself, and some for its peers. The rest is divided between clients, gossip, and connections that
 have not sent a Hello yet (tests/FAULTS.md, N09).
 """
 
-import resource
-from contextlib import suppress
 from typing import ClassVar, Final
 
 import attrs
@@ -25,8 +23,6 @@ MESH_MAX: Final = 32  # in each direction; a member probes only one other per pe
 CONNECTIONS_MIN: Final = 32  # with fewer, a node would refuse clients all the time
 FILES_WANTED: Final = 2048  # room for CLIENTS_MAX, and for the pages of `listen.http`
 GRPC_CONNECTIONS_MAX: Final = 10_000
-FILES_WHEN_UNLIMITED: Final = 65_536  # some kernels do not accept "unlimited"
-FILES_ON_MACOS: Final = 10_240  # macOS reports no hard limit, but may refuse more than its OPEN_MAX.
 
 
 class OpenFilesLimited(NodeError):
@@ -43,20 +39,6 @@ class ConnectionLimits:
     clients: int
     handshaking: int
     mesh: int
-
-
-def raise_open_files_max() -> int:
-    """Raise this process's limit of open files as far as the system allows, and return it."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = hard if hard != resource.RLIM_INFINITY else max(soft, FILES_WHEN_UNLIMITED)
-    if soft == resource.RLIM_INFINITY or soft >= wanted:
-        return wanted
-    for limit in (wanted, FILES_ON_MACOS):
-        if soft < limit <= wanted:
-            with suppress(OSError, ValueError):  # Some systems allow less than they report.
-                resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
-                return limit
-    return soft
 
 
 def grpc_connections_max(open_files_max: int) -> int:

@@ -30,7 +30,7 @@ Sources: the kernel's admin-guide/cgroup-v2 and admin-guide/cgroup-v1/memory, pr
 getrlimit(2).
 """
 
-import resource
+import mmap
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -38,7 +38,9 @@ from typing import Final
 
 import attrs
 
-PAGE_BYTES: Final = resource.getpagesize()
+from bankd.base.system.os_process import soft_limit
+
+PAGE_BYTES: Final = mmap.PAGESIZE
 NO_LIMIT: Final = 2**60  # cgroups v1 reports "no limit" as a number near 2**63
 
 # The memory is divided into shares, and each kind of buffer at each port gets one or two of them. So a flood at one
@@ -89,9 +91,8 @@ def read_memory(limit_bytes: int | None = None, root: Path = Path("/")) -> Memor
     if limit_bytes is not None:
         return Memory(used_bytes, max(0, limit_bytes - used_bytes))
     left = [*_left_on_machine(root), *_left_in_cgroups(root)]
-    for limit, pages in ((resource.RLIMIT_AS, size), (resource.RLIMIT_DATA, data)):
-        soft, _ = resource.getrlimit(limit)
-        if soft != resource.RLIM_INFINITY:
+    for limit, pages in (("RLIMIT_AS", size), ("RLIMIT_DATA", data)):
+        if (soft := soft_limit(limit)) is not None:
             left.append(soft - pages * PAGE_BYTES)
     return Memory(used_bytes, max(0, min(left))) if left else None
 

@@ -302,7 +302,7 @@ class SimDisk:
 
     def listdir(self, path: Path) -> list[str]:
         self._find(path, "listdir")
-        directory = str(path)
+        directory = path.as_posix()
         return sorted(name.name for name in self._names if _above(name) == directory)
 
     def mkdir(self, path: Path) -> None:
@@ -374,7 +374,7 @@ def _set(names: dict[Path, Inode], path: Path, inode: Inode | None) -> None:
 
 def _above(path: Path) -> str:
     """Return the directory of a path as a string, because paths are slow to compare."""
-    above, slash, _ = str(path).rpartition("/")
+    above, slash, _ = path.as_posix().rpartition("/")
     return above or slash or "."
 
 

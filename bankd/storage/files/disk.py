@@ -15,6 +15,7 @@ Rules:
 
 import errno
 import os
+import shutil
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -24,7 +25,7 @@ from typing import Final, ParamSpec, Protocol, TypeVar
 import attrs
 
 from bankd.base.system.file_errors import remedy
-from bankd.base.system.os_files import O_BINARY, pread, pwrite, sync_data, sync_directory
+from bankd.base.system.os_files import changed_ns, delete_file, open_file, pread, pwrite, sync_data, sync_directory
 from bankd.errors import DiskFailed, DiskFull
 from bankd.storage.files.lock import OsLock, changed_meanwhile, require_same_file
 
@@ -251,7 +252,7 @@ class LockedFile(OsFile):
         super().sync()
         try:
             folder = os.stat(self._folder)
-            stamp = (folder.st_dev, folder.st_ino, folder.st_ctime_ns)
+            stamp = (folder.st_dev, folder.st_ino, changed_ns(folder))
         except OSError:
             stamp = (0, 0, 0)
         if not (self._is_stamp_checked and stamp == self._folder_stamp):
@@ -317,7 +318,7 @@ class OsDisk:
 
     def _open(self, path: Path, flags: int) -> OsFile:
         lock = self._check_lock(path)
-        descriptor = os.open(path, flags | os.O_RDWR | O_BINARY, 0o600)
+        descriptor = open_file(path, flags | os.O_RDWR)
         return OsFile(path, descriptor) if lock is None else LockedFile(path, descriptor, lock)
 
     @_disk_operation
@@ -346,7 +347,7 @@ class OsDisk:
     @_disk_operation
     def unlink(self, path: Path) -> None:
         self._check_lock(path)
-        os.unlink(path)
+        delete_file(path)
 
     @_disk_operation
     def rmdir(self, path: Path) -> None:
@@ -360,10 +361,8 @@ class OsDisk:
     @_disk_operation
     def free_bytes(self, path: Path) -> int:
         self._check_lock(path)
-        stat = os.statvfs(path)
-        return stat.f_bavail * stat.f_frsize
+        return shutil.disk_usage(path).free
 
     @_disk_operation
     def total_bytes(self, path: Path) -> int:
-        stat = os.statvfs(path)
-        return stat.f_blocks * stat.f_frsize
+        return shutil.disk_usage(path).total

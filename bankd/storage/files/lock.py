@@ -4,7 +4,8 @@ There are two locks, both with flock, so the kernel releases them when the proce
 
 - The file LOCK, which is the only lock that programs up to 0.2.0 know. It contains the pid of the holder, which a
   second process shows in its error message.
-- The directory itself, whose lock still holds after someone has deleted LOCK. NFS has no such lock.
+- The directory itself, whose lock still holds after someone has deleted LOCK. NFS has no such lock. Neither has
+  Windows, which refuses to delete LOCK while it is open.
 
 Neither helps if the directory is moved away and another one takes its path. So the holder checks before each write that
 the path still leads to its own LOCK (disk.py). This check also stops the holder if LOCK was deleted and an older
@@ -21,7 +22,7 @@ from pathlib import Path
 from typing import Final
 
 from bankd.base.system.file_errors import explain
-from bankd.base.system.os_files import lock_file, sync_directory, unlock_file
+from bankd.base.system.os_files import O_BINARY, lock_file, open_directory, pread, pwrite, sync_directory, unlock_file
 from bankd.errors import DataDirLocked, DataDirUnusable, DiskFailed
 from bankd.storage.files.file_names import LOCK
 
@@ -44,7 +45,7 @@ class OsLock:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             for parent in new_parents:  # Otherwise a power loss could remove them, with everything inside.
                 sync_directory(parent.parent)
-            descriptor = os.open(directory / LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+            descriptor = os.open(directory / LOCK, os.O_RDWR | os.O_CREAT | O_BINARY, 0o600)
         except FileExistsError as error:
             raise DataDirUnusable(
                 f"the data directory {directory} cannot be used: it is not a directory ({CHECK_ALL})"
@@ -60,10 +61,11 @@ class OsLock:
         try:
             self._file = os.fstat(descriptor)
             _flock(descriptor, directory, advice, shared=False)
-            self._descriptors.append(os.open(directory, os.O_RDONLY | os.O_CLOEXEC))
-            _flock_directory(self._descriptors[-1], directory, advice, shared=False)
+            if (of_directory := open_directory(directory)) is not None:
+                self._descriptors.append(of_directory)
+                _flock_directory(of_directory, directory, advice, shared=False)
             os.ftruncate(descriptor, 0)
-            os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
+            pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
         except BaseException as error:
             self.close()
             if isinstance(error, OSError):
@@ -123,13 +125,14 @@ def shared_lock(directory: Path) -> Iterator[None]:
     with ExitStack() as opened:
         for path, flock in ((directory / LOCK, _flock), (directory, _flock_directory)):
             try:
-                descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+                descriptor = open_directory(path) if path == directory else os.open(path, os.O_RDONLY | O_BINARY)
             except FileNotFoundError:
                 continue
             except OSError as error:
                 raise DataDirUnusable(f"{path} cannot be opened: {explain(error)}") from error
-            opened.callback(os.close, descriptor)
-            flock(descriptor, directory, ", which changes it: stop that one first", shared=True)
+            if descriptor is not None:
+                opened.callback(os.close, descriptor)
+                flock(descriptor, directory, ", which changes it: stop that one first", shared=True)
         yield
 
 
@@ -137,7 +140,7 @@ def _flock(descriptor: int, directory: Path, advice: str, *, shared: bool) -> No
     try:
         lock_file(descriptor, shared=shared)
     except BlockingIOError as error:
-        pid = os.pread(descriptor, 32, 0).decode(errors="replace").strip() or "unknown"
+        pid = pread(descriptor, 32, 0).decode(errors="replace").strip() or "unknown"
         raise DataDirLocked(
             f"the data directory {directory} is in use by the process with pid {pid}{advice}"
         ) from error

@@ -21,7 +21,7 @@ from pathlib import Path
 import attrs
 
 from bankd.base.system.file_errors import unreadable, unwritable
-from bankd.base.system.os_files import O_BINARY
+from bankd.base.system.os_files import open_file
 from bankd.base.system.temporary import temporary_path
 from bankd.core.ledger.filed import Filed
 from bankd.core.ledger.state.blocks import Block
@@ -125,7 +125,7 @@ def open_read_only(path: Path) -> OsFile:
         if not stat.S_ISREG(os.stat(path).st_mode):  # asked before: to open a pipe would wait for its other end
             refuse_backup_folder(path)
             raise FileUnusable(f"{path} is not a file (check the path)")
-        return OsFile(path, os.open(path, os.O_RDONLY | O_BINARY))
+        return OsFile(path, open_file(path, os.O_RDONLY))
     except OSError as error:
         raise unreadable(path, error) from error
 

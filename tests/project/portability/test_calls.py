@@ -14,12 +14,12 @@ import pytest
 from bankctl import cli
 from bankctl.printing.output import Host
 from bankd.base.system import os_files
+from bankd.base.system.os_process import raise_open_files_max
 from bankd.base.text.address import split_address
 from bankd.client import SyncBankClient
 from bankd.client.drivers.environment import connect_tcp
 from bankd.client.drivers.loop_adapters import Transport
 from bankd.client.toolkit.blocking import in_threads
-from bankd.server.process.descriptors import raise_open_files_max
 from bankd.server.process.selector import READ, WRITE, PortableSelector
 from tests.client.fake_server import FakeServer
 

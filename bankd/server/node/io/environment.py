@@ -15,6 +15,8 @@ import attrs
 import trio
 from trio_util import move_on_when
 
+from bankd.base.system.os_process import raise_open_files_max
+from bankd.base.system.os_sockets import HAS_KERNEL_SELECTOR
 from bankd.core.ledger.filed import FILE_ROWS
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import DiskFailed
@@ -23,8 +25,7 @@ from bankd.server.node.io.resolver import LookUp, Resolver
 from bankd.server.node.io.sender import AutoResetEvent
 from bankd.server.node.io.sockets import connect_tcp, listen_tcp
 from bankd.server.node.io.tls_stream import TlsStream
-from bankd.server.node.io.transport import Poller, TcpPoller, Transport
-from bankd.server.process.descriptors import raise_open_files_max
+from bankd.server.node.io.transport import Poller, SelectPoller, TcpPoller, Transport
 from bankd.server.process.memory import Memory, read_memory
 from bankd.server.process.service_manager import ServiceManager
 from bankd.storage.files.disk import Disk, OsDisk
@@ -187,7 +188,7 @@ def system_environment(look_up: LookUp = socket.getaddrinfo) -> Environment:
     return Environment(
         listen=listen_tcp,
         connect=connect_tcp,
-        poller=TcpPoller,
+        poller=TcpPoller if HAS_KERNEL_SELECTOR else SelectPoller,
         disk=OsDisk(),
         read_disk=read_in_thread,
         commit=start_group_commit,

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import trio
 
+from bankd.base.system.os_sockets import allow_rebinding
 from bankd.base.text.address import split_address
 from bankd.errors import AddressUnusable
 from bankd.server.node.io.error_text import os_error_text
@@ -98,7 +99,7 @@ def _listening(places: Iterable[Place], make_socket: MakeSocket) -> list[socket.
 
 def _listen_at(listening: socket.socket, place: Any) -> socket.socket:
     try:
-        listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        allow_rebinding(listening)
         if listening.family == socket.AF_INET6:
             listening.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)  # whatever net.ipv6.bindv6only says
         listening.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)  # accepted sockets inherit this and the next

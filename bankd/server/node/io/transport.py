@@ -4,13 +4,14 @@ A node waits for all its connections in one task (receiver.py), because waking a
 the request. `Transport` and `Poller` are what that task needs from the system. Tests have both in memory.
 """
 
-import os
+import select
 from abc import abstractmethod
 from collections.abc import Callable
 from typing import Protocol
 
 import trio
 
+from bankd.base.system.os_sockets import read_socket, write_socket
 from bankd.server.process.selector import READ, make_selector
 
 Receive = Callable[[], None]
@@ -51,13 +52,13 @@ class TcpTransport(Transport):
 
     def receive_now(self, bytes_max: int) -> bytes | None:
         try:
-            return os.read(self._descriptor, bytes_max)
+            return read_socket(self._descriptor, bytes_max)
         except BlockingIOError:
             return None
 
     def send_now(self, data: bytes) -> int:
         try:
-            return os.write(self._descriptor, data)
+            return write_socket(self._descriptor, data)
         except OSError:
             return 0
 
@@ -110,3 +111,41 @@ class TcpPoller:
 
     def close(self) -> None:
         self._selector.close()
+
+
+class SelectPoller:
+    """The poller for a system without epoll and kqueue. Each wait starts a task for each socket, so it suits few."""
+
+    def __init__(self) -> None:
+        self._receives: dict[int, Receive] = {}  # by descriptor
+        self._waiting = trio.CancelScope()
+
+    def add(self, transport: Transport, receive: Receive) -> None:
+        assert isinstance(transport, TcpTransport), "the environment mixes two kinds of connections"
+        self._receives[transport.socket.fileno()] = receive
+        self._waiting.cancel()
+
+    def remove(self, transport: Transport) -> None:
+        assert isinstance(transport, TcpTransport), "the environment mixes two kinds of connections"
+        del self._receives[transport.socket.fileno()]
+        self._waiting.cancel()
+
+    async def wait(self) -> None:
+        """This also returns after `add` and `remove`, so that the next wait is for the right sockets."""
+        async with trio.open_nursery() as nursery:
+            self._waiting = nursery.cancel_scope
+            for descriptor in self._receives:
+                nursery.start_soon(self._end_wait_when_readable, descriptor)
+            await trio.sleep_forever()
+
+    async def _end_wait_when_readable(self, descriptor: int) -> None:
+        if not self._waiting.cancel_called:  # Otherwise the socket may have been closed before this task began.
+            await trio.lowlevel.wait_readable(descriptor)
+            self._waiting.cancel()
+
+    def ready(self) -> list[Receive]:
+        readable = select.select(list(self._receives), [], [], 0)[0] if self._receives else []
+        return [self._receives[descriptor] for descriptor in readable]
+
+    def close(self) -> None:
+        """Do nothing: this poller has no descriptor of its own."""

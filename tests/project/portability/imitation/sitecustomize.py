@@ -18,6 +18,7 @@ from types import SimpleNamespace
 
 SYSTEM = os.environ["IMITATED_SYSTEM"]
 F_FULLFSYNC = 51
+GENERIC_WRITE, OPEN_ALWAYS = 0x4000_0000, 4
 
 
 def is_called_by_us():
@@ -61,6 +62,7 @@ def imitate_macos():
 def imitate_windows():
     import asyncio
     import ctypes
+    import shutil
     import tempfile  # noqa: F401 - It chooses how to work when it is imported.
 
     def select_of_winsock(read, write, failed, timeout=None):
@@ -84,9 +86,17 @@ def imitate_windows():
             if os.path.realpath(arguments[0]) in opened:
                 raise PermissionError(errno.EACCES, "The file is being used by another process")
 
-    def locking(descriptor, _mode, _size):
+    def create_file(path, access, _share, _security, creation, *_):
+        flags = (os.O_RDWR if access & GENERIC_WRITE else os.O_RDONLY) | (os.O_CREAT if creation == OPEN_ALWAYS else 0)
+        return os.open(path, flags, 0o600)
+
+    def disk_usage(path):
+        found = statvfs(path)
+        return SimpleNamespace(total=found.f_blocks * found.f_frsize, free=found.f_bavail * found.f_frsize)
+
+    def locking(descriptor, mode, _size):
         try:
-            flock(descriptor, exclusive)
+            flock(descriptor, mode)
         except BlockingIOError:
             raise PermissionError(errno.EACCES, os.strerror(errno.EACCES)) from None
 
@@ -96,7 +106,11 @@ def imitate_windows():
     real_select, select.select = select.select, select_of_winsock
     flock, exclusive = fcntl.flock, fcntl.LOCK_EX | fcntl.LOCK_NB
     sys.addaudithook(refuse_open_file)
-    sys.modules["msvcrt"] = SimpleNamespace(locking=locking, LK_NBLCK=2)
+    sys.modules["msvcrt"] = SimpleNamespace(
+        locking=locking, LK_NBLCK=exclusive, LK_UNLCK=fcntl.LOCK_UN, open_osfhandle=lambda handle, _flags: handle
+    )
+    ctypes.WinDLL = lambda *_, **__: SimpleNamespace(CreateFileW=create_file)
+    statvfs, shutil.disk_usage, os.O_NOINHERIT = os.statvfs, disk_usage, 0
     sys.modules.update(dict.fromkeys(["fcntl", "termios", "tty", "resource", "pwd", "grp"]))
     asyncio.SelectorEventLoop.add_reader = add_reader
     ctypes.FormatError = os.strerror
