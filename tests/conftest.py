@@ -25,7 +25,8 @@ providers._get_local_constants = lambda: providers._local_constants
 # A shell starts a job in the background with Ctrl-C ignored, and all processes that we start would inherit it.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
-signal.signal(signal.SIGHUP, signal.SIG_DFL)  # nohup does the same with a hang-up.
+if hasattr(signal, "SIGHUP"):
+    signal.signal(signal.SIGHUP, signal.SIG_DFL)  # nohup does the same with a hang-up.
 
 # pytest keeps many objects for each test. With the default of 700, full collections visit them again and again.
 gc.set_threshold(50_000)
