@@ -377,6 +377,10 @@ class TooManyHoldParts(LimitExceeded):
     """The hold has had 100 partial captures and releases, which is the limit. The next one must end the hold."""
 
 
+class TooManyHoldExtensions(LimitExceeded):
+    """The hold has had 100 extensions, which is the limit. It is still open, and can be captured or released."""
+
+
 class PeriodClosed(LimitExceeded):
     """The value date is in a closed period. Send the payment again with a later value date and a new id."""
 

@@ -65,6 +65,7 @@ HOLDS_MAX: Final = 1_000_000  # open holds of a bank; every node keeps them all 
 HOLDS_RESERVED: Final = 100_000  # this last part of HOLDS_MAX is only for callers with few open holds (K42)
 CALLER_HOLDS_FEW: Final = 1_000  # a caller with this many open holds cannot use HOLDS_RESERVED (K42)
 HOLD_PARTS_MAX: Final = 100  # captures and releases of one hold that leave it open (K39)
+HOLD_EXTENSIONS_MAX: Final = 100  # extensions of one hold; a read of the hold returns them all (K61)
 EXPIRES_IN_MS_DEFAULT: Final = 7 * 86_400_000  # about as long as a card authorisation lasts (K40)
 EXPIRES_IN_MS_MAX: Final = 3_660 * 86_400_000  # ten years; for longer, use a hold without expiry (K40)
 # Holds that one log entry expires (K40). This is part of the log format: all nodes must expire the same holds.
@@ -119,6 +120,7 @@ class Reason(IntEnum):
     PERIOD_CLOSED = 23  # the value date is in a closed period
     PERIOD_NOT_OVER = 24  # the day that was to be closed has not ended in every time zone
     ACCOUNT_EXPIRED = 25  # the `spend_until` of the source has come
+    TOO_MANY_HOLD_EXTENSIONS = 26
 
     @property
     def status(self) -> TransferStatus:
@@ -147,6 +149,7 @@ class LegKind(StrEnum):
     CAPTURE = "capture"
     RELEASE = "release"
     CLOSE_PERIOD = "close_period"
+    EXTEND = "extend"
     # The next three kinds occur only in recorded rows. A client cannot send them.
     EXPIRE = "expire"  # the ledger has ended a hold that was due. It is the only row without an id
     TRANSACTION = "transaction"  # the header: it has the id of a transaction of several legs, and comes before them

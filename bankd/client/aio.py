@@ -137,6 +137,7 @@ class BankClient:
     get_transaction = TransactionOperations.get_transaction
     reverse_transaction = TransactionOperations.reverse_transaction
     hold = HoldOperations.hold
+    extend_hold = HoldOperations.extend_hold
     capture = HoldOperations.capture
     release = HoldOperations.release
     get_hold = HoldOperations.get_hold

@@ -70,6 +70,45 @@ class HoldOperations(Client, Protocol):
             done.expires_ns, done.currency, done.exponent, caller="", repeated=done.repeated, index=done.index,
         )  # fmt: skip
 
+    async def extend_hold(
+        self: Client,
+        hold: Hold | TextLike,
+        amount: IntLike = 0,
+        *,
+        expires_in: timedelta | Never | None = None,
+        tx_id: TextLike | None = None,
+        memo: TextLike = "",
+        reference: TextLike = "",
+        value_date: date | str | None = None,
+        labels: Mapping[str, TextLike] | None = None,
+        timeout_s: float | None = None,
+    ) -> Transfer:
+        """Add `amount` minor units to an open hold, give it a later expiry, or both. It needs cluster version 12.
+
+        `hold` is a `Hold` or its id. An id costs an extra read. `expires_in` works as in `legs.extend`, and the other
+        arguments as in `submit`. The hold keeps its id, and stays as it was if the extension is refused.
+
+        The result is a row of the kind "extend" with an id of its own, `tx_id`. `get_hold` returns the grown hold.
+
+        Raises:
+          HoldNotOpen: the hold has ended or is past its expiry, or it never opened. This error and the next two use up
+            the id.
+          TooManyHoldExtensions: the hold has had 100 extensions already.
+          TransferRefused: a rule of `hold` refused the added amount, as with `InsufficientFunds`.
+          HoldNotFound: no hold has this id. Nothing was sent.
+          InvalidArgument: there is neither an amount nor an expiry.
+          IdConflict: `tx_id` is recorded with other fields. That first outcome stands.
+          OutcomeUnknown: no answer came, and the hold may have grown. Call again with the same `tx_id`.
+        """
+        if not isinstance(hold, Hold):
+            hold, timeout_s = await _look_up(self, hold, timeout_s)
+        leg = legs.extend(hold, amount, expires_in=expires_in)
+        row = transaction_row([leg], id_or_new(self, tx_id), memo, reference, value_date, labels)
+        [done] = (await send_row(self, row, timeout_s)).legs
+        if done.error is not None:
+            raise done.error
+        return done
+
     async def capture(
         self: Client,
         hold: Hold | TextLike,
@@ -83,11 +122,16 @@ class HoldOperations(Client, Protocol):
         value_date: date | str | None = None,
         labels: Mapping[str, TextLike] | None = None,
         timeout_s: float | None = None,
+        beyond_hold: bool = False,
     ) -> Transfer:
         """Move `amount` minor units of a hold to its target, by default all that is held, and return the capture.
 
         `hold` is a `Hold` or its id. An id costs an extra read. The rest of the hold is released, unless `final` is
         false. `force` skips a freeze. The other arguments work as in `submit`.
+
+        With `beyond_hold`, the amount may be more than is held, and the hold may have ended. The result's `beyond` says
+        how much no hold covered. That part passes the rules of `transfer`, whose errors then replace the first three
+        below. `legs.capture` has the details.
 
         The capture has an id of its own, `tx_id`. A repeated call gets the first answer, even after the hold has ended.
         `reverse` pays a capture back.
@@ -104,7 +148,7 @@ class HoldOperations(Client, Protocol):
         """
         if not isinstance(hold, Hold):
             hold, timeout_s = await _look_up(self, hold, timeout_s)
-        leg = legs.capture(hold, amount, final=final, force=force)
+        leg = legs.capture(hold, amount, final=final, force=force, beyond_hold=beyond_hold)
         row = transaction_row([leg], id_or_new(self, tx_id), memo, reference, value_date, labels)
         [done] = (await send_row(self, row, timeout_s)).legs
         if done.error is not None:

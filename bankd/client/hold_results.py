@@ -17,16 +17,16 @@ from bankd.values.times import to_datetime
 class Hold:
     """Money of the account `source` that is or was reserved for `target`, as of the log index `index`.
 
-    `amount` is what the hold reserved. It equals the sum of `held`, `captured`, `released` and `expired`. `state` is
-    one of these:
+    `amount` is what the hold and its extensions reserved. It equals the sum of `held`, `captured`, `released` and
+    `expired`. So `captured` lacks what a capture took beyond the hold. `state` is one of these:
 
-    - "open": the hold can be captured or released.
+    - "open": the hold can be extended, captured or released.
     - "due": the hold is past its expiry, but its money still counts as held.
     - "captured", "released" or "expired": the hold has ended, and this is what ended it.
     - "refused" or "empty": the hold never opened.
 
-    Only `get_hold` fills `rows`. The hold's own row comes first, followed by the captures, releases and the expiry that
-    took effect.
+    Only `get_hold` fills `rows`. The hold's own row comes first, followed by the extensions, captures, releases and the
+    expiry that took effect.
     """
 
     id: str

@@ -34,7 +34,7 @@ from bankd.core.ledger.commands import Leg
 from bankd.core.ledger.validation import refuse
 from bankd.core.velocity import NO_LIMITS, Limit
 from bankd.errors import InvalidArgument
-from bankd.types import NO_END, AccountId, AccountState, LegKind
+from bankd.types import EXPIRES_IN_MS_DEFAULT, NO_END, AccountId, AccountState, LegKind
 
 __all__ = [
     "NEVER",
@@ -44,6 +44,7 @@ __all__ = [
     "check",
     "close_period",
     "currency",
+    "extend",
     "hold",
     "open",
     "release",
@@ -252,6 +253,36 @@ def waterfall(
     ]
 
 
+def extend(
+    hold: Hold | TextLike,
+    amount: IntLike = 0,
+    *,
+    expires_in: timedelta | Never | None = None,
+    source: TextLike = "",
+    target: TextLike = "",
+    currency: str = "",
+    memo: TextLike = "",
+    reference: TextLike = "",
+    value_date: date | str | None = None,
+) -> Leg:
+    """Return a leg that adds `amount` minor units to an open hold, gives it a later expiry, or both.
+
+    The added amount passes the rules of a hold. It needs cluster version 12.
+
+    Args:
+      hold: as in `capture`.
+      expires_in: the time from this extension on that the hold lasts at least, or `NEVER`. Without it, or if the hold
+        ends later anyway, the expiry stays.
+
+    Raises:
+      ValueError: `expires_in` is out of range, or the accounts are missing or are not those of the `Hold`.
+    """
+    values = notes(memo, reference, value_date)
+    if expires_in is not None:  # A hold leaves out its default of 7 days, but an extension has no default.
+        values |= lifetime(expires_in) or {"expires_in_ms": EXPIRES_IN_MS_DEFAULT}
+    return _of_hold(LegKind.EXTEND, hold, money("amount", amount), source, target, currency, values)
+
+
 def capture(
     hold: Hold | TextLike,
     amount: IntLike | None = None,
@@ -264,23 +295,31 @@ def capture(
     memo: TextLike = "",
     reference: TextLike = "",
     value_date: date | str | None = None,
+    beyond_hold: bool = False,
 ) -> Leg:
-    """Return a leg that moves `amount` minor units of a hold to its target. It cannot fail for funds or for a limit.
+    """Return a leg that moves `amount` minor units of a hold to its target. What is held cannot fail for funds.
 
     Args:
       hold: a `Hold`, or its id. With an id, also pass the hold's `source` and `target`, and its `currency` unless that
         is the default currency.
       amount: by default, all that is still held. 0 is invalid.
       final: release what is left, which ends the hold. Otherwise the hold keeps it for further captures.
-      force: skip a freeze. This needs the rights of a manager.
+      force: skip a freeze. For the part beyond the hold it works as in `transfer`, but velocity limits still count that
+        part. This needs the rights of a manager.
+      beyond_hold: take what the hold has, and the rest of `amount` by the rules of a transfer. If the hold is not open,
+        the whole amount is beyond it. It needs cluster version 12.
 
     Raises:
-      ValueError: the accounts are missing or are not those of the `Hold`, or `final` is false without an amount.
+      ValueError: the accounts are missing or are not those of the `Hold`, or `final=False` or `beyond_hold` comes
+        without an amount.
     """
     values: dict[str, Any] = {}
-    if not (final is True and force is False and memo == reference == "" and value_date is None):
+    if not (final is True and force is beyond_hold is False and memo == reference == "" and value_date is None):
         values = notes(memo, reference, value_date)
         values |= _named(keep_open=not flag("final", final), force=flag("force", force))
+        values |= _named(beyond_hold=flag("beyond_hold", beyond_hold))
+        if amount is None and beyond_hold:
+            raise ValueError("beyond_hold needs an amount: without one, a capture takes only what is held")
         if amount is None and not final:
             raise ValueError("final=False needs an amount: a capture of all that is held leaves nothing to keep open")
     return _of_hold(_CAPTURE, hold, amount, source, target, currency, values)

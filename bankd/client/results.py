@@ -78,6 +78,12 @@ class Transfer:
     - Too little left to reverse, capture or release: what was left of the original transfer, or of the hold.
     - A ceiling: the room below the ceiling. If the row has `left_over`, what all targets of its waterfall could take.
     - A failed check: the value that the check found.
+
+    A capture with `beyond_hold` has in `beyond` the part of its amount that no hold covered. A refusal is about that
+    part alone. If the capture took nothing from a hold, `hold` is empty, and `named_hold` has the id that was sent.
+
+    An extension has the amount that it added in `asked`. If it named an expiry, the hold lasts at least until its
+    `expires_at`.
     """
 
     tx_id: str
@@ -115,9 +121,9 @@ class Transfer:
     # balance_max, available_min, available_max, exponent, is_default, velocity, expires_in_ms, never_expires, last_day,
     # and spend_until, which is a datetime or NEVER.
     settings: Mapping[str, Any] = NO_FIELDS
-    hold: str = ""  # in a capture, a release or an expiry, the id of the hold
-    # The next two fields are set in a hold, capture, release or expiry that took effect. In the answer to a write they
-    # are None unless they follow from the request, so comparisons ignore both.
+    hold: str = ""  # in an extension, a capture, a release or an expiry, the id of the hold
+    # The next two fields are set in a row that placed or changed a hold. In the answer to a write they are None unless
+    # they follow from the request, so comparisons ignore both.
     held: int | None = attrs.field(default=None, eq=False)  # what the hold has left after this row
     released: int | None = attrs.field(default=None, eq=False)  # what this row gave back to the source of the hold
     rest: bool = False  # it was sent without an amount, which means all that was still held
@@ -128,6 +134,9 @@ class Transfer:
     to_ceiling: bool = False  # it moved at most what its target could take
     at_most: int | None = None  # the cap on its part of a chain
     left_over: int = 0  # with CEILING_EXCEEDED in the last leg of a waterfall, what no target could take
+    beyond_hold: bool = False  # it is a capture that may take more than is held
+    beyond: int = 0
+    named_hold: str = ""
 
     def __bool__(self) -> bool:
         """Return True, with a RuntimeWarning if this is the result of a write that is not `ok`."""
@@ -155,7 +164,7 @@ class Transfer:
 
     @property
     def expires_at(self) -> datetime | None:
-        """When the hold expires, in UTC. It is None if that is never, or if this row did not open a hold."""
+        """When the hold expires, in UTC. It is None if that is never, or if this row did not set an expiry."""
         return None if self.expires_ns is None else to_datetime(self.expires_ns)
 
     def to_dict(self) -> Json:
@@ -201,6 +210,9 @@ class Transfer:
                 "released": str(self.released) if self.released else None,
                 "rest": self.rest or None,
                 "keep_open": self.keep_open or None,
+                "beyond_hold": self.beyond_hold or None,
+                "beyond": str(self.beyond) if self.beyond else None,
+                "named_hold": self.named_hold or None,
                 "expires_at": None if self.expires_ns is None else rfc3339(self.expires_ns),
                 "exceeded": None if self.exceeded is None else use_json(self.exceeded),
             }

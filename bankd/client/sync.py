@@ -146,6 +146,7 @@ class SyncBankClient:
     get_transaction = blocking(TransactionOperations.get_transaction)
     reverse_transaction = blocking(TransactionOperations.reverse_transaction)
     hold = blocking(HoldOperations.hold)
+    extend_hold = blocking(HoldOperations.extend_hold)
     capture = blocking(HoldOperations.capture)
     release = blocking(HoldOperations.release)
     get_hold = blocking(HoldOperations.get_hold)

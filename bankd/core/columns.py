@@ -147,6 +147,11 @@ OF_LEGS: Final = (
     _of_legs(44, "at_most", Kind.SIGNED, since=11),  # It is never negative, but a seal keeps a 0 only in this kind.
     # Without it, a row alone could not tell the refused end of a waterfall from that of a chain of sources.
     _of_legs(45, "left_over", Kind.NUMBER, compared=False, since=11),
+    _of_legs(46, "beyond_hold", Kind.FLAG, 1, since=12),
+    _of_legs(47, "beyond", Kind.NUMBER, compared=False, since=12),
+    # It replaces `hold` in a capture with `beyond_hold` that took nothing from a hold. Indexes and readers follow only
+    # `hold`, so such a row cannot be attached to the hold of another tenant (K63).
+    _of_legs(48, "named_hold", Kind.ID, ID_BYTES_MAX, since=12),
 )
 STORED: Final[Mapping[str, Column]] = {column.name: column for column in (*OPTIONAL, *OF_LEGS)}
 # Snapshots and history files have a fixed place for each of the first three. They store the later ones by number, and

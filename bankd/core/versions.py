@@ -61,6 +61,7 @@ NEW_FIELDS: Final[Mapping[int, tuple[str, ...]]] = {
         "bank.v1.UpdateLeg.spend_until",
     ),
     11: ("bank.v1.TransferLeg.to_ceiling", "bank.v1.TransferLeg.at_most", "bank.v1.HoldLeg.at_most"),
+    12: ("bank.v1.Leg.extend", "bank.v1.CaptureLeg.beyond_hold"),
 }
 
 CLUSTER_VERSION_NEWEST: Final = max(NEW_FIELDS)
@@ -73,9 +74,10 @@ HOLDS_SINCE: Final = 8  # holds, and velocity limits
 PERIODS_SINCE: Final = 9  # closed periods
 SPENDING_SINCE: Final = 10  # chains of legs, and `spend_until`
 WATERFALLS_SINCE: Final = 11  # `to_ceiling` and `at_most`
+CARDS_SINCE: Final = 12  # extensions of holds, and captures beyond them
 CALLS_CHECKED_SINCE: Final = 3  # every node checks what its clients may do, so `auth.required` counts
 
-KINDS_OF_HOLDS: Final = frozenset({LegKind.HOLD, LegKind.CAPTURE, LegKind.RELEASE, LegKind.EXPIRE})
+KINDS_OF_HOLDS: Final = frozenset({LegKind.HOLD, LegKind.EXTEND, LegKind.CAPTURE, LegKind.RELEASE, LegKind.EXPIRE})
 
 
 class Versions(NamedTuple):

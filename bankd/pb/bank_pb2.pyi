@@ -195,7 +195,7 @@ class GetTransferStatusRequest(_message.Message):
     def __init__(self, client_tx_id: _Optional[_Union[ClientTxId, _Mapping]] = ..., read: _Optional[_Union[ReadOptions, _Mapping]] = ...) -> None: ...
 
 class GetTransferStatusResponse(_message.Message):
-    __slots__ = ("status", "message", "index", "time_ns", "available", "to", "amount", "read_index", "age_ms", "memo", "reference", "reverses", "reversed", "reversals", "missing", "reason", "currency", "exponent", "value_date", "labels", "caller", "leg", "legs", "asked", "up_to", "sweep", "force", "exceeded", "hold", "held", "released", "rest", "keep_open", "continues", "to_ceiling", "at_most", "left_over")
+    __slots__ = ("status", "message", "index", "time_ns", "available", "to", "amount", "read_index", "age_ms", "memo", "reference", "reverses", "reversed", "reversals", "missing", "reason", "currency", "exponent", "value_date", "labels", "caller", "leg", "legs", "asked", "up_to", "sweep", "force", "exceeded", "hold", "held", "released", "rest", "keep_open", "continues", "to_ceiling", "at_most", "left_over", "beyond_hold", "beyond", "named_hold")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -241,6 +241,9 @@ class GetTransferStatusResponse(_message.Message):
     TO_CEILING_FIELD_NUMBER: _ClassVar[int]
     AT_MOST_FIELD_NUMBER: _ClassVar[int]
     LEFT_OVER_FIELD_NUMBER: _ClassVar[int]
+    BEYOND_HOLD_FIELD_NUMBER: _ClassVar[int]
+    BEYOND_FIELD_NUMBER: _ClassVar[int]
+    NAMED_HOLD_FIELD_NUMBER: _ClassVar[int]
     status: TransferStatus
     message: str
     index: int
@@ -278,4 +281,7 @@ class GetTransferStatusResponse(_message.Message):
     to_ceiling: bool
     at_most: int
     left_over: int
-    def __init__(self, status: _Optional[_Union[TransferStatus, str]] = ..., message: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., to: _Optional[_Union[AccountId, _Mapping]] = ..., amount: _Optional[int] = ..., read_index: _Optional[int] = ..., age_ms: _Optional[int] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., reversed: _Optional[int] = ..., reversals: _Optional[_Iterable[str]] = ..., missing: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., value_date: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., caller: _Optional[str] = ..., leg: _Optional[int] = ..., legs: _Optional[int] = ..., asked: _Optional[int] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ..., exceeded: _Optional[_Union[VelocityUse, _Mapping]] = ..., hold: _Optional[str] = ..., held: _Optional[int] = ..., released: _Optional[int] = ..., rest: bool = ..., keep_open: bool = ..., continues: bool = ..., to_ceiling: bool = ..., at_most: _Optional[int] = ..., left_over: _Optional[int] = ..., **kwargs) -> None: ...
+    beyond_hold: bool
+    beyond: int
+    named_hold: str
+    def __init__(self, status: _Optional[_Union[TransferStatus, str]] = ..., message: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., to: _Optional[_Union[AccountId, _Mapping]] = ..., amount: _Optional[int] = ..., read_index: _Optional[int] = ..., age_ms: _Optional[int] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., reversed: _Optional[int] = ..., reversals: _Optional[_Iterable[str]] = ..., missing: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., value_date: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., caller: _Optional[str] = ..., leg: _Optional[int] = ..., legs: _Optional[int] = ..., asked: _Optional[int] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ..., exceeded: _Optional[_Union[VelocityUse, _Mapping]] = ..., hold: _Optional[str] = ..., held: _Optional[int] = ..., released: _Optional[int] = ..., rest: bool = ..., keep_open: bool = ..., continues: bool = ..., to_ceiling: bool = ..., at_most: _Optional[int] = ..., left_over: _Optional[int] = ..., beyond_hold: bool = ..., beyond: _Optional[int] = ..., named_hold: _Optional[str] = ..., **kwargs) -> None: ...

@@ -110,7 +110,7 @@ class Account(_message.Message):
     def __init__(self, balance: _Optional[int] = ..., currency: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., labels: _Optional[str] = ..., held: _Optional[int] = ..., incoming: _Optional[int] = ..., limits: _Optional[str] = ..., used: _Optional[_Iterable[int]] = ..., spend_until: _Optional[int] = ...) -> None: ...
 
 class Hold(_message.Message):
-    __slots__ = ("source", "target", "caller", "expires_ns", "number", "amount", "held", "captured", "created_ns", "parts", "counts_out", "counts_in")
+    __slots__ = ("source", "target", "caller", "expires_ns", "number", "amount", "held", "captured", "created_ns", "parts", "counts_out", "counts_in", "extensions")
     SOURCE_FIELD_NUMBER: _ClassVar[int]
     TARGET_FIELD_NUMBER: _ClassVar[int]
     CALLER_FIELD_NUMBER: _ClassVar[int]
@@ -123,6 +123,7 @@ class Hold(_message.Message):
     PARTS_FIELD_NUMBER: _ClassVar[int]
     COUNTS_OUT_FIELD_NUMBER: _ClassVar[int]
     COUNTS_IN_FIELD_NUMBER: _ClassVar[int]
+    EXTENSIONS_FIELD_NUMBER: _ClassVar[int]
     source: str
     target: str
     caller: str
@@ -135,7 +136,8 @@ class Hold(_message.Message):
     parts: int
     counts_out: bool
     counts_in: bool
-    def __init__(self, source: _Optional[str] = ..., target: _Optional[str] = ..., caller: _Optional[str] = ..., expires_ns: _Optional[int] = ..., number: _Optional[int] = ..., amount: _Optional[int] = ..., held: _Optional[int] = ..., captured: _Optional[int] = ..., created_ns: _Optional[int] = ..., parts: _Optional[int] = ..., counts_out: bool = ..., counts_in: bool = ...) -> None: ...
+    extensions: int
+    def __init__(self, source: _Optional[str] = ..., target: _Optional[str] = ..., caller: _Optional[str] = ..., expires_ns: _Optional[int] = ..., number: _Optional[int] = ..., amount: _Optional[int] = ..., held: _Optional[int] = ..., captured: _Optional[int] = ..., created_ns: _Optional[int] = ..., parts: _Optional[int] = ..., counts_out: bool = ..., counts_in: bool = ..., extensions: _Optional[int] = ...) -> None: ...
 
 class Row(_message.Message):
     __slots__ = ("source", "target", "amount", "reason", "index", "time_ns", "available", "missing", "texts", "numbers", "reversed", "reversals")

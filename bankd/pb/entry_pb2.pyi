@@ -85,16 +85,18 @@ class MergedRequest(_message.Message):
         legs: MergedRequest.Kinds
         def __init__(self, tx_ids: _Optional[_Iterable[str]] = ..., legs: _Optional[_Union[MergedRequest.Kinds, _Mapping]] = ...) -> None: ...
     class Kinds(_message.Message):
-        __slots__ = ("transfer", "hold", "capture", "release")
+        __slots__ = ("transfer", "hold", "capture", "release", "extend")
         TRANSFER_FIELD_NUMBER: _ClassVar[int]
         HOLD_FIELD_NUMBER: _ClassVar[int]
         CAPTURE_FIELD_NUMBER: _ClassVar[int]
         RELEASE_FIELD_NUMBER: _ClassVar[int]
+        EXTEND_FIELD_NUMBER: _ClassVar[int]
         transfer: MergedRequest.Legs
         hold: MergedRequest.Legs
         capture: MergedRequest.Legs
         release: MergedRequest.Legs
-        def __init__(self, transfer: _Optional[_Union[MergedRequest.Legs, _Mapping]] = ..., hold: _Optional[_Union[MergedRequest.Legs, _Mapping]] = ..., capture: _Optional[_Union[MergedRequest.Legs, _Mapping]] = ..., release: _Optional[_Union[MergedRequest.Legs, _Mapping]] = ...) -> None: ...
+        extend: MergedRequest.Legs
+        def __init__(self, transfer: _Optional[_Union[MergedRequest.Legs, _Mapping]] = ..., hold: _Optional[_Union[MergedRequest.Legs, _Mapping]] = ..., capture: _Optional[_Union[MergedRequest.Legs, _Mapping]] = ..., release: _Optional[_Union[MergedRequest.Legs, _Mapping]] = ..., extend: _Optional[_Union[MergedRequest.Legs, _Mapping]] = ...) -> None: ...
     class Legs(_message.Message):
         __slots__ = ("sources", "targets", "amounts", "holds")
         SOURCES_FIELD_NUMBER: _ClassVar[int]

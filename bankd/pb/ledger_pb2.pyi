@@ -93,7 +93,7 @@ class Transaction(_message.Message):
     def __init__(self, tx_id: _Optional[str] = ..., legs: _Optional[_Iterable[_Union[Leg, _Mapping]]] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., value_date: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class Leg(_message.Message):
-    __slots__ = ("transfer", "open", "update", "check", "currency", "hold", "capture", "release", "close_period", "memo", "reference", "value_date")
+    __slots__ = ("transfer", "open", "update", "check", "currency", "hold", "capture", "release", "close_period", "extend", "memo", "reference", "value_date")
     TRANSFER_FIELD_NUMBER: _ClassVar[int]
     OPEN_FIELD_NUMBER: _ClassVar[int]
     UPDATE_FIELD_NUMBER: _ClassVar[int]
@@ -103,6 +103,7 @@ class Leg(_message.Message):
     CAPTURE_FIELD_NUMBER: _ClassVar[int]
     RELEASE_FIELD_NUMBER: _ClassVar[int]
     CLOSE_PERIOD_FIELD_NUMBER: _ClassVar[int]
+    EXTEND_FIELD_NUMBER: _ClassVar[int]
     MEMO_FIELD_NUMBER: _ClassVar[int]
     REFERENCE_FIELD_NUMBER: _ClassVar[int]
     VALUE_DATE_FIELD_NUMBER: _ClassVar[int]
@@ -115,10 +116,11 @@ class Leg(_message.Message):
     capture: CaptureLeg
     release: ReleaseLeg
     close_period: ClosePeriodLeg
+    extend: ExtendLeg
     memo: str
     reference: str
     value_date: str
-    def __init__(self, transfer: _Optional[_Union[TransferLeg, _Mapping]] = ..., open: _Optional[_Union[OpenLeg, _Mapping]] = ..., update: _Optional[_Union[UpdateLeg, _Mapping]] = ..., check: _Optional[_Union[CheckLeg, _Mapping]] = ..., currency: _Optional[_Union[CurrencyLeg, _Mapping]] = ..., hold: _Optional[_Union[HoldLeg, _Mapping]] = ..., capture: _Optional[_Union[CaptureLeg, _Mapping]] = ..., release: _Optional[_Union[ReleaseLeg, _Mapping]] = ..., close_period: _Optional[_Union[ClosePeriodLeg, _Mapping]] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., value_date: _Optional[str] = ...) -> None: ...
+    def __init__(self, transfer: _Optional[_Union[TransferLeg, _Mapping]] = ..., open: _Optional[_Union[OpenLeg, _Mapping]] = ..., update: _Optional[_Union[UpdateLeg, _Mapping]] = ..., check: _Optional[_Union[CheckLeg, _Mapping]] = ..., currency: _Optional[_Union[CurrencyLeg, _Mapping]] = ..., hold: _Optional[_Union[HoldLeg, _Mapping]] = ..., capture: _Optional[_Union[CaptureLeg, _Mapping]] = ..., release: _Optional[_Union[ReleaseLeg, _Mapping]] = ..., close_period: _Optional[_Union[ClosePeriodLeg, _Mapping]] = ..., extend: _Optional[_Union[ExtendLeg, _Mapping]] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., value_date: _Optional[str] = ...) -> None: ...
 
 class TransferLeg(_message.Message):
     __slots__ = ("source", "target", "amount", "currency", "reverses", "up_to", "sweep", "force", "continues", "to_ceiling", "at_most")
@@ -170,8 +172,26 @@ class HoldLeg(_message.Message):
     at_most: int
     def __init__(self, source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., currency: _Optional[str] = ..., up_to: bool = ..., force: bool = ..., expires_in_ms: _Optional[int] = ..., never_expires: bool = ..., continues: bool = ..., at_most: _Optional[int] = ...) -> None: ...
 
+class ExtendLeg(_message.Message):
+    __slots__ = ("source", "target", "amount", "currency", "hold", "expires_in_ms", "never_expires")
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    TARGET_FIELD_NUMBER: _ClassVar[int]
+    AMOUNT_FIELD_NUMBER: _ClassVar[int]
+    CURRENCY_FIELD_NUMBER: _ClassVar[int]
+    HOLD_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_IN_MS_FIELD_NUMBER: _ClassVar[int]
+    NEVER_EXPIRES_FIELD_NUMBER: _ClassVar[int]
+    source: str
+    target: str
+    amount: int
+    currency: str
+    hold: str
+    expires_in_ms: int
+    never_expires: bool
+    def __init__(self, source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., currency: _Optional[str] = ..., hold: _Optional[str] = ..., expires_in_ms: _Optional[int] = ..., never_expires: bool = ...) -> None: ...
+
 class CaptureLeg(_message.Message):
-    __slots__ = ("source", "target", "amount", "currency", "force", "hold", "rest", "keep_open")
+    __slots__ = ("source", "target", "amount", "currency", "force", "hold", "rest", "keep_open", "beyond_hold")
     SOURCE_FIELD_NUMBER: _ClassVar[int]
     TARGET_FIELD_NUMBER: _ClassVar[int]
     AMOUNT_FIELD_NUMBER: _ClassVar[int]
@@ -180,6 +200,7 @@ class CaptureLeg(_message.Message):
     HOLD_FIELD_NUMBER: _ClassVar[int]
     REST_FIELD_NUMBER: _ClassVar[int]
     KEEP_OPEN_FIELD_NUMBER: _ClassVar[int]
+    BEYOND_HOLD_FIELD_NUMBER: _ClassVar[int]
     source: str
     target: str
     amount: int
@@ -188,7 +209,8 @@ class CaptureLeg(_message.Message):
     hold: str
     rest: bool
     keep_open: bool
-    def __init__(self, source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., currency: _Optional[str] = ..., force: bool = ..., hold: _Optional[str] = ..., rest: bool = ..., keep_open: bool = ...) -> None: ...
+    beyond_hold: bool
+    def __init__(self, source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., currency: _Optional[str] = ..., force: bool = ..., hold: _Optional[str] = ..., rest: bool = ..., keep_open: bool = ..., beyond_hold: bool = ...) -> None: ...
 
 class ReleaseLeg(_message.Message):
     __slots__ = ("source", "target", "amount", "currency", "hold", "rest")
@@ -305,7 +327,7 @@ class SubmitTransactionsResponse(_message.Message):
     def __init__(self, outcomes: _Optional[_Iterable[_Union[TransactionOutcome, _Mapping]]] = ..., currencies: _Optional[_Iterable[_Union[Currency, _Mapping]]] = ...) -> None: ...
 
 class TransactionOutcome(_message.Message):
-    __slots__ = ("status", "reason", "index", "time_ns", "leg", "available", "missing", "differs", "repeated", "amounts", "exceeded")
+    __slots__ = ("status", "reason", "index", "time_ns", "leg", "available", "missing", "differs", "repeated", "amounts", "exceeded", "beyond")
     STATUS_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -317,6 +339,7 @@ class TransactionOutcome(_message.Message):
     REPEATED_FIELD_NUMBER: _ClassVar[int]
     AMOUNTS_FIELD_NUMBER: _ClassVar[int]
     EXCEEDED_FIELD_NUMBER: _ClassVar[int]
+    BEYOND_FIELD_NUMBER: _ClassVar[int]
     status: _bank_pb2.TransferStatus
     reason: str
     index: int
@@ -328,15 +351,18 @@ class TransactionOutcome(_message.Message):
     repeated: bool
     amounts: _containers.RepeatedScalarFieldContainer[int]
     exceeded: _bank_pb2.VelocityUse
-    def __init__(self, status: _Optional[_Union[_bank_pb2.TransferStatus, str]] = ..., reason: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., leg: _Optional[int] = ..., available: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., differs: _Optional[_Iterable[str]] = ..., repeated: bool = ..., amounts: _Optional[_Iterable[int]] = ..., exceeded: _Optional[_Union[_bank_pb2.VelocityUse, _Mapping]] = ...) -> None: ...
+    beyond: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, status: _Optional[_Union[_bank_pb2.TransferStatus, str]] = ..., reason: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., leg: _Optional[int] = ..., available: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., differs: _Optional[_Iterable[str]] = ..., repeated: bool = ..., amounts: _Optional[_Iterable[int]] = ..., exceeded: _Optional[_Union[_bank_pb2.VelocityUse, _Mapping]] = ..., beyond: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class GetTransactionRequest(_message.Message):
-    __slots__ = ("tx_id", "read")
+    __slots__ = ("tx_id", "read", "with_extensions")
     TX_ID_FIELD_NUMBER: _ClassVar[int]
     READ_FIELD_NUMBER: _ClassVar[int]
+    WITH_EXTENSIONS_FIELD_NUMBER: _ClassVar[int]
     tx_id: str
     read: _bank_pb2.ReadOptions
-    def __init__(self, tx_id: _Optional[str] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ...) -> None: ...
+    with_extensions: bool
+    def __init__(self, tx_id: _Optional[str] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., with_extensions: bool = ...) -> None: ...
 
 class GetTransactionResponse(_message.Message):
     __slots__ = ("rows", "index", "age_ms")
@@ -381,12 +407,14 @@ class Hold(_message.Message):
     def __init__(self, id: _Optional[str] = ..., source: _Optional[str] = ..., target: _Optional[str] = ..., state: _Optional[str] = ..., amount: _Optional[int] = ..., held: _Optional[int] = ..., captured: _Optional[int] = ..., released: _Optional[int] = ..., expired: _Optional[int] = ..., created_ns: _Optional[int] = ..., expires_ns: _Optional[int] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., caller: _Optional[str] = ...) -> None: ...
 
 class GetHoldRequest(_message.Message):
-    __slots__ = ("hold", "read")
+    __slots__ = ("hold", "read", "with_extensions")
     HOLD_FIELD_NUMBER: _ClassVar[int]
     READ_FIELD_NUMBER: _ClassVar[int]
+    WITH_EXTENSIONS_FIELD_NUMBER: _ClassVar[int]
     hold: str
     read: _bank_pb2.ReadOptions
-    def __init__(self, hold: _Optional[str] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ...) -> None: ...
+    with_extensions: bool
+    def __init__(self, hold: _Optional[str] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., with_extensions: bool = ...) -> None: ...
 
 class GetHoldResponse(_message.Message):
     __slots__ = ("hold", "rows", "index", "age_ms")
@@ -857,7 +885,7 @@ class ListTransfersResponse(_message.Message):
     def __init__(self, transfers: _Optional[_Iterable[_Union[Transfer, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., balance: _Optional[int] = ..., searched: bool = ...) -> None: ...
 
 class Transfer(_message.Message):
-    __slots__ = ("client_tx_id", "source", "target", "amount", "status", "index", "time_ns", "available", "memo", "reference", "reverses", "balance", "missing", "reason", "currency", "exponent", "value_date", "labels", "caller", "leg", "legs", "asked", "up_to", "sweep", "force", "reversed", "kind", "floor", "ceiling", "state", "account_labels", "exist_ok", "balance_min", "balance_max", "available_min", "available_max", "is_default", "hold", "held", "released", "rest", "keep_open", "expires_in_ms", "never_expires", "velocity", "exceeded", "last_day", "continues", "spend_until", "to_ceiling", "at_most", "left_over")
+    __slots__ = ("client_tx_id", "source", "target", "amount", "status", "index", "time_ns", "available", "memo", "reference", "reverses", "balance", "missing", "reason", "currency", "exponent", "value_date", "labels", "caller", "leg", "legs", "asked", "up_to", "sweep", "force", "reversed", "kind", "floor", "ceiling", "state", "account_labels", "exist_ok", "balance_min", "balance_max", "available_min", "available_max", "is_default", "hold", "held", "released", "rest", "keep_open", "expires_in_ms", "never_expires", "velocity", "exceeded", "last_day", "continues", "spend_until", "to_ceiling", "at_most", "left_over", "beyond_hold", "beyond", "named_hold")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -924,6 +952,9 @@ class Transfer(_message.Message):
     TO_CEILING_FIELD_NUMBER: _ClassVar[int]
     AT_MOST_FIELD_NUMBER: _ClassVar[int]
     LEFT_OVER_FIELD_NUMBER: _ClassVar[int]
+    BEYOND_HOLD_FIELD_NUMBER: _ClassVar[int]
+    BEYOND_FIELD_NUMBER: _ClassVar[int]
+    NAMED_HOLD_FIELD_NUMBER: _ClassVar[int]
     client_tx_id: str
     source: str
     target: str
@@ -976,7 +1007,10 @@ class Transfer(_message.Message):
     to_ceiling: bool
     at_most: int
     left_over: int
-    def __init__(self, client_tx_id: _Optional[str] = ..., source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., status: _Optional[_Union[_bank_pb2.TransferStatus, str]] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., balance: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., value_date: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., caller: _Optional[str] = ..., leg: _Optional[int] = ..., legs: _Optional[int] = ..., asked: _Optional[int] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ..., reversed: _Optional[int] = ..., kind: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., account_labels: _Optional[_Mapping[str, str]] = ..., exist_ok: bool = ..., balance_min: _Optional[int] = ..., balance_max: _Optional[int] = ..., available_min: _Optional[int] = ..., available_max: _Optional[int] = ..., is_default: bool = ..., hold: _Optional[str] = ..., held: _Optional[int] = ..., released: _Optional[int] = ..., rest: bool = ..., keep_open: bool = ..., expires_in_ms: _Optional[int] = ..., never_expires: bool = ..., velocity: _Optional[_Union[VelocityLimits, _Mapping]] = ..., exceeded: _Optional[_Union[_bank_pb2.VelocityUse, _Mapping]] = ..., last_day: _Optional[str] = ..., continues: bool = ..., spend_until: _Optional[int] = ..., to_ceiling: bool = ..., at_most: _Optional[int] = ..., left_over: _Optional[int] = ...) -> None: ...
+    beyond_hold: bool
+    beyond: int
+    named_hold: str
+    def __init__(self, client_tx_id: _Optional[str] = ..., source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., status: _Optional[_Union[_bank_pb2.TransferStatus, str]] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., balance: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., value_date: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., caller: _Optional[str] = ..., leg: _Optional[int] = ..., legs: _Optional[int] = ..., asked: _Optional[int] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ..., reversed: _Optional[int] = ..., kind: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., account_labels: _Optional[_Mapping[str, str]] = ..., exist_ok: bool = ..., balance_min: _Optional[int] = ..., balance_max: _Optional[int] = ..., available_min: _Optional[int] = ..., available_max: _Optional[int] = ..., is_default: bool = ..., hold: _Optional[str] = ..., held: _Optional[int] = ..., released: _Optional[int] = ..., rest: bool = ..., keep_open: bool = ..., expires_in_ms: _Optional[int] = ..., never_expires: bool = ..., velocity: _Optional[_Union[VelocityLimits, _Mapping]] = ..., exceeded: _Optional[_Union[_bank_pb2.VelocityUse, _Mapping]] = ..., last_day: _Optional[str] = ..., continues: bool = ..., spend_until: _Optional[int] = ..., to_ceiling: bool = ..., at_most: _Optional[int] = ..., left_over: _Optional[int] = ..., beyond_hold: bool = ..., beyond: _Optional[int] = ..., named_hold: _Optional[str] = ...) -> None: ...
 
 class ListChangesRequest(_message.Message):
     __slots__ = ("account", "after", "limit", "read", "wait_ms", "with_suffix", "after_suffix", "kinds")

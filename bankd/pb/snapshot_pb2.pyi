@@ -205,7 +205,7 @@ class Transfers(_message.Message):
     def __init__(self, client_tx_ids: _Optional[_Iterable[str]] = ..., sources: _Optional[_Iterable[int]] = ..., targets: _Optional[_Iterable[int]] = ..., amounts: _Optional[_Iterable[int]] = ..., statuses: _Optional[bytes] = ..., available: _Optional[_Iterable[int]] = ..., unknown_sources: _Optional[_Iterable[str]] = ..., unknown_targets: _Optional[_Iterable[str]] = ..., memo_rows: _Optional[_Iterable[int]] = ..., memos: _Optional[_Iterable[str]] = ..., reference_rows: _Optional[_Iterable[int]] = ..., references: _Optional[_Iterable[str]] = ..., reversal_rows: _Optional[_Iterable[int]] = ..., reverses: _Optional[_Iterable[str]] = ..., columns: _Optional[_Iterable[_Union[Column, _Mapping]]] = ...) -> None: ...
 
 class Holds(_message.Message):
-    __slots__ = ("ids", "callers", "expires_ns", "numbers", "sources", "targets", "amounts", "held", "captured", "created_ns", "parts", "counts_out", "counts_in")
+    __slots__ = ("ids", "callers", "expires_ns", "numbers", "sources", "targets", "amounts", "held", "captured", "created_ns", "parts", "counts_out", "counts_in", "extensions")
     IDS_FIELD_NUMBER: _ClassVar[int]
     CALLERS_FIELD_NUMBER: _ClassVar[int]
     EXPIRES_NS_FIELD_NUMBER: _ClassVar[int]
@@ -219,6 +219,7 @@ class Holds(_message.Message):
     PARTS_FIELD_NUMBER: _ClassVar[int]
     COUNTS_OUT_FIELD_NUMBER: _ClassVar[int]
     COUNTS_IN_FIELD_NUMBER: _ClassVar[int]
+    EXTENSIONS_FIELD_NUMBER: _ClassVar[int]
     ids: _containers.RepeatedScalarFieldContainer[str]
     callers: Texts
     expires_ns: _containers.RepeatedScalarFieldContainer[int]
@@ -232,7 +233,8 @@ class Holds(_message.Message):
     parts: _containers.RepeatedScalarFieldContainer[int]
     counts_out: _containers.RepeatedScalarFieldContainer[bool]
     counts_in: _containers.RepeatedScalarFieldContainer[bool]
-    def __init__(self, ids: _Optional[_Iterable[str]] = ..., callers: _Optional[_Union[Texts, _Mapping]] = ..., expires_ns: _Optional[_Iterable[int]] = ..., numbers: _Optional[_Iterable[int]] = ..., sources: _Optional[_Iterable[int]] = ..., targets: _Optional[_Iterable[int]] = ..., amounts: _Optional[_Iterable[int]] = ..., held: _Optional[_Iterable[int]] = ..., captured: _Optional[_Iterable[int]] = ..., created_ns: _Optional[_Iterable[int]] = ..., parts: _Optional[_Iterable[int]] = ..., counts_out: _Optional[_Iterable[bool]] = ..., counts_in: _Optional[_Iterable[bool]] = ...) -> None: ...
+    extensions: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, ids: _Optional[_Iterable[str]] = ..., callers: _Optional[_Union[Texts, _Mapping]] = ..., expires_ns: _Optional[_Iterable[int]] = ..., numbers: _Optional[_Iterable[int]] = ..., sources: _Optional[_Iterable[int]] = ..., targets: _Optional[_Iterable[int]] = ..., amounts: _Optional[_Iterable[int]] = ..., held: _Optional[_Iterable[int]] = ..., captured: _Optional[_Iterable[int]] = ..., created_ns: _Optional[_Iterable[int]] = ..., parts: _Optional[_Iterable[int]] = ..., counts_out: _Optional[_Iterable[bool]] = ..., counts_in: _Optional[_Iterable[bool]] = ..., extensions: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Column(_message.Message):
     __slots__ = ("number", "rows", "numbers", "texts")

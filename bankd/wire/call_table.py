@@ -293,7 +293,7 @@ _ROWS: Final = (
         checks={"tx_id": reads.check_tx_id},
         answer_bytes=16 * 1024,  # most are short, but one may have a thousand legs
         feature=Feature.TRANSACTIONS,
-        tenant_fields="tx_id",
+        tenant_fields="tx_id with_extensions",
     ),
     Rpc(
         Method.LIST_TRANSFERS,
@@ -325,6 +325,7 @@ _ROWS: Final = (
             Feature.TRANSACTIONS: "kinds reference caller value_date_min value_date_max",
             Feature.SEARCH: "labels amount_min amount_max prefix",
         },
+        nested_features=reads.features_of_kinds,
         tenant_fields="account since_ns until_ns until_index statuses text newest_first limit position mark "
         "kinds reference value_date_min value_date_max caller labels amount_min amount_max prefix within",
     ),
@@ -339,6 +340,7 @@ _ROWS: Final = (
         answer_bytes=_page_of(TRANSFER_BYTES),
         feature=Feature.HISTORY,
         later_fields={Feature.TRANSACTIONS: "kinds"},
+        nested_features=reads.features_of_kinds,
         tenant_fields="after account limit mark kinds",
     ),
     Rpc(
@@ -347,10 +349,11 @@ _ROWS: Final = (
         queries.GetHold,
         queries.HoldFound,
         renamed={"hold_id": "hold", "record": "hold"},
+        encode="responses.encode_hold",
         checks={"hold_id": reads.check_hold_id},
         answer_bytes=4096,  # one may have a hundred captures
         feature=Feature.TRANSACTIONS,
-        tenant_fields="hold_id",
+        tenant_fields="hold_id with_extensions",
     ),
     Rpc(
         Method.LIST_HOLDS,

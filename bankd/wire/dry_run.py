@@ -53,6 +53,7 @@ from bankd.types import (
     CURRENCIES_MAX,
     DRY_RUN_CALLS_MAX,
     DRY_RUN_KEYS_MAX,
+    HOLD_EXTENSIONS_MAX,
     HOLD_PARTS_MAX,
     HOLDS_MAX,
     LABELS_MAX,
@@ -279,7 +280,8 @@ def _decode_hold(hold_id: TxId, message: pb.Hold) -> HoldCopy | None:
         return None
     hold = OpenHold(hold_id, source=0, target=0, **{name: getattr(message, name) for name in _HOLD_FIELDS})
     _require(hold.held > 0 <= hold.captured and hold.held + hold.captured <= hold.amount)
-    _require(hold.parts <= HOLD_PARTS_MAX and "\0" not in hold.caller and message.source != message.target)
+    _require(hold.parts <= HOLD_PARTS_MAX and hold.extensions <= HOLD_EXTENSIONS_MAX)
+    _require("\0" not in hold.caller and message.source != message.target)
     return AccountId(message.source), AccountId(message.target), hold
 
 

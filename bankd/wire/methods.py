@@ -5,6 +5,7 @@ from enum import IntEnum, IntFlag, unique
 from typing import Final
 
 from bankd.core.versions import (
+    CARDS_SINCE,
     CLUSTER_VERSION_FIRST,
     MEMOS_SINCE,
     PERIODS_SINCE,
@@ -88,6 +89,7 @@ class Feature(IntFlag):
     WILDCARDS = 8192  # in the groups of GetTurnover
     WATERFALLS = 16384  # `to_ceiling` and `at_most`
     READ_LOG = 32768  # the call ReadLog
+    CARDS = 65536  # `extend` and `beyond_hold`
 
 
 NO_FEATURES: Final = Feature(0)
@@ -99,6 +101,7 @@ COLUMN_FEATURES: Final[Mapping[int, Feature]] = {
     TRANSACTIONS_SINCE: Feature.TRANSACTIONS,
     SPENDING_SINCE: Feature.SPENDING,
     WATERFALLS_SINCE: Feature.WATERFALLS,
+    CARDS_SINCE: Feature.CARDS,
 }
 
 

@@ -26,7 +26,7 @@ from zlib import crc32
 
 from bankd.core.ledger.queries import ChangePosition, ListTransfers, Mark, Position
 from bankd.errors import Code, Refusal
-from bankd.types import LogIndex
+from bankd.types import LegKind, LogIndex
 
 BANK_LETTERS: Final = 6
 TIME_LETTERS: Final = 9
@@ -117,7 +117,9 @@ def _checksum(query: ListTransfers) -> str:
         query.newest_first,
         query.text,
     )
-    later = [",".join(query.kinds), query.reference, query.value_date_min, query.value_date_max]
+    # Clients do not ask older nodes for extensions, and the next page may come from a newer node.
+    kinds = [kind for kind in query.kinds if kind != LegKind.EXTEND]
+    later = [",".join(kinds), query.reference, query.value_date_min, query.value_date_max]
     later += [query.caller] if query.caller or query.is_search else []
     later += [query.labels, str(query.amount_min), str(query.amount_max), query.prefix] if query.is_search else []
     # Without the later conditions, a token is the one that older nodes make and expect.

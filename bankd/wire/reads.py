@@ -35,6 +35,8 @@ from bankd.types import (
     Stale,
     frozen,
 )
+from bankd.wire.methods import NO_FEATURES, Feature
+from bankd.wire.older_clients import is_older_audit
 from bankd.wire.page_token import decode_position, decode_token, join_suffix
 from bankd.wire.records import STATUSES
 
@@ -49,6 +51,7 @@ class Read:
     mode: ReadMode
     wait_ms: int = 0  # for a change, if there is none yet
     with_suffix: bool = False  # positions and page tokens in the answer get one
+    is_older_audit: bool = False  # see `older_clients`
 
 
 def decode_read_mode(options: bank_pb2.ReadOptions) -> ReadMode:
@@ -97,7 +100,15 @@ def complete_list_changes(query: ListChanges, request: ledger_pb2.ListChangesReq
         return refusal
     after, mark = decoded
     query = ListChanges(after, query.account, query.limit, mark, _sorted_kinds(query.kinds))
-    return Read(query, decode_read_mode(request.read), min(request.wait_ms, WAIT_MS_MAX), request.with_suffix)
+    read = Read(query, decode_read_mode(request.read), min(request.wait_ms, WAIT_MS_MAX), request.with_suffix)
+    if is_older_audit(request):  # The node must find the extensions that this caller would miss.
+        return attrs.evolve(read, query=attrs.evolve(query, kinds=(*query.kinds, LegKind.EXTEND)), is_older_audit=True)
+    return read
+
+
+def features_of_kinds(query: ListTransfers | ListChanges) -> Feature:
+    """Return what a node must announce to be asked for these kinds. It refuses a kind that it does not know."""
+    return Feature.CARDS if LegKind.EXTEND in query.kinds else NO_FEATURES
 
 
 def _sorted_kinds(names: Iterable[str]) -> tuple[LegKind, ...]:

@@ -176,7 +176,7 @@ def _values(transfer: ledger_pb2.Transfer | bank_pb2.GetTransferStatusResponse) 
         values.setdefault("exponent", DEFAULT_CURRENCY.exponent)
     else:  # in other rows the exponent describes the amounts, and was not sent
         values.pop("exponent", None)
-    if "hold" in values:
+    if "hold" in values or "named_hold" in values:
         values.setdefault("kind", LegKind.CAPTURE.value)  # the answer about a transfer's status has no kind
     return packed_values(values)
 

@@ -47,6 +47,7 @@ _RECORDED_ERRORS: Final[Mapping[str, type[BankError]]] = {
     "HOLD_EXCEEDED": errors.HoldExceeded,
     "TOO_MANY_HOLDS": errors.TooManyHolds,
     "TOO_MANY_HOLD_PARTS": errors.TooManyHoldParts,
+    "TOO_MANY_HOLD_EXTENSIONS": errors.TooManyHoldExtensions,
     "VELOCITY_EXCEEDED": errors.VelocityExceeded,
     "PERIOD_CLOSED": errors.PeriodClosed,
     "PERIOD_NOT_OVER": errors.PeriodNotOver,

@@ -22,6 +22,7 @@ from bankd.core.ledger.commands import (
     RowDetail,
     SubmitTransfers,
     TransactionsDone,
+    TransferRecord,
     TransfersDone,
     available,
 )
@@ -38,6 +39,7 @@ from bankd.core.ledger.queries import (
     GetHold,
     GetTransaction,
     GetTransfer,
+    HoldFound,
     ListAccounts,
     ListTransfers,
     Mark,
@@ -72,6 +74,7 @@ from bankd.types import (
     ROW_ID_CONFLICT,
     ROW_MALFORMED,
     Currency,
+    LegKind,
     Linearizable,
     LogIndex,
     Reason,
@@ -81,6 +84,7 @@ from bankd.wire.by_name import to_message
 from bankd.wire.call_table import RPCS, Rpc, load_function
 from bankd.wire.dry_run import encode_dry_run
 from bankd.wire.methods import Method
+from bankd.wire.older_clients import ONLY_EXTENSIONS, page_for_older_audit, without_extensions
 from bankd.wire.page_token import encode_position, encode_suffix, encode_token, join_suffix, refuse_token
 from bankd.wire.reads import Read
 from bankd.wire.records import account_message, bare_account_message, outcome_fields, row_message
@@ -148,8 +152,23 @@ def encode_blocks(_request: Request, found: BlocksFound, *_state: int) -> bytes:
     return encode_blocks_found(found)
 
 
-def encode_transaction(_request: Request, found: TransactionFound, index: int, age_ms: int) -> bytes:
-    rows = [row_message(row, None, reversed=row.reversed) for row in found.rows]
+def encode_hold(request: Request, found: HoldFound, index: LogIndex, age_ms: int) -> bytes | Refusal:
+    asked = HoldFound(found.record, _rows_asked_for(request, found.rows))
+    return _encode_by_name(RPCS[Method.GET_HOLD], request, asked, index, age_ms)
+
+
+def _rows_asked_for(request: Request, rows: tuple[TransferRecord, ...]) -> tuple[TransferRecord, ...]:
+    match request:
+        case Read(query=GetHold(with_extensions=False) | GetTransaction(with_extensions=False)):
+            return without_extensions(rows)
+    return rows
+
+
+def encode_transaction(request: Request, found: TransactionFound, index: int, age_ms: int) -> bytes | Refusal:
+    asked = _rows_asked_for(request, found.rows)
+    if all(row.kind is LegKind.TRANSACTION for row in asked):  # NOT_FOUND would mean that it is not committed.
+        return ONLY_EXTENSIONS
+    rows = [row_message(row, None, reversed=row.reversed) for row in asked]
     return ledger_pb2.GetTransactionResponse(rows=rows, index=index, age_ms=age_ms).SerializeToString()
 
 
@@ -339,6 +358,10 @@ def encode_changes_page(request: Request, page: ChangesPage, index: LogIndex, ag
     is_latest = isinstance(request, Read) and isinstance(request.mode, Linearizable)
     if is_latest and page.position > ChangePosition(LogIndex(index + 1), 0):
         return _beyond_log(page.position, index)
+    if isinstance(request, Read) and request.is_older_audit:
+        if isinstance(readable := page_for_older_audit(page), Refusal):
+            return readable
+        page = readable
     mark = _asked_mark(request, page)
     changes = [_change(change, mark) for change in page.changes]
     ends_with_change = changes and page.changes[-1].position == page.position

@@ -27,11 +27,11 @@ FIRST_FIELDS = {
     Method.LIST_ACCOUNTS: "after limit system at_index",
     Method.SUM_BALANCES: "prefix labels system at_index at_ns",
     Method.GET_TRANSFER_STATUS: "client_tx_id",
-    Method.GET_TRANSACTION: "tx_id",
+    Method.GET_TRANSACTION: "tx_id with_extensions",  # An older node has none.
     Method.LIST_TRANSFERS: "account since_ns until_ns until_index statuses text newest_first limit "
     "page_token page_token_suffix with_suffix",
     Method.LIST_CHANGES: "account after after_suffix limit wait_ms with_suffix",
-    Method.GET_HOLD: "hold",
+    Method.GET_HOLD: "hold with_extensions",  # An older node has none.
     Method.LIST_HOLDS: "account after limit",
     Method.LIST_CURRENCIES: "",
     Method.LIST_CLOSED_PERIODS: "",

@@ -65,7 +65,9 @@ account_settings = st.builds(
 LIMITS = (Limit("in", "week", count=0), Limit("out", "day", 5, 2, -720), Limit("out", "month", BALANCE_MAX))
 usages = st.tuples(*[st.builds(Usage, st.just(limit), u64, u64, u64, u64) for limit in LIMITS])
 velocity = st.dictionaries(u32, st.builds(lambda own, count: own[:count], usages, st.integers(1, 3)), max_size=3)
-holds = st.builds(OpenHold, text, text, u64, u64, u32, u32, money, money, money, u64, u32, st.booleans(), st.booleans())
+holds = st.builds(
+    OpenHold, text, text, u64, u64, u32, u32, money, money, money, u64, u32, st.booleans(), st.booleans(), u32
+)
 
 
 def values_by_row(name):
@@ -148,7 +150,7 @@ def test_the_largest_block_of_each_kind_stays_below_its_bound():
         array("H", [999]) * ROWS_MAX, least, least, states, labels, rising, [NO_END - 1] * ROWS_MAX
     )
     limits = {row: (Usage(Limit("out", "month", BALANCE_MAX, row, -720), *[2**64 - 1] * 4),) * 4 for row in range(512)}
-    hold = OpenHold(LONGEST_ID, "", *[2**64 - 1] * 2, *number[:2], *most[:4], 100, True, True)
+    hold = OpenHold(LONGEST_ID, "", *[2**64 - 1] * 2, *number[:2], *most[:4], 100, True, True, 100)
     largest = [
         AccountRows(accounts, least, most, rising, rising, of_accounts, limits),
         HoldRows([hold._replace(caller=str(row).ljust(128)) for row in range(ROWS_MAX)]),
@@ -193,7 +195,7 @@ def with_velocity(limits, rows=(0,), counters=(1,)):
 
 
 def test_each_field_of_a_hold_has_the_column_of_its_name():
-    hold = OpenHold("stay-4", "desk", *range(1, 10), counts_out=True, counts_in=False)
+    hold = OpenHold("stay-4", "desk", *range(1, 10), counts_out=True, counts_in=False, extensions=10)
     [block] = pb.Blocks.FromString(encode_block(HoldRows([hold]))).blocks
     plurals = {"hold_id": "ids", "number": "numbers", "source": "sources", "target": "targets", "amount": "amounts"}
     columns = {plurals.get(name, name): [value] for name, value in hold._asdict().items() if name != "caller"}

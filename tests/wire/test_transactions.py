@@ -196,7 +196,7 @@ def test_too_many_velocity_limits_are_refused_after_one_too_many_was_read(limits
 
 def test_a_leg_without_a_kind_is_refused():
     request = ledger_pb2.SubmitTransactionsRequest(transactions=[{"tx_id": "t", "legs": [{"memo": "m"}]}])
-    kinds = "transfer, open, update, check, currency, hold, capture, release, close_period"
+    kinds = "transfer, open, update, check, currency, hold, capture, release, close_period, extend"
     assert decode(request).message == f"a leg must have one of the kinds {kinds}"
 
 

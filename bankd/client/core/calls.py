@@ -41,7 +41,7 @@ from bankd.core.ledger.commands import AccountCreated, AccountRecord, CreateAcco
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, ListTransfers, Moment
 from bankd.core.ledger.validation import validate_account_id, validate_create_account, validate_tx_id
 from bankd.errors import Code, ProtocolError, Refusal
-from bankd.types import LINEARIZABLE, AccountId, Currency, ReadMode, TxId
+from bankd.types import LINEARIZABLE, AccountId, Currency, LegKind, ReadMode, TxId
 from bankd.wire import client_codec as codec
 from bankd.wire.call_table import RPC_OF
 from bankd.wire.frequent_calls import SHORT_BYTES_MAX, decode_latest_balance, encode_latest_balance
@@ -83,6 +83,26 @@ def read_call(
     rpc = RPC_OF[type(query)]
     _raise_if(rpc.validate(query))
     return ClientCall(rpc.method, encode(query, mode), decode, features=rpc.needed_features(query))
+
+
+def _rows_call(
+    query: ListTransfers | queries.ListChanges,
+    mode: ReadMode,
+    decode: Callable[[bytes], T],
+    encode: Callable[[Any, ReadMode], bytes],
+) -> ClientCall[T]:
+    """Like `read_call`, but a node that is too old to have extensions is asked only for the other kinds of rows."""
+    asked = read_call(query, mode, decode, encode)
+    other_kinds = tuple([kind for kind in query.kinds if kind != LegKind.EXTEND])
+    if other_kinds in ((), query.kinds):
+        return asked
+    older = read_call(attrs.evolve(query, kinds=other_kinds), mode, decode, encode)
+
+    def for_node(features: int) -> ClientCall[T]:
+        call = asked if features & Feature.CARDS else older
+        return call._replace(features=older.features, for_node=for_node)
+
+    return for_node(Feature.CARDS)
 
 
 def get_account(account: TextLike, mode: ReadMode) -> ClientCall[Account]:
@@ -231,7 +251,7 @@ def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -
         found = [transfer_of(record, balance) for record, balance in zip(page.records, balances, strict=False)]
         return TransfersPage(tuple(found), token, index, age_ms, page.balance)
 
-    return read_call(
+    return _rows_call(
         query, mode, decode, partial(codec.encode_list_transfers, page_token=text("page_token", page_token))
     )
 
@@ -256,7 +276,7 @@ def list_changes(
         return ChangesPage(tuple(map(_change, changes)), reached, more, index, age_ms, rollback)
 
     encode = partial(codec.encode_list_changes, after=position, wait_ms=round(wait_s * 1000))
-    return read_call(query, mode, decode, encode)._replace(traced=not wait_s)
+    return _rows_call(query, mode, decode, encode)._replace(traced=not wait_s)
 
 
 def get_transfer_status(tx_id: TextLike, mode: ReadMode) -> ClientCall[Transfer]:

@@ -21,9 +21,9 @@ from bankd.values.times import to_datetime
 # The columns that `Transfer` has as they are. The others are converted, or belong to its `settings`.
 _AS_THEY_ARE: Final = frozenset(
     {"memo", "reference", "reverses", "currency", "caller", "leg", "legs", "asked", "hold", "held", "released"}
-    | {"at_most", "left_over"}
+    | {"at_most", "left_over", "beyond", "named_hold"}
 )
-_FLAGS: Final = frozenset({"up_to", "sweep", "force", "rest", "keep_open", "continues", "to_ceiling"})
+_FLAGS: Final = frozenset({"up_to", "sweep", "force", "rest", "keep_open", "continues", "to_ceiling", "beyond_hold"})
 _BOUNDS: Final = frozenset({"floor", "ceiling", "balance_min", "balance_max", "available_min", "available_max"})
 _new_account: Final = fast_maker(Account)
 
@@ -93,7 +93,7 @@ def transfer_of(record: TransferRecord, balance: int | None = None) -> Transfer:
     fields = fields_of(record.optional) if record.optional else {}
     if "held" in fields:
         fields.setdefault("released", 0)
-        if "hold" not in fields:  # it is the hold itself
+        if "hold" not in fields or "expires_in_ms" in record.optional:  # the hold itself, or an extension of its time
             fields["expires_ns"] = expiry_ns(record.time_ns, record.optional) or None
     if record.currency.code:
         fields["currency"], fields["exponent"] = record.currency.code, record.currency.exponent

@@ -15,6 +15,7 @@ from bankd.errors import BankError, Code, Refusal
 from bankd.types import (
     CALLER_HOLDS_FEW,
     CURRENCIES_MAX,
+    HOLD_EXTENSIONS_MAX,
     HOLD_PARTS_MAX,
     HOLDS_MAX,
     HOLDS_RESERVED,
@@ -40,8 +41,8 @@ def recorded_error(row: Transfer, reason: Reason) -> BankError:
     ids = _ids(row)
     if row.reverses:
         ids["reverses"] = row.reverses
-    if row.hold:
-        ids["hold"] = row.hold
+    if row.hold or row.named_hold:
+        ids["hold"] = row.hold or row.named_hold
     if row.exceeded is not None:
         ids |= limit_metadata(row, row.exceeded)
     if row.currency and row.kind is not LegKind.UPDATE:
@@ -109,8 +110,8 @@ def _ids(row: Transfer) -> dict[str, str]:
 
 
 def _needed(row: Transfer) -> int:
-    """Return the amount that a refused row named. A hold and a release have it in `asked`."""
-    return row.amount or row.asked
+    """Return the amount that was refused. A row that moves no money has it in `asked`."""
+    return row.beyond or row.amount or row.asked
 
 
 def limit_metadata(row: Transfer, use: LimitUse) -> dict[str, str]:
@@ -133,7 +134,8 @@ def limit_metadata(row: Transfer, use: LimitUse) -> dict[str, str]:
 def limit_cause(row: Transfer, use: LimitUse) -> str:
     limit, unit = use.limit, _unit(row)
     account, way = (row.source, "outgoing") if limit.direction == "out" else (row.target, "incoming")
-    if limit.amount is None or (limit.count is not None and use.count >= limit.count):
+    adds_to_hold = row.kind is LegKind.EXTEND or 0 < row.beyond < row.amount  # Then no count was tested (K44).
+    if limit.amount is None or (limit.count is not None and use.count >= limit.count and not adds_to_hold):
         used = f"{use.count} of its limit of {limit.count} {way} payments a {limit.period}"
     else:
         used = f"{use.amount} of its {way} limit of {limit.amount} a {limit.period}, {_needed(row)} needed {unit}"
@@ -166,6 +168,8 @@ def _cause_in_money(row: Transfer, reason: Reason, either: str, unit: str) -> st
             return f"the sources had {row.available} in all, {needed} needed, {needed - row.available} missing {unit}"
         case Reason.CEILING_EXCEEDED if row.available is None:
             return f"{target} had no room for {needed} below its ceiling {unit}"
+        case Reason.INSUFFICIENT_FUNDS if row.beyond or row.kind is LegKind.EXTEND:
+            return f"{source} had {row.available} available, {needed} needed beyond what was held {unit}"
         case Reason.INSUFFICIENT_FUNDS if row.kind is LegKind.HOLD:
             return f"{source} had {row.available} that no other hold had reserved, {needed} needed {unit}"
         case Reason.INSUFFICIENT_FUNDS:
@@ -188,6 +192,8 @@ def _cause_in_money(row: Transfer, reason: Reason, either: str, unit: str) -> st
                 f"the bank had its limit of {HOLDS_MAX} open holds, or {HOLDS_MAX - HOLDS_RESERVED} of which this "
                 f"caller had {CALLER_HOLDS_FEW} or more (capture or release some)"
             )
+        case Reason.TOO_MANY_HOLD_EXTENSIONS:
+            return f"hold {row.hold} had {HOLD_EXTENSIONS_MAX} extensions already, which is the limit (place a new one)"
         case Reason.TOO_MANY_HOLD_PARTS:
             return (
                 f"hold {row.hold} had {HOLD_PARTS_MAX} partial captures and releases already, which is the limit "

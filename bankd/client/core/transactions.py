@@ -39,7 +39,7 @@ GATHERED_LEGS_MAX: Final = 1024  # this many fit into a request even with the lo
 assert LEGS_MAX <= GATHERED_LEGS_MAX <= BATCH_LEGS_MAX
 
 _OK, _COMMITTED_OK, _TRANSFER = Reason.OK, TransferStatus.COMMITTED_OK, LegKind.TRANSFER  # globals are faster
-_HOLD, _CAPTURE, _RELEASE = LegKind.HOLD, LegKind.CAPTURE, LegKind.RELEASE
+_HOLD, _EXTEND, _CAPTURE, _RELEASE = LegKind.HOLD, LegKind.EXTEND, LegKind.CAPTURE, LegKind.RELEASE
 _NO_OUTCOME: Final = TransactionDone(None, LogIndex(0), TimeNs(0))
 _ONLY_LEGS: Final = frozenset({Leg})
 _open_transfer: Final = open_class(Transfer)
@@ -221,6 +221,8 @@ def _numbered_row(number: int, request: TransactionRequest, make_id: Callable[[]
 
 def _result(sent: commands.Transaction, done: TransactionDone, exponents: Mapping[str, int]) -> Transaction:
     reason, count = done.reason, len(sent.legs)
+    if done.beyond and len(done.beyond) != count:
+        raise ProtocolError(f"{len(done.beyond)} amounts beyond holds for a transaction of {count} legs")
     if reason is _OK and len(done.amounts) in (0, count):
         return _transaction(sent, done, _COMMITTED_OK, _rows(sent, done, exponents, _COMMITTED_OK), None)
     if reason is _OK or done.leg > count or (reason is not None and not done.leg):
@@ -280,6 +282,8 @@ def _rows(
             row.repeated = done.repeated
             if status is _COMMITTED_OK:
                 _add_effect(row, leg, done.amounts[number - 1] if done.amounts else leg.amount)
+            if row.beyond_hold:
+                _add_beyond(row, done.beyond[number - 1] if done.beyond else 0)
         row.__class__ = Transfer
         rows.append(row)
     return rows
@@ -292,7 +296,7 @@ def _add_request(row: Any, leg: Leg, sent: commands.Transaction, exponents: Mapp
         for name, value in fields_of(values).items():
             setattr(row, name, value)
         row.exponent = exponents.get(row.currency, row.exponent)
-    if kind is _HOLD or kind is _RELEASE:
+    if kind is _HOLD or kind is _RELEASE or kind is _EXTEND:
         row.amount, row.asked = 0, leg.amount
     elif row.up_to or row.continues or row.to_ceiling or row.at_most is not None:
         row.asked = leg.amount
@@ -308,5 +312,17 @@ def _add_effect(row: Any, leg: Leg, amount: int) -> None:
         row.held, row.released = (None, 0) if row.keep_open else (0, 0 if row.rest else None)
     elif kind is _RELEASE:
         row.held, row.released = 0 if row.rest else None, amount
+    elif kind is _EXTEND:
+        row.released = 0
+        row.expires_ns = expiry_ns(row.time_ns, leg.values) if "expires_in_ms" in leg.values else None
     elif row.up_to or row.continues or row.to_ceiling:
         row.amount, row.kind = amount, kind if amount else LegKind.EMPTY
+
+
+def _add_beyond(row: Any, beyond: int) -> None:
+    """Fill in the fields of a capture with `beyond_hold` that follow from the part that no hold covered (K62, K63)."""
+    row.beyond = beyond
+    if row.status is not _COMMITTED_OK or beyond == row.amount:
+        row.hold, row.named_hold, row.held, row.released = "", row.hold, None, None
+    elif beyond:
+        row.held = row.released = 0

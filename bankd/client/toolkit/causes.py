@@ -16,6 +16,7 @@ from bankd.client.toolkit.rows import transaction_id
 from bankd.types import (
     CALLER_HOLDS_FEW,
     CURRENCIES_MAX,
+    HOLD_EXTENSIONS_MAX,
     HOLD_PARTS_MAX,
     HOLDS_MAX,
     HOLDS_RESERVED,
@@ -98,6 +99,8 @@ class Wording:
             return self.limit_reached(done, source if use.limit.direction == "out" else done.target, use)
         if done.available is None and done.reason in WITHOUT_FIGURES:
             return WITHOUT_FIGURES[done.reason].format(source=source, target=done.target)
+        if done.reason is Reason.INSUFFICIENT_FUNDS and done.beyond:
+            return f"{source} had {found} available for the {self.money(done, done.beyond)} beyond the hold"
         if done.reason is Reason.INSUFFICIENT_FUNDS:
             return f"{source} had {found}{beside_balance(done, known)}"
         if done.reason is Reason.INVALID_REVERSAL and done.available:
@@ -117,6 +120,7 @@ class Wording:
             Reason.TOO_MANY_HOLDS: f"a bank has at most {HOLDS_MAX:,} open holds, and the last {HOLDS_RESERVED:,} "
             f"are for callers with fewer than {CALLER_HOLDS_FEW:,}",
             Reason.TOO_MANY_HOLD_PARTS: f"at most {HOLD_PARTS_MAX} captures and releases may leave a hold open",
+            Reason.TOO_MANY_HOLD_EXTENSIONS: f"a hold takes at most {HOLD_EXTENSIONS_MAX} extensions",
             Reason.PERIOD_CLOSED: f"the value date {done.value_date} was in a closed period",
             Reason.PERIOD_NOT_OVER: f"{done.settings.get('last_day')} had not ended in every time zone, which it "
             "has at 12:00 UTC of the next day",
@@ -126,7 +130,8 @@ class Wording:
     def limit_reached(self, done: Transfer, account: str, use: LimitUse) -> str:
         """Say how much of its velocity limit an account had used when this row was refused."""
         limit, used = self.limit(done, use.limit), used_text(use, partial(self.money, done))
-        needed = "" if use.limit.amount is None else f", {self.money(done, done.amount or done.asked)} needed"
+        tested = done.beyond or done.amount or done.asked
+        needed = "" if use.limit.amount is None else f", {self.money(done, tested)} needed"
         return f"{account} had used {used} of its limit {limit}{needed}; it starts again on {self.time(use.resets_ns)}"
 
     def expiry(self, name: str, account: Account | None) -> str:

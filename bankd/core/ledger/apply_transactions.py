@@ -20,13 +20,14 @@ it (M5).
 from array import array
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 from itertools import compress, groupby
 from typing import Any, Final, NamedTuple
 
 import attrs
 
+from bankd.core.columns import Values
 from bankd.core.ledger.commands import (
     Leg,
     SubmitTransactions,
@@ -231,6 +232,8 @@ class _Applier:
             return rules.capture(row.source, row.target, leg.amount, leg.values, command.unforced)
         if leg.kind is _RELEASE:
             return rules.release(row.source, row.target, leg.amount, leg.values)
+        if leg.kind is LegKind.EXTEND:
+            return rules.extend(row.source, row.target, leg.amount, leg.values)
         verdict = rules.without_money(leg)
         row.source = self._accounts.numbers.get(leg.source, NO_ACCOUNT)  # the leg may have opened it
         return verdict
@@ -242,6 +245,8 @@ class _Applier:
             values["asked"] = row.leg.amount
             if row.amount == 0 and row.leg.kind is _TRANSFER:
                 values["kind"] = LegKind.EMPTY
+        if "beyond_hold" in values and "held" not in values:  # It has changed no hold, so it is linked to none (K63).
+            values["named_hold"] = values.pop("hold")
         # Only now is it certain which code the default currency has: a leg that gave it one may have been undone.
         is_default = "currency" in values and not self._accounts.currencies.stored(values["currency"])
         if is_default and row.leg.kind is not LegKind.CURRENCY:
@@ -261,6 +266,7 @@ class _Applier:
             row.values.pop("released", None)
             if row is not cause:
                 row.reason = Reason.OTHER_LEG_REFUSED
+                row.values.pop("beyond", None)
         if cause.reason is Reason.INVALID_ACCOUNT and found != (cause.source, cause.target):
             cause.values["undone"] = 1 if found[0] != cause.source else 2
 
@@ -308,14 +314,20 @@ class _Applier:
         """Return the answer that each new transaction gets if it took effect."""
         rows, index, time_ns = self._rows, self._recorder.index, self._recorder.time_ns
         answers = [TransactionDone(_OK, index, time_ns)] * len(self._commands)
-        if _OPEN_AMOUNT.isdisjoint(optional):
+        if _OPEN_AMOUNT.isdisjoint(optional) and "beyond" not in optional:
             return answers
-        with_open_amount = [row for name in _OPEN_AMOUNT for row in optional.get(name, ())]
-        for after in {bisect_right(rows.starts, row) for row in with_open_amount}:
-            legs = slice(rows.starts[after] - rows.sent.leg_counts[after - 1], rows.starts[after])
+        for at, legs in self._transactions_with([row for name in _OPEN_AMOUNT for row in optional.get(name, ())]):
             amounts = tuple(map(effective_amount, rows.amounts[legs], rows.values[legs]))
-            answers[after - 1] = TransactionDone(_OK, index, time_ns, amounts=amounts)
+            answers[at] = TransactionDone(_OK, index, time_ns, amounts=amounts)
+        for at, legs in self._transactions_with(optional.get("beyond", ())):
+            answers[at] = attrs.evolve(answers[at], beyond=_beyond(rows.values[legs]))
         return answers
+
+    def _transactions_with(self, some_rows: Iterable[int]) -> list[tuple[int, slice]]:
+        """Return the new transactions that have one of these rows, each with the rows of its legs."""
+        starts, leg_counts = self._rows.starts, self._rows.sent.leg_counts
+        found = {bisect_right(starts, row) - 1 for row in some_rows}
+        return [(at, slice(starts[at + 1] - leg_counts[at], starts[at + 1])) for at in found]
 
     def _moment(self, decided: int) -> _Moment:
         """Return the current state, after this many new transactions were decided."""
@@ -341,15 +353,22 @@ class _Applier:
             records.append(record)
         legs = records[-len(transaction.legs) :]
         index, time_ns, repeated = legs[0].index, legs[0].time_ns, not is_new
+        beyond = _beyond([leg.optional for leg in legs])
         for place, leg in enumerate(legs, 1):
             if leg.reason not in (_OK, Reason.OTHER_LEG_REFUSED):
-                exceeded = exceeded_limit(leg.optional)
                 return TransactionDone(
-                    leg.reason, index, time_ns, place, leg.available, leg.missing, repeated=repeated, exceeded=exceeded
-                )
+                    leg.reason, index, time_ns, place, leg.available, leg.missing,
+                    repeated=repeated, exceeded=exceeded_limit(leg.optional), beyond=beyond,
+                )  # fmt: skip
         has_open_amount = any(_OPEN_AMOUNT.intersection(leg.optional) for leg in legs)
         amounts = [effective_amount(leg.amount, leg.optional) for leg in legs] if has_open_amount else ()
-        return TransactionDone(_OK, index, time_ns, repeated=repeated, amounts=tuple(amounts))
+        return TransactionDone(_OK, index, time_ns, repeated=repeated, amounts=tuple(amounts), beyond=beyond)
+
+
+def _beyond(legs: Iterable[Values]) -> tuple[int, ...]:
+    """Return the `beyond` of an answer, from the recorded values of the legs."""
+    parts = tuple([values.get("beyond", 0) for values in legs])
+    return parts if any(parts) else ()
 
 
 def _optional_columns(rows: NewRows) -> dict[str, dict[int, Any]]:

@@ -41,6 +41,7 @@ from bankd.types import (
     CURRENCIES_MAX,
     DEFAULT_CURRENCY,
     EXPONENT_MAX,
+    HOLD_EXTENSIONS_MAX,
     HOLD_PARTS_MAX,
     PAYMENT_KINDS,
     TIME_NS_MAX,
@@ -62,7 +63,7 @@ _ACCOUNTS_NAMED: Final[Mapping[str, int]] = {  # by the kind of a row
     **dict.fromkeys((LegKind.OPEN, LegKind.UPDATE, LegKind.CHECK), 1),
     **dict.fromkeys((LegKind.CURRENCY, LegKind.CLOSE_PERIOD, LegKind.TRANSACTION), 0),
 }
-_CHANGE_A_HOLD: Final = (LegKind.CAPTURE, LegKind.RELEASE, LegKind.EXPIRE)
+_CHANGE_A_HOLD: Final = (LegKind.EXTEND, LegKind.CAPTURE, LegKind.RELEASE, LegKind.EXPIRE)
 _ANSWERS: Final = bytes(RequestAnswer)
 
 
@@ -202,6 +203,7 @@ def verify_transfers(rows: TransferRows, accounts: Accounts) -> None:
     require(not any(rows.ids[row] for row in expiries), "an expiry with an id")
     _verify_amounts(rows, kinds)
     _verify_rows_of_holds(rows, kinds)
+    _verify_captures_beyond(rows, kinds)
     for row in [row for row, kind in kinds.items() if kind == LegKind.CURRENCY]:
         require(all(row in rows.optional.get(name, ()) for name in ("currency", "exponent")), "half a currency")
     closings = {row for row, kind in kinds.items() if kind == LegKind.CLOSE_PERIOD}
@@ -221,7 +223,9 @@ def _verify_amounts(rows: TransferRows, kinds: Mapping[int, str]) -> None:
 
 def _verify_rows_of_holds(rows: TransferRows, kinds: Mapping[int, str]) -> None:
     """Check that exactly the rows that change a hold name it, and exactly the successful ones say what is held."""
-    changes = {row for row, kind in kinds.items() if kind in _CHANGE_A_HOLD}
+    changes = {row for row, kind in kinds.items() if kind in _CHANGE_A_HOLD}.difference(
+        rows.optional.get("named_hold", ())
+    )
     placed = {row for row, kind in kinds.items() if kind == LegKind.HOLD}
     done = {row for row in changes | placed if rows.statuses[row] == Reason.OK}
     released = {row for row in done if kinds[row] in (LegKind.RELEASE, LegKind.EXPIRE)}
@@ -229,9 +233,21 @@ def _verify_rows_of_holds(rows: TransferRows, kinds: Mapping[int, str]) -> None:
     require(hold == changes and held == done and released <= freed <= done - placed, "a malformed row of a hold")
 
 
+def _verify_captures_beyond(rows: TransferRows, kinds: Mapping[int, str]) -> None:
+    """Check that a capture with `beyond_hold` is linked to its hold exactly if it took money from it (K63)."""
+    flagged, beyond, unlinked = [rows.optional.get(name, {}) for name in ("beyond_hold", "beyond", "named_hold")]
+    took_nothing = {row for row in flagged if rows.statuses[row] != Reason.OK or beyond.get(row) == rows.amounts[row]}
+    require(
+        all(kinds.get(row) == LegKind.CAPTURE for row in flagged)
+        and all(row in flagged and 0 < part <= rows.amounts[row] for row, part in beyond.items())
+        and set(unlinked) == took_nothing,
+        "a malformed capture beyond a hold",
+    )
+
+
 def verify_holds(rows: HoldRows, head: StateHead, last_id: str, accounts: Accounts) -> None:
     """`last_id`: of the previous hold. `accounts`: those of the whole state."""
-    ids, callers, expiries, numbers, sources, targets, _, _, _, times, parts, _, _ = zip(*rows.holds, strict=True)
+    ids, callers, expiries, numbers, sources, targets, _, _, _, times, parts, *_ = zip(*rows.holds, strict=True)
     _require_ids(ids)
     require(all(map(lt, (last_id, *ids), ids)), "holds out of order")
     require(values_well_formed(STORED["caller"], callers), "a malformed caller")
@@ -240,6 +256,7 @@ def verify_holds(rows: HoldRows, head: StateHead, last_id: str, accounts: Accoun
     _require_within(sources + targets, 1, len(accounts.ids) - 1, "an account's number")
     _require_within(times, 0, head.last_time_ns, "the time of a hold")
     _require_within(parts, 0, HOLD_PARTS_MAX, "the parts of a hold")
+    _require_within([hold.extensions for hold in rows.holds], 0, HOLD_EXTENSIONS_MAX, "the extensions of a hold")
     require(
         all(
             one.held > 0 <= one.captured and one.held + one.captured <= one.amount <= BALANCE_MAX for one in rows.holds

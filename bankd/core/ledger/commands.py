@@ -111,15 +111,17 @@ def _join(parts: Iterable[Sequence[Any]]) -> list[Any]:
     return list(chain.from_iterable(parts))
 
 
-WITH_TWO_ACCOUNTS: Final = frozenset({LegKind.TRANSFER, LegKind.HOLD, LegKind.CAPTURE, LegKind.RELEASE})  # of legs
+NAME_A_HOLD: Final = frozenset({LegKind.EXTEND, LegKind.CAPTURE, LegKind.RELEASE})  # of legs
+WITH_TWO_ACCOUNTS: Final = NAME_A_HOLD | {LegKind.TRANSFER, LegKind.HOLD}
 
 
 @frozen
 class Leg:
     """One step of a transaction, in the shape of the row that will record it.
 
-    A leg with one account has it in `source`. Only a transfer, a hold, a capture and a release have a target and an
-    amount, which is 0 with `rest`. All else is in `values`, by the names in `core.columns`.
+    A leg with one account has it in `source`. Only the kinds in WITH_TWO_ACCOUNTS have a target and an amount. The
+    amount is 0 with `rest`, and in an extension of the expiry alone. All else is in `values`, by the names in
+    `core.columns`.
     """
 
     kind: LegKind
@@ -324,6 +326,7 @@ class TransactionDone:
     repeated: bool = False
     amounts: tuple[int, ...] = ()  # if it took effect and a leg has `up_to` or `rest`: each `effective_amount`
     exceeded: LimitUse | None = None  # as in RowDetail
+    beyond: tuple[int, ...] = ()  # the `beyond` of each leg (K62); empty if all are 0
 
 
 @frozen
@@ -410,6 +413,13 @@ def expiry_ns(time_ns: int, values: Values) -> int:
     return min(time_ns + lifetime_ms * 1_000_000, TIME_NS_MAX)
 
 
+def extended_expiry_ns(expires_ns: int, time_ns: int, values: Values) -> int:
+    """Return the expiry of a hold after an extension with these values at this time. 0 means never (K61)."""
+    if expires_ns == 0 or "never_expires" in values:
+        return 0
+    return max(expires_ns, expiry_ns(time_ns, values)) if "expires_in_ms" in values else expires_ns
+
+
 def is_due(expires_ns: int, time_ns: int) -> bool:
     """Return whether a hold with this expiry, which is 0 for never, is due at this time (K40)."""
     return 0 < expires_ns <= time_ns
@@ -421,8 +431,11 @@ def has_ended(spend_until: int, time_ns: int) -> bool:
 
 
 def effective_amount(amount: int, values: Values) -> int:
-    """Return what a row that took effect has moved, or reserved if it is a hold, or given back if it is a release."""
-    figure: int = amount or values.get("released") or values.get("held", 0)
+    """Return what a row that took effect has moved, or else what it has reserved or given back."""
+    if amount:
+        return amount
+    reserved = "asked" if values.get("kind") == LegKind.EXTEND else "held"
+    figure: int = values.get("released") or values.get(reserved, 0)
     return figure
 
 

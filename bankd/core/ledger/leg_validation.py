@@ -1,4 +1,4 @@
-"""Check transactions without state (K16, K23, K27 to K33, K38 to K45, K52 to K58), as `validation` checks transfers.
+"""Check transactions without state (K16, K23, K27 to K33, K38 to K45, K52 to K58, K61, K62).
 
 A request with one invalid transaction is refused as a whole, and all its ids stay free. The refusal names the
 transaction in `metadata["row"]`, counted from 0, and the leg in `metadata["leg"]`, counted from 1.
@@ -15,6 +15,7 @@ from bankd.core.columns import NO_VALUES, STORED, Values
 from bankd.core.days import FIRST_DAY
 from bankd.core.labels import KEY_END, PAIR_END
 from bankd.core.ledger.commands import (
+    NAME_A_HOLD,
     WITH_TWO_ACCOUNTS,
     Command,
     Leg,
@@ -71,11 +72,11 @@ _FIELDS: Final[Mapping[LegKind, Set[str]]] = {
     LegKind.CHECK: _OF_EVERY_LEG | _CONDITIONS,
     LegKind.CURRENCY: _OF_EVERY_LEG | {"currency", "exponent", "is_default"},
     LegKind.HOLD: _OF_EVERY_LEG | _OF_CHAINS | {"currency", "up_to", "force", "expires_in_ms", "never_expires"},
-    LegKind.CAPTURE: _OF_EVERY_LEG | {"currency", "hold", "rest", "keep_open", "force"},
+    LegKind.CAPTURE: _OF_EVERY_LEG | {"currency", "hold", "rest", "keep_open", "force", "beyond_hold"},
     LegKind.RELEASE: _OF_EVERY_LEG | {"currency", "hold", "rest"},
     LegKind.CLOSE_PERIOD: _OF_EVERY_LEG | {"last_day"},
+    LegKind.EXTEND: _OF_EVERY_LEG | {"currency", "hold", "expires_in_ms", "never_expires"},
 }
-_NAME_A_HOLD: Final = frozenset({LegKind.CAPTURE, LegKind.RELEASE})
 _TRANSFER: Final = LegKind.TRANSFER  # a global is faster than a member of an enum
 _PLAIN_LEGS_MAX: Final = 16
 _PLAIN_SHAPES: Final = frozenset(
@@ -242,11 +243,8 @@ def _validate_accounts(leg: Leg) -> Refusal | None:
 def _validate_leg(leg: Leg) -> Refusal | None:
     kind, values = leg.kind, leg.values
     if kind in WITH_TWO_ACCOUNTS:
-        if "rest" in values and leg.amount:
-            return refuse(LEG_INVALID, "a leg has an amount or rest, not both")
-        refusal = None if "rest" in values else validate_amount(leg.amount)
-        refusal = refusal or validate_pair(leg.source, leg.target, kind)
-        if refusal is not None or not (values or kind in _NAME_A_HOLD):
+        refusal = _validate_leg_amount(leg) or validate_pair(leg.source, leg.target, kind)
+        if refusal is not None or not (values or kind in NAME_A_HOLD):
             return refusal
     elif kind not in _FIELDS:
         return refuse(LEG_INVALID, f"a leg must have one of the kinds {', '.join(_FIELDS)}")
@@ -255,6 +253,15 @@ def _validate_leg(leg: Leg) -> Refusal | None:
     refusal = _validate_values(values, _FIELDS[kind], "this kind of leg", may_remove=kind is LegKind.UPDATE)
     fault = refusal is None and _contradiction(kind, values)
     return refuse(LEG_INVALID, fault) if fault else refusal
+
+
+def _validate_leg_amount(leg: Leg) -> Refusal | None:
+    if "rest" in leg.values:
+        return refuse(LEG_INVALID, "a leg has an amount or rest, not both") if leg.amount else None
+    if leg.amount == 0 and leg.kind is LegKind.EXTEND:
+        has_expiry = "expires_in_ms" in leg.values or "never_expires" in leg.values
+        return None if has_expiry else refuse(LEG_INVALID, "an extension needs an amount, an expiry, or both")
+    return validate_amount(leg.amount)
 
 
 def _validate_link(before: Leg | None, leg: Leg) -> Refusal | None:
@@ -327,8 +334,10 @@ def _contradiction(kind: LegKind, values: Values) -> str:
         return "at_most must be 0 or more minor units"
     if "sweep" in values and "up_to" not in values:
         return "sweep needs up_to"
-    if kind in _NAME_A_HOLD and "hold" not in values:
-        return f"a {kind} must name its hold"
+    if kind in NAME_A_HOLD and "hold" not in values:
+        return "an extension must name its hold" if kind is LegKind.EXTEND else f"a {kind} must name its hold"
+    if "rest" in values and "beyond_hold" in values:
+        return "beyond_hold needs an amount: a capture of the rest takes only what is held"
     if "rest" in values and "keep_open" in values:
         return "keep_open needs an amount: a capture of the rest leaves nothing"
     if "expires_in_ms" in values and "never_expires" in values:

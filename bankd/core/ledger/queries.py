@@ -36,11 +36,13 @@ class GetTransfer:
 @attrs.frozen
 class GetTransaction:
     tx_id: TxId  # of a transaction, of one of its legs, or of a transfer
+    with_extensions: bool = True  # Clients up to 0.4.0 do not set it (`wire.older_clients`).
 
 
 @attrs.frozen
 class GetHold:
     hold_id: TxId
+    with_extensions: bool = True  # as in GetTransaction
 
 
 @attrs.frozen

@@ -100,6 +100,8 @@ def _comparable(values: Values, default_code: str) -> Values:
     comparable = {name: value for name, value in values.items() if STORED[name].compared}
     if comparable.get("kind") == LegKind.EMPTY:
         del comparable["kind"]
+    if "named_hold" in comparable:
+        comparable["hold"] = comparable.pop("named_hold")
     if comparable.get("currency") == default_code:
         del comparable["currency"]
     return comparable

@@ -1,13 +1,13 @@
 """The rules of the bank: whether a leg takes effect, and what it changes.
 
-They are K26 to K32, K38 to K45 and K52 to K58 in docs/guarantees.md.
+They are K26 to K32, K38 to K45, K52 to K58 and K61 to K63 in docs/guarantees.md.
 
 There is one method for each kind of leg. Each goes through its rules in order, and the first one that applies decides.
 A leg that is refused has changed nothing. A leg that takes effect notes how to take that back, so that a later leg of
 its transaction can still refuse them all (`undo`).
 
 A hold is admitted exactly as a transfer is, and from then on counts in every test of a bound as if it were paid. That
-is why its capture needs no such test.
+is why its capture needs no such test. An extension, or the part of a capture beyond its hold, is admitted on its own.
 
 The legs must be well formed (`leg_validation`), and their ids new. The appliers decide what is recorded.
 """
@@ -18,18 +18,28 @@ from typing import Any, Final
 from bankd.core.columns import NO_VALUES, Values
 from bankd.core.days import ended_everywhere_ns
 from bankd.core.labels import labels_fit, update_labels
-from bankd.core.ledger.commands import Closing, Leg, available, effective_amount, expiry_ns, has_ended, is_due
+from bankd.core.ledger.commands import (
+    Closing,
+    Leg,
+    available,
+    effective_amount,
+    expiry_ns,
+    extended_expiry_ns,
+    has_ended,
+    is_due,
+)
 from bankd.core.ledger.recording import Recorder
 from bankd.core.ledger.reversals import Reversals
 from bankd.core.ledger.state.blocks import OpenHold
 from bankd.core.ledger.state.currencies import DEFAULT_NUMBER, currency_of_leg
 from bankd.core.ledger.state.settings import ALLOW_CREDITS, ALLOW_DEBITS, DEFAULT_BOUNDS, Bounds, make_bounds
 from bankd.core.ledger.state.transfers import NO_ACCOUNT
-from bankd.core.ledger.state.usages import Usages, allowance, counted, given_back, with_limits
+from bankd.core.ledger.state.usages import Usages, allowance, counted, counted_by_force, given_back, with_limits
 from bankd.core.velocity import LimitUse, pack_use, unpack_limits
 from bankd.types import (
     BALANCE_MAX,
     CURRENCIES_MAX,
+    HOLD_EXTENSIONS_MAX,
     HOLD_PARTS_MAX,
     NO_CEILING,
     NO_END,
@@ -51,7 +61,7 @@ _OK: Final = Reason.OK
 _CLOSED: Final = AccountState.CLOSED
 _NOTHING_MOVED: Final[Verdict] = (_OK, 0, NO_VALUES)
 _FORCED: Final = make_bounds(NO_FLOOR, NO_CEILING, AccountState.OPEN, NO_END)
-_Sides = tuple[Bounds, Bounds, bool, bool]  # those of source and target, and whether the velocity limits of each count
+_Sides = tuple[Bounds, Bounds, bool, bool]  # those of source and target, and whether the velocity limits of each apply
 
 
 def refusal(reason: Reason, figure: int = 0) -> Verdict:
@@ -171,12 +181,45 @@ class Rules:
             self._given += effective_amount(figure, decided)
         return reason, figure, decided
 
+    def extend(self, source: int, target: int, amount: int, values: Values) -> Verdict:
+        """Add an amount to an open hold, give it a later expiry, or both (K61)."""
+        if (fault := self._fault_of_accounts(source, target, values)) is not None:
+            return refusal(fault)
+        if (hold := self._open_hold(source, target, values)) is None:
+            return refusal(Reason.HOLD_NOT_OPEN)
+        if hold.extensions >= HOLD_EXTENSIONS_MAX:
+            return refusal(Reason.TOO_MANY_HOLD_EXTENSIONS)
+        if amount:
+            sides = self._sides(source, target, values, ())
+            amount_max = BALANCE_MAX - max(self._accounts.held[source], self._accounts.incoming[target], hold.amount)
+            verdict = self._admit(source, target, amount, values, sides, amount_max, new_payments=0)
+            if verdict[0] is not _OK:
+                return verdict
+        extended = hold._replace(
+            amount=hold.amount + amount,
+            held=hold.held + amount,
+            expires_ns=extended_expiry_ns(hold.expires_ns, self._time_ns, values),
+            extensions=hold.extensions + 1,
+        )
+        self._remove_hold(hold)
+        self._add_hold(extended)
+        return _OK, 0, {"held": extended.held}
+
     def capture(self, source: int, target: int, amount: int, values: Values, unforced: Container[AccountId]) -> Verdict:
         """Move reserved money, and release what is left unless the hold is to stay open (K39)."""
-        keeps_open = "keep_open" in values
-        hold = self._open_hold(source, target, amount, values, keeps_open=keeps_open)
-        if not isinstance(hold, OpenHold):
-            return hold
+        if (fault := self._fault_of_accounts(source, target, values)) is not None:
+            return refusal(fault)
+        hold, keeps_open = self._open_hold(source, target, values), "keep_open" in values
+        if "beyond_hold" in values:
+            # A hold that takes no further part stays as it is. If it ended instead, its payer could cancel it.
+            if hold is None or (keeps_open and _is_one_part_too_many(hold, amount)):
+                return self._capture_beyond(None, source, target, amount, values, unforced)
+            if amount > hold.held:
+                return self._capture_beyond(hold, source, target, amount, values, unforced)
+        if hold is None:
+            return refusal(Reason.HOLD_NOT_OPEN)
+        if (refused := _refusal_of_part(hold, amount, keeps_open=keeps_open)) is not None:
+            return refused
         payer, payee, _, _ = self._sides(source, target, values, unforced)
         if payer.state not in ALLOW_DEBITS or payee.state not in ALLOW_CREDITS:
             return refusal(Reason.ACCOUNT_FROZEN)
@@ -187,9 +230,12 @@ class Rules:
 
     def release(self, source: int, target: int, amount: int, values: Values) -> Verdict:
         """Give reserved money back to the source, whatever the states of the accounts (K39)."""
-        hold = self._open_hold(source, target, amount, values, keeps_open=True)
-        if not isinstance(hold, OpenHold):
-            return hold
+        if (fault := self._fault_of_accounts(source, target, values)) is not None:
+            return refusal(fault)
+        if (hold := self._open_hold(source, target, values)) is None:
+            return refusal(Reason.HOLD_NOT_OPEN)
+        if (refused := _refusal_of_part(hold, amount, keeps_open=True)) is not None:
+            return refused
         return _OK, 0, self._reduce(hold, captured=0, released=amount or hold.held)
 
     def expire(self, hold: OpenHold) -> None:
@@ -198,6 +244,28 @@ class Rules:
         self.keep()
 
     # Helpers of these legs
+
+    def _capture_beyond(
+        self,
+        hold: OpenHold | None,
+        source: int,
+        target: int,
+        amount: int,
+        values: Values,
+        unforced: Container[AccountId],
+    ) -> Verdict:
+        """Move all that a hold has, if one is open, and the rest of the amount as a transfer would (K62, K63)."""
+        beyond = amount if hold is None else amount - hold.held
+        sides, new_payments = self._sides(source, target, values, unforced), 1 if hold is None else 0
+        # The hold is still open during this test. Otherwise its money could pay for the part beyond it, too.
+        reason, figure, decided = self._admit(source, target, beyond, values, sides, new_payments=new_payments)
+        if reason is not _OK:
+            return reason, figure, {**decided, "beyond": beyond}
+        self._count_forced(source, target, beyond, sides, new_payments)
+        self._move(source, target, amount)
+        self.undo_log.append((self._move, (target, source, amount)))
+        of_hold = NO_VALUES if hold is None else self._reduce(hold, captured=hold.held, released=0)
+        return _OK, amount, {**of_hold, "beyond": beyond}
 
     def _pay_target(self, source: int, target: int, still_open: int, values: Values) -> Verdict:
         """Decide a leg of a waterfall, which moves what its target can take of the open amount (K57)."""
@@ -272,7 +340,15 @@ class Rules:
         return payer, payee, counts and binds_source, counts and binds_target
 
     def _admit(
-        self, source: int, target: int, amount: int, values: Values, sides: _Sides, amount_max: int = BALANCE_MAX
+        self,
+        source: int,
+        target: int,
+        amount: int,
+        values: Values,
+        sides: _Sides,
+        amount_max: int = BALANCE_MAX,
+        *,
+        new_payments: int = 1,
     ) -> Verdict:
         """Test a transfer or a hold against states, bounds and velocity limits. If it passes, the limits count it.
 
@@ -299,15 +375,16 @@ class Rules:
         if amount > room or amount > amount_max:
             return refusal(Reason.LIMIT_EXCEEDED)
         if accounts.usages:
-            return self._count(source if counts_out else NO_ACCOUNT, target if counts_in else NO_ACCOUNT, amount)
+            limited = source if counts_out else NO_ACCOUNT, target if counts_in else NO_ACCOUNT
+            return self._count(*limited, amount, new_payments)
         return _OK, amount, NO_VALUES
 
-    def _count(self, source: int, target: int, amount: int) -> Verdict:
+    def _count(self, source: int, target: int, amount: int, new_payments: int) -> Verdict:
         """Count a payment in the velocity limits of both accounts, or in none (K43). NO_ACCOUNT has no limits."""
         usages, changes = self._accounts.usages, list[tuple[int, Usages]]()
         for number, direction in ((source, "out"), (target, "in")):
             if number in usages:
-                after = counted(usages[number], direction, amount, self._time_ns, self._holds.placed)
+                after = counted(usages[number], direction, amount, new_payments, self._time_ns, self._holds.placed)
                 if after is None:
                     return refusal(Reason.LIMIT_EXCEEDED)
                 if isinstance(after, LimitUse):
@@ -317,31 +394,36 @@ class Rules:
             self._replace_usages(number, after)
         return _OK, amount, NO_VALUES
 
-    def _open_hold(
-        self, source: int, target: int, amount: int, values: Values, *, keeps_open: bool
-    ) -> OpenHold | Verdict:
-        """Return the hold from which a leg may take this amount, or its refusal. An amount of 0 is the rest."""
-        if (fault := self._fault_of_accounts(source, target, values)) is not None:
-            return refusal(fault)
+    def _count_forced(self, source: int, target: int, amount: int, sides: _Sides, new_payments: int) -> None:
+        """Count an amount in the limits that `force` has skipped. Otherwise forced tips would never use up a limit."""
+        usages, time_ns, (_, _, is_counted_out, is_counted_in) = self._accounts.usages, self._time_ns, sides
+        for number, direction, is_counted in ((source, "out", is_counted_out), (target, "in", is_counted_in)):
+            if number in usages and not is_counted:
+                after = counted_by_force(usages[number], direction, amount, new_payments, time_ns, self._holds.placed)
+                self._replace_usages(number, after)
+
+    def _open_hold(self, source: int, target: int, values: Values) -> OpenHold | None:
+        """Return the hold that a leg names, if it is open and has these accounts."""
         hold = self._holds.find(values["hold"])
         # A hold can still be here after its expiry, if more holds were due than one entry may end.
         if hold is None or hold.source != source or hold.target != target or is_due(hold.expires_ns, self._time_ns):
-            return refusal(Reason.HOLD_NOT_OPEN)
-        if amount > hold.held:
-            return refusal(Reason.HOLD_EXCEEDED, hold.held)
-        if keeps_open and 0 < amount < hold.held and hold.parts >= HOLD_PARTS_MAX:
-            return refusal(Reason.TOO_MANY_HOLD_PARTS)
+            return None
         return hold
+
+    def _remove_hold(self, hold: OpenHold) -> None:
+        self._holds.remove(hold)
+        self.undo_log.append((self._holds.add, (hold,)))
+
+    def _add_hold(self, hold: OpenHold) -> None:
+        self._holds.add(hold)
+        self.undo_log.append((self._holds.remove, (hold,)))
 
     def _reduce(self, hold: OpenHold, *, captured: int, released: int) -> Values:
         """Take money out of a hold, which ends if nothing is left. Return the values that its row gets."""
-        holds, left = self._holds, hold.held - captured - released
-        holds.remove(hold)
-        self.undo_log.append((holds.add, (hold,)))
+        left = hold.held - captured - released
+        self._remove_hold(hold)
         if left:
-            reduced = hold._replace(held=left, captured=hold.captured + captured, parts=hold.parts + 1)
-            holds.add(reduced)
-            self.undo_log.append((holds.remove, (reduced,)))
+            self._add_hold(hold._replace(held=left, captured=hold.captured + captured, parts=hold.parts + 1))
         if not released:
             return {"held": left}
         if self._accounts.usages:
@@ -454,6 +536,19 @@ class Rules:
         self.undo_log.append((periods.replace, (periods.closings,)))
         periods.replace((*periods.closings, Closing(last_day, recorder.index, recorder.time_ns)))
         return Reason.OK
+
+
+def _refusal_of_part(hold: OpenHold, amount: int, *, keeps_open: bool) -> Verdict | None:
+    """Return why a leg may not take this amount out of a hold, or None. An amount of 0 is the rest."""
+    if amount > hold.held:
+        return refusal(Reason.HOLD_EXCEEDED, hold.held)
+    if keeps_open and _is_one_part_too_many(hold, amount):
+        return refusal(Reason.TOO_MANY_HOLD_PARTS)
+    return None
+
+
+def _is_one_part_too_many(hold: OpenHold, amount: int) -> bool:
+    return 0 < amount < hold.held and hold.parts >= HOLD_PARTS_MAX
 
 
 def _updated_bounds(old: Bounds, values: Values) -> Bounds:

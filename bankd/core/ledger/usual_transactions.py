@@ -33,6 +33,7 @@ _HEADER: Final = LegKind.TRANSACTION
 # A value that is not listed sends its transaction to the rules. So a new column is safe until it is added here.
 _USUAL_VALUES: Final = frozenset(
     {"memo", "reference", "labels", "value_date", "currency", "expires_in_ms", "never_expires", "hold", "rest"}
+    | {"beyond_hold"}  # `_end_hold` accepts only a capture that its hold covers.
 )
 
 

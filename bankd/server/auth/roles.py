@@ -13,10 +13,12 @@ transfer out of `@opening` (K7), so it needs that account. A caller that has it 
 lower a floor, because that creates money.
 
 A hold that its payer could end would guarantee nothing. So only its target may release it, or capture it in a way that
-releases the rest. Its source may make every other capture, which only pays.
+releases the rest. Its source may make every other capture, which only pays. An extension needs the source, as a hold
+does. A capture beyond its hold needs the source, too, so that a payee cannot take more than was reserved.
 
 With target prefixes, a teller or manager may pay and hold only for the accounts that begin with one of them, its own
-included. That covers reversals, opening balances, and captures for another's account. A release pays nobody.
+included. That covers reversals, opening balances, extensions, captures with `beyond_hold`, and captures for another's
+account. A release pays nobody.
 
 A tenant has further limits, which are in `tenants.py`.
 
@@ -78,7 +80,7 @@ PERMISSION_DENIED: Final = Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", 
 _OF_MANAGERS: Final = frozenset({"floor", "ceiling", "state", "velocity", "spend_until", "force"})
 _OF_ADMINS: Final = frozenset({LegKind.CURRENCY, LegKind.CLOSE_PERIOD})
 _FOR_TARGETS: Final = frozenset({LegKind.CAPTURE, LegKind.RELEASE})
-_PAYING: Final = frozenset({LegKind.TRANSFER, LegKind.HOLD})
+_PAYING: Final = frozenset({LegKind.TRANSFER, LegKind.HOLD, LegKind.EXTEND})
 
 
 @attrs.frozen
@@ -177,21 +179,25 @@ def _may_write(rights: Rights, command: Command | None) -> bool:
 
 
 def _payees(rights: Rights, command: Command | None) -> Iterable[AccountId]:
-    """Return the accounts that a write pays or holds for. A capture for an account of the caller only collects."""
+    """Return the accounts that a write pays or holds for."""
     match command:
         case SubmitTransfers():
             return command.targets
         case SubmitTransactions():
             return [
-                leg.target
-                for transaction in command.transactions
-                for leg in transaction.legs
-                if leg.kind in _PAYING or (leg.kind is LegKind.CAPTURE and not rights.has(leg.target))
+                leg.target for transaction in command.transactions for leg in transaction.legs if _pays(rights, leg)
             ]
         case CreateAccount():
             return [command.account] if command.initial_balance else []
         case _:
             raise AssertionError(f"{command!r} is no write that a client can ask for")
+
+
+def _pays(rights: Rights, leg: Leg) -> bool:
+    """Whether a leg pays or holds for its target. A capture for the caller's own account only collects what is held."""
+    if leg.kind is LegKind.CAPTURE:
+        return "beyond_hold" in leg.values or not rights.has(leg.target)
+    return leg.kind in _PAYING
 
 
 def _check_legs(rights: Rights, command: SubmitTransactions) -> Refusal | None:
@@ -211,6 +217,8 @@ def _check_legs(rights: Rights, command: SubmitTransactions) -> Refusal | None:
 
 def _missing_account(rights: Rights, leg: Leg) -> str:
     """Say which account the caller lacks for this leg, or "". `source` is the account that pays, or the only one."""
+    if "beyond_hold" in leg.values and not rights.has(leg.source):
+        return f"the account {leg.source!r}, because beyond_hold may take more than was reserved"
     if leg.kind in _FOR_TARGETS:
         return "" if rights.has(leg.target) else _missing_target(rights, leg)
     if leg.kind in _OF_ADMINS or rights.has(leg.source):

@@ -11,13 +11,13 @@ from typing import Final, NamedTuple
 
 from bankd.core.columns import Values
 from bankd.core.ledger.block_validation import require
-from bankd.core.ledger.commands import expiry_ns, is_due
+from bankd.core.ledger.commands import expiry_ns, extended_expiry_ns, is_due
 from bankd.core.ledger.state.blocks import EntryRows, OpenHold, StateInvalid, TransferRows
 from bankd.core.versions import KINDS_OF_HOLDS
 from bankd.types import BALANCE_MAX, EXPIRES_IN_MS_MAX, LegKind, Reason
 
 _OK: Final = int(Reason.OK)
-_COLUMNS: Final = ("hold", "held", "released", "asked", "expires_in_ms", "never_expires")
+_COLUMNS: Final = ("hold", "held", "released", "asked", "expires_in_ms", "never_expires", "beyond")
 
 
 class _HoldRow(NamedTuple):
@@ -27,7 +27,7 @@ class _HoldRow(NamedTuple):
     tx_id: str
     source: int
     target: int
-    amount: int
+    amount: int  # without what a capture took beyond the hold
     time_ns: int
     values: Values
 
@@ -44,10 +44,11 @@ class _HoldFigures(NamedTuple):
     number: int
     created_ns: int
     expires_ns: int
+    extensions: int = 0
 
 
 _FIGURES_OF: Final = attrgetter(*_HoldFigures._fields)
-_PACKED: Final = Struct("<2I7Q")  # as a tuple, a hold would take nearly twice the memory
+_PACKED: Final = Struct("<2I7QI")  # as a tuple, a hold would take nearly twice the memory
 
 
 class HoldCheck:
@@ -64,12 +65,11 @@ class HoldCheck:
             if kind in KINDS_OF_HOLDS and rows.statuses[at] == _OK:
                 time_ns = entries.times[bisect_right(entries.first_rows, entries.first_rows[0] + at) - 1]
                 values = {name: column[at] for name, column in columns if at in column}
-                row = _HoldRow(
-                    kind, rows.ids[at], rows.sources[at], rows.targets[at], rows.amounts[at], time_ns, values
-                )
+                amount = rows.amounts[at] - values.get("beyond", 0)
+                row = _HoldRow(kind, rows.ids[at], rows.sources[at], rows.targets[at], amount, time_ns, values)
                 if kind == LegKind.HOLD:
                     self._place(row)
-                else:
+                elif "hold" in values or amount or kind != LegKind.CAPTURE:  # Otherwise it needed no hold (K63).
                     self._change(row)
 
     def finish(self, holds: Iterable[OpenHold], placed: int) -> None:
@@ -115,29 +115,47 @@ class HoldCheck:
             raise _fault(hold_id, f"to be open for {_name(row)}")
         hold = _HoldFigures._make(_PACKED.unpack(packed))
         _check_change(hold_id, hold, row)
+        if row.kind == LegKind.EXTEND:
+            self._open[hold_id] = _PACKED.pack(*_extended(hold_id, hold, row))
+            return
+        _check_reduction(hold_id, hold, row)
         if left:
             hold = hold._replace(held=left, captured=hold.captured + row.amount, parts=hold.parts + 1)
             self._open[hold_id] = _PACKED.pack(*hold)
 
 
 def _check_change(hold_id: str, hold: _HoldFigures, row: _HoldRow) -> None:
-    left, released = row.values.get("held", 0), row.values.get("released", 0)
     was_due, is_expiry = is_due(hold.expires_ns, row.time_ns), row.kind == LegKind.EXPIRE
     if (row.source, row.target) != (hold.source, hold.target):
         raise _fault(hold_id, f"to have the accounts of {_name(row)}")
     if was_due != is_expiry:
         raise _fault(hold_id, f"{'not ' if was_due else ''}to be due at the time of {_name(row)}")
+
+
+def _extended(hold_id: str, hold: _HoldFigures, row: _HoldRow) -> _HoldFigures:
+    added, held = row.values.get("asked", 0), row.values.get("held", 0)
+    if row.amount or not 0 <= added <= BALANCE_MAX - hold.amount or hold.held + added != held:
+        raise _fault(hold_id, f"to add up: it held {hold.held}, but {_name(row)} adds {added} and leaves {held}")
+    expires_ns = extended_expiry_ns(hold.expires_ns, row.time_ns, row.values)
+    return hold._replace(amount=hold.amount + added, held=held, expires_ns=expires_ns, extensions=hold.extensions + 1)
+
+
+def _check_reduction(hold_id: str, hold: _HoldFigures, row: _HoldRow) -> None:
+    left, released = row.values.get("held", 0), row.values.get("released", 0)
     if min(row.amount, released, left) < 0 or row.amount + released + left != hold.held:
         parts = f"moves {row.amount}, releases {released} and leaves {left}"
         raise _fault(hold_id, f"to add up: it held {hold.held}, but {_name(row)} {parts}")
     if row.amount and row.kind != LegKind.CAPTURE:
         raise _fault(hold_id, f"to move no money in {_name(row)}")
-    if is_expiry and left:
+    if "beyond" in row.values and row.amount != hold.held:
+        raise _fault(hold_id, f"to give all that it held before {_name(row)} goes beyond it")
+    if row.kind == LegKind.EXPIRE and left:
         raise _fault(hold_id, "to end with its expiry")
 
 
 def _name(row: _HoldRow) -> str:
-    return "its expiry" if row.kind == LegKind.EXPIRE else f"the {row.kind} {row.tx_id!r}"
+    noun = "extension" if row.kind == LegKind.EXTEND else row.kind
+    return "its expiry" if row.kind == LegKind.EXPIRE else f"the {noun} {row.tx_id!r}"
 
 
 def _fault(hold_id: str, expected: str) -> StateInvalid:

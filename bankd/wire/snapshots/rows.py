@@ -179,6 +179,8 @@ def _numbered(column: Column, values: Mapping[int, Any]) -> pb.Column:
 def _holds(rows: HoldRows) -> pb.Holds:
     columns: dict[str, Any] = dict(zip(_HOLD_COLUMNS, zip(*rows.holds, strict=True), strict=False))
     columns["callers"] = _texts(columns.get("callers", ()))
+    if not any(columns.get("extensions", ())):  # The block then has the same bytes as before cluster version 12.
+        columns["extensions"] = ()
     return pb.Holds(**columns)
 
 
@@ -326,6 +328,8 @@ def _by_row(column: Column, numbers: Sequence[int], values: Sequence[Any]) -> di
 def _opened_holds(message: pb.Block) -> HoldRows:
     rows = message.holds
     columns = [_opened_texts(rows.callers) if name == "callers" else getattr(rows, name)[:] for name in _HOLD_COLUMNS]
+    if not rows.extensions:
+        columns[_HOLD_COLUMNS.index("extensions")] = [0] * len(rows.ids)
     if len(set(map(len, columns))) > 1:
         raise StateInvalid("holds whose columns have different lengths")
     return HoldRows(list(map(OpenHold._make, zip(*columns, strict=True))))

@@ -25,6 +25,7 @@ from bankd.core.ledger.commands import (
 )
 from bankd.core.velocity import Limit, LimitUse, pack_limits, pack_use, unpack_limits, unpack_use
 from bankd.core.versions import (
+    CARDS_SINCE,
     HOLDS_SINCE,
     KINDS_OF_HOLDS,
     PERIODS_SINCE,
@@ -56,7 +57,7 @@ WriteResponse = Any  # the class SubmitTransfersResponse or SubmitTransactionsRe
 _KINDS: Final[Mapping[str, LegKind]] = {kind.value: kind for kind in LegKind}
 _OF_STATUS: Final = {int(status): Reason(status) for status in TransferStatus if status is not TransferStatus.UNKNOWN}
 _OF_EVERY_KIND: Final = frozenset({"memo", "reference", "value_date"})  # these are fields of Leg itself
-_TRANSFER, _OK = LegKind.TRANSFER, Reason.OK  # a global is faster than a member of an enum
+_TRANSFER, _EXTEND, _OK = LegKind.TRANSFER, LegKind.EXTEND, Reason.OK  # a global is faster than a member of an enum
 _NO_KIND: Final = LegKind.EMPTY  # no leg may have this kind, so one that names none is invalid
 _OUTCOMES: Final = bytes_tag(pb.SubmitTransactionsResponse.OUTCOMES_FIELD_NUMBER)
 _AMOUNTS: Final = bytes_tag(pb.TransactionOutcome.AMOUNTS_FIELD_NUMBER)
@@ -153,10 +154,12 @@ def version_of_legs(legs: Iterable[Leg]) -> int:
     version = TRANSACTIONS_SINCE
     for leg in legs:
         values = leg.values
+        if leg.kind is _EXTEND or "beyond_hold" in values:
+            return CARDS_SINCE
         if "to_ceiling" in values or "at_most" in values:
-            return WATERFALLS_SINCE
-        if "continues" in values or "spend_until" in values:
-            version = SPENDING_SINCE
+            version = WATERFALLS_SINCE
+        elif "continues" in values or "spend_until" in values:
+            version = max(version, SPENDING_SINCE)
         elif "last_day" in values:
             version = max(version, PERIODS_SINCE)
         elif leg.kind in KINDS_OF_HOLDS or "velocity" in values:
@@ -214,6 +217,8 @@ def _outcome_message(outcome: TransactionDone) -> pb.TransactionOutcome:
     """Return an outcome without its amounts."""
     message, reason = pb.TransactionOutcome(), outcome.reason
     message.index, message.time_ns, message.repeated = outcome.index, outcome.time_ns, outcome.repeated
+    if outcome.beyond:
+        message.beyond.extend(outcome.beyond)
     if reason is not None:
         message.status = bank_pb2.COMMITTED_OK if reason is _OK else cast("Any", reason.status)
     if reason is not _OK:
@@ -239,9 +244,10 @@ def decode_transactions_done(body: bytes, transactions: int) -> TransactionsDone
 
 
 def _decode_outcome(message: pb.TransactionOutcome) -> TransactionDone:
-    index, time_ns = LogIndex(message.index), TimeNs(message.time_ns)
+    index, time_ns, beyond = LogIndex(message.index), TimeNs(message.time_ns), tuple(message.beyond[:])
     if message.status == bank_pb2.COMMITTED_OK:
-        return TransactionDone(_OK, index, time_ns, repeated=message.repeated, amounts=tuple(message.amounts[:]))
+        amounts = tuple(message.amounts[:])
+        return TransactionDone(_OK, index, time_ns, repeated=message.repeated, amounts=amounts, beyond=beyond)
     return TransactionDone(
         reason=None if message.reason == ID_CONFLICT else decode_reason(message.status, message.reason),
         index=index,
@@ -252,6 +258,7 @@ def _decode_outcome(message: pb.TransactionOutcome) -> TransactionDone:
         differs=tuple(message.differs),
         repeated=message.repeated,
         exceeded=decode_use(message.exceeded) if message.HasField("exceeded") else None,
+        beyond=beyond,
     )
 
 

@@ -21,7 +21,7 @@ from typing import Any, Final, NamedTuple
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from bankd.core.columns import NO_VALUES, Values
-from bankd.core.ledger.commands import WITH_TWO_ACCOUNTS, Leg, SubmitTransactions, TransactionColumns
+from bankd.core.ledger.commands import NAME_A_HOLD, WITH_TWO_ACCOUNTS, Leg, SubmitTransactions, TransactionColumns
 from bankd.pb import entry_pb2
 from bankd.pb import ledger_pb2 as pb
 from bankd.types import LegKind
@@ -30,11 +30,10 @@ from bankd.wire.transactions import decode_notes, decode_transaction
 
 _FEW_TRANSACTIONS: Final = 2
 _KEPT_FORM_BYTES_MAX: Final = 256  # a longer form is not kept, because it may have megabytes
-_NAME_A_HOLD: Final = frozenset({LegKind.CAPTURE, LegKind.RELEASE})
 _NOT_IN_FORMS: Final = {
     *[f"bank.v1.Transaction.{field.name}" for field in pb.Transaction.DESCRIPTOR.fields if field.name != "legs"],
     *[f"bank.v1.{kind.title()}Leg.{name}" for kind in WITH_TWO_ACCOUNTS for name in ("source", "target", "amount")],
-    *[f"bank.v1.{kind.title()}Leg.hold" for kind in _NAME_A_HOLD],
+    *[f"bank.v1.{kind.title()}Leg.hold" for kind in NAME_A_HOLD],
 }
 _Forms: Final = type(without_fields(_NOT_IN_FORMS)().commands.add().submit_transactions)
 
@@ -71,7 +70,7 @@ def _merged_columns(request: pb.SubmitTransactionsRequest) -> TransactionColumns
         for kind, count in counts.items():
             own = getattr(legs, kind)
             of_kinds[kind] = _full(own.sources, count, ""), _full(own.targets, count, ""), _full(own.amounts, count, 0)
-            if kind in _NAME_A_HOLD:
+            if kind in NAME_A_HOLD:
                 holds[kind] = iter(_full(own.holds, count, ""))
     except _HasGaps:
         return None

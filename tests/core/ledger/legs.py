@@ -26,6 +26,10 @@ def chain(sources, target, amount, make=pay):
     ]
 
 
+def extend(hold_id, source, target, amount=0, **values):
+    return _of_hold(LegKind.EXTEND, hold_id, source, target, amount, values)
+
+
 def capture(hold_id, source, target, amount=None, **values):
     """Without an amount: the rest."""
     return _of_hold(LegKind.CAPTURE, hold_id, source, target, amount, values)

@@ -11,7 +11,7 @@ another's hold, so its search goes on in steps until the page is full.
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from bankd.core.ledger.commands import HoldRecord, TransferRecord, expiry_ns, is_due
+from bankd.core.ledger.commands import HoldRecord, TransferRecord, expiry_ns, extended_expiry_ns, is_due
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, HoldFound, HoldsPage, ListHolds, NotFound
 from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.blocks import OpenHold
@@ -78,6 +78,10 @@ def _limit(query: ListHolds) -> int:
 def _from_rows(rows: Sequence[TransferRecord], time_ns: TimeNs) -> HoldRecord:
     own, last = rows[0], rows[-1]
     expires_ns, held = expiry_ns(own.time_ns, own.optional), last.optional.get("held", 0)
+    reserved = own.optional.get("held", 0)
+    for extension in [row for row in rows if row.kind is LegKind.EXTEND]:
+        reserved += extension.optional.get("asked", 0)
+        expires_ns = extended_expiry_ns(expires_ns, extension.time_ns, extension.optional)
     expired = last.optional["released"] if last.kind is LegKind.EXPIRE else 0
     state = _state_if_open(expires_ns, time_ns) if held else _ENDED_BY[last.kind]
     return HoldRecord(
@@ -85,9 +89,9 @@ def _from_rows(rows: Sequence[TransferRecord], time_ns: TimeNs) -> HoldRecord:
         source=own.source,
         target=own.target,
         state=state if own.reason is Reason.OK else HoldState.REFUSED,
-        amount=own.optional.get("held", 0),
+        amount=reserved,
         held=held,
-        captured=sum([row.amount for row in rows]),
+        captured=sum([row.amount - row.optional.get("beyond", 0) for row in rows]),
         released=sum([row.optional.get("released", 0) for row in rows]) - expired,
         expired=expired,
         created_ns=own.time_ns,

@@ -212,9 +212,17 @@ class PastAccounts:
             row, (source, target) = begin + place, pairs[place]
             if source in records or target in records:
                 is_new = transfers.value(row, "kind") == LegKind.HOLD
-                growth = left if is_new else transfers.change((row,), source) - (transfers.value(row, "released") or 0)
+                growth = left if is_new else self._growth_of_hold(row, source)
                 held[source] += growth
                 incoming[target] += growth
         for number in records.keys() & {*held, *incoming}:
             now = records[number]
             records[number] = attrs.evolve(now, held=now.held - held[number], incoming=now.incoming - incoming[number])
+
+    def _growth_of_hold(self, row: int, source: int) -> int:
+        """Return what a row has added to an open hold, which is negative if it took money out."""
+        transfers = self._transfers
+        if transfers.value(row, "kind") == LegKind.EXTEND:
+            return transfers.value(row, "asked") or 0
+        captured = -transfers.change((row,), source) - (transfers.value(row, "beyond") or 0)
+        return -captured - (transfers.value(row, "released") or 0)

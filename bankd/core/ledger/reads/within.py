@@ -44,7 +44,7 @@ SHOWN_COLUMNS: Final = frozenset(
     | {"up_to", "sweep", "force", "floor", "ceiling", "state", "account_labels", "exist_ok", "velocity", "undone"}
     | {"balance_min", "balance_max", "available_min", "available_max", "exceeded"}
     | {"hold", "held", "released", "rest", "keep_open", "expires_in_ms", "never_expires", "continues", "spend_until"}
-    | {"to_ceiling", "at_most", "left_over"}
+    | {"to_ceiling", "at_most", "left_over", "beyond_hold", "beyond", "named_hold"}
 )
 
 # With one of these, a leg may move less than its amount, or nothing.

@@ -181,6 +181,7 @@ class OpenHold(NamedTuple):
     parts: int  # captures and releases so far
     counts_out: bool  # the velocity limits of the source have counted it: it was not forced there
     counts_in: bool  # the same for the target
+    extensions: int = 0
 
 
 @attrs.frozen

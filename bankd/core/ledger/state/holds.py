@@ -23,9 +23,9 @@ from bankd.core.ledger.state.sorted_records import SortedRecords
 from bankd.types import CALLER_HOLDS_FEW, HOLDS_MAX, HOLDS_RESERVED, TIME_NS_MAX, TxId
 
 # Big-endian numbers sort as their bytes do. No id and no name of a caller has a NUL (K5).
-_NUMBERS: Final = Struct(">QQIIqqqQBB")  # the fields of `OpenHold` from `expires_ns` on, its two flags in one byte
+# The fields of `OpenHold` from `expires_ns` on. The last two bytes each have a count and, in the lowest bit, a flag.
+_NUMBERS: Final = Struct(">QQIIqqqQBB")
 _EXPIRY_KEY: Final = Struct(">QQ")  # the first two of them
-_FLAGS: Final = ((False, False), (True, False), (False, True), (True, True))  # by that byte
 _ACCOUNT: Final = Struct(">I")
 _NUMBERS_AT: Final = -_NUMBERS.size  # these three count from the end of a record
 _SOURCE_AT: Final = _NUMBERS_AT + _EXPIRY_KEY.size
@@ -70,10 +70,10 @@ class Holds:
 
     def add(self, hold: OpenHold) -> None:
         """Add a hold that was placed before: after a change, or from a frozen state."""
-        key, flags = hold.hold_id.encode() + b"\0", hold.counts_out + 2 * hold.counts_in
+        key = hold.hold_id.encode() + b"\0"
         numbers = _NUMBERS.pack(
             hold.expires_ns, hold.number, hold.source, hold.target, hold.amount, hold.held, hold.captured,
-            hold.created_ns, hold.parts, flags,
+            hold.created_ns, 2 * hold.parts + hold.counts_out, 2 * hold.extensions + hold.counts_in,
         )  # fmt: skip
         record = key + hold.caller.encode() + numbers
         self._by_id.add(key, record)
@@ -142,9 +142,10 @@ def _id_key(record: bytes) -> bytes:
 def _unpack(record: bytes) -> OpenHold:
     hold_id, caller = record[:_NUMBERS_AT].decode().split("\0")
     numbers = _NUMBERS.unpack_from(record, _NUMBERS_AT)
-    expires_ns, number, source, target, amount, held, captured, created_ns, parts, flags = numbers
-    counts_out, counts_in = _FLAGS[flags]
+    expires_ns, number, source, target, amount, held, captured, created_ns, parts_byte, extensions_byte = numbers
+    parts, counts_out = parts_byte >> 1, parts_byte & 1 == 1
+    extensions, counts_in = extensions_byte >> 1, extensions_byte & 1 == 1
     return OpenHold(
         TxId(hold_id), caller, expires_ns, number, source, target, amount, held, captured, created_ns, parts,
-        counts_out, counts_in,
+        counts_out, counts_in, extensions,
     )  # fmt: skip

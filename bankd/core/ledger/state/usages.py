@@ -41,8 +41,13 @@ def allowance(usages: Usages, time_ns: int) -> int:
     return allowed
 
 
-def counted(usages: Usages, direction: str, amount: int, time_ns: int, next_hold: int) -> Usages | LimitUse | None:
-    """Return the usages after one more payment, or the first limit that it would exceed, or None on an overflow."""
+def counted(
+    usages: Usages, direction: str, amount: int, new_payments: int, time_ns: int, next_hold: int
+) -> Usages | LimitUse | None:
+    """Return the usages after one more amount, or the first limit that it would exceed, or None on an overflow.
+
+    `new_payments` is 1, or 0 if the amount adds to an open hold, whose placing was the payment.
+    """
     after = []
     for usage in usages:
         if usage.limit.direction != direction:
@@ -50,13 +55,26 @@ def counted(usages: Usages, direction: str, amount: int, time_ns: int, next_hold
             continue
         limit, used, payments, resets_ns, first_hold = _present(usage, time_ns, next_hold)
         if (limit.amount is not None and used + amount > limit.amount) or (
-            limit.count is not None and payments >= limit.count
+            new_payments and limit.count is not None and payments >= limit.count
         ):
             return LimitUse(limit, used, payments, resets_ns)
         if used + amount > BALANCE_MAX:
             return None
-        after.append(Usage(limit, used + amount, payments + 1, resets_ns, first_hold))
+        after.append(Usage(limit, used + amount, payments + new_payments, resets_ns, first_hold))
     return tuple(after)
+
+
+def counted_by_force(
+    usages: Usages, direction: str, amount: int, new_payments: int, time_ns: int, next_hold: int
+) -> Usages:
+    """Like `counted`, for an amount that no limit may refuse. A sum stops at the largest number of 64 bits."""
+
+    def add(usage: Usage) -> Usage:
+        return usage._replace(amount=min(usage.amount + amount, BALANCE_MAX), payments=usage.payments + new_payments)
+
+    return tuple(
+        [add(_present(one, time_ns, next_hold)) if one.limit.direction == direction else one for one in usages]
+    )
 
 
 def given_back(usages: Usages, direction: str, hold: int, amount: int, payments: int, time_ns: int) -> Usages:
