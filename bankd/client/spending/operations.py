@@ -13,7 +13,7 @@ from bankd.client.legs import AtMost
 from bankd.client.operations import Client, countdown, id_or_new, run
 from bankd.client.sending.own_token import TOKEN_IN_WRITE
 from bankd.client.sending.writes import send_row
-from bankd.client.spending.settlements import settling_legs
+from bankd.client.spending.settlements import recorded_legs, settling_legs
 from bankd.client.spending.sources import Prefix, check_id, choose, may_be_retry, note_left_out, recorded_sources
 from bankd.client.toolkit.argument_types import IntLike, TextLike
 from bankd.client.toolkit.arguments import flag, money, text
@@ -21,7 +21,7 @@ from bankd.client.transaction_operations import TransactionOperations, whole_tra
 from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.commands import AccountRecord, Leg
 from bankd.core.ledger.validation import refuse
-from bankd.errors import BankError, Code, HoldNotFound, InvalidArgument, Refusal, TransferNotFound
+from bankd.errors import BankError, Code, HoldNotFound, IdConflict, InvalidArgument, Refusal, TransferNotFound
 from bankd.types import LINEARIZABLE, TransferStatus
 
 
@@ -198,6 +198,9 @@ class SpendingOperations(Client, Protocol):
         order, even if the `spend_until` of a source has passed since. `force` skips a freeze. The other arguments work
         as in `submit`. A caller with limited rights needs the rights for the target.
 
+        What `extend_hold` has added to a hold can be charged, too. So each hold that was placed with less than is still
+        to be charged costs a read.
+
         The settlement, which is returned, is one transaction of captures and releases with the id `tx_id`. A repeated
         call gets the first answer. To refund it, pass this id to `reverse_transaction`.
 
@@ -212,11 +215,22 @@ class SpendingOperations(Client, Protocol):
         left_s, amount, force = countdown(self, timeout_s), money("amount", amount), flag("force", force)
         if amount < 0:
             raise InvalidArgument(refuse("AMOUNT_OUT_OF_RANGE", "amount must be 0 or more minor units"))
-        steps = settling_legs(await _recorded_reservation(self, reservation, left_s()), amount, force)
-        return await TransactionOperations.submit(
-            self, steps, tx_id=tx_id, memo=memo, reference=reference, value_date=value_date, labels=labels,
-            timeout_s=left_s(),
-        )  # fmt: skip
+        placed, tx_id = await _recorded_reservation(self, reservation, left_s()), id_or_new(self, tx_id)
+
+        async def read_reserved(hold_id: str) -> int:
+            return (await run(self, calls.get_hold(hold_id, LINEARIZABLE), left_s())).amount
+
+        async def send(steps: list[Leg]) -> Transaction:
+            row = transaction_row(steps, tx_id, memo, reference, value_date, labels)
+            return await send_row(self, row, left_s())
+
+        done = await send(await settling_legs(placed, amount, force, read_reserved))
+        if isinstance(done.error, IdConflict):
+            # The id is taken, so nothing can move. The ledger repeats its outcome, or names what really differs.
+            sent = await TransactionOperations.get_transaction(self, tx_id, timeout_s=left_s())
+            if sent is not None and (steps := recorded_legs(placed, amount, force, sent)):
+                done = await send(steps)
+        return _checked(done)
 
 
 def _checked(done: Transaction) -> Transaction:

@@ -1,8 +1,10 @@
 """Work out the legs that settle a reservation.
 
-They follow from the amount, and from what each hold reserved when it was placed. That never changes, so a retry sends
-the same legs, and the ledger answers it with the first outcome.
+They follow from the amount, and from what each hold has reserved. An extension changes that, so a retry may work out
+other legs than the first try did. It then copies the legs that are recorded under its id, as a reversal does.
 """
+
+from collections.abc import Awaitable, Callable
 
 from bankd.client import legs
 from bankd.client.core.reversals import check_one_target
@@ -14,27 +16,51 @@ from bankd.errors import Code, HoldNotOpen, InvalidArgument, Refusal
 from bankd.types import LegKind
 
 
-def settling_legs(reservation: Transaction, amount: int, force: bool) -> list[Leg]:
+async def settling_legs(
+    reservation: Transaction, amount: int, force: bool, read_reserved: Callable[[str], Awaitable[int]]
+) -> list[Leg]:
     """Return a leg for each hold, in order. They capture `amount` in all, and release the rest.
+
+    `read_reserved` returns what a hold has reserved with its extensions. That never shrinks, so it is only called for a
+    hold that was placed with too little.
 
     Raises:
       InvalidArgument: the transaction is no reservation, or it reserved less than `amount`.
       HoldNotOpen: it reserved nothing.
     """
-    holds = _placed_holds(reservation)
-    reserved = sum([held for _, held in holds])
-    if amount > reserved:
+    steps, missing = [], amount
+    for hold, placed in _placed_holds(reservation):
+        part = missing if missing <= placed else min(missing, await read_reserved(hold.tx_id))
+        steps.append(_capture(hold, part, force) if part else _release(hold, None))
+        missing -= part
+    if missing:
+        reserved = amount - missing
         message = f"{reservation.tx_id} reserved {reserved}, and {amount} was to be settled (minor units)"
         raise InvalidArgument(refuse("MORE_THAN_RESERVED", message, reserved=str(reserved)))
-    steps = []
-    for hold, held in holds:
-        source, target, currency, part = hold.source, hold.target, hold.currency, min(held, amount)
-        if part:
-            steps.append(legs.capture(hold.tx_id, part, source=source, target=target, currency=currency, force=force))
-        else:
-            steps.append(legs.release(hold.tx_id, held, source=source, target=target, currency=currency))
-        amount -= part
     return steps
+
+
+def recorded_legs(reservation: Transaction, amount: int, force: bool, sent: Transaction) -> list[Leg]:
+    """Return the legs that repeat `sent`, or none unless it settles this reservation with this amount."""
+    holds = [hold for hold, _ in _placed_holds(reservation)]
+    has_these_holds = [row.hold for row in sent.legs] == [hold.tx_id for hold in holds]
+    if not has_these_holds or sum([row.amount for row in sent.legs]) != amount:
+        return []
+    steps = []
+    for hold, row in zip(holds, sent.legs, strict=True):
+        if row.amount:
+            steps.append(_capture(hold, row.amount, force))
+        else:  # Clients up to 0.4.0 released the amount that was placed, and not the rest.
+            steps.append(_release(hold, None if row.rest else hold.held))
+    return steps
+
+
+def _capture(hold: Transfer, amount: int, force: bool) -> Leg:
+    return legs.capture(hold.tx_id, amount, source=hold.source, target=hold.target, currency=hold.currency, force=force)
+
+
+def _release(hold: Transfer, amount: int | None) -> Leg:
+    return legs.release(hold.tx_id, amount, source=hold.source, target=hold.target, currency=hold.currency)
 
 
 def _placed_holds(reservation: Transaction) -> list[tuple[Transfer, int]]:

@@ -55,6 +55,39 @@ async def test_retry_gets_the_first_answer_and_any_other_settlement_charges_noth
     assert (await client.get_balance("shop")).balance == 35
 
 
+@pytest.mark.parametrize(
+    ("amount", "expected"),
+    [
+        (0, [("release", "gift", 40), ("release", "bonus", 20), ("release", "paid", 50)]),
+        (35, [("capture", "gift", 35), ("release", "bonus", 20), ("release", "paid", 50)]),
+        (110, [("capture", "gift", 40), ("capture", "bonus", 20), ("capture", "paid", 50)]),
+    ],
+)
+def test_settlement_charges_or_releases_what_an_extension_has_added(client, amount, expected):
+    client.update_account("gift", floor=-10)
+    client.extend_hold("job#1", 10)
+    assert steps(client.settle("job", amount, tx_id="done")) == expected
+    assert client.settle("job", amount, tx_id="done").repeated
+    assert client.list_holds().holds == ()
+
+
+def test_retry_after_an_extension_gets_the_first_refusal(client):
+    client.update_account("bonus", state="frozen")
+    for number in range(2):
+        with pytest.raises(errors.AccountFrozen):
+            client.settle("job", 35, tx_id="done")
+        client.submit([legs.update("gift", floor=-99), legs.extend(client.get_hold("job#1"), 10 + number)])
+
+
+def test_releases_of_the_placed_amounts_are_a_settlement_and_smaller_ones_are_not(client):
+    holds = client.list_holds().holds
+    client.submit([legs.release(hold, hold.amount) for hold in holds], tx_id="all")
+    client.try_submit([legs.release(hold, 1) for hold in holds], tx_id="some")
+    assert client.settle("job", 0, tx_id="all").repeated
+    with pytest.raises(errors.IdConflict):
+        client.settle("job", 0, tx_id="some")
+
+
 def test_settlement_after_the_expiry_charges_nothing(client, server):
     server.bank.clock_ns += 3600 * 10**9
     with pytest.raises(errors.HoldNotOpen):
