@@ -188,6 +188,8 @@ class ReferenceBank:
             amounts = tuple(effect.amount for effect in effects) if has_open_amount else ()
             done = TransactionDone(Reason.OK, self.index, self.time_ns, amounts=amounts)
             self.currencies.set(self.index, self.books.currencies)
+        if any(beyond := tuple(outcomes[leg_id].beyond for leg_id in leg_ids)):
+            done = attrs.evolve(done, beyond=beyond)
         for row_id, leg in sent.items():
             self._touch(leg.source, leg.target)
             named = [name for name in (leg.source, leg.target) if name in self.books.accounts]
@@ -205,6 +207,10 @@ class ReferenceBank:
         kind, moves_money = leg.kind, leg.kind in (LegKind.TRANSFER, LegKind.CAPTURE)
         if values.keys() & {"up_to", "continues", "to_ceiling", "at_most"} or (leg.amount and not moves_money):
             values["asked"] = leg.amount
+        if outcome.beyond:
+            values["beyond"] = outcome.beyond
+        if "beyond_hold" in values and (isinstance(outcome, Refusal) or outcome.beyond == leg.amount):
+            values["named_hold"] = values.pop("hold")  # It took nothing from that hold (K63).
         if isinstance(outcome, Refusal):
             reason, amount, available, missing = outcome.reason, leg.amount, outcome.available, outcome.missing
             if outcome.exceeded is not None:
@@ -213,7 +219,7 @@ class ReferenceBank:
                 values["left_over"] = outcome.left_over
         else:
             reason, amount, available, missing = Reason.OK, outcome.amount, None, ()
-            if kind in (LegKind.HOLD, LegKind.CAPTURE, LegKind.RELEASE):
+            if kind is LegKind.HOLD or "hold" in values:
                 values["held"] = outcome.held
             if outcome.released:
                 values["released"] = outcome.released

@@ -61,10 +61,15 @@ class Counter(NamedTuple):
         """The largest amount that the limit allows for one more payment."""
         if self.limit.count is not None and self.payments >= self.limit.count:
             return 0
+        return self.room_in_amount
+
+    @property
+    def room_in_amount(self) -> int:
+        """The most that the limit lets an extension or a capture add to an open hold."""
         return BALANCE_MAX if self.limit.amount is None else max(self.limit.amount - self.amount, 0)
 
-    def counting(self, amount: int) -> "Counter":
-        return self._replace(amount=self.amount + amount, payments=self.payments + 1)
+    def counting(self, amount: int, payments: int) -> "Counter":
+        return self._replace(amount=min(self.amount + amount, BALANCE_MAX), payments=self.payments + payments)
 
     def giving_back(self, amount: int, payments: int) -> "Counter":
         return self._replace(amount=self.amount - amount, payments=self.payments - payments)

@@ -173,6 +173,9 @@ class BankAt:
         rows = [self._shown(row) for row in self._bank.hold_rows[hold_id] if row.record.index <= self._index]
         own, last = rows[0], rows[-1]
         held, expires_ns = last.optional.get("held", 0), for_rules(self._bank.rows[hold_id].sent).expiry_ns(own.time_ns)
+        extensions = [row for row in rows if row.kind is LegKind.EXTEND]
+        for row in extensions:
+            expires_ns = for_rules(self._bank.rows[row.tx_id].sent).extended_ns(expires_ns, row.time_ns)
         if held:
             state = HoldState.DUE if expires_ns is not None and expires_ns <= self._time_ns else HoldState.OPEN
         else:
@@ -182,9 +185,9 @@ class BankAt:
             own.source,
             own.target,
             state,
-            amount=own.optional.get("held", 0),
+            amount=own.optional.get("held", 0) + sum(row.optional.get("asked", 0) for row in extensions),
             held=held,
-            captured=sum(row.amount for row in rows),
+            captured=sum(row.amount - row.optional.get("beyond", 0) for row in rows),
             released=sum(row.optional.get("released", 0) for row in rows if row.kind is not LegKind.EXPIRE),
             expired=last.optional["released"] if last.kind is LegKind.EXPIRE else 0,
             created_ns=own.time_ns,

@@ -26,6 +26,7 @@ REVERSALS_MAX: Final = 100  # K20
 CURRENCIES_MAX: Final = 1_000  # K27
 DEFAULT_EXPONENT: Final = 2  # K27
 HOLD_PARTS_MAX: Final = 100  # K39
+HOLD_EXTENSIONS_MAX: Final = 100  # K61
 LIFETIME_DEFAULT_MS: Final = 7 * 86_400_000  # K40
 EXPIRIES_MAX: Final = 1_000  # K40: in one log entry
 HOLDS_MAX: Final = 1_000_000  # K42
@@ -77,6 +78,7 @@ class Leg:
     spend_until: int | None = None
     to_ceiling: bool = False
     at_most: int | None = None
+    beyond_hold: bool = False
 
     @property
     def has_open_amount(self) -> bool:
@@ -98,6 +100,12 @@ class Leg:
         """Return when a hold is due that is placed at this time, or None if it never is (K40)."""
         lifetime_ms = LIFETIME_DEFAULT_MS if self.expires_in_ms is None else self.expires_in_ms
         return None if self.never_expires else placed_ns + lifetime_ms * 10**6
+
+    def extended_ns(self, expires_ns: int | None, time_ns: int) -> int | None:
+        """Return when a hold with this expiry is due after this extension, or None if it never is (K61)."""
+        if expires_ns is None or self.never_expires:
+            return None
+        return expires_ns if self.expires_in_ms is None else max(expires_ns, time_ns + self.expires_in_ms * 10**6)
 
 
 class Place(NamedTuple):
@@ -145,6 +153,8 @@ class ReferenceHold(NamedTuple):
     counted_by: tuple[Tally, ...]
     parts: int = 0  # the captures and releases that have left it open
     has_captured: bool = False
+    taken: int = 0  # what these have captured and released
+    extensions: int = 0
 
     def is_due(self, time_ns: int) -> bool:
         return self.expires_ns is not None and self.expires_ns <= time_ns
@@ -180,6 +190,7 @@ class Effect(NamedTuple):
     amount: int = 0  # what the leg has moved, reserved or released
     held: int = 0  # what its hold still holds
     released: int = 0
+    beyond: int = 0  # the part of a capture that no hold covered
 
 
 @attrs.define(eq=False)
@@ -190,6 +201,7 @@ class Refusal(Exception):
     exceeded: LimitUse | None = None
     leg: int = 0  # the number of the refused leg, from 1 on
     left_over: int = 0  # what no target of a waterfall could take
+    beyond: int = 0  # the part of a capture that no hold covered, if that part was refused
 
 
 @attrs.define(slots=False)
@@ -238,6 +250,10 @@ class Books:
                 return self._transfer(leg_id, leg, place)
             case LegKind.HOLD:
                 return self._hold(leg_id, leg, place)
+            case LegKind.EXTEND:
+                return self._extend(leg, place)
+            case LegKind.CAPTURE if leg.beyond_hold:
+                return self._capture_beyond(leg_id, leg, place)
             case LegKind.CAPTURE | LegKind.RELEASE:
                 return self._settle(leg_id, leg, place)
             case LegKind.OPEN:
@@ -288,7 +304,7 @@ class Books:
             return 0
         return first.left if first.reversals < REVERSALS_MAX else 0
 
-    def _admit(self, leg: Leg, source: Account, target: Account, time_ns: int) -> int:
+    def _admit(self, leg: Leg, source: Account, target: Account, time_ns: int, payments: int = 1) -> int:
         """Test a transfer or a hold against the settings of its accounts. Return its amount, which `up_to` lowers."""
         _check_states(source, target)
         if source.has_ended(time_ns):
@@ -299,22 +315,26 @@ class Books:
         if amount <= 0:
             return 0
         _check_bounds(source, target, amount)
-        if leg.kind is LegKind.HOLD and max(source.held, target.incoming) + amount > INT64_MAX:
+        if leg.kind in (LegKind.HOLD, LegKind.EXTEND) and max(source.held, target.incoming) + amount > INT64_MAX:
+            raise Refusal(Reason.LIMIT_EXCEEDED)
+        if leg.kind is LegKind.EXTEND and self.holds[leg.hold].held + self.holds[leg.hold].taken + amount > INT64_MAX:
             raise Refusal(Reason.LIMIT_EXCEEDED)
         for counter in (*outgoing, *target.counters("in", time_ns)):
-            if amount > counter.room:
+            if amount > (counter.room if payments else counter.room_in_amount):
                 raise Refusal(Reason.VELOCITY_EXCEEDED, exceeded=counter.use)
             if counter.amount + amount > INT64_MAX:
                 raise Refusal(Reason.LIMIT_EXCEEDED)
         return amount
 
-    def _count(self, leg: Leg, source: Account, target: Account, amount: int, time_ns: int) -> tuple[Tally, ...]:
+    def _count(
+        self, leg: Leg, source: Account, target: Account, amount: int, time_ns: int, payments: int = 1
+    ) -> tuple[Tally, ...]:
         """Let the velocity limits of the parties count a transfer or a hold, and return those that do (K43)."""
         tallies: list[Tally] = []
         for name, party, direction in (leg.source, source, "out"), (leg.target, target, "in"):
             if party.velocity:
                 counters = [
-                    one.at(time_ns).counting(amount) if one.limit.direction == direction else one
+                    one.at(time_ns).counting(amount, payments) if one.limit.direction == direction else one
                     for one in party.velocity
                 ]
                 self.accounts[name] = self.accounts[name]._replace(velocity=tuple(counters))
@@ -379,7 +399,7 @@ class Books:
                 refusal.available = taken + source.available
             raise
 
-    # Holds (K38 to K42, K44)
+    # Holds (K38 to K42, K44, K61 to K63)
 
     def _hold(self, leg_id: str, leg: Leg, place: Place) -> Effect:
         source, target = self._parties(leg, place)
@@ -399,11 +419,52 @@ class Books:
         own = sum(hold.caller == caller for hold in self.holds.values())
         return len(self.holds) < HOLDS_MAX and own < CALLER_HOLDS_FEW
 
+    def _open_hold(self, leg: Leg, place: Place) -> ReferenceHold | None:
+        hold = self.holds.get(leg.hold)
+        if hold is None or hold.is_due(place.time_ns) or (hold.source, hold.target) != (leg.source, leg.target):
+            return None
+        return hold
+
+    def _extend(self, leg: Leg, place: Place) -> Effect:
+        source, target = self._parties(leg, place)
+        if (hold := self._open_hold(leg, place)) is None:
+            raise Refusal(Reason.HOLD_NOT_OPEN)
+        if hold.extensions >= HOLD_EXTENSIONS_MAX:
+            raise Refusal(Reason.TOO_MANY_HOLD_EXTENSIONS)
+        if leg.amount:
+            self._admit(leg, source, target, place.time_ns, payments=0)
+            self._count(leg, source, target, leg.amount, place.time_ns, payments=0)
+            self._add(leg.source, held=leg.amount)
+            self._add(leg.target, incoming=leg.amount)
+        held, expires_ns = hold.held + leg.amount, leg.extended_ns(hold.expires_ns, place.time_ns)
+        self.holds[leg.hold] = hold._replace(held=held, expires_ns=expires_ns, extensions=hold.extensions + 1)
+        return Effect(leg.amount, held=held)
+
+    def _capture_beyond(self, leg_id: str, leg: Leg, place: Place) -> Effect:
+        """Run a capture with `beyond_hold`. It is an ordinary capture if the hold can give the whole amount."""
+        try:
+            return self._settle(leg_id, leg, place)
+        except Refusal as refusal:
+            if refusal.reason not in (Reason.HOLD_NOT_OPEN, Reason.HOLD_EXCEEDED, Reason.TOO_MANY_HOLD_PARTS):
+                raise
+            covered = refusal.available or 0
+        beyond, payments = leg.amount - covered, 0 if covered else 1
+        try:
+            self._admit(attrs.evolve(leg, amount=beyond), *self._parties(leg, place), place.time_ns, payments)
+        except Refusal as refusal:
+            refusal.beyond = beyond
+            raise
+        source, target = self._existing(leg.source, leg.target)  # with the limits that `force` has not tested
+        self._count(leg, source, target, beyond, place.time_ns, payments)
+        self._move(leg_id, leg, leg.amount)
+        if covered:
+            self._reduce(leg.hold, captured=covered, released=0)
+        return Effect(leg.amount, beyond=beyond)
+
     def _settle(self, leg_id: str, leg: Leg, place: Place) -> Effect:
         """Capture or release. Bounds and limits were tested when the hold was placed, so none can refuse this."""
         source, target = self._parties(leg, place)
-        hold = self.holds.get(leg.hold)
-        if hold is None or hold.is_due(place.time_ns) or (hold.source, hold.target) != (leg.source, leg.target):
+        if (hold := self._open_hold(leg, place)) is None:
             raise Refusal(Reason.HOLD_NOT_OPEN)
         amount = hold.held if leg.rest else leg.amount
         if amount > hold.held:
@@ -433,8 +494,8 @@ class Books:
         self.unreserve(hold.source, hold, captured=captured, released=released)
         self.unreserve(hold.target, hold, captured=captured, released=released)
         if left := hold.held - captured - released:
-            has_captured = hold.has_captured or captured > 0
-            self.holds[hold_id] = hold._replace(held=left, parts=hold.parts + 1, has_captured=has_captured)
+            has_captured, taken = hold.has_captured or captured > 0, hold.taken + captured + released
+            self.holds[hold_id] = hold._replace(held=left, parts=hold.parts + 1, has_captured=has_captured, taken=taken)
         else:
             del self.holds[hold_id]
 

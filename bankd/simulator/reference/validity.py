@@ -22,7 +22,8 @@ CHECKS: Final = {"balance_min", "balance_max", "available_min", "available_max"}
 FIELDS: Final = {
     LegKind.TRANSFER: {"currency", "reverses", "up_to", "sweep", "force", "continues", "to_ceiling", "at_most"},
     LegKind.HOLD: {"currency", "up_to", "force", "expires_in_ms", "never_expires", "continues", "at_most"},
-    LegKind.CAPTURE: {"currency", "hold", "rest", "keep_open", "force"},
+    LegKind.CAPTURE: {"currency", "hold", "rest", "keep_open", "force", "beyond_hold"},
+    LegKind.EXTEND: {"currency", "hold", "expires_in_ms", "never_expires"},
     LegKind.RELEASE: {"currency", "hold", "rest"},
     LegKind.OPEN: {"currency", "exist_ok", *SETTINGS},
     LegKind.UPDATE: SETTINGS,
@@ -46,7 +47,7 @@ def _of_transaction(transaction: Transaction) -> Tests:
         yield "K23", leg.kind in FIELDS
         yield from _of_values(leg.values, FIELDS[leg.kind])
         yield "K5", not leg.source if leg.kind in (LegKind.CURRENCY, LegKind.CLOSE_PERIOD) else is_customer(leg.source)
-        is_payment = leg.kind in (LegKind.TRANSFER, LegKind.HOLD, LegKind.CAPTURE, LegKind.RELEASE)
+        is_payment = leg.kind in (LegKind.TRANSFER, LegKind.HOLD, LegKind.EXTEND, LegKind.CAPTURE, LegKind.RELEASE)
         yield from _of_payment(leg) if is_payment else _of_other_leg(leg)
         if "continues" in leg.values:
             yield from _of_link(before, leg)
@@ -79,7 +80,12 @@ def _of_payment(leg: Leg) -> Tests:
     named = leg.values.keys()
     yield "K5", is_customer(leg.target)
     yield "K2", leg.source != leg.target
-    yield ("K39", leg.amount == 0) if "rest" in named else ("K1", 1 <= leg.amount <= INT64_MAX)
+    if leg.kind is LegKind.EXTEND:
+        yield "K61", "hold" in named and 0 <= leg.amount <= INT64_MAX
+        yield "K61", leg.amount or not named.isdisjoint({"expires_in_ms", "never_expires"})
+    else:
+        yield ("K39", leg.amount == 0) if "rest" in named else ("K1", 1 <= leg.amount <= INT64_MAX)
+    yield "K62", not named >= {"rest", "beyond_hold"}
     yield "K29", named.isdisjoint({"force", "reverses"}) if "up_to" in named else "sweep" not in named
     yield "K56", named.isdisjoint({"force", "reverses"}) or named.isdisjoint({"to_ceiling", "at_most"})
     if leg.kind in (LegKind.CAPTURE, LegKind.RELEASE):
