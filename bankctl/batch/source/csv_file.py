@@ -11,6 +11,8 @@ Rules
   amounts in two. That is one fault for the whole file. Ids that count up (10, 11, 12) are not cents. Three digits, as
   in `firm,ann,1,630`, are such a fault only in a currency that is written so, which the caller knows.
 - A column that is not known is a fault, unless the caller ignores it by name: it could be the id, or another currency.
+- Tabs and spaces after a closing quote are left out. Some banks write them so that a spreadsheet keeps a cell as text.
+- The file of a bank may have no column names. The user then names its columns by their numbers.
 - Cells come out as they stand in the file, with the spaces around them: what they mean is for the caller.
 """
 
@@ -18,6 +20,7 @@ import csv
 import re
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice, pairwise
+from statistics import multimode
 from typing import Final
 
 import attrs
@@ -32,10 +35,15 @@ TITLE_ROWS_MAX: Final = 50
 # Row numbers must not become ids. They would pay a file again that was sent without them, and conflict with the next
 # file's numbers.
 UNNAMED_ADVICE: Final = " (if it only numbers the rows, delete it; if it has the ids, call it tx_id)"
+BY_NUMBER: Final = (
+    "if the file has no headings, name each column by its number, as in --column 2=reference --column 3=amount"
+)
 # Pandas writes row numbers in a first column without a name, and reads it under this name.
 _ROW_NUMBERS: Final = "unnamed:_0"
 _LINE: Final = re.compile(r"[^\r\n]*(?:\r\n|\r|\n)|[^\r\n]+")
 _NUMBER: Final = re.compile(r"[0-9]+(?:[., ][0-9]{3})*(?:[.,][0-9]+)?")
+_ONE_FIGURE: Final = re.compile(r"[^\d,;|]*\d[\d.,'\s]*+[^\d,;|]*")  # with any signs, but no further cell
+_COLUMN_NUMBER: Final = re.compile(r"[1-9][0-9]{0,3}")
 _REST_OF_AMOUNT: Final = re.compile(r"\d\d|\d{3}\.\d\d")  # of 12,50 and of 1,250.00
 _LATE_QUOTE: Final = re.compile(r'\s+"(?:[^"]|"")*')  # and no closing one: the separator in the value has cut it in two
 
@@ -44,7 +52,7 @@ _LATE_QUOTE: Final = re.compile(r'\s+"(?:[^"]|"")*')  # and no closing one: the 
 class Header:
     """The row of column names. `keys` has what each cell means, and "" for a cell without a name."""
 
-    line: int
+    line: int  # 0 if the file has no such row, and its columns are known by their numbers
     separator: str
     keys: Sequence[str]
 
@@ -139,6 +147,8 @@ def find_header(text: str, layout: Layout, naming: Naming) -> Header:
     """The row that names every column that is required, and most others. Raises ValueError: line and sentence."""
     if not text.strip():
         raise ValueError(1, "the file is empty")
+    if layout.is_foreign and (numbered := find_numbered_columns(text, layout, naming)):
+        return numbered
     nearest: tuple[int, list[str]] = (1, [])
     found: Header | None = None
     for separator in SEPARATORS:
@@ -153,7 +163,43 @@ def find_header(text: str, layout: Layout, naming: Naming) -> Header:
     missing = naming.missing(keys, layout)
     named = f" (found {', '.join(filter(None, keys))})" if keys else ""
     sentence = f"the column names must say {words(layout.required)}: {', '.join(missing)} missing{named}"
-    raise ValueError(line, f"{sentence}; {how_to_name(missing)}")
+    by_number = f"; {BY_NUMBER}" if layout.is_foreign else ""
+    raise ValueError(line, f"{sentence}; {how_to_name(missing)}{by_number}")
+
+
+def find_numbered_columns(text: str, layout: Layout, naming: Naming) -> Header | None:
+    """Return the columns of a file for which the user gives numbers instead of headings, or None if they do not fit.
+
+    The separator is the one with which the most rows have a figure in a column of money.
+    """
+    names = {int(key): name for key, name in naming.renamed.items() if _COLUMN_NUMBER.fullmatch(key)}
+    if naming.missing(names.values(), layout):
+        return None
+    money_places = [number - 1 for number, name in names.items() if name in layout.amounts]
+
+    def has_money(cells: Sequence[str]) -> bool:
+        return any(_ONE_FIGURE.fullmatch(cells[place]) for place in money_places if place < len(cells))
+
+    widths: dict[str, list[int]] = {}
+    for separator in reversed(SEPARATORS):  # The comma loses a tie, because it may be the decimal mark.
+        rows = [cells for _, cells in islice(csv_rows(text, separator), TITLE_ROWS_MAX) if isinstance(cells, list)]
+        if any(map(has_numbers_as_headings, rows)):
+            return None
+        widths[separator] = [len(cells) for cells in rows if len(cells) > 1 and has_money(cells)]
+    separator = max(widths, key=lambda one: len(widths[one]))
+    if not widths[separator]:
+        return None
+    # Where a comma separates, a row that is wider than usual must be a fault: its amount may be cut in two.
+    width = min(multimode(widths[separator])) if separator == "," else max(widths[separator])
+    width = max(width, max(money_places) + 1)  # Rows with a debit may end before the column of the credits.
+    keys = [naming.key(str(number)) for number in range(1, width + 1)]
+    return None if naming.missing(keys, layout) else Header(0, separator, keys)
+
+
+def has_numbers_as_headings(cells: Sequence[str]) -> bool:
+    """Pandas calls columns 0, 1, 2 if they have no names. A flag then means the heading, and not the place."""
+    filled = [cell.strip() for cell in cells if cell.strip()]
+    return filled[:1] in (["0"], ["1"]) and all(map(str.isdecimal, filled)) and counts_up(filled)
 
 
 def column_names(text: str, layout: Layout, naming: Naming) -> Sequence[str]:
@@ -170,9 +216,17 @@ def known_columns(keys: Sequence[str], layout: Layout) -> set[str]:
 
 def csv_rows(text: str, separator: str) -> Iterator[tuple[int, list[str] | ValueError]]:
     """The cells of every line that is not empty, with its number; ends at the first that is not CSV."""
-    # Not str.splitlines: it also cuts at characters that a name may hold.
-    reader = csv.reader((match[0] for match in _LINE.finditer(text)), delimiter=separator, strict=True)
-    line = 1
+    line = 1  # where the row begins that is being read
+
+    def lines() -> Iterator[str]:
+        # Not str.splitlines: it also cuts at characters that a name may hold.
+        for number, match in enumerate(_LINE.finditer(text), 1):
+            written = match[0]
+            if '"\t' in written or '" ' in written:
+                written = without_padding(written, separator, begins_in_quotes=number > line)
+            yield written
+
+    reader = csv.reader(lines(), delimiter=separator, strict=True)
     try:
         for cells in reader:
             if cells:
@@ -180,6 +234,16 @@ def csv_rows(text: str, separator: str) -> Iterator[tuple[int, list[str] | Value
             line = reader.line_num + 1
     except csv.Error as error:
         yield line, ValueError(f"this is not CSV: {error}")
+
+
+def without_padding(line: str, separator: str, *, begins_in_quotes: bool) -> str:
+    """Remove the tabs and spaces between a closing quote and the end of its cell. Valid CSV stays the same."""
+    if begins_in_quotes:
+        return without_padding(f'"{line}', separator, begins_in_quotes=False)[1:]
+    blanks = " \t".replace(separator, "")
+    quoted_cell = rf'(?<![^{separator}])("(?:[^"]|"")*+"?)'
+    padding = rf"[{blanks}]++(?=[{separator}\r\n]|\Z)"
+    return re.sub(f"{quoted_cell}(?:{padding})?", r"\1", line)
 
 
 def is_blank(cells: Sequence[str]) -> bool:

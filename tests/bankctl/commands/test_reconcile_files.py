@@ -1,10 +1,14 @@
 """What `reconcile` reads in a file: the payments that were meant, a warning for each row left out, or a fault."""
 
 import json
+import re
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from bankctl.batch.layout import BatchInvalid, Naming
+from bankctl.batch.source.csv_file import csv_rows
 from bankctl.batch.source.table import Source
 from bankctl.commands.books.reconcile.file import Fees, FileReader
 from bankd.types import Currency
@@ -256,3 +260,66 @@ def test_a_last_row_with_only_a_fee_is_not_the_total_of_a_month_that_was_paid_ou
 def test_a_list_of_amounts_that_is_not_read_gets_a_warning(whole):
     [warning] = read(json.dumps(whole))[1].splitlines()
     assert warning.startswith("the list 'more' is left out")
+
+
+FEES = "reference,direction,amount,way,fee\na1,CR,125.00,DR,3.20\nb2,DR,30.00,{},1.10\n"
+
+
+def test_a_fee_follows_its_own_direction():
+    assert read(FEES.format("CR"), fees=("fee",), way="fee_direction") == ([*BOTH, ("fees", -320), ("fees", 110)], "")
+    assert faults(FEES.format("?"), fees=("fee",), way="fee_direction").startswith("3: fee_direction: '?'")
+
+
+def test_an_unread_direction_of_the_fees_is_pointed_out():
+    assert "HEADING=fee_direction" in read(FEES.format("CR"), fees=("fee",))[1]
+    assert read(FEES.format("card"), fees=("fee",))[1] == ""
+
+
+BY_NUMBER = {"2": "reference", "3": "debit", "4": "credit"}
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "11/03/2025,a1,,125.00,620.50\n11/04/2025,b2,30.00,,590.50\n",
+        "3.11.2025;a1;;125,00;620,50\n\n4.11.2025;b2;30,00;;590,50\n",
+        "2\ta1\t\t125.00\n3\tb2\t30.00\n",
+        "Your account\nDay,Text,Out,In\n1,a1,,125.00\n2,b2,30.00,\n",
+        "0,1,2,3,4\nx,x,a1,,125.00\nx,x,b2,30.00,\n",
+    ],
+)
+def test_columns_are_named_by_number_unless_the_headings_are_numbers(text):
+    assert read(text, **BY_NUMBER)[0] == BOTH
+
+
+def test_the_advice_for_a_file_without_headings_works():
+    text = "x,a1,125.00\nx,b2,-30.00\n"
+    advised = dict(re.findall(r"--column (\d)=(\w+)", faults(text)))
+    assert read(text, **advised) == (BOTH, "")
+    assert faults(f"{text}x,c3,1,250.00\n", **advised).startswith("3: ")
+
+
+def test_an_open_row_that_is_the_sum_of_the_others_is_pointed_out():
+    text = f"{HEAD}a1,125.00\nb2,-30.00\nYhteensä,95.00\n"
+    rows, warnings = read(text)
+    assert (len(rows), "line 4, 'Yhteensä', equals the sum" in warnings) == (3, True)
+    assert read(text, booked=["Yhteensä"])[1] == ""
+
+
+def test_a_tab_may_follow_a_closing_quote():
+    text = 'note,"reference"\t,amount\n"two\nlines"\t,"a1"\t,"125.00"\t\r\n,b2,"-30.00" \t'
+    assert read(text) == (BOTH, "")
+
+
+@given(st.lists(st.lists(st.text('"\t ,\na', max_size=6), min_size=1), max_size=4), st.sampled_from(["", "\t"]))
+def test_a_tab_inside_quotes_stays(rows, padding):
+    text = "\n".join(",".join('"' + cell.replace('"', '""') + '"' + padding for cell in row) for row in rows)
+    assert [cells for _, cells in csv_rows(text, ",")] == rows
+
+
+@pytest.mark.parametrize("heading", ["", "direction"])
+def test_a_column_may_mark_only_the_credits(heading):
+    text = f"reference,amount,{heading}\na1,125.00,CR\nb2,30.00,\n"
+    rows, warnings = read(text)
+    assert (rows, "read as debits" in warnings) == (BOTH, True)
+    assert faults(f"{text}c3,1.00,DR\n").startswith("3: direction: ")

@@ -23,9 +23,10 @@ from bankctl.commands.books.reconcile.signs import (
     DEBIT,
     ZERO,
     Entry,
-    fee_sign,
+    has_unsigned_fees,
     settle_signs,
     side_of,
+    signed_fees,
     with_leading_minus,
 )
 from bankd.base.text.currency_signs import is_sign_of
@@ -33,7 +34,7 @@ from bankd.base.text.tidy import tidy
 from bankd.base.text.units import format_money
 from bankd.types import Currency
 
-COLUMNS: Final = ("reference", *MONEY, "direction", "currency")
+COLUMNS: Final = ("reference", *MONEY, "direction", "fee_direction", "currency")
 NO_AMOUNTS: Final = "the column names must say amount, or debit and credit; map a heading with --column HEADING=amount"
 SAMPLE_ROWS: Final = 1000  # in which a column with directions is looked for
 
@@ -103,7 +104,11 @@ class FileReader:
         payments = [FileRow(entry.line, entry.reference, entry.amount) for entry in entries if not entry.is_only_fee]
         if not payments:
             self.warnings.append("the file has no payments to compare")
-        return payments + self._fee_rows(entries)
+        self._point_to_total(payments)
+        if has_unsigned_fees(entries) and not any(entry.fee_direction for entry in entries):
+            self._point_to_fee_directions(rows, has_directions=has_directions)
+        fees = signed_fees(entries, self.fees.columns, self.warnings.append)
+        return payments + [FileRow(line, self.fees.reference, amount) for line, amount in fees]
 
     def _entries(self, rows: CsvRows | JsonRows, source: Source) -> tuple[list[Entry], int]:
         """Return the rows with money, and how many have another currency. Raises BatchInvalid."""
@@ -168,6 +173,7 @@ class FileReader:
                 else:
                     setattr(entry, name, figure)
         if self.fees.columns:
+            entry.fee_direction = tidy(str(cells.get("fee_direction", "")))
             entry.fees = [self._figure(name, cells.get(name, "0"), source, amounts)[0] for name in self.fees.columns]
         return entry
 
@@ -201,13 +207,18 @@ class FileReader:
 
     def _point_to_directions(self, rows: CsvRows | JsonRows) -> None:
         """Such a column is not read unasked, because "debit" and "credit" may as well be kinds of cards."""
-        sample = [row for row in islice(rows, SAMPLE_ROWS) if isinstance(row, Row) and "amount" in row.cells]
-        for column in zip_longest(*(row.written for row in sample), fillvalue=""):
-            sides = {text: side_of(text) for text in map(str, column) if text.strip() not in ("", *ZERO)}
-            if all(sides.values()) and (word := next((text for text in sides if sides[text] == DEBIT), None)):
+        for column in direction_columns(rows) if "amount" in rows.names else ():
+            if word := next((text for text in column if side_of(text) == DEBIT), None):
                 advice = "if that is the direction, add --column HEADING=direction"
                 self.warnings.append(f"no amount has a minus, but a column says {word!r} ({advice})")
                 return
+
+    def _point_to_fee_directions(self, rows: CsvRows | JsonRows, *, has_directions: bool) -> None:
+        """Without its direction, a fee that was given back counts as charged."""
+        columns_read = 1 if has_directions else 0
+        if len(direction_columns(rows)) > columns_read:
+            advice = "if it is the direction of the fees, add --column HEADING=fee_direction"
+            self.warnings.append(f"all fees count as charged, but an unread column says debit or credit ({advice})")
 
     def _without_totals(self, entries: list[Entry], *, is_checked: bool) -> list[Entry]:
         """A total must be the sum of all rows, or of those since the total before it. Raises BatchInvalid."""
@@ -232,14 +243,22 @@ class FileReader:
                 return kept[:-1]
         return kept
 
-    def _fee_rows(self, entries: Sequence[Entry]) -> list[FileRow]:
-        signs = [fee_sign(entries, place, name, self.warnings.append) for place, name in enumerate(self.fees.columns)]
-        rows: list[FileRow] = []
-        for entry in entries:
-            if any(entry.fees):
-                amount = sum(fee * sign for fee, sign in zip(entry.fees, signs, strict=True))
-                rows.append(FileRow(entry.line, self.fees.reference, amount))
-        return rows
+    def _point_to_total(self, payments: Sequence[FileRow]) -> None:
+        """The word for a total may be in any language. Such a row stays open, because it could be a payment."""
+        whole = sum(row.amount for row in payments)
+        sums = [row for row in payments if row.amount * 2 == whole != 0 and row.reference not in self.booked]
+        if sums and len(payments) > 2:
+            row = sums[-1]
+            advice = "if it is their total, delete it"
+            self.warnings.append(f"line {row.line}, {row.reference!r:.60}, equals the sum of the other rows ({advice})")
+
+
+def direction_columns(rows: CsvRows | JsonRows) -> list[list[str]]:
+    """Return the different words of each column that has nothing but directions in the first rows."""
+    sample = [row for row in islice(rows, SAMPLE_ROWS) if isinstance(row, Row) and row.cells.keys() & MONEY]
+    columns = zip_longest(*(row.written for row in sample), fillvalue="")
+    texts = ([text for text in dict.fromkeys(map(str, one)) if text.strip() not in ("", *ZERO)] for one in columns)
+    return [column for column in texts if column and all(map(side_of, column))]
 
 
 def find_wrong_columns(names: Collection[str], ignored: Collection[str], fees: Fees) -> str | None:

@@ -88,10 +88,8 @@ class CsvRows:
             self._header = header = find_header(self._text, layout, naming)
         except ValueError as error:
             raise BatchInvalid([Fault(*error.args)]) from None
-        headings = next(cells for line, cells in csv_rows(self._text, header.separator) if line == header.line)
-        assert isinstance(headings, list)
         try:
-            self._columns = Columns(headings, layout, naming)
+            self._columns = Columns(self._headings(), layout, naming)
         except ValueError as error:
             raise BatchInvalid([Fault(header.line, str(error))]) from None
         if has_cents and (split := find_split_amounts(self._text, header, layout, may_be_cents)):
@@ -99,6 +97,15 @@ class CsvRows:
         self.headings = set(self._columns.keys)
         self.names = set(header.keys)
         self._width = max(place for place, key in enumerate(header.keys, 1) if key)
+        self._ignores_directions = "direction" in naming.ignored
+
+    def _headings(self) -> list[str]:
+        header = self._header
+        if not header.line:
+            return [str(number) for number in range(1, len(header.keys) + 1)]
+        headings = next(cells for line, cells in csv_rows(self._text, header.separator) if line == header.line)
+        assert isinstance(headings, list)
+        return headings
 
     def __iter__(self) -> Iterator[Row | Fault]:
         for line, cells in csv_rows(self._text, self._header.separator):
@@ -119,7 +126,8 @@ class CsvRows:
         misfit = ""
         for place in self._unnamed_places(cells):
             if 0 < place < len(keys) and keys[place - 1] == "amount" and side_of(cells[place]):
-                named.setdefault("direction", cells[place])  # German banks give S and H no heading.
+                if not self._ignores_directions:
+                    named.setdefault("direction", cells[place])  # German banks give S and H no heading.
             else:
                 misfit = f"column {place + 1} has no name, and holds {cells[place]!r:.60}"
         if len(cells) != len(keys) and self._may_be_cut(cells) and len(cells) not in self._usual_widths:

@@ -21,6 +21,7 @@ SIDES: Final = {
     **dict.fromkeys(("in", "incoming", "inbound"), CREDIT),
 }
 ZERO: Final = frozenset({"-", "\N{EN DASH}", "\N{EM DASH}"})  # The accounting format shows 0 as a dash.
+ONLY_CREDITS: Final = "only credits are marked, as with CR, so the amounts without a mark are read as debits"
 
 _PLAIN: Final = re.compile(r"-?[0-9][0-9.,]*")
 _MARK: Final = re.compile(r"(?<![^\W\d])(DR|DB|CR|[DCSH])\.?\Z", re.IGNORECASE)
@@ -45,6 +46,7 @@ class Entry:
     credit: int = 0
     marked: int = 0  # an amount with a mark such as DR, which has the same meaning in every column
     fees: Sequence[int] = ()  # one for each column of fees
+    fee_direction: str = ""
     is_total: bool = False
     is_only_fee: bool = False
 
@@ -82,7 +84,7 @@ def settle_signs(entries: Sequence[Entry], warn: Warn) -> None:
     if any(entry.direction for entry in entries):
         _follow_directions(entries, warn)
     elif _marks_only_credits(entries):
-        warn("only credits are marked, as with CR, so the amounts without a mark are read as debits")
+        warn(ONLY_CREDITS)
         for entry in entries:
             entry.amount = -entry.amount
     debit_sign = _sign_of("debit", [entry.debit for entry in entries], warn)
@@ -97,11 +99,21 @@ def _follow_directions(entries: Sequence[Entry], warn: Warn) -> None:
     if any(entry.amount < 0 or entry.marked for entry in moving):
         _check_signs_against_directions(moving, warn)
         return
-    if unknown := [entry for entry in moving if side_of(entry.direction) is None]:
-        sentence = "direction: {!r:.60} is not known (it may be debit or credit, S or H, out or in)"
-        raise BatchInvalid([Fault(entry.line, sentence.format(entry.direction)) for entry in unknown])
+    unmarked = [entry for entry in moving if not entry.direction]
+    if unmarked and {side_of(entry.direction) for entry in moving if entry.direction} == {CREDIT}:
+        warn(ONLY_CREDITS)
+        for entry in unmarked:
+            entry.direction = "debit"
+    _require_sides("direction", [(entry.line, entry.direction) for entry in moving])
     for entry in entries:
         entry.amount *= side_of(entry.direction) or CREDIT
+
+
+def _require_sides(column: str, cells: Sequence[tuple[int, str]]) -> None:
+    """Raise BatchInvalid if the word in one of these lines is no direction."""
+    sentence = "{}: {!r:.60} is not known (it may be debit or credit, S or H, out or in)"
+    if faults := [Fault(line, sentence.format(column, word)) for line, word in cells if side_of(word) is None]:
+        raise BatchInvalid(faults)
 
 
 def _check_signs_against_directions(entries: Sequence[Entry], warn: Warn) -> None:
@@ -135,7 +147,22 @@ def _sign_of(column: str, figures: Sequence[int], warn: Warn) -> int:
     return 1
 
 
-def fee_sign(entries: Sequence[Entry], place: int, name: str, warn: Warn) -> int:
+def signed_fees(entries: Sequence[Entry], columns: Sequence[str], warn: Warn) -> list[tuple[int, int]]:
+    """Return the line and the sum of the fees of each entry that has any, below 0 if charged. Raises BatchInvalid."""
+    paying = [entry for entry in entries if any(entry.fees)]
+    if has_unsigned_fees(paying) and any(entry.fee_direction for entry in paying):
+        _require_sides("fee_direction", [(entry.line, entry.fee_direction) for entry in paying])
+        return [(entry.line, sum(entry.fees) * (side_of(entry.fee_direction) or DEBIT)) for entry in paying]
+    signs = [_fee_sign(entries, place, name, warn) for place, name in enumerate(columns)]
+    return [(entry.line, sum(fee * sign for fee, sign in zip(entry.fees, signs, strict=True))) for entry in paying]
+
+
+def has_unsigned_fees(entries: Sequence[Entry]) -> bool:
+    fees = [fee for entry in entries for fee in entry.fees if fee]
+    return bool(fees) and min(fees) > 0
+
+
+def _fee_sign(entries: Sequence[Entry], place: int, name: str, warn: Warn) -> int:
     """Return the factor that makes a charged fee negative. Stripe writes it as 0.59, and PayPal as -0.59.
 
     The fees on incoming payments show which, because these are charged. A fee on a refund may be given back.
