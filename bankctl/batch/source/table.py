@@ -50,6 +50,7 @@ class Source:
     shown_signs: Mapping[int, str] = attrs.Factory(dict)  # the currency that a workbook shows in a line's amount
     # What is wrong with a cell of a workbook that is only compared, by line. That does not matter in a notice.
     cell_faults: Mapping[int, str] = attrs.Factory(dict)
+    format_faults: Sequence[Fault] = ()  # of cells that `content` has as plain numbers; `local_formats` decides
 
     @property
     def is_csv(self) -> bool:

@@ -83,7 +83,10 @@ def to_csv(source: Source, layout: Layout, sheet_name: str | None, warn: Warn) -
         raise Unreadable("does not say what its amounts count, because none is shown with decimals", UNITS)
     units = source.units or "major"
     present = attrs.evolve(source, content=content, form="csv", units=units, shown_signs=converter.signs)
-    return Readings(attrs.evolve(present, cell_faults=converter.cell_faults), converter.old_rows)
+    present = attrs.evolve(
+        present, cell_faults=converter.cell_faults, format_faults=[*converter.format_faults.values()]
+    )
+    return Readings(present, converter.old_rows)
 
 
 def _choose_sheet(sheets: Sequence[Sheet], name: str | None, has_columns: Callable[[Sheet], bool], warn: Warn) -> Sheet:
@@ -133,7 +136,7 @@ def _headings(row: Row, naming: Naming) -> Texts:
         if old_key is not None and (old_key in naming.renamed or old_key in naming.ignored):
             texts[column] = _plain(cell.escaped)
         elif not is_blank(cell.value):
-            texts[column] = _plain(cell.value)
+            texts[column] = _plain((cell.plain or cell).value)
     return texts
 
 
@@ -147,6 +150,7 @@ class _Converter:
         self.signs: dict[int, str] = {}  # of the currency that the format of an amount shows, by row
         self.old_rows: dict[int, OldRow] = {}
         self.cell_faults: dict[int, str] = {}  # by row, if the file is only compared
+        self.format_faults: dict[int, Fault] = {}  # by row
         self._bytes_max = _csv_bytes_max(source)
         self._handled_bytes = 0  # of texts that may not get into the CSV
         self._sheet = sheet
@@ -225,13 +229,25 @@ class _Converter:
                     texts[column] = self._text(name, cell, row.number)
                 except ValueError as error:
                     self._count(len(str(cell.value)))
-                    faults.append(Fault(row.number, f"{name}: cell {row.name_of(column)} {error}"))
-            else:
-                texts[column] = _plain(cell.value)
+                    fault = Fault(row.number, f"{name}: cell {row.name_of(column)} {error}")
+                    if number := self._text_in_0_4_0(name, cell, row.number):
+                        texts[column] = number
+                        self.format_faults.setdefault(row.number, fault)
+                    else:
+                        faults.append(fault)
+            else:  # An older version may have sent this column, and computed the ids from its plain numbers.
+                texts[column] = _plain((cell.plain or cell).value)
         if unnamed:
             sentence = f"cell {row.name_of(unnamed[0])} has a value, and its column has no name"
             faults.append(Fault(row.number, sentence))
         return texts, faults
+
+    def _text_in_0_4_0(self, name: str, cell: Cell, line: int) -> str | None:
+        """Return the plain number that bankctl 0.4.0 may have sent for a cell with a local format."""
+        if cell.plain is not None and not self._layout.is_foreign:
+            with suppress(ValueError):
+                return self._text(name, cell.plain, line)
+        return None
 
     def _text(self, name: str, cell: Cell, line: int) -> str:
         """Return a cell as CSV has it. Raises ValueError."""

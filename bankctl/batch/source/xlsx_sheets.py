@@ -24,6 +24,15 @@ COLUMNS_MAX: Final = 16_384
 FORMAT_CHARS_MAX: Final = 1024  # of a number format; Excel allows 255
 STYLES: Final = "xl/styles.xml"
 
+# The built-in formats that ECMA-376 Part 1, 18.8.30 lists for Chinese, Japanese, Korean and Thai, and openpyxl lacks.
+# Their codes differ by language. Only the kind of value matters here, so each has a Western code of the same kind.
+LOCAL_FORMATS: Final = {
+    **dict.fromkeys((*range(27, 37), *range(50, 59), *range(71, 79), 80, 81), "yyyy-mm-dd h:mm"),
+    **dict(enumerate(("0", "0.00", "#,##0", "#,##0.00"), 59)),
+    **dict(enumerate(("0%", "0.00%", "# ?/?", "# ??/??"), 67)),
+    79: "[h]:mm:ss",
+}
+
 _TRUE: Final = ("1", "true")
 _ESCAPE: Final = re.compile(r"_x([0-9A-Fa-f]{4})_")
 _WORKBOOK_TYPE: Final = re.compile(r".*\.(?:sheet|template)(?:\.macroEnabled)?\.main\+xml")
@@ -35,6 +44,7 @@ class NumberFormat:
     code: str = "General"
     is_date: bool = False
     is_duration: bool = False
+    is_local: bool = False  # one of LOCAL_FORMATS
 
 
 @attrs.define
@@ -47,6 +57,7 @@ class Cell:
     is_error: bool = False
     is_uncalculated: bool = False
     escaped: str | None = None  # the text as bankctl 0.3.0 read it, if that differs
+    plain: "Cell | None" = None  # the cell without its local format, as bankctl 0.3.0 and 0.4.0 read it
 
 
 @attrs.frozen
@@ -179,14 +190,16 @@ class Book:
                 codes[int(attributes["numFmtId"])] = attributes["formatCode"]
             elif (parent, name) == ("cellXfs", "xf"):
                 format_ids.append(int(attributes.get("numFmtId", 0)))
-        formats = {one: _number_format(codes.get(one, "General")) for one in set(format_ids)}
+        formats = {one: _number_format(one, codes) for one in set(format_ids)}
         return [formats[one] for one in format_ids]
 
 
-def _number_format(code: str) -> NumberFormat:
+def _number_format(format_id: int, codes: Mapping[int, str]) -> NumberFormat:
+    is_local = format_id in LOCAL_FORMATS and format_id not in codes
+    code = LOCAL_FORMATS[format_id] if is_local else codes.get(format_id, "General")
     if len(code) > FORMAT_CHARS_MAX:
         raise ValueError(f"a number format has more than {FORMAT_CHARS_MAX} characters")
-    return NumberFormat(code, is_date_format(code), is_timedelta_format(code))
+    return NumberFormat(code, is_date_format(code), is_timedelta_format(code), is_local)
 
 
 _GENERAL: Final = NumberFormat()
@@ -255,9 +268,16 @@ class Sheet:
 
     def _cell(self, attributes: Attributes, content: _Content) -> Cell | None:
         """Return the cell, or None if it is blank."""
-        book, kind = self._book, attributes.get("t", "n")
+        kind = attributes.get("t", "n")
         is_number = kind == "n" and content.stored != ""
-        number_format = book.format_of(int(attributes.get("s") or 0)) if is_number else _GENERAL
+        number_format = self._book.format_of(int(attributes.get("s") or 0)) if is_number else _GENERAL
+        cell = self._cell_in_format(kind, content, number_format)
+        if number_format.is_local:
+            cell.plain = self._cell_in_format(kind, content, _GENERAL)
+        return None if is_blank(cell.value) and is_blank(cell.escaped) else cell
+
+    def _cell_in_format(self, kind: str, content: _Content, number_format: NumberFormat) -> Cell:
+        book = self._book
         cell = Cell(None, number_format.code, content.formula or "", is_error=kind == "e")
         if kind in ("inlineStr", "str"):
             runs = content.runs if kind == "inlineStr" else [content.stored]
@@ -276,7 +296,7 @@ class Sheet:
         # For a formula that it cannot calculate, openpyxl stores nothing, and XlsxWriter stores 0.
         if content.formula is not None and (cell.value is None or (cell.value == 0 and book.awaits_calculation)):
             cell.value, cell.is_uncalculated = f"={content.formula}", True
-        return None if is_blank(cell.value) and is_blank(cell.escaped) else cell
+        return cell
 
 
 def _value_of(kind: str, stored: str) -> object:

@@ -15,6 +15,7 @@ from bankctl.batch.account_file import NewAccount, read_accounts
 from bankctl.batch.account_lists import ACCOUNTS, SETTINGS
 from bankctl.batch.account_sender import DrySender, Opening, Outcome, send, transaction_of
 from bankctl.batch.layout import BatchInvalid
+from bankctl.batch.local_formats import check_account_formats
 from bankctl.batch.older_versions import choose_accounts_reading
 from bankctl.batch.source.loading import FileFlags, read_readings, refuse_file
 from bankctl.batch.tally import CHUNK_ROWS, NOT_SENT, Tally, error_words
@@ -58,6 +59,8 @@ def import_accounts(context: CommandContext, *, file: str, dry_run: bool, **flag
         if readings.old_rows:
             source = choose_accounts_reading(readings, read, ledger, context.printer.warn)
         accounts = read(source)
+        if source.format_faults:
+            check_account_formats(source.format_faults, accounts, ledger, context.printer.warn)
     except BatchInvalid as error:
         raise refuse_file(context, file, error) from None
     for sentence in source.ignored_options(ACCOUNTS):

@@ -17,6 +17,7 @@ from bankctl.batch.currencies import check_shown_signs
 from bankctl.batch.guard.checks import Wishes, check
 from bankctl.batch.layout import BatchInvalid
 from bankctl.batch.ledger import EitherPrefix
+from bankctl.batch.local_formats import check_payment_formats
 from bankctl.batch.older_versions import choose_payments_reading, former_payments, readable_rows
 from bankctl.batch.payment import PAYMENTS, Payment
 from bankctl.batch.plan import Plan, make_plan, unchecked_plan
@@ -73,6 +74,8 @@ def batch(
     try:
         source = choose_reading(context, readings, run)
         payments = read_batch(source)
+        if faults := source.format_faults:
+            check_payment_formats(faults, payments, run, Lookups(context), context.id_prefix, context.printer.warn)
         for sentence in source.ignored_options(PAYMENTS):
             context.printer.warn(sentence)
         if "transaction" not in flags["ignore"] and (warning := split_warning(payments)):

@@ -1,0 +1,53 @@
+"""Decide about the cells of a workbook that bankctl 0.3.0 and 0.4.0 took for plain numbers, such as Japanese dates.
+
+Such a cell is a fault today. But if an older version has sent its row, correcting the cell could pay the row again: a
+date in the column tx_id was sent as the id "46357". So the CSV of the workbook keeps the plain number, and with it all
+ids. A row that is on record goes out as before, which moves nothing. Any other such row refuses the file.
+"""
+
+from collections.abc import Collection, Sequence
+
+from bankctl.batch.computed_ids import needs_ids
+from bankctl.batch.layout import BatchInvalid, Fault
+from bankctl.batch.ledger import EitherPrefix, Records
+from bankctl.batch.older_versions import AccountRow, Warn, former_payments, recorded_by_place
+from bankctl.batch.payment import Payment
+from bankctl.batch.sent_before import SENT_BEFORE, find_spelling
+from bankctl.ledger.lookups import Lookups
+
+
+def check_payment_formats(
+    faults: Sequence[Fault], payments: Sequence[Payment], run: str | None, ledger: Records, id_prefix: str, warn: Warn
+) -> None:
+    """Raise BatchInvalid, unless all payments with these faults are on record."""
+    lines = {fault.line for fault in faults}
+    places = [place for place, row in enumerate(payments) if row.line in lines]
+    own_ids = {place: payments[place].row_id for place in places if payments[place].tx_id}
+    recorded = recorded_by_place(own_ids, ledger)
+    is_begun = False
+    if needs_ids(payments):
+        records = EitherPrefix(ledger, id_prefix)
+        computed = find_spelling(payments, former_payments(payments), run, records).ids
+        computed_ids = {place: computed.of_row(place) for place in places if place not in own_ids}
+        recorded |= recorded_by_place(computed_ids, records)
+        is_begun = computed.is_begun(records)
+    _refuse_unsent(faults, {payments[place].line for place in recorded}, SENT_BEFORE if is_begun else "", warn)
+
+
+def check_account_formats(faults: Sequence[Fault], rows: Sequence[AccountRow], ledger: Lookups, warn: Warn) -> None:
+    """Raise BatchInvalid, unless all accounts with these faults exist."""
+    lines = {fault.line for fault in faults}
+    existing = ledger.accounts({row.account for row in rows if row.line in lines})
+    _refuse_unsent(faults, {row.line for row in rows if row.account in existing}, "", warn)
+
+
+def _refuse_unsent(faults: Sequence[Fault], sent_lines: Collection[int], caution: str, warn: Warn) -> None:
+    if unsent := [fault for fault in faults if fault.line not in sent_lines]:
+        error = BatchInvalid(unsent)
+        error.warning = caution
+        raise error
+    others = f" and {len(sent_lines) - 1} more" if len(sent_lines) > 1 else ""
+    warn(
+        f"a date or another formatted cell counts as a plain number in line {min(sent_lines)}{others}, as bankctl "
+        f"0.4.0 read it, because the row is on record ({caution or 'check what was recorded'})"
+    )

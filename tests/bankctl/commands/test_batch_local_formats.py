@@ -1,0 +1,96 @@
+"""The built-in formats of East Asian and Thai Excel: a date is a date, and a file that was paid is not paid again.
+
+bankctl 0.4.0 read these formats as General. So it sent what is still sent for the same workbook with the format 0.
+"""
+
+from datetime import date
+
+import pytest
+
+from bankctl.batch.sent_before import SENT_BEFORE
+from bankd.client import SyncBankClient
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
+from bankd.errors import Exit
+from tests.bankctl.workbooks import parts_of, zipped
+
+DATES = [*range(27, 37), *range(50, 59), *range(71, 82)]
+GENERAL, MONTH_AND_DAY = 0, 56
+HEADER, ROW = ["from", "to", "amount"], ["acct1", "acct2", "1.00"]
+
+
+@pytest.fixture
+def bank(server):
+    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
+    with SyncBankClient(server.address) as bank:
+        yield bank
+
+
+def styled(number):
+    return f'<c s="1"><v>{number}</v></c>'
+
+
+def workbook(rows, format_id):
+    styles = f'<styleSheet><cellXfs><xf numFmtId="0"/><xf numFmtId="{format_id}"/></cellXfs></styleSheet>'
+    return zipped({**parts_of(rows), "xl/styles.xml": styles})
+
+
+AS_AMOUNT = [HEADER, ROW, ["acct1", "acct2", styled(1)]]
+FILES = {
+    "amount": AS_AMOUNT,
+    "id": [[*HEADER, "tx_id"], [*ROW, "a"], [*ROW, styled(46357)]],
+    "memo": [[*HEADER, "memo"], [*ROW, "m"], [*ROW, styled(46357)]],
+    "memo and escape": [[*HEADER, "memo"], [*ROW, "m_x000D_"], [*ROW, styled(46357)]],
+    "leg": [[*HEADER, "transaction", "memo"], [*ROW, "t", "m"], [*ROW, "t", styled(46357)]],
+}
+
+
+def test_no_date_or_percentage_is_paid_as_an_amount(ask, bank):
+    for format_id in (*DATES, 67, 68):
+        ran = ask("batch -", stdin=workbook(AS_AMOUNT, format_id))
+        assert (ran.exit, "amount: cell C3" in ran.err) == (Exit.USAGE, True), format_id
+    assert bank.get_balance("acct2").balance == 0
+
+
+def test_thai_numbers_are_amounts_with_the_ids_that_they_had(ask, bank):
+    for format_id in (GENERAL, 59, 60, 61, 62, 69, 70):
+        assert ask("batch -", stdin=workbook(AS_AMOUNT, format_id)).exit is Exit.OK
+    assert bank.get_balance("acct2").balance == 200
+
+
+def test_date_is_a_value_date(ask, bank):
+    ask("batch -", stdin=workbook([[*HEADER, "tx_id", "value_date"], [*ROW, "a", styled(46357)]], MONTH_AND_DAY))
+    assert bank.get_transfer_status("a").value_date == date(2026, 12, 1)
+
+
+@pytest.mark.parametrize("rows", FILES.values(), ids=FILES)
+def test_file_is_refused_if_new_and_not_paid_again_if_sent_before(ask, bank, rows):
+    assert ask("batch -", stdin=workbook(rows, MONTH_AND_DAY)).exit is Exit.USAGE
+    assert ask("batch -", stdin=workbook(rows, GENERAL)).exit is Exit.OK
+    ran = ask("batch -", stdin=workbook(rows, MONTH_AND_DAY))
+    assert (ran.exit, "plain number in line 3" in ran.err) == (Exit.OK, True)
+    assert bank.get_balance("acct2").balance == 200
+
+
+def test_ignoring_the_column_of_dates_does_not_pay_the_file_again(ask, bank):
+    ask("batch -", stdin=workbook(FILES["memo"], GENERAL))
+    assert "sent before" in ask("batch - --ignore memo", stdin=workbook(FILES["memo"], MONTH_AND_DAY)).err
+    assert bank.get_balance("acct2").balance == 200
+
+
+def test_date_is_not_paid_to_finish_a_file_that_was_begun(ask, bank, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr("bankctl.batch.plan.Plan.chunks", lambda plan: iter([[next(plan.steps())]]))
+        ask("batch -", stdin=workbook(AS_AMOUNT, GENERAL))
+    ran = ask("batch -", stdin=workbook(AS_AMOUNT, MONTH_AND_DAY))
+    assert (ran.exit, SENT_BEFORE in ran.err, bank.get_balance("acct2").balance) == (Exit.USAGE, True, 100)
+
+
+def test_date_opens_no_account_and_an_opened_one_stays(ask, bank):
+    rows = [["account", "initial_balance"], [styled(46357), "5.00"]]
+    formats = (MONTH_AND_DAY, GENERAL, MONTH_AND_DAY)
+    assert [ask("account import -", stdin=workbook(rows, one)).exit for one in formats] == [
+        Exit.USAGE,
+        Exit.OK,
+        Exit.OK,
+    ]
+    assert bank.get_balance("46357").balance == 500
