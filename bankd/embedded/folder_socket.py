@@ -161,11 +161,13 @@ class FolderListener(trio.abc.Listener[Transport]):
                 self._bind()
 
 
-def also_listening(environment: Environment, listener: FolderListener) -> Environment:
-    """Return the environment of a node that listens on the folder's socket, too."""
+def also_listening(environment: Environment, listener: FolderListener, beside: str) -> Environment:
+    """Return the environment of a node that listens on the folder's socket, beside its address for clients."""
 
     async def listen(address: str) -> Listeners:
         others = await environment.listen(address)
+        if address != beside:  # It is that of the HTTP pages.
+            return others
         listener.listen()
         return [*others, listener]
 

@@ -193,7 +193,7 @@ class Run:
             if self._folder is not None and is_shared and HAS_UNIX_SOCKETS:
                 listener = FolderListener(self._folder, self._ready, partial(self._hand_over_if_claimed, self._folder))
                 stack.callback(listener.close)
-                environment = also_listening(environment, listener)
+                environment = also_listening(environment, listener, self._config.listen.address)
             await self._serve_in(environment)
 
     async def _serve_in(self, environment: Environment) -> None:

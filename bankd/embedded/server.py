@@ -69,7 +69,7 @@ async def serve_shared(
 
     with _claiming(folder), closing(FolderListener(folder, ready)) as listener:
         shared = attrs.evolve(
-            also_listening(environment, listener),
+            also_listening(environment, listener, config.listen.address),
             disk=_HandoverDisk(config.limits.drain_timeout_s),
             read_disk=partial(_read_single_node, environment.read_disk),
         )

@@ -10,6 +10,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from urllib.request import urlopen
 
 import pytest
 
@@ -324,3 +325,14 @@ def test_server_refuses_what_the_other_processes_could_not_take_over(folder, tmp
 def test_server_without_the_flag_names_it(folder):
     with share(folder):
         assert f"`bankd serve {folder} --shared`" in python({}, "-m", "bankd", "serve", folder).stderr
+
+
+@pytest.mark.tools
+def test_server_of_a_shared_folder_has_metrics(folder):
+    pages = free_address()
+    with running(*server(folder), "--set", f"listen.http={pages}") as serving:
+        wait_until(lambda: host_of(folder) == serving.pid)
+        with share(folder) as guest:
+            guest.transfer("ann", "bob", 1)
+        with urlopen(f"http://{pages}/metrics") as page:
+            assert b"bank_raft_is_leader 1" in page.read()
