@@ -19,6 +19,7 @@ from bankd.types import LINEARIZABLE, OPENING_ACCOUNT
 from bankd.wire.tls.chain import why_expired
 
 PROBE_TIMEOUT_S: Final = 1.0  # a healthy cluster answers in milliseconds; a longer election fails the probe
+# Nodes know this very request, and do not count its refusal.
 _PROBE: Final = get_balance(OPENING_ACCOUNT, LINEARIZABLE)._replace(traced=False)
 
 

@@ -1,11 +1,14 @@
 """Who may do what at the gateway, with a real node behind it (docs/guarantees.md, K17; tests/FAULTS.md, X02)."""
 
+import re
 import signal
 
 import attrs
 import grpc
 import pytest
 
+from bankd.client import SyncBankClient
+from bankd.errors import NotAllowed
 from bankd.pb import ledger_pb2
 from bankd.server.auth.roles import ALLOWED, PERMISSION_DENIED, Role
 from bankd.server.grpc.errors import TOKEN_NEEDED
@@ -170,3 +173,14 @@ def test_node_and_gateway_log_denials_and_opening_balances_without_the_token(unu
         wait_for_line(process, stranger)
         process.terminate()
         assert not any(token in whole_log(process) for token in (UNKNOWN_TOKEN, *TOKENS.values()))
+
+
+@pytest.mark.tools
+def test_probe_of_a_gateway_is_no_refused_caller_but_other_reads_are(tmp_path):
+    with (
+        run_secured(tmp_path) as secured,  # The gateway is SERVING, so it has probed.
+        SyncBankClient.from_url(f"bank://{secured.node_address}/main?ca={secured.ca}") as stranger,
+        pytest.raises(NotAllowed),
+    ):
+        stranger.get_account("mine")
+    assert re.findall(r"call=(\w+).*UNAUTHENTICATED", whole_log(secured.node)) == ["get_account"]

@@ -32,12 +32,15 @@ from bankd.server.node.io.receiver import Reader
 from bankd.server.node.io.sender import FrameSender
 from bankd.server.node.replica_driver.node import Node
 from bankd.server.node.tasks.session import IncomingCall, Session
-from bankd.types import NodeId
+from bankd.types import LINEARIZABLE, OPENING_ACCOUNT, NodeId
+from bankd.wire.client_codec import encode_get_balance
 from bankd.wire.frames import CHECKED, FLAG_SKIPPED, ITEM, REQUEST, TRACE, Frame, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import RAFT, Method
 from bankd.wire.peers.origins import split_checked
 from bankd.wire.peers.raft_codec import decode_message
+
+_GATEWAY_PROBE: Final = encode_get_balance(OPENING_ACCOUNT, LINEARIZABLE)  # gateway/probe.py
 
 TURN_REQUESTS_MAX: Final = 64  # requests in one caller's turn; most calls take about 20 microseconds
 FORWARDED_BYTES_MAX: Final = 8 * 1024 * 1024  # the size of one peer's calls that wait for their turn
@@ -156,6 +159,8 @@ class Connection:
             elif frame.flags & FLAG_SKIPPED:
                 denied = NO_ROOM_FOR_REQUEST if self.has_rights else UNAUTHENTICATED
                 self._session.take(self._call_in(frame), turns.now_s, denied)
+            elif frame.body == _GATEWAY_PROBE and frame.method == Method.GET_BALANCE and not self.has_rights:
+                self._session.refuse_probe(self._call_in(frame))
             else:
                 self._session.take(self._call_in(frame), turns.now_s)
         self._received.unsent[self.sender] = None

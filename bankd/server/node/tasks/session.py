@@ -20,7 +20,7 @@ from bankd.core.replica.events import DigestCall, ReadCall, SnapshotCall, Transf
 from bankd.core.versions import TRANSACTIONS_SINCE, versions_under
 from bankd.errors import Refusal
 from bankd.server.auth.limits import Places
-from bankd.server.auth.roles import Rights, check_call
+from bankd.server.auth.roles import UNAUTHENTICATED, Rights, check_call
 from bankd.server.node.admission.access import PresentRights
 from bankd.server.node.admission.audit import FOLLOWED, AuditTrail, Note
 from bankd.server.node.admission.tenants import authorize_read, forwarded_as_seen
@@ -108,7 +108,7 @@ class Session:
             # The peer has a node's certificate but is no member, so no member has checked the call.
             self.refuse(call, refusals.not_leader(node.replica.raft.leader_id))
         elif isinstance(request, Refusal):
-            # The refusal names the leader, as the Hello does. A gateway without rights derives its health from that.
+            # The refusal names the leader, as the Hello does.
             self.refuse(call, attrs.evolve(request, leader_id=node.replica.raft.leader_id or ""))
         elif node.draining:
             self.refuse(call, SHUTTING_DOWN)
@@ -133,6 +133,14 @@ class Session:
             refusal = refusals.first_raise_pending()  # a program's first write is often a transaction
             self._node.loop.wake()
         self._refuse(call, refusal, self._follow(call)[0])
+
+    def refuse_probe(self, call: IncomingCall) -> None:
+        """Refuse the health probe of a gateway, which has no token and only wants to know whether there is a leader.
+
+        It comes every second. In the counters and the audit log it would hide the callers that really lack a token.
+        """
+        refusal = attrs.evolve(UNAUTHENTICATED, leader_id=self._node.replica.raft.leader_id or "")
+        self.replies.push_refusal(call.method, call.call_id, self._node.book.with_address(refusal))
 
     def _refuse(self, call: IncomingCall, refusal: Refusal, note: Note | None) -> None:
         if note is not None:
