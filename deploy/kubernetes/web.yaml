@@ -1,5 +1,7 @@
 # The web server, for the nodes of bank-cluster.yaml: docs/deploy.md.
-# Put ca.pem, web.pem and web.key into the secret `web`, write the name of your image below, and apply this file.
+# Put ca.pem, web.pem and web.key into the secret `web`. Make the key with which the pods share sign-ins:
+#   openssl rand -hex 32 | kubectl -n bank create secret generic web-session --from-file key=/dev/stdin
+# Behind an ingress, add its public name with --allow-host. Write the name of your image below, and apply this file.
 apiVersion: v1
 kind: Service
 metadata:
@@ -7,7 +9,6 @@ metadata:
   namespace: bank
 spec:
   selector: {app: bank-cluster-web}
-  sessionAffinity: ClientIP # A sign-in to the console is valid only at the pod that made it.
   ports:
     - {name: https, port: 7480}
 ---
@@ -42,6 +43,10 @@ spec:
             - --allow-host=web.bank.svc
             - --tls-certificate=/etc/bank-cluster/web/web.pem
             - --tls-key=/etc/bank-cluster/web/web.key
+          env:
+            - name: BANKD_WEB_SESSION_KEY
+              valueFrom:
+                secretKeyRef: {name: web-session, key: key}
           ports:
             - {name: https, containerPort: 7480}
           readinessProbe:

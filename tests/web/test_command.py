@@ -198,3 +198,16 @@ def test_workers_serve_tls_and_end_with_their_parent(tmp_path):
         assert [(status, "repeated" in answer) for status, answer in opened] == [(201, False)] + [(201, True)] * 7
         server.process.kill()
         wait_until("the workers have ended", lambda: not answers(server.process.address))
+
+
+def test_servers_share_a_session_key_only_if_they_are_given_one(start, monkeypatch):
+    keys = []
+    monkeypatch.setattr(serve, "serve", lambda arguments, *_, **__: keys.append(arguments["session_key"]))
+    start("{secured}")
+    start("{secured}")
+    monkeypatch.setenv("BANKD_WEB_SESSION_KEY", "k" * 32 + "\n")
+    start("{secured}")
+    assert keys[0] != keys[1]
+    assert keys[2] == "k" * 32
+    monkeypatch.setenv("BANKD_WEB_SESSION_KEY", "")
+    assert "BANKD_WEB_SESSION_KEY needs 32 or more" in start("{secured}")[2]

@@ -18,6 +18,7 @@ from bankd.errors import AddressUnusable, BankError, CertificateUnusable, Code, 
 LISTEN_DEFAULT: Final = "127.0.0.1:7480"
 WORKERS_MAX: Final = 64
 ROOT_PATH_CHARACTERS_MAX: Final = 256
+SESSION_KEY_VARIABLE: Final = "BANKD_WEB_SESSION_KEY"
 PACKAGES: Final = ("cryptography", "fastapi", "jinja2", "uvicorn")
 
 
@@ -67,7 +68,7 @@ def web(options: argparse.Namespace) -> int:
     try:
         host, port = split_address(options.listen)
         arguments = {"bank": options.bank, "allowed_hosts": [host_name(options.listen), *options.allow_host]}
-        arguments |= {"chart": options.chart, "session_key": secrets.token_hex()}  # All workers get this key.
+        arguments |= {"chart": options.chart, "session_key": _session_key()}  # All workers get this key.
         arguments["create"] = False  # Only this process makes a bank. A worker that finds none has lost it.
         create_app(**arguments, anonymous="read")
     except ValueError as error:
@@ -89,6 +90,17 @@ def web(options: argparse.Namespace) -> int:
             on_listening=lambda: _announce(options, port, arguments["anonymous"]),
         )
     return Exit.OK
+
+
+def _session_key() -> str:
+    from bankd.web.console.session import KEY_CHARS_MIN
+
+    key = os.environ.get(SESSION_KEY_VARIABLE, secrets.token_hex()).strip()
+    if len(key) < KEY_CHARS_MIN:
+        raise UsageError(
+            f"{SESSION_KEY_VARIABLE} needs {KEY_CHARS_MIN} or more random characters (use `openssl rand -hex 32`)"
+        )
+    return key
 
 
 def _root_path(given: str) -> str:
@@ -205,6 +217,10 @@ Put its address into the variable FORWARDED_ALLOW_IPS. If the proxy serves the
 bank below a path, it must remove that path from each request. Name the path
 with --root-path. Let the proxy redirect /bank to /bank/, because the links of
 the console are relative.
+
+A sign-in to the console is valid only at the server that made it, until that
+server ends. To share sign-ins, give all servers the same secret of 32 or more
+random characters in the variable BANKD_WEB_SESSION_KEY.
 
 SIGHUP stops a server that has one worker. It restarts several workers.
 
