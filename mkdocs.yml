@@ -66,6 +66,7 @@ nav:
       - Upgrade: docs/upgrade.md
       - Troubleshooting: docs/troubleshooting.md
       - Backup and recovery: docs/backup-and-recovery.md
+      - The bucket of a backup: docs/bucket.md
       - Lost disks: docs/lost-disks.md
   - Reference:
       - Guarantees: docs/guarantees.md

@@ -44,6 +44,18 @@ def client_of(environment: Mapping[str, str], service: str = "s3") -> Any:
     )
 
 
+def with_policy(environment: Mapping[str, str], policy: str) -> dict[str, str]:
+    """Return the variables for a temporary key of the same MinIO, which may do only what this JSON allows."""
+    with closing(client_of(environment, "sts")) as tokens:
+        role = tokens.assume_role(RoleArn="arn:minio:iam:::role/unused", RoleSessionName="shipper", Policy=policy)
+    key = role["Credentials"]
+    return dict(environment) | {
+        "AWS_ACCESS_KEY_ID": key["AccessKeyId"],
+        "AWS_SECRET_ACCESS_KEY": key["SecretAccessKey"],
+        "AWS_SESSION_TOKEN": key["SessionToken"],
+    }
+
+
 @contextmanager
 def running_minio(folder: Path) -> Iterator[dict[str, str]]:
     """Yield the environment variables for a MinIO with the bucket `acme`. Its data and its log are in `folder`."""

@@ -14,7 +14,7 @@ from bankd.embedded import open_bank
 from bankd.errors import ArchiveUnusable
 from bankd.local import answers, free_ports
 from bankd.storage.archive.location import open_store
-from bench.harness.s3 import BUCKET, KEY_ID, SECRET, client_of, environment_for
+from bench.harness.s3 import BUCKET, KEY_ID, SECRET, environment_for, with_policy
 from tests.requirements import needs
 from tests.server.shipper.harness import open_accounts, pay, wait_shipped
 from tests.waiting import wait_until
@@ -98,17 +98,7 @@ def test_a_wrong_folder_fails_the_opening(name, words, tmp_path):
 
 def key_that_may(minio, *actions):
     rule = {"Effect": "Allow", "Action": [f"s3:{one}" for one in actions], "Resource": "arn:aws:s3:::*"}
-    with closing(client_of(minio, "sts")) as tokens:
-        key = tokens.assume_role(
-            RoleArn="arn:minio:iam:::role/unused",
-            RoleSessionName="shipper",
-            Policy=json.dumps({"Version": "2012-10-17", "Statement": [rule]}),
-        )["Credentials"]
-    return minio | {
-        "AWS_ACCESS_KEY_ID": key["AccessKeyId"],
-        "AWS_SECRET_ACCESS_KEY": key["SecretAccessKey"],
-        "AWS_SESSION_TOKEN": key["SessionToken"],
-    }
+    return with_policy(minio, json.dumps({"Version": "2012-10-17", "Statement": [rule]}))
 
 
 def test_a_shipper_must_put_and_need_not_delete(on_s3, minio, use_store, tmp_path):
