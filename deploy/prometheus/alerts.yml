@@ -1,17 +1,43 @@
-# Alert rules for Prometheus. docs/monitor.md says what to do after each alert. Each cluster has a job of its own: its nodes may have the
-# same names as those of another one.
+# Alert rules for Prometheus. docs/monitor.md says what to do after each alert.
+#
+# Each cluster has a job of its own, because its nodes may have the same names as those of another one. Call that job
+# `bank` or `bank-NAME`, and add `-backup` for the job of its shippers. A target that never came up has no metrics, so
+# only the name of its job says what it is.
 groups:
   - name: bank
     rules:
-      - alert: BankNotMonitored
-        # The nodes of a job that had some within a day, or those of every job.
+      # The jobs in which a node or a shipper has answered. Each rule reads its own last result, so it remembers a job
+      # for as long as that has targets. A job without targets is forgotten a day after its last answer.
+      - record: job:bank_nodes:seen
         expr: >-
-          group by (job) (last_over_time(bank_node_info[1d])) unless group by (job) (bank_node_info)
-          or absent(last_over_time(bank_node_info[1d]))
+          group by (job) (last_over_time(bank_node_info[1d]) or last_over_time(job:bank_nodes:seen[1d]) and on (job) up)
+      - record: job:bank_shippers:seen
+        expr: >-
+          group by (job) (last_over_time(bank_backup_index[1d])
+          or last_over_time(job:bank_shippers:seen[1d]) and on (job) up)
+      # The jobs that were seen, and those whose names say what they should have.
+      - record: job:bank_nodes:expected
+        expr: >-
+          group by (job) (job:bank_nodes:seen
+          or up{job=~"bank(-.+)?", job!~".+-backup"} == 0 unless on (job) job:bank_shippers:seen)
+      - record: job:bank_shippers:expected
+        expr: >-
+          group by (job) (job:bank_shippers:seen or up{job=~"bank(-.+)?-backup"}
+          or up and on (job) label_replace(job:bank_nodes:seen, "job", "$1-backup", "job", "(.+)"))
+
+      - alert: BankNotMonitored
+        expr: job:bank_nodes:expected unless on (job) bank_node_info or absent(job:bank_nodes:expected)
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: No node {{ with $labels.job }}of {{ . }} {{ end }}answers Prometheus
+      - alert: BankTargetDown
+        # Others of its job answer. A node may run although Prometheus cannot read it, and then has no alerts of its own.
+        expr: up == 0 and on (job) (bank_node_info or bank_backup_index)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer Prometheus"
       - alert: BankHasNoLeader
         expr: max by (job) (bank_raft_has_leader) == 0
         for: 15s
@@ -75,7 +101,7 @@ groups:
         annotations:
           summary: A hold was due {{ $value | humanizeDuration }} ago, and its money is still reserved
       - alert: BankDiskSlow
-        expr: histogram_quantile(0.99, sum by (instance, le) (rate(bank_log_write_seconds_bucket[5m]))) > 0.1
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(bank_log_write_seconds_bucket[5m]))) > 0.1
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -129,7 +155,7 @@ groups:
         # ended has no metrics. With a longer --interval, raise the 120.
         expr: >-
           min by (job) (bank_backup_age_seconds) > 120
-          or group by (job) (last_over_time(bank_backup_index[1d])) unless max by (job) (bank_backup_index) > 0
+          or job:bank_shippers:expected unless max by (job) (bank_backup_index) > 0
         for: 2m
         labels: {severity: critical}
         annotations:

@@ -71,16 +71,16 @@ class Prometheus:
                         yield f"{sample.name}{{{words}}}", sample.value
 
 
-def check(directory, series, expected):
+def check(directory, series, expected, interval_s=INTERVAL_S):
     """Have promtool evaluate the rules after the last scrape."""
     scrapes = max(map(len, series.values()))
     test = {
-        "interval": f"{INTERVAL_S}s",
+        "interval": f"{interval_s}s",
         "input_series": [{"series": name, "values": " ".join(values)} for name, values in series.items()],
         "promql_expr_test": [
             {
                 "expr": 'count by (alertname) (ALERTS{alertstate="firing"})',
-                "eval_time": f"{(scrapes - 1) * INTERVAL_S}s",
+                "eval_time": f"{(scrapes - 1) * interval_s}s",
                 "exp_samples": [
                     {"labels": f'{{alertname="{alert}"}}', "value": count} for alert, count in expected.items()
                 ],
@@ -88,7 +88,7 @@ def check(directory, series, expected):
         ],
     }
     file = directory / "test.json"
-    file.write_text(json.dumps({"rule_files": [str(RULES)], "evaluation_interval": f"{INTERVAL_S}s", "tests": [test]}))
+    file.write_text(json.dumps({"rule_files": [str(RULES)], "evaluation_interval": f"{interval_s}s", "tests": [test]}))
     command = [needs("promtool", package="prometheus"), "test", "rules", str(file)]
     done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     assert done.returncode == 0, done.stdout
@@ -305,6 +305,55 @@ def test_missing_nodes_are_noticed_although_there_were_none(tmp_path):
     check(tmp_path, {"up": ["0"] * 8}, {"BankNotMonitored": 1})
 
 
+@pytest.fixture(scope="module")
+def healthy():
+    """One scrape of each target of a cluster that works. Its names end before the brace that closes their labels."""
+    scraped = {}
+
+    async def scenario(world):
+        await world.start()
+        await world.wait_leader()
+        await work(world, 5)
+        await (prometheus := Prometheus(world)).watch(INTERVAL_S)
+        scraped.update({name.removesuffix("}"): value for name, [value] in prometheus.series.items()})
+
+    run_world(scenario)
+    for shipper in "s1", "s2":
+        scraped |= {f'bank_backup_{name}{{instance="{shipper}"': "1" for name in ("index", "age_seconds")}
+    return scraped | {f'up{{instance="{name}"': "1" for name in ("n1", "n2", "n3", "gateway", "s1", "s2")}
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize(("job", "hours_up"), [("bank", 0), ("bank-eu", 0), ("bank", 1), ("any-name", 1)])
+@pytest.mark.parametrize(
+    ("down", "expected"),
+    [
+        ("", {}),
+        ("n3 gateway s2", {"BankTargetDown": 3}),
+        ("s1 s2", {"BankBackupOld": 1}),
+        ("n1 n2 n3", {"BankNotMonitored": 1}),
+        ("n1 n2 n3 gateway s1 s2", {"BankNotMonitored": 1, "BankBackupOld": 1}),
+    ],
+)
+def test_target_that_never_came_up_or_is_gone_for_two_days_is_noticed(tmp_path, healthy, job, hours_up, down, expected):
+    """All rules are evaluated, beside a cluster that works and the dead backup of another product."""
+    hours = hours_up + 49
+    series = {'bank_node_info{job="bank-us"}': ["1"] * hours, 'up{job="mail-backup"}': ["0"] * hours}
+    for name, value in healthy.items():
+        target = re.search(r'instance="(\w+)"', name)[1]
+        later = value if target not in down.split() else "0" if name.startswith("up{") else "_"
+        its_job = f"{job}-backup" if target.startswith("s") else job
+        series[f'{name},job="{its_job}"}}'] = [value] * hours_up + [later] * 49
+    check(tmp_path, series, expected, interval_s=3600)
+
+
+@pytest.mark.tools
+def test_job_that_was_removed_is_forgotten(tmp_path):
+    removed = ['bank_node_info{job="bank"}', 'up{job="bank"}', 'bank_backup_index{job="bank-backup"}']
+    series = {'bank_node_info{job="bank-us"}': ["1"] * 27} | {name: ["1"] for name in removed}
+    check(tmp_path, series, {}, interval_s=3600)
+
+
 HOLDS = [  # of the leader: how many are open, and since when the first is overdue. Its follower is far behind
     (HOLDS_MAX // 2, 0.2, {}),
     (HOLDS_MAX - 2 * HOLDS_RESERVED, 0, {"BankHoldsNearlyTooMany": 1}),
@@ -331,7 +380,7 @@ def test_alerts_judge_the_holds_of_the_leader_and_come_before_the_reserved_place
 
 def test_every_alert_is_caused():
     caused = {alert for _, _, expected in (*FAULTS, *HOLDS) for alert in expected}
-    assert caused | {"BankBackupOld"} == set(re.findall(r"alert: (\w+)", RULES.read_text()))
+    assert caused | {"BankBackupOld", "BankTargetDown"} == set(re.findall(r"alert: (\w+)", RULES.read_text()))
 
 
 @pytest.mark.tools
