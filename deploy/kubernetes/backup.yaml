@@ -2,6 +2,7 @@
 # Put ca.pem and backup.token into the secret `backup`, and the variables AWS_* into the secret `backup-store`.
 # Write your archive and the name of your image below, and apply this file.
 # Prometheus finds its metrics at backup.bank.svc:7403.
+# For a weekly replay: kubectl -n bank exec deployment/backup -- bankctl backup check s3://acme/bank --replay
 apiVersion: v1
 kind: Service
 metadata:
@@ -50,13 +51,16 @@ spec:
           ports:
             - {name: metrics, containerPort: 7403}
           resources:
-            requests: {cpu: 100m, memory: 512Mi}
+            requests: {cpu: 100m, memory: 1536Mi} # 512Mi to ship, and the memory of a node for a replay
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: backup, mountPath: /etc/bank-cluster/backup}
+            - {name: replay, mountPath: /tmp}
       volumes:
+        - name: replay # `check --replay` and `extract` make a copy of the bank, so it is as large as a node's volume.
+          emptyDir: {sizeLimit: 20Gi}
         - name: backup # not the secret `certs`, which has the keys of the nodes
           secret: {secretName: backup, defaultMode: 0440}

@@ -144,6 +144,6 @@ def test_three_machines_get_a_cluster_with_tls_metrics_and_alerts(machines):
     wait_until("Prometheus reads all nodes", lambda: is_scraped(machines))
     assert ask_prometheus(machines, "sum(bank_node_info)")[0]["value"][1] == "3"
     for expression in expressions():
-        ask_prometheus(machines, expression.replace("$__rate_interval", "1m"))
+        ask_prometheus(machines, expression)
     with urlopen(f"http://{machines.network.host('n1')}:9090/api/v1/rules") as answer:
         assert len(json.load(answer)["data"]["groups"][0]["rules"]) > 10

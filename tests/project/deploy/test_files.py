@@ -1,5 +1,6 @@
 """The files in deploy/ fit the program: its commands, its configuration, its pages and its metrics."""
 
+import inspect
 import json
 import os
 import re
@@ -25,6 +26,7 @@ from bankd.server.grpc.rpc_handlers import RpcHandlers
 from bankd.server.monitoring.metrics import metrics_page
 from bankd.server.monitoring.pages import Request
 from bankd.server.node.monitor.metrics import node_metrics
+from bankd.server.shipper.metrics import ShipperMetrics
 from tests import ROOT
 from tests.requirements import needs
 from tests.server.node.scenarios import in_world
@@ -41,7 +43,9 @@ OF_PROMETHEUS = {"ALERTS"}
 
 
 def expressions():
-    return [target["expr"] for panel in DASHBOARD["panels"] for target in panel.get("targets", ())]
+    """The queries of the dashboard, as Grafana sends them for the cluster `bank`."""
+    written = [target["expr"] for panel in DASHBOARD["panels"] for target in panel.get("targets", ())]
+    return [text.replace("$cluster", "bank").replace("$__rate_interval", "1m") for text in written]
 
 
 def names_on(page):
@@ -55,16 +59,23 @@ async def test_dashboard_shows_metrics_that_exist(world):
     leader = world.node(await world.wait_leader())
     served = names_on(metrics_page(lambda: node_metrics(leader)))
     served |= names_on(metrics_page(lambda: gateway_metrics(RpcHandlers(None, in_flight_max=1), HealthService(()))))
+    of_shipper = re.findall(r'(Gauge|Counter)MetricFamily\("(\w+)', inspect.getsource(ShipperMetrics))
+    served |= {f"{name}_total" if kind == "Counter" else name for kind, name in of_shipper}
     shown = {name for text in expressions() for name in re.findall(r"\b(?:bank|process)_\w+|\bALERTS\b", text)}
     assert len(shown) > 20
     assert shown - served - OF_PROMETHEUS == set()
 
 
+def test_dashboard_shows_only_the_chosen_cluster():
+    for text in expressions():
+        for labels in re.findall(r"\b(?:bank_\w+|process_\w+|ALERTS)(\{.*?\})?", text):
+            jobs = re.match(r'\{job=~?"(.*?)"', labels)[1]
+            assert [job for job in ("bank", "bank-eu", "bank-eu-backup") if re.fullmatch(jobs, job)] == ["bank"]
+
+
 def test_prometheus_understands_its_configuration_and_the_dashboard(tmp_path):
     promtool = needs("promtool", package="prometheus")
-    rules = [
-        {"record": f"panel:{n}", "expr": text.replace("$__rate_interval", "1m")} for n, text in enumerate(expressions())
-    ]
+    rules = [{"record": f"panel:{n}", "expr": text} for n, text in enumerate(expressions())]
     (tmp_path / "panels.yml").write_text(json.dumps({"groups": [{"name": "panels", "rules": rules}]}))
     subprocess.run([promtool, "check", "rules", tmp_path / "panels.yml"], check=True, capture_output=True)
     for file in (DEPLOY / "prometheus").iterdir():
@@ -78,16 +89,16 @@ def test_prometheus_understands_its_configuration_and_the_dashboard(tmp_path):
 def test_dashboard_does_not_take_the_data_that_a_new_node_receives_for_transfers(tmp_path):
     [rate] = [text for text in expressions() if "rate(bank_ledger_transfers_total" in text]
     series = {
-        'bank_raft_is_leader{instance="n1"}': "1x10",
-        'bank_ledger_transfers_total{instance="n1"}': "1000000+15x10",
-        'bank_raft_is_leader{instance="n4"}': "0x10",
-        'bank_ledger_transfers_total{instance="n4"}': "0x8 1000000x1",
+        'bank_raft_is_leader{job="bank",instance="n1"}': "1x10",
+        'bank_ledger_transfers_total{job="bank",instance="n1"}': "1000000+15x10",
+        'bank_raft_is_leader{job="bank",instance="n4"}': "0x10",
+        'bank_ledger_transfers_total{job="bank",instance="n4"}': "0x8 1000000x1",
     }
     expected = {"eval_time": "150s", "exp_samples": [{"labels": "{}", "value": 1}]}
     test = {
         "interval": "15s",
         "input_series": [{"series": name, "values": values} for name, values in series.items()],
-        "promql_expr_test": [{"expr": rate.replace("$__rate_interval", "1m"), **expected}],
+        "promql_expr_test": [{"expr": rate, **expected}],
     }
     (tmp_path / "test.json").write_text(json.dumps({"evaluation_interval": "15s", "tests": [test]}))
     promtool = needs("promtool", package="prometheus")
@@ -163,6 +174,25 @@ def test_pod_has_the_configuration_of_its_node(tmp_path):
     assert pods["template"]["spec"]["terminationGracePeriodSeconds"] > config.limits.drain_timeout_s
     for probe in ("readinessProbe", "livenessProbe"):
         assert PAGES[container[probe]["httpGet"]["path"]] is None, "a probe has no token"
+
+
+@pytest.mark.tools
+def test_restore_of_the_manual_gives_all_pods_one_cluster_and_keeps_their_old_data(tmp_path):
+    page = (DEPLOY.parent / "docs" / "deploy.md").read_text()
+    script = re.search("sh -ec '(.*?)'", page, re.DOTALL)[1].replace("/etc/bank-cluster/config", str(tmp_path))
+    (tmp_path / "bankd.toml").write_text(KUBERNETES["ConfigMap", "bank"]["data"]["bankd.toml"])
+    (container,) = KUBERNETES["StatefulSet", "bank"]["spec"]["template"]["spec"]["containers"]
+    backup = (DEPLOY.parent / "tests/project/compatibility/backups/version-10.snap").read_bytes()
+    (tmp_path / "bank-0/data").mkdir(parents=True)
+    (tmp_path / "bank-1").mkdir()  # It has lost its volume.
+    said = []
+    for name in "bank-0", "bank-1":
+        environ = {one["name"]: one.get("value", name).replace("$(BANKD_NODE__ID)", name) for one in container["env"]}
+        environ |= {"PATH": f"{PROGRAMS}:{os.environ['PATH']}", "BANKD_NODE__DATA_DIR": str(tmp_path / name / "data")}
+        output = subprocess.check_output(["sh", "-ec", script], input=backup, cwd=tmp_path / name, env=environ)
+        said.append(re.search(rb"\ncluster .*\ndigest +\w+", output, re.DOTALL)[0])
+    assert said[0] == said[1]
+    assert [path.parent.name for path in tmp_path.glob("*/data.old-*")] == ["bank-0"]
 
 
 def web_commands():

@@ -1,0 +1,13 @@
+# A patch for the StatefulSet of bank-cluster.yaml, for a restore: docs/deploy.md.
+# The pods have their volumes and their configuration, but run no node.
+spec:
+  replicas: 3
+  template:
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers:
+        - name: bankd
+          command: [sleep, infinity]
+          args: null
+          readinessProbe: null
+          livenessProbe: null
