@@ -1,1 +1,1 @@
-"""Payments from a file: read them (`reader`), choose the id of each (`ids`), send them (`sender`)."""
+"""Payments from a file: read them (`payment_file`), choose the id of each (`ids`), send them (`sender`)."""

@@ -1,6 +1,6 @@
 """Read a file of accounts to open: every row is checked before the first is sent. This module does no I/O.
 
-The file has the same formats as a file of payments (`reader`), and needs the column `account`. The other columns are
+The file has the same formats as a `payment_file`, and needs the column `account`. The other columns are
 optional: the opening balance, the currency and the settings.
 
 The id of the request that opens an account follows from the values of its row. So the same row opens the account once,
@@ -23,11 +23,11 @@ import attrs
 
 from bankctl.batch.account_lists import ACCOUNTS, SETTINGS, Record, account_records, layout_of
 from bankctl.batch.amounts import Amounts, name_of
+from bankctl.batch.cell_reading import Reading
 from bankctl.batch.cells import is_pointed_date, read_date
 from bankctl.batch.layout import TOTAL, TOTAL_ADVICE, BatchInvalid, Fault, words
-from bankctl.batch.older_versions import former_name, former_reading
-from bankctl.batch.reader import to_labels, to_text
-from bankctl.batch.reading import Reading
+from bankctl.batch.older_versions import name_in_0_2_0, reading_in_0_2_0
+from bankctl.batch.payment_file import to_labels, to_text
 from bankctl.batch.source.numbers import integer_text
 from bankctl.batch.source.table import Source, Table
 from bankctl.parsing.periods import end_ns, parse_end
@@ -98,7 +98,7 @@ class NewAccount:
     account: str
     initial_balance: int
     has_balance: bool  # the row says what it is
-    former: str = ""  # the account's name as early builds of 0.2.0 read it (`older_versions`), if that differs
+    in_0_2_0: str = ""  # the account's name as early builds of 0.2.0 read it (`older_versions`), if that differs
     settings: Settings = DEFAULTS
     id_prefix: str = ""
 
@@ -148,7 +148,7 @@ def _read_table(currencies: Currencies, table: Table) -> list[NewAccount]:
         return (str(record[name]) for record in found for name in ACCOUNTS.amounts if name in record)
 
     amounts = Amounts(amount_cells, stated=source.mark, is_exact=reading.is_exact)
-    reader = _RowReader(reading, former_reading(reading, table.text), amounts, currencies)
+    reader = _RowReader(reading, reading_in_0_2_0(reading, table.text), amounts, currencies)
     rows: list[NewAccount] = []
     faults: list[Fault] = []
     ends_with_account = False  # a last row with `created_at` is an account and not a total, whatever its name
@@ -164,16 +164,16 @@ def _read_table(currencies: Currencies, table: Table) -> list[NewAccount]:
     if faults:
         raise BatchInvalid(sorted(faults, key=lambda fault: fault.line), rows)
     # If early builds read two rows as the same name, they refused the file and opened nothing.
-    names = Counter(row.former or row.account for row in rows)
-    return [attrs.evolve(row, former="") if names[row.former] > 1 else row for row in rows]
+    names = Counter(row.in_0_2_0 or row.account for row in rows)
+    return [attrs.evolve(row, in_0_2_0="") if names[row.in_0_2_0] > 1 else row for row in rows]
 
 
 class _RowReader:
     """Reads the rows of one file. Each method raises ValueError: a cell is not what its column says."""
 
-    def __init__(self, reading: Reading, former: Reading | None, amounts: Amounts, currencies: Currencies) -> None:
+    def __init__(self, reading: Reading, in_0_2_0: Reading | None, amounts: Amounts, currencies: Currencies) -> None:
         self._reading = reading
-        self._former = former
+        self._in_0_2_0 = in_0_2_0
         self._amounts = amounts
         self._currencies = currencies
         self._amount = lru_cache(REMEMBERED_CELLS)(self._csv_amount)
@@ -195,8 +195,10 @@ class _RowReader:
             )
         balance = self._money("initial_balance", record.get("initial_balance"), settings.currency)
         _check_balance(balance, settings)
-        former = "" if settings.id_values else former_name(cell, account, self._former)
-        return NewAccount(line, account, balance, "initial_balance" in record or bool(settings.code), former, settings)
+        in_0_2_0 = "" if settings.id_values else name_in_0_2_0(cell, account, self._in_0_2_0)
+        return NewAccount(
+            line, account, balance, "initial_balance" in record or bool(settings.code), in_0_2_0, settings
+        )
 
     def _settings(self, record: Record) -> Settings:
         currency = self._currency(record)

@@ -11,10 +11,10 @@ from typing import Final
 
 import attrs
 
+from bankctl.batch.cell_reading import Reading
 from bankctl.batch.cells import read_labels
 from bankctl.batch.layout import Layout
 from bankctl.batch.payment import RECORDED
-from bankctl.batch.reading import Reading
 from bankctl.batch.source.table import Table
 from bankd.core.velocity import NO_LIMITS
 from bankd.types import LegKind, TransferStatus

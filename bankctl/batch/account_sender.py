@@ -16,7 +16,7 @@ from typing import Final
 import attrs
 
 from bankctl.batch.account_file import NewAccount
-from bankctl.batch.older_versions import maybe_opened_formerly
+from bankctl.batch.older_versions import maybe_opened_by_0_2_0
 from bankctl.batch.sender import CHUNK_S
 from bankctl.batch.tally import CHUNK_ROWS, CONTINUES_AFTER, IN_DOUBT, NOT_SENT
 from bankctl.errors import exit_code
@@ -58,7 +58,7 @@ def transaction_of(row: NewAccount) -> TransactionRequest:
 
 def send(context: CommandContext, openings: Sequence[Opening]) -> None:
     """Send the writes of a chunk, and note each outcome. Raises OutOfTime."""
-    if not _find_formers(context, openings):
+    if not _find_opened_by_0_2_0(context, openings):
         return
     created = [one for one in openings if not one.row.is_leg and one.outcome is _NOT_SENT]
     if not _create(context, created, [one.row for one in created]):
@@ -100,22 +100,22 @@ def _create(context: CommandContext, openings: Sequence[Opening], rows: Sequence
     return True
 
 
-def _find_formers(context: CommandContext, openings: Sequence[Opening]) -> bool:
-    """Note which rows opened their accounts under former names, so that no opening balance is paid twice.
+def _find_opened_by_0_2_0(context: CommandContext, openings: Sequence[Opening]) -> bool:
+    """Note which rows opened their accounts under names of 0.2.0, so that no opening balance is paid twice.
 
     Return whether all questions were answered.
     """
-    renamed = {one.row.former: one for one in openings if one.row.former}
+    renamed = {one.row.in_0_2_0: one for one in openings if one.row.in_0_2_0}
     initial_balances = {name: one.row.initial_balance for name, one in renamed.items()}
     try:
-        existing = maybe_opened_formerly(initial_balances, Lookups(context))
+        existing = maybe_opened_by_0_2_0(initial_balances, Lookups(context))
     except BankError as error:
         for opening in renamed.values():
             opening.outcome = error
         return False
     # These accounts exist, so the requests open nothing. Each answer shows whether it was this request that did.
     asked = [renamed[name] for name in existing]
-    is_answered = _create(context, asked, [attrs.evolve(one.row, account=one.row.former) for one in asked])
+    is_answered = _create(context, asked, [attrs.evolve(one.row, account=one.row.in_0_2_0) for one in asked])
     for opening in asked:
         if isinstance(opening.outcome, AccountExists):
             opening.outcome = _NOT_SENT
@@ -132,7 +132,7 @@ class DrySender:
     _paid: int = 0  # the opening balances of earlier chunks
 
     def send(self, openings: Sequence[Opening]) -> None:
-        created = [one for one in openings if not one.row.is_leg and not self._find_former(one)]
+        created = [one for one in openings if not one.row.is_leg and not self._was_opened_by_0_2_0(one)]
         due = [one for one in openings if one.row.is_leg or (one.row.has_two_writes and one.may_update)]
         # An account is in a file only once. So earlier chunks matter only by what they took from @opening (K9).
         earlier = [AccountRequest(self._context.bank.make_tx_id(), min(self._paid, BALANCE_MAX))] if self._paid else []
@@ -144,11 +144,11 @@ class DrySender:
             self._paid += result.initial_balance if isinstance(result, Account) and not result.repeated else 0
         _note(due, results[len(created) :])
 
-    def _find_former(self, opening: Opening) -> bool:
-        """Note if the row has opened an account under its former name, and return whether it has."""
+    def _was_opened_by_0_2_0(self, opening: Opening) -> bool:
+        """Note if the row has opened an account under its name of 0.2.0, and return whether it has."""
         row = opening.row
-        if row.former and Lookups(self._context).accounts([row.former], at_least=self.index):
-            [result] = self._decide([_request_of(attrs.evolve(row, account=row.former))]).results
+        if row.in_0_2_0 and Lookups(self._context).accounts([row.in_0_2_0], at_least=self.index):
+            [result] = self._decide([_request_of(attrs.evolve(row, account=row.in_0_2_0))]).results
             opening.outcome = result if isinstance(result, Account) else _NOT_SENT
         return opening.outcome is not _NOT_SENT
 

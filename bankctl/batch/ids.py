@@ -25,7 +25,7 @@ def find_accounts(payments: Sequence[Payment], ledger: Ledger) -> Accounts:
       BankError: the ledger could not be asked.
     """
     literal = literal_names(payments, ledger)
-    renamed = older_versions.former_accounts(payments, ledger)
+    renamed = older_versions.accounts_in_0_2_0(payments, ledger)
 
     def accounts(payment: Payment) -> tuple[str, str]:
         source = renamed.get(payment.source, payment.source)
@@ -54,11 +54,11 @@ def requests_for(
       BatchInvalid: the file was sent before in another form.
       BankError: the ledger could not be asked.
     """
-    former = older_versions.former_payments(payments)
-    computed = choose_ids(payments, former, run, ledger, id_prefix)
+    in_0_2_0 = older_versions.payments_in_0_2_0(payments)
+    computed = choose_ids(payments, in_0_2_0, run, ledger, id_prefix)
     # A named run is meant to pay the file again, so the ids of 0.1.0 do not count then.
     old_prefix = None if run else older_versions.prefix_on_record(payments, content, ledger)
-    originals = older_versions.former_originals(payments, ledger)
+    originals = older_versions.originals_in_0_2_0(payments, ledger)
 
     requests: list[TransferRequest] = []
     for place, payment in enumerate(payments):
@@ -76,7 +76,7 @@ def requests_for(
     # An older version may have sent a row under another id, or with other values. Sent as it is read now, the row
     # would be paid again, or get an id conflict.
     recorded = older_versions.recorded_under_old_ids(payments, requests, ledger, has_old_prefix=bool(old_prefix))
-    recorded |= older_versions.recorded_with_space(former, ledger)
+    recorded |= older_versions.recorded_with_space(in_0_2_0, ledger)
     for place, transfer in recorded.items():
         new_id = payments[place].tx_id or computed[place]
         requests[place] = older_versions.repeat(payments[place], requests[place], transfer, new_id)

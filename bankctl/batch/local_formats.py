@@ -10,7 +10,7 @@ from collections.abc import Collection, Sequence
 from bankctl.batch.computed_ids import needs_ids
 from bankctl.batch.layout import BatchInvalid, Fault
 from bankctl.batch.ledger import EitherPrefix, Records
-from bankctl.batch.older_versions import AccountRow, Warn, former_payments, recorded_by_place
+from bankctl.batch.older_versions import AccountRow, Warn, payments_in_0_2_0, recorded_by_place
 from bankctl.batch.payment import Payment
 from bankctl.batch.sent_before import SENT_BEFORE, find_spelling
 from bankctl.ledger.lookups import Lookups
@@ -27,7 +27,7 @@ def check_payment_formats(
     is_begun = False
     if needs_ids(payments):
         records = EitherPrefix(ledger, id_prefix)
-        computed = find_spelling(payments, former_payments(payments), run, records).ids
+        computed = find_spelling(payments, payments_in_0_2_0(payments), run, records).ids
         computed_ids = {place: computed.of_row(place) for place in places if place not in own_ids}
         recorded |= recorded_by_place(computed_ids, records)
         is_begun = computed.is_begun(records)

@@ -15,18 +15,19 @@ recorded still counts:
 Two cases are not recognised: a file without ids that 0.1.0 sent and that was saved in another form since, and ids that
 lost other spaces than one in front.
 
-The first builds of 0.2.0 kept the apostrophe of `'@ann`, and tidied the accounts of every file. This is the
-"former reading". What they recorded counts, too:
-- Ids are computed from the former reading. So the same bytes have the same ids in both programs, and the ledger
+The first builds of 0.2.0 kept the apostrophe of `'@ann`, and tidied the accounts of every file. Names with
+`0_2_0` mean that reading. What they recorded counts, too:
+- Ids are computed from the reading of 0.2.0. So the same bytes have the same ids in both programs, and the ledger
   prevents a second payment without being asked.
-- A row that is read differently now is asked for under its former id. If it is on record, it goes out as it was
+- A row that is read differently now is asked for under its id of 0.2.0. If it is on record, it goes out as it was
   recorded.
 
-Version 0.3.0 left the escapes in the texts of a workbook, so it read the id "a" with a line end as "a_x000D_". This is
-the "old reading" (`source.readings`). It counts only where it is on record, so a new workbook has the ids of its CSV:
+Version 0.3.0 left the escapes in the texts of a workbook, so it read the id "a" with a line end as "a_x000D_". Names
+with `0_3_0` mean that reading (`source.versions`). It counts only where it is on record, so a new workbook has the
+ids of its CSV:
 - One escape changes the computed ids of all rows. So a file that was begun under those ids is read the old way to its
   end.
-- In any other file, each row that is on record in the old reading goes out as it was recorded.
+- In any other file, each row that is on record in the reading of 0.3.0 goes out as it was recorded.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -35,14 +36,14 @@ from typing import Final, Protocol, TypeVar
 
 import attrs
 
+from bankctl.batch.cell_reading import Reading
 from bankctl.batch.computed_ids import HASH_DIGITS, Ids, needs_ids
 from bankctl.batch.layout import BatchInvalid, Cells, Fault
 from bankctl.batch.ledger import EitherPrefix, Ledger, Records, request_of, written_values
 from bankctl.batch.payment import FIRST_DETAIL, Payment
-from bankctl.batch.reading import Reading
 from bankctl.batch.sent_before import SENT_BEFORE, find_spelling
-from bankctl.batch.source.readings import Readings
 from bankctl.batch.source.table import Source
+from bankctl.batch.source.versions import FileVersions
 from bankctl.batch.transactions import groups_of
 from bankctl.ledger.lookups import Lookups
 from bankd.base.text.spreadsheet import has_at_sign
@@ -58,34 +59,36 @@ Warn = Callable[[str], None]
 OPEN_FIRST: Final = "open the accounts first, with bankctl account import: a refusal would use up the id"
 
 
-def former_reading(reading: Reading, text: str) -> Reading | None:
-    """Return the former reading of a file with this text, or None if it certainly gives the same."""
+def reading_in_0_2_0(reading: Reading, text: str) -> Reading | None:
+    """Return the reading of 0.2.0 of a file with this text, or None if it certainly gives the same."""
     may_differ = reading.is_exact or (reading.is_csv and "'" in text and has_at_sign(text))
-    return attrs.evolve(reading, is_former=True) if may_differ else None
+    return attrs.evolve(reading, is_of_0_2_0=True) if may_differ else None
 
 
-def with_former(payment: Payment, cells: Cells, read_formerly: Callable[[int, int, Cells], Payment]) -> Payment:
-    """Return the payment with its former reading, if that differs."""
+def with_reading_of_0_2_0(
+    payment: Payment, cells: Cells, read_as_0_2_0: Callable[[int, int, Cells], Payment]
+) -> Payment:
+    """Return the payment with its reading of 0.2.0, if that differs."""
     has_tidy_accounts = tidy(payment.source) == payment.source and tidy(payment.target) == payment.target
     has_apostrophe = "'" in "".join(map(str, cells[:FIRST_DETAIL]))
     if has_tidy_accounts and not has_apostrophe:  # Most rows need not be read twice.
         return payment
     try:
-        former = read_formerly(payment.number, payment.line, cells)
+        in_0_2_0 = read_as_0_2_0(payment.number, payment.line, cells)
     except ValueError:  # Early builds refused the file, so nothing of it is recorded.
         return payment
-    return payment if former == payment else attrs.evolve(payment, former=former)
+    return payment if in_0_2_0 == payment else attrs.evolve(payment, in_0_2_0=in_0_2_0)
 
 
-def former_payments(payments: Sequence[Payment]) -> list[Payment]:
+def payments_in_0_2_0(payments: Sequence[Payment]) -> list[Payment]:
     """Return the payments as early builds of 0.2.0 read them. Ids are computed from these values."""
 
-    def former(row: Payment, old: Payment) -> Payment:
+    def in_0_2_0(row: Payment, old: Payment) -> Payment:
         return attrs.evolve(
             row, source=old.source, target=old.target, tx_id=old.tx_id, typed=old.typed, optional=old.optional
         )
 
-    return [former(row, row.former) if row.former else row for row in payments]
+    return [in_0_2_0(row, row.in_0_2_0) if row.in_0_2_0 else row for row in payments]
 
 
 def prefix_on_record(payments: Sequence[Payment], content: bytes, ledger: Ledger) -> str | None:
@@ -108,8 +111,8 @@ def old_ids_of(payment: Payment, request: TransferRequest, *, has_old_prefix: bo
     if payment.legs:
         return []
     old_ids: list[str] = []
-    if payment.former is not None:  # early builds of 0.2.0
-        old_ids.append(payment.former.tx_id or str(request.tx_id))
+    if payment.in_0_2_0 is not None:  # early builds of 0.2.0
+        old_ids.append(payment.in_0_2_0.tx_id or str(request.tx_id))
     if payment.typed is not None and (payment.typed.tx_id or has_old_prefix):  # 0.1.0
         old_ids.append(payment.typed.tx_id or str(request.tx_id))
     return old_ids
@@ -121,7 +124,7 @@ def recorded_under_old_ids(
     """Return, by place, the recorded transfer of each row that has an old id on record."""
     old_ids: dict[int, list[str]] = {}
     for place, payment in enumerate(payments):
-        if payment.former is not None or payment.typed is not None:
+        if payment.in_0_2_0 is not None or payment.typed is not None:
             old_ids[place] = old_ids_of(payment, requests[place], has_old_prefix=has_old_prefix)
     recorded = dict(ledger.transfers({tx_id for ids in old_ids.values() for tx_id in ids}))
     sent = [place for place, ids in old_ids.items() if any(tx_id in recorded for tx_id in ids)]
@@ -177,32 +180,32 @@ def repeat(payment: Payment, request: TransferRequest, recorded: Transfer, new_i
 
     # Send the row as it was recorded, so the ledger answers with its first outcome. But a memo that was edited since is
     # sent as it is now, so that the sender learns of the conflict.
-    has_former_texts = payment.former is not None and written_values(recorded) == payment.former.optional
-    optional = written_values(recorded if has_former_texts else request)
+    has_texts_of_0_2_0 = payment.in_0_2_0 is not None and written_values(recorded) == payment.in_0_2_0.optional
+    optional = written_values(recorded if has_texts_of_0_2_0 else request)
     return request_of(payment, recorded_accounts, recorded.tx_id, optional)
 
 
 def is_same_payment(payment: Payment, request: TransferRequest, recorded: Transfer) -> bool:
     """Return whether the recorded transfer has the amount of the payment, and its accounts in any reading."""
-    readings = (payment, payment.typed or payment, payment.former or payment, request)
+    readings = (payment, payment.typed or payment, payment.in_0_2_0 or payment, request)
     accounts = {(tidy(row.source), tidy(row.target)) for row in readings}
     return recorded.amount == payment.amount and (tidy(recorded.source), tidy(recorded.target)) in accounts
 
 
-def former_originals(payments: Sequence[Payment], ledger: Ledger) -> Mapping[str, str]:
-    """Map the id of each transfer to reverse to its former spelling, if only that spelling is recorded.
+def originals_in_0_2_0(payments: Sequence[Payment], ledger: Ledger) -> Mapping[str, str]:
+    """Map the id of each transfer to reverse to its spelling of 0.2.0, if only that spelling is recorded.
 
     Otherwise the refund would be refused, because its payment is not found.
     """
-    former_ids: dict[str, str] = {}
+    ids_in_0_2_0: dict[str, str] = {}
     for row in payments:
-        if row.former is not None and row.former.reverses != row.reverses:
-            former_ids[row.reverses] = row.former.reverses
-    recorded = ledger.transfers({*former_ids, *former_ids.values()})
-    return {now: former for now, former in former_ids.items() if former in recorded and now not in recorded}
+        if row.in_0_2_0 is not None and row.in_0_2_0.reverses != row.reverses:
+            ids_in_0_2_0[row.reverses] = row.in_0_2_0.reverses
+    recorded = ledger.transfers({*ids_in_0_2_0, *ids_in_0_2_0.values()})
+    return {now: in_0_2_0 for now, in_0_2_0 in ids_in_0_2_0.items() if in_0_2_0 in recorded and now not in recorded}
 
 
-def former_accounts(payments: Sequence[Payment], ledger: Ledger) -> Mapping[str, str]:
+def accounts_in_0_2_0(payments: Sequence[Payment], ledger: Ledger) -> Mapping[str, str]:
     """Check that the accounts of an export exist. Return the names that an earlier copy gave to missing ones.
 
     A transfer to a missing account would be recorded as refused, and its id could never be used for the copy.
@@ -214,19 +217,19 @@ def former_accounts(payments: Sequence[Payment], ledger: Ledger) -> Mapping[str,
     if not payments or not payments[0].is_recorded:
         return {}
     first_rows: dict[str, Payment] = {}
-    former_names: dict[str, str] = {}
+    names_in_0_2_0: dict[str, str] = {}
     for row in payments:
-        former = row.former or row
-        for name, formerly in ((row.source, former.source), (row.target, former.target)):
+        in_0_2_0 = row.in_0_2_0 or row
+        for name, formerly in ((row.source, in_0_2_0.source), (row.target, in_0_2_0.target)):
             first_rows.setdefault(name, row)
-            former_names.setdefault(name, formerly)
+            names_in_0_2_0.setdefault(name, formerly)
     existing = ledger.accounts(first_rows)
     missing = [name for name in first_rows if name not in existing]
 
-    # A former name stands in for a missing account only if the export has no account of that name, and if an early
+    # A name of 0.2.0 stands in for a missing account only if the export has no account of that name, and if an early
     # build has begun this copy. Otherwise the money of " bob" could reach a stranger called "bob".
-    renamed = {name: former_names[name] for name in missing if former_names[name] not in first_rows}
-    first_id = (payments[0].former or payments[0]).row_id
+    renamed = {name: names_in_0_2_0[name] for name in missing if names_in_0_2_0[name] not in first_rows}
+    first_id = (payments[0].in_0_2_0 or payments[0]).row_id
     is_begun = bool(renamed and ledger.transfers([first_id]))
     stand_ins = ledger.accounts(set(renamed.values())) if is_begun else ()
 
@@ -241,20 +244,20 @@ def former_accounts(payments: Sequence[Payment], ledger: Ledger) -> Mapping[str,
     return renamed
 
 
-def former_name(cell: str, account: str, former: Reading | None) -> str:
+def name_in_0_2_0(cell: str, account: str, in_0_2_0: Reading | None) -> str:
     """Return the name that early builds of 0.2.0 gave to the account of an import, or "" if they gave it no other."""
-    if former is None:
+    if in_0_2_0 is None:
         return ""
     try:
-        name = former.account(cell)
+        name = in_0_2_0.account(cell)
     except ValueError:  # They refused the file, and opened nothing.
         return ""
     is_valid = validate_account_id(name, system_allowed=False) is None
     return name if is_valid and name != account else ""
 
 
-def maybe_opened_formerly(initial_balances: Mapping[str, int], ledger: Lookups) -> list[str]:
-    """Return those of these former names that are accounts with the opening balance of their row.
+def maybe_opened_by_0_2_0(initial_balances: Mapping[str, int], ledger: Lookups) -> list[str]:
+    """Return those of these names of 0.2.0 that are accounts with the opening balance of their row.
 
     To open such a row under its present name might pay its opening balance twice.
     """
@@ -271,27 +274,27 @@ def readable_rows(read: Callable[[Source], Sequence[T]], source: Source) -> Sequ
 
 
 def choose_payments_reading(
-    readings: Readings,
+    readings: FileVersions,
     read: Callable[[Source], Sequence[Payment]],
     run: str | None,
     ledger: Records,
     id_prefix: str,
     warn: Warn,
 ) -> Source:
-    """Return a workbook with those rows in the old reading that would otherwise be paid again, or get a conflict.
+    """Return a workbook with those rows in the reading of 0.3.0 that would otherwise be paid again, or get a conflict.
 
     Raises:
       BatchInvalid: it has a total row or another fault, or 0.3.0 sent it without some of its columns.
       BankError: the ledger could not be asked.
     """
-    old, present = readable_rows(read, readings.old()), readable_rows(read, readings.present)
+    old, present = readable_rows(read, readings.in_0_3_0()), readable_rows(read, readings.present)
     records = EitherPrefix(ledger, id_prefix)
-    computed = find_spelling(old, former_payments(old), run, records).ids if needs_ids(old) else None
+    computed = find_spelling(old, payments_in_0_2_0(old), run, records).ids if needs_ids(old) else None
 
     # If both readings have the same ids, as with an escape in a label, the ids do not show which one was sent.
     if computed is not None and computed.is_begun(records) and have_other_ids(old, present):
         try:
-            return with_old_lines(readings, readings.old_rows, warn)
+            return with_lines_of_0_3_0(readings, readings.rows_in_0_3_0, warn)
         except BatchInvalid as error:  # The advice is to delete the total row, which gives all rows new ids.
             error.warning = SENT_BEFORE
             raise
@@ -304,18 +307,18 @@ def choose_payments_reading(
     if computed is not None:
         computed_ids = {place: computed.of_row(place) for place in places if place not in own_ids}
         recorded |= recorded_by_place(computed_ids, records)
-    sent = [step for step in steps if was_sent_the_old_way(step, old, recorded)]
+    sent = [step for step in steps if was_sent_by_0_3_0(step, old, recorded)]
     lines = [old[place].line for step in sent for place in step.places]
-    return with_old_lines(readings, lines, warn)
+    return with_lines_of_0_3_0(readings, lines, warn)
 
 
 def have_other_ids(old: Sequence[Payment], present: Sequence[Payment]) -> bool:
-    return Ids(former_payments(old), None).digest != Ids(former_payments(present), None).digest
+    return Ids(payments_in_0_2_0(old), None).digest != Ids(payments_in_0_2_0(present), None).digest
 
 
 @attrs.frozen
 class ChangedStep:
-    """A transfer or a transaction of the old reading, which the present reading sends differently or not at all."""
+    """A transfer or a transaction as 0.3.0 read it, which the present reading sends differently or not at all."""
 
     places: Sequence[int]
     keeps_its_id: bool
@@ -342,7 +345,7 @@ def recorded_by_place(tx_ids: Mapping[int, str], ledger: Records) -> dict[int, T
     return {place: recorded[tx_id] for place, tx_id in tx_ids.items() if tx_id in recorded}
 
 
-def was_sent_the_old_way(step: ChangedStep, old: Sequence[Payment], recorded: Mapping[int, Transfer]) -> bool:
+def was_sent_by_0_3_0(step: ChangedStep, old: Sequence[Payment], recorded: Mapping[int, Transfer]) -> bool:
     if not step.keeps_its_id:
         # Under its present id it would be paid again. If it was edited since, the ledger reports the conflict.
         return any(place in recorded for place in step.places)
@@ -369,9 +372,9 @@ class AccountRow(Protocol):
 
 
 def choose_accounts_reading(
-    readings: Readings, read: Callable[[Source], Sequence[AccountRow]], ledger: Lookups, warn: Warn
+    readings: FileVersions, read: Callable[[Source], Sequence[AccountRow]], ledger: Lookups, warn: Warn
 ) -> Source:
-    """Return a workbook with those rows in the old reading whose accounts exist in that reading.
+    """Return a workbook with those rows in the reading of 0.3.0 whose accounts exist in that reading.
 
     Otherwise "ann" would get the opening balance that "ann_x000D_" has got already.
 
@@ -379,7 +382,7 @@ def choose_accounts_reading(
       BatchInvalid: it has a total row or another fault.
       BankError: the ledger could not be asked.
     """
-    old = [row for row in readable_rows(read, readings.old()) if row.line in readings.old_rows]
+    old = [row for row in readable_rows(read, readings.in_0_3_0()) if row.line in readings.rows_in_0_3_0]
     present = {row.line: row for row in readable_rows(read, readings.present)}
     existing = {one.account: one for one in ledger.settings([row.account for row in old])}
     lines: list[int] = []
@@ -391,12 +394,12 @@ def choose_accounts_reading(
             lines.append(row.line)
         elif now.labels != row.labels and pack_labels(account.labels) == row.labels:
             lines.append(row.line)  # With its present labels, the row would be told that the account exists already.
-    return with_old_lines(readings, lines, warn)
+    return with_lines_of_0_3_0(readings, lines, warn)
 
 
-def with_old_lines(readings: Readings, lines: Iterable[int], warn: Warn) -> Source:
+def with_lines_of_0_3_0(readings: FileVersions, lines: Iterable[int], warn: Warn) -> Source:
     """Raises BatchInvalid."""
-    old_lines = readings.old_rows.keys() & lines
+    old_lines = readings.rows_in_0_3_0.keys() & lines
     source = readings.choose(old_lines)
     if old_lines:
         others = f" and {len(old_lines) - 1} more" if len(old_lines) > 1 else ""

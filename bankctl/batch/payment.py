@@ -55,7 +55,7 @@ class Typed:
 
 @attrs.define
 class Payment:
-    """A row that can be sent. `typed` and `former` are set where they differ from the values here.
+    """A row that can be sent. `typed` and `in_0_2_0` are set where they differ from the values here.
 
     A decimal amount is taken to be in the default currency, until `currencies` sets the real one and corrects `amount`.
     Apart from that, only `recorded.check_expired` changes a payment.
@@ -83,7 +83,7 @@ class Payment:
     currency: Currency = DEFAULT_CURRENCY
     is_capture: bool = False  # the ledger recorded it as a capture
     is_forced: bool = False  # its source has a `spend_until`, which may have passed since it was recorded
-    former: "Payment | None" = None  # the same row as early builds of 0.2.0 read it (`older_versions`)
+    in_0_2_0: "Payment | None" = None  # the same row as early builds of 0.2.0 read it (`older_versions`)
 
     @property
     def row_id(self) -> str:

@@ -16,7 +16,7 @@ from bankctl.batch.currencies import Currencies, set_currencies
 from bankctl.batch.ids import find_accounts, requests_for
 from bankctl.batch.layout import BatchInvalid
 from bankctl.batch.ledger import EitherPrefix, Ledger, request_of, written_values
-from bankctl.batch.older_versions import former_payments
+from bankctl.batch.older_versions import payments_in_0_2_0
 from bankctl.batch.payment import Payment
 from bankctl.batch.sent_before import SENT_BEFORE
 from bankctl.batch.transactions import groups_of
@@ -162,4 +162,4 @@ def unchecked_plan(payments: Sequence[Payment], run: str | None, id_prefix: str)
 
 
 def own_ids(payments: Sequence[Payment], run: str | None) -> Ids:
-    return Ids(former_payments(payments), run)
+    return Ids(payments_in_0_2_0(payments), run)

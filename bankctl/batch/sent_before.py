@@ -53,23 +53,23 @@ class Spelling:
 
 
 def choose_ids(
-    payments: Sequence[Payment], former: list[Payment], run: str | None, ledger: Records, id_prefix: str = ""
+    payments: Sequence[Payment], hashed: list[Payment], run: str | None, ledger: Records, id_prefix: str = ""
 ) -> Ids:
     """Return the ids of a file. If it was sent before, these are the ids that it had then, so no row is paid again.
 
-    `former` has the same payments as they are hashed (`older_versions.former_payments`).
+    `hashed` has the same payments as they are hashed (`older_versions.payments_in_0_2_0`).
 
     Raises:
       BatchInvalid: it was sent before without some of its columns, or with other labels.
       BankError: the ledger could not be asked.
     """
     if not needs_ids(payments):
-        unused = Ids(former, run)
+        unused = Ids(hashed, run)
         unused.begin_with(id_prefix)
         return unused
 
     records = EitherPrefix(ledger, id_prefix)
-    spelling = find_spelling(payments, former, run, records)
+    spelling = find_spelling(payments, hashed, run, records)
     refuse_other_details(spelling, records)
 
     # A prefix would give new ids to a file that was begun before its sender had one, and so pay it again.
@@ -78,10 +78,10 @@ def choose_ids(
     return spelling.ids
 
 
-def find_spelling(payments: Sequence[Payment], former: list[Payment], run: str | None, ledger: Records) -> Spelling:
+def find_spelling(payments: Sequence[Payment], hashed: list[Payment], run: str | None, ledger: Records) -> Spelling:
     """Return the ids of a file that needs some, without a prefix. Raises BatchInvalid: it has gained a column."""
-    spelling = spelling_on_record(payments, former, run, ledger)
-    refuse_forgotten_columns(former, run, ledger)
+    spelling = spelling_on_record(payments, hashed, run, ledger)
+    refuse_forgotten_columns(hashed, run, ledger)
     return for_its_days(spelling, run, ledger)
 
 
@@ -91,14 +91,14 @@ def is_begun_without_prefix(ids: Ids, records: EitherPrefix) -> bool:
 
 
 def spelling_on_record(
-    payments: Sequence[Payment], former: list[Payment], run: str | None, ledger: Records
+    payments: Sequence[Payment], hashed: list[Payment], run: str | None, ledger: Records
 ) -> Spelling:
     """Return the spelling in which the file was sent before, or else its own.
 
     Without this step, a file could be paid again after it was converted between CSV and JSON.
     """
-    own = Spelling(former, Ids(former, run))
-    others = [Spelling(rows, Ids(rows, run)) for rows in respelled(payments) if rows != former]
+    own = Spelling(hashed, Ids(hashed, run))
+    others = [Spelling(rows, Ids(rows, run)) for rows in respelled(payments) if rows != hashed]
     if not others:
         return own
 

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from bankctl.batch.computed_ids import Ids
 from bankctl.batch.layout import BatchInvalid, Naming
-from bankctl.batch.reader import read_batch
+from bankctl.batch.payment_file import read_batch
 from bankctl.batch.source.table import Source
 
 CLEAN = """\

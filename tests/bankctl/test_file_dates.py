@@ -7,7 +7,7 @@ import pytest
 
 from bankctl.batch.account_file import read_accounts
 from bankctl.batch.layout import BatchInvalid
-from bankctl.batch.reader import read_batch
+from bankctl.batch.payment_file import read_batch
 from bankctl.batch.source.table import Source
 from bankd.values.times import to_datetime
 

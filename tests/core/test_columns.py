@@ -8,8 +8,8 @@ from itertools import product
 import attrs
 import pytest
 
-from bankctl.batch.reader import to_value
-from bankctl.batch.reading import Reading
+from bankctl.batch.cell_reading import Reading
+from bankctl.batch.payment_file import to_value
 from bankctl.command_table import COMMANDS
 from bankctl.commands.payments import transfers as transfer_commands
 from bankd.client import Transfer, TransferRequest

@@ -32,7 +32,7 @@ PAY_TWICE: Final = "--allow-lookalikes pays all rows, also those that were paid"
 
 
 @attrs.frozen
-class Wishes:
+class BatchOptions:
     """What the flags say. `totals` are amounts as they were typed, each with its currency if there are several."""
 
     rows: int | None
@@ -62,15 +62,15 @@ class Verdict:
             raise self.refusal
 
 
-def check(context: CommandContext, plan: Plan, wishes: Wishes, index: int) -> Verdict:
+def check(context: CommandContext, plan: Plan, options: BatchOptions, index: int) -> Verdict:
     """Check a file against the bank as of this log index or later. Raises BankError and CommandFailed."""
-    if differences := [*unexpected(plan, wishes)]:
+    if differences := [*unexpected(plan, options)]:
         return Verdict(refusal=refusal("NOT_AS_EXPECTED", "; ".join(differences), "check the file"))
     if not plan.requests:
         return Verdict()
-    is_strict = wishes.refuses_lookalikes and not wishes.allows_lookalikes
+    is_strict = options.refuses_lookalikes and not options.allows_lookalikes
     recent, ledger = Recent(context, plan.requests, index), Lookups(context, at_least=index)
-    can_wait = wishes.confirms or len(plan.requests) < MANY_ROWS
+    can_wait = options.confirms or len(plan.requests) < MANY_ROWS
     recent.search(LIMIT_S if is_strict else PATIENCE_S if can_wait else 0.0)
     found = Lookalikes(plan, recent.found, ledger.payment)
     warnings = [*filter(None, [describe(found), describe_unchecked(plan, found, recent, was_thorough=is_strict)])]
@@ -78,7 +78,7 @@ def check(context: CommandContext, plan: Plan, wishes: Wishes, index: int) -> Ve
         f"line {row.payment.line} looks like {row.twins[0].tx_id} of {rfc3339(row.twins[0].time_ns)[:DAY_CHARS]}"
         for row in (found.rows if context.printer.verbose else ())
     ]
-    failed = None if wishes.allows_lookalikes else refuse_paid_file(found, wishes.run)
+    failed = None if options.allows_lookalikes else refuse_paid_file(found, options.run)
     if failed is None and is_strict and warnings:
         why = "some rows look like recent payments" if found.rows else "the check for look-alikes is incomplete"
         failed = refusal("LOOKALIKES", why, "if you are sure that no row was paid, add --allow-lookalikes")
@@ -89,13 +89,13 @@ def refusal(reason: str, message: str, advice: str) -> CommandFailed:
     return CommandFailed(Failure(Exit.USAGE, Code.FAILED_PRECONDITION, reason, message, f"nothing was sent; {advice}"))
 
 
-def unexpected(plan: Plan, wishes: Wishes) -> Iterator[str]:
+def unexpected(plan: Plan, options: BatchOptions) -> Iterator[str]:
     """Yield a sentence for each figure that differs. Raises CommandFailed (usage): a total cannot be understood."""
-    if wishes.rows not in (None, len(plan.payments)):
-        yield f"the file has {rows_in_words(len(plan.payments))}, and --expect-rows says {wishes.rows}"
-    totals = totals_of(plan.payments) if wishes.totals else {}
+    if options.rows not in (None, len(plan.payments)):
+        yield f"the file has {rows_in_words(len(plan.payments))}, and --expect-rows says {options.rows}"
+    totals = totals_of(plan.payments) if options.totals else {}
     stated = set[Currency]()
-    for text in wishes.totals:
+    for text in options.totals:
         try:
             written = Amounts(lambda: ()).read(text)
             named = [one for one in totals if all(is_sign_of(sign, one.code) for sign in written.signs)]

@@ -10,8 +10,8 @@ from typing import BinaryIO, Final, TypedDict
 import attrs
 
 from bankctl.batch.layout import BatchInvalid, Layout, Naming, words
-from bankctl.batch.source.readings import Readings
 from bankctl.batch.source.table import FILE_BYTES_MAX, Source, Unreadable
+from bankctl.batch.source.versions import FileVersions
 from bankctl.errors import CommandFailed, Failure, needing_extra, usage
 from bankctl.session.command_context import CommandContext
 from bankd.base.text.shell import shell_word
@@ -45,13 +45,13 @@ class FileFlags(TypedDict):
 
 def read_source(context: CommandContext, file: str, layout: Layout, flags: FileFlags) -> Source:
     """Read a file of which nothing is sent, so that older readings do not matter. Raises CommandFailed (usage)."""
-    assert layout.is_foreign, "a file that is sent needs read_readings"
-    return read_readings(context, file, layout, flags).present
+    assert layout.is_foreign, "a file that is sent needs read_versions"
+    return read_versions(context, file, layout, flags).present
 
 
-def read_readings(
+def read_versions(
     context: CommandContext, file: str, layout: Layout, flags: FileFlags, supplied: Mapping[str, str] | None = None
-) -> Readings:
+) -> FileVersions:
     """Read a file. `supplied` has a value for each column that it may lack. Raises CommandFailed (usage)."""
     naming = Naming(flags["ignore"], flags["column"], supplied or {})
     if unknown := [name for name in naming.renamed.values() if name not in (*layout.columns, *naming.ignored)]:
@@ -62,19 +62,19 @@ def read_readings(
         raise usage(f"{file} is not a workbook, so it has no sheets", "leave --sheet out")
     source = Source(content, form, naming, flags["encoding"], flags["decimal_mark"] or "", flags["units"])
     is_text = form not in ("parquet", "xlsx")
-    readings = Readings(source) if is_text else converted(context, file, source, layout, flags["sheet"])
+    readings = FileVersions(source) if is_text else converted(context, file, source, layout, flags["sheet"])
     refuse_partition(file, readings.present, layout)
     return readings
 
 
-def converted(context: CommandContext, file: str, source: Source, layout: Layout, sheet: str | None) -> Readings:
+def converted(context: CommandContext, file: str, source: Source, layout: Layout, sheet: str | None) -> FileVersions:
     """Return a Parquet file as JSON lines, or a workbook as CSV."""
     if source.code_page:
         context.printer.warn("--encoding is ignored: the texts of this format are Unicode")
     source = attrs.evolve(source, code_page=None)
     try:
         if source.form == "parquet":
-            return Readings(from_parquet(context, source, layout))
+            return FileVersions(from_parquet(context, source, layout))
         with needing_extra("xlsx", "a workbook"):
             from bankctl.batch.source.workbook import to_csv
         return to_csv(source, layout, sheet, context.printer.warn)

@@ -33,8 +33,8 @@ from openpyxl.styles.numbers import is_builtin
 from bankctl.batch.layout import BatchInvalid, Fault, Layout, Naming, words
 from bankctl.batch.source.csv_file import TITLE_ROWS_MAX, Header, find_header
 from bankctl.batch.source.numbers import FLOAT_DIGITS_MAX, UNITS, exact_text, is_whole
-from bankctl.batch.source.readings import OldRow, Readings
 from bankctl.batch.source.table import FILE_BYTES_MAX, Source, Unreadable, too_large
+from bankctl.batch.source.versions import FileVersions, RowIn030
 from bankctl.batch.source.xlsx_sheets import Area, Book, Cell, Row, Sheet, is_blank, unescape
 from bankctl.batch.source.xlsx_totals import Totals
 from bankd.base.text.currency_signs import is_known_sign
@@ -59,7 +59,7 @@ Texts = dict[int, str]  # the cells of a row as CSV has them, by column
 Warn = Callable[[str], None]
 
 
-def to_csv(source: Source, layout: Layout, sheet_name: str | None, warn: Warn) -> Readings:
+def to_csv(source: Source, layout: Layout, sheet_name: str | None, warn: Warn) -> FileVersions:
     """Convert the sheet with this name, or else the only visible one that has the columns.
 
     Raises:
@@ -86,7 +86,7 @@ def to_csv(source: Source, layout: Layout, sheet_name: str | None, warn: Warn) -
     present = attrs.evolve(
         present, cell_faults=converter.cell_faults, format_faults=[*converter.format_faults.values()]
     )
-    return Readings(present, converter.old_rows)
+    return FileVersions(present, converter.rows_in_0_3_0)
 
 
 def _choose_sheet(sheets: Sequence[Sheet], name: str | None, has_columns: Callable[[Sheet], bool], warn: Warn) -> Sheet:
@@ -148,7 +148,7 @@ class _Converter:
         self.has_whole_amounts = False  # other than 0
         self.shows_decimals = False
         self.signs: dict[int, str] = {}  # of the currency that the format of an amount shows, by row
-        self.old_rows: dict[int, OldRow] = {}
+        self.rows_in_0_3_0: dict[int, RowIn030] = {}
         self.cell_faults: dict[int, str] = {}  # by row, if the file is only compared
         self.format_faults: dict[int, Fault] = {}  # by row
         self._bytes_max = _csv_bytes_max(source)
@@ -169,12 +169,12 @@ class _Converter:
         self._totals = Totals(sheet, self._read)
 
     def convert(self) -> bytes:
-        """Raises BatchInvalid, unless all faults are in `old_rows`."""
+        """Raises BatchInvalid, unless all faults are in `rows_in_0_3_0`."""
         rows = ((row.number, self._convert_row(row)) for row in self._sheet.rows())
         content = _joined(rows, self._width, self._bytes_max)
         self._check_merged_cells()
         if self._faults:
-            faults = [*self._faults, *(fault for row in self.old_rows.values() for fault in row.faults)]
+            faults = [*self._faults, *(fault for row in self.rows_in_0_3_0.values() for fault in row.faults)]
             raise BatchInvalid(sorted(faults, key=lambda fault: fault.line))
         return content
 
@@ -189,11 +189,11 @@ class _Converter:
         if faults and self._layout.is_foreign and not row.is_hidden:  # The row may be a notice or a balance.
             self.cell_faults[row.number] = faults[0].sentence
             return {column: _plain(cell.value) for column, cell in row.cells.items() if not is_blank(cell.value)}
-        if not self._keep_old_row(row, faults, is_total=total is not None):
+        if not self._keep_row_of_0_3_0(row, faults, is_total=total is not None):
             self._faults += faults
         return {} if faults else texts
 
-    def _keep_old_row(self, row: Row, faults: Sequence[Fault], *, is_total: bool) -> bool:
+    def _keep_row_of_0_3_0(self, row: Row, faults: Sequence[Fault], *, is_total: bool) -> bool:
         """Keep the row as bankctl 0.3.0 read it, if it may have sent the row in that way. Return whether it is kept."""
         escaped = {
             column: attrs.evolve(cell, value=cell.escaped)
@@ -207,7 +207,7 @@ class _Converter:
             return False
         csv = _joined([(1, texts)], self._width, self._bytes_max)
         self._count(len(csv))
-        self.old_rows[row.number] = OldRow(csv, faults, is_total)
+        self.rows_in_0_3_0[row.number] = RowIn030(csv, faults, is_total)
         return True
 
     def _count(self, size: int) -> None:

@@ -17,7 +17,7 @@ from bankctl.batch.account_sender import DrySender, Opening, Outcome, send, tran
 from bankctl.batch.layout import BatchInvalid
 from bankctl.batch.local_formats import check_account_formats
 from bankctl.batch.older_versions import choose_accounts_reading
-from bankctl.batch.source.loading import FileFlags, read_readings, refuse_file
+from bankctl.batch.source.loading import FileFlags, read_versions, refuse_file
 from bankctl.batch.tally import CHUNK_ROWS, NOT_SENT, Tally, error_words
 from bankctl.commands.batch.dry_run import AsOf, choose_index, head_of, warn_of
 from bankctl.errors import OutOfTime
@@ -52,11 +52,11 @@ COLUMNS: Final = (
 
 
 def import_accounts(context: CommandContext, *, file: str, dry_run: bool, **flags: Unpack[FileFlags]) -> Exit:
-    readings = read_readings(context, file, ACCOUNTS, flags)
+    readings = read_versions(context, file, ACCOUNTS, flags)
     source, ledger = readings.present, Lookups(context)
     read = partial(read_accounts, currencies=ledger.currencies)
     try:
-        if readings.old_rows:
+        if readings.rows_in_0_3_0:
             source = choose_accounts_reading(readings, read, ledger, context.printer.warn)
         accounts = read(source)
         if source.format_faults:
@@ -118,7 +118,7 @@ class Import:
             self._tally.add([(str(row["status"]), error) for row, error in judged])
             for number, (sent, (row, error)) in enumerate(zip(chunk, judged, strict=True), start + 1):
                 if row["account"] != sent.account:
-                    self._context.printer.warn(f"an earlier bankctl has opened {sent.account!r} as {sent.former!r}")
+                    self._context.printer.warn(f"an earlier bankctl has opened {sent.account!r} as {sent.in_0_2_0!r}")
                 reason = None if error is None or error.reason == NOT_SENT.reason else error.reason
                 currency = currency_values(sent.settings.currency.code, sent.settings.currency.exponent)
                 yield {**row, "row": number, "initial_balance": sent.initial_balance, "error": reason, **currency}

@@ -14,21 +14,21 @@ import attrs
 
 from bankctl.batch.computed_ids import HASHED, NAMES_BYTES_MAX
 from bankctl.batch.currencies import check_shown_signs
-from bankctl.batch.guard.checks import Wishes, check
+from bankctl.batch.guard.checks import BatchOptions, check
 from bankctl.batch.layout import BatchInvalid
 from bankctl.batch.ledger import EitherPrefix
 from bankctl.batch.local_formats import check_payment_formats
-from bankctl.batch.older_versions import choose_payments_reading, former_payments, readable_rows
+from bankctl.batch.older_versions import choose_payments_reading, payments_in_0_2_0, readable_rows
 from bankctl.batch.payment import PAYMENTS, Payment
+from bankctl.batch.payment_file import read_batch
 from bankctl.batch.plan import Plan, make_plan, unchecked_plan
-from bankctl.batch.reader import read_batch
 from bankctl.batch.recorded import capture_warning, check_expired, split_warning
 from bankctl.batch.report import COLUMNS, DAY_CHARS, line_of
 from bankctl.batch.sender import Prepared, Sending
 from bankctl.batch.sent_before import refuse_ignored_columns
-from bankctl.batch.source.loading import FileFlags, read_readings, refuse_file
-from bankctl.batch.source.readings import Readings
+from bankctl.batch.source.loading import FileFlags, read_versions, refuse_file
 from bankctl.batch.source.table import Source
+from bankctl.batch.source.versions import FileVersions
 from bankctl.batch.tally import NOT_SENT, Tally
 from bankctl.commands.batch import dry_run as dry
 from bankctl.errors import CommandFailed, Reached, usage
@@ -60,11 +60,11 @@ def batch(
     read: ReadMode,
     **flags: Unpack[FileFlags],
 ) -> Exit:
-    readings = read_readings(context, file, PAYMENTS, flags, {"from": from_} if from_ else None)
+    readings = read_versions(context, file, PAYMENTS, flags, {"from": from_} if from_ else None)
 
     def plan_with(ledger: Lookups) -> Plan:
         if fuller := with_ignored(source):
-            refuse_ignored_columns(former_payments(payments), fuller, run, EitherPrefix(ledger, context.id_prefix))
+            refuse_ignored_columns(payments_in_0_2_0(payments), fuller, run, EitherPrefix(ledger, context.id_prefix))
         has_decimals = source.has_decimals
         plan = make_plan(payments, source.content, run, ledger, has_decimals=has_decimals, id_prefix=context.id_prefix)
         check_shown_signs(payments, source.shown_signs)
@@ -99,11 +99,11 @@ def batch(
     except BatchInvalid as error:
         raise refuse_file(context, file, error) from None
     confirms = not dry_run and wants_confirmation(context, confirm=confirm, yes=yes)
-    wishes = Wishes(expect_rows, expect_total, run, refuse_lookalikes, allow_lookalikes, confirms)
+    options = BatchOptions(expect_rows, expect_total, run, refuse_lookalikes, allow_lookalikes, confirms)
     if dry_run:
-        return dry.dry_run(context, source, plan, as_of, check(context, plan, wishes, as_of.index))
+        return dry.dry_run(context, source, plan, as_of, check(context, plan, options, as_of.index))
     if prepared.failure is None:
-        verdict = check(context, prepared.plan, wishes, prepared.last_index)
+        verdict = check(context, prepared.plan, options, prepared.last_index)
         verdict.warn(context)
         verdict.enforce()
         if confirms:
@@ -112,13 +112,13 @@ def batch(
     return send(context, file, prepared, run)
 
 
-def choose_reading(context: CommandContext, readings: Readings, run: str | None) -> Source:
+def choose_reading(context: CommandContext, readings: FileVersions, run: str | None) -> Source:
     """Ask the ledger whether bankctl 0.3.0 has sent a workbook that it read in another way. Raises BatchInvalid."""
-    if not readings.old_rows:
+    if not readings.rows_in_0_3_0:
         return readings.present
-    ledger, old = Lookups(context), readings.old()
+    ledger, old = Lookups(context), readings.in_0_3_0()
     if fuller := with_ignored(old):
-        hashed = former_payments(readable_rows(read_batch, old))
+        hashed = payments_in_0_2_0(readable_rows(read_batch, old))
         refuse_ignored_columns(hashed, fuller, run, EitherPrefix(ledger, context.id_prefix))
     return choose_payments_reading(readings, read_batch, run, ledger, context.id_prefix, context.printer.warn)
 
@@ -146,7 +146,7 @@ def with_ignored(source: Source) -> dict[tuple[str, ...], list[Payment]]:
     for columns in filter(None, dict.fromkeys([hashed, tuple({"transaction"}.intersection(hashed))])):
         with suppress(BatchInvalid):  # an invalid file was never sent
             naming = attrs.evolve(source.naming, ignored=[name for name in ignore if name not in columns])
-            fuller[columns] = former_payments(read_batch(attrs.evolve(source, naming=naming)))
+            fuller[columns] = payments_in_0_2_0(read_batch(attrs.evolve(source, naming=naming)))
     return fuller
 
 

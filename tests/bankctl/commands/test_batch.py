@@ -7,7 +7,7 @@ from itertools import groupby
 import pytest
 
 from bankctl.batch.ids import requests_for
-from bankctl.batch.reader import read_batch
+from bankctl.batch.payment_file import read_batch
 from bankctl.batch.source.table import FILE_BYTES_MAX, Source
 from bankctl.batch.tally import CHUNK_ROWS
 from bankctl.ledger.lookups import ONE_BY_ONE_MAX

@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from bankctl.batch.computed_ids import Ids
-from bankctl.batch.reader import read_batch
+from bankctl.batch.payment_file import read_batch
 from bankctl.batch.source.table import Source
 from bankd.client import NO_FLOOR, SyncBankClient, legs
 from bankd.core.versions import CLUSTER_VERSION_NEWEST

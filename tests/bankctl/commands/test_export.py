@@ -9,7 +9,7 @@ from io import StringIO
 import pytest
 
 from bankctl.batch.layout import BatchInvalid, Naming
-from bankctl.batch.reader import read_batch
+from bankctl.batch.payment_file import read_batch
 from bankctl.batch.source.table import Source
 from bankctl.commands.history.export import export_file
 from bankctl.commands.history.export import lines as export

@@ -12,9 +12,9 @@ from typing import Final
 import attrs
 
 from bankctl.batch.amounts import Amounts, name_of
+from bankctl.batch.cell_reading import Reading
 from bankctl.batch.layout import TOTAL, BatchInvalid, Fault, Layout, words
-from bankctl.batch.reader import to_text
-from bankctl.batch.reading import Reading
+from bankctl.batch.payment_file import to_text
 from bankctl.batch.source.numbers import in_units
 from bankctl.batch.source.table import Source, Table
 from bankctl.commands.books.reconcile.notices import LeftOut, Notices, Reason, is_sentence, line_list

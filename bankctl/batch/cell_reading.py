@@ -15,17 +15,17 @@ from bankd.core.ledger.validation import SYSTEM_PREFIX
 class Reading:
     is_csv: bool
     is_exact: bool  # bankctl wrote the file
-    is_former: bool = False  # read as early builds of 0.2.0 did (`older_versions`)
+    is_of_0_2_0: bool = False  # read as early builds of 0.2.0 did (`older_versions`)
     has_decimals: bool = attrs.Factory(lambda own: own.is_csv, takes_self=True)  # otherwise amounts are minor units
 
     def value(self, cell: str) -> str:
         """Return the id of a transfer, or a text. Raises ValueError: a spreadsheet has shortened it."""
-        return self._unmarked(cell if self.is_exact else tidy(cell), formerly=self.is_former)
+        return self._unmarked(cell if self.is_exact else tidy(cell), formerly=self.is_of_0_2_0)
 
     def account(self, cell: str) -> str:
         """Return the id of an account. Raises ValueError: a spreadsheet has shortened it."""
-        cell = cell if self.is_exact and not self.is_former else tidy(cell)
-        name = self._unmarked(cell, formerly=self.is_former)
+        cell = cell if self.is_exact and not self.is_of_0_2_0 else tidy(cell)
+        name = self._unmarked(cell, formerly=self.is_of_0_2_0)
         # No customer can be called @ann, so the apostrophe of '@ann is a part of the name.
         return self._unmarked(cell, formerly=True) if name.startswith(SYSTEM_PREFIX) else name
 

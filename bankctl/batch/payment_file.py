@@ -21,9 +21,10 @@ from typing import Final
 import attrs
 
 from bankctl.batch.amounts import Amounts, Written, hundredths
+from bankctl.batch.cell_reading import Reading
 from bankctl.batch.cells import read_date, read_labels
 from bankctl.batch.layout import TOTAL, TOTAL_ADVICE, BatchInvalid, Cells, Fault
-from bankctl.batch.older_versions import former_reading, with_former
+from bankctl.batch.older_versions import reading_in_0_2_0, with_reading_of_0_2_0
 from bankctl.batch.payment import (
     AS_WRITTEN,
     COLUMNS,
@@ -37,7 +38,6 @@ from bankctl.batch.payment import (
     fault_of,
     labels_fault,
 )
-from bankctl.batch.reading import Reading
 from bankctl.batch.recorded import as_recorded, has_moved_money, has_records, incomplete, record_of, unpaid_rows
 from bankctl.batch.source.csv_file import find_split_thousands
 from bankctl.batch.source.table import Source, Table
@@ -82,8 +82,8 @@ def read_payments(table: Table) -> list[Payment]:
         table.require_units(layout)
     reading = Reading(source.is_csv, is_exact=is_recorded, has_decimals=source.has_decimals)
     amounts = Amounts(lambda: amount_cells(table.records(layout)), stated=source.mark, is_exact=is_recorded)
-    former = former_reading(reading, table.text)
-    read_formerly = partial(to_payment, reading=former, amounts=amounts) if former else None
+    in_0_2_0 = reading_in_0_2_0(reading, table.text)
+    read_as_0_2_0 = partial(to_payment, reading=in_0_2_0, amounts=amounts) if in_0_2_0 else None
     skipped = {name for name in COLUMNS if name in ignored}
     payments: list[Payment] = []
     faults: list[Fault] = []
@@ -99,7 +99,7 @@ def read_payments(table: Table) -> list[Payment]:
             if skipped or is_recorded:
                 cells = [None if name in skipped else cell for name, cell in zip(COLUMNS, cells, strict=False)]
             payment = to_payment(len(payments) + 1, line, cells, reading, amounts)
-            payment = with_former(payment, cells, read_formerly) if read_formerly else payment
+            payment = with_reading_of_0_2_0(payment, cells, read_as_0_2_0) if read_as_0_2_0 else payment
             if record is not None:
                 payment = as_recorded(payment, record, keeps_transactions="transaction" not in skipped)
             payments.append(payment)

@@ -13,7 +13,7 @@ from bankctl.batch.source.table import Source
 
 
 @attrs.frozen
-class OldRow:
+class RowIn030:
     """A row as 0.3.0 read it. If the present reading of the row has `faults`, its line there is empty."""
 
     csv: bytes
@@ -22,13 +22,13 @@ class OldRow:
 
 
 @attrs.frozen
-class Readings:
+class FileVersions:
     present: Source
-    old_rows: Mapping[int, OldRow] = attrs.Factory(dict)  # by line
+    rows_in_0_3_0: Mapping[int, RowIn030] = attrs.Factory(dict)  # by line
 
-    def old(self) -> Source:
+    def in_0_3_0(self) -> Source:
         """Return the whole file as 0.3.0 read it. This is only for looking it up."""
-        return self._with_old_rows(self.old_rows)
+        return self._with_rows_of_0_3_0(self.rows_in_0_3_0)
 
     def choose(self, old_lines: Collection[int]) -> Source:
         """Return the file to send, which has these lines as 0.3.0 read them.
@@ -37,17 +37,17 @@ class Readings:
           BatchInvalid: another line has a fault, or the file has a total row, which is never sent.
         """
         faults: list[Fault] = []
-        for line, row in self.old_rows.items():
+        for line, row in self.rows_in_0_3_0.items():
             if row.is_total or line not in old_lines:
                 faults += row.faults
         if faults:
             raise BatchInvalid(faults)
-        return self._with_old_rows(old_lines)
+        return self._with_rows_of_0_3_0(old_lines)
 
-    def _with_old_rows(self, old_lines: Collection[int]) -> Source:
+    def _with_rows_of_0_3_0(self, old_lines: Collection[int]) -> Source:
         if not old_lines:
             return self.present
         lines = self.present.content.split(b"\n")
         for line in old_lines:
-            lines[line - 1] = self.old_rows[line].csv
+            lines[line - 1] = self.rows_in_0_3_0[line].csv
         return attrs.evolve(self.present, content=b"\n".join(lines))
