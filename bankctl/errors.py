@@ -14,7 +14,7 @@ from typing import Final
 import attrs
 
 from bankd import errors
-from bankd.base.text.shell import shell_command
+from bankd.base.text.shell import install_command, shell_command
 from bankd.base.text.units import format_money
 from bankd.errors import BankError, Code, Exit, FileUnusable, NodeError, Refusal
 from bankd.types import DEFAULT_CURRENCY, REVERSALS_MAX
@@ -87,7 +87,7 @@ def needing_extra(extra: str, what: str) -> Iterator[None]:
     except ModuleNotFoundError as error:
         if (error.name or "").partition(".")[0] != EXTRAS[extra]:
             raise
-        raise usage(f"{what} needs the package {EXTRAS[extra]}", f"pip install 'bank-cluster[{extra}]'") from None
+        raise usage(f"{what} needs the package {EXTRAS[extra]}", install_command(extra)) from None
 
 
 # From the special to the general: the first class that fits gives the code.

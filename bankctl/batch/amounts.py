@@ -18,6 +18,7 @@ import attrs
 
 from bankd.base.text.currency_signs import is_sign_of, split_signs
 from bankd.base.text.money_text import SHOWN_CHARS_MAX, parse_money, parse_signed
+from bankd.base.text.shell import shell_word
 from bankd.base.text.tidy import tidy
 from bankd.base.text.units import format_money
 from bankd.types import DEFAULT_CURRENCY, EXPONENT_MAX, Currency
@@ -167,5 +168,5 @@ def ambiguous(number: str) -> str:
     mark = number[-GROUP_DIGITS - 1]
     return (
         f"{number} is ambiguous: write {number.replace(mark, '')} if {mark!r} sets thousands apart "
-        f"(or add --decimal-mark {_OTHER_MARK[mark]}), else add --decimal-mark {mark}"
+        f"(or add --decimal-mark {shell_word(_OTHER_MARK[mark])}), else add --decimal-mark {shell_word(mark)}"
     )

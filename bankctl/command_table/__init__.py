@@ -204,7 +204,7 @@ COMMANDS: Final = (
     CLOSE_ACCOUNT,
     Command(
         ("account", "import"), "open the accounts of a file", "bankctl.commands.accounts.account_import:import_accounts",
-        ("account import accounts.csv --dry-run", "account import - --format jsonl < accounts.jsonl"), (FILE,),
+        ("account import accounts.csv --dry-run", "account import accounts.txt --format jsonl"), (FILE,),
         (*FILE_FLAGS, BATCH_DRY_RUN), about=IMPORT_ABOUT, timeout_s=None,
     ),
     Command(
@@ -349,14 +349,14 @@ COMMANDS: Final = (
     ),
     Command(
         ("batch",), "send the transfers of a file", "bankctl.commands.batch.command:batch",
-        ("batch payments.csv --confirm", "batch - --format jsonl -o csv < payments.jsonl"),
+        ("batch payments.csv --confirm", "batch payments.txt --format jsonl -o csv"),
         (FILE,),
         (
             *FILE_FLAGS,
             Flag("--from", "the account that pays, for a file without the column from", "ACCOUNT"),
             Flag("--run", "pay a file without ids again, once for each name", "NAME", parse_run),
             *CONFIRMING,
-            Flag("--expect-total", "refuse a file with another total, such as 3900.00; for several currencies repeat it, as in '1630 JPY'", "AMOUNT", collect=tuple),
+            Flag("--expect-total", 'refuse a file with another total, such as 3900.00; for several currencies repeat it, as in "1630 JPY"', "AMOUNT", collect=tuple),
             Flag("--expect-rows", "refuse a file with another number of payments", "COUNT", parse_count),
             Flag("--refuse-lookalikes", "refuse a file if a row looks like a payment of the last 40 days, or if that cannot be ruled out in 10 s"),
             Flag("--allow-lookalikes", "pay a file although it looks like one that was paid"),

@@ -46,7 +46,7 @@ PART_OF_HOLD: Final = (
     HOLD, Argument("amount", "AMOUNT", "such as 12.50 (default: all that is still held)", check_amount, required=False),
 )  # fmt: skip
 
-MEMO: Final = Flag("--memo", "text that is kept with the transfer, such as 'rent March'", "TEXT", default="")
+MEMO: Final = Flag("--memo", 'text that is kept with the transfer, such as "rent March"', "TEXT", default="")
 REFERENCE: Final = Flag("--reference", "the same for a reference, such as the number of an invoice", "TEXT", default="")
 VALUE_DATE: Final = Flag("--value-date", "the day on which it counts in reports, such as 2026-11-30", "DAY", parse_day)
 LABEL: Final = Flag("--label", "a label that is kept with it; may be repeated", "KEY=VALUE", parse_label, collect=to_labels)  # fmt: skip
@@ -197,7 +197,7 @@ SUBMIT: Final = Command(
     about=SUBMIT_ABOUT,
 )  # fmt: skip
 _NOTES: Final = (
-    attrs.evolve(MEMO, summary="text that is kept with it, such as 'room 12'"),
+    attrs.evolve(MEMO, summary='text that is kept with it, such as "room 12"'),
     REFERENCE,
     VALUE_DATE,
     LABEL,
@@ -255,7 +255,7 @@ HOLD_WRITES: Final = (
     ),
     Command(
         ("hold", "release-all"), "release all open holds that one caller has placed", "bankctl.commands.holds:release_all",
-        ("hold release-all shop --dry-run", "hold release-all shop --memo 'token leaked' --yes"),
+        ("hold release-all shop --dry-run", 'hold release-all shop --memo "token leaked" --yes'),
         (Argument("caller", "CALLER", "its name, as in bankd token list"),),
         (attrs.evolve(MEMO, summary="text that is kept with each release"), Flag("--dry-run", "list these holds, and release nothing"), YES),
         about=RELEASE_ALL_ABOUT, timeout_s=None,

@@ -147,12 +147,12 @@ SIM: Final = Command(
 VERSION: Final = Command(
     "version",
     "Show the version of bankd.",
-    ("bankd version", "bankd version | cut -d' ' -f2"),
+    ("bankd version", "bankd --version"),
     lambda parser: None,
     version,
 )
 
-ON_WINDOWS: Final = (INIT, CERT, TOKEN, HEALTHCHECK, CHECK_HISTORY, VERSION)
+ON_WINDOWS: Final = (INIT, CERT, TOKEN, HEALTHCHECK, RESTORE, VERIFY, CHECK_HISTORY, VERSION)
 
 COMMANDS: Final = {
     command.name: command

@@ -6,6 +6,7 @@ ledgers. Only `payments` knows Temporal, and it is imported when `Payments` is f
 
 from typing import TYPE_CHECKING
 
+from bankd.base.text.shell import install_command
 from bankd.temporal.clusters import Clusters, Payment
 from bankd.temporal.reconciliation import Reconciliation, Settlement, UnderWay, reconcile
 
@@ -23,6 +24,6 @@ def __getattr__(name: str) -> object:
     except ModuleNotFoundError as error:
         if (error.name or "").partition(".")[0] != "temporalio":
             raise
-        message = "payments between clusters need the package temporalio (pip install 'bank-cluster[temporal]')"
+        message = f"payments between clusters need the package temporalio ({install_command('temporal')})"
         raise ModuleNotFoundError(message, name="temporalio") from None
     return Payments

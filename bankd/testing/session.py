@@ -9,6 +9,7 @@ from types import TracebackType
 from typing import Final, Generic, Self, TypeVar
 
 from bankd.base.system.os_sockets import is_monkey_patched
+from bankd.base.text.shell import with_variable
 from bankd.errors import CannotEmbed
 
 if is_monkey_patched():
@@ -87,8 +88,8 @@ class Session:
         if self._faults is None or not (log := self._faults.log):
             return
         title = "faults:" if len(log) <= LINES_MAX else f"the last {LINES_MAX} of {len(log)} faults:"
-        variable = f"{SEED_VARIABLE}={self._cluster.seed}"
-        how = f"{variable} {self._command}" if self._command else f"set {variable}"
+        seed = self._cluster.seed
+        how = with_variable(SEED_VARIABLE, seed, self._command) if self._command else f"set {SEED_VARIABLE}={seed}"
         error.add_note("\n".join([title, *(f"  {line}" for line in log[-LINES_MAX:]), f"to repeat this run: {how}"]))
 
 

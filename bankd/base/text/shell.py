@@ -5,12 +5,23 @@ suggests. So every name, id and path in such a command goes through this module.
 
 `shlex.quote` is not enough. Messages replace the characters that a terminal would hide, so the command would name
 another account. And fish, unlike POSIX shells, reads a backslash within single quotes as an escape.
+
+On Windows a program cannot know whether cmd.exe or PowerShell will read its advice. Single quotes are ordinary
+characters in cmd.exe, so only double quotes work in both. A few characters have no spelling that both read alike. A
+word with one of them becomes a placeholder that both shells refuse: a command with another id would pay again.
 """
 
 import re
+import sys
+import unicodedata
 from typing import Final
 
 _PLAIN: Final = r"[A-Za-z0-9_@+:,./-][A-Za-z0-9_@%+=:,./-]*"  # zsh expands a word that begins with =
+# PowerShell gives a meaning to @ and to commas, and may split a word that begins with a dash.
+_PLAIN_ON_WINDOWS: Final = r"[A-Za-z0-9_+:./\\][A-Za-z0-9_+=:./\\-]*"
+# Within double quotes, cmd.exe still expands %, and PowerShell $ and `. PowerShell also takes curly quotes for quotes,
+# and its version 5 drops an empty word. A backslash at the end would escape the closing quote.
+_QUOTABLE_ON_WINDOWS: Final = r'[^"%$`\u201c-\u201e]+(?<!\\)'
 
 
 def shell_command(start: str, *arguments: object) -> str:
@@ -25,7 +36,36 @@ def shell_command(start: str, *arguments: object) -> str:
 
 def shell_word(value: object) -> str:
     """Return a word that a shell reads as exactly this text. For the value of a flag; see `shell_command` otherwise."""
-    text = str(value)
+    return _windows_word(str(value)) if sys.platform == "win32" else _posix_word(str(value))
+
+
+def with_variable(name: str, value: int, command: str) -> str:
+    """Say how to run a command with an environment variable. The shells of Windows have no common way to set one."""
+    if sys.platform == "win32":
+        return f"with the environment variable {name} set to {value}, run {command}"
+    return f"{name}={value} {command}"
+
+
+def install_command(extra: str) -> str:
+    """Return the command that installs an optional part of this package."""
+    return shell_command("pip install", f"bank-cluster[{extra}]")
+
+
+def _windows_word(text: str) -> str:
+    if re.fullmatch(_PLAIN_ON_WINDOWS, text):
+        return text
+    if text.isprintable() and re.fullmatch(_QUOTABLE_ON_WINDOWS, text):
+        return f'"{text}"'
+    return f"<<quote for your shell: {''.join(map(_spelled, text))}>>"
+
+
+def _spelled(character: str) -> str:
+    if character.isalnum() or character in " _+=:./\\-":
+        return character
+    return f"[{unicodedata.name(character, f'U+{ord(character):04X}')}]"
+
+
+def _posix_word(text: str) -> str:
     if re.fullmatch(_PLAIN, text):
         return text
     if text.isprintable():

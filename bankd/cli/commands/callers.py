@@ -6,6 +6,7 @@ from typing import Final
 
 from bankd.base.terminal.output import warn_ignored
 from bankd.base.terminal.parser import Command, Parser, UsageError, whole
+from bankd.base.text.shell import install_command
 from bankd.cli.commands.options import declare_output
 
 
@@ -47,9 +48,7 @@ def cert(options: argparse.Namespace) -> int:
     except ModuleNotFoundError as error:
         if (error.name or "").partition(".")[0] != "cryptography":
             raise
-        raise UsageError(
-            "certificates are made with the package cryptography (pip install 'bank-cluster[tls]')"
-        ) from None
+        raise UsageError(f"certificates are made with the package cryptography ({install_command('tls')})") from None
 
     return run(
         options.what, options.names, options.dir, hosts=options.hosts, days=options.days, replace=options.replace

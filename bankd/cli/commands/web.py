@@ -13,6 +13,7 @@ from typing import Final
 from bankd.base.terminal.output import tell, warn_ignored
 from bankd.base.terminal.parser import Command, Parser, UsageError, whole
 from bankd.base.text.address import host_name, is_loopback, is_unspecified, join_address, split_address
+from bankd.base.text.shell import install_command
 from bankd.errors import AddressUnusable, BankError, CertificateUnusable, Code, DataDirUnusable, Exit
 
 LISTEN_DEFAULT: Final = "127.0.0.1:7480"
@@ -48,7 +49,7 @@ def declare(parser: Parser) -> None:
 
 def require_packages() -> None:
     if missing := [name for name in PACKAGES if find_spec(name) is None]:
-        raise UsageError(f"bankd web needs the package {missing[0]} (pip install 'bank-cluster[web]')")
+        raise UsageError(f"bankd web needs the package {missing[0]} ({install_command('web')})")
 
 
 def web(options: argparse.Namespace) -> int:
@@ -203,7 +204,7 @@ def _announce(options: argparse.Namespace, port: int, anonymous: str | None) -> 
 WEB: Final = Command(
     "web",
     "Serve a JSON API and a console for a bank, until SIGTERM or Ctrl-C.",
-    ("bankd web my-bank --allow-writes", "bankd web 'bank://h1:7401,h2:7401/main?ca=ca.pem' --workers 4"),
+    ("bankd web my-bank --allow-writes", 'bankd web "bank://h1:7401,h2:7401/main?ca=ca.pem" --workers 4'),
     declare,
     web,
     details="""\

@@ -7,6 +7,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final
 
+from bankd.base.text.shell import install_command
 from bankd.errors import ArchiveUnusable
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.folder_store import FolderStore
@@ -61,7 +62,7 @@ def _open_bucket(location: str, patience: Patience | None) -> Store:
     except ModuleNotFoundError as error:
         if error.name != "boto3":
             raise
-        raise ArchiveUnusable("an archive on S3 needs the package boto3 (pip install 'bank-cluster[s3]')") from None
+        raise ArchiveUnusable(f"an archive on S3 needs the package boto3 ({install_command('s3')})") from None
     return S3Store(url["bucket"], url["prefix"].lstrip("/"), patience)
 
 

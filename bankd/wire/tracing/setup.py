@@ -9,6 +9,8 @@ import os
 import sys
 from typing import Final
 
+from bankd.base.text.shell import install_command
+
 EXPORTERS_VARIABLE: Final = "OTEL_TRACES_EXPORTER"
 
 
@@ -38,6 +40,6 @@ def start_as_environment_says(service: str) -> str:
         export_spans(service, names)
     except Exception as error:  # OpenTelemetry reads some variables when it is imported, and raises errors of any kind.
         if isinstance(error, ImportError) and "bankd.wire.tracing.exporters" not in sys.modules:
-            return f"{EXPORTERS_VARIABLE} is set, and OpenTelemetry is not installed (pip install 'bank-cluster[otel]')"
+            return f"{EXPORTERS_VARIABLE} is set, and OpenTelemetry is not installed ({install_command('otel')})"
         return f"{EXPORTERS_VARIABLE} is set, and cannot be followed: {str(error) or repr(error)}"
     return ""

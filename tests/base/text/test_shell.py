@@ -2,10 +2,11 @@
 
 import os
 import subprocess
+from types import SimpleNamespace
 
 import pytest
 
-from bankd.base.text.shell import shell_command, shell_word
+from bankd.base.text.shell import install_command, shell_command, shell_word, with_variable
 
 NAMES = (
     "ann", "", "a b", "a:$(touch${IFS}ran)", "`touch ran`", "a;touch ran", "it's", "'", '"', "a\\", "\\'; touch ran #",
@@ -33,6 +34,25 @@ def test_the_plain_shell_reads_printable_names_as_they_are_and_runs_nothing_of_t
 @pytest.mark.parametrize("name", ["ann", "shop:7", "@opening", "0193-ab.c_d", "/var/lib/bank", "tier=gold"])
 def test_usual_names_get_no_quotes(name):
     assert shell_word(name) == name
+
+
+def test_windows_gets_double_quotes_or_a_placeholder(monkeypatch):
+    monkeypatch.setattr("bankd.base.text.shell.sys", SimpleNamespace(platform="win32"))
+    words = {
+        "shop:7": "shop:7",
+        "C:\\bank\\": "C:\\bank\\",
+        "invoice#17": '"invoice#17"',
+        "@opening": '"@opening"',
+        "a,b": '"a,b"',
+        "it's a&b": '"it\'s a&b"',
+        "%OS%": "<<quote for your shell: [PERCENT SIGN]OS[PERCENT SIGN]>>",
+        "$a": "<<quote for your shell: [DOLLAR SIGN]a>>",
+        '"&a\n': "<<quote for your shell: [QUOTATION MARK][AMPERSAND]a[U+000A]>>",
+        "a b\\": "<<quote for your shell: a b\\>>",
+    }
+    assert {text: shell_word(text) for text in words} == words
+    assert install_command("s3") == 'pip install "bank-cluster[s3]"'
+    assert with_variable("SEED", 7, "pytest") == "with the environment variable SEED set to 7, run pytest"
 
 
 def test_a_name_that_begins_with_a_dash_is_not_taken_for_a_flag():
