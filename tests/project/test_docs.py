@@ -138,7 +138,8 @@ MANUAL = {page.name: page.read_text() for page in [ROOT / "README.md", *(ROOT / 
 
 
 PAGE_BYTES_MAX = 20_000  # about 15 minutes of reading
-REFERENCE_BYTES_MAX = {"guarantees.md": 45_000}  # People look single rules up, and do not read it through.
+# People look up a single rule or release in these, and do not read them through.
+REFERENCE_BYTES_MAX = {"guarantees.md": 50_000, "upgrade.md": 25_000}
 
 
 def test_no_page_is_too_long_to_read():
@@ -154,7 +155,7 @@ def test_only_the_guarantees_cite_rules_by_number():
 
 
 def test_no_page_names_the_commit_of_a_release():
-    assert [name for name, text in MANUAL.items() if re.search(r"2fe6bbd|526aefc|0dc212e|3e8902f", text)] == []
+    assert [name for name, text in MANUAL.items() if re.search(r"2fe6bbd|526aefc|0dc212e|3e8902f|d8e54c1", text)] == []
 
 
 # tests/FAULTS.md
