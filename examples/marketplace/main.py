@@ -2,7 +2,7 @@
 
 import os
 
-from bankd.embedded import open_bank_async
+from bankd import open_bank_async
 
 from .api import create_app
 from .reports import Reports

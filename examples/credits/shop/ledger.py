@@ -18,8 +18,8 @@ from functools import cache
 
 from django.conf import settings
 
+from bankd import open_bank
 from bankd.client import NO_FLOOR, Account, Limit, Prefix, SyncBankClient, Transaction, TransfersPage, legs
-from bankd.embedded import open_bank
 from bankd.errors import CheckFailed
 
 WELCOME_GRANT = 5_00

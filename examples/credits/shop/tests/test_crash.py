@@ -7,7 +7,7 @@ import sys
 import tempfile
 from unittest import TestCase
 
-from bankd.embedded import open_bank
+from bankd import open_bank
 
 BEGINNING = """
 import os, signal
