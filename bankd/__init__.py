@@ -4,12 +4,12 @@ PYTEST_DONT_REWRITE: without this word, pytest warns if the package was imported
 """
 
 __version__ = "0.5.0"
-__all__ = ["open_bank", "open_bank_async"]
+__all__ = ["import_history", "open_bank", "open_bank_async"]
 
 TYPE_CHECKING = False  # Type checkers take this name as true. Importing `typing` would slow down every command.
 
 if TYPE_CHECKING:
-    from bankd.embedded import open_bank, open_bank_async
+    from bankd.embedded import import_history, open_bank, open_bank_async
 else:
 
     def __getattr__(name: str) -> object:

@@ -18,9 +18,11 @@ import attrs
 from bankd.client.core.arguments import (
     EXPIRES_IN_DEFAULT,
     NEVER,
+    NamedLifetime,
     Never,
     end_of_spending,
     lifetime,
+    names_lifetime,
     notes,
     packed_labels,
     packed_limits,
@@ -164,7 +166,7 @@ def hold(
     """
     if not (type(source) is type(target) is str and type(amount) is int):  # rare
         source, target, amount = text("source", source), text("target", target), money("amount", amount)
-    values = {} if expires_in is EXPIRES_IN_DEFAULT else lifetime(expires_in)
+    values = {} if expires_in is EXPIRES_IN_DEFAULT else lifetime(expires_in) or NamedLifetime()
     if not (up_to is force is continues is False and currency == memo == reference == "" and value_date is None):
         values |= notes(memo, reference, value_date) | _named(continues=flag("continues", continues))
         values |= _named(currency=text("currency", currency), up_to=flag("up_to", up_to), force=flag("force", force))
@@ -212,7 +214,10 @@ def reserve(
     `expires_in` works as in `hold`, and all else as in `spend`.
     """
     values = notes(memo, reference, value_date) | _named(currency=text("currency", currency)) | lifetime(expires_in)
-    return _chain(_HOLD, sources, target, amount, values)
+    holds = _chain(_HOLD, sources, target, amount, values)
+    if expires_in is EXPIRES_IN_DEFAULT or names_lifetime(values):
+        return holds
+    return [attrs.evolve(leg, values=NamedLifetime(leg.values)) for leg in holds]
 
 
 def waterfall(

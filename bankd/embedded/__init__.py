@@ -25,13 +25,17 @@ from bankd.errors import CannotEmbed
 from bankd.types import ReadMode
 
 if TYPE_CHECKING:
+    from contextlib import AbstractContextManager
+    from datetime import date
+
     from bankd.client.aio import BankClient
     from bankd.client.drivers.environment import Environment
     from bankd.embedded.backup import FolderBackup
+    from bankd.embedded.importing import ImportingBank
     from bankd.embedded.node import EmbeddedNode, ManagedNode
     from bankd.embedded.shared import SharedNode
 
-__all__ = ["MEMORY", "open_bank", "open_bank_async"]
+__all__ = ["MEMORY", "import_history", "open_bank", "open_bank_async"]
 
 _URL: Final = re.compile(r"\s*[A-Za-z][A-Za-z0-9+.-]+:/")  # One slash is enough, because a Path drops the second.
 
@@ -139,6 +143,42 @@ def open_bank_async(
         return BankClient.from_url(os.fspath(where), **options)
     node = _node_for(where, listen, settings, shared, create, options)
     return EmbeddedBank(node, _backup_for(node, where, backup, backup_interval_s), **options)
+
+
+def import_history(
+    where: FilePath,
+    *,
+    start: "date",
+    settings: Mapping[str, object] | None = None,
+    cluster: str | None = None,
+    timeout_s: float = TIMEOUT_S,
+) -> "AbstractContextManager[ImportingBank]":
+    """Make a new bank that has the past of another ledger. The `with` block gets a blocking client with a `clock`.
+
+    Call `bank.clock.set(time)` before each entry, in the order of their times. All rules apply as usual, and a hold
+    must name `expires_in`. At the end, the bank records a check with the label `import=end` at the real time.
+
+    The folder is synced, and becomes a bank, only when the block ends without an error. After a failure or a kill,
+    `open_bank` refuses the folder, and the next import starts from the beginning.
+
+    Args:
+      where: a folder that is missing or empty.
+      start: what the clock shows at first: a datetime with a time zone, or a date for its start in UTC.
+      settings: as for `open_bank`.
+      cluster: the name of the new bank.
+      timeout_s: the time limit of each call.
+
+    Raises:
+      ValueError: an argument is invalid.
+      DataDirUnusable: the folder holds a bank or other files, or cannot be used.
+      DataDirLocked: another import is running there.
+      NodeError: the bank cannot be written for another reason, which the message explains.
+    """
+    if is_url(where) or (folder := _folder_of(where)) is None:
+        raise ValueError("a history can be imported only into a new folder (which can grow into a cluster afterwards)")
+    from bankd.embedded.importing import importing
+
+    return importing(folder, start, settings or {}, cluster, timeout_s)
 
 
 def make_node(

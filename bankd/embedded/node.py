@@ -1,7 +1,7 @@
 """Configure the node of an embedded bank, open and close it, and connect the clients of its process to it."""
 
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from pathlib import Path
 from socket import socket
@@ -15,6 +15,7 @@ from bankd.embedded.environment import FolderDisk
 from bankd.embedded.run import CLOSED, Run
 from bankd.errors import ConfigInvalid, Unavailable
 from bankd.server.node.folder import find_identity, folder_config
+from bankd.server.node.replica_driver.node import Node
 from bankd.storage.files.identity import Identity
 
 # The log has a first segment of 1 MiB and a spare one, so a server's 64 MiB would be most of a small bank's folder.
@@ -84,6 +85,7 @@ class EmbeddedNode(ManagedNode):
         cluster: str | None,
         clock_ns: Callable[[], int],
         create: bool,
+        disk: type[FolderDisk] = FolderDisk,
     ) -> None:
         identity = identity_if_any(folder)
         config = configure(folder, listen, settings, cluster, identity)
@@ -91,12 +93,13 @@ class EmbeddedNode(ManagedNode):
         self.address = config.listen.advertise  # Without `listen` it is only a name.
         self.clock_ns = clock_ns
         self._new_run = partial(Run, config, folder, listens=bool(listen), clock_ns=clock_ns)
+        self._new_disk = disk
         self._run: Run | None = None
 
     def start(self) -> None:
         with forks.guard:
             if self._run is None or self._run.is_stopped:
-                self._run = self._new_run(disk=FolderDisk(may_create=self._may_create))
+                self._run = self._new_run(disk=self._new_disk(may_create=self._may_create))
                 self._run.start()
 
     def wait_ready(self) -> None:
@@ -115,6 +118,16 @@ class EmbeddedNode(ManagedNode):
     def connect(self) -> socket:
         with forks.guard:
             return self._serving().listener.connect()
+
+    def run_in_node(self, function: Callable[[Node], Awaitable[None]]) -> None:
+        """Run a function in the node's event loop, and wait for it. Raises as `check`, or what the function raises."""
+        self._serving().run_in_node(function)
+        self.check()
+
+    def raise_failure(self) -> None:
+        """Raise the error with which the node has ended, if there was one."""
+        if self._run is not None and self._run.failure is not None:
+            raise self._run.failure
 
     def _serving(self) -> Run:
         run = self._run

@@ -15,7 +15,7 @@ import atexit
 import logging
 import os
 import threading
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
@@ -88,6 +88,7 @@ class Run:
         self._process = os.getpid()
         self._stop_asked = trio.Event()
         self._token: trio.lowlevel.TrioToken | None = None
+        self._node: Node | None = None  # while it serves
         self._has_begun = False  # The thread has started, and `stop` was not called before that.
         self.is_stopped = False
         self._settled = _Flag()  # It is set when the node is ready, or has ended.
@@ -136,6 +137,14 @@ class Run:
         if self.failure is not None and not self.is_ready:
             raise self.failure
 
+    def run_in_node(self, function: Callable[[Node], Awaitable[None]]) -> None:
+        """Run a function in the event loop of a node that is ready. Return when it is done, or the node has ended."""
+        try:
+            if (node := self._node) is not None:
+                trio.from_thread.run(function, node, trio_token=self._token)
+        except (trio.Cancelled, trio.RunFinishedError):
+            self.wait_ended()
+
     def stop(self) -> None:
         """Ask the node to finish its work and to end. A forked child leaves its parent's node alone."""
         with forks.guard:
@@ -154,6 +163,7 @@ class Run:
         with forks.guard:
             self.failure, self.ended_at = failure, real_monotonic()
             self._refusal = CLOSED if failure is None else _failed(failure)
+            self._node = None
             self.listener.close_waiting()
             _runs.discard(self)
         self._ended.set()
@@ -227,6 +237,7 @@ class Run:
 
     async def _report_ready(self, node: Node) -> None:
         await settle(node, self._clock_ns)
+        self._node = node
         self._ready.set()
         self._settled.set()
 

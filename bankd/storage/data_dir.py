@@ -27,6 +27,7 @@ from bankd.storage.files.file_names import META, META_RESTORING, SNAPSHOTS, WAL
 from bankd.storage.files.framed_file import replace_file
 from bankd.storage.files.identity import Identity, encode_meta, restored_cluster_id
 from bankd.storage.files.lock import changed_meanwhile
+from bankd.storage.imported_data_dir import require_no_import
 from bankd.storage.install_data_dir import finish_replacement, read_identity
 from bankd.storage.log.wal import Wal, WalOptions
 from bankd.storage.snapshots.format import place_in_log
@@ -69,7 +70,7 @@ class DataDir:
           DataDirLocked: another process uses the directory. The message names its pid.
           DataDirForeign: it belongs to another node or cluster, which the message names, or has a newer format.
           DataDirUnusable: it cannot be created, read or written; META is damaged; there are snapshots but no META;
-            or a restore was interrupted.
+            or a restore or an import was interrupted.
           LogDamaged: there is a log but no META.
           MustJoin: there is no META, and `cluster_id` is None.
         """
@@ -82,6 +83,7 @@ class DataDir:
             is_new = identity is None
             if identity is None:
                 _require_not_restoring(disk, path)
+                require_no_import(path, disk.listdir(path))
                 _require_no_remains(disk, path)
                 if cluster_id is None:
                     raise MustJoin(

@@ -154,7 +154,7 @@ def set_aside_damaged(disk: Disk, path: Path) -> Path:
             disk.mkdir(target)
             if META not in disk.listdir(target):
                 break
-        _move(disk, path, target)
+        move_data_dir(disk, path, target)
         for name in set(_DIRECTORIES).intersection(disk.listdir(path)):
             disk.rmdir(path / name)
     return target
@@ -175,14 +175,14 @@ def finish_replacement(disk: Disk, path: Path) -> None:
     successor, present = read_identity(disk, path / NEXT), read_identity(disk, path)
     if successor is not None:
         if present is not None and present != successor:
-            _move(disk, path, replaced_path(path, present))
+            move_data_dir(disk, path, replaced_path(path, present))
             present = None
         if present is None:
-            _move(disk, path / NEXT, path)
-    _remove(disk, path / NEXT)
+            move_data_dir(disk, path / NEXT, path)
+    remove_data_dir(disk, path / NEXT)
 
 
-def _move(disk: Disk, source: Path, target: Path) -> None:
+def move_data_dir(disk: Disk, source: Path, target: Path) -> None:
     """Durably move the files of the data directory `source` to `target`, META last."""
     directories = [name for name in disk.listdir(source) if name in _DIRECTORIES]
     for name in directories:
@@ -202,7 +202,7 @@ def _rename_all(disk: Disk, source: Path, target: Path, names: list[str]) -> Non
     disk.fsync_dir(source)
 
 
-def _remove(disk: Disk, path: Path) -> None:
+def remove_data_dir(disk: Disk, path: Path) -> None:
     """Remove a data directory that is incomplete or was moved, its META first."""
     names = disk.listdir(path)
     for name in sorted(names, key=lambda name: name != META):

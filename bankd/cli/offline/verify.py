@@ -46,6 +46,7 @@ from bankd.storage.files.file_names import (
 )
 from bankd.storage.files.identity import Identity
 from bankd.storage.files.lock import shared_lock
+from bankd.storage.imported_data_dir import require_no_import
 from bankd.storage.log.segment import Owner, sequence_in
 from bankd.storage.replica.files import refuse_backup_folder
 from bankd.storage.snapshots.format import place_in_log
@@ -203,6 +204,7 @@ def require_data_dir(path: Path) -> None:
         raise DataDirUnusable(
             f"`bankd force-new-cluster` was interrupted in {path}: the next `bankd serve` finishes it"
         )
+    require_no_import(path, names)
     if META_RESTORING in names:
         raise DataDirUnusable(f"a restore into {path} was interrupted: run the same `bankd restore` again")
     if META not in names and WAL not in names:

@@ -56,6 +56,15 @@ def packed_labels(labels: object, *, may_remove: bool = False) -> str:
     )
 
 
+class NamedLifetime(dict[str, Any]):
+    """The values of a hold whose caller has named `expires_in`. For 7 days they are equal to those of the default."""
+
+
+def names_lifetime(values: Mapping[str, Any]) -> bool:
+    """Whether the caller of a hold has chosen its lifetime, which an import requires."""
+    return isinstance(values, NamedLifetime) or "expires_in_ms" in values or "never_expires" in values
+
+
 def lifetime(expires_in: object) -> dict[str, Any]:
     """Return the values that say when a hold expires. The default has none. Raises TypeError or ValueError."""
     if expires_in is NEVER:

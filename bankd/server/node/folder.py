@@ -19,6 +19,7 @@ from bankd.errors import ConfigInvalid, DataDirForeign, DataDirUnusable, DiskFai
 from bankd.storage.files.disk import Disk, OsDisk
 from bankd.storage.files.file_names import FORMER, HISTORY, LOCK, META, NEXT, NOTHING, PEERS, REFILL, SNAPSHOTS, WAL
 from bankd.storage.files.identity import Identity, restored_cluster_id
+from bankd.storage.imported_data_dir import require_no_import
 from bankd.storage.install_data_dir import read_identity
 from bankd.storage.replica.start import cluster_id_of
 
@@ -52,6 +53,7 @@ def find_identity(disk: Disk, path: Path) -> Identity | None:
             return read_identity(disk, path)
     except DiskFailed as error:
         raise DataDirUnusable(f"the data directory cannot be used: {error}") from error
+    require_no_import(path, names)
     # An interrupted start leaves a LOCK and some of our files. LOCK alone proves nothing: LevelDB has one, too.
     harmless = (".", *_OUR_NAMES) if LOCK in names else (".",)
     if others := [name for name in names if name not in NOTHING and not name.startswith(harmless)]:

@@ -19,6 +19,7 @@ WAL: Final = "wal"
 STATE: Final = "STATE"  # in WAL
 SNAPSHOTS: Final = "snap"
 HISTORY: Final = "hist"
+IMPORTING: Final = "unfinished-import"  # the folder in which `import_history` builds a bank
 NEXT: Final = "next"
 FORMER: Final = "former-"  # followed by the id of the former cluster
 FORMER_DAMAGED: Final = f"{FORMER}damaged-"  # followed by a number; it holds a directory whose META was damaged

@@ -1,0 +1,221 @@
+"""Let a new bank live through the past of another ledger: `import_history`.
+
+A node takes its time from a function. Here that function returns what the program has set, so ordinary calls are
+recorded at their original times, with all rules and in the ordinary formats. Nothing is synced until the end, and only
+then does the folder become a bank (storage/imported_data_dir.py).
+"""
+
+import os
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager
+from datetime import UTC, date, datetime, timedelta
+from functools import partial
+from pathlib import Path
+from typing import Final, TypeVar
+
+from bankd.base.system.os_files import open_file
+from bankd.client import NO_FLOOR, legs
+from bankd.client.core.arguments import names_lifetime
+from bankd.client.core.batches import USUAL_PACE, Batch, BatchRow, Pace
+from bankd.client.core.transactions import TransactionBatch, TransactionRow
+from bankd.client.drivers.clocks import time_of_day_ns
+from bankd.client.drivers.sync_driver import SyncDriver
+from bankd.client.sync import SyncBankClient, SyncClusterAdmin
+from bankd.client.toolkit.arguments import moment, start_of_day
+from bankd.client.toolkit.options import ClientOptions
+from bankd.core.ledger.commands import Transaction
+from bankd.embedded import forks
+from bankd.embedded.environment import FolderDisk
+from bankd.embedded.node import EmbeddedNode, configure
+from bankd.embedded.run import settle
+from bankd.errors import Code, Refusal, Unavailable
+from bankd.server.node.replica_driver.node import Node
+from bankd.storage.files.disk import OsDisk, OsFile
+from bankd.storage.files.lock import OsLock
+from bankd.storage.imported_data_dir import importing_into
+from bankd.types import LegKind
+
+T = TypeVar("T")
+
+EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+YEAR_MIN: Final = 1972  # A bank takes an earlier time for a number in the wrong unit.
+END_LABELS: Final = {"import": "end"}
+
+_CANNOT_EXPIRE: Final = Refusal(
+    Code.UNAVAILABLE,
+    "HOLDS_NOT_EXPIRED",
+    "the clock cannot move on, because the bank cannot record the expiry of a hold "
+    "(free some disk space or memory, and import again)",
+)
+
+
+class ImportClock:
+    """The clock of a bank that is being imported. It stands still between the calls of `set`."""
+
+    _node: EmbeddedNode
+
+    def __init__(self, start: date) -> None:
+        self._now_ns = _past_ns("start", start)
+        self._expiry_ns_min: int | None = None  # No hold is due before this. With None, no hold ever is.
+
+    @property
+    def now(self) -> datetime:
+        """The bank's time, in UTC."""
+        return _as_datetime(self._now_ns)
+
+    def set(self, time: date) -> None:
+        """Move the clock to a datetime with a time zone, or to the start of a date in UTC.
+
+        The next write is recorded at this time, and each further one a nanosecond later. Every hold that becomes due on
+        the way expires at its own time.
+
+        Raises:
+          ValueError: the time is before `now`, is in the future, or has no time zone. The clock has not moved.
+          Unavailable: the bank has closed, or has no room to record an expiry.
+        """
+        time_ns = _past_ns("the time", time)
+        if time_ns < self._now_ns:
+            raise ValueError(
+                f"the clock of a bank never goes back, and {_as_datetime(time_ns)} is before {self.now} "
+                "(sort the entries by their times, and give a start that is not after the first)"
+            )
+        self._move_to(time_ns)
+
+    def _move_to(self, time_ns: int) -> None:
+        if self._expiry_ns_min is not None and self._expiry_ns_min <= time_ns:
+            self._node.run_in_node(partial(self._expire_until, time_ns))
+        self._now_ns = time_ns
+
+    async def _expire_until(self, time_ns: int, node: Node) -> None:
+        """Stop at each expiry. After one long step, the holds would all end at the time of the next entry."""
+        expiry_ns = node.replica.ledger.next_expiry_ns
+        while expiry_ns is not None and expiry_ns <= time_ns:
+            self._now_ns = max(self._now_ns, expiry_ns)
+            await settle(node, self._read_ns)
+            expiry_ns = node.replica.ledger.next_expiry_ns
+            if expiry_ns is not None and expiry_ns <= self._now_ns:
+                raise Unavailable(_CANNOT_EXPIRE)
+        self._expiry_ns_min = expiry_ns
+
+    def _read_ns(self) -> int:
+        return self._now_ns
+
+    def _expect_expiry(self) -> None:
+        """Have the next move ask the node for its first expiry. Asking at every move would slow each entry down."""
+        self._expiry_ns_min = self._now_ns
+
+
+class ImportingBank(SyncBankClient):
+    """What `import_history` gives: a blocking client with a `clock`."""
+
+    def __init__(self, node: EmbeddedNode, clock: ImportClock, timeout_s: float) -> None:
+        super().__init__(node.address, local_node=node, timeout_s=timeout_s)
+        self._driver = _ImportDriver(self._options, clock)
+        self.cluster = SyncClusterAdmin(self._driver, self._options)
+        self.clock = clock
+
+
+@contextmanager
+def importing(
+    folder: Path, start: date, settings: Mapping[str, object], cluster: str | None, timeout_s: float
+) -> Iterator[ImportingBank]:
+    """See `import_history`."""
+    clock = ImportClock(start)
+    configure(folder, None, settings, cluster, None)  # A wrong argument must leave the folder untouched.
+    with importing_into(_TargetDisk(), folder) as draft:
+        clock._node = node = EmbeddedNode(
+            draft, listen=None, settings=settings, cluster=cluster, clock_ns=clock._read_ns, create=True,
+            disk=_UnsyncedDisk,
+        )  # fmt: skip
+        with closing(node), ImportingBank(node, clock, timeout_s) as bank:
+            began = clock.now
+            node.open()
+            yield bank
+            with bank:  # The program may have closed its client.
+                _record_end(bank, began)
+        node.raise_failure()  # After a write that failed, the files may be incomplete.
+
+
+def _record_end(bank: ImportingBank, began: datetime) -> None:
+    """Move to the real time, and record a check that always passes. A bank without accounts has no history to mark."""
+    memo = f"The history from {began:%Y-%m-%d} to {bank.clock.now:%Y-%m-%d} was imported"
+    bank.clock._move_to(time_of_day_ns())
+    if accounts := bank.list_accounts(limit=1).accounts:
+        bank.submit([legs.check(accounts[0].account, balance_min=NO_FLOOR)], memo=memo, labels=END_LABELS)
+
+
+def _past_ns(name: str, time: object) -> int:
+    if not isinstance(time := start_of_day(time), datetime):
+        raise TypeError(f"{name} must be a date or a datetime, such as datetime(2023, 1, 1, tzinfo=UTC), not {time!r}")
+    time_ns, real_ns = moment(name, time), time_of_day_ns()
+    if time.year < YEAR_MIN:
+        raise ValueError(f"{name} must be in {YEAR_MIN} or later, not {time} (an older entry can have a value_date)")
+    if time_ns > real_ns:
+        raise ValueError(
+            f"an import records only the past, and {time} is after the real time {_as_datetime(real_ns)} "
+            "(check the time zone; sort the entries by their times, and stop before those of the future)"
+        )
+    return time_ns
+
+
+def _as_datetime(time_ns: int) -> datetime:
+    return EPOCH + timedelta(microseconds=time_ns // 1000)
+
+
+class _ImportDriver(SyncDriver):
+    """Sees every hold before it is sent, whichever method has made it."""
+
+    def __init__(self, options: ClientOptions, clock: ImportClock) -> None:
+        super().__init__(options)
+        self._clock = clock
+
+    async def run_row(self, row: BatchRow[T], timeout_s: float) -> T:
+        if isinstance(row, TransactionRow):
+            self._check_holds(row.transaction)
+        return await super().run_row(row, timeout_s)
+
+    async def run_batches(self, batches: Iterable[Batch[T]], timeout_s: float, pace: Pace = USUAL_PACE) -> list[T]:
+        now_ns = self._clock._read_ns()
+        checked = (self._checked(batch, now_ns) for batch in batches)
+        return await super().run_batches(list(checked) if isinstance(batches, Sequence) else checked, timeout_s, pace)
+
+    def _checked(self, batch: Batch[T], now_ns: int) -> Batch[T]:
+        if self._clock._read_ns() != now_ns:  # A generator has set it, and all its rows would get the last row's time.
+            raise ValueError("the rows of one call share one time (set the clock between calls, and not within one)")
+        if isinstance(batch, TransactionBatch):
+            for transaction in batch.transactions:
+                self._check_holds(transaction)
+        return batch
+
+    def _check_holds(self, transaction: Transaction) -> None:
+        for leg in transaction.legs:
+            if leg.kind is LegKind.HOLD:
+                if not names_lifetime(leg.values):
+                    raise ValueError(
+                        f"the hold in {transaction.tx_id!r} needs expires_in during an import, because the default of "
+                        "7 days would end an old hold (give a timedelta, or NEVER of bankd.client)"
+                    )
+                self._clock._expect_expiry()
+
+
+class _TargetDisk(OsDisk):
+    """The disk of the folder that becomes the bank. A forked child does not keep its lock."""
+
+    def take_lock(self, directory: Path) -> OsLock:
+        with forks.guard:
+            return forks.close_in_children(super().take_lock(directory))
+
+
+class _UnsyncedFile(OsFile):
+    def sync(self) -> None:
+        """Do nothing. All files are synced at the end of the import."""
+
+
+class _UnsyncedDisk(FolderDisk):
+    def _open(self, path: Path, flags: int) -> OsFile:
+        self._check_lock(path)
+        with forks.guard:
+            return forks.close_in_children(_UnsyncedFile(path, open_file(path, flags | os.O_RDWR)))
+
+    def fsync_dir(self, path: Path) -> None:
+        """Do nothing, like `_UnsyncedFile.sync`."""
