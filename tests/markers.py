@@ -1,6 +1,7 @@
 """The marks of the tests that only `make test-long` runs. Each says why a test takes long."""
 
 import pytest
+from hypothesis import given, settings
 
 LONG = {
     "seeds": "tries many seeds, examples, crash points or sizes",
@@ -13,6 +14,19 @@ LONG = {
 def marked(mark, values):
     """Return parameters that have this mark."""
     return [pytest.param(value, marks=mark) for value in values]
+
+
+def for_all(*strategies):
+    """Like `given`, for examples that take long: the quick suite tries only the first few."""
+
+    def decorate(check):
+        @pytest.mark.parametrize("is_quick", [True, *marked(pytest.mark.seeds, [False])], ids=["few", "all"])
+        def test(is_quick):
+            settings(max_examples=3 if is_quick else settings().max_examples)(given(*strategies)(check))()
+
+        return test
+
+    return decorate
 
 
 # Where a test damages all of a file, bit by bit: how far those bits are apart. The distances are prime, so that no bit

@@ -8,8 +8,6 @@ from types import SimpleNamespace
 from typing import Any, NamedTuple
 from unittest.mock import patch
 
-import pytest
-from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from bankd.errors import Code, OutcomeUnknown, Refusal, TransferRefused
@@ -115,19 +113,6 @@ def several(*events):
 
 def event(kind, *fields):
     return st.tuples(st.just(kind), *fields)
-
-
-def for_all(*strategies):
-    """Like `given`, with a few examples in the quick suite and many in the long one."""
-
-    def decorate(check):
-        @pytest.mark.parametrize("share", [0.08, pytest.param(1, marks=pytest.mark.seeds)], ids=["few", "many"])
-        def test(share):
-            settings(max_examples=int(share * settings().max_examples))(given(*strategies)(check))()
-
-        return test
-
-    return decorate
 
 
 def money_in(bank):

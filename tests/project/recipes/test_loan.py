@@ -12,7 +12,8 @@ from bankd import open_bank
 from bankd.books import Chart, balance_sheet
 from bankd.errors import TransferNotFound
 from bankd.types import LegKind
-from tests.project.recipes.page import REFUSED, START, copied, deliveries, event, for_all, several
+from tests.markers import for_all
+from tests.project.recipes.page import REFUSED, START, copied, deliveries, event, several
 
 LENT, FEE = 1000_00, 20_00
 END = 100  # a day after all events

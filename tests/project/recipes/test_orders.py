@@ -10,8 +10,9 @@ from hypothesis import strategies as st
 
 from bankd import open_bank
 from bankd.errors import OutcomeUnknown
+from tests.markers import for_all
 from tests.project.recipes import killed_orders
-from tests.project.recipes.page import LOST, code_to_copy, copied, deliveries, event, for_all, several
+from tests.project.recipes.page import LOST, code_to_copy, copied, deliveries, event, several
 
 TITLE = "Your own database"
 SHOP = code_to_copy(TITLE)

@@ -10,7 +10,8 @@ from hypothesis import strategies as st
 
 from bankd.errors import InvalidReversal
 from bankd.money import split
-from tests.project.recipes.page import LOST, REFUSED, copied, deliveries, event, for_all, money_in, several
+from tests.markers import for_all
+from tests.project.recipes.page import LOST, REFUSED, copied, deliveries, event, money_in, several
 
 AMOUNTS = st.integers(1, 600_00)
 PAYEES = ("shop", "fees", "tax")

@@ -3,7 +3,8 @@
 import pytest
 from hypothesis import strategies as st
 
-from tests.project.recipes.page import copied, deliveries, event, for_all, money_in, several
+from tests.markers import for_all
+from tests.project.recipes.page import copied, deliveries, event, money_in, several
 
 TITLE = "Payout that may fail"
 
