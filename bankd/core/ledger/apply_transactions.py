@@ -102,6 +102,15 @@ def _rows_of(transaction: Transaction) -> list[_NewRow]:
     return rows
 
 
+def is_retry(transaction: Transaction, records: Sequence[TransferRecord], default_code: str) -> bool:
+    """Whether a transaction would get its first outcome again (K25). `records` are the rows that have its ids."""
+    rows = _rows_of(transaction)
+    return len(records) == len(rows) and not any(
+        differing_fields(record, row.leg.source, row.leg.target, row.amount, row.values, default_code)
+        for record, row in zip(records, rows, strict=True)
+    )
+
+
 def apply_transactions(recorder: Recorder, commands: Sequence[SubmitTransactions]) -> list[TransactionsDone]:
     """Apply consecutive commands, which must be well formed. Return one answer for each."""
     sent = TransactionColumns.join([command.transactions for command in commands])

@@ -5,8 +5,10 @@ tests/server/node/admission/test_tenants.py tries every call.
 
 import attrs
 import pytest
+from hypothesis import assume, given, settings
+from hypothesis import strategies as st
 
-from bankd.client.legs import AtMost, waterfall
+from bankd.client.legs import AtMost, reserve, spend, waterfall
 from bankd.core.ledger import queries
 from bankd.core.ledger.commands import SubmitTransactions, SubmitTransfers
 from bankd.core.ledger.queries import selected_prefixes
@@ -285,3 +287,44 @@ def test_a_tenant_cannot_learn_what_another_account_can_take(bank):
     assert read(bank, queries.GetTransfer("empty")) == queries.NotFound()
     for guess in pay("a:1", "b:1", 9), pay("a:1", "a:2", 9, to_ceiling=True):
         assert send("fills", guess).differs == ("client_tx_id",)
+
+
+@st.composite
+def chains(draw):
+    """Draw a payment that the tenant may send. Its last leg, and the account that all legs share, may be another's."""
+    shared = draw(st.sampled_from(["a:shop", "b:shop"]))
+    last = draw(st.sampled_from(["a:2", "b:1"] if shared == "a:shop" else ["a:2"]))
+    names = [*draw(st.lists(st.just("a:1"), max_size=2)), last]
+    accounts = [draw(st.just(name) | st.builds(AtMost, st.just(name), st.integers(0, 4))) for name in names]
+    amount = draw(st.integers(1, 9))
+    made = [waterfall(shared, accounts, amount), spend(accounts, shared, amount), reserve(accounts, shared, amount)]
+    return SubmitTransactions([transaction("t", *draw(st.sampled_from(made)))])
+
+
+@settings(max_examples=200)
+@given(chains(), chains(), st.lists(st.integers(0, 6), min_size=5, max_size=5), st.integers(0, 9))
+def test_a_dry_run_of_a_recorded_call_says_what_the_call_says(recorded, other, bounds, limit):
+    assume(tenants.check_write(WITHIN, recorded) is None)
+    bank, names = Bank(), ("a:1", "a:2", "b:1", "a:shop", "b:shop")
+    submit(bank, "open", *[open_(name, floor=-bound, ceiling=bound) for name, bound in zip(names, bounds, strict=True)])
+    submit(bank, "limit", update("b:shop", velocity=pack_limits([Limit("out", "day", limit)])))
+    bank.apply(recorded)
+    keep = queries.Names(rows=set(recorded.transactions[0].row_ids))
+    real = outcome_as_seen(WITHIN, recorded, *bank.apply(recorded))
+    after_other = read(bank, queries.DryRun([other], keep=keep)).kept
+    assert read(bank, queries.DryRun([recorded], carried=after_other)).outcomes == [real]
+    dry = read(bank, queries.DryRun([recorded], keep=keep))
+    assert dry.outcomes == [real]
+    for row in dry.kept.rows.values():  # The client gets these, too.
+        assert row.record.available in (None, real.outcomes[0].available)
+        assert "exceeded" not in row.record.optional
+        assert "left_over" not in row.record.optional or row.record.available is not None
+
+
+def test_a_dry_run_that_guesses_wrong_gets_no_more_of_a_waterfall_than_a_read(bank):
+    submit(bank, "debt", open_("a:2", ceiling=2))
+    submit(bank, "w", *waterfall("b:1", ["a:2", "a:1"], 9))
+    guess = SubmitTransactions([transaction("w", *waterfall("b:1", ["a:2", "a:1"], 8))])
+    dry = read(bank, queries.DryRun([guess], keep=queries.Names(rows={"w#1", "w#2"})))
+    assert dry.outcomes[0].outcomes[0].differs == ("client_tx_id",)
+    assert [OF_WATERFALLS & row.record.optional.keys() for row in dry.kept.rows.values()] == [set(), set()]

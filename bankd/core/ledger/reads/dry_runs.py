@@ -25,7 +25,7 @@ from bankd.core.ledger.excerpt import FIRST_DRY_HOLD, Excerpt, Names
 from bankd.core.ledger.filed import AS_FOR_ENTRY, Filed, RowsWanted
 from bankd.core.ledger.partial_ledger import STEP_ACCOUNTS, STEP_ROWS, MakeLedger, State, cut, decide
 from bankd.core.ledger.queries import DryRun, DryRunDone
-from bankd.core.ledger.reads.within import hide_accounts, hide_records
+from bankd.core.ledger.reads.within import hide_accounts, hide_records, retried_rows
 from bankd.core.ledger.state.accounts import OPENING_NUMBER
 from bankd.core.ledger.state.read_back import NOTHING_READ, ReadBack
 from bankd.types import EXPIRIES_MAX, LogIndex, TimeNs
@@ -97,9 +97,12 @@ class DryRuns:
         if copy.due.holds:
             _, freed = yield from decide(self._make_ledger, copy.due, index, [], Names(set(excerpt.accounts)))
             excerpt.overwrite(freed, names)
+        retried = retried_rows(query.within, excerpt, query.commands) if query.within else []
         if query.within:
             hide_records(query.within, excerpt, query.commands)
         excerpt.overwrite(query.carried, names)
+        for record in retried:  # With a hidden field, a retry would look like an id conflict.
+            excerpt.rows[record.tx_id] = attrs.evolve(excerpt.rows[record.tx_id], record=record)
         if query.within:
             hide_accounts(query.within, excerpt)
         steps = decide(self._make_ledger, excerpt, index, query.commands, query.keep)

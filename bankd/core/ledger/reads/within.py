@@ -11,6 +11,7 @@ from typing import Final
 
 import attrs
 
+from bankd.core.ledger.apply_transactions import is_retry
 from bankd.core.ledger.commands import (
     SubmitTransactions,
     SubmitTransfers,
@@ -117,6 +118,16 @@ def row_as_seen(within: Within, record: TransferRecord, own_legs: Container[TxId
     return attrs.evolve(record, available=available, optional=values)
 
 
+def _without_figures_of_others(within: Within, record: TransferRecord) -> TransferRecord:
+    values = {name: value for name, value in record.optional.items() if name in SHOWN_COLUMNS}
+    if not sees_limit(within, exceeded_limit(values), record.source, record.target):
+        values.pop("exceeded", None)
+    if sees_available(within, record.reason, record.source, record.target):
+        return attrs.evolve(record, optional=values)
+    values.pop("left_over", None)
+    return attrs.evolve(record, available=None, optional=values)
+
+
 def _owns(within: Within, row: TransferRecord, *, in_waterfall: bool) -> bool:
     """Whether the accounts of a row that decide its amount are the reader's."""
     return row.source.startswith(within) and (not in_waterfall or row.target.startswith(within))
@@ -149,6 +160,21 @@ def rows_as_seen(within: Within, rows: Sequence[TransferRecord]) -> tuple[Transf
         values = {name: value for name, value in header.optional.items() if name == "kind" or (name, value) in shared}
         header = attrs.evolve(header, optional=values)
     return (header, *legs)
+
+
+def retried_rows(within: Within, excerpt: Excerpt, commands: Iterable[Write]) -> list[TransferRecord]:
+    """Return the recorded rows of the transactions that a dry run repeats exactly.
+
+    The reader has just sent all their fields, and the real retry would tell it their amounts. So they lack only the
+    figures of other accounts.
+    """
+    found: list[TransferRecord] = []
+    for command in commands:
+        for transaction in command.transactions if isinstance(command, SubmitTransactions) else ():
+            records = [excerpt.rows[id_].record for id_ in transaction.row_ids if id_ in excerpt.rows]
+            if records and is_retry(transaction, records, excerpt.currencies[0].code):
+                found += [_without_figures_of_others(within, record) for record in records]
+    return found
 
 
 def hide_records(within: Within, excerpt: Excerpt, commands: Iterable[Write]) -> None:
