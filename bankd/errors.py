@@ -245,8 +245,13 @@ class InsufficientFunds(TransferRefused):
 
     @property
     def shortfall(self) -> int:
-        """How much was missing: `needed` less `available`."""
-        return self.needed - self.available
+        """How much more money would have been enough, or 0 if that is not known.
+
+        It is `needed` less `available`, plus how far a lone source was below its floor. With `to_ceiling`, `needed` is
+        what the targets would have taken. The client reads the floor and the targets after the refusal of a single
+        call. If it has not read the targets, `needed` is the amount offered, and `metadata` has "needed_is_max".
+        """
+        return int(self.metadata.get("shortfall", 0))
 
     @property
     def exceeded(self) -> LimitUse | None:
@@ -302,7 +307,7 @@ class CeilingExceeded(LimitExceeded):
     def left_over(self) -> int | None:
         """How much of a waterfall or a lone transfer was too much. It is None for other legs, or without `room`."""
         is_known = "left_over" in self.metadata or ("available" in self.metadata and "leg" not in self.metadata)
-        return self.needed - self.room if is_known else None
+        return self.needed - self.room if is_known and "needed_is_max" not in self.metadata else None
 
     @property
     def room(self) -> int:
@@ -391,6 +396,9 @@ class PeriodNotOver(LimitExceeded):
 
 class VelocityExceeded(LimitExceeded):
     """A velocity limit of `account` was reached. `exceeded` has the limit, how much of it is used, and when it resets.
+
+    What is used includes the earlier legs of the transaction. After a single call, the client takes the earlier legs of
+    a waterfall out again. If it cannot, `metadata` has "needed_is_max".
 
     A tenant is not told the limits of an account that it may not read. In that case `account` is empty, and `exceeded`
     is None.

@@ -13,6 +13,7 @@ from bankd.client.core.openings import openings
 from bankd.client.core.pending import ClientCall
 from bankd.client.operations import Client, countdown, mode_of, run
 from bankd.client.results import Account, Transfer, TransferRequest
+from bankd.client.sending.explanations import explain
 from bankd.client.toolkit.answers import warn_of_truth
 from bankd.client.toolkit.argument_types import IntLike
 from bankd.client.toolkit.arguments import whole
@@ -87,6 +88,9 @@ class DryRunOperations(Client, Protocol):
             await run(self, call, None if timeout_s is None else left_s())
             if on_progress is not None:
                 on_progress(len(parts.results))
+        match parts.results:
+            case [Transfer() | Transaction() as lone]:  # The real call would explain its refusal, too.
+                await explain(self, lone, left_s(), None, parts.indexes[0])
         return DryRunResult(tuple(parts.results), parts.indexes[0], parts.indexes[-1], parts.is_denied)
 
 

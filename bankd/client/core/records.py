@@ -106,16 +106,16 @@ def transfer_of(record: TransferRecord, balance: int | None = None) -> Transfer:
     return with_refusal(row, record.reason)
 
 
-def with_refusal(recorded: Transfer, reason: Reason) -> Transfer:
+def with_refusal(recorded: Transfer, reason: Reason, legs: Sequence[Transfer] = ()) -> Transfer:
     """Give a recorded row, which no caller has seen yet, the `error` that `reason` stands for."""
     if not recorded.ok:
-        object.__setattr__(recorded, "error", recorded_error(recorded, reason))
+        object.__setattr__(recorded, "error", recorded_error(recorded, reason, legs))
     return recorded
 
 
-def refused_write(sent: Transfer, reason: Reason) -> Transfer:
+def refused_write(sent: Transfer, reason: Reason, legs: Sequence[Transfer] = ()) -> Transfer:
     """Like `with_refusal`, for the result of a refused write. That result warns if it is used as a truth value."""
-    mark_as_write(with_refusal(sent, reason).error)
+    mark_as_write(with_refusal(sent, reason, legs).error)
     return sent
 
 
@@ -129,6 +129,8 @@ def transaction_of(records: Sequence[TransferRecord]) -> Transaction:
     first, legs = rows[0], tuple(rows[1:] or rows)
     causes = [leg for leg in legs if leg.reason not in (Reason.OK, Reason.OTHER_LEG_REFUSED)]
     decisive, number = (causes[0], causes[0].leg or 1) if causes else (first, 0)
+    if decisive.reason is Reason.INSUFFICIENT_FUNDS:
+        with_refusal(decisive, decisive.reason, legs)
     return new_transaction(
         first.tx_id, decisive.status, first.index, first.time_ns, legs, decisive.error, number, first.memo,
         first.reference, first.value_date, first.labels, first.caller,

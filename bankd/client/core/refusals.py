@@ -7,6 +7,8 @@ amount in them comes with its unit.
 from collections.abc import Sequence
 from typing import Final
 
+import attrs
+
 from bankd.base.text.times import rfc3339
 from bankd.client.results import Transfer
 from bankd.client.toolkit.answers import REPEATED_END
@@ -36,8 +38,14 @@ _WITH_NEEDED: Final = (
 )
 
 
-def recorded_error(row: Transfer, reason: Reason) -> BankError:
-    """Return the error of a refused row. If its transaction has several legs, the message names the leg."""
+def recorded_error(row: Transfer, reason: Reason, legs: Sequence[Transfer] = ()) -> BankError:
+    """Return the error of a refused row. If its transaction has several legs, the message names the leg.
+
+    `legs` are those of its transaction, if they are at hand. Only they tell what kind of chain the row is in.
+    """
+    chain = chain_of(row, legs) if reason is Reason.INSUFFICIENT_FUNDS else [row]
+    if chain[0].to_ceiling and not chain[-1].to_ceiling:  # The whole amount was needed, whatever this target took.
+        row = attrs.evolve(row, to_ceiling=False, at_most=None)
     ids = _ids(row)
     if row.reverses:
         ids["reverses"] = row.reverses
@@ -51,18 +59,40 @@ def recorded_error(row: Transfer, reason: Reason) -> BankError:
         ids["available"] = str(row.available or 0)
     if reason in _WITH_NEEDED:
         ids["needed"] = str(_needed(row))
-    if reason is Reason.ACCOUNT_EXPIRED or (reason is Reason.INSUFFICIENT_FUNDS and row.available is not None):
+    if _may_need_less(row, reason):
+        ids["needed_is_max"] = "true"
+    if _has_shortfall(row, reason, legs):
         ids["shortfall"] = str(_needed(row) - (row.available or 0))
     if row.left_over:
         ids["left_over"] = str(row.left_over)
     if row.missing:
         ids["missing"] = ",".join(row.missing)
     message = place_of(row) + _cause(row, reason)
+    if chain[0].to_ceiling:  # A waterfall has only one source.
+        message = message.replace("the sources had", f"{row.source} had", 1)
+    elif any(leg.at_most is not None for leg in chain):  # A capped source may have more than it could give.
+        message = message.replace("the sources had", "the sources could give", 1)
     if row.leg:
         ids |= {"client_tx_id": row.tx_id.rpartition("#")[0], "leg": str(row.leg)}
     if row.repeated:
         message += repeat_note(rfc3339(row.time_ns))
     return to_error(Refusal(Code.FAILED_PRECONDITION, reason.name, message, metadata=ids))
+
+
+def chain_of(row: Transfer, legs: Sequence[Transfer]) -> list[Transfer]:
+    """Return the legs of the chain that a row is in (K52), as far as `legs` has them. A plain row is a chain of one."""
+    by_number = {leg.leg: leg for leg in (*legs, row)}
+    first = last = row.leg
+    while by_number[first].continues and first - 1 in by_number:
+        first -= 1
+    while last + 1 in by_number and by_number[last + 1].continues:
+        last += 1
+    return [by_number[number] for number in range(first, last + 1)]
+
+
+def as_plain_payment(row: Transfer, needed: int) -> Transfer:
+    """Return a leg of a chain as if it had asked for exactly `needed`, to word an error about the whole chain."""
+    return attrs.evolve(row, amount=needed, up_to=False, continues=False, to_ceiling=False, at_most=None)
 
 
 def place_of(row: Transfer) -> str:
@@ -114,6 +144,25 @@ def _needed(row: Transfer) -> int:
     return row.beyond or row.amount or row.asked
 
 
+def _may_need_less(row: Transfer, reason: Reason) -> bool:
+    """Whether the refusal is about a part of the row's amount. The ledger does not record how large that part was."""
+    if reason is Reason.INSUFFICIENT_FUNDS:
+        return row.to_ceiling
+    is_about_part = reason in (Reason.VELOCITY_EXCEEDED, Reason.CEILING_EXCEEDED) and not row.left_over
+    return is_about_part and (row.up_to or row.continues or row.to_ceiling)
+
+
+def _has_shortfall(row: Transfer, reason: Reason, legs: Sequence[Transfer]) -> bool:
+    if reason is not Reason.INSUFFICIENT_FUNDS or row.available is None:
+        return reason is Reason.ACCOUNT_EXPIRED
+    # A row that is read without its later legs counts as one of `legs.waterfall`, which needs its whole amount.
+    return not row.to_ceiling or (not legs and row.leg < row.legs)
+
+
+def _needed_words(row: Transfer, reason: Reason) -> str:
+    return f"{'up to ' if _may_need_less(row, reason) else ''}{_needed(row)} needed {_unit(row)}"
+
+
 def limit_metadata(row: Transfer, use: LimitUse) -> dict[str, str]:
     limit = use.limit
     told = {
@@ -132,14 +181,19 @@ def limit_metadata(row: Transfer, use: LimitUse) -> dict[str, str]:
 
 
 def limit_cause(row: Transfer, use: LimitUse) -> str:
-    limit, unit = use.limit, _unit(row)
+    limit = use.limit
     account, way = (row.source, "outgoing") if limit.direction == "out" else (row.target, "incoming")
+    payments = f"{use.count} of its limit of {limit.count} {way} payments a {limit.period}"
     adds_to_hold = row.kind is LegKind.EXTEND or 0 < row.beyond < row.amount  # Then no count was tested (K44).
-    if limit.amount is None or (limit.count is not None and use.count >= limit.count and not adds_to_hold):
-        used = f"{use.count} of its limit of {limit.count} {way} payments a {limit.period}"
+    if limit.count is not None and use.count >= limit.count and not adds_to_hold:
+        used = payments
+    elif limit.count is not None and (limit.amount is None or use.amount + _needed(row) <= limit.amount):
+        used = f"{payments}, and each leg counts as one"
     else:
-        used = f"{use.amount} of its {way} limit of {limit.amount} a {limit.period}, {_needed(row)} needed {unit}"
-    return f"{account} had used {used}; the limit starts again at {rfc3339(use.resets_ns).replace('.000000000', '')}"
+        needed = _needed_words(row, Reason.VELOCITY_EXCEEDED)
+        used = f"{use.amount} of its {way} limit of {limit.amount} a {limit.period}, {needed}"
+    who = f"with the earlier legs, {account} would have" if row.continues else f"{account} had"
+    return f"{who} used {used}; the limit starts again at {rfc3339(use.resets_ns).replace('.000000000', '')}"
 
 
 def _unit(row: Transfer) -> str:
@@ -161,7 +215,7 @@ def _cause_in_money(row: Transfer, reason: Reason, either: str, unit: str) -> st
         case Reason.INSUFFICIENT_FUNDS if row.available is None:  # A tenant gets no figures of other accounts.
             return f"{'the sources' if row.continues else source} had less than the {needed} needed {unit}"
         case Reason.INSUFFICIENT_FUNDS if row.to_ceiling:
-            return f"{source} had {row.available}, {needed} needed {unit}"
+            return f"{source} had {row.available}, {_needed_words(row, reason)}"
         case Reason.INSUFFICIENT_FUNDS if row.at_most is not None:
             return f"{row.available} could be paid in all, with a cap of {row.at_most} here, {needed} needed {unit}"
         case Reason.INSUFFICIENT_FUNDS if row.continues and row.available is not None:
@@ -182,7 +236,7 @@ def _cause_in_money(row: Transfer, reason: Reason, either: str, unit: str) -> st
         case Reason.INVALID_REVERSAL:
             return f"{row.available} of transfer {row.reverses} was left to reverse, {row.amount} needed {unit}"
         case Reason.CEILING_EXCEEDED:
-            return f"{target} had room for {row.available} below its ceiling, {needed} needed {unit}"
+            return f"{target} had room for {row.available} below its ceiling, {_needed_words(row, reason)}"
         case Reason.HOLD_NOT_OPEN:
             return f"hold {row.hold} was not open (it had ended or expired, was never placed, or has other accounts)"
         case Reason.HOLD_EXCEEDED:

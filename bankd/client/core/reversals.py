@@ -18,7 +18,7 @@ import attrs
 from bankd.base.text.times import rfc3339
 from bankd.client.core.refusals import id_conflict, nothing_to_reverse, repeat_note
 from bankd.client.results import Transfer
-from bankd.client.toolkit.rows import is_one_waterfall
+from bankd.client.toolkit.rows import hidden_waterfall_note, is_one_waterfall
 from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.validation import refuse
 from bankd.errors import BankError, Code, IdConflict, InvalidArgument, InvalidReversal, NotATransfer, Refusal
@@ -71,7 +71,8 @@ def parts(original: Transaction, sent: Transaction | None, amount: int) -> list[
     """
     paid = _paid(original.legs)
     if not is_one_waterfall(original.legs):
-        check_one_target(original.tx_id, paid.values(), "refund an amount of one leg with reverse")
+        advice = "refund an amount of one leg with reverse"
+        check_one_target(original.tx_id, paid.values(), hidden_waterfall_note(paid.values()) + advice)
     if sent is not None:
         is_reversal = all(leg.reverses in paid for leg in sent.legs)
         if not is_reversal or sum([leg.amount for leg in sent.legs]) != amount:

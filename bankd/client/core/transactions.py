@@ -237,7 +237,7 @@ def _result(sent: commands.Transaction, done: TransactionDone, exponents: Mappin
     if is_in_waterfall and reason is Reason.CEILING_EXCEEDED and done.available is not None:
         found["left_over"] = rows[done.leg - 1].asked - done.available
     rows[done.leg - 1] = cause = attrs.evolve(rows[done.leg - 1], status=reason.status, **found)
-    rows = [refused_write(row, reason if row is cause else Reason.OTHER_LEG_REFUSED) for row in rows]
+    rows = [refused_write(row, reason if row is cause else Reason.OTHER_LEG_REFUSED, rows) for row in rows]
     return _transaction(sent, done, reason.status, rows, cause.error)
 
 

@@ -1,19 +1,21 @@
-"""Add to the error of a refused write what the ledger does not record: which account or limit stood in the way.
+"""Add to the error of a refused write what the ledger does not record (K65).
 
-The client reads the accounts with the caller's own rights, so a tenant learns nothing that it could not read itself.
-An account counts only if it has not been updated since the refusal. If a read fails, the error stays as it is.
+That is which account or limit stood in the way, how much the targets of a waterfall would have taken, and how far a
+source was below its floor. The client reads the accounts for that. If a read fails, the error stays as it is.
 """
 
-from collections.abc import Callable, Container, Mapping, Sequence
+from collections import Counter
+from collections.abc import Container, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
 import attrs
 
 from bankd.base.text.times import rfc3339
-from bankd.client.core import calls
 from bankd.client.core.records import mark_as_write
 from bankd.client.core.refusals import (
+    as_plain_payment,
+    chain_of,
     limit_cause,
     limit_metadata,
     may_be_in_chain,
@@ -21,68 +23,54 @@ from bankd.client.core.refusals import (
     recorded_error,
     repeat_note,
 )
-from bankd.client.operations import Client, countdown, run
-from bankd.client.results import Account, Transfer
+from bankd.client.operations import Client, countdown
+from bankd.client.results import Transfer
+from bankd.client.sending.past_accounts import ACCOUNTS_READ_MAX, PastAccounts
 from bankd.client.transaction_results import Transaction
 from bankd.core.velocity import LimitUse, period_end_ns
-from bankd.errors import BankError, NotAllowed
-from bankd.types import BALANCE_MAX, AccountState, AtLeast, LogIndex, Reason
+from bankd.errors import BankError, InsufficientFunds
+from bankd.types import BALANCE_MAX, NO_CEILING, AccountState, Reason
 from bankd.wire.refusal_codec import to_error
 
 LOOK_S_MAX: Final = 1.0  # for all reads together: the caller waits for a refusal that is certain already
-SOURCES_READ_MAX: Final = 20  # each is a read of its own
 
+_BY_STATE: Final = (Reason.ACCOUNT_CLOSED, Reason.ACCOUNT_FROZEN)
+_BY_AMOUNT: Final = (Reason.INSUFFICIENT_FUNDS, Reason.VELOCITY_EXCEEDED)
 _CLOSED: Final = frozenset({AccountState.CLOSED})
 _NO_DEBITS: Final = frozenset({AccountState.FROZEN, AccountState.NO_DEBITS})
 _NO_CREDITS: Final = frozenset({AccountState.FROZEN, AccountState.NO_CREDITS})
 
 
-async def explain(client: Client, done: Transfer | Transaction, left_s: float, limited: Container[str] | None) -> None:
-    """Improve the error of a result that no caller has seen yet. Its class and its reason stay."""
-    if done.reason not in (Reason.ACCOUNT_CLOSED, Reason.ACCOUNT_FROZEN, Reason.INSUFFICIENT_FUNDS) or left_s <= 0:
+async def explain(
+    client: Client, done: Transfer | Transaction, left_s: float, limited: Container[str] | None, applied: int = 0
+) -> None:
+    """Improve the error of a result that no caller has seen yet. Its class and its reason stay.
+
+    A dry run passes the log index of its state as `applied`, because the log does not have its result.
+    """
+    if done.reason not in (*_BY_STATE, *_BY_AMOUNT) or left_s <= 0:
         return
-    *earlier, leg = done.legs[: done.leg] if isinstance(done, Transaction) else [done]
-    if done.reason is Reason.INSUFFICIENT_FUNDS and not leg.continues:
-        return
-    if done.reason is Reason.INSUFFICIENT_FUNDS and earlier[-1].to_ceiling:
-        # A waterfall has only one source, and the cap of a target is never why that source had too little.
-        said = str(recorded_error(attrs.evolve(leg, at_most=None), done.reason)).removesuffix(_ending(done))
-        _restate(done, said.replace("the sources had", f"{leg.source} had", 1), {})
-        return
-    if done.reason is Reason.INSUFFICIENT_FUNDS and any(one.at_most is not None for one in earlier):
-        _restate(done, _said(done).replace("the sources had", "the sources could give", 1), {})
-    # The refusal has undone what earlier legs did to these accounts, so a read would show other settings.
-    updated = {one.source for one in earlier if one.settings and not one.target}
-    reader = _Reader(client, leg, updated, countdown(client, min(left_s, LOOK_S_MAX)))
+    legs, leg = (done.legs, done.legs[done.leg - 1]) if isinstance(done, Transaction) else ((done,), done)
+    chain = chain_of(leg, legs)
+    earlier = [one for one in legs if one.leg < chain[0].leg]
+    reader = PastAccounts(client, leg, earlier, applied or leg.index, countdown(client, min(left_s, LOOK_S_MAX)))
+    is_waterfall = chain[0].to_ceiling
     with suppress(BankError):
-        if done.reason is Reason.INSUFFICIENT_FUNDS:
-            sources = [one for one in _sources_of_chain([*earlier, leg]) if limited is None or one in limited]
-            await _name_limit(reader, done, sources[:SOURCES_READ_MAX])
-        else:
+        if done.reason in _BY_STATE:
             await _name_account(reader, done)
+        elif done.reason is Reason.VELOCITY_EXCEEDED:
+            if is_waterfall and not leg.up_to:
+                await _correct_use(reader, done, chain)
+        elif leg.continues and not is_waterfall:
+            await _name_limit(reader, done, chain, limited)
+        else:
+            if chain[-1].to_ceiling:
+                await _correct_needed(reader, done, chain)
+            if leg.available == 0:
+                await _add_overdraft(reader, done)
 
 
-@attrs.frozen
-class _Reader:
-    """Reads the accounts of the refused `leg`."""
-
-    _client: Client
-    leg: Transfer
-    _skipped: Container[str]
-    _left_s: Callable[[], float]
-
-    async def unchanged(self, name: str) -> Account | None:
-        """Return the account if the caller may read it, and if its settings are still those of the refusal."""
-        if name in self._skipped:
-            return None
-        try:
-            found = await run(self._client, calls.get_account(name, AtLeast(LogIndex(self.leg.index))), self._left_s())
-        except NotAllowed:
-            return None
-        return found if found.updated_index < self.leg.index else None
-
-
-async def _name_account(reader: _Reader, done: Transfer | Transaction) -> None:
+async def _name_account(reader: PastAccounts, done: Transfer | Transaction) -> None:
     """Say which of the two accounts was closed or frozen."""
     source, target = reader.leg.source, reader.leg.target
     if done.reason is Reason.ACCOUNT_CLOSED:
@@ -97,35 +85,105 @@ async def _name_account(reader: _Reader, done: Transfer | Transaction) -> None:
             return
 
 
-async def _name_limit(reader: _Reader, done: Transfer | Transaction, sources: Sequence[str]) -> None:
-    """Name a velocity limit that keeps a source from giving all that it has. More money there would not help.
+async def _name_limit(
+    reader: PastAccounts, done: Transfer | Transaction, chain: Sequence[Transfer], limited: Container[str] | None
+) -> None:
+    """Name a velocity limit that keeps a source from giving what its funds and its cap allow.
 
-    The balance and the use of the limit may have changed since the refusal, so the note does not call it the cause.
+    That may be the last source: the ledger tests its funds before its limits, so a lack of money hides its limit. The
+    balance and the use of the limit may have changed since the refusal, so the note does not call it the cause.
     """
-    leg = reader.leg
-    for name in sources:
+    leg, caps = reader.leg, Counter[str]()
+    for one in chain:
+        if limited is None or one.source in limited:
+            caps[one.source] += _cap(one)
+    for name in list(caps)[:ACCOUNTS_READ_MAX]:
         account = await reader.unchanged(name)
         if account is None:
             continue
         of_that_period = [use for use in account.velocity if use.resets_ns == period_end_ns(use.limit, leg.time_ns)]
         use = min(of_that_period, key=allowance, default=None)
         funds = BALANCE_MAX if account.available is None else account.available
-        if use is not None and allowance(use) < funds:
-            limited = attrs.evolve(leg, source=name)
-            note = f"when the client looked afterwards, a velocity limit held money back: {limit_cause(limited, use)}"
+        if use is not None and allowance(use) < min(funds, caps[name]):
+            payment = as_plain_payment(attrs.evolve(leg, source=name), leg.asked)
+            note = f"when the client looked afterwards, a velocity limit held money back: {limit_cause(payment, use)}"
             # The message of a recorded row says "had", also in exports. These sources have more than they could give.
             said = _said(done).replace("the sources had", "the sources could give", 1)
-            _restate(done, f"{said}; {note}", limit_metadata(limited, use))
+            _restate(done, f"{said}; {note}", limit_metadata(payment, use))
             return
 
 
-def _sources_of_chain(legs: Sequence[Transfer]) -> list[str]:
-    """Return the sources of the chain that the last of these legs ends.
+async def _correct_needed(reader: PastAccounts, done: Transfer | Transaction, waterfall: Sequence[Transfer]) -> None:
+    """Say what the targets would have taken. The row has only the amount that was offered to them."""
+    if (parts := await _parts(reader, waterfall)) is not None:
+        _replace_error(done, recorded_error(as_plain_payment(reader.leg, sum(parts)), Reason.INSUFFICIENT_FUNDS))
 
-    That includes the last source: the ledger tests its funds before its limits, so a lack of money hides its limit.
-    """
-    first = max([place for place, leg in enumerate(legs) if not leg.continues], default=0)
-    return list(dict.fromkeys([leg.source for leg in legs[first:]]))
+
+async def _correct_use(reader: PastAccounts, done: Transfer | Transaction, waterfall: Sequence[Transfer]) -> None:
+    """Say what was used of a limit before the waterfall. The row also counts the waterfall's own earlier legs."""
+    leg, use = reader.leg, reader.leg.exceeded
+    if use is None or (parts := await _parts(reader, waterfall)) is None:
+        return
+    counted = {
+        one.leg: part
+        for one, part in zip(waterfall, parts, strict=True)
+        if part and (use.limit.direction == "out" or one.target == leg.target)
+    }
+    earlier = [part for number, part in counted.items() if number < leg.leg]
+    before = attrs.evolve(use, amount=use.amount - sum(earlier), count=use.count - len(earlier))
+    payment = as_plain_payment(attrs.evolve(leg, exceeded=before), sum(counted.values()))
+    _replace_error(done, recorded_error(payment, Reason.VELOCITY_EXCEEDED))
+
+
+async def _add_overdraft(reader: PastAccounts, done: Transfer | Transaction) -> None:
+    """Add to the shortfall how far the source was below its floor. The row says only that nothing was available."""
+    assert isinstance(done.error, InsufficientFunds), f"{done.error!r} has no shortfall"
+    source = await reader.unchanged(reader.leg.source) if done.error.shortfall else None
+    if source is None:
+        return
+    balance_min = source.floor + source.held
+    if source.balance == balance_min and not done.repeated:
+        return  # The account is simply empty. That is the usual case, and not worth a second read.
+    balance = await reader.balance_then(source)
+    if balance is not None and balance < balance_min:
+        overdraft = balance_min - balance
+        facts = {"below_floor": str(overdraft), "shortfall": str(done.error.shortfall + overdraft)}
+        add_note(done, f"it was {overdraft} below its floor, so {facts['shortfall']} was missing", facts)
+
+
+async def _parts(reader: PastAccounts, waterfall: Sequence[Transfer]) -> list[int] | None:
+    """Return what each leg would have paid from a source without bounds (K57), or None if that is not known."""
+    parts: list[int] = []
+    rooms: dict[str, int] = {}
+    still_open = waterfall[0].asked
+    for leg in waterfall:
+        part = min(still_open, _cap(leg))
+        if part and leg.to_ceiling:
+            if leg.target not in rooms:
+                if len(rooms) == ACCOUNTS_READ_MAX or (room := await _room(reader, leg.target)) is None:
+                    return None
+                rooms[leg.target] = room
+            part = min(part, rooms[leg.target])
+            rooms[leg.target] -= part
+        parts.append(part)
+        still_open -= part
+    return parts
+
+
+async def _room(reader: PastAccounts, name: str) -> int | None:
+    """Return what a target could take at the refusal (K56), or None if that is not known."""
+    if (target := await reader.unchanged(name)) is None:
+        return None
+    if target.state is AccountState.CLOSED:
+        return 0
+    if target.ceiling == NO_CEILING:
+        return BALANCE_MAX
+    balance = await reader.balance_then(target)
+    return None if balance is None else max(target.ceiling - balance - target.incoming, 0)
+
+
+def _cap(leg: Transfer) -> int:
+    return leg.asked if leg.at_most is None else min(leg.at_most, leg.asked)
 
 
 def allowance(use: LimitUse) -> int:
@@ -150,7 +208,10 @@ def _said(done: Transfer | Transaction) -> str:
 def _restate(done: Transfer | Transaction, message: str, facts: Mapping[str, str]) -> None:
     assert done.error is not None, "only a refused write has an error to restate"
     metadata = {**done.error.metadata, **facts}
-    error = to_error(attrs.evolve(done.error.refusal, message=message + _ending(done), metadata=metadata))
+    _replace_error(done, to_error(attrs.evolve(done.error.refusal, message=message + _ending(done), metadata=metadata)))
+
+
+def _replace_error(done: Transfer | Transaction, error: BankError) -> None:
     mark_as_write(error)
     object.__setattr__(done, "error", error)
     if isinstance(done, Transaction):

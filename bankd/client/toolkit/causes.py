@@ -13,6 +13,7 @@ import attrs
 from bankd.client import Account, Hold, Transfer
 from bankd.client.core.refusals import may_be_in_chain
 from bankd.client.toolkit.rows import transaction_id
+from bankd.errors import VelocityExceeded
 from bankd.types import (
     CALLER_HOLDS_FEW,
     CURRENCIES_MAX,
@@ -95,8 +96,8 @@ class Wording:
         may_have_several = (done.continues or done.at_most is not None) and not done.to_ceiling
         if done.reason is Reason.INSUFFICIENT_FUNDS and may_have_several:
             return self._too_little_in_all(done)
-        if use := done.exceeded:
-            return self.limit_reached(done, source if use.limit.direction == "out" else done.target, use)
+        if isinstance(done.error, VelocityExceeded) and (use := done.error.exceeded):
+            return self.limit_reached(done, done.error.account, use)
         if done.available is None and done.reason in WITHOUT_FIGURES:
             return WITHOUT_FIGURES[done.reason].format(source=source, target=done.target)
         if done.reason is Reason.INSUFFICIENT_FUNDS and done.beyond:
@@ -130,9 +131,12 @@ class Wording:
     def limit_reached(self, done: Transfer, account: str, use: LimitUse) -> str:
         """Say how much of its velocity limit an account had used when this row was refused."""
         limit, used = self.limit(done, use.limit), used_text(use, partial(self.money, done))
-        tested = done.beyond or done.amount or done.asked
-        needed = "" if use.limit.amount is None else f", {self.money(done, tested)} needed"
-        return f"{account} had used {used} of its limit {limit}{needed}; it starts again on {self.time(use.resets_ns)}"
+        assert done.error is not None, "only a refused row has reached a limit"
+        is_of_one_leg = "needed_is_max" in done.error.metadata
+        amount = self.money(done, int(done.error.metadata["needed"]))
+        needed = "" if use.limit.amount is None else f", {'up to ' if is_of_one_leg else ''}{amount} needed"
+        who = f"with the earlier legs, {account} would have" if is_of_one_leg and done.continues else f"{account} had"
+        return f"{who} used {used} of its limit {limit}{needed}; it starts again on {self.time(use.resets_ns)}"
 
     def expiry(self, name: str, account: Account | None) -> str:
         """Say that the credit of an account had ended, and when, if that is known."""

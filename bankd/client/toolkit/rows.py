@@ -24,6 +24,13 @@ def is_one_waterfall(legs: Sequence[Transfer]) -> bool:
     return is_whole and links[0].to_ceiling and all(leg.continues for leg in links[1:])
 
 
+def hidden_waterfall_note(payments: Iterable[Transfer]) -> str:
+    """Return the beginning of an advice about payments that may be a waterfall which the caller cannot tell (K49)."""
+    if len({row.source for row in payments}) > 1:
+        return ""
+    return "a tenant sees a waterfall as separate payments unless it may read the source and all targets; "
+
+
 class RunningSums:
     """Adds up accounts page by page, for a list that is not kept."""
 

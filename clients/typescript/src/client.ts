@@ -401,14 +401,14 @@ export class BankClient {
     const left = this.#countdown(limits);
     if (needsTransaction(asked)) {
       const [result] = await sendTransfers(this.#caller, [asked], limits);
-      if (result!.error !== undefined) throw await explained(this.#caller, result!.error, [], left());
+      if (result!.error !== undefined) throw await explained(this.#caller, result!.error, left());
       return result!;
     }
     const { txId, from, to, amount, memo, reference, reverses } = asked;
     const request = create(TransferRequestSchema, { from: { id: from }, to: { id: to }, clientTxId: { id: txId }, amount, memo, reference, reverses });
     const answer = await this.#caller.call(BankService.method.transfer, request, limits, { client_tx_id: txId });
     const done = toTransfer(asked, answer);
-    if (done.error !== undefined) throw await explained(this.#caller, done.error, [], left());
+    if (done.error !== undefined) throw await explained(this.#caller, done.error, left());
     return { ...done, repeated: answer.repeated };
   }
 
@@ -451,7 +451,7 @@ export class BankClient {
     const limits: Hinted = check.withFields('options', options, CALL_FIELDS);
     const left = this.#countdown(limits);
     const result = (await sendTransactions(this.#caller, [asked], limits))[0]!;
-    if (!result.ok) throw await explained(this.#caller, result.error, asked.legs, { ...limits, ...left() });
+    if (!result.ok) throw await explained(this.#caller, result.error, { ...limits, ...left() });
     return result;
   }
 

@@ -84,9 +84,12 @@ export class InsufficientFundsError extends TransferRefusedError {
     return BigInt(this.metadata['needed'] ?? 0);
   }
 
-  /** How much was missing: `needed` less `available`. */
+  /**
+   * How much more money would have been enough, or 0 if that is not known. It is `needed` less `available`, plus how far a lone source was
+   * below its floor. The client reads that floor, and what targets with `toCeiling` would have taken, after the refusal of a single call.
+   */
   get shortfall(): bigint {
-    return this.needed - this.available;
+    return BigInt(this.metadata['shortfall'] ?? 0);
   }
 
   /** A velocity limit that holds back money of one of several sources, as read after the refusal. `metadata.account` names that source. */
@@ -130,6 +133,7 @@ export class CeilingExceededError extends LimitExceededError {
   get leftOver(): bigint | undefined {
     const { left_over: leftOver, available, needed, leg } = this.metadata;
     if (leftOver !== undefined) return BigInt(leftOver);
+    if (this.metadata['needed_is_max']) return undefined;
     return leg === undefined && available !== undefined && needed !== undefined ? BigInt(needed) - BigInt(available) : undefined;
   }
 

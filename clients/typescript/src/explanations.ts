@@ -1,55 +1,46 @@
 /**
- * Add to a refusal what the ledger does not record: which account or velocity limit stood in the way.
+ * Add to a refusal what the ledger does not record.
  *
- * The client reads the accounts with the caller's own rights, so a tenant learns nothing that it could not read itself. An account counts
- * only if it has not been updated since the refusal. If a read fails, the error stays as it is.
+ * That is which account or velocity limit stood in the way, how much the targets of a waterfall would have taken, and how far a source was
+ * below its floor. The client reads the accounts for that. If a read fails, the error stays as it is.
  */
 
-import { create } from '@bufbuild/protobuf';
-import { toAccount } from './answers.js';
-import * as check from './arguments.js';
 import type { Caller } from './calls.js';
-import { NotAllowedError, type BankError } from './errors.js';
-import type { AccountState, Leg } from './legs.js';
+import type { BankError } from './errors.js';
+import type { AccountState } from './legs.js';
 import type { CallOptions } from './options.js';
-import { GetAccountRequestSchema, LedgerService } from './pb/bankd/pb/ledger_pb.js';
-import { limitCause, limitMetadata, place, refusedRow, restated } from './refusals.js';
-import type { Account, Transfer } from './results.js';
+import { ACCOUNTS_READ_MAX, PastAccounts } from './past_accounts.js';
+import { asPlainPayment, chainOf, limitCause, limitMetadata, place, refusalOf, refusedRows, restated } from './refusals.js';
+import { NO_CEILING, type Transfer } from './results.js';
+import { sum } from './transactions.js';
 import { canGive, hadBegun } from './velocity.js';
-
-const LOOK_MS_MAX = 1000; // for all reads together: the caller waits for a refusal that is certain already
-const SOURCES_READ_MAX = 20; // each is a read of its own
 
 /** The key of an inner option: the accounts that have velocity limits, if they are known. That saves reads after a refusal. */
 export const LIMITED = Symbol('limited');
 export type Hinted = CallOptions & { readonly [LIMITED]?: ReadonlySet<string> };
 
-type Unchanged = (name: string) => Promise<Account | undefined>;
+/** The error to throw for a refused write. Its class and its reason stay. `left` has the time that the call has left. */
+export async function explained(caller: Caller, error: BankError, left: Hinted): Promise<BankError> {
+  const refused = refusedRows(error);
+  if (refused === undefined) return error;
+  const chain = chainOf(refused.row, refused.legs);
+  const past = new PastAccounts(caller, refused.row, refused.legs.filter(({ leg }) => leg < chain[0]!.leg), left);
+  return improved(error, past, chain, left[LIMITED]).catch(() => error);
+}
 
-/** The error to throw for a write with these legs. Its class and its reason stay. `left` has the time that the call has left. */
-export async function explained(caller: Caller, error: BankError, legs: readonly Leg[], left: Hinted): Promise<BankError> {
-  const row = refusedRow(error);
-  if (row === undefined) return error;
-  const earlier = legs.slice(0, Math.max(row.leg - 1, 0));
-  const end = performance.now() + Math.min(left.timeoutMs ?? LOOK_MS_MAX, LOOK_MS_MAX);
-  const unchanged: Unchanged = async (id) => {
-    // The refusal has undone what earlier legs did to an account, so a read would show other settings.
-    if (earlier.some((leg) => (leg.kind === 'open' || leg.kind === 'update') && leg.account === id) || performance.now() >= end) return undefined;
-    const request = create(GetAccountRequestSchema, { account: { id }, read: check.readOptions({ atLeast: row.index }) });
-    const limits = { timeoutMs: Math.max(end - performance.now(), 1), signal: left.signal };
-    const found = await caller.call(LedgerService.method.getAccount, request, limits).catch((failure: unknown) => {
-      if (!(failure instanceof NotAllowedError)) throw failure;
-    });
-    return found?.account && found.account.updatedIndex < row.index ? toAccount(found.account) : undefined;
-  };
-  const isChain = row.reason === 'INSUFFICIENT_FUNDS' && row.continues;
-  const sources = isChain ? sourcesOfChain(legs.slice(0, row.leg)).filter((id) => left[LIMITED]?.has(id) ?? true) : [];
-  const better = isChain ? withLimit(error, row, sources.slice(0, SOURCES_READ_MAX), unchanged) : withAccount(error, row, unchanged);
-  return better.catch(() => error);
+async function improved(error: BankError, past: PastAccounts, chain: readonly Transfer[], limited?: ReadonlySet<string>): Promise<BankError> {
+  const { reason, upTo, continues, available } = past.row;
+  const isWaterfall = chain[0]!.toCeiling;
+  if (reason === 'VELOCITY_EXCEEDED') return isWaterfall && !upTo ? withUseBefore(error, past, chain) : error;
+  if (reason !== 'INSUFFICIENT_FUNDS') return withAccount(error, past);
+  if (continues && !isWaterfall) return withLimit(error, past, chain.filter(({ from }) => limited?.has(from) ?? true));
+  const exact = chain.at(-1)!.toCeiling ? await withNeeded(error, past, chain) : error;
+  return available === 0n ? withOverdraft(exact, past) : exact;
 }
 
 /** Say which of the two accounts was closed or frozen. */
-async function withAccount(error: BankError, row: Transfer, unchanged: Unchanged): Promise<BankError> {
+async function withAccount(error: BankError, past: PastAccounts): Promise<BankError> {
+  const { row } = past;
   // The ledger skips a closed account among several sources of a payment, so that account is not the cause.
   const mayBeInChain = row.continues || (row.upTo && !row.sweep && row.leg < row.legs);
   const mayBeClosed = mayBeInChain ? [row.to] : [row.to, row.from];
@@ -58,34 +49,94 @@ async function withAccount(error: BankError, row: Transfer, unchanged: Unchanged
     ACCOUNT_FROZEN: [[row.from, ['frozen', 'no-debits'], 'allowed no debits'], [row.to, ['frozen', 'no-credits'], 'allowed no credits']],
   };
   for (const [account, states, words] of suspects[error.reason] ?? []) {
-    const found = await unchanged(account);
+    const found = await past.unchanged(account);
     if (found && states.includes(found.state)) return restated(error, `${place(row.leg, row.legs)}${account} ${words}`, { account });
   }
   return error;
 }
 
 /**
- * Name a velocity limit that keeps a source from giving all that it has. More money there would not help. The balance and the use of the limit
- * may have changed since the refusal, so the note does not call it the cause.
+ * Name a velocity limit that keeps a source from giving what its funds and its cap allow. That may be the last source, because a lack of money
+ * hides its limit. The balance and the use of the limit may have changed since the refusal, so the note does not call it the cause.
  */
-async function withLimit(error: BankError, row: Transfer, sources: readonly string[], unchanged: Unchanged): Promise<BankError> {
-  for (const from of sources) {
-    const found = await unchanged(from);
-    const use = found && canGive(found.available, found.velocity.filter((one) => hadBegun(one, row.time))).limitedBy;
+async function withLimit(error: BankError, past: PastAccounts, legs: readonly Transfer[]): Promise<BankError> {
+  const caps = new Map<string, bigint>();
+  for (const leg of legs) caps.set(leg.from, (caps.get(leg.from) ?? 0n) + least(leg.asked, leg.atMost));
+  for (const [from, cap] of [...caps].slice(0, ACCOUNTS_READ_MAX)) {
+    const found = await past.unchanged(from);
+    const use = found && canGive(least(cap, found.available), found.velocity.filter((one) => hadBegun(one, past.row.time))).limitedBy;
     if (use !== undefined) {
-      const message = `${error.message}; when the client looked afterwards, a velocity limit held money back: ${limitCause({ ...row, from }, use)}`;
-      return restated(error, message, limitMetadata({ ...row, from }, use));
+      const payment = asPlainPayment({ ...past.row, from }, past.row.asked);
+      const message = `${error.message}; when the client looked afterwards, a velocity limit held money back: ${limitCause(payment, use)}`;
+      return restated(error, message, limitMetadata(payment, use));
     }
   }
   return error;
 }
 
-/** The sources of the chain that the last of these legs ends. The last source counts, too, because a lack of money hides its limit. */
-function sourcesOfChain(legs: readonly Leg[]): string[] {
-  const sources = new Set<string>();
-  for (const leg of legs) {
-    if (!('continues' in leg && leg.continues)) sources.clear();
-    if ('from' in leg) sources.add(leg.from);
+/** Say what the targets would have taken. The row has only the amount that was offered to them. */
+async function withNeeded(error: BankError, past: PastAccounts, waterfall: readonly Transfer[]): Promise<BankError> {
+  const parts = await partsOf(past, waterfall);
+  return parts ? refusalOf(asPlainPayment(past.row, sum(parts))) : error;
+}
+
+/** Say what was used of a limit before the waterfall. The row also counts the waterfall's own earlier legs. */
+async function withUseBefore(error: BankError, past: PastAccounts, waterfall: readonly Transfer[]): Promise<BankError> {
+  const { row } = past;
+  const use = row.exceeded;
+  const parts = use && (await partsOf(past, waterfall));
+  if (!use || !parts) return error;
+  const counted = parts.filter(({ amount, to }) => amount > 0n && (use.limit.direction === 'out' || to === row.to));
+  const earlier = counted.filter(({ leg }) => leg < row.leg);
+  const exceeded = { ...use, amount: use.amount - sum(earlier), count: use.count - BigInt(earlier.length) };
+  return refusalOf(asPlainPayment({ ...row, exceeded }, sum(counted)));
+}
+
+/** Add to the shortfall how far the source was below its floor. The row says only that nothing was available. */
+async function withOverdraft(error: BankError, past: PastAccounts): Promise<BankError> {
+  const shortfall = BigInt(error.metadata['shortfall'] ?? 0);
+  const source = shortfall > 0n ? await past.unchanged(past.row.from) : undefined;
+  if (source === undefined) return error;
+  const balanceMin = source.floor + source.held;
+  // An account that is simply empty is the usual case, and not worth a second read.
+  const balance = source.balance === balanceMin ? balanceMin : await past.balanceThen(source);
+  if (balance === undefined || balance >= balanceMin) return error;
+  const overdraft = balanceMin - balance;
+  const facts = { below_floor: String(overdraft), shortfall: String(shortfall + overdraft) };
+  return restated(error, `${error.message}; it was ${overdraft} below its floor, so ${facts.shortfall} was missing`, facts);
+}
+
+/** The legs with the amounts that they would have paid from a source without bounds, or `undefined` if those are not known. */
+async function partsOf(past: PastAccounts, waterfall: readonly Transfer[]): Promise<Transfer[] | undefined> {
+  const parts: Transfer[] = [];
+  const rooms = new Map<string, bigint>();
+  let open = waterfall[0]!.asked;
+  for (const leg of waterfall) {
+    let amount = least(open, leg.atMost);
+    if (amount > 0n && leg.toCeiling) {
+      const room = rooms.get(leg.to) ?? (rooms.size < ACCOUNTS_READ_MAX ? await roomOf(past, leg.to) : undefined);
+      if (room === undefined) return undefined;
+      amount = least(amount, room);
+      rooms.set(leg.to, room - amount);
+    }
+    parts.push({ ...leg, amount });
+    open -= amount;
   }
-  return [...sources];
+  return parts;
+}
+
+/** What a target could take at the refusal, or `undefined` if that is not known. */
+async function roomOf(past: PastAccounts, id: string): Promise<bigint | undefined> {
+  const target = await past.unchanged(id);
+  if (target === undefined) return undefined;
+  if (target.state === 'closed') return 0n;
+  if (target.ceiling === NO_CEILING) return NO_CEILING;
+  const balance = await past.balanceThen(target);
+  if (balance === undefined) return undefined;
+  const room = target.ceiling - balance - target.incoming;
+  return room > 0n ? room : 0n;
+}
+
+function least(amount: bigint, bound: bigint | undefined): bigint {
+  return bound !== undefined && bound < amount ? bound : amount;
 }

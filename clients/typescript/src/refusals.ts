@@ -5,14 +5,19 @@ import type { Transfer } from './results.js';
 import type { LimitUse } from './velocity.js';
 
 const WITH_NEEDED: readonly string[] = ['INSUFFICIENT_FUNDS', 'INVALID_REVERSAL', 'CEILING_EXCEEDED', 'HOLD_EXCEEDED', 'ACCOUNT_EXPIRED'];
-const REFUSED_ROWS = new WeakMap<BankError, Transfer>();
+const REFUSED_ROWS = new WeakMap<BankError, { row: Transfer; legs: readonly Transfer[] }>();
 
-/** The error of a row that did not take effect. If its transaction has several legs, it names the leg. */
-export function refusalOf(row: Transfer): BankError {
+/** The error of a row that did not take effect. If its transaction has several legs, it names the leg. Only `legs` tell what chain it is in. */
+export function refusalOf(recorded: Transfer, legs: readonly Transfer[] = []): BankError {
+  const chain = chainOf(recorded, legs);
+  const needsWholeAmount = recorded.reason === 'INSUFFICIENT_FUNDS' && chain[0]!.toCeiling && !chain.at(-1)!.toCeiling;
+  const row = needsWholeAmount ? asPlainPayment(recorded, recorded.asked) : recorded;
   const { from, to, reason, available, missing, leg, hold, exceeded } = row;
-  const txId = leg === 0 ? row.txId : row.txId.replace(/#\d+$/, '');
+  const txId = transactionId(row);
   if (reason === undefined) return outcomeUnknown('the answer has no status that this client knows', undefined, { client_tx_id: txId });
-  const hasShortfall = reason === 'ACCOUNT_EXPIRED' || (reason === 'INSUFFICIENT_FUNDS' && available !== undefined);
+  // A row that is read without its later legs counts as one of `legs.waterfall`, which needs its whole amount.
+  const knowsNeeded = !row.toCeiling || (legs.length === 0 && leg < row.legs);
+  const hasShortfall = reason === 'ACCOUNT_EXPIRED' || (reason === 'INSUFFICIENT_FUNDS' && available !== undefined && knowsNeeded);
   const metadata = {
     client_tx_id: txId,
     ...(to ? { from, to } : from && { account: from }),
@@ -20,6 +25,7 @@ export function refusalOf(row: Transfer): BankError {
     ...(hold && { hold }),
     ...(exceeded && limitMetadata(row, exceeded)),
     ...(available !== undefined && { available: String(available) }),
+    ...(mayNeedLess(row) && { needed_is_max: 'true' }),
     ...(hasShortfall && { shortfall: String(needed(row) - (available ?? 0n)) }),
     ...(row.leftOver > 0n && { left_over: String(row.leftOver) }),
     ...(missing.length > 0 && { missing: missing.join(',') }),
@@ -27,13 +33,31 @@ export function refusalOf(row: Transfer): BankError {
   };
   const message = place(leg, row.legs) + cause(row);
   const error = toError({ code: 'FAILED_PRECONDITION', reason, message, retryable: false, metadata }, undefined, row.status);
-  REFUSED_ROWS.set(error, row);
+  REFUSED_ROWS.set(error, { row: recorded, legs });
   return error;
 }
 
-/** The row whose refusal this error reports, if it does. */
-export function refusedRow(error: BankError): Transfer | undefined {
+/** The row whose refusal this error reports, if it does, with the legs of its transaction. */
+export function refusedRows(error: BankError) {
   return REFUSED_ROWS.get(error);
+}
+
+export function transactionId({ txId, leg }: Transfer): string {
+  return leg === 0 ? txId : txId.replace(/#\d+$/, '');
+}
+
+/** The legs of the chain that a row is in, as far as `legs` has them. A plain row is a chain of one. */
+export function chainOf(row: Transfer, legs: readonly Transfer[]): Transfer[] {
+  const byNumber = new Map(legs.map((one) => [one.leg, one]));
+  const chain = [row];
+  for (let leg = row.leg - 1; chain[0]!.continues && byNumber.has(leg); leg--) chain.unshift(byNumber.get(leg)!);
+  for (let leg = row.leg + 1; byNumber.get(leg)?.continues; leg++) chain.push(byNumber.get(leg)!);
+  return chain;
+}
+
+/** A leg of a chain as if it had asked for exactly `amount`, to word an error about the whole chain. */
+export function asPlainPayment(row: Transfer, amount: bigint): Transfer {
+  return { ...row, amount, upTo: false, continues: false, toCeiling: false, atMost: undefined };
 }
 
 /** A refusal of the same class, with another message and more metadata. */
@@ -59,6 +83,17 @@ function needed({ amount, asked }: Transfer): bigint {
   return amount || asked;
 }
 
+/** Whether the refusal is about a part of the row's amount. The ledger does not record how large that part was. */
+function mayNeedLess({ reason, upTo, continues, toCeiling, leftOver }: Transfer): boolean {
+  if (reason === 'INSUFFICIENT_FUNDS') return toCeiling;
+  const isAboutPart = (reason === 'VELOCITY_EXCEEDED' || reason === 'CEILING_EXCEEDED') && leftOver === 0n;
+  return isAboutPart && (upTo || continues || toCeiling);
+}
+
+function neededWords(row: Transfer): string {
+  return `${mayNeedLess(row) ? 'up to ' : ''}${needed(row)} needed ${unitOf(row)}`;
+}
+
 export function limitMetadata(row: Transfer, { limit, amount, count, resetsAt }: LimitUse): Record<string, string> {
   const told = {
     account: limit.direction === 'out' ? row.from : row.to, direction: limit.direction, period: limit.period, limit_amount: limit.amount,
@@ -69,13 +104,14 @@ export function limitMetadata(row: Transfer, { limit, amount, count, resetsAt }:
 }
 
 export function limitCause(row: Transfer, { limit, amount, count, resetsAt }: LimitUse): string {
-  const unit = unitOf(row);
   const [account, way] = limit.direction === 'out' ? [row.from, 'outgoing'] : [row.to, 'incoming'];
-  const used =
-    limit.amount === undefined || (limit.count !== undefined && count >= limit.count)
-      ? `${count} of its limit of ${limit.count} ${way} payments a ${limit.period}`
-      : `${amount} of its ${way} limit of ${limit.amount} a ${limit.period}, ${needed(row)} needed ${unit}`;
-  return `${account} had used ${used}; the limit starts again at ${resetsAt.toISOString().replace('.000', '')}`;
+  const payments = `${count} of its limit of ${limit.count} ${way} payments a ${limit.period}`;
+  const amountFits = limit.amount === undefined || amount + needed(row) <= limit.amount;
+  let used = `${amount} of its ${way} limit of ${limit.amount} a ${limit.period}, ${neededWords(row)}`;
+  if (limit.count !== undefined && count >= limit.count) used = payments;
+  else if (limit.count !== undefined && amountFits) used = `${payments}, and each leg counts as one`;
+  const who = row.continues ? `with the earlier legs, ${account} would have` : `${account} had`;
+  return `${who} used ${used}; the limit starts again at ${resetsAt.toISOString().replace('.000', '')}`;
 }
 
 function unitOf({ currency }: Transfer): string {
@@ -97,7 +133,7 @@ function cause(row: Transfer): string {
   }
   switch (reason) {
     case 'INSUFFICIENT_FUNDS':
-      if (row.toCeiling) return `${from} had ${available}, ${amount} needed ${unit}`;
+      if (row.toCeiling) return `${from} had ${available}, ${neededWords(row)}`;
       if (row.continues || row.atMost !== undefined) return `the sources could give ${available} in all, ${amount} needed, ${amount - available} missing ${unit}`;
       return `${from} had ${available}${row.kind === 'hold' ? ' that no other hold had reserved' : ''}, ${amount} needed ${unit}`;
     case 'INVALID_ACCOUNT':
@@ -115,7 +151,7 @@ function cause(row: Transfer): string {
     case 'ACCOUNT_EXPIRED':
       return `the money of ${from} could no longer be spent, because its spendUntil had passed`;
     case 'CEILING_EXCEEDED':
-      return `${to} had room for ${available} below its ceiling, ${amount} needed ${unit}`;
+      return `${to} had room for ${available} below its ceiling, ${neededWords(row)}`;
     case 'OTHER_LEG_REFUSED':
       return 'another leg of the transaction was refused';
     case 'CHECK_FAILED':

@@ -17,7 +17,7 @@ import {
   type TransactionOutcome,
   type Transfer as RowMessage,
 } from './pb/bankd/pb/ledger_pb.js';
-import { idConflict } from './refusals.js';
+import { idConflict, refusalOf } from './refusals.js';
 import type { Transfer } from './results.js';
 
 export const LEGS_MAX = 1000;
@@ -86,15 +86,15 @@ export async function sendTransactions(caller: Caller, asked: readonly Asked[], 
 function toResult(asked: Asked, outcome: TransactionOutcome | undefined, currencies: readonly CurrencyMessage[]): TransactionResult {
   const failed = (error: BankError) => ({ ...asked, ok: false as const, error });
   if (outcome?.reason === 'ID_CONFLICT') return failed(idConflict(asked.txId, outcome.differs, outcome.leg, asked.legs.length));
+  const rows = outcome ? asked.legs.map((_, at) => toRow(asked, at + 1, outcome, currencies)) : [];
   if (outcome?.status === Status.COMMITTED_OK) {
-    const rows = asked.legs.map((_, at) => toRow(asked, at + 1, outcome, currencies));
     // A single leg is the only row, and its own notes win.
     const { memo, reference, valueDate, labels } = rows.length === 1 ? rows[0]! : asked;
     const { status, reason, index, time, caller } = rows[0]!;
     return { txId: asked.txId, status, reason, ok: true, index, time, memo, reference, valueDate, labels, caller, legs: rows, leg: 0, repeated: outcome.repeated };
   }
-  const cause = outcome && asked.legs[outcome.leg - 1] && toRow(asked, outcome.leg, outcome, currencies);
-  return failed(cause?.error ?? outcomeUnknown('the answer does not say what happened', undefined, { client_tx_id: asked.txId }));
+  const cause = outcome && rows[outcome.leg - 1];
+  return failed(cause ? refusalOf(cause, rows) : outcomeUnknown('the answer does not say what happened', undefined, { client_tx_id: asked.txId }));
 }
 
 /** The row of a leg as the ledger records it, with the outcome of its transaction. */
@@ -143,6 +143,7 @@ export function toRecorded(messages: readonly RowMessage[]): RecordedTransaction
   const legs = rows.length === 1 ? rows : rows.slice(1);
   const cause = legs.find(({ reason }) => reason !== 'OK' && reason !== 'OTHER_LEG_REFUSED');
   const leg = cause === undefined ? 0 : cause.leg || 1;
+  if (cause !== undefined) cause.error = refusalOf(cause, legs);
   const { status, reason, ok, error } = cause ?? first;
   const { txId, index, time, memo, reference, valueDate, labels, caller } = first;
   return { txId, status, reason, ok, ...(error && { error }), index, time, memo, reference, valueDate, labels, caller, legs, leg };
@@ -162,7 +163,9 @@ export function reversingLegs(original: RecordedTransaction, sent: Transaction |
   const isRetry = sent !== null && sent.legs.every(({ reverses }) => paid.has(reverses));
   if (total !== undefined) {
     const payments = [...paid.values()];
-    if (!isOneWaterfall(original.legs, payments)) checkOneTarget(original.txId, payments, 'refund an amount of one leg with a transfer that reverses it');
+    const hasOneSource = payments.every(({ from }) => from === payments[0]!.from);
+    const note = hasOneSource ? 'a tenant sees a waterfall as separate payments unless it may read the source and all targets; ' : '';
+    if (!isOneWaterfall(original.legs, payments)) checkOneTarget(original.txId, payments, `${note}refund an amount of one leg with a transfer that reverses it`);
     if (sent !== null && !(isRetry && sum(sent.legs) === total)) throw idConflict(sent.txId, [isRetry ? 'amount' : 'reverses']);
   }
   if (isRetry) {
@@ -208,6 +211,6 @@ export function checkOneTarget(txId: string, rows: readonly Transfer[], advice: 
   }
 }
 
-function sum(parts: readonly { amount: bigint }[]): bigint {
+export function sum(parts: readonly { amount: bigint }[]): bigint {
   return parts.reduce((all, { amount }) => all + amount, 0n);
 }

@@ -225,3 +225,24 @@ test('a waterfall pays debts in order, says what was left over, and is refunded 
   assert.throws(() => legs.waterfall({ from, to: [], amount: 1n }), { reason: 'NO_TARGETS' });
   assert.throws(() => legs.waterfall({ from, to: [{ account: to } as never], amount: 1n }), /atMost/);
 });
+
+test('the figures of a refusal are true', async () => {
+  const [from, debts] = ['t:ann', ['t:fees', 't:loan']];
+  const owing = (debt: string) => [legs.open(debt, { floor: NO_FLOOR, ceiling: 0n }), legs.transfer({ from: debt, to: 'ext', amount: 100n })];
+  await bank.submit({ legs: [...debts.flatMap(owing), ...granting(from, 90n), ...granting('t:empty', 0n)] });
+  for (const debt of [...debts].reverse()) {
+    await assert.rejects(bank.transfer({ from, to: 't:loan', amount: 5000n, toCeiling: true, txId: 't-all' }), { needed: 100n, shortfall: 10n });
+    await bank.transfer({ from: 'ext', to: debt, amount: 60n });
+  }
+  const recorded = (await bank.getTransaction('t-all'))!.error as InsufficientFundsError;
+  assert.deepEqual([recorded.shortfall, recorded.message], [0n, 't:ann had 90, up to 5000 needed (minor units)']);
+  await assert.rejects(bank.waterfall({ from: 't:empty', to: debts, amount: 70n }), { shortfall: 70n });
+
+  await bank.updateAccount(from, { velocity: [{ direction: 'out', period: 'month', amount: 50n }] });
+  await assert.rejects(bank.spend({ from: [{ account: from, atMost: 6n }, 't:empty'], to, amount: 60n }), { shortfall: 54n, exceeded: undefined });
+  await assert.rejects(bank.waterfall({ from, to: debts, amount: 60n, txId: 't-fast' }), { message: /t:ann had used 0 of .*, 60 needed/ });
+  assert.match((await bank.getTransaction('t-fast'))!.error!.message, /with the earlier legs, t:ann would have used 40 of .*, up to 60 needed/);
+
+  await bank.transfer({ from: 't:empty', to, amount: 30n, force: true });
+  await assert.rejects(bank.transfer({ from: 't:empty', to, amount: 10n }), { available: 0n, shortfall: 40n });
+});

@@ -3,7 +3,7 @@
 import pytest
 
 from bankd import errors
-from bankd.client import BankClient, Prefix
+from bankd.client import AtMost, BankClient, Prefix, TransactionRequest, legs
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.server.auth.callers import TOKEN_BYTES, hash_token, make_token
 from bankd.server.auth.roles import Role
@@ -67,6 +67,13 @@ async def use(admin, ann, shop):
     with pytest.raises(errors.NotAllowed):
         await ann.settle("job", 0)
     assert [leg.amount for leg in (await shop.settle("job", 12)).legs] == [10, 2]
+
+    waterfall = legs.waterfall("credit:ann:c", [AtMost("credit:ann:b", 1), "shop"], 3)
+    await ann.submit(waterfall, tx_id="waterfall")
+    [again] = (await ann.dry_run([TransactionRequest(waterfall, "waterfall")])).results
+    assert (again.repeated, [leg.amount for leg in again.legs]) == (True, [1, 2])
+    with pytest.raises(errors.InvalidArgument, match="a tenant sees a waterfall as separate payments unless"):
+        await ann.reverse_transaction("waterfall", amount=1)
 
     await admin.create_account("credit:abe:gone", state="closed")
     await admin.create_account("credit:ann:gone", state="closed")

@@ -1,0 +1,64 @@
+"""Read accounts as a refused leg found them.
+
+The reads have the caller's own rights, so a tenant learns nothing that it could not read itself. The bank keeps no past
+settings or holds. So an account whose settings or holds have changed since is not known.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+import attrs
+
+from bankd.client.core import calls
+from bankd.client.operations import Client, run
+from bankd.client.results import Account, Transfer
+from bankd.client.toolkit.rows import transaction_id
+from bankd.core.ledger.queries import ListTransfers
+from bankd.errors import NotAllowed
+from bankd.types import AccountId, AtLeast, LegKind, LogIndex
+
+ACCOUNTS_READ_MAX: Final = 20  # for one refusal; each is read by itself
+ROWS_UNDONE_MAX: Final = 100  # of one account, so that the retry of an old refusal stays cheap
+
+
+@attrs.frozen
+class PastAccounts:
+    """Reads accounts for the refused `leg`, from a node that has applied the log index `_applied`."""
+
+    _client: Client
+    leg: Transfer
+    _earlier: Sequence[
+        Transfer
+    ]  # the legs before its chain; the refusal has undone them, so no read shows their effect
+    _applied: int
+    _left_s: Callable[[], float]
+
+    async def unchanged(self, name: str) -> Account | None:
+        """Return the account as it is now, if the caller may read it and its settings are those of the refusal."""
+        if any(one.source == name and one.settings and not one.target for one in self._earlier):
+            return None
+        try:
+            found = await run(self._client, calls.get_account(name, AtLeast(LogIndex(self._applied))), self._left_s())
+        except NotAllowed:
+            return None
+        return found if found.updated_index < self.leg.index else None
+
+    async def balance_then(self, account: Account) -> int | None:
+        """Return the balance that the leg's chain began with, or None if that or the holds of then are not known."""
+        name, balance = account.account, account.balance
+        if any(one.target and name in (one.source, one.target) for one in self._earlier):
+            return None
+        query = ListTransfers(
+            AccountId(name), until_index=account.index, newest_first=True, limit=ROWS_UNDONE_MAX, kinds=tuple(LegKind)
+        )
+        page = await run(
+            self._client, calls.list_transfers(query, "", AtLeast(LogIndex(account.index))), self._left_s()
+        )
+        for row in page.transfers:
+            if row.index < self.leg.index or transaction_id(row) == transaction_id(self.leg):
+                return balance
+            if row.ok and row.held is not None:
+                return None
+            if row.ok:
+                balance += row.amount if row.source == name else -row.amount
+        return None if page.next_page_token else balance
