@@ -7,6 +7,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
+from tests.ages import AGES, aged
 from tests.markers import LONG
 
 PROCESSES = "tests/faults/processes"
@@ -37,6 +38,13 @@ def _collect_garbage():
     """Let a socket or a file that a test forgot fail that test's file, and not whichever test is running later."""
     yield
     gc.collect(1)
+
+
+@pytest.fixture(params=AGES)
+def age(request):
+    """Run a test with young banks, and again with old ones. Name it before any fixture that starts a node."""
+    with aged(request.param):
+        yield request.param
 
 
 def pytest_configure(config):

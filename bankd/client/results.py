@@ -287,7 +287,8 @@ class TransferRequest:
 class TransfersPage:
     """A page of recorded transfers, as of the log index `index`.
 
-    Other pages follow as long as there is a `next_page_token`, even if this one is empty.
+    Other pages follow as long as there is a `next_page_token`. A page is full, or it is the last one, unless
+    `stopped_early` is true. Then a search that must scan has reached its bound, and the page may even be empty.
 
     `balance` is the account's balance at the top of the first page. That is before the page's first transfer, or with
     `newest_first` after that transfer. It is None on later pages, if no account was named, and if the account was not
@@ -299,6 +300,7 @@ class TransfersPage:
     index: int
     age_ms: int
     balance: int | None = None
+    stopped_early: bool = False
 
     def to_dict(self) -> Json:
         """Return the fields ready for JSON, in the shape of `bankctl -o json`."""

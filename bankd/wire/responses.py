@@ -351,6 +351,7 @@ def encode_transfers_page(request: Request, page: TransfersPage, index: LogIndex
         age_ms=age_ms,
         balance=page.balance,
         searched=query.is_search,
+        stopped_early=page.next is not None and len(page.records) < query.limit,
     ).SerializeToString()
 
 

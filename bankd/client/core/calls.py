@@ -249,7 +249,8 @@ def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -
         page, token, index, age_ms = codec.decode_list_transfers(body)
         balances = page.balances or repeat(None)
         found = [transfer_of(record, balance) for record, balance in zip(page.records, balances, strict=False)]
-        return TransfersPage(tuple(found), token, index, age_ms, page.balance)
+        stopped_early = bool(token) and len(found) < query.limit  # A node up to 0.4.0 does not say so itself.
+        return TransfersPage(tuple(found), token, index, age_ms, page.balance, stopped_early)
 
     return _rows_call(
         query, mode, decode, partial(codec.encode_list_transfers, page_token=text("page_token", page_token))

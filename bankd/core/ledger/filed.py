@@ -18,6 +18,7 @@ import attrs
 
 from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.queries import Boundary, ChangePosition, ListTransfers, Moment
+from bankd.core.ledger.reads.plan import PartEnd, Plan
 from bankd.core.ledger.state.blocks import StateHead
 from bankd.types import AccountId, LogIndex
 
@@ -115,11 +116,10 @@ class RowsRead:
 
 @attrs.frozen
 class PageWanted:
-    """A page of a history, all of it in files. The answer is a `PageRead`.
+    """A part of a page of a history, all of it in files. The answer is a `PageRead`.
 
-    A page never mixes files and memory: it may be short, and its token points to the next page. `since_ns`, `until_ns`
-    and `until_index` of the query may cut the range further. It can be empty, even on the first page, which has a
-    balance nevertheless.
+    `since_ns`, `until_ns` and `until_index` of the query may cut the range further. It can be empty, even on the first
+    page, which has a balance nevertheless.
     """
 
     query: ListTransfers
@@ -134,6 +134,11 @@ class PageWanted:
     # The ids of all accounts, by number. This is the ledger's own list: those that files name never change.
     ids: Sequence[AccountId] = attrs.field(default=(), eq=False, repr=False)
     step_end: LogIndex | None = None  # for a page of changes: also find the last row up to this log index
+    opened_index: int = 0  # the log index at which the account was opened
+
+    @property
+    def plan(self) -> Plan:
+        return Plan.of(self.query, self.numbers if self.number is None else (self.number,))
 
 
 @attrs.frozen
@@ -210,8 +215,7 @@ class PageRead:
     transfers: tuple[FiledTransfer, ...]
     balances: tuple[int, ...]
     balance: int | None  # if it was wanted: before row `begin` if the oldest come first, otherwise before row `end`
-    next_row: int | None  # `Position.row` of the next page; None: no other row from `begin` to `end` can match
-    rows_read: int  # as in `TransfersPage`
+    end: PartEnd
     # For a page of changes: how many transfers of the same log entry come before each row. `behind` has the log index
     # of the last row before the next page, and how many transfers of that entry come up to and including that row.
     places: tuple[int, ...] = ()

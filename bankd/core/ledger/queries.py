@@ -199,6 +199,9 @@ class ListTransfers:
     amount_max: int | None = None
     prefix: str = ""  # only rows of the accounts whose ids begin with this
     within: tuple[str, ...] = ()
+    # No client sends these two. They say how far the earlier parts of this page have come (reads/full_pages.py).
+    found: int = 0
+    scanned: int = 0
 
     @property
     def has_amounts(self) -> bool:
@@ -357,7 +360,7 @@ class TurnoverPage:
     lines: tuple[TurnoverLine, ...] = ()
     totals: tuple[TurnoverLine, ...] = ()  # of all selected accounts, for each currency
     unmatched_accounts: tuple[str, ...] = ()  # the first ones that match no pattern
-    next_after: str = ""  # empty: this is the last page. Otherwise it may be short, or empty
+    next_after: str = ""  # empty: this is the last page
     index: int = 0
     provisional: bool = False
     closed: bool = False
@@ -382,7 +385,7 @@ class AccountFound:
 class AccountsPage:
     records: tuple[AccountRecord, ...]
     more: bool
-    next_after: str = ""  # with `at_index` or labels, if more follow: the next `after`. This page may be empty
+    next_after: str = ""  # with `at_index` or labels, if more follow: the next `after`
     holds_index: int = 0  # if past holds are no longer known, the later log index of `held` and `incoming`
     index: int | None = None  # with `at_ns`: the last log entry that counts
     provisional: bool = False  # `at_ns` is in the future
@@ -403,6 +406,8 @@ class TransfersPage:
     rows_read: int = attrs.field(default=0, eq=False)  # to estimate the time that it took
     rows: tuple[int, ...] = attrs.field(default=(), eq=False)  # the numbers of the records
     mark: Mark | None = attrs.field(default=None, eq=False)  # of `next`
+    is_unfinished: bool = attrs.field(default=False, eq=False)  # This is a part of a page, which goes on at `next`.
+    scanned: int = attrs.field(default=0, eq=False)  # for the query of the next part
 
 
 @attrs.frozen
@@ -430,6 +435,7 @@ class ChangesPage:
     more: bool  # there are further changes already
     mark: Mark | None = attrs.field(default=None, eq=False)  # of `position`
     rollback: Rollback | None = None
+    is_unfinished: bool = attrs.field(default=False, eq=False)  # as in `TransfersPage`
 
 
 @frozen
@@ -498,6 +504,11 @@ Answer = (
     | NotFound
     | OtherHistory
 )
+
+
+def page_limit(limit: int) -> int:
+    """Return how many records a full page has, if its query has this limit."""
+    return min(max(limit, 1), PAGE_RECORDS_MAX)
 
 
 def selected_prefixes(prefix: str, within: tuple[str, ...]) -> tuple[str, ...]:

@@ -73,7 +73,7 @@ from bankd.core.replica.log_reads import with_entries
 from bankd.core.replica.membership_changes import MembershipChanges
 from bankd.core.replica.past_programs import Past
 from bankd.core.replica.proposing import Proposer
-from bankd.core.replica.reads import FiledRead, Reads
+from bankd.core.replica.reads import FiledRead, Reads, RestOfPage, Waiter, with_part
 from bankd.core.replica.snapshot_policy import NO_SNAPSHOTS, SnapshotPolicy
 from bankd.core.replica.snapshots import Snapshots
 from bankd.core.replica.upgrade import Upgrade
@@ -551,17 +551,31 @@ class Replica:
                 kinds.add(type(call.query))
                 self._answer_ns_left -= costs.PREPARE_NS
                 continue
-            if isinstance(result, FiledRead):
-                self._reads.wait_for_files(result)
-                self._history.want(result.wanted)
-                self._answer_ns_left -= costs.READ_NS
-            else:
-                self._answer(call.reply_to, result)
-                self._answer_ns_left -= costs.answering_ns(result, self.ledger.account_count)
+            rest = self._conclude(call, result)
+            if rest is not None and isinstance(call, RestOfPage):  # Most pages have two parts. A long one takes turns.
+                unprepared.append(rest)
+            elif rest is not None:
+                self._reads.put_back(rest)
             if self._answer_ns_left <= 0:
                 break
         for call in (*unprepared[1:], *unprepared[:1]):  # another one has the next step: it may need no more than that
             self._reads.put_back(call)
+
+    def _conclude(self, call: Waiter, result: Result | FiledRead) -> ReadCall | None:
+        """Answer a read, or let it wait for history files. If its page is unfinished, return the call for the rest."""
+        if isinstance(result, FiledRead):
+            self._reads.wait_for_files(result)
+            self._history.want(result.wanted)
+            self._answer_ns_left -= costs.READ_NS
+            return None
+        self._answer_ns_left -= costs.answering_ns(result, self.ledger.account_count)
+        if isinstance(result, ReadDone) and not isinstance(call, DigestCall):
+            whole = with_part(call.call if isinstance(call, FiledRead) else call, result)
+            if isinstance(whole, ReadCall):
+                return whole
+            result = whole
+        self._answer(call.reply_to, result)
+        return None
 
     def _answer(self, reply_to: ReplyTo, result: Result) -> None:
         self._replies.append(Reply(reply_to, result))

@@ -9,6 +9,7 @@
 4. An `at_least` read and a digest wait only for their index.
 5. Reads that can be answered are handed out in the order in which they became answerable.
 6. If an answer needs transfers from history files, the read waits once more, until the driver has read them.
+7. A page may take several parts. After each, the read waits behind the others (`with_part`).
 
 Invariant: a linearizable read is answered only after a round that started after the read arrived.
 Invariant: at most one round is in progress, and at most one round without calls waits for its index.
@@ -26,6 +27,8 @@ import attrs
 
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import BlocksWanted, HistoryResult, PageRead, PageWanted, Wanted
+from bankd.core.ledger.queries import BalanceFound, ChangesPage
+from bankd.core.ledger.reads.full_pages import joined, rest_of
 from bankd.core.replica import refusals
 from bankd.core.replica.effects import AnswerCall, ReadDone
 from bankd.core.replica.events import DigestCall, ReadCall, ReplyTo
@@ -53,6 +56,13 @@ class FiledRead:
     @property
     def deadline_ns(self) -> int:
         return self.call.deadline_ns
+
+
+@frozen
+class RestOfPage(ReadCall):
+    """A read whose `query` asks for the rest of a page."""
+
+    begun: ReadDone
 
 
 Waiter = ReadCall | DigestCall | FiledRead
@@ -229,7 +239,8 @@ class Reads:
         if not ledger.applied_index:
             return refusals.no_state()
         age_ms = 0 if isinstance(call.mode, Linearizable) else self.age_ms(now_ns)
-        if isinstance(call.mode, Bounded) and not self.is_within(call.mode.max_age_ms, now_ns):
+        is_first_part = not isinstance(call, RestOfPage)
+        if is_first_part and isinstance(call.mode, Bounded) and not self.is_within(call.mode.max_age_ms, now_ns):
             return refusals.too_old(age_ms, call.mode.max_age_ms)
         answer = ledger.read(call.query, clock_ns)
         if isinstance(answer, Wanted):
@@ -288,3 +299,14 @@ class Reads:
     def _wait_for(self, index: LogIndex, calls: Sequence[Waiter], started_ns: int | None = None) -> None:
         self._order += 1
         heapq.heappush(self.waiting, IndexWait(index, self._order, list(calls), started_ns))
+
+
+def with_part(call: ReadCall, done: ReadDone) -> ReadDone | RestOfPage:
+    """Return the whole answer to a call, or the call for the rest if `done` is a part that does not end its page."""
+    if isinstance(done.answer, BalanceFound):  # the most frequent answer
+        return done
+    rest = rest_of(call.query, done.answer, done.index)
+    if isinstance(call, RestOfPage):
+        index = done.index if isinstance(done.answer, ChangesPage) else call.begun.index
+        done = ReadDone(joined(call.begun.answer, done.answer), index, call.begun.age_ms)
+    return done if rest is None else RestOfPage(call.reply_to, rest, call.mode, call.deadline_ns, done)

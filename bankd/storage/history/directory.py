@@ -68,15 +68,23 @@ class ValueDates:
 
     earliest: Numbers
     latest: Numbers
+    _first: int = attrs.field(init=False)  # These two are of the whole file.
+    _last: int = attrs.field(init=False)
 
-    def may_have(self, block: int, date_min: str, date_max: str) -> bool:
-        """Whether a row of this block may have a value date within these bounds. An empty bound sets no limit."""
-        earliest, latest = self.earliest[block], self.latest[block]
-        return latest > 0 and _date(latest) >= date_min and (not date_max or _date(earliest) <= date_max)
+    @_first.default
+    def _find_first(self) -> int:
+        return min(filter(None, self.earliest.values()), default=0)
 
+    @_last.default
+    def _find_last(self) -> int:
+        return max(self.latest.values(), default=0)
 
-def _date(number: int) -> str:
-    return f"{number // 10_000:04}-{number // 100 % 100:02}-{number % 100:02}"
+    def may_have(self, days: range) -> bool:
+        """Whether a row of the file may have one of these value dates."""
+        return 0 < self._first < days.stop and self._last >= days.start
+
+    def block_may_have(self, block: int, days: range) -> bool:
+        return 0 < self.earliest[block] < days.stop and self.latest[block] >= days.start
 
 
 @attrs.define(eq=False)

@@ -47,6 +47,7 @@ import attrs
 from bankd.core.columns import FIXED, NUMBERED, Column, Kind
 from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.filed import FiledTransfer, HistoryFile, RecordedRequest, RowKind
+from bankd.core.ledger.reads.conditions import has_text
 from bankd.core.ledger.state.blocks import ROWS_MAX, EntryRows, RequestRows, TransferRows
 from bankd.core.ledger.state.transfers import NO_ACCOUNT, WITH_AVAILABLE, named_rows
 from bankd.storage.files.file_names import HISTORY_SUFFIX, REQUESTS_SUFFIX
@@ -203,6 +204,17 @@ class HistoryBlock:
         column = self.optional.get(name)
         return None if column is None else column.get(row - self.first_row)
 
+    def values(self, name: str) -> dict[int, Any]:
+        """Return all values of an optional column, by the place of their row."""
+        return self.optional[name].by_row() if name in self.optional else {}
+
+    def places_with(self, name: str, folded: str) -> list[int]:
+        """Return the places of the rows whose text in an optional column contains this one, in upper or lower case."""
+        column = self.optional.get(name)
+        if column is None or (isinstance(column.values, Texts) and not has_text(column.values.data.decode(), folded)):
+            return []
+        return [place for place, value in column.by_row().items() if has_text(value, folded)]
+
     def run_of(self, row: int) -> int:
         """Return which of the block's entries recorded a row."""
         return self.first_rows.count_below(row + 1) - 1
@@ -356,12 +368,13 @@ class AccountPage:
     rows: Numbers
     balances: Numbers  # of the account after each row
 
-    def entries_of(self, account: int) -> range:
-        """Return the places of an account's entries."""
+    def entries_of(self, account: int, begin: int, end: int) -> range:
+        """Return the places of an account's entries for the rows from `begin` on and before `end`."""
         place = self.accounts.count_below(account)
         if place == len(self.accounts) or self.accounts[place] != account:
             return range(0)
-        return range(self.ends[place - 1] if place else 0, self.ends[place])
+        own = self.ends[place - 1] if place else 0, self.ends[place]
+        return range(bisect_left(self.rows, begin, *own), bisect_left(self.rows, end, *own))
 
 
 def decode_page(data: bytes) -> AccountPage:

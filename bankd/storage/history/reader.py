@@ -6,13 +6,13 @@ memory: 40 KB for 262,144 transfers.
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Iterator, Sequence
-from itertools import compress
+from collections.abc import Callable, Collection, Iterator, Sequence
 from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
 from fastcrc.crc32 import iscsi as crc32c
 
+from bankd.core.days import day_number
 from bankd.core.ledger.filed import RowKind
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.errors import DiskFailed
@@ -99,7 +99,15 @@ class HistoryReader:
 
     def may_have_value_date(self, row: int, date_min: str, date_max: str) -> bool:
         """Whether the block with this row may have a value date within these bounds. This reads nothing."""
-        return self._directory.value_dates.may_have((row - self.first_row) // ROWS_MAX, date_min, date_max)
+        return bool(self.with_value_dates((row,), date_min, date_max))
+
+    def with_value_dates(self, rows: Sequence[int], date_min: str, date_max: str) -> list[int]:
+        """Return those of these rows for which `may_have_value_date` holds. An empty bound sets no limit."""
+        dates, first = self._directory.value_dates, self.first_row
+        days = range(day_number(date_min), day_number(date_max or "9999-12-31") + 1)
+        if not dates.may_have(days):
+            return []
+        return [row for row in rows if dates.block_may_have((row - first) // ROWS_MAX, days)]
 
     def requests_block(self, row: int) -> RequestsBlock:
         """Return the block of requests that has this row."""
@@ -126,14 +134,9 @@ class HistoryReader:
         fitting = bisect_right(parts.begins, parts.begins[first] + bytes_max) - 1 - first
         return self._blocks(row, max(fitting, 1), lambda data, _: data)
 
-    def scan(self, row: int, count: int, text: str) -> tuple[range, list[int]]:
-        """Look for a text in the bytes of a group of `count` blocks: the group that has this row. Nothing is decoded.
-
-        Return the rows of the group, and the first row of each block that has these bytes, in whichever column.
-        """
-        first, wanted = row - (row - self.first_row) % (count * ROWS_MAX), text.encode()
-        rows = range(first, min(first + count * ROWS_MAX, self.end_row))
-        return rows, list(compress(rows[::ROWS_MAX], self._blocks(first, count, lambda data, _: wanted in data)))
+    def has_texts(self, row: int, texts: Collection[str]) -> bool:
+        """Whether the block with this row has the bytes of all these texts, in whichever column. Nothing is decoded."""
+        return self._blocks(row, 1, lambda data, _: all(text.encode() in data for text in texts))[0]
 
     def _blocks(self, row: int, count: int, decode: Callable[[bytes, int], T]) -> list[T]:
         parts, first = self._directory.blocks, (row - self.first_row) // ROWS_MAX
@@ -166,16 +169,15 @@ class HistoryReader:
     def balances_of(self, account: int, begin: int, end: int, *, newest_first: bool) -> Iterator[tuple[int, int]]:
         """Yield an account's rows in `range(begin, end)`, each with the account's balance after it."""
         firsts = self._directory.pages
-        keys = _Pairs(firsts)
-        first = max(bisect_right(keys, (account, begin)) - 1, 0)
-        behind = bisect_left(keys, (account, end))
+        own = bisect_left(firsts.keys, account), bisect_right(firsts.keys, account)  # the pages that begin with it
+        first = max(bisect_right(firsts.more_keys, begin, *own) - 1, 0)
+        behind = bisect_left(firsts.more_keys, end, *own)
         numbers = range(first, behind)
         for number in reversed(numbers) if newest_first else numbers:
             [page] = self._parts(firsts, range(number, number + 1), lambda data, _: decode_page(data))
-            places = page.entries_of(account)
+            places = page.entries_of(account, begin, end)
             for place in reversed(places) if newest_first else places:
-                if begin <= page.rows[place] < end:
-                    yield page.rows[place], page.balances[place]
+                yield page.rows[place], page.balances[place]
 
     def content_id(self) -> Iterator[bytes | None]:
         """Hash the whole file in steps. Yield None after each piece, and the content id at the end."""
@@ -206,16 +208,3 @@ class HistoryReader:
             except ValueError as error:
                 raise damaged(self.path, begin, f"what its program wrote, not {error}") from error
         return decoded
-
-
-class _Pairs:
-    """The first account and row of each page, for bisection."""
-
-    def __init__(self, pages: Parts) -> None:
-        self._pages = pages
-
-    def __len__(self) -> int:
-        return len(self._pages)
-
-    def __getitem__(self, number: int) -> tuple[int, int]:
-        return self._pages.keys[number], self._pages.more_keys[number]

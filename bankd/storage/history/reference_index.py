@@ -37,12 +37,17 @@ def table_of(blocks: Sequence[Records]) -> Table:
     return Table.merged([Table(records, no_links) for records in (np.empty(0, ID), *blocks)])
 
 
-def blocks_with(segment: Segment, reference: str) -> Sequence[int]:
-    """Return the first rows of the blocks that may have a reference, in order.
+def blocks_with(segment: Segment, keys: Sequence[tuple[str, str]]) -> Sequence[int] | None:
+    """Return the first rows of the blocks that may have all keys, in order. Each key follows the name of its column.
 
-    This blocks, and may raise SegmentUnusable.
+    Return None if the segment covers none of these columns. This blocks, and may raise SegmentUnusable.
     """
-    return segment.rows_with(hash_ids([reference])) if segment.contents.records else ()
+    known = [key for name, key in keys if name == "reference"]
+    if not known:
+        return None
+    if not segment.contents.records:
+        return ()
+    return sorted(set.intersection(*[set(segment.rows_with(hash_ids([key]))) for key in known]))
 
 
 @attrs.define(eq=False)

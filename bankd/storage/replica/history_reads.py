@@ -7,7 +7,7 @@ interpreter's lock.
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from itertools import groupby, islice, repeat
+from itertools import groupby, islice
 from typing import Final, Protocol
 
 import attrs
@@ -34,9 +34,9 @@ from bankd.core.ledger.filed import (
     Wanted,
     of_kind,
 )
-from bankd.core.ledger.queries import PAGE_RECORDS_MAX, ListTransfers, Moment
-from bankd.core.ledger.reads.conditions import exact_value, matching_payments, row_matches, tests_payments, tests_values
-from bankd.core.ledger.reads.history import ROWS_READ_MAX, VALUES_READ_MAX
+from bankd.core.ledger.queries import Moment
+from bankd.core.ledger.reads.conditions import matching_payments, row_matches, tests_payments
+from bankd.core.ledger.reads.plan import Part, PartEnd, in_page_order
 from bankd.core.ledger.reads.within import LOWERING_FLAGS, sees_row
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.storage.history.format import HistoryBlock
@@ -46,15 +46,16 @@ from bankd.storage.history.reader import HistoryReader
 from bankd.storage.history.reference_index import ReferenceIndex
 from bankd.storage.replica.filed_balances import balances_before
 from bankd.storage.replica.filed_payments import read_payments
-from bankd.storage.replica.history_search import Passed, Search, rows_of_accounts
+from bankd.storage.replica.history_search import Passed, Search
 from bankd.storage.replica.jobs import Work, blocking, run_blocking
-from bankd.types import AccountId, LogIndex, TimeNs
+from bankd.types import LogIndex, TimeNs
 
 BLOCKS_STEP: Final = 8
 IDS_STEP: Final = 256  # looked up in the id index
 STORED_BYTES_MAX: Final = 256 << 10  # the limit for the undecoded blocks in one answer
-BLOCKS_MAX: Final = 2_000  # for one page: an account's transfers may each be in another block
-COMPARED_BLOCK_COST: Final = 3  # comparing all rows of a block costs as much as reading this many more blocks
+PAGE_BLOCKS_STEP: Final = 48  # Most pages then need one step. A scan takes BLOCKS_STEP, because other reads wait.
+BLOCKS_MAX: Final = 1_000  # for one part of a page: an account's transfers may each be in another block
+ROWS_PER_BLOCK: Final = 10  # looking at this many rows takes as long as reading one block
 
 
 class Readers(Protocol):
@@ -80,16 +81,23 @@ class HistoryFiles:
     )
     blocks_read: int = 0
     _block: HistoryBlock | None = None  # the last one that was read
+    _file_rows: int = attrs.field(init=False, default=0)
+
+    @property
+    def file_rows(self) -> int:
+        """How many rows each file of transfers has."""
+        self._file_rows = self._file_rows or self.reader(0).end_row
+        return self._file_rows
 
     def reader(self, number: int) -> HistoryReader:
         return self.source.reader(self.files[number])
 
     def reader_of(self, row: int) -> HistoryReader:
-        return self.reader(row // self.reader(0).end_row)
+        return self.reader(row // self.file_rows)
 
     def reference_segment(self, row: int) -> Segment | None:
         """Return the segment of the index by reference that covers this row, if there is a usable one."""
-        return self.references.segment_of(self.files[row // self.reader(0).end_row])
+        return self.references.segment_of(self.files[row // self.file_rows])
 
     def transfer(self, row: int) -> FiledTransfer:
         return self.block_of(row).transfer(row)
@@ -138,13 +146,17 @@ class HistoryFiles:
     def first_rows_of_entries(self, rows: Sequence[int]) -> dict[int, int]:
         return {row: self.first_row_of_entry(row) for row in rows}
 
-    def balances_of(self, account: int, begin: int, end: int, *, newest_first: bool) -> Iterator[tuple[int, int]]:
-        """Yield the rows of an account from `begin` on and before `end`, each with its balance after that."""
-        if begin < end:
-            file_rows = self.reader(0).end_row
-            numbers = range(begin // file_rows, (end - 1) // file_rows + 1)
-            for number in reversed(numbers) if newest_first else numbers:
-                yield from self.reader(number).balances_of(account, begin, end, newest_first=newest_first)
+    def first_row_of_file_with(self, index: int) -> int:
+        """Return the first row of the oldest file that may have rows of this log index or later. It reads no block."""
+        number = bisect_left(range(len(self.files)), index, key=lambda number: self.reader(number).first_index)
+        return max(number - 1, 0) * self.file_rows
+
+    def balance_before(self, account: int, row: int, first_row: int) -> int | None:
+        """Return what an account held before a row, or None if it had no row since the file at `first_row`."""
+        for first in reversed(range(first_row, row, self.file_rows)):
+            for _, balance in self.reader_of(first).balances_of(account, first, row, newest_first=True):
+                return balance
+        return None
 
 
 def read_history(files: HistoryFiles, wanted: Wanted) -> Work[HistoryResult]:
@@ -172,7 +184,7 @@ def apply_entry(
 def _read_blocks(files: HistoryFiles, row: int) -> PageRead:
     reader = files.reader_of(row)
     blocks = tuple(reader.stored_blocks(row, STORED_BYTES_MAX))
-    return PageRead((), (), None, None, 0, blocks=blocks, first_row=reader.block_rows(row).start)
+    return PageRead((), (), None, PartEnd(None), blocks=blocks, first_row=reader.block_rows(row).start)
 
 
 def _read_payments(files: HistoryFiles, wanted: PaymentsWanted) -> PaymentsRead:
@@ -225,134 +237,82 @@ def _steps(rows: Iterable[int]) -> Iterator[list[int]]:
         yield [row for of_block in step for row in of_block]
 
 
-@attrs.define(eq=False)
-class _Page:
-    """A page in the making."""
+class _FiledPart:
+    """A part of a page in the making."""
 
-    query: ListTransfers
-    ids: Sequence[AccountId]  # the ids of all accounts, by number
-    rows: Iterator[tuple[int, int] | Passed]  # that may match, in order, each with the account's balance
-    limit: int
-    transfers: list[FiledTransfer] = attrs.field(factory=list)
-    found: list[int] = attrs.field(factory=list)  # their rows
-    balances: list[int] = attrs.field(factory=list)
-    reads: int = 0  # the work so far; comparing a row's values counts as several reads, because it takes as long
-    last: int | None = None  # the row that was read last; None: there is no other
+    def __init__(self, files: HistoryFiles, wanted: PageWanted) -> None:
+        """Find the range of rows, and read the first step. This blocks."""
+        self._files, self._plan, self._ids = files, wanted.plan, wanted.ids
+        begin, self.end = _bounds(files, wanted)
+        oldest = files.first_row_of_file_with(wanted.opened_index) if wanted.opened_index else 0
+        self._balance = None
+        if wanted.wants_balance and wanted.number is not None:
+            balance = files.balance_before(wanted.number, self.end if wanted.query.newest_first else begin, oldest)
+            self._balance = wanted.opening if balance is None else balance
+        self._part = Part(self._plan, in_page_order(wanted.query, max(begin, oldest), self.end))
+        self._candidates = Search(files, self._plan, wanted.ids).rows(self._part.window)
+        self._rows_read = 0
+        self._transfers: list[FiledTransfer] = []
+        self.found: dict[int, int] = {}  # their rows, each with the account's balance
+        self.is_done = False
+        self.read_some()
 
-    def read_some(self, files: HistoryFiles) -> bool:
-        """Read on. Return whether the page is complete."""
-        blocks_max = files.blocks_read + BLOCKS_STEP
-        while files.blocks_read < blocks_max:
-            if (
-                len(self.transfers) == self.limit or self.reads >= ROWS_READ_MAX or files.blocks_read >= BLOCKS_MAX
-            ) and self.reads:
-                if next(self.rows, None) is None:
-                    self.last = None
-                return True
-            following = next(self.rows, None)
-            if following is None:
-                self.last = None
-                return True
-            self.last = following[0]
-            if isinstance(following, Passed):
-                self.reads += 1
+    def read_some(self) -> None:
+        """Do one step. This blocks."""
+        work_max = min(self._work + (BLOCKS_STEP if self._plan.is_scan else PAGE_BLOCKS_STEP), BLOCKS_MAX)
+        for candidate in self._candidates:
+            if isinstance(candidate, Passed):
+                self._part.pass_over(candidate.row)
             else:
-                self._read_row(files, *following)
-        return False
+                self._read_row(*candidate)
+            if self._part.ends_page or self._work >= work_max:
+                self.is_done = self._part.ends_page or self._work >= BLOCKS_MAX
+                return
+        self.is_done = True
 
-    def _read_row(self, files: HistoryFiles, row: int, balance: int) -> None:
-        query = self.query
-        block = files.block_of(row) if _block_may_match(files, query, row) else None
-        self.reads += ROWS_READ_MAX // VALUES_READ_MAX if block is None or tests_values(query, block.optional) else 1
-        if block is not None and self._matches(block, row):
-            self.transfers.append(block.transfer(row))
-            self.found.append(row)
-            self.balances.append(balance)
+    def result(self) -> PageRead:
+        balances = () if self._plan.query.account is None else tuple(self.found.values())
+        return PageRead(tuple(self._transfers), balances, self._balance, self._part.end())
+
+    @property
+    def _work(self) -> int:
+        return self._files.blocks_read + self._rows_read // ROWS_PER_BLOCK
+
+    def _read_row(self, row: int, balance: int) -> None:
+        block = self._files.block_of(row)
+        self._rows_read += 1
+        if not self._plan.selects(partial(block.value, row)):
+            self._part.pass_over(row)
+        elif self._part.offer(row, matches=self._matches(block, row)):
+            self._transfers.append(block.transfer(row))
+            self.found[row] = balance
 
     def _matches(self, block: HistoryBlock, row: int) -> bool:
-        query, place = self.query, row - block.first_row
+        query, place = self._plan.query, row - block.first_row
         if tests_payments(query):
             payment = row, block.sources[place], block.targets[place], block.amounts[place]
-            if row not in matching_payments(query, self.ids, [payment]):
+            if row not in matching_payments(query, self._ids, [payment]):
                 return False
         # A short page would show that a hidden row matches.
         if query.within and any(block.value(row, flag) for flag in LOWERING_FLAGS):
             filed = block.transfer(row)
-            record = attrs.evolve(filed.record, source=self.ids[filed.source], target=self.ids[filed.target])
+            record = attrs.evolve(filed.record, source=self._ids[filed.source], target=self._ids[filed.target])
             if not sees_row(query.within, record):
                 return False
         return row_matches(query, block.statuses[place], partial(block.value, row))
 
 
-def _block_may_match(files: HistoryFiles, query: ListTransfers, row: int) -> bool:
-    """Whether the block with this row must be read. The directory of its file has its range of value dates."""
-    if not query.value_date_min and not query.value_date_max:
-        return True
-    return files.reader_of(row).may_have_value_date(row, query.value_date_min, query.value_date_max)
-
-
-def _rows_of_all(files: HistoryFiles, wanted: PageWanted, rows: range) -> Iterator[tuple[int, int] | Passed]:
-    """Yield those of these rows that may match, each with the balance 0.
-
-    Of a block that cannot match, only the last row is yielded, so that the page can end there. A tenant's page skips no
-    block, or its end would show which value dates others have used.
-    """
-    query = wanted.query
-    while rows:
-        block = files.reader_of(rows[0]).block_rows(rows[0])
-        count = rows[0] - block.start + 1 if query.newest_first else block.stop - rows[0]
-        of_block, rows = rows[:count], rows[count:]
-        if not query.within and not _block_may_match(files, query, block.start):
-            yield of_block[-1], 0
-        elif not tests_payments(query):
-            yield from zip(of_block, repeat(0))
-        else:
-            read = files.block_of(block.start)
-            files.blocks_read += COMPARED_BLOCK_COST
-            payments = zip(block, read.sources.values(), read.targets.values(), read.amounts.values(), strict=True)
-            found = [(row, 0) for row in matching_payments(query, wanted.ids, payments) if row in of_block]
-            yield from found[:: of_block.step]
-            if rows:
-                yield Passed(of_block[-1])
-
-
-def _candidates(files: HistoryFiles, wanted: PageWanted, begin: int, end: int) -> Iterator[tuple[int, int] | Passed]:
-    """Choose the quickest way to the rows that may match. Of the values, only references have an index."""
-    query, exact = wanted.query, exact_value(wanted.query)
-    rows = range(begin, end)[:: -1 if query.newest_first else 1]
-    if wanted.numbers is not None and (exact is None or exact.column != "reference"):
-        return rows_of_accounts(files, wanted.numbers, rows)
-    if exact is not None:
-        return Search(files, exact, wanted.number).rows(rows)
-    if wanted.number is None:
-        return _rows_of_all(files, wanted, rows)
-    return files.balances_of(wanted.number, begin, end, newest_first=query.newest_first)
-
-
 def _read_page(files: HistoryFiles, wanted: PageWanted) -> Work[PageRead]:
-    query, number, newest_first = wanted.query, wanted.number, wanted.query.newest_first
-    begin, end = yield from blocking(partial(_bounds, files, wanted))
-    balance = None
-    if wanted.wants_balance and number is not None:
-        balance = yield from blocking(partial(_balance_before, files, number, end if newest_first else begin))
-        balance = wanted.opening if balance is None else balance
-    limit = min(max(query.limit, 1), PAGE_RECORDS_MAX)
-    page = _Page(query, wanted.ids, _candidates(files, wanted, begin, end), limit)
-    while not (yield from blocking(partial(page.read_some, files))):
-        pass
-    read = PageRead(
-        transfers=tuple(page.transfers),
-        balances=() if number is None else tuple(page.balances),
-        balance=balance,
-        next_row=None if page.last is None else page.last if newest_first else page.last + 1,
-        rows_read=page.reads,
-    )
+    part = yield from blocking(partial(_FiledPart, files, wanted))
+    while not part.is_done:
+        yield from blocking(part.read_some)
+    read = part.result()
     if wanted.after is None:
         return read
     if wanted.step_end is not None:
         last = yield from blocking(partial(_last_row, files, wanted.step_end))
         read = attrs.evolve(read, last_of_step=last)
-    return (yield from _with_places(files, page.found, read, end))
+    return (yield from _with_places(files, list(part.found), read, part.end))
 
 
 def _last_row(files: HistoryFiles, index: LogIndex) -> LastRow | None:
@@ -367,7 +327,7 @@ def _last_row(files: HistoryFiles, index: LogIndex) -> LastRow | None:
 
 def _with_places(files: HistoryFiles, rows: list[int], read: PageRead, end: int) -> Work[PageRead]:
     """Add what a page of changes needs besides."""
-    last = (end if read.next_row is None else read.next_row) - 1
+    last = (end if read.end.next_row is None else read.end.next_row) - 1
     index = LogIndex((yield from blocking(partial(files.index_of, last))))
     rows, indexes = [*rows, last], [*[transfer.record.index for transfer in read.transfers], index]
     row_of_entry = dict(zip(indexes, rows, strict=True))  # any of its rows
@@ -391,12 +351,6 @@ def _bounds(files: HistoryFiles, wanted: PageWanted) -> tuple[int, int]:
     if query.until_index:
         end = min(end, files.first_row_behind(query.until_index))
     return (min(begin, end), end) if query.newest_first else (begin, max(begin, end))
-
-
-def _balance_before(files: HistoryFiles, number: int, row: int) -> int | None:
-    """Return what an account held before this row, or None if it had no transfer until then."""
-    found = next(files.balances_of(number, 0, row, newest_first=True), None)
-    return None if found is None else found[1]
 
 
 def _read_balances(files: HistoryFiles, wanted: BalancesWanted) -> Work[BalancesRead]:

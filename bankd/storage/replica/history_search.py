@@ -1,16 +1,16 @@
-"""Find the rows of history files that have one reference, label or caller, without looking at the other rows.
+"""Find the rows of history files that may be on a page, without looking at each of the others.
 
-The search first finds the blocks that may have the value. For a reference it asks the index. Without an index it looks
-for the bytes of the value in the encoded blocks, which store texts as they are. Only these blocks are decoded.
-
-If the query also names an account, the search alternates between the blocks with the value and the rows of the account,
-and each jumps ahead to the other. So it is as fast as the rarer of the two allows.
-
-The rows of several accounts are merged from the table by account of each file (`rows_of_accounts`).
+| the plan selects | the search reads |
+|---|---|
+| accounts | their entries in the table by account of each file |
+| a reference or labels | the blocks that the index names. Where it lacks a file, the blocks that have these bytes |
+| value dates | the blocks whose range of dates fits, which the directory of a file has |
+| accounts and values | only the blocks that have both, so it is as fast as the rarer of the two allows |
+| nothing | all blocks, of which it tests whole columns |
 """
 
-from bisect import bisect_right
-from collections.abc import Iterator, Sequence
+from bisect import bisect_left
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from heapq import merge
 from itertools import groupby
@@ -19,14 +19,17 @@ from typing import Final, NamedTuple, Protocol
 
 import attrs
 
-from bankd.core.ledger.reads.conditions import ExactValue
+from bankd.core.columns import SEARCHED
+from bankd.core.ledger.queries import ListTransfers
+from bankd.core.ledger.reads.conditions import kinds_of, matching_payments, reasons_of, tests_payments
+from bankd.core.ledger.reads.plan import Plan, between
+from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.storage.history.format import HistoryBlock
 from bankd.storage.history.id_segment import Segment, SegmentUnusable
 from bankd.storage.history.reader import HistoryReader
 from bankd.storage.history.reference_index import blocks_with
+from bankd.types import AccountId, LegKind
 
-SCANNED_BLOCKS: Final = 64  # read at once: one or two megabytes
-SCAN_COST: Final = 8  # one scan takes about as long as reading and decoding this many single blocks
 LOOKUPS_PER_BLOCK: Final = 4  # this many lookups in a file's account table take as long as reading one block
 
 
@@ -35,122 +38,150 @@ class Files(Protocol):
 
     blocks_read: int
 
+    @property
+    def file_rows(self) -> int: ...
     def reader_of(self, row: int) -> HistoryReader: ...
     def block_of(self, row: int) -> HistoryBlock: ...
     def reference_segment(self, row: int) -> Segment | None: ...
-    def balances_of(self, account: int, begin: int, end: int, *, newest_first: bool) -> Iterator[tuple[int, int]]: ...
 
 
 class Passed(NamedTuple):
-    """Marks that a search has passed `row` without a further match, so a page may end there."""
+    """Marks that a search has passed `row` without a further match, so it may pause there."""
 
     row: int
 
 
+Candidate = tuple[int, int] | Passed  # a row, and the balance of the query's account after it
+
+
 @attrs.define(eq=False)
 class Search:
-    """The search for one page. It adds its work to `files.blocks_read`, and raises what `files` raises."""
+    """The search for one part of a page. It adds its work to `files.blocks_read`, and raises what `files` raises."""
 
     _files: Files
-    _wanted: ExactValue
-    _account: int | None
-    _known: range = range(0)  # For these rows, `_blocks` has the first rows of the blocks that may have the value.
-    _blocks: Sequence[int] = ()
+    _plan: Plan
+    _ids: Sequence[AccountId]  # of all accounts, by number
+    _looked_up: dict[Segment, Sequence[int] | None] = attrs.field(init=False, factory=dict)
 
-    def rows(self, rows: range) -> Iterator[tuple[int, int] | Passed]:
-        """Yield those of these rows that have the value and the account, each with the account's balance or 0.
+    def rows(self, rows: range) -> Iterator[Candidate]:
+        """Yield those of these rows that may match. They may ascend or descend.
 
-        `rows` may ascend or descend. The search yields after each few reads from the disk.
+        The search yields after each few reads from the disk, and at the end.
         """
+        plan, file_rows = self._plan, self._files.file_rows
         while rows:
-            count = self._without_match(rows)
-            if not count:
-                count = _leading(rows, self._block_rows(rows[0]))
-                yield from self._of_block(rows[:count])
-            if count < len(rows):
-                yield Passed(rows[count - 1])
-            rows = rows[count:]
+            first = rows[0] - rows[0] % file_rows
+            of_file = between(rows, first, first + file_rows)
+            if plan.accounts is None or plan.selects_values:
+                yield from self._of_blocks(of_file, first)
+            else:
+                yield from self._of_accounts(plan.accounts, of_file)
+            yield Passed(of_file[-1])
+            rows = rows[len(of_file) :]
 
-    def _without_match(self, rows: range) -> int:
-        """Return how many of the first rows certainly do not match. The cheapest way to tell comes first."""
-        if rows[0] not in self._known:
-            self._look_up(rows[0])
-        count = self._without_value(rows) or self._without_account(rows)
-        if count or rows[0] in self._known:
-            return count
-        self._files.blocks_read += SCAN_COST
-        self._known, self._blocks = self._files.reader_of(rows[0]).scan(rows[0], SCANNED_BLOCKS, self._wanted.value)
-        return self._without_value(rows)
+    def _of_accounts(self, accounts: Sequence[int], rows: range) -> Iterator[tuple[int, int]]:
+        """Yield those of these rows of one file that name one of the accounts, each once."""
+        self._files.blocks_read += len(accounts) // LOOKUPS_PER_BLOCK + 1
+        of_each = [self._of_account(account, rows) for account in accounts]
+        if len(of_each) == 1:
+            return of_each[0]
+        return ((row, 0) for row, _ in groupby(merge(*of_each, reverse=rows.step < 0), itemgetter(0)))
 
-    def _without_value(self, rows: range) -> int:
-        """Return how many of the first rows are known to lack the value."""
-        row = rows[0]
-        if row not in self._known:
-            return 0
-        place = bisect_right(self._blocks, row)
-        before = self._block_rows(self._blocks[place - 1]) if place else range(self._known.start, self._known.start)
-        behind = self._blocks[place] if place < len(self._blocks) else self._known.stop
-        return _leading(rows, range(before.stop, behind))
+    def _of_account(self, account: int, rows: range) -> Iterator[tuple[int, int]]:
+        first, last = sorted((rows[0], rows[-1]))
+        return self._files.reader_of(first).balances_of(account, first, last + 1, newest_first=rows.step < 0)
 
-    def _block_rows(self, row: int) -> range:
-        return self._files.reader_of(row).block_rows(row)
+    def _of_blocks(self, rows: range, first_of_file: int) -> Iterator[Candidate]:
+        """Yield the candidates among these rows of one file. A block is named by its first row."""
+        plan, query = self._plan, self._plan.query
+        first, last = sorted((rows[0], rows[-1]))
+        blocks: Sequence[int] = range(first - (first - first_of_file) % ROWS_MAX, last + 1, ROWS_MAX)
+        indexed = self._look_up(first) if plan.keys else None
+        if indexed is not None:
+            blocks = indexed[bisect_left(indexed, blocks[0]) : bisect_left(indexed, last + 1)]
+        if blocks and plan.by_value_date:
+            blocks = self._files.reader_of(first).with_value_dates(blocks, query.value_date_min, query.value_date_max)
+        texts = _stored_texts(plan) if indexed is None else ()
+        for of_block in self._with_accounts(rows, blocks[:: rows.step]):
+            if not texts or self._has_texts(of_block[0], texts):
+                yield from self._of_block(of_block)
+            yield Passed(of_block[-1])
 
-    def _look_up(self, row: int) -> None:
-        """Ask the index for the blocks around this row, if it covers them."""
-        segment = self._files.reference_segment(row) if self._wanted.column == "reference" else None
-        if segment is not None:
+    def _look_up(self, row: int) -> Sequence[int] | None:
+        """Return the blocks around this row that may have all keys, or None if the index cannot tell."""
+        segment = self._files.reference_segment(row)
+        if segment is None:
+            return None
+        if segment not in self._looked_up:
             self._files.blocks_read += bool(segment.contents.records)
             with suppress(SegmentUnusable):  # The segment is marked as failed, and the node makes it again.
-                self._blocks = blocks_with(segment, self._wanted.value)
-                self._known = range(segment.contents.first_row, segment.contents.end_row)
+                self._looked_up[segment] = blocks_with(segment, self._plan.keys)
+        return self._looked_up.get(segment)
 
-    def _without_account(self, rows: range) -> int:
-        """Return how many of the first rows certainly lack the account, or 0 if it has a row in the first block."""
-        if self._account is None:
-            return 0
-        reader = self._files.reader_of(rows[0])
-        of_file = rows[: _leading(rows, range(reader.first_row, reader.end_row))]
+    def _with_accounts(self, rows: range, blocks: Sequence[int]) -> Iterator[range]:
+        """Yield the rows of each of these blocks, without the blocks that the plan's accounts have no row in.
+
+        With many accounts and few blocks, reading the blocks is quicker than asking for each account.
+        """
+        accounts = self._plan.accounts
+        of_blocks = (between(rows, first, first + ROWS_MAX) for first in blocks)
+        if accounts is None or len(accounts) > LOOKUPS_PER_BLOCK * len(blocks):
+            yield from of_blocks
+            return
+        self._files.blocks_read += len(accounts) // LOOKUPS_PER_BLOCK + 1
+        next_rows = dict.fromkeys(accounts, -1)  # An account is looked up again only when this row is passed.
+        for of_block in of_blocks:
+            ahead = range(of_block.start, rows.stop, rows.step)
+            for account in [account for account, row in next_rows.items() if row not in ahead]:
+                if (entry := next(self._of_account(account, ahead), None)) is None:
+                    del next_rows[account]
+                else:
+                    next_rows[account] = entry[0]
+            if not next_rows:
+                return
+            if any(row in of_block for row in next_rows.values()):
+                yield of_block
+
+    def _has_texts(self, row: int, texts: Collection[str]) -> bool:
         self._files.blocks_read += 1
-        for row, _ in self._balances(self._account, of_file):
-            return 0 if row in reader.block_rows(rows[0]) else rows.index(row)
-        return len(of_file)
+        return self._files.reader_of(row).has_texts(row, texts)
 
     def _of_block(self, rows: range) -> list[tuple[int, int]]:
-        block = self._files.block_of(rows[0])
-        column = block.optional.get(self._wanted.column)
-        values = {} if column is None else column.by_row()
-        places = [place for place, value in values.items() if self._wanted.test(value, self._wanted.value)]
+        plan, block = self._plan, self._files.block_of(rows[0])
+        places = _selected_places(plan, block) if plan.uses_index else _likely_places(plan.query, block, self._ids)
         found = [row for place in places if (row := block.first_row + place) in rows][:: rows.step]
-        if self._account is None or not found:
+        if not found or not plan.accounts or plan.query.account is None:
             return [(row, 0) for row in found]
-        balances = dict(self._balances(self._account, rows))
-        return [(row, balances[row]) for row in found if row in balances]
-
-    def _balances(self, account: int, rows: range) -> Iterator[tuple[int, int]]:
-        first, last = sorted((rows[0], rows[-1]))
-        return self._files.balances_of(account, first, last + 1, newest_first=rows.step < 0)
+        balances = dict(self._of_account(plan.accounts[0], range(found[0], found[-1] + rows.step, rows.step)))
+        return [(row, balances[row]) for row in found]
 
 
-def rows_of_accounts(files: Files, accounts: Sequence[int], rows: range) -> Iterator[tuple[int, int] | Passed]:
-    """Yield those of these rows that name one of the accounts, each once and with the balance 0.
-
-    `rows` may ascend or descend. The work is added to `files.blocks_read`.
-    """
-    newest_first = rows.step < 0
-    while rows and accounts:
-        reader = files.reader_of(rows[0])
-        count = _leading(rows, range(reader.first_row, reader.end_row))
-        first, last = sorted((rows[0], rows[count - 1]))
-        files.blocks_read += len(accounts) // LOOKUPS_PER_BLOCK + 1
-        of_each = [reader.balances_of(account, first, last + 1, newest_first=newest_first) for account in accounts]
-        yield from ((row, 0) for row, _ in groupby(merge(*of_each, reverse=newest_first), itemgetter(0)))
-        if count < len(rows):
-            yield Passed(rows[count - 1])
-        rows = rows[count:]
+def _stored_texts(plan: Plan) -> list[str]:
+    """Return texts without which a block need not be decoded."""
+    if plan.uses_index or plan.query.within:
+        return [key for _, key in plan.keys]
+    return [plan.query.caller] if plan.query.caller else []
 
 
-def _leading(rows: range, within: range) -> int:
-    """Return how many of the first rows lie within an ascending range."""
-    if rows[0] not in within:
-        return 0
-    return min(within.stop - rows[0] if rows.step > 0 else rows[0] - within.start + 1, len(rows))
+def _selected_places(plan: Plan, block: HistoryBlock) -> list[int]:
+    """Return the places of the rows of a block that have the plan's accounts, and may have its values."""
+    name, key = plan.keys[0] if plan.keys else ("value_date", "")
+    places = [place for place, value in block.values(name).items() if key in value]
+    if plan.accounts is None:
+        return places
+    accounts = set(plan.accounts)
+    return [place for place in places if block.sources[place] in accounts or block.targets[place] in accounts]
+
+
+def _likely_places(query: ListTransfers, block: HistoryBlock, ids: Sequence[AccountId]) -> Iterable[int]:
+    """Return the places of the rows of a block that pass one condition, which is tested on a whole column."""
+    places = range(len(block))
+    if query.text and not query.within:
+        return sorted({place for name in SEARCHED for place in block.places_with(name, query.text.casefold())})
+    if tests_payments(query):
+        payments = zip(places, block.sources.values(), block.targets.values(), block.amounts.values(), strict=True)
+        return matching_payments(query, ids, payments)
+    if query.statuses and set(block.statuses).isdisjoint(reasons_of(query.statuses)):
+        return ()
+    kinds, wanted, usual = block.values("kind"), kinds_of(query), LegKind.TRANSFER
+    return [place for place in places if kinds.get(place, usual) in wanted]

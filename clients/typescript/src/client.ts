@@ -329,7 +329,8 @@ export class BankClient {
     const hasNewCondition = [request.kinds, request.reference, request.caller, request.valueDateMin, request.valueDateMax].some(({ length }) => length > 0);
     const page = await checkSearched(request, this.#caller.call(LedgerService.method.listTransfers, request, { timeoutMs, signal, hasNewCondition }));
     const { transfers, nextPageToken, index, ageMs, balance } = page;
-    return { transfers: transfers.map(toListed), nextPageToken, index, ageMs: Number(ageMs), balance };
+    const stoppedEarly = nextPageToken !== '' && transfers.length < request.limit; // A node up to 0.4.0 does not say so itself.
+    return { transfers: transfers.map(toListed), nextPageToken, stoppedEarly, index, ageMs: Number(ageMs), balance };
   }
 
   /**

@@ -226,7 +226,7 @@ export interface Sums {
 
 export interface AccountsPage extends AsOf {
   readonly accounts: readonly Account[];
-  /** Whether others follow. With `atIndex` or `labels` the page may be empty nevertheless. */
+  /** Whether others follow. */
   readonly more: boolean;
   /** For the `after` of the next page; empty after the last one. */
   readonly nextAfter: string;
@@ -238,8 +238,10 @@ export interface AccountsPage extends AsOf {
 }
 
 export interface TransfersPage extends AsOf {
-  /** There may be none, although others follow. */
+  /** As many as `limit`, unless this is the last page or has `stoppedEarly`. */
   readonly transfers: readonly ListedTransfer[];
+  /** A search that must scan has reached its bound. So the page is short or empty, although others follow. */
+  readonly stoppedEarly: boolean;
   /** For the next page; empty after the last one. */
   readonly nextPageToken: string;
   /** Of the account where its first page begins: before the oldest transfer, or after the newest one. `undefined`: it was not open yet. */

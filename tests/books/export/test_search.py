@@ -167,7 +167,7 @@ def test_a_prefix_reads_only_the_blocks_of_few_accounts_and_a_bounded_part_for_m
     monkeypatch, merged_max, is_one_page
 ):
     monkeypatch.setattr(history, "MERGED_ACCOUNTS_MAX", merged_max)
-    monkeypatch.setattr(history_reads, "BLOCKS_MAX", 8)
+    monkeypatch.setattr(history_reads, "BLOCKS_MAX", 3)
     books = Books(filed=True)
     books.ledger.files.file_rows = 2048
     others = [Transaction(f"t{number}", [pay("b", "c", 1)]) for number in range(2047)]

@@ -22,6 +22,7 @@ from bankd.core.ledger.filed import (
     RowsWanted,
 )
 from bankd.core.ledger.reads import history
+from bankd.core.ledger.reads.plan import Part, in_page_order
 from bankd.core.ledger.state.transfers import WITH_AVAILABLE, missing_accounts
 from bankd.types import Reason, TransferStatus
 
@@ -124,18 +125,20 @@ class Files:
         own = [row for row in range(len(records)) if number is None or number in self._numbers(row)]
         held = [self._balance(row, number) for row in own if row < (end if query.newest_first else begin)]
         rows = [row for row in own if begin <= row < end][:: -1 if query.newest_first else 1]
-        limit = min(max(query.limit, 1), history.PAGE_RECORDS_MAX)
-        read = rows[: history.ROWS_READ_MAX]
-        found = [row for row in read if matches(query, records[row])][:limit]
-        last = found[-1] if len(found) == limit else read[-1] if read else None
-        next_row = None if last is None or last == rows[-1] else last if query.newest_first else last + 1
+        part, found = Part(wanted.plan, in_page_order(query, begin, end)), []
+        rows = [row for row in rows if row in part.window and wanted.plan.selects(records[row].optional.get)]
+        for row in rows[: history.ROWS_READ_MAX]:
+            if not part.ends_page and part.offer(row, matches=matches(query, records[row])):
+                found.append(row)
+        if part.window and not part.ends_page and len(rows) <= history.ROWS_READ_MAX:
+            part.pass_over(part.window[-1])
+        next_row = part.end().next_row
         last = (end if next_row is None else next_row) - 1
         return PageRead(
             tuple([self.transfers[row] for row in found]),
             () if number is None else tuple([self._balance(row, number) for row in found]),
             (held or [wanted.opening])[-1] if wanted.wants_balance else None,
-            next_row,
-            len(read),
+            part.end(),
             tuple([self._place(row) for row in found]),
             (records[last].index, self._place(last) + 1) if wanted.after else None,
         )

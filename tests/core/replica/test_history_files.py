@@ -299,8 +299,8 @@ def test_reads_wait_for_history_files_and_are_answered_with_what_they_have(group
     assert isinstance(found.answer, TransferFound)
     assert found.answer.record.tx_id == "t2"
     assert isinstance(page.answer, TransfersPage)
-    assert [record.tx_id for record in page.answer.records] == [f"t{number}" for number in range(FILED)]
-    assert (page.index, page.answer.next.row, page.answer.next.rows) == (index, FILED, FILED + 1)
+    assert [record.tx_id for record in page.answer.records] == [f"t{number}" for number in range(FILED + 1)]
+    assert (page.index, page.answer.next) == (index, None), "the part from memory is of the same log index"
 
 
 def test_a_read_that_waits_for_history_files_is_refused_at_its_deadline(group):

@@ -48,8 +48,8 @@ class StoredFiles:
 @pytest.fixture(autouse=True)
 def small_pages(monkeypatch):
     """Limits that a few transfers reach."""
-    monkeypatch.setattr(history_reads, "ROWS_READ_MAX", 5)
-    monkeypatch.setattr(history_reads, "VALUES_READ_MAX", 5)
+    monkeypatch.setattr(history_reads, "BLOCKS_MAX", 5)
+    monkeypatch.setattr(history_reads, "ROWS_PER_BLOCK", 1)
 
 
 @pytest.mark.seeds

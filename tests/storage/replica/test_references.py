@@ -14,7 +14,7 @@ from bankd.storage.history import id_segment
 from bankd.storage.history.id_segment import SegmentUnusable
 from bankd.storage.history.reader import HistoryReader
 from bankd.storage.history.store import HistoryStore
-from bankd.storage.replica import history_reads, history_search, reference_indexing
+from bankd.storage.replica import history_reads, reference_indexing
 from bankd.storage.replica.history_reads import HistoryFiles, read_history
 from bankd.storage.replica.jobs import run_blocking
 from bankd.storage.replica.reference_indexing import ReferenceIndexer
@@ -40,7 +40,6 @@ def small(monkeypatch):
     """Limits that a few thousand rows reach."""
     monkeypatch.setattr(reference_indexing, "MERGED_FILES", 2)
     monkeypatch.setattr(id_segment, "PART_BUCKETS", 2)
-    monkeypatch.setattr(history_search, "SCANNED_BLOCKS", 2)
     monkeypatch.setattr(history_reads, "BLOCKS_MAX", 20)
     monkeypatch.setattr(history, "ROWS_READ_MAX", 110)
     monkeypatch.setattr(history, "VALUES_READ_MAX", 11)
@@ -191,7 +190,7 @@ def test_a_search_in_memory_takes_a_page_for_many_more_rows_than_a_test_of_each_
     node, in_memory = Node(bank), {"since_ns": 1000 * (2 + (ROWS - 1) // ENTRY_ROWS)}  # the last 200 rows
     assert len(list(pages(node, reference="unknown", **in_memory))) == 2
     assert len(list(pages(node, reference="unknown", account="ann", **in_memory))) == 2
-    assert len(list(pages(node, text="unknown", **in_memory))) == 19
+    assert len(list(pages(node, kinds=("hold",), **in_memory))) == 19
 
 
 def test_files_are_indexed_once_and_full_groups_are_merged(bank):

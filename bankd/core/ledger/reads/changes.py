@@ -22,7 +22,6 @@ import attrs
 
 from bankd.core.ledger.filed import LastRow, PageRead, PageWanted
 from bankd.core.ledger.queries import (
-    PAGE_RECORDS_MAX,
     ChangePosition,
     ChangeRecord,
     ChangesPage,
@@ -32,6 +31,7 @@ from bankd.core.ledger.queries import (
     Position,
     Rollback,
     TransfersPage,
+    page_limit,
 )
 from bankd.core.ledger.reads.history import History
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
@@ -61,7 +61,7 @@ class Changes:
         latest = ChangePosition(LogIndex(applied_index + 1), 0)
         if query.after is None or query.after >= latest:
             return ChangesPage((), query.after or latest, more=False)
-        limit = min(max(query.limit, 1), PAGE_RECORDS_MAX)
+        limit = page_limit(query.limit)
         step_end = _step_end(query.after)
         if self._is_filed(query.after):
             position = Position(applied_index, len(self._transfers), 0)
@@ -94,7 +94,10 @@ class Changes:
     ) -> ChangesPage:
         """Return the page behind `after`, whose transfers the driver has read from history files."""
         rollback = None if wanted.step_end is None else self._rollback(after, read.last_of_step)
-        return attrs.evolve(self._filed_changes(wanted, after, read, applied_index), rollback=rollback)
+        page = self._filed_changes(wanted, after, read, applied_index)
+        # A scan goes on only where the files end, because its next part begins to count again.
+        goes_on = read.end.next_row is None or not wanted.plan.is_scan
+        return attrs.evolve(page, rollback=rollback, is_unfinished=page.more and goes_on)
 
     def _filed_changes(
         self, wanted: PageWanted, after: ChangePosition, read: PageRead, applied_index: LogIndex
@@ -114,7 +117,7 @@ class Changes:
         if len(found) > limit:
             return ChangesPage(tuple(found[:limit]), found[limit - 1].position, more=True)
         has_more = wanted.end < len(self._transfers) or end_number < len(self._accounts.ids)
-        if read.next_row is None and not has_more:
+        if read.end.next_row is None and not has_more:
             return ChangesPage(tuple(found), ChangePosition(LogIndex(applied_index + 1), 0), more=False)
         return ChangesPage(tuple(found), ChangePosition(index, self._openings_at(index) + decided_there), more=True)
 

@@ -5,8 +5,7 @@ The account and the times of a query are not tested here: they choose which rows
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import cache
-from operator import contains, eq
-from typing import Any, NamedTuple
+from typing import Any
 
 from bankd.core.columns import SEARCHED
 from bankd.core.labels import PAIR_END, has_labels
@@ -17,27 +16,14 @@ ValueOf = Callable[[str], Any]  # returns the value of one row in the column wit
 Payment = tuple[int, int, int, int]  # a row, the numbers of its source and its target, and its amount
 
 
-class ExactValue(NamedTuple):
-    """A text that all rows of a list have in one column. It is much faster to search for than to test each row."""
+def indexed_keys(query: ListTransfers) -> tuple[tuple[str, str], ...]:
+    """Return the query's reference and each pair of its labels, each after the name of its column.
 
-    column: str
-    value: str
-    test: Callable[[str, str], bool] = eq  # given a row's value and `value`, says whether the row may match
-
-
-def exact_value(query: ListTransfers) -> ExactValue | None:
-    """Return the value to search for, if the query names one. A reference is usually the rarest, then a label.
-
-    A tenant's query reads the rows of its own accounts instead. Otherwise the points at which its pages end would
-    reveal other tenants' rows with that value.
+    The first one is usually the rarest: the reference, or else the longest label.
     """
-    if query.within:
-        return None
-    if query.reference:
-        return ExactValue("reference", query.reference)
-    if query.labels:
-        return ExactValue("labels", max(query.labels.split(PAIR_END), key=len), contains)
-    return ExactValue("caller", query.caller) if query.caller else None
+    pairs = sorted(query.labels.split(PAIR_END), key=len, reverse=True)
+    keys = [("reference", query.reference), *[("labels", pair) for pair in pairs]]
+    return tuple([(name, key) for name, key in keys if key])
 
 
 def tests_payments(query: ListTransfers) -> bool:
@@ -87,18 +73,33 @@ def tests_values(query: ListTransfers, columns: Collection[str]) -> bool:
     )
 
 
+def kinds_of(query: ListTransfers) -> Collection[LegKind]:
+    return query.kinds or PAYMENT_KINDS
+
+
 def values_match(query: ListTransfers, value_of: ValueOf) -> bool:
-    if (value_of("kind") or LegKind.TRANSFER) not in (query.kinds or PAYMENT_KINDS):
+    if (value_of("kind") or LegKind.TRANSFER) not in kinds_of(query):
         return False
-    if query.reference and value_of("reference") != query.reference:
+    if (query.reference or query.labels) and not keys_match(query, value_of):
         return False
     if query.caller and value_of("caller") != query.caller:
         return False
-    if query.labels and not has_labels(value_of("labels") or "", query.labels):
+    if (query.value_date_min or query.value_date_max) and not has_value_date(query, value_of):
         return False
-    if query.value_date_min or query.value_date_max:
-        day = value_of("value_date")  # these texts sort as their days do
-        if day is None or not query.value_date_min <= day <= (query.value_date_max or day):
-            return False
     text = query.text.casefold()
-    return not text or any(text in (value_of(name) or "").casefold() for name in SEARCHED)
+    return not text or any(has_text(value_of(name) or "", text) for name in SEARCHED)
+
+
+def keys_match(query: ListTransfers, value_of: ValueOf) -> bool:
+    if query.reference and value_of("reference") != query.reference:
+        return False
+    return not query.labels or has_labels(value_of("labels") or "", query.labels)
+
+
+def has_value_date(query: ListTransfers, value_of: ValueOf) -> bool:
+    day = value_of("value_date")  # these texts sort as their days do
+    return day is not None and query.value_date_min <= day <= (query.value_date_max or day)
+
+
+def has_text(value: str, folded: str) -> bool:
+    return folded in value.casefold()

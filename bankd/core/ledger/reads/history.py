@@ -1,28 +1,29 @@
 """Find recorded transfers, by page.
 
-A page ends when it is full, or when many rows were read that do not match. Then it may be empty, and the next one goes
-on there. So each page takes some milliseconds at most, however many transfers there are.
+Each call returns a part of a page (full_pages.py), which takes some milliseconds at most, however many transfers there
+are. plan.py decides which rows it looks at, and where the page ends.
 
 All pages show the transfers that were recorded before the first page was made (`Position`). Rows never change, so any
 node that has applied as much as the first one can answer the next page.
 
-Transfers that have left the memory are read by the driver (`PageWanted`). A page has rows from memory or from files,
-never from both. So it may be short, and the next one begins with the first row in memory, or ends before it.
+Transfers that have left the memory are read by the driver (`PageWanted`). A part has rows from memory or from files,
+never from both.
 
 The rows of a prefix are merged from the index by account, if few accounts have the prefix. Otherwise all rows are read.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from heapq import merge
-from itertools import count, groupby, islice
+from itertools import groupby, islice
+from operator import contains, eq, ge, le
 from typing import Final
 
 import attrs
 
+from bankd.core.columns import SEARCHED
 from bankd.core.ledger.filed import PageRead, PageWanted
 from bankd.core.ledger.queries import (
-    PAGE_RECORDS_MAX,
     ListChanges,
     ListTransfers,
     NotFound,
@@ -31,22 +32,23 @@ from bankd.core.ledger.queries import (
     selected_prefixes,
 )
 from bankd.core.ledger.reads.conditions import (
-    exact_value,
+    has_text,
     matching_payments,
     reasons_of,
     tests_payments,
     tests_values,
     values_match,
 )
+from bankd.core.ledger.reads.plan import Part, PartEnd, Plan, in_page_order
 from bankd.core.ledger.reads.within import LOWERING_FLAGS, sees_row
 from bankd.core.ledger.state.account_index import AccountIndex
 from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import OPENING_ACCOUNT, LogIndex
 
-ROWS_READ_MAX: Final = 100_000  # for one page
-VALUES_READ_MAX: Final = 5_000  # the same if optional columns are compared, which takes twenty times as long
-PAYMENTS_READ_MAX: Final = 20_000  # the same if amounts and the ids of accounts are compared
+ROWS_READ_MAX: Final = 100_000  # for one part of a page, if one column is searched
+VALUES_READ_MAX: Final = 5_000  # the same if each row is tested, which takes twenty times as long
+PAYMENTS_READ_MAX: Final = 20_000  # the same if texts, or amounts and the ids of accounts are compared
 MERGED_ACCOUNTS_MAX: Final = 1_000  # For each, a read of a history file keeps 10 KB of its table by account in memory.
 
 
@@ -90,20 +92,29 @@ class History:
         position = query.position or Position(applied_index, len(self._transfers), 0)
         begin, end = self._bounds(query, position)
         first = self._transfers.first_row
+        in_files = first > 0 and not self._is_newer_than_files(number)
         has_work = begin < end or query.position is None  # the first page has a balance, even if no transfer matches
-        if first and has_work and (end <= first if query.newest_first else begin < first):
+        if in_files and has_work and (end <= first if query.newest_first else begin < first):
             return self._wanted(attrs.evolve(query, position=position), number, begin, min(end, first), query.position)
-        found, next_row, rows_read = self._select(query, number, max(begin, first), end)
-        if next_row is None and begin < min(end, first):
+        plan = Plan.of(query, self._merged(query) if number is None else (number,))
+        found, ended, rows_read = self._select(plan, in_page_order(query, max(begin, first), end))
+        next_row = ended.next_row
+        if next_row is None and in_files and begin < min(end, first):
             next_row = first  # newest first: files have the rest
         return TransfersPage(
             records=tuple([self._transfers.record_at(row) for row in found]),
-            next=None if next_row is None else attrs.evolve(position, row=next_row),
+            next=None if next_row is None else Position(position.index, position.rows, next_row),
             balances=() if number is None else self._balances(number, found, newest_first=query.newest_first),
             balance=None if number is None or query.position else self._first_balance(query, number, begin, end),
             rows_read=rows_read,
             rows=tuple(found),
+            is_unfinished=next_row is not None and not ended.ends_page,
+            scanned=ended.scanned,
         )
+
+    def _is_newer_than_files(self, number: int | None) -> bool:
+        last_filed_index, _ = self._transfers.runs.moment(self._transfers.first_row - 1)
+        return number is not None and self._accounts.created(number)[0] > last_filed_index
 
     def _wanted(
         self, query: ListTransfers, number: int | None, begin: int, end: int, earlier: Position | None
@@ -111,13 +122,15 @@ class History:
         """`earlier`: the position that the caller has sent; None: this is the first page."""
         has_balance = number is not None and earlier is None and self._was_open(query, number)
         [opening] = (0,) if number is None else self._accounts.initial_balances(number, number + 1)
+        opened_index, _ = self._accounts.created(number or 0)
         return PageWanted(
-            query, number, begin, end, opening, has_balance, numbers=self._merged(query), ids=self._accounts.ids
-        )
+            query, number, begin, end, opening, has_balance,
+            numbers=self._merged(query), ids=self._accounts.ids, opened_index=opened_index,
+        )  # fmt: skip
 
     def filed_page(self, wanted: PageWanted, read: PageRead) -> TransfersPage:
         """Return the page that the driver has read from history files."""
-        query, next_row = wanted.query, read.next_row
+        query, next_row = wanted.query, read.end.next_row
         assert query.position is not None, f"{wanted} has no position"
         if next_row is None and not query.newest_first and self._bounds(query, query.position)[1] > wanted.end:
             next_row = wanted.end
@@ -126,7 +139,8 @@ class History:
             next=None if next_row is None else attrs.evolve(query.position, row=next_row),
             balances=read.balances,
             balance=read.balance if wanted.wants_balance else None,
-            rows_read=read.rows_read,
+            is_unfinished=next_row is not None and not read.end.ends_page,
+            scanned=read.end.scanned,
         )
 
     def _bounds(self, query: ListTransfers, position: Position) -> tuple[int, int]:
@@ -151,70 +165,93 @@ class History:
             begin = max(begin, position.row)
         return (min(begin, end), end) if query.newest_first else (begin, max(begin, end))
 
-    def _select(
-        self, query: ListTransfers, number: int | None, begin: int, end: int
-    ) -> tuple[Sequence[int], int | None, int]:
-        """Return the rows of the page in order, where the next page begins (or None), and how many rows were read.
+    def _select(self, plan: Plan, rows: range) -> tuple[Sequence[int], PartEnd, int]:
+        """Return the rows of a part in order, where it ends, and how many rows were read.
 
-        A row whose values were compared counts as several rows, because it takes that much longer.
-
-        A reference, a label or a caller is searched for in its column, unless the accounts have so few rows that all
-        can be read.
+        A row that was tested counts as several rows, because it takes that much longer.
         """
-        limit = min(max(query.limit, 1), PAGE_RECORDS_MAX)
-        by_values = tests_values(query, self._transfers.columns) or tests_payments(query)
-        reads_max = VALUES_READ_MAX if by_values else ROWS_READ_MAX if query.statuses else limit
-        all_rows = range(end - 1, begin - 1, -1) if query.newest_first else range(begin, end)
-        numbers = self._merged(query) if number is None else (number,)
-        rows: Sequence[int] = all_rows[: reads_max + 1]
-        if numbers is not None:
-            rows = self._rows_of(numbers, begin, end, reads_max + 1, newest_first=query.newest_first)
-        exact, searched = exact_value(query), range(0)
-        if exact is not None and (numbers is None or len(rows) > reads_max):
-            searched = all_rows[:ROWS_READ_MAX]
-            rows = list(islice(self._transfers.rows_with(*exact, searched), reads_max + 1))
-        elif numbers is None and tests_payments(query):
-            searched = all_rows[:PAYMENTS_READ_MAX]
-            rows = list(islice(self._matching_payments(query, searched), reads_max + 1))
-        reads = count()
-        read: Iterable[int] = (row for row, _read in zip(rows[:reads_max], reads, strict=False))
-        if searched and number is not None:
-            read = (row for row in read if number in next(self._transfers.accounts_of(row, row + 1)))
-        found = list(islice(self._matching(query, read, by_values=by_values), limit + 1))
-        rows_read = len(searched) + next(reads) * (ROWS_READ_MAX // VALUES_READ_MAX if by_values else 1)
-        if len(found) > limit:
-            last = found[limit - 1]
-        elif len(rows) > reads_max:
-            last = rows[reads_max - 1]
-        elif 0 < len(searched) < len(all_rows):
-            last = searched[-1]
+        part, found, tested = Part(plan, rows), list[int](), 0
+        candidates, covered, searched = self._candidates(plan, part.window)
+        matches, selects_values = self._test_for(plan.query), plan.selects_values
+        for tested, row in enumerate(candidates, 1):
+            if selects_values and not self._is_selected(plan, row):
+                part.pass_over(row)
+            elif part.offer(row, matches=matches(row)):
+                found.append(row)
+            if part.ends_page or tested == VALUES_READ_MAX:
+                break
         else:
-            return found, None, rows_read
-        return found[:limit], last if query.newest_first else last + 1, rows_read
+            if covered:
+                part.pass_over(covered[-1])
+        return found, part.end(), searched + tested * (ROWS_READ_MAX // VALUES_READ_MAX)
 
-    def _rows_of(
-        self, numbers: Sequence[int], begin: int, end: int, limit: int, *, newest_first: bool
-    ) -> Sequence[int]:
-        """Return the first `limit` rows of these accounts, in the order of a page."""
-        of_each = [self._index.rows_between(number, begin, end, limit, newest_first=newest_first) for number in numbers]
-        if len(of_each) == 1:
-            return of_each[0]
-        return [row for row, _ in islice(groupby(merge(*of_each, reverse=newest_first)), limit)]
+    def _candidates(self, plan: Plan, rows: range) -> tuple[Iterable[int], range, int]:
+        """Return the rows that may match among the first of these, these first rows, and how many are searched.
+
+        A value is searched for in its column, unless the accounts have so few rows that all can be tested.
+        """
+        query = plan.query
+        if plan.accounts is not None:
+            own = self._rows_of(plan.accounts, rows)
+            if not plan.selects_values or len(own := list(islice(own, VALUES_READ_MAX))) < VALUES_READ_MAX:
+                return own, rows, 0
+        is_slow = not plan.selects_values and (query.text or tests_payments(query))
+        rows = rows[: PAYMENTS_READ_MAX if is_slow else ROWS_READ_MAX]
+        found = self._search(plan, rows)
+        return (rows, rows, 0) if found is None else (found, rows, len(rows))
+
+    def _rows_of(self, numbers: Sequence[int], rows: range) -> Iterable[int]:
+        """Return those of these rows that name one of the accounts. Only the first VALUES_READ_MAX may be used."""
+        ascending, newest_first = rows[:: rows.step], rows.step < 0
+        of_each = [
+            self._index.rows_between(one, ascending.start, ascending.stop, VALUES_READ_MAX, newest_first=newest_first)
+            for one in numbers
+        ]
+        return of_each[0] if len(of_each) == 1 else _merge_rows(of_each, newest_first=newest_first)
+
+    def _search(self, plan: Plan, rows: range) -> Iterable[int] | None:
+        """Return the rows that pass one condition, which is tested on a whole column. None: there is no such test."""
+        query, rows_with = plan.query, self._transfers.rows_with
+        if plan.keys:
+            return rows_with(*plan.keys[0], contains, rows)
+        if plan.by_value_date:
+            day, test = (query.value_date_max, le) if query.value_date_max else (query.value_date_min, ge)
+            return rows_with("value_date", day, test, rows)
+        if query.text and not query.within:
+            of_each = [rows_with(name, query.text.casefold(), has_text, rows) for name in SEARCHED]
+            return _merge_rows(of_each, newest_first=query.newest_first)
+        if query.caller and not query.within:
+            return rows_with("caller", query.caller, eq, rows)
+        if tests_payments(query):
+            return self._matching_payments(query, rows)
+        return self._transfers.with_status(rows, reasons_of(query.statuses)) if query.statuses else None
+
+    def _is_selected(self, plan: Plan, row: int) -> bool:
+        if not plan.selects(partial(self._transfers.value, row)):
+            return False
+        [(source, target)] = self._transfers.accounts_of(row, row + 1)
+        return plan.accounts is None or source in plan.accounts or target in plan.accounts
 
     def _matching_payments(self, query: ListTransfers, rows: Iterable[int]) -> Iterable[int]:
         return matching_payments(query, self._accounts.ids, self._transfers.payments_in(rows))
 
-    def _matching(self, query: ListTransfers, rows: Iterable[int], *, by_values: bool) -> Iterable[int]:
-        if tests_payments(query):
-            rows = self._matching_payments(query, rows)
-        if query.statuses:
-            rows = self._transfers.with_status(rows, reasons_of(query.statuses))
-        if by_values:
-            rows = (row for row in rows if values_match(query, partial(self._transfers.value, row)))
+    def _test_for(self, query: ListTransfers) -> Callable[[int], bool]:
+        """Return the test of whether a row matches. It leaves out what no row in memory can fail."""
+        transfers, reasons = self._transfers, reasons_of(query.statuses)
+        by_payment, by_values = tests_payments(query), tests_values(query, transfers.columns)
         # A short page would show that a hidden row matches.
-        if query.within and any(flag in self._transfers.columns for flag in LOWERING_FLAGS):
-            rows = (row for row in rows if sees_row(query.within, self._transfers.record_at(row)))
-        return rows
+        may_be_hidden = query.within and not LOWERING_FLAGS.isdisjoint(transfers.columns)
+
+        def matches(row: int) -> bool:
+            if by_payment and row not in self._matching_payments(query, (row,)):
+                return False
+            if query.statuses and row not in transfers.with_status((row,), reasons):
+                return False
+            if by_values and not values_match(query, partial(transfers.value, row)):
+                return False
+            return not may_be_hidden or sees_row(query.within, transfers.record_at(row))
+
+        return matches
 
     def _balances(self, number: int, rows: Sequence[int], *, newest_first: bool) -> tuple[int, ...]:
         order = slice(None, None, -1 if newest_first else 1)
@@ -233,3 +270,7 @@ class History:
         if (moment_ns or not query.newest_first) and created_ns >= moment_ns:
             return False
         return not (query.newest_first and query.until_index and created_index > query.until_index)
+
+
+def _merge_rows(lists: Sequence[Iterable[int]], *, newest_first: bool) -> Iterable[int]:
+    return (row for row, _ in groupby(merge(*lists, reverse=newest_first)))

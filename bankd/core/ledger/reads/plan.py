@@ -1,0 +1,129 @@
+"""Decide which rows a page of the history looks at, and where it ends. Memory and history files share this code.
+
+Indexes *select* the rows of an account, of a few accounts, of a reference, of labels, and of value dates. All other
+conditions are tested on the selected rows. A query whose tests may fail for nearly all of them is a *scan*, and its
+page stops early after a fixed number of rows. Every other page is full, or is the last one.
+
+So the end of a page depends on the history alone: not on which rows are in memory, nor on the state of an index.
+"""
+
+from typing import Final
+
+from bankd.core.ledger.queries import ListTransfers, page_limit
+from bankd.core.ledger.reads.conditions import ValueOf, has_value_date, indexed_keys, keys_match
+from bankd.types import LegKind, TransferStatus, frozen
+
+# The bounds of a scan, for one page. The manual states both. Either takes about a second at worst.
+SELECTED_ROWS_MAX: Final = 5_000  # Each of these rows may be in another block of a file.
+BANK_ROWS_MAX: Final = 100_000  # if no index selects rows
+
+
+@frozen
+class Plan:
+    """How to find the rows of a query."""
+
+    query: ListTransfers
+    accounts: tuple[int, ...] | None  # A selected row names one of these. None: it may name any account.
+    keys: tuple[tuple[str, str], ...]  # It has all of these (`indexed_keys`).
+    by_value_date: bool  # It has a value date within the bounds of the query.
+
+    @classmethod
+    def of(cls, query: ListTransfers, accounts: tuple[int, ...] | None) -> "Plan":
+        """A tenant's query looks up no value in the whole bank, which would show where others have used it (K49)."""
+        has_dates = bool(query.value_date_min or query.value_date_max)
+        if query.within:
+            return cls(query, accounts, (), has_dates and accounts is not None)
+        return cls(query, accounts, indexed_keys(query), has_dates)
+
+    @property
+    def selects_values(self) -> bool:
+        return bool(self.keys) or self.by_value_date
+
+    @property
+    def uses_index(self) -> bool:
+        return self.accounts is not None or self.selects_values
+
+    @property
+    def is_scan(self) -> bool:
+        """Most rows are transfers that took effect. So kinds and statuses that include these make no scan."""
+        query = self.query
+        return bool(
+            query.text
+            or query.caller
+            or query.has_amounts
+            or (query.prefix and (self.accounts is None or query.account is not None))
+            or (query.within and (query.reference or query.labels))
+            or (query.kinds and LegKind.TRANSFER not in query.kinds)
+            or (query.statuses and TransferStatus.COMMITTED_OK not in query.statuses)
+        )
+
+    def selects(self, value_of: ValueOf) -> bool:
+        """Whether a row has the selected values. An index may also name rows that lack them."""
+        if self.keys and not keys_match(self.query, value_of):
+            return False
+        return not self.by_value_date or has_value_date(self.query, value_of)
+
+
+@frozen
+class PartEnd:
+    """Where a part of a page has ended."""
+
+    next_row: int | None  # as `Position.row`; None: no other row of the part's range matches
+    scanned: int = 0  # what this part and the earlier ones count against the bound of a scan
+    ends_page: bool = False  # The next row does not fit on the page, or is beyond that bound.
+
+
+class Part:
+    """Collects a part of a page from a range of rows, which is in the order of the page.
+
+    The caller offers the rows of `window` that may match. It must stop at `ends_page`, and may stop before.
+    """
+
+    def __init__(self, plan: Plan, rows: range) -> None:
+        query = plan.query
+        self.window = rows
+        self.ends_page = False
+        self._plan, self._rows = plan, rows
+        self._next = rows.start  # the first row that is not dealt with
+        self._room = page_limit(query.limit) - query.found
+        self._offers = 0
+        self._offers_max: int | None = None
+        if plan.is_scan and plan.uses_index:
+            self._offers_max = max(SELECTED_ROWS_MAX - query.scanned, 0)
+        elif plan.is_scan:
+            self.window = rows[: max(BANK_ROWS_MAX - query.scanned, 0)]
+
+    def offer(self, row: int, *, matches: bool) -> bool:
+        """Note a selected row, and return whether it is on the page.
+
+        A full page ends only at the next row that matches. So the last page has no token, even if it is full.
+        """
+        if self._offers == self._offers_max or (matches and not self._room):
+            self._next, self.ends_page = row, True
+            return False
+        self._next = row + self._rows.step
+        self._offers += 1
+        self._room -= matches
+        return matches
+
+    def pass_over(self, row: int) -> None:
+        """Note that no other row matches, up to and including this one."""
+        self._next = row + self._rows.step
+
+    def end(self) -> PartEnd:
+        query, passed = self._plan.query, abs(self._next - self._rows.start)
+        scanned = query.scanned + (self._offers if self._plan.uses_index else passed)
+        if passed == len(self._rows):
+            return PartEnd(None, scanned)
+        next_row = self._next + 1 if query.newest_first else self._next
+        return PartEnd(next_row, scanned, self.ends_page or passed == len(self.window))
+
+
+def in_page_order(query: ListTransfers, begin: int, end: int) -> range:
+    return range(begin, end)[:: -1 if query.newest_first else 1]
+
+
+def between(rows: range, begin: int, end: int) -> range:
+    """Return those of these rows that are from `begin` on and before `end`, in the same order."""
+    ascending = rows[:: rows.step]
+    return range(max(ascending.start, begin), min(ascending.stop, end))[:: rows.step]

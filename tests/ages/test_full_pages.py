@@ -1,0 +1,75 @@
+"""A node's page is full, or it is the last one, or it says that a scan has stopped."""
+
+from datetime import date
+
+import pytest
+
+from bankd import open_bank
+from bankd.client import NO_FLOOR, legs
+from bankd.core.ledger.reads import history, plan
+from bankd.core.ledger.state import accounts
+from bankd.storage.replica import history_reads
+from tests.ages import aged
+
+
+@pytest.fixture(scope="module")
+def bank(tmp_path_factory):
+    """ann has 30 old payments, which 100 of others follow, and a new one."""
+    folder = tmp_path_factory.mktemp("old")
+    with aged(file_rows=32), open_bank(folder, timeout_s=60) as bank:
+        bank.submit([legs.open("cards", floor=NO_FLOOR), legs.open("ann"), legs.open("fees")])
+        bank.transfer_columns("cards", "ann", [10] * 30)
+        bank.submit([legs.open(f"b{number:02}", labels={"rest": str(number % 10)}) for number in range(40)])
+        bank.transfer_columns("cards", "fees", [1] * 100)
+        bank.transfer("ann", "fees", 5, tx_id="new", memo="tea", reference="INV-1", labels={"order": "1"})
+        bank.get_balance("ann")
+        assert len(list(folder.glob("hist/*.rows"))) == 5
+        yield bank
+
+
+@pytest.fixture(autouse=True)
+def _small_parts(monkeypatch):
+    monkeypatch.setattr(history, "VALUES_READ_MAX", 3)
+    monkeypatch.setattr(history_reads, "BLOCKS_MAX", 3)
+    monkeypatch.setattr(accounts, "IDS_READ_MAX", 3)
+    monkeypatch.setattr(plan, "SELECTED_ROWS_MAX", 25)
+    monkeypatch.setattr(plan, "BANK_ROWS_MAX", 100)
+
+
+def test_the_newest_twenty_come_from_memory_and_from_files(bank):
+    page = bank.list_transfers("ann", newest_first=True, limit=20)
+    assert [row.balance for row in page.transfers] == [295, *range(300, 110, -10)]
+    assert (page.balance, page.stopped_early) == (295, False)
+    last = bank.list_transfers("ann", newest_first=True, limit=11, page_token=page.next_page_token)
+    assert (len(last.transfers), last.next_page_token) == (11, "")
+
+
+@pytest.mark.parametrize("conditions", [{"reference": "INV-1"}, {"labels": {"order": "1"}}])
+@pytest.mark.parametrize("account", [None, "fees"])
+def test_a_payment_of_a_second_ago_is_on_the_first_page(bank, account, conditions):
+    page = bank.list_transfers(account, **conditions)
+    assert ([row.tx_id for row in page.transfers], page.next_page_token) == (["new"], "")
+
+
+@pytest.mark.parametrize("account", [None, "ann"])
+def test_a_scan_stops_at_its_bound_and_says_so(bank, account):
+    first = bank.list_transfers(account, text="tea")
+    assert (first.transfers, first.stopped_early) == ((), True)
+    last = bank.list_transfers(account, text="tea", page_token=first.next_page_token)
+    assert ([row.tx_id for row in last.transfers], last.stopped_early) == (["new"], False)
+
+
+def test_a_page_of_accounts_passes_over_any_number_of_others(bank):
+    assert [one.account for one in bank.list_accounts(labels={"rest": "9"}, limit=3).accounts] == ["b09", "b19", "b29"]
+    past = bank.list_accounts(at_index=bank.get_account("ann").created_index)
+    assert ([one.account for one in past.accounts], past.more) == (["ann", "cards", "fees"], False)
+
+
+def test_a_page_of_changes_goes_on_where_the_files_end(bank):
+    page = bank.list_changes("ann", after=0)
+    assert (len(page.changes), page.more) == (1 + 31, False)
+
+
+def test_a_balance_by_value_date_reads_no_row_without_a_value_date(bank, monkeypatch):
+    monkeypatch.setattr(history_reads.HistoryFiles, "block_of", lambda *_: pytest.fail("a block was read"))
+    assert bank.get_balance_at("fees", time=date(2200, 1, 1), by="value-date").balance == 105
