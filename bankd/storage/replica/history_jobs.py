@@ -1,9 +1,9 @@
 """Look after the history files of a node: read rows for the replica, check the files, and keep the indexes in order.
 
-`reading_rows` looks up ids, and `reading_pages` reads pages of histories, which take longer. Entries of the log wait
-for rows alone. `checking` reads all files and the indexes from time to time, so that damage is found early. `tidying`
-merges segments of the id index, and makes damaged ones again. `indexing_references` does all work on the index by
-reference.
+`reading_rows` looks up ids. Entries of the log wait for that alone. `reading_pages` reads pages of histories, which
+take longer, and so take turns. `checking` reads all files and the indexes from time to time, so that damage is found
+early. `tidying` merges segments of the id index, and makes damaged ones again. `indexing_references` does all work on
+the index by reference, which also has the labels.
 
 A history file that is damaged, or cannot be read, affects only the work that needs it: the node keeps its log and its
 vote, names the file (`unusable`), and gets it from another node (server/node/tasks/history_repair.py). Other snapshots
@@ -76,8 +76,10 @@ class HistoryJobs:
 
     def read_later(self, wanted: Wanted) -> None:
         """Read what the replica wants, and post it."""
-        queue = self.reading_rows if isinstance(wanted, RowsWanted) else self.reading_pages
-        queue.put(partial(self._read, wanted))
+        if isinstance(wanted, RowsWanted):
+            self.reading_rows.put(partial(self._read, wanted))
+        else:
+            self.reading_pages.put(partial(self.reading_pages.in_turns, self._read(wanted)))
 
     def _read(self, wanted: Wanted) -> Work[None]:
         result = None
@@ -148,7 +150,7 @@ class HistoryJobs:
         except (SnapshotDamaged, HistoryUnreadable) as error:
             self.note_unusable(error)
         except (DiskFailed, SegmentUnusable) as error:
-            words = f"{error}; searches by reference are slower, and the node tries again in a minute"
+            words = f"{error}; searches by reference or label are slower, and the node tries again in a minute"
             self._log_event(SnapshotEvent.REFERENCES_NOT_INDEXED, LogIndex(0), words)
         else:
             if files_read > 1:  # A single one is the usual case, after each snapshot that adds a file.

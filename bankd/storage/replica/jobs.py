@@ -8,7 +8,9 @@ exception of the call is raised where it was yielded. Closing the generator aban
 import operator
 from collections import deque
 from collections.abc import Callable, Generator
+from contextlib import suppress
 from enum import Enum
+from functools import partial
 from typing import Final, TypeVar
 
 T = TypeVar("T")
@@ -119,6 +121,20 @@ class JobQueue:
         self._jobs.append(job)
         self.on_job()
         return True
+
+    def in_turns(self, work: Work[None]) -> Work[None]:
+        """Run `work` as a job of this queue. After each of its steps, the jobs that wait have their turns."""
+        with suppress(StopIteration):
+            yield from self._take_turn(work, next(work))
+
+    def _take_turn(self, work: Work[None], step: Step) -> Work[None]:
+        error: Exception | None = None
+        try:
+            yield step
+        except Exception as failure:  # the work handles it, or raises it again
+            error = failure
+        with suppress(StopIteration):
+            self._jobs.append(partial(self._take_turn, work, next_step(work, error)))
 
     def next_work(self) -> Work[None] | None:
         """Start the next job; the one before it must have ended. None: the queue is empty."""
