@@ -40,6 +40,8 @@ from bankd.storage.history.id_filter import BLOCK_BYTES, Filter, encode_part
 from bankd.storage.history.id_table import ID, LINK, UUID_LETTERS, Table, edges, short_hashes
 
 FORMAT: Final = 8  # a segment with another number is from another build, and is rebuilt
+# Programs up to 0.4.0 write segments of references with FORMAT, and without labels. They rebuild those of this format.
+FORMAT_WITH_LABELS: Final = 9
 BUCKET_RECORDS_MIN: Final = 256
 # With larger parts the allocator would unmap each array after use, and a merge would spend its time on page faults.
 PART_BUCKETS: Final = 128
@@ -144,8 +146,9 @@ def encode_segment(contents: Contents, sources: Sequence[Source], filter_bits: i
     greatest = contents.greatest.encode()
     assert len(greatest) in (0, UUID_LETTERS), f"{greatest!r} does not fit, and all newer ids would count as new"
     rows = contents.first_row, contents.end_row
+    format_ = FORMAT_WITH_LABELS if contents.of_references else FORMAT
     directory = b"".join([
-        _HEAD.pack(FORMAT, len(contents.files), *rows, contents.records, buckets, filter_blocks, greatest),
+        _HEAD.pack(format_, len(contents.files), *rows, contents.records, buckets, filter_blocks, greatest),
         *[_FILE.pack(file.content_id, file.size_bytes) for file in contents.files],
         np.cumsum(sizes, dtype=np.uint64).astype("<u8").tobytes(),
         np.array(crcs, "<u4").tobytes(),
@@ -184,7 +187,8 @@ class Segment:
         found_format, count, first_row, end_row, records, self._buckets, self._filter_blocks, greatest = (
             _HEAD.unpack_from(directory)
         )
-        if found_format != FORMAT:
+        self.lacks_labels: Final = not of_references or found_format != FORMAT_WITH_LABELS
+        if self.lacks_labels and found_format != FORMAT:
             raise SegmentUnusable(f"{self._name} has format {found_format}, not {FORMAT}")
         at = _HEAD.size + count * _FILE.size
         listed = enumerate(_FILE.iter_unpack(directory[_HEAD.size : at]), first_number)

@@ -1,8 +1,9 @@
-"""Find the blocks of history files that have a reference. Each node builds its own index from these files.
+"""Find the blocks of history files that have a reference or a label. Each node builds its own index from these files.
 
 The index has segments like those of the id index (id_segment.py). A record holds the hash of a reference and the first
 row of a block that has it. So a reference has one record for each block, however many rows of the block have it. A
-record is only a hint: the search reads the block, and compares the references themselves.
+record is only a hint: the search reads the block, and compares the references themselves. Each pair of a row's labels
+has such records, too.
 
 The segments have no Bloom filter, because no transfer waits for them. A search reads one bucket of each segment, and
 only their directories are in memory.
@@ -16,6 +17,7 @@ from collections.abc import Collection, Iterable, Sequence
 import attrs
 import numpy as np
 
+from bankd.core.labels import PAIR_END
 from bankd.core.ledger.filed import HistoryFile
 from bankd.storage.history.format import HistoryBlock
 from bankd.storage.history.id_segment import Segment
@@ -23,9 +25,10 @@ from bankd.storage.history.id_table import ID, LINK, Records, Table, hash_ids, s
 
 
 def records_of(block: HistoryBlock) -> Records:
-    """Return a record for each distinct reference of a block. 512 of them take about 0.6 ms."""
-    column = block.optional.get("reference")
-    hashes = short_hashes(hash_ids([] if column is None else list(set(column.by_row().values()))))
+    """Return a record for each distinct reference and label of a block. 512 of them take about 0.6 ms."""
+    keys = set(block.values("reference").values())
+    keys.update(*[labels.split(PAIR_END) for labels in set(block.values("labels").values())])
+    hashes = short_hashes(hash_ids(list(keys)))
     records = np.empty(len(hashes), ID)
     records["hash"], records["row"] = hashes, block.first_row
     return records
@@ -42,7 +45,7 @@ def blocks_with(segment: Segment, keys: Sequence[tuple[str, str]]) -> Sequence[i
 
     Return None if the segment covers none of these columns. This blocks, and may raise SegmentUnusable.
     """
-    known = [key for name, key in keys if name == "reference"]
+    known = [key for name, key in keys if name == "reference" or not segment.lacks_labels]
     if not known:
         return None
     if not segment.contents.records:
@@ -69,8 +72,8 @@ class ReferenceIndex:
         return [segment for segment in self.segments if segment.has_failed]
 
     def __contains__(self, file: HistoryFile) -> bool:
-        """Whether a segment covers this file, even one that has failed."""
-        return file in self._segments
+        """Whether a segment covers the references and labels of this file, even one that has failed."""
+        return file in self._segments and not self._segments[file].lacks_labels
 
     def segment_of(self, file: HistoryFile) -> Segment | None:
         """Return the segment that covers a file, or None if there is no usable one."""
@@ -78,7 +81,7 @@ class ReferenceIndex:
         return None if segment is None or segment.has_failed else segment
 
     def add(self, segment: Segment) -> None:
-        """Add a segment. It replaces those that cover only files of its own."""
+        """Add a segment. For its files, it replaces the others."""
         self._segments = self._segments | dict.fromkeys(segment.contents.files, segment)
 
     def remove(self, segments: Iterable[Segment]) -> None:

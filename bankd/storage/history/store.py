@@ -43,7 +43,7 @@ class HistoryStore:
     def __init__(self, disk: Disk, directory: Path, reserve_bytes: int = 0) -> None:
         """List the existing files, and remove unfinished ones. The folder is created only with the first file."""
         self.directory = directory
-        # The files that this process has written without any reference. Indexing them needs no read.
+        # The files that this process has written without any reference or label. Indexing them needs no read.
         self.without_references: set[HistoryFile] = set()
         self._disk = disk
         self._reserve_bytes = reserve_bytes

@@ -5,6 +5,7 @@ Each call is one bounded piece of work. Encoding takes a fraction of a milliseco
 """
 
 from bankd.core.ledger.filed import HistoryFile, RowKind
+from bankd.core.ledger.reads.conditions import KEY_COLUMNS
 from bankd.core.ledger.state.blocks import EntryRows, RequestRows, TransferRows
 from bankd.storage.history.account_table import EncodedPage, encode_array
 from bankd.storage.history.directory import PartsBuilder, ValueDatesBuilder, encode_end, encode_head
@@ -31,7 +32,7 @@ class HistoryWriter:
         """Add the next block of transfers, in memory."""
         data = encode_block(entries, rows, encode_array)
         self._blocks.add(data, entries.indexes[0], entries.times[0])
-        self._has_references |= bool(rows.optional.get("reference"))
+        self._has_references |= any(map(rows.optional.get, KEY_COLUMNS))
         self._value_dates.add(rows.optional.get("value_date", {}).values())
         self._encoded.append(data)
 

@@ -2,7 +2,8 @@
 
 No start, snapshot or log entry waits for this work. `update` compares the index with the history files, and makes what
 is missing. That is the same for a new file, for the data of a program that had no such index, and for segments that
-were deleted or damaged.
+were deleted or damaged. A segment that an older program wrote without labels serves searches by reference until it is
+replaced.
 
 Each file gets a segment, also if it has no reference: otherwise every start would have to read the file again. The
 segments of MERGED_FILES files are merged into one, which is final. Longer ones would save a search a few reads, but
@@ -17,6 +18,7 @@ from typing import Final
 import attrs
 
 from bankd.core.ledger.filed import HistoryFile
+from bankd.core.ledger.reads.conditions import KEY_COLUMNS
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.storage.history.format import HistoryBlock
 from bankd.storage.history.id_segment import Contents, Segment, SegmentUnusable, Source, segment_name
@@ -99,7 +101,7 @@ class ReferenceIndexer:
         records, rows = list[Records](), range(reader.first_row, reader.end_row)
         for row in () if file in self._store.without_references else rows[:: BLOCKS_STEP * ROWS_MAX]:
             for block in (yield from blocking(partial(reader.blocks_from, row, BLOCKS_STEP))):
-                if isinstance(block, HistoryBlock) and "reference" in block.optional:
+                if isinstance(block, HistoryBlock) and not block.optional.keys().isdisjoint(KEY_COLUMNS):
                     records.append(records_of(block))
                     yield None
         table = yield from blocking(partial(table_of, records))

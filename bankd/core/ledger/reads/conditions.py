@@ -5,12 +5,14 @@ The account and the times of a query are not tested here: they choose which rows
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import cache
-from typing import Any
+from typing import Any, Final
 
 from bankd.core.columns import SEARCHED
 from bankd.core.labels import PAIR_END, has_labels
 from bankd.core.ledger.queries import ListTransfers, selected_prefixes
 from bankd.types import BALANCE_MAX, PAYMENT_KINDS, AccountId, LegKind, Reason
+
+KEY_COLUMNS: Final = ("reference", "labels")  # These have an index.
 
 ValueOf = Callable[[str], Any]  # returns the value of one row in the column with this name, or None if it has none
 Payment = tuple[int, int, int, int]  # a row, the numbers of its source and its target, and its amount

@@ -15,7 +15,7 @@ The rows of a prefix are merged from the index by account, if few accounts have 
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from heapq import merge
-from itertools import groupby, islice
+from itertools import chain, groupby, islice
 from operator import contains, eq, ge, le
 from typing import Final
 
@@ -32,6 +32,7 @@ from bankd.core.ledger.queries import (
     selected_prefixes,
 )
 from bankd.core.ledger.reads.conditions import (
+    KEY_COLUMNS,
     has_text,
     matching_payments,
     reasons_of,
@@ -43,6 +44,7 @@ from bankd.core.ledger.reads.plan import Part, PartEnd, Plan, in_page_order
 from bankd.core.ledger.reads.within import LOWERING_FLAGS, sees_row
 from bankd.core.ledger.state.account_index import AccountIndex
 from bankd.core.ledger.state.accounts import Accounts
+from bankd.core.ledger.state.key_index import KeyIndex
 from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import OPENING_ACCOUNT, LogIndex
 
@@ -59,9 +61,19 @@ class History:
     _index: AccountIndex = attrs.field(
         default=attrs.Factory(lambda own: AccountIndex(own._accounts, own._transfers), takes_self=True)
     )
+    _keys: KeyIndex = attrs.field(init=False, factory=KeyIndex)
 
     def prepare(self, query: ListTransfers | ListChanges) -> bool:
         """Do a part of the work that must be done before `page`. Return whether nothing is left of it."""
+        if isinstance(query, ListTransfers) and (query.reference or query.labels) and not query.within:
+            in_memory = range(self._transfers.first_row, len(self._transfers))
+            return self._prepare_accounts(query) and self._keys.catch_up(in_memory, self._keys_of)
+        return self._prepare_accounts(query)
+
+    def _keys_of(self, begin: int, end: int) -> Iterable[str]:
+        return chain(*[self._transfers.block(name, begin, end).values() for name in KEY_COLUMNS])
+
+    def _prepare_accounts(self, query: ListTransfers | ListChanges) -> bool:
         number = None if query.account is None else self._accounts.numbers.get(query.account)
         if number is None and isinstance(query, ListTransfers) and query.prefix:
             return self._accounts.prepare_page() and (self._merged(query) is None or self._index.index_rows())
@@ -78,6 +90,7 @@ class History:
     def forget(self, end: int) -> None:
         """The transfers are about to forget the rows before row `end`."""
         self._index.forget(end)
+        self._keys.forget(end)
 
     def page(self, query: ListTransfers, applied_index: LogIndex) -> TransfersPage | NotFound | PageWanted:
         """Answer a query from the state after `applied_index`.
@@ -87,7 +100,7 @@ class History:
         number = None if query.account is None else self._accounts.numbers.get(query.account)
         if number is None and query.account is not None:
             return NotFound()
-        while not self.prepare(query):
+        while not self._prepare_accounts(query):
             pass
         position = query.position or Position(applied_index, len(self._transfers), 0)
         begin, end = self._bounds(query, position)
@@ -179,6 +192,7 @@ class History:
             elif part.offer(row, matches=matches(row)):
                 found.append(row)
             if part.ends_page or tested == VALUES_READ_MAX:
+                searched = min(searched, rows.index(row) + 1)
                 break
         else:
             if covered:
@@ -213,7 +227,8 @@ class History:
         """Return the rows that pass one condition, which is tested on a whole column. None: there is no such test."""
         query, rows_with = plan.query, self._transfers.rows_with
         if plan.keys:
-            return rows_with(*plan.keys[0], contains, rows)
+            chunks = self._keys.chunks_with([key for _, key in plan.keys], rows[:: rows.step])[:: rows.step]
+            return chain.from_iterable(rows_with(*plan.keys[0], contains, chunk[:: rows.step]) for chunk in chunks)
         if plan.by_value_date:
             day, test = (query.value_date_max, le) if query.value_date_max else (query.value_date_min, ge)
             return rows_with("value_date", day, test, rows)

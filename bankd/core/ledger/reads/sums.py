@@ -2,7 +2,7 @@
 
 A million accounts take too long for one turn of a node. So a sum copies the columns that can change, and then goes
 through the copy in steps, between which the ledger applies further entries. The balances of a past moment come from
-`past_balances`.
+`past_balances`. A few accounts are found by their prefix or labels, and added up at once, without a copy.
 
 Limits: for a million accounts the copy takes 24 MB. So only one sum is computed at a time.
 """
@@ -31,6 +31,8 @@ class Summation:
 
     `provisional` is decided when it is made, too. If its time comes between two steps, it may still lack transfers.
     With `time_ns` it also adds up what is available at that time.
+
+    With `few`, it looks only at the accounts with these numbers. Then it has one step, which must follow at once.
     """
 
     def __init__(
@@ -42,6 +44,7 @@ class Summation:
         *,
         provisional: bool = False,
         time_ns: int | None = None,
+        few: Sequence[int] | None = None,
     ) -> None:
         self.query = query
         self._index, self._provisional = index, provisional
@@ -49,30 +52,40 @@ class Summation:
         self._ids, self._currency_numbers = accounts.ids, accounts.settings.currencies  # these only grow
         self._currencies = accounts.currencies.by_number
         self._is_past = past is not None
-        self._balances = accounts.balances[:] if past is None else past
-        self._held: Sequence[int] = () if self._is_past else accounts.held[:]
-        self._incoming: Sequence[int] = () if self._is_past else accounts.incoming[:]
-        self._labels = accounts.settings.copy().labels if query.labels else []
+        self._few = few
+        reads_settings_later = few is None and (query.labels or time_ns is not None)
+        settings = accounts.settings.copy() if reads_settings_later else accounts.settings
+        self._balances = self._kept(accounts.balances) if past is None else past
+        self._held = () if self._is_past else self._kept(accounts.held)
+        self._incoming = () if self._is_past else self._kept(accounts.incoming)
+        self._labels = settings.labels
         self._next = OPENING_NUMBER if query.system else OPENING_NUMBER + 1
         self._sums, self._positive_sums = [0] * len(self._currencies), [0] * len(self._currencies)
         self._counts, self._held_sums, self._incoming_sums = Counter[int](), Counter[int](), Counter[int]()
         self._time_ns = time_ns
-        self._bounds = [] if time_ns is None else accounts.settings.copy().bounds
+        self._bounds = settings.bounds
         self._unavailable_sums = Counter[int]()  # the balances less what is available
         self._without_floor: set[int] = set()  # currencies in which an account can pay any amount
+
+    def _kept(self, column: Sequence[int]) -> Sequence[int]:
+        return column[:] if self._few is None else column
 
     def step(self) -> SumsFound | None:
         """Add some of the balances. Return the sums if none is left."""
         begin, end = self._next, min(self._next + STEP_ACCOUNTS, len(self._balances))
         sums, balances, currencies = self._sums, self._balances, self._currency_numbers
-        numbers = self._matching(begin, end)
+        if self._few is None:
+            numbers = self._matching(range(begin, end))
+        else:
+            end = len(balances)
+            numbers = self._matching([number for number in self._few if begin <= number < end])
         for number in numbers:
             sums[currencies[number]] += balances[number]
         for number in numbers if self._is_past else ():
             if balances[number] > 0:
                 self._positive_sums[currencies[number]] += balances[number]
         for column, totals in ((self._held, self._held_sums), (self._incoming, self._incoming_sums)):
-            for number in numbers if any(column[begin:end]) else ():
+            for number in filter(column.__getitem__, numbers) if column else ():
                 totals[currencies[number]] += column[number]
         if self._time_ns is not None:
             self._add_unavailable(numbers, self._time_ns)
@@ -105,20 +118,22 @@ class Summation:
             self._sums[currency] - self._unavailable_sums[currency] if has_available else None,
         )
 
-    def _matching(self, begin: int, end: int) -> range | list[int]:
-        numbers: range | list[int] = range(begin, end)
+    def _matching(self, numbers: Sequence[int]) -> Sequence[int]:
         ids, labels, prefixes, wanted = self._ids, self._labels, self._prefixes, self.query.labels
         if prefixes != ("",):
             numbers = [number for number in numbers if ids[number].startswith(prefixes)]
         if wanted:
-            fitting = {own for own in set(labels[begin:end]) if has_labels(own, wanted)}
+            fitting = {own for own in set(map(labels.__getitem__, numbers)) if has_labels(own, wanted)}
             numbers = [number for number in numbers if labels[number] in fitting]
         return numbers
 
 
 @attrs.define(eq=False)
 class Sums:
-    """Computes the sums that clients ask for, one after the other. A step for any of them helps the one in progress."""
+    """Computes the sums that clients ask for, one after the other. A step for any of them helps the one in progress.
+
+    A sum of a few accounts waits for no other.
+    """
 
     _accounts: Accounts
     _past: PastBalances
@@ -127,16 +142,39 @@ class Sums:
 
     def step(self, query: SumBalances, index: LogIndex, time_ns: int) -> SumsFound | BalancesWanted | None:
         """Do one step towards the answer, and return it if it is there. `index` and `time_ns` are the present ones."""
-        if query not in self._finished:
-            running = self._running or self._begin(query, index, time_ns)
-            if not isinstance(running, Summation):
-                return running
-            self._running = running
-            if (found := running.step()) is not None:
-                if len(self._finished) >= FINISHED_MAX:
-                    del self._finished[next(iter(self._finished))]
-                self._finished[running.query], self._running = found, None
+        if query in self._finished:
+            return self._finished[query]
+        running, few = self._running, None
+        if running is None or running.query is not query:
+            if not self._prepare(query):
+                return None
+            few = self._few(query)
+        if running is None or few is not None:
+            begun = self._begin(query, index, time_ns, few)
+            if not isinstance(begun, Summation):
+                return begun
+            running = begun
+        found = running.step()
+        if few is None:
+            self._running = running if found is None else None
+        if found is not None:
+            if len(self._finished) >= FINISHED_MAX:
+                del self._finished[next(iter(self._finished))]
+            self._finished[running.query] = found
         return self._finished.get(query)
+
+    def _prepare(self, query: SumBalances) -> bool:
+        """Do a part of the work that `_few` needs. Return whether nothing is left of it."""
+        if (query.prefix or query.within) and not self._accounts.prepare_page():
+            return False
+        return self._accounts.prepare_labels(query)
+
+    def _few(self, query: SumBalances) -> Sequence[int] | None:
+        """Return the numbers of all accounts that may count, or None if they are many."""
+        few = self._accounts.few_with_labels(query)
+        if few is None and (query.prefix or query.within):
+            return self._accounts.few_with_prefixes(selected_prefixes(query.prefix, query.within))
+        return few
 
     def take(self, query: SumBalances, index: LogIndex, time_ns: int) -> SumsFound | BalancesWanted:
         """Return the answer and forget it, or return what is needed from history files."""
@@ -144,12 +182,14 @@ class Sums:
             pass
         return found if isinstance(found, BalancesWanted) else self._finished.pop(query)
 
-    def _begin(self, query: SumBalances, index: LogIndex, time_ns: int) -> Summation | BalancesWanted | None:
+    def _begin(
+        self, query: SumBalances, index: LogIndex, time_ns: int, few: Sequence[int] | None
+    ) -> Summation | BalancesWanted | None:
         """The balances of a past moment are found first, so that other sums need not wait for that."""
         if not (query.at_index or query.at_ns):
-            return Summation(self._accounts, query, index, time_ns=None if query.system else time_ns)
+            return Summation(self._accounts, query, index, time_ns=None if query.system else time_ns, few=few)
         past = self._past.step(Moment(query.at_index, query.at_ns), index)
         if not isinstance(past, Past):
             return past
         balances = self._past.all_balances(past)
-        return Summation(self._accounts, query, past.index, balances, provisional=query.at_ns > time_ns)
+        return Summation(self._accounts, query, past.index, balances, provisional=query.at_ns > time_ns, few=few)

@@ -18,18 +18,26 @@ Columns of numbers are arrays, so numpy can work on them in place. An account ta
 
 from array import array
 from bisect import bisect_left
-from collections.abc import Callable, Iterator, Mapping
-from itertools import chain, takewhile
-from operator import methodcaller
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import chain, compress, islice, repeat, takewhile
+from operator import contains, methodcaller
 from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from bankd.core.labels import has_labels
+from bankd.core.labels import PAIR_END, has_labels
 from bankd.core.ledger.commands import AccountRecord, has_ended
-from bankd.core.ledger.queries import PAGE_RECORDS_MAX, AccountsPage, BalanceFound, ListAccounts, selected_prefixes
+from bankd.core.ledger.queries import (
+    AccountsPage,
+    BalanceFound,
+    ListAccounts,
+    SumBalances,
+    page_limit,
+    selected_prefixes,
+)
 from bankd.core.ledger.state.blocks import AccountRows, SettingsRows
 from bankd.core.ledger.state.currencies import DEFAULT_NUMBER, Currencies
+from bankd.core.ledger.state.key_index import KeyIndex
 from bankd.core.ledger.state.settings import ALLOW_CREDITS, ALLOW_DEBITS, DEFAULT_BOUNDS, Bounds, Settings
 from bankd.core.ledger.state.sorted_ids import SortedIds
 from bankd.core.ledger.state.usages import Usages, uses
@@ -41,11 +49,18 @@ if TYPE_CHECKING:
 
 OPENING_NUMBER: Final = 0
 LARGE_BATCH_ROWS: Final = 128  # numpy needs some time for each call, so a loop is faster for fewer rows
-IDS_READ_MAX: Final = 5_000  # for a page that skips accounts: those that lack a label, or were opened after its moment
+IDS_READ_MAX: Final = 5_000  # for one part of a page that skips accounts, which lack a label or were opened too late
+FEW_ACCOUNTS: Final = 2_000  # So many are found, sorted and added up in one step.
+CHUNKS_READ_MAX: Final = 256  # of the index by label, in that step: about 5 ms
 
 # An amount is at least 1. So no debit leaves the greatest balance, and no credit the least.
 _NO_DEBIT: Final = BALANCE_MAX
 _NO_CREDIT: Final = BALANCE_MIN
+
+
+def _if_few(numbers: Iterable[int]) -> list[int] | None:
+    first = list(islice(numbers, FEW_ACCOUNTS + 1))
+    return first if len(first) <= FEW_ACCOUNTS else None
 
 
 def _pays_freely(bounds: Bounds) -> bool:
@@ -75,6 +90,7 @@ class Accounts:
     _created_indexes: "array[int]" = attrs.field(factory=lambda: array("Q", [0]))
     _created_times: "array[int]" = attrs.field(factory=lambda: array("Q", [0]))
     _sorted_ids: SortedIds = attrs.field(default=attrs.Factory(lambda own: SortedIds(own.ids), takes_self=True))
+    _by_label: KeyIndex = attrs.field(init=False, factory=KeyIndex)
     large_batch_rows: int = LARGE_BATCH_ROWS  # at least 1; it changes how long a batch takes, and no result
     _arrays: "AccountArrays | None" = attrs.field(init=False, default=None)
 
@@ -127,6 +143,7 @@ class Accounts:
 
     def update(self, number: int, bounds: Bounds, labels: str, index: int) -> None:
         self.settings.update(number, bounds, labels, index)
+        self._by_label.add(number, labels)
         self._bound_fast_path(number)
 
     def set_usages(self, number: int, usages: Usages) -> None:
@@ -282,6 +299,30 @@ class Accounts:
         """Do a part of the work that must be done before `page`. Return whether nothing is left of it."""
         return self._sorted_ids.catch_up()
 
+    def prepare_labels(self, query: ListAccounts | SumBalances) -> bool:
+        """Index the labels of some accounts, if that helps this query. Return whether it should begin."""
+        if not query.labels or query.within:
+            return True
+        return self._by_label.catch_up(range(len(self.ids)), lambda begin, end: self.settings.labels[begin:end])
+
+    def few_with_labels(self, query: ListAccounts | SumBalances) -> list[int] | None:
+        """Return the numbers of the accounts that may have the query's labels, or None if they are many.
+
+        A tenant's query gets None, or its time would show which labels others have (K49).
+        """
+        if not query.labels or query.within:
+            return None
+        chunks = self._by_label.chunks_with([query.labels], range(len(self.ids)))
+        if len(chunks) > CHUNKS_READ_MAX:
+            return None
+        labels, pair = self.settings.labels, repeat(max(query.labels.split(PAIR_END), key=len))
+        of_each = (compress(chunk, map(contains, labels[chunk.start : chunk.stop], pair)) for chunk in chunks)
+        return _if_few(chain.from_iterable(of_each))
+
+    def few_with_prefixes(self, prefixes: tuple[str, ...]) -> list[int] | None:
+        """Return the numbers of the accounts of `ids_with`, or None if they are many."""
+        return _if_few(map(self.numbers.__getitem__, self.ids_with(prefixes)))
+
     def page(self, query: ListAccounts, time_ns: TimeNs) -> AccountsPage:
         """Return a page of the accounts as they are. The limit of the query is cut to 1 to 1,000."""
         numbers, next_after = self.find_page(query, count=len(self.ids))
@@ -293,7 +334,7 @@ class Accounts:
     ) -> tuple[list[int], str]:
         """Return the numbers of a page of the first `count` accounts, and the id that the next page follows, or "".
 
-        The page ends early, and may even be empty, if many other accounts were skipped.
+        If many other accounts were skipped, this is only a part of the page (reads/full_pages.py).
         """
         if count == OPENING_NUMBER + 1:  # the moment is before the first account, and its list must have only one page
             is_selected = OPENING_ACCOUNT.startswith(selected_prefixes(query.prefix, query.within)) and not query.labels
@@ -301,8 +342,8 @@ class Accounts:
             return [OPENING_NUMBER] if is_on_page else [], ""
         while not self.prepare_page():
             pass
-        limit, found = min(max(query.limit, 1), PAGE_RECORDS_MAX), list[int]()
-        ids = self.ids_with(selected_prefixes(query.prefix, query.within), query.after)
+        limit, found = page_limit(query.limit), list[int]()
+        ids = self._ids_for(query)
         for ids_read, id_ in enumerate(id_ for id_ in ids if query.system or not id_.startswith(SYSTEM_PREFIX)):
             number = self.numbers[id_]
             if number >= count or not (has_labels(self.settings.labels[number], query.labels) and is_wanted(number)):
@@ -313,6 +354,14 @@ class Accounts:
             else:
                 found.append(number)
         return found, ""
+
+    def _ids_for(self, query: ListAccounts) -> Iterable[AccountId]:
+        """Return the ids that may be on a page, in order."""
+        prefixes = selected_prefixes(query.prefix, query.within)
+        if (numbers := self.few_with_labels(query)) is None:
+            return self.ids_with(prefixes, query.after)
+        ids = map(self.ids.__getitem__, numbers)
+        return sorted([id_ for id_ in ids if id_ > query.after and id_.startswith(prefixes)])
 
     def ids_with(self, prefixes: tuple[str, ...], after: str = "") -> Iterator[AccountId]:
         """Yield the ids after `after` that begin with one of these sorted prefixes. `prepare_page` must be done."""

@@ -71,6 +71,7 @@ def test_a_sum_is_of_the_moment_when_it_began_and_a_later_one_does_not_share_it(
     monkeypatch.setattr(sums, "STEP_ACCOUNTS", 1)
     bank, first, second = shops(), SumBalances(labels=GOLD), SumBalances(labels=GOLD)
     index = bank.ledger.applied_index
+    monkeypatch.setattr(accounts, "FEW_ACCOUNTS", 0)
     assert not bank.ledger.prepare(first)
     submit(bank, "t", pay("shoq", "shop:1", 7), update("shop:3", account_labels={"tier": ""}))
     later, earlier = bank.ledger.read(second), bank.ledger.read(first)
