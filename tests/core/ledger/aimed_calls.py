@@ -17,6 +17,7 @@ from bankd.simulator.history.records import Open
 from bankd.simulator.reference.limits import DAY_NS, day_over_ns, period_end_ns
 from bankd.simulator.reference.rules import INT64_MAX, INT64_MIN, Account
 from bankd.simulator.reference.validity import broken_rule
+from bankd.simulator.world.draw.cards import CardTeller
 from bankd.simulator.world.draw.holds import HoldTeller
 from bankd.simulator.world.draw.periods import closing_legs
 from bankd.simulator.world.draw.spending import PAID, SpendTeller
@@ -418,5 +419,24 @@ class AimedWithWaterfalls(AimedWithSpending, LoanTeller):
         return malformed
 
 
-class AimedWithEverything(AimedWithPeriods, AimedWithWaterfalls):
-    """Chains and waterfalls meet closed periods, too."""
+class AimedWithCards(AimedWithHolds, CardTeller):
+    """What is added to a hold is about as much as a bound, a velocity limit or 64 bits allow."""
+
+    def _added(self, hold):
+        return self._aimed(changed(hold, amount=super()._added(hold))).amount
+
+    def _malformed(self, valid):
+        more = make_leg(LegKind.EXTEND, "c0", "c1", 5, hold="h")
+        wrong = self._pick([
+            *[changed(more, **fields) for fields in ({"amount": 0}, {"hold": None}, {"force": True}, {"up_to": True})],
+            changed(more, amount=-1, never_expires=True),
+            make_leg(LegKind.CAPTURE, "c0", "c1", hold="h", rest=True, beyond_hold=True),
+            make_leg(LegKind.CAPTURE, "c0", "c1", 5, hold="h", beyond_hold=True, beyond=1),
+        ])  # fmt: skip
+        malformed = Transaction(valid.tx_id, [wrong])
+        assert broken_rule(malformed), malformed
+        return malformed
+
+
+class AimedWithEverything(AimedWithPeriods, AimedWithWaterfalls, AimedWithCards):
+    """Chains, waterfalls and growing holds meet closed periods and each other."""

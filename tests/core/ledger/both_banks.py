@@ -38,7 +38,7 @@ from tests.core.ledger.test_history_files import restored, statement
 
 LIMITS = {
     "CURRENCIES_MAX": 5, "REVERSALS_MAX": 3, "HOLDS_MAX": 9, "HOLDS_RESERVED": 3, "CALLER_HOLDS_FEW": 3,
-    "HOLD_PARTS_MAX": 2, "EXPIRIES_MAX": 2,
+    "HOLD_PARTS_MAX": 2, "HOLD_EXTENSIONS_MAX": 2, "EXPIRIES_MAX": 2,
 }  # fmt: skip
 
 
@@ -298,4 +298,7 @@ def compare(seed, files, kind, *, entries=60):
     for id_ in bank.hold_rows:
         pair.check_hold(id_)
     pair.seen.update(legs_of_chains(bank))
+    pair.seen.update(
+        ("beyond", row.reason, "hold" in row.optional) for row in pair.at().rows() if "beyond" in row.optional
+    )
     return pair.seen

@@ -11,6 +11,7 @@ import pytest
 from bankd.types import HoldState, LegKind, Reason
 from tests.core.ledger.aimed_calls import (
     Aimed,
+    AimedWithCards,
     AimedWithEverything,
     AimedWithHolds,
     AimedWithPeriods,
@@ -21,7 +22,7 @@ from tests.core.ledger.both_banks import compare, make_small
 from tests.core.ledger.history_files import Files
 from tests.storage.replica.test_history import StoredFiles
 
-ANSWERS = [reason for reason in Reason if reason is not Reason.OTHER_LEG_REFUSED]
+ANSWERS = [reason for reason in Reason if reason not in (Reason.OTHER_LEG_REFUSED, Reason.TOO_MANY_HOLD_EXTENSIONS)]
 OF_HOLDS = [answer for answer in ANSWERS if "HOLD" in answer.name or "VELOCITY" in answer.name]
 OF_PERIODS = [answer for answer in ANSWERS if "PERIOD" in answer.name]
 OTHERS = [answer for answer in ANSWERS if answer not in (*OF_HOLDS, *OF_PERIODS, Reason.ACCOUNT_EXPIRED)]
@@ -71,6 +72,15 @@ def test_both_banks_agree_on_waterfalls_and_caps():
     assert seen["continues", LegKind.TRANSFER, Reason.OK, True]
     for reason in (Reason.CEILING_EXCEEDED, Reason.INSUFFICIENT_FUNDS, Reason.ACCOUNT_FROZEN):
         assert seen["continues", LegKind.TRANSFER, reason, False]
+
+
+@pytest.mark.seeds
+def test_they_agree_on_extensions_and_captures_beyond_a_hold():
+    seen = seen_in(range(6), AimedWithCards) + compare(6, StoredFiles(), AimedWithCards)
+    assert seen[Reason.TOO_MANY_HOLD_EXTENSIONS, False]
+    assert seen["beyond", Reason.OK, True]
+    for reason in (Reason.OK, Reason.INSUFFICIENT_FUNDS, Reason.VELOCITY_EXCEEDED, Reason.LIMIT_EXCEEDED):
+        assert seen["beyond", reason, False]
 
 
 @pytest.mark.seeds

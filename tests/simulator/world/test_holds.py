@@ -12,7 +12,7 @@ from bankd.core.velocity import Limit
 from bankd.simulator.reference.limits import period_end_ns
 from bankd.simulator.world.clocks import EPOCH_NS
 from bankd.simulator.world.cluster import run
-from bankd.simulator.world.draw.holds import FIRST_SEED, has_holds, with_holds
+from bankd.simulator.world.draw.holds import FIRST_SEED, HoldTeller, has_holds, with_holds
 from bankd.simulator.world.draw.plan import draw
 from bankd.simulator.world.judges import Judges, Violation
 from bankd.simulator.world.judges.records import ClusterRecord
@@ -117,7 +117,7 @@ def test_the_ledger_and_the_judges_agree_on_the_last_part_of_a_hold():
 
 @pytest.mark.seeds
 def test_the_calls_that_one_seed_draws_meet_almost_every_rule():
-    rows = history_of(with_holds(attrs.evolve(alone(), seed=3, traits=(NodeTraits(),)), None))
+    rows = history_of(with_holds(attrs.evolve(alone(), seed=3, traits=(NodeTraits(),)), None, HoldTeller))
     met = {(one.kind, one.reason) for one in rows}
     assert {reason for kind, reason in met if kind is LegKind.HOLD} >= {
         Reason.OK,

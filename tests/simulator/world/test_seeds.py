@@ -12,7 +12,7 @@ from collections import Counter
 import pytest
 
 from bankd.simulator.campaign.run import CLUSTERS, Seed, run_seed
-from bankd.simulator.world.draw import holds, periods, spending, transactions, upgrade, waterfalls
+from bankd.simulator.world.draw import cards, holds, periods, spending, transactions, upgrade, waterfalls
 from bankd.simulator.world.plans.plan import Plan
 from bankd.simulator.world.plans.text import dumps, loads
 
@@ -41,6 +41,7 @@ GROUPS = [
     *groups("periods", periods.FIRST_SEED + 82, count=4, size=2, is_wanted=periods.has_periods),
     *groups("spending", spending.FIRST_SEED + 31, count=3, size=2, is_wanted=spending.has_spending),
     *groups("waterfalls", waterfalls.FIRST_SEED, count=1, size=2, is_wanted=waterfalls.has_waterfalls),
+    *groups("cards", cards.FIRST_SEED, count=1, size=2, is_wanted=cards.has_cards),
 ]
 
 

@@ -1,4 +1,4 @@
-"""Judge the parts of a history that have transactions, currencies, holds, closings or recorded reversals (K23 to K54).
+"""Judge the parts of a history that have transactions, currencies, holds, closings or recorded reversals (K23 to K63).
 
 The shortcuts for plain transfers rely on sums: it does not matter in which order money moved, and only a balance can
 refuse a transfer. Settings break both. So these parts use none of them, and have their own steps:
@@ -17,7 +17,7 @@ At any size, the witness finds:
 - a balance that the answers do not leave, such as half a transaction
 - an entry after which an account has passed a bound, counting its holds (M2), or money that moves against a state (M7)
 - a hold that ends twice, gives more than it has, or is captured or released although it never opened (M9)
-- a capture or a release at or after the expiry time, and HOLD_NOT_OPEN for a hold that must be open (K40)
+- a change of a hold at or after the expiry time, and HOLD_NOT_OPEN for a hold that must be open (K40)
 - `held` or `incoming` that the open holds do not add up to (M8)
 - a velocity limit that is passed by what was paid or reserved since the account's limits were last set (M10)
 - a day that is closed before it has ended, and a leg that takes effect with a value date in a closed period (K45, K46)
@@ -34,7 +34,7 @@ as not judged, and the search is undecided:
 - More than 1,000 holds can become due between two known entries, so that some expire later (K40).
 - A transaction is refused with TOO_MANY_HOLDS, or the history has 900,000 holds (K42).
 
-Limits: a history has no statements, GetHold, ListHolds, ListClosedPeriods, rows of expiries or `exceeded`, so these are
-not judged. Nor are the fields that an id conflict names. Between two entries with known times, a read may find a hold
-that becomes due in that interval open or expired, and its two accounts may disagree about that.
+Limits: a history has no statements, GetHold, ListHolds, ListClosedPeriods, rows of expiries, `exceeded` or `beyond`, so
+these are not judged. Nor are the fields that an id conflict names. Between two entries with known times, a read may
+find a hold that becomes due in that interval open or expired, and its two accounts may disagree about that.
 """

@@ -190,8 +190,8 @@ class FullBank:
                 *map(timed.next_change_ns, names), *[end_ns for end_ns in ends if time_ns < end_ns < TIME_NS_MAX]
             )
         effects = timed.books.transact(legs, Place(time_ns=time_ns))
-        for leg_id in legs:
-            timed.schedule(leg_id)
+        for hold_id in dict.fromkeys([leg.hold or leg_id for leg_id, leg in legs.items()]):
+            timed.schedule(hold_id, before=self._timed.books.holds.get(hold_id))
         if known_ns is None:
             self.doubt.add(*map(timed.next_change_ns, names))
         self._timed = timed

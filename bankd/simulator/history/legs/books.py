@@ -101,7 +101,7 @@ def _merged(one: _Due | None, other: _Due | None) -> _Due | None:
 
 class Clock(NamedTuple):
     now_ns: int = 0
-    due: _Due | None = None  # the holds of its account; some may have ended
+    due: _Due | None = None  # the holds of its account; some may have ended, or have a later expiry by now
 
 
 @attrs.define(eq=False)
@@ -137,9 +137,10 @@ class TimedBooks:
         ends_ns = account.spend_until if now_ns < account.spend_until < INT64_MAX else NEVER
         return min([due.due_ns if due else NEVER, ends_ns, *[counter.ends_ns for counter in account.velocity]])
 
-    def schedule(self, hold_id: str) -> None:
-        """Let the clocks of its accounts end a new hold, if it is open and can expire."""
-        if (hold := self.books.holds.get(hold_id)) and hold.expires_ns is not None:
+    def schedule(self, hold_id: str, before: ReferenceHold | None) -> None:
+        """Let the clocks of its accounts end an open hold, if a transaction has given it a new expiry."""
+        hold = self.books.holds.get(hold_id)
+        if hold and hold.expires_ns is not None and (before is None or before.expires_ns != hold.expires_ns):
             for name in {hold.source, hold.target}:
                 now_ns, due = self.clock(name)
                 self.clocks[name] = Clock(now_ns, _merged(due, _Due(hold.expires_ns, hold_id)))
@@ -151,7 +152,7 @@ class TimedBooks:
         """
         books, due = self.books, self.clock(name).due
         while due is not None and due.due_ns <= time_ns:
-            if hold := books.holds.get(due.hold):
+            if (hold := books.holds.get(due.hold)) and hold.expires_ns == due.due_ns:
                 books.unreserve(name, hold, captured=0, released=hold.held)
             due = _merged(due.left, due.right)
         self.clocks[name] = Clock(time_ns, due)

@@ -79,12 +79,15 @@ def _legs(call: HistoryCall) -> Iterator[tuple[str, Leg]]:
 
 def _sizes_of_holds(calls: Sequence[HistoryCall]) -> Counter[str]:
     """Return the most that each hold can have reserved, by its id."""
-    sizes = Counter[str]()
+    placed, added = Counter[str](), Counter[str]()
     for call in calls:
         if isinstance(call.operation, Transact):
             for id_, leg in _legs(call):
-                sizes[id_] = max(sizes[id_], leg.amount if leg.kind is LegKind.HOLD else 0)
-    return sizes
+                if leg.kind is LegKind.HOLD:
+                    placed[id_] = max(placed[id_], leg.amount)
+                elif leg.kind is LegKind.EXTEND:
+                    added[leg.hold] += max(leg.amount, 0)
+    return placed + added
 
 
 def _found_no_hold(call: HistoryCall) -> Leg | None:
@@ -165,7 +168,7 @@ class _Accounts:
     def _move(self, index: int, steps: Sequence[Step]) -> None:
         """After its last debit or hold that is not forced, an account less what is held is at its floor or above.
 
-        Only forced ones can lower that afterwards: a capture takes what was held.
+        Only forced ones can lower that afterwards: a capture takes what was held, or is tested like a debit.
         """
         forced_out, forced_in = Counter[AccountId](), Counter[AccountId]()
         for _, leg, _ in steps:
@@ -190,7 +193,7 @@ class _Accounts:
                 self._find("M2", target, f"reaches {reached} at index {index}, above its ceiling of {ceiling}", record)
 
     def _check_states(self, index: int, leg: Leg, record: int) -> None:
-        verbs = ("reserved", "was promised") if leg.kind is LegKind.HOLD else ("paid", "was paid")
+        verbs = ("paid", "was paid") if leg.kind in PAYMENT_KINDS else ("reserved", "was promised")
         for account, verb, barring in zip((leg.source, leg.target), verbs, (NO_DEBITS, NO_CREDITS), strict=True):
             states = self._possible(account, "state")
             if states <= ({AccountState.CLOSED} if leg.force else barring):

@@ -3,6 +3,9 @@
 As in `bounds`, a finding holds for every order within an entry, and whichever writes of unknown outcome took effect. So
 each hold has a least and a most that it can still reserve. The least is 0 as soon as it may be due, or such a write
 names it. The most is 0 once a known entry has come after its time.
+
+A capture with `beyond_hold` succeeds whether its hold is open or not. Unless it has certainly ended the hold, it counts
+here as a write of unknown outcome.
 """
 
 from collections import Counter, defaultdict
@@ -47,17 +50,26 @@ class _Used:
         self.count += bool(after) - bool(before)
 
 
+class _Booked(NamedTuple):
+    """What one hold has added to the sums."""
+
+    least: int = 0
+    most: int = 0
+    counted: int = 0  # the least that velocity limits count of it
+
+
 @attrs.define(eq=False)
 class _FollowedHold:
     step: Step
     index: int
-    due_max_ns: int
-    left: int  # after the captures and releases that are known
+    left: int = 0  # after the extensions, captures and releases that are known
+    due_min_ns: int = 0
+    due_max_ns: int = 0
     captured: int = 0
     is_surely_open: bool = True
     is_expired: bool = False
     counted_by: Sequence[_Used] = ()
-    booked: tuple[int, int, int] = (0, 0, 0)  # in the sums: the least, the most, and the least that limits count
+    booked: _Booked = attrs.field(factory=_Booked)
 
 
 @attrs.define(eq=False)
@@ -70,6 +82,8 @@ class Holds:
     most: Counter[Side] = attrs.field(factory=Counter)
     _holds: dict[str, _FollowedHold] = attrs.field(factory=dict)
     _doubtful: set[str] = attrs.field(factory=set)  # holds that a write without a place may have placed or changed
+    _maybe_added: Counter[str] = attrs.field(factory=Counter)  # by the extensions among these writes
+    _maybe_prolonged: set[str] = attrs.field(factory=set)
     _maybe_due: list[tuple[int, str]] = attrs.field(factory=list)  # these two are heaps
     _surely_due: list[tuple[int, str]] = attrs.field(factory=list)
     _limits: dict[AccountId, list[_Used]] = attrs.field(factory=dict)  # where they are certain
@@ -81,6 +95,11 @@ class Holds:
             self._doubtful.add(id_)
             self.most.update(dict.fromkeys(_sides(leg), max(leg.amount, 0)))
         elif leg.hold:
+            if leg.kind is LegKind.EXTEND:
+                self._maybe_added[leg.hold] += max(leg.amount, 0)
+                self.most.update(dict.fromkeys(_sides(leg), max(leg.amount, 0)))
+            if _sets_expiry(leg):
+                self._maybe_prolonged.add(leg.hold)
             self._doubtful.add(leg.hold)
             if leg.hold in self._holds:
                 self._book(self._holds[leg.hold])
@@ -101,14 +120,17 @@ class Holds:
         counted = [(step, self._counting(step.leg, earliest) if earliest == latest else []) for step in steps]
         for step, limits in counted:
             if step.leg.kind is LegKind.HOLD and step.leg.amount:
-                self._place(
-                    _FollowedHold(step, index, expiry(step.leg, latest), step.leg.amount, counted_by=limits), earliest
-                )
-            else:
+                self._holds[step.id] = _FollowedHold(step, index, counted_by=limits)
+                self._grow(self._holds[step.id], step.leg, index)
+            elif step.leg.kind is LegKind.TRANSFER:
                 for used in limits:
                     used.replace(0, step.leg.amount)
         for id_, own in settlements.items():
-            self._settle(id_, index, earliest, own)
+            if certain := [step for step in own if not step.leg.beyond_hold]:
+                self._settle(id_, index, earliest, certain)
+            for step in own:
+                if step.leg.beyond_hold:
+                    self._capture_beyond(step, index, latest)
         self._expire(earliest, latest)
         for step, limits in counted:
             self._check_limits(index, step, limits)
@@ -127,58 +149,86 @@ class Holds:
     def not_open(self, index: int, leg: Leg, record: int) -> None:
         """Check a leg that was refused with HOLD_NOT_OPEN. No earlier leg of its transaction may name its hold."""
         hold = self._holds.get(leg.hold)
-        if hold is not None and hold.index < index and hold.booked[0] and _sides(leg) == _sides(hold.step.leg):
+        if hold is not None and hold.index < index and hold.booked.least and _sides(leg) == _sides(hold.step.leg):
             text = f"was not open at index {index}, before its expiry time and with {hold.left} left"
             self._find("K40", leg.hold, text, hold.step.record, record)
 
-    def _place(self, hold: _FollowedHold, earliest_ns: int) -> None:
-        self._holds[hold.step.id] = hold
+    def _grow(self, hold: _FollowedHold, leg: Leg, index: int) -> None:
+        """Add the amount and the lifetime of the leg that places or extends a hold."""
+        hold.left += leg.amount
+        if _sets_expiry(leg):
+            earliest_ns, latest_ns = self.times.at_index(index)
+            hold.due_min_ns = max(hold.due_min_ns, expiry(leg, earliest_ns))
+            hold.due_max_ns = max(hold.due_max_ns, expiry(leg, latest_ns))
+            if hold.due_min_ns < NEVER:
+                heappush(self._maybe_due, (hold.due_min_ns, hold.step.id))
+                heappush(self._surely_due, (hold.due_max_ns, hold.step.id))
         self._book(hold)
-        if not hold.step.leg.never_expires:
-            heappush(self._maybe_due, (expiry(hold.step.leg, earliest_ns), hold.step.id))
-            heappush(self._surely_due, (hold.due_max_ns, hold.step.id))
+
+    def _capture_beyond(self, step: Step, index: int, latest_ns: int) -> None:
+        hold = self._holds.get(step.leg.hold)
+        if hold is None or _sides(step.leg) != _sides(hold.step.leg):
+            return
+        if step.leg.ends_hold and hold.index < index and latest_ns < hold.due_min_ns:
+            hold.left = 0
+            self._book(hold)
+        else:
+            self.doubt(step.id, step.leg)
 
     def _settle(self, id_: str, index: int, earliest_ns: int, steps: Sequence[Step]) -> None:
-        """Apply the captures and releases that one entry has for one hold."""
+        """Apply what one entry does to one hold. Extensions come first, because that order allows the most."""
         hold, records = self._holds.get(id_), [step.record for step in steps]
-        taken, ends = sum([step.leg.amount for step in steps]), sum([step.leg.ends_hold for step in steps])
+        extensions = [step for step in steps if step.leg.kind is LegKind.EXTEND]
+        changed = f"was {'extended' if extensions else 'captured or released'} at index {index}"
         if hold is None:
             if id_ not in self._doubtful:
-                self._find("M9", id_, f"was captured or released at index {index}, but it had never opened", *records)
+                self._find("M9", id_, f"{changed}, but it had never opened", *records)
+            for step in extensions:
+                self.doubt(step.id, step.leg)
             return
-        if earliest_ns >= hold.due_max_ns:
-            text = f"was captured or released at index {index}, {earliest_ns - hold.due_max_ns} ns after it was due"
-            self._find("K40", id_, text, hold.step.record, *records)
-        elif ends > 1 or taken > hold.left:
+        records.insert(0, hold.step.record)
+        if earliest_ns >= hold.due_max_ns and id_ not in self._maybe_prolonged:
+            self._find("K40", id_, f"{changed}, {earliest_ns - hold.due_max_ns} ns after it was due", *records)
+        if extensions and not (hold.left or self._maybe_added[id_]):
+            self._find("M9", id_, f"{changed}, but it had ended", *records)
+        for step in extensions:
+            self._grow(hold, step.leg, index)
+        taken = sum([step.leg.amount for step in steps if step.leg.kind is not LegKind.EXTEND])
+        ends = sum([step.leg.ends_hold for step in steps])
+        if ends > 1 or taken > hold.left + self._maybe_added[id_]:
             text = f"was ended {ends} times" if ends > 1 else f"had {hold.left} left, but {taken} was taken from it"
-            self._find("M9", id_, f"{text} at index {index}", hold.step.record, *records)
+            self._find("M9", id_, f"{text} at index {index}", *records)
         hold.left = 0 if ends else max(hold.left - taken, 0)
         hold.captured += sum([step.leg.amount for step in steps if step.leg.kind is LegKind.CAPTURE])
         self._book(hold)
 
     def _expire(self, earliest_ns: int, latest_ns: int) -> None:
+        """The heaps still have the earlier expiries of an extended hold, which no longer count."""
         while self._maybe_due and self._maybe_due[0][0] <= latest_ns:
             hold = self._holds[heappop(self._maybe_due)[1]]
-            hold.is_surely_open = False
+            hold.is_surely_open = latest_ns < hold.due_min_ns
             self._book(hold)
         while self._surely_due and self._surely_due[0][0] <= min(earliest_ns, self.times.crowded_ns - 1, NEVER - 1):
-            hold = self._holds[heappop(self._surely_due)[1]]
-            hold.is_expired = True
+            due_ns, id_ = heappop(self._surely_due)
+            hold = self._holds[id_]
+            hold.is_expired = due_ns == hold.due_max_ns and id_ not in self._maybe_prolonged
             self._book(hold)
 
     def _book(self, hold: _FollowedHold) -> None:
         """Bring the sums up to date after a hold has changed."""
         least = hold.left if hold.is_surely_open and hold.step.id not in self._doubtful else 0
-        before, hold.booked = hold.booked, (least, 0 if hold.is_expired else hold.left, least + hold.captured)
+        now = _Booked(least, most=0 if hold.is_expired else hold.left, counted=least + hold.captured)
+        before, hold.booked = hold.booked, now
         for side in _sides(hold.step.leg):
-            self.least[side] += hold.booked[0] - before[0]
-            self.most[side] += hold.booked[1] - before[1]
+            self.least[side] += now.least - before.least
+            self.most[side] += now.most - before.most
         for used in hold.counted_by:
-            used.replace(before[2], hold.booked[2])
+            used.replace(before.counted, now.counted)
 
     def _counting(self, leg: Leg, time_ns: int) -> list[_Used]:
         """Return the limits that count this leg (K44). A new period gets a new `_Used`, which old holds leave alone."""
-        if leg.kind not in (LegKind.TRANSFER, LegKind.HOLD) or leg.force or leg.reverses or not leg.amount:
+        is_tested = leg.kind in (LegKind.TRANSFER, LegKind.HOLD, LegKind.EXTEND)
+        if not is_tested or leg.force or leg.reverses or not leg.amount:
             return []
         counting = []
         for account, direction in (leg.source, "out"), (leg.target, "in"):
@@ -201,6 +251,10 @@ class Holds:
 
     def _find(self, promise: str, id_: str, text: str, *records: int) -> None:
         self.findings.setdefault(id_, Finding(promise, f"hold {id_} {text}", tuple(dict.fromkeys(records))))
+
+
+def _sets_expiry(leg: Leg) -> bool:
+    return leg.kind is LegKind.HOLD or leg.never_expires or leg.expires_in_ms is not None
 
 
 def _sides(leg: Leg) -> tuple[Side, Side]:

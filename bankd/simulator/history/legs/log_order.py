@@ -89,8 +89,8 @@ def _certain_places(part: Part) -> Iterator[int]:
     """Yield the places of the entries before which every order leaves the same state.
 
     They end at the first write whose place is only known as a range. They also end at an entry in which two calls
-    configure one account, or one call sets its velocity limits and another names it. If holds can expire, a read of a
-    balance with a range counts as a write.
+    configure one account, or one call sets its velocity limits or captures beyond a hold of it, and another names it.
+    If holds can expire, a read of a balance with a range counts as a write.
     """
     in_progress_until, configured = -1, Counter[tuple[int, str]]()
     reads = OutcomeOf if part.times.matter else Balance | OutcomeOf
@@ -98,7 +98,7 @@ def _certain_places(part: Part) -> Iterator[int]:
         if place % 2 == 0 and place > in_progress_until:
             yield place
         calls = list(group)
-        if _limits_depend_on_order(calls):
+        if _limits_or_holds_depend_on_order(calls):
             return
         for call in calls:
             if call.return_ns != place and not isinstance(call.operation, reads):
@@ -111,10 +111,10 @@ def _certain_places(part: Part) -> Iterator[int]:
                     return
 
 
-def _limits_depend_on_order(calls: Sequence[HistoryCall]) -> bool:
+def _limits_or_holds_depend_on_order(calls: Sequence[HistoryCall]) -> bool:
     writes = [call for call in calls if not _is_refusal(call)]
     legs = [leg for call in writes if isinstance(call.operation, Transact) for leg in call.operation.legs]
-    limited = {("account", leg.source) for leg in legs if leg.velocity}
+    limited = {("account", leg.source) for leg in legs if leg.velocity or leg.beyond_hold}
     return any(count > 1 for count in Counter(name for call in writes for name in call.names & limited).values())
 
 

@@ -99,7 +99,7 @@ class Times:
     def _crowded_from(self, records: Sequence[Record]) -> int:
         """Return `crowded_ns`, by counting the holds that can become due between two known entries.
 
-        A hold whose time is unknown counts in every interval.
+        A hold whose time is unknown counts in every interval. An extended one counts at each of its expiries.
         """
         holds, gone, is_full = set[tuple[str, int | None]](), set[str](), False
         for record in records:
@@ -109,9 +109,10 @@ class Times:
             reason = record.result.reason if isinstance(record.result, Transacted) else None
             is_full |= reason is Reason.TOO_MANY_HOLDS
             for id_, leg in legs_by_id(record.operation):
-                if leg.kind is LegKind.HOLD and (record.result is None or reason is Reason.OK):
-                    holds.add((id_, None if placed is None else expiry(leg, placed)))
-                elif reason is Reason.OK and leg.ends_hold:
+                sets_expiry = leg.kind is LegKind.HOLD or leg.expires_in_ms is not None
+                if sets_expiry and (record.result is None or reason is Reason.OK):
+                    holds.add((leg.hold or id_, None if placed is None else expiry(leg, placed)))
+                elif reason is Reason.OK and leg.ends_hold and not leg.beyond_hold:
                     gone.add(leg.hold)
         if is_full or len(holds) >= HOLDS_MAX - HOLDS_RESERVED:
             return 0

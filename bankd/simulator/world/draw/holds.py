@@ -63,10 +63,10 @@ def has_holds(seed: int) -> bool:
     return seed >= FIRST_SEED and Stream(seed, "swarm holds").chance(HOLDS_PPM)
 
 
-def with_holds(plan: Plan, count_max: int | None) -> Plan:
+def with_holds(plan: Plan, count_max: int | None, kind: "type[HoldTeller]") -> Plan:
     """Return the plan with calls that use holds, with a midnight, and perhaps with a backlog or an idle time."""
     stream, calls, safety_ns = Stream(plan.seed, "holds"), Stream(plan.seed, "calls with holds"), plan.safety_ns
-    clients, teller = stream.pick(CLIENTS), HoldTeller(calls, plan.faults)
+    clients, teller = stream.pick(CLIENTS), kind(calls, plan.faults)
     # Follow-ups add about half as many calls again, and `count_max` is for all of them.
     moments = draw_moments(stream, clients, safety_ns, plan.faults, count_max and count_max * 2 // 3)
     pause_ns, paused_ns = stream.between(safety_ns // 4, safety_ns), stream.pick((0, safety_ns // 5))

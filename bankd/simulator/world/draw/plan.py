@@ -26,9 +26,10 @@ from bankd.core.versions import CLUSTER_VERSION_FIRST, TRANSACTIONS_SINCE
 from bankd.simulator.world.clocks import MS, US, S
 from bankd.simulator.world.draw.absences import draw_absences
 from bankd.simulator.world.draw.calls import draw_operations
+from bankd.simulator.world.draw.cards import has_cards, with_cards
 from bankd.simulator.world.draw.damage import Damage, draw_damage, draw_lost_disk
 from bankd.simulator.world.draw.faults import draw_faults
-from bankd.simulator.world.draw.holds import has_holds, with_holds
+from bankd.simulator.world.draw.holds import HoldTeller, has_holds, with_holds
 from bankd.simulator.world.draw.membership import draw_changes, draw_joining
 from bankd.simulator.world.draw.periods import has_periods, with_periods
 from bankd.simulator.world.draw.spending import SpendTeller, has_spending, with_spending
@@ -156,7 +157,9 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
     )
     if has_spending(seed):
         return with_spending(plan, count_max, LoanTeller if has_waterfalls(seed) else SpendTeller)
-    with_calls = with_holds(plan, count_max) if has_holds(seed) else plan
+    if has_cards(seed):
+        return with_cards(plan, count_max)
+    with_calls = with_holds(plan, count_max, HoldTeller) if has_holds(seed) else plan
     return with_periods(with_calls, plan.traits) if has_periods(seed) else with_calls
 
 

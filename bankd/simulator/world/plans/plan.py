@@ -17,6 +17,7 @@ import attrs
 from bankd.core.ledger.commands import Transaction
 from bankd.core.ledger.filed import FILE_ROWS
 from bankd.core.versions import (
+    CARDS_SINCE,
     CLUSTER_VERSION_FIRST,
     CLUSTER_VERSION_NEWEST,
     HOLDS_SINCE,
@@ -298,6 +299,8 @@ class Submit:
 
 def first_version_with(transaction: Transaction) -> int:
     """Return the first cluster version that has all the legs of a transaction."""
+    if any(leg.kind is LegKind.EXTEND or "beyond_hold" in leg.values for leg in transaction.legs):
+        return CARDS_SINCE
     if any("to_ceiling" in leg.values or "at_most" in leg.values for leg in transaction.legs):
         return WATERFALLS_SINCE
     if any("continues" in leg.values or "spend_until" in leg.values for leg in transaction.legs):

@@ -29,7 +29,7 @@ from bankd.types import AccountId, LegKind, TxId
 
 SWITCHES: Final = (
     "up_to", "sweep", "force", "exist_ok", "is_default", "rest", "keep_open", "never_expires", "continues",
-    "to_ceiling", "system", "newest_first",
+    "to_ceiling", "beyond_hold", "system", "newest_first",
 )  # fmt: skip
 NUMBERS: Final = (
     "floor", "ceiling", "balance_min", "balance_max", "available_min", "available_max", "exponent", "expires_in_ms",
@@ -48,7 +48,8 @@ PARTS: Final[Mapping[str, tuple[Sequence[str], Sequence[str]]]] = {
     "tx": (("TX-ID",), (*TEXTS, "labels")),
     "transfer": (PAYMENT, ("currency", "reverses", "up_to", "sweep", "force", "to_ceiling", *OF_CHAINS, *TEXTS)),
     "hold": (PAYMENT, ("currency", "up_to", "force", "expires_in_ms", "never_expires", *OF_CHAINS, *TEXTS)),
-    "capture": (PAYMENT, ("currency", "hold", "rest", "keep_open", "force", *TEXTS)),
+    "capture": (PAYMENT, ("currency", "hold", "rest", "keep_open", "force", "beyond_hold", *TEXTS)),
+    "extend": (PAYMENT, ("currency", "hold", "expires_in_ms", "never_expires", *TEXTS)),
     "release": (PAYMENT, ("currency", "hold", "rest", *TEXTS)),
     "open": (("ACCOUNT",), ("currency", *SETTINGS, "exist_ok", *TEXTS)),
     "update": (("ACCOUNT",), (*SETTINGS, *TEXTS)),

@@ -1,4 +1,4 @@
-"""M2, M5 to M7, M9, M10, K53, K54: a ledger's history keeps these rules, whatever the judges' bank would decide.
+"""M2, M5 to M7, M9, M10, K53, K54, K62: a ledger's history keeps these rules, whatever the judges' bank would decide.
 
 This judge decides nothing. It believes the outcome of each row, follows the balances, holds and settings that result,
 and checks that no leg broke a promise. So it also notices a mistake that the ledger and the judges' bank share.
@@ -24,13 +24,15 @@ SETTINGS: Final = ("floor", "ceiling", "state", "spend_until")
 Broken = Iterator[tuple[str, str]]  # the invariant, and how it is broken
 
 
-@attrs.define
+@attrs.define(eq=False)
 class _Payment:
-    """A transfer or a hold. `amount` leaves out what it has released."""
+    """A transfer, a hold, or what a row has added to a hold. `amount` leaves out what it has released."""
 
     row: TransferRecord
     amount: int
-    held: int
+    held: int = 0
+    expires_ns: int | None = None
+    adds_to: "_Payment | None" = None  # the open hold, whose placing was the payment that a limit's count has
 
 
 def check_invariants(
@@ -53,8 +55,18 @@ def _broken_transactions(rows: Sequence[TransferRecord]) -> Broken:
                 yield "M5", f"{header.tx_id} has {count} legs and is {header.reason.name}, and is followed by {legs}"
 
 
+def _lifetime(row: TransferRecord) -> Leg:
+    return Leg(row.kind, **{name: row.optional[name] for name in row.optional.keys() & LIFETIME_FIELDS})
+
+
 def _has_ended(account: dict[str, Any], row: TransferRecord) -> bool:
     return bool(account["spend_until"] != NO_END and account["spend_until"] <= row.time_ns)
+
+
+def _is_counted_with_hold(payment: _Payment, counted: Collection[_Payment]) -> bool:
+    """A forced hold may have been counted, too, and what it released may have gone back."""
+    hold = payment.adds_to
+    return hold is not None and (hold in counted or "force" in hold.row.optional)
 
 
 class _Follower:
@@ -82,11 +94,15 @@ class _Follower:
                 yield "M6", f"{row.tx_id} took effect with an account that was never opened: {row}"
             elif row.target and not self._currencies[row.source] == self._currencies[row.target] == row.currency:
                 yield "M6", f"{row.tx_id} moved {row.currency} between accounts of another currency"
-            elif row.kind is LegKind.TRANSFER or (row.kind is LegKind.HOLD and row.optional["held"]):
-                held = row.optional.get("held", 0)
-                yield from self._pay(_Payment(row, row.amount + held, held))
+            elif row.kind is LegKind.TRANSFER or "named_hold" in row.optional:
+                yield from self._change(row, 0)
+                yield from self._admit(_Payment(row, row.amount))
+            elif row.kind is LegKind.HOLD and (held := row.optional["held"]):
+                self._holds[row.tx_id] = _Payment(row, held, held, _lifetime(row).expiry_ns(row.time_ns))
+                yield from self._change(row, held)
+                yield from self._admit(self._holds[row.tx_id])
             elif "hold" in row.optional:
-                yield from self._take_from_hold(row)
+                yield from self._change_hold(row)
             elif row.kind is LegKind.UPDATE or (row.kind is LegKind.OPEN and row.source not in self._existing):
                 yield from self._set(row)
             if row.optional.keys() & {"up_to", "continues", "to_ceiling", "at_most"}:
@@ -133,22 +149,20 @@ class _Follower:
         if account["state"] == "closed" and (account["balance"] or account["held"] or account["incoming"]):
             yield "M7", f"{row.tx_id} closed {row.source}, which had {account}"
 
-    def _pay(self, payment: _Payment) -> Broken:
+    def _admit(self, payment: _Payment) -> Broken:
+        """Check the bounds and the limits of the accounts, which the payment has changed already."""
         row = payment.row
         source, target = self._accounts[row.source], self._accounts[row.target]
-        yield from self._change(row, payment.held)
-        if payment.held:
-            self._holds[row.tx_id] = payment
+        if not (row.reverses or row.optional.get("force")) or "beyond" in row.optional:
+            yield from self._count(payment, row.source, "out")
+            yield from self._count(payment, row.target, "in")
         if row.optional.get("force"):
             return
         lowest, highest = source["balance"] - source["held"], target["balance"] + target["incoming"]
         if lowest < source["floor"] or highest > target["ceiling"]:
             yield "M2", f"{row.tx_id} left {row.source} with {source}, and {row.target} with {target}"
-        if not row.reverses:
-            if _has_ended(source, row):
-                yield "K54", f"{row.tx_id} spent from {row.source} at {row.time_ns}, which had {source}"
-            yield from self._count(payment, row.source, "out")
-            yield from self._count(payment, row.target, "in")
+        if not row.reverses and _has_ended(source, row):
+            yield "K54", f"{row.tx_id} spent from {row.source} at {row.time_ns}, which had {source}"
 
     def _count(self, payment: _Payment, name: str, direction: str) -> Broken:
         for limit, payments in self._counted.get(name, {}).items():
@@ -157,25 +171,34 @@ class _Follower:
             if payments and period_end_ns(limit, payments[-1].row.time_ns) <= payment.row.time_ns:
                 payments.clear()
             payments.append(payment)
-            amounts = [one.amount for one in payments if one.amount]
-            used = ((sum(amounts), limit.amount), (len(amounts), limit.count))
-            if any(most is not None and figure > most for figure, most in used):
+            # The amount of a hold has its additions, so these count on their own only without that hold.
+            own = [one for one in payments if one.amount and not _is_counted_with_hold(one, payments)]
+            amounts, count = [one.amount for one in own], sum([one.adds_to is None for one in own])
+            passes_amount = limit.amount is not None and sum(amounts) > limit.amount
+            passes_count = limit.count is not None and count > limit.count and payment.adds_to is None
+            if (passes_amount or passes_count) and not payment.row.optional.get("force"):
                 yield "M10", f"{payment.row.tx_id} takes {name} to the payments {amounts}, and it has {limit}"
 
-    def _take_from_hold(self, row: TransferRecord) -> Broken:
+    def _change_hold(self, row: TransferRecord) -> Broken:
         hold_id, released = row.optional["hold"], row.optional.get("released", 0)
         hold, named = self._holds.get(hold_id), f"{row.tx_id or 'an expiry'} at {row.index}"
         if hold is None or not hold.held or (hold.row.source, hold.row.target) != (row.source, row.target):
             yield "M9", f"{named} changes {hold_id}, which is no open hold of its accounts"
             return
-        lifetime = {name: hold.row.optional[name] for name in hold.row.optional.keys() & LIFETIME_FIELDS}
-        expires_ns = Leg(LegKind.HOLD, **lifetime).expiry_ns(hold.row.time_ns)
+        expires_ns, beyond = hold.expires_ns, row.optional.get("beyond", 0)
         if (expires_ns is not None and expires_ns <= row.time_ns) != (row.kind is LegKind.EXPIRE):
             yield "M9", f"{named} has the time {row.time_ns}, and {hold_id} is due at {expires_ns or 'no time'}"
-        if row.optional["held"] < 0 or row.amount + released + row.optional["held"] != hold.held:
+        added = row.optional.get("asked", 0) if row.kind is LegKind.EXTEND else beyond
+        growth = added - row.amount - released
+        if row.optional["held"] < 0 or row.optional["held"] != hold.held + growth:
             yield "M9", f"{hold_id} held {hold.held} before {row}"
-        hold.amount, hold.held = hold.amount - released, row.optional["held"]
-        yield from self._change(row, -row.amount - released)
+        if beyond and (released or row.optional["held"]):
+            yield "K62", f"{named} goes beyond {hold_id}, and does not take all that it held"
+        hold.amount, hold.held = hold.amount + added - released, row.optional["held"]
+        hold.expires_ns = _lifetime(row).extended_ns(expires_ns, row.time_ns)
+        yield from self._change(row, growth)
+        if added:
+            yield from self._admit(_Payment(row, added, adds_to=hold))
 
     def _change(self, row: TransferRecord, reserved: int) -> Broken:
         """Move the money of a row, and change what is reserved. Check that the states of its accounts allow this."""
@@ -186,6 +209,6 @@ class _Follower:
         target["incoming"] += reserved
         states = source["state"], target["state"]
         is_frozen = states[0] in ("no-debits", "frozen") or states[1] in ("no-credits", "frozen")
-        is_exempt = row.optional.get("force") or row.kind in (LegKind.RELEASE, LegKind.EXPIRE)
+        is_exempt = row.optional.get("force") or not (row.amount or reserved > 0)
         if "closed" in states or (is_frozen and not is_exempt):
             yield "M7", f"{row.tx_id or 'an expiry'} changed an account that is {states[0]} and one that is {states[1]}"

@@ -1,0 +1,61 @@
+"""Draw calls that also extend holds, and capture beyond them (K61 to K63).
+
+They take the place of many captures and releases of `HoldTeller`. So they race with expiries, cross a midnight, come
+twice, and name holds that have ended or have other accounts.
+
+The old program of these runs reads cluster version 11, so it has everything but `extend` and `beyond_hold`.
+
+Seeds below `FIRST_SEED` draw none of this, because tests and reports refer to their runs.
+"""
+
+from typing import Final
+
+import attrs
+
+from bankd.core.ledger.commands import Leg
+from bankd.core.versions import CARDS_SINCE
+from bankd.simulator.world.draw.holds import HoldTeller, has_holds, with_holds
+from bankd.simulator.world.draw.spending import has_spending
+from bankd.simulator.world.draw.transactions import make_leg
+from bankd.simulator.world.plans.plan import Plan
+from bankd.simulator.world.random import Stream
+from bankd.types import BALANCE_MAX, LegKind, TxId
+
+FIRST_SEED: Final = 70_000
+CARDS_PPM: Final = 600_000  # From FIRST_SEED on, this share of the runs with holds and no spending draws these calls.
+
+
+def has_cards(seed: int) -> bool:
+    is_possible = seed >= FIRST_SEED and has_holds(seed) and not has_spending(seed)
+    return is_possible and Stream(seed, "swarm cards").chance(CARDS_PPM)
+
+
+def with_cards(plan: Plan, count_max: int | None) -> Plan:
+    return attrs.evolve(with_holds(plan, count_max, CardTeller), old_version=CARDS_SINCE - 1)
+
+
+class CardTeller(HoldTeller):
+    """Draws the calls of `HoldTeller`, with extensions and captures beyond a hold among them."""
+
+    def _taking(self, hold_id: TxId, hold: Leg) -> Leg:
+        usual = super()._taking(hold_id, hold)
+        if self._one_in(3):
+            return usual
+        values = {"currency": usual.values.get("currency"), "hold": usual.values["hold"]}
+        if self._one_in(2):
+            lifetime = self._lifetime() if self._one_in(2) else {}
+            amount = 0 if lifetime and self._one_in(2) else self._added(hold)
+            return make_leg(LegKind.EXTEND, usual.source, usual.target, amount, **values, **lifetime)
+        amount = self._unit if self._one_in(4) else min(hold.amount + self._added(hold), BALANCE_MAX)
+        values |= {"beyond_hold": True, "keep_open": self._one_in(3), "force": self._one_in(3)}
+        return make_leg(LegKind.CAPTURE, usual.source, usual.target, amount, **values)
+
+    def _added(self, hold: Leg) -> int:
+        """Draw how much an extension adds to this hold, or a capture takes beyond it."""
+        return self._stream.pick((self._unit, hold.amount, self._amount()))
+
+    def _changed(self, leg: Leg) -> Leg:
+        if leg.kind is LegKind.EXTEND or "beyond_hold" in leg.values:
+            other_hold = attrs.evolve(leg, values={**leg.values, "hold": self._row_id()})
+            return other_hold if self._one_in(2) else attrs.evolve(leg, amount=self._amount())
+        return super()._changed(leg)
