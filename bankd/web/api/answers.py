@@ -156,6 +156,9 @@ class Transfer(_Outcome, _InCurrency, total=False):
     ]
     rest: bool
     keep_open: bool
+    beyond_hold: bool
+    beyond: Annotated[Money, Field(description="The part of a capture's amount that no hold covered.")]
+    named_hold: Annotated[str, Field(description="In place of `hold`, if `beyond_hold` took nothing from a hold.")]
     expires_at: Time
     expires_in_ms: Number
     never_expires: bool

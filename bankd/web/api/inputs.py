@@ -252,6 +252,17 @@ class NewSettlement(_Notes, total=False):
     labels: Labels
 
 
+class _Extension(_Notes, total=False):
+    hold: Required[Id]
+    amount: Annotated[int, *_money("Minor units to add.")]
+    expires_in_ms: Annotated[timedelta, *_number(_lifetime, "How long the hold lasts at least, from now on.")]
+    never_expires: bool
+
+
+class NewExtension(_Extension, total=False):
+    labels: Labels
+
+
 class _OfHold(_Notes, total=False):
     hold: Required[Id]
     amount: Rest
@@ -263,6 +274,10 @@ class NewRelease(_OfHold, total=False):
 
 class _Capture(_OfHold, total=False):
     final: Annotated[bool, _about("With false, the hold keeps what is left. By default that is released.")]
+    beyond_hold: Annotated[
+        bool,
+        _about("Pay the amount even if the hold has less, or is not open. The rest passes the rules of a transfer."),
+    ]
     force: Force
 
 
@@ -333,6 +348,10 @@ class _HoldAccounts(_Body, total=False):
     currency: Currency
 
 
+class ExtendLeg(_Extension, _HoldAccounts):
+    kind: Literal["extend"]
+
+
 class CaptureLeg(_Capture, _HoldAccounts):
     kind: Literal["capture"]
 
@@ -375,6 +394,7 @@ class ClosePeriodLeg(_Notes):
 Leg = Annotated[
     Annotated[TransferLeg, Tag("transfer")]
     | Annotated[HoldLeg, Tag("hold")]
+    | Annotated[ExtendLeg, Tag("extend")]
     | Annotated[CaptureLeg, Tag("capture")]
     | Annotated[ReleaseLeg, Tag("release")]
     | Annotated[OpenLeg, Tag("open")]

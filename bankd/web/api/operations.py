@@ -289,10 +289,19 @@ async def list_holds(bank: BankClient, given: inputs.HoldsQuery) -> object:
 
 @_operation("GET /v1/holds/{id}", answers.Hold)
 async def get_hold(bank: BankClient, given: inputs.NoQuery, id: str) -> object:
-    """Read a hold, with its captures and releases."""
+    """Read a hold, with its extensions, captures and releases."""
     if (found := await bank.get_hold(id)) is None:
         raise HoldNotFound(Refusal(Code.NOT_FOUND, "HOLD_NOT_FOUND", f"no hold has the id {id!r}"))
     return found
+
+
+@_operation("POST /v1/extensions", answers.Transfer)
+async def create_extension(bank: BankClient, given: inputs.NewExtension, key: str) -> object:
+    """Add an amount to an open hold, or let it last longer.
+
+    The hold keeps its id, and stays as it was if the extension is refused. `asked` is the amount that was added.
+    """
+    return await bank.extend_hold(**_arguments(given), tx_id=key)
 
 
 @_operation("POST /v1/captures", answers.Transfer)
@@ -303,7 +312,7 @@ async def create_capture(bank: BankClient, given: inputs.NewCapture, key: str) -
     after the capture. Then read `/v1/holds/{id}`.
     """
     done = await bank.capture(**given, tx_id=key)
-    released = done.released
+    released = 0 if done.beyond else done.released
     if released is None:  # A node's answer to a write lacks it.
         with suppress(BankError):  # The money has moved, so the answer must not be an error.
             if (recorded := await bank.get_transaction(key)) is not None:
