@@ -63,10 +63,18 @@ HOW_TO_HOLD: Final = (
     Flag("--expires-in", "when it ends by itself, such as 15m, 72h, 30d or never", "TIME", parse_lifetime, "7d", (NO_EXPIRY,)),
     *HOW_TO_PAY,
 )  # fmt: skip
+ADDED_TO_HOLD: Final = (
+    HOLD, Argument("amount", "AMOUNT", "what to add, such as 12.50 (default: nothing)", check_amount, required=False),
+)  # fmt: skip
+LATER_EXPIRY: Final = Flag("--expires-in", "how long it lasts at least from now on, such as 72h, 30d or never", "TIME", parse_lifetime, offers=(NO_EXPIRY,))  # fmt: skip
+SKIP_FREEZE: Final = Flag("--force", "skip a freeze; needs a manager's rights")
 HOW_TO_CAPTURE: Final = (
     Flag("--keep-open", "go on holding what is left after AMOUNT, instead of releasing it"),
-    Flag("--force", "skip a freeze; needs a manager's rights"),
-)
+    attrs.evolve(SKIP_FREEZE, summary="skip a freeze, and beyond the hold also floor, ceiling and velocity limits; needs a manager's rights"),
+    Flag("--beyond-hold", "pay AMOUNT even if the hold has less, or is not open; the rest passes the rules of a transfer"),
+    Flag("--from", "with --beyond-hold and --to: the account that pays, so that HOLD need not exist", "ACCOUNT"),
+    Flag("--to", "with --from: the account that is paid", "ACCOUNT"),
+)  # fmt: skip
 SETTINGS: Final = (
     Flag("--floor", "the lowest balance that a debit may leave, such as -500.00, or none", "AMOUNT", check_bound, offers=("none",)),
     Flag("--ceiling", "the highest balance that a credit may leave, or none", "AMOUNT", check_bound, offers=("none",)),
@@ -109,8 +117,9 @@ same command again. Words within a leg are quoted as in a shell. These are the k
 `transfer FROM TO AMOUNT` takes --currency, --up-to, --to-ceiling and --force like the command, and --reverses TX_ID. With --up-to and --sweep it moves only what FROM
 has above 0.
 
-`hold FROM TO AMOUNT`, `capture HOLD [AMOUNT]` and `release HOLD [AMOUNT]` work like the commands of `bankctl hold`, and take --expires-in, --keep-open,
---currency, --up-to and --force as those do. Among several legs, a hold has the id of its leg: the first leg of --tx-id order-7 places order-7#1, which a later leg may name.
+`hold FROM TO AMOUNT`, `extend HOLD [AMOUNT]`, `capture HOLD [AMOUNT]` and `release HOLD [AMOUNT]` work like the commands of `bankctl hold`, and take
+--expires-in, --keep-open, --beyond-hold, --from, --to, --currency, --up-to and --force as those do.
+Among several legs, a hold has the id of its leg: the first leg of --tx-id order-7 places order-7#1, which a later leg may name.
 
 With --continues, a transfer or a hold asks only for what the legs before it have left open, as in `bankctl spend`. The leg before it needs --up-to, and
 the same TO and AMOUNT: --leg "transfer gift shop 97 --up-to" --leg "transfer ann shop 97 --continues". In a waterfall, the leg before it has --to-ceiling
@@ -130,9 +139,15 @@ Each leg may have its own --memo, --reference and --value-date."""
 HOLD_ABOUT: Final = """\
 No balance changes, but FROM cannot spend the money, and a capture cannot fail for funds. The hold lasts until it is captured or released, or until it
 expires. It has the id of this command, and with --tx-id it is safe to run the same command again."""
+EXTEND_ABOUT: Final = """\
+The hold keeps its id. Only AMOUNT is tested against funds and velocity limits, and a refusal leaves the hold as it was. The expiry never comes earlier.
+**AMOUNT is added again each time**, unless you give the extension an id with --tx-id. It needs cluster version 12."""
 CAPTURE_ABOUT: Final = """\
 Moves the money to the account for which it is held, and releases what is left. With --keep-open **a part is captured again each time**, unless you give
-the capture an id with --tx-id. A capture is a payment: statements list it, and `bankctl reverse` returns it."""
+the capture an id with --tx-id. A capture is a payment: statements list it, and `bankctl reverse` returns it.
+
+--beyond-hold is for a tip or a late settlement, and needs cluster version 12. It also pays after the hold has ended, so **it pays again each time**,
+unless you give --tx-id."""
 RELEASE_ABOUT: Final = """\
 The account that was to pay can spend the money again. With AMOUNT, the rest stays held, and **that part is released again each time**, unless you give
 the release an id with --tx-id."""
@@ -233,6 +248,11 @@ HOLD_WRITES: Final = (
         PAYMENT, (attrs.evolve(TX_ID, summary="id of this hold (default: a new one)"), *HOW_TO_HOLD, *_NOTES), about=HOLD_ABOUT,
     ),
     Command(
+        ("hold", "extend"), "add an amount to a hold, or let it last longer", "bankctl.commands.holds:extend",
+        ("hold extend stay-4 60.00 --tx-id stay-4-more", "hold extend stay-4 --expires-in 30d"),
+        ADDED_TO_HOLD, (attrs.evolve(TX_ID, summary="id of this extension (default: a new one)"), LATER_EXPIRY, *_NOTES), about=EXTEND_ABOUT,
+    ),
+    Command(
         ("hold", "capture"), "pay the money of a hold, or a part of it", "bankctl.commands.holds:capture",
         ("hold capture stay-4", "hold capture stay-4 120.00 --keep-open --tx-id night-1"),
         PART_OF_HOLD, (attrs.evolve(TX_ID, summary="id of this capture (default: a new one)"), *HOW_TO_CAPTURE, *_NOTES), about=CAPTURE_ABOUT,
@@ -251,7 +271,7 @@ HOLD_WRITES: Final = (
         ("hold", "settle"), "pay a part of a reservation, and release the rest", "bankctl.commands.payments.spending:settle",
         ("hold settle job-9 12.00 --tx-id job-9-done", "hold settle job-9 0"),
         (Argument("reservation", "RESERVATION", "the id of a `hold reserve`"), Argument("amount", "AMOUNT", "such as 12.50, or 0 to release all", check_balance)),
-        (TX_ID, HOW_TO_CAPTURE[1], *_NOTES), about=SETTLE_ABOUT,
+        (TX_ID, SKIP_FREEZE, *_NOTES), about=SETTLE_ABOUT,
     ),
     Command(
         ("hold", "release-all"), "release all open holds that one caller has placed", "bankctl.commands.holds:release_all",
@@ -273,6 +293,7 @@ LEGS: Final = Grammar(
     (
         _leg("transfer", PAYMENT, *HOW_TO_PAY, TO_CEILING, *_OF_CHAINS, Flag("--sweep", ""), Flag("--reverses", "a transfer's id", "TX_ID", default="")),
         _leg("hold", PAYMENT, *HOW_TO_HOLD, *_OF_CHAINS),
+        _leg("extend", ADDED_TO_HOLD, LATER_EXPIRY),
         _leg("capture", PART_OF_HOLD, *HOW_TO_CAPTURE),
         _leg("release", PART_OF_HOLD),
         _leg("open", (ACCOUNT,), CURRENCY, *SETTINGS, LABEL, Flag("--exist-ok", "")),

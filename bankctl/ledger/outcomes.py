@@ -45,9 +45,8 @@ def outcome(done: Transfer, missing: tuple[str, ...] = (), known: Background = N
 def action(done: Transfer) -> str:
     """Return what a row was to do, such as `ann -> bob  12.50` or `update ann  state frozen`."""
     if done.kind in HOLD_KINDS:
-        return (
-            f"{' '.join(filter(None, (done.kind, done.hold)))}  {done.source} -> {done.target}  {effect_on_hold(done)}"
-        )
+        name = " ".join(filter(None, (done.kind, done.hold or done.named_hold)))
+        return f"{name}  {done.source} -> {done.target}  {effect_on_hold(done)}"
     if done.kind in (LegKind.TRANSFER, LegKind.EMPTY):
         amount = money_of(done, done.amount)
         if asked := open_amount(done):
@@ -79,7 +78,7 @@ def open_amount(done: Transfer) -> str:
 
 
 def effect_on_hold(done: Transfer) -> str:
-    """Return the amount of a hold, a capture, a release or an expiry, and what happened to the rest."""
+    """Return the amount of a row that places or changes a hold, and what happened to the rest."""
     forced = ["forced"] if done.force else []
     if done.kind is LegKind.HOLD:
         amount = money_of(done, done.asked)
@@ -87,10 +86,21 @@ def effect_on_hold(done: Transfer) -> str:
             amount = f"{money_of(done, done.held or 0)} ({asked})" if done.ok else asked
         expiry = "never expires" if done.expires_ns is None else f"expires {to_the_millisecond(done.expires_ns)}"
         return "  ".join([amount, *forced, *([expiry if done.held else "no hold opened"] if done.ok else [])])
+    if done.kind is LegKind.EXTEND:
+        return _extension(done)
     figure = done.amount if done.kind is LegKind.CAPTURE else done.released or done.asked
     parts = [money_of(done, figure) if figure else "the rest", *forced]
+    parts += [f"{money_of(done, done.beyond)} beyond the hold"] if done.beyond else []
     parts += [f"released {money_of(done, done.released)}"] if done.amount and done.released else []
     parts += [f"still held {money_of(done, done.held)}"] if done.held else []
+    return "  ".join(parts)
+
+
+def _extension(done: Transfer) -> str:
+    parts = [f"{money_of(done, done.asked)} more" if done.asked else "more time"]
+    parts += [f"now held {money_of(done, done.held)}"] if done.held else []
+    parts += [f"lasts at least until {to_the_millisecond(done.expires_ns)}"] if done.expires_ns else []
+    parts += ["never expires"] if done.ok and done.settings.get("never_expires") else []
     return "  ".join(parts)
 
 

@@ -37,7 +37,7 @@ from bankd.client.toolkit.arguments import moment
 from bankd.client.toolkit.rows import transaction_id
 from bankd.types import BALANCE_MAX, NO_END, PAYMENT_KINDS, LegKind
 
-HOLD_KINDS: Final = (LegKind.HOLD, LegKind.CAPTURE, LegKind.RELEASE, LegKind.EXPIRE)
+HOLD_KINDS: Final = (LegKind.HOLD, LegKind.EXTEND, LegKind.CAPTURE, LegKind.RELEASE, LegKind.EXPIRE)
 
 LEG: Final = Kind(
     json=int, cell=lambda leg, row: f"{leg} of {row['legs']}", csv=lambda leg, _: str(leg), takes_row=True
@@ -83,10 +83,16 @@ SPEND_UNTIL: Final = Column("spend_until", END, aside=True, rare=True)
 # It covered only what the preceding legs had not.
 CONTINUES: Final = Column("continues", YES_NO, in_table=False, rare=True)
 OF_SPENDING: Final = (CONTINUES, SPEND_UNTIL)
-OF_WATERFALLS: Final = (  # the newest columns, which come after all others
+OF_WATERFALLS: Final = (
     Column("to_ceiling", YES_NO, in_table=False, rare=True),
     Column("at_most", MONEY, aside=True, rare=True),
     Column("left_over", MONEY, aside=True, rare=True),
+)
+OF_CARDS: Final = (  # the newest columns, which come after all others
+    Column("beyond_hold", YES_NO, in_table=False, rare=True),
+    Column("beyond", MONEY, aside=True, rare=True),
+    Column("named_hold", EXACT_TEXT, in_table=False, rare=True),
+    Column("never_expires", YES_NO, aside=True, rare=True),  # only of an extension; a hold then has no `expires_at`
 )
 OTHER_KINDS: Final = (
     Column("kind", WORD, rare=True),
@@ -172,6 +178,10 @@ def _hold_values(row: Transfer) -> Row:
         "released": row.released or None,
         "rest": row.rest or None,
         "keep_open": row.keep_open or None,
+        "beyond_hold": row.beyond_hold or None,
+        "beyond": row.beyond or None,
+        "named_hold": row.named_hold or None,
+        "never_expires": row.settings.get("never_expires") if row.kind is LegKind.EXTEND else None,
         "expires_at": row.expires_ns if row.held else None,
     }
 

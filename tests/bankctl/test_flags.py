@@ -106,10 +106,14 @@ EFFECTS = {
     "hold create ann bob 99 [--force]": "99.00  forced",
     "hold capture h1 0.25 [--keep-open]": "still held 0.75",
     "hold capture h1 [--force]": "1.00  forced",
+    "hold capture h1 1.25 [--beyond-hold]": "0.25 beyond the hold",
+    "hold capture h9 1 --beyond-hold --to bob [--from ann]": "1.00 beyond the hold",
+    "hold capture h9 1 --beyond-hold --from ann [--to bob]": "1.00 beyond the hold",
+    "hold extend h1 1 [--expires-in never]": "never expires",
     **{
         f"{write} [{flag} {value}]": seen
         for write in (
-            *("hold create ann bob 1", "hold capture h1", "hold release h1"),
+            *("hold create ann bob 1", "hold extend h1 1", "hold capture h1", "hold release h1"),
             *("spend --from ann bob 1", "hold reserve --from ann bob 1", "hold settle h1 1"),
             "waterfall ann 1 --to bob",
         )
@@ -342,7 +346,7 @@ PLAIN = [
     *("statement ann --month 2023-11", "watch --after 0 --limit 1", "export all.csv", "transfer ann bob 1"),
     *("spend --from ann bob 1", "waterfall ann 1 --to bob", "submit --leg 'open eve'"),
     *("hold create ann bob 1", "hold capture h1", "hold release h1", "hold reserve --from ann bob 1"),
-    *("hold settle h1 1", "hold release-all shop --yes", "hold list", "hold show h1"),
+    *("hold settle h1 1", "hold release-all shop --yes", "hold list", "hold show h1", "hold extend h1 1"),
     *("reverse first", "status first", "batch pay.csv"),
     *(f"report {report} --month 2023-11 --chart chart.toml" for report in ("balance-sheet", "income", "journal")),
     *("report turnover --month 2023-11", f"reconcile bank.csv {ANN}", "seal create new.seal", "seal check empty.seal"),

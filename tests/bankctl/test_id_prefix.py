@@ -43,6 +43,7 @@ def ids_after(server, index):
         "reverse both",
         "submit --leg 'open eve' --leg 'transfer acct1 eve 1'",
         "hold create acct1 acct2 1",
+        "hold extend held 1",
         "hold capture held",
         "hold release held",
         "account create eve --floor none",

@@ -10,7 +10,7 @@ import attrs
 from bankctl.errors import usage
 from bankctl.ledger.currencies import Currencies, read_amount
 from bankctl.ledger.outcomes import STATUS, WORDS, optional_columns, row_of
-from bankctl.ledger.rows import AMOUNT, OF_SPENDING, OF_WATERFALLS, OTHER_KINDS, leg_columns, needs_wide
+from bankctl.ledger.rows import AMOUNT, OF_CARDS, OF_SPENDING, OF_WATERFALLS, OTHER_KINDS, leg_columns, needs_wide
 from bankctl.parsing.periods import period
 from bankctl.printing.columns import EXACT_TEXT, INT, MONEY, TEXT, TIME, Column
 from bankctl.printing.output import Listing
@@ -38,6 +38,7 @@ HISTORY: Final = (
     *OTHER_KINDS,
     *OF_SPENDING,
     *OF_WATERFALLS,
+    *OF_CARDS,
 )
 WITHOUT_CALLER: Final = (
     "Reads, accounts that were opened without settings, and rows from before cluster version 7 record no caller, so "

@@ -7,7 +7,16 @@ from typing import Final
 import attrs
 
 from bankctl.ledger.outcomes import STATUS, action, named_values, optional_columns, outcome, row_of
-from bankctl.ledger.rows import AMOUNT, OF_SPENDING, OF_WATERFALLS, OTHER_KINDS, leg_columns, money_of, needs_wide
+from bankctl.ledger.rows import (
+    AMOUNT,
+    OF_CARDS,
+    OF_SPENDING,
+    OF_WATERFALLS,
+    OTHER_KINDS,
+    leg_columns,
+    money_of,
+    needs_wide,
+)
 from bankctl.printing.columns import (
     EXACT_TEXT,
     INT,
@@ -46,6 +55,7 @@ CHANGES: Final = (
     *OTHER_KINDS,
     *OF_SPENDING,
     *OF_WATERFALLS,
+    *OF_CARDS,
 )
 NAMED: Final = [column for column in CHANGES if column.key in ("leg", "value_date", "labels", "caller")]
 

@@ -1,6 +1,6 @@
-"""`hold create`, `hold capture`, `hold release`, `hold release-all`, `hold list` and `hold show`.
+"""`hold create`, `hold extend`, `hold capture`, `hold release`, `hold release-all`, `hold list` and `hold show`.
 
-Each of the first three is a transaction of one leg, and is printed as a transfer is.
+Each of the first four is a transaction of one leg, and is printed as a transfer is.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -16,7 +16,7 @@ from bankctl.commands.payments.transfers import send_once
 from bankctl.errors import Reached
 from bankctl.ledger.causes import hold_fate
 from bankctl.ledger.outcomes import effect_on_hold, named_values, outcome, row_of
-from bankctl.ledger.rows import CONTINUES, OF_WATERFALLS
+from bankctl.ledger.rows import CONTINUES, OF_CARDS, OF_WATERFALLS
 from bankctl.parsing.values import NO_EXPIRY
 from bankctl.printing.columns import (
     CURRENCY,
@@ -56,7 +56,13 @@ HOLDS: Final = (
 )
 SHOWN: Final = (*HOLDS, Column("index", INT))
 # The rows of one hold. CSV and JSON lines have no place for the hold itself, so there each row has its state.
-ROWS: Final = (*transactions.LEG_COLUMNS, Column("hold_state", WORD, in_table=False), CONTINUES, *OF_WATERFALLS)
+ROWS: Final = (
+    *transactions.LEG_COLUMNS,
+    Column("hold_state", WORD, in_table=False),
+    CONTINUES,
+    *OF_WATERFALLS,
+    *OF_CARDS,
+)
 RELEASED: Final = (Column("caller", EXACT_TEXT), Column("released_holds", INT))
 FIGURES: Final = ("captured", "released", "expired", "held")
 MIXED_MOMENTS: Final = (
@@ -67,6 +73,10 @@ MIXED_MOMENTS: Final = (
 
 def create(context: CommandContext, *, tx_id: str | None, label: Mapping[str, str], **values: object) -> Exit:
     return send_leg(context, "hold create", TypedLeg(LegKind.HOLD, values), tx_id, label)
+
+
+def extend(context: CommandContext, *, tx_id: str | None, label: Mapping[str, str], **values: object) -> Exit:
+    return send_leg(context, "hold extend", TypedLeg(LegKind.EXTEND, values), tx_id, label)
 
 
 def capture(context: CommandContext, *, tx_id: str | None, label: Mapping[str, str], **values: object) -> Exit:

@@ -119,7 +119,7 @@ class HoldAudit:
         after, self._index = self._index, index
         if after < index and (after or self._replay):
             for change in Lookups(self._context, limit_s=HISTORY_S).changes(after, index, HOLD_KINDS):
-                if change.transfer is not None and change.transfer.ok:
+                if change.transfer is not None and change.transfer.ok and not change.transfer.named_hold:
                     yield change.transfer
 
     def _add(self, hold: Hold | Transfer, amount: int, compared_until: str = "") -> None:
@@ -187,9 +187,13 @@ class Replay:
             return
         hold.held, hold.captured, hold.released = (
             row.held or 0,
-            hold.captured + row.amount,
+            hold.captured + row.amount - row.beyond,
             hold.released + (row.released or 0),
         )
+        if row.settings.get("never_expires"):
+            hold.expires_ns = None
+        elif hold.expires_ns is not None and row.expires_ns is not None:
+            hold.expires_ns = max(hold.expires_ns, row.expires_ns)
         if not hold.held:
             del self._open[row.hold]
             self._findings.ended_holds = (self._findings.ended_holds or 0) + 1
@@ -213,7 +217,7 @@ class Replay:
 
 
 def fault_of(row: Transfer, hold: Replayed | None) -> str:
-    """Return why this capture, release or expiry must not have taken effect, or ""."""
+    """Return why this extension, capture, release or expiry must not have taken effect, or ""."""
     if hold is None:
         return "which was not open"
     if (row.source, row.target) != (hold.source, hold.target):
@@ -221,7 +225,10 @@ def fault_of(row: Transfer, hold: Replayed | None) -> str:
     is_due = hold.expires_ns is not None and row.time_ns >= hold.expires_ns
     if is_due != (row.kind is LegKind.EXPIRE):
         return "which was due" if is_due else "which was not due"
-    parts = row.amount + (row.released or 0) + (row.held or 0)
+    if row.kind is LegKind.EXTEND:
+        figures = f"adds {money_of(row, row.asked)} and leaves {money_of(row, row.held or 0)}"
+        return "" if hold.held + row.asked == row.held else f"which held {money_of(row, hold.held)}, and it {figures}"
+    parts = row.amount - row.beyond + (row.released or 0) + (row.held or 0)
     if parts != hold.held:
         return f"which held {money_of(row, hold.held)}, and it captures, releases and leaves {money_of(row, parts)}"
     return ""
@@ -232,4 +239,8 @@ def hold_id(row: Transfer) -> str:
 
 
 def change_of_held(row: Transfer) -> int:
-    return (row.held or 0) if row.kind is LegKind.HOLD else -row.amount - (row.released or 0)
+    if row.kind is LegKind.HOLD:
+        return row.held or 0
+    if row.kind is LegKind.EXTEND:
+        return row.asked
+    return row.beyond - row.amount - (row.released or 0)

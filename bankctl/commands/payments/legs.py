@@ -1,6 +1,6 @@
 """Make the legs of a transaction from what was typed. Their amounts get the decimals of their accounts' currencies.
 
-Two more things are looked up. A capture or a release must name the accounts of its hold. And the ledger replaces all
+Two more things are looked up. A leg that changes a hold must name the hold's accounts. And the ledger replaces all
 velocity limits of an account at once, so a leg that changes one must name the others again.
 """
 
@@ -43,6 +43,7 @@ SUGGESTED_MAX: Final = 3  # ids of holds in one hint
 NO_BOUNDS: Final = {"floor": NO_FLOOR, "ceiling": NO_CEILING}
 BALANCES: Final = (*NO_BOUNDS, "balance_min", "balance_max", "available_min", "available_max")
 
+Parties = tuple[str, str, Currency]  # the source and the target of a hold, and their currency
 MadeLeg = tuple[Leg, Currency | None]  # with the currency of its amounts, if it has any
 
 
@@ -108,7 +109,7 @@ class LegMaker:
         self._command = command
         self._tx_id = tx_id
         self._number = 0  # of the leg that is being made
-        self._holds: dict[str, tuple[str, str, Currency]] = {}  # by id: source, target and currency
+        self._holds: dict[str, Parties] = {}  # by id
         self._limits: dict[str, Sequence[Limit]] = {}  # by account, as the earlier legs leave them
 
     def make(self, typed: TypedLeg) -> MadeLeg:
@@ -124,9 +125,9 @@ class LegMaker:
             case LegKind.HOLD:
                 return self._hold(**values)
             case LegKind.CAPTURE:
-                if values["keep_open"] and values["amount"] is None:
-                    raise usage("--keep-open needs an AMOUNT, or nothing is left to hold", self._see)
-                return self._of_hold(legs.capture, final=not values.pop("keep_open"), **values)
+                return self._capture(source=values.pop("from_"), target=values.pop("to"), **values)
+            case LegKind.EXTEND:
+                return self._extend(**values)
             case LegKind.RELEASE:
                 return self._of_hold(legs.release, **values)
             case LegKind.CURRENCY:
@@ -163,12 +164,32 @@ class LegMaker:
             self._holds[f"{self._tx_id}#{self._number}"] = leg.source, leg.target, currency
         return leg, currency
 
-    def _of_hold(self, make: Callable[..., Leg], *, hold: str, amount: str | None, **rest: Any) -> MadeLeg:
-        source, target, currency = self._find_hold(hold)
-        part = amount and read_amount("AMOUNT", amount, parse_amount, currency, command=self._command)
-        return make(hold, part, source=source, target=target, currency=currency.code, **rest), currency
+    def _extend(self, *, expires_in: timedelta | str | None, **rest: Any) -> MadeLeg:
+        if rest["amount"] is None and expires_in is None:
+            raise usage("nothing is named: give an AMOUNT to add, --expires-in, or both", self._see)
+        return self._of_hold(legs.extend, expires_in=NEVER if isinstance(expires_in, str) else expires_in, **rest)
 
-    def _find_hold(self, hold: str) -> tuple[str, str, Currency]:
+    def _capture(self, *, source: str | None, target: str | None, keep_open: bool, **rest: Any) -> MadeLeg:
+        if keep_open and rest["amount"] is None:
+            raise usage("--keep-open needs an AMOUNT, or nothing is left to hold", self._see)
+        if rest["beyond_hold"] and rest["amount"] is None:
+            raise usage("--beyond-hold needs an AMOUNT: without one, a capture takes only what is held", self._see)
+        if source is None and target is None:
+            return self._of_hold(legs.capture, final=not keep_open, **rest)
+        if not (source and target and rest["beyond_hold"]):
+            raise usage("--from and --to need each other, and --beyond-hold", self._see)
+        parties = source, target, self._currencies.of(source, target)
+        return self._of_hold(legs.capture, parties, final=not keep_open, **rest)
+
+    def _of_hold(
+        self, make: Callable[..., Leg], parties: Parties | None = None, *, hold: str, amount: str | None, **rest: Any
+    ) -> MadeLeg:
+        source, target, currency = parties or self._find_hold(hold)
+        if amount is not None:
+            rest["amount"] = read_amount("AMOUNT", amount, parse_amount, currency, command=self._command)
+        return make(hold, source=source, target=target, currency=currency.code, **rest), currency
+
+    def _find_hold(self, hold: str) -> Parties:
         """A hold keeps its accounts, so any node that knows it gives the right answer."""
         for read in READS:
             if hold not in self._holds and (

@@ -17,6 +17,7 @@ TYPED_AS: Final = {
     "rest": "amount",
     "expires_in_ms": "--expires-in",
     "never_expires": "--expires-in",
+    "beyond_hold": "--beyond-hold",
     "labels": "--label",
     "account_labels": "--label",
     **{

@@ -12,7 +12,7 @@ from bankctl.commands.payments.sending import before_sending, begin, id_conflict
 from bankctl.errors import CommandFailed, failure_of, how_to_extend, usage
 from bankctl.ledger.causes import LOOK_S, cause, ended_sources, find_background, held_back
 from bankctl.ledger.outcomes import STATUS, WORDS, action, named_values, optional_columns, outcome, row_of
-from bankctl.ledger.rows import AMOUNT, OF_SPENDING, OF_WATERFALLS, OTHER_KINDS, leg_columns
+from bankctl.ledger.rows import AMOUNT, OF_CARDS, OF_SPENDING, OF_WATERFALLS, OTHER_KINDS, leg_columns
 from bankctl.parsing.slips import warn_of_value_dates
 from bankctl.printing.columns import (
     EXACT_TEXT,
@@ -70,7 +70,7 @@ LEG_COLUMNS: Final = (
     *leg_columns(EXACT_TEXT),
     *OTHER_KINDS,
 )
-LEGS: Final = (*LEG_COLUMNS, *OF_SPENDING, *OF_WATERFALLS)
+LEGS: Final = (*LEG_COLUMNS, *OF_SPENDING, *OF_WATERFALLS, *OF_CARDS)
 PERIODS: Final = (Column("last_day", WORD), Column("time", TIME, "CLOSED"), Column("index", INT))
 
 

@@ -17,7 +17,7 @@ from bankctl.ledger.causes import LOOK_S, cause, find_background, find_missing, 
 from bankctl.ledger.currencies import Currencies, read_amount
 from bankctl.ledger.lookups import Lookups
 from bankctl.ledger.outcomes import STATUS, action, named_values, optional_columns, outcome, row_of
-from bankctl.ledger.rows import AMOUNT, CONTINUES, EXCEEDED, OF_HOLDS, OF_WATERFALLS, leg_columns, money_of
+from bankctl.ledger.rows import AMOUNT, CONTINUES, EXCEEDED, OF_CARDS, OF_HOLDS, OF_WATERFALLS, leg_columns, money_of
 from bankctl.parsing.slips import warn_of_value_dates
 from bankctl.printing.columns import INT, MONEY, TEXT, TIME, WORD, YES_NO, Column, to_the_millisecond
 from bankctl.printing.output import Record
@@ -54,8 +54,15 @@ COLUMNS: Final = (
     EXCEEDED,
     CONTINUES,
     *OF_WATERFALLS,
+    *OF_CARDS,
 )
-DONE: Final = {LegKind.TRANSFER: "paid", LegKind.HOLD: "made", LegKind.CAPTURE: "paid", LegKind.RELEASE: "released"}
+DONE: Final = {
+    LegKind.TRANSFER: "paid",
+    LegKind.HOLD: "made",
+    LegKind.EXTEND: "extended",
+    LegKind.CAPTURE: "paid",
+    LegKind.RELEASE: "released",
+}
 # What the line of a transfer names after its id.
 NAMED: Final = [
     *optional_columns(TEXT),
@@ -265,10 +272,11 @@ def refusal(context: CommandContext, done: Transfer, error: BankError, *, is_rep
 
 
 def lack_of_funds(done: Transfer, known: Background) -> str:
-    has, needed = money_of(done, done.available or 0), money_of(done, done.amount or done.asked)
+    has, needed = money_of(done, done.available or 0), money_of(done, done.beyond or done.amount or done.asked)
     source = known.account(done.source)
     held = f"; {money_of(source, source.held)} is held" if source and source.held else ""
-    return f"{done.source} has {has}{beside_balance(done, known)}, {needed} needed{held}"
+    beyond = " beyond the hold" if done.beyond else ""
+    return f"{done.source} has {has}{beside_balance(done, known)}, {needed} needed{beyond}{held}"
 
 
 def status(context: CommandContext, *, tx_id: str, read: ReadMode) -> Exit:

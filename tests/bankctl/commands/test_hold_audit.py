@@ -1,5 +1,6 @@
 """`audit` and the invariants of holds: no false alarm in a busy bank, and each lie of a node is found."""
 
+from functools import partial
 from itertools import count
 from random import Random
 
@@ -88,6 +89,9 @@ def test_an_audit_raises_no_false_alarm_while_holds_come_and_go(ask, server, on_
         part = random.randint(1, 40)
         end = random.choice([legs.capture, legs.release, lambda *a, **k: legs.capture(*a, **k, final=False)])
         submit(end(hold, part, source=source, target=target))
+        hold, source, target = random.choice(placed[-9:])
+        more = random.choice([legs.extend, legs.extend, partial(legs.capture, beyond_hold=True, final=False)])
+        submit(more(hold, part, source=source, target=target))
 
     for _ in range(4 * seed):
         write()

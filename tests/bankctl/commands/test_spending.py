@@ -204,7 +204,9 @@ def test_an_import_warns_that_an_opening_balance_comes_before_its_end(ask):
 def test_exports_of_an_earlier_program_keep_their_columns_and_are_continued(ask):
     ask("export old.csv --until 2020-01-01 --wide")
     Path("old.csv").write_text(
-        head := Path("old.csv").read_text().replace(",continues,spend_until,to_ceiling,at_most,left_over", "")
+        head := Path("old.csv")
+        .read_text()
+        .replace(",continues,spend_until,to_ceiling,at_most,left_over,beyond_hold,beyond,named_hold,never_expires", "")
     )
     assert head.endswith(",exceeded\n")
     ask("export old.jsonl")

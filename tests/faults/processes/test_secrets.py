@@ -38,6 +38,7 @@ balance a
 transfer a b 1.00 --tx-id t1
 status t1
 hold create a b 1.00 --tx-id h1
+hold extend h1 0.10
 hold capture h1 0.50 --keep-open --tx-id c1
 hold list
 hold release h1

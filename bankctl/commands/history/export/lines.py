@@ -25,7 +25,7 @@ from bankctl.commands.history.export.export_file import (
 from bankctl.commands.history.watch import CHANGES, row_of_change
 from bankctl.errors import Reached, usage
 from bankctl.ledger.lookups import Lookups
-from bankctl.ledger.rows import OF_SPENDING, OF_WATERFALLS
+from bankctl.ledger.rows import OF_CARDS, OF_SPENDING, OF_WATERFALLS
 from bankctl.parsing.periods import period
 from bankctl.printing.columns import INT, TEXT, Column, Row, has_rare_values
 from bankctl.printing.output import Record
@@ -220,7 +220,8 @@ class Source:
         rows: list[Row] = [{**NO_CODE, **row, "position": lines.position_of(line)} for row in self.rows(found)]
         rows = rows if lines.is_wide else [*map(as_narrow, rows)]
         # The default currency may have got its code since. Earlier programs marked fewer texts in CSV, and left
-        # out the values that came with cluster versions 10 and 11. With the latter, a lone leg also lost `asked`.
+        # out the values that came with cluster versions 10 to 12. With those of 11, a lone leg also lost `asked`.
+        rows += [{**row, **dict.fromkeys([column.key for column in OF_CARDS])} for row in rows]
         if has_rare_values(OF_WATERFALLS, rows):
             earlier = [{**row, **dict.fromkeys([column.key for column in OF_WATERFALLS])} for row in rows]
             rows += earlier + [{**row, "asked": None} for row in earlier]
