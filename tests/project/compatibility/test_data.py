@@ -13,7 +13,6 @@ import attrs
 import pytest
 
 from bankd.cli.main import main
-from bankd.cli.offline.restore import INDEX_STEP
 from bankd.client import TransferRequest
 from bankd.core.ledger.filed import RowKind, of_kind
 from bankd.core.versions import CLUSTER_VERSION_NEWEST, NEW_FIELDS
@@ -21,13 +20,14 @@ from bankd.errors import AccountExists, Exit, LimitExceeded
 from bankd.storage.replica.backup_history import BackupHistory
 from bankd.storage.replica.files import open_snapshot
 from bankd.testing.in_process.world import Settings, address_of
-from bankd.types import TransferStatus
+from bankd.types import INDEX_STEP, TransferStatus
 from tests.faults.in_process.harness.world import World, run
 from tests.project.compatibility.write_data import (
     BACKUPS,
     DATA,
     shown,
     shown_capped_legs,
+    shown_card_legs,
     shown_chain_legs,
     shown_ends,
     shown_hold,
@@ -36,6 +36,7 @@ from tests.project.compatibility.write_data import (
     shown_reserved,
     shown_settings,
     transactions,
+    transactions_with_cards,
     transactions_with_holds,
     transactions_with_periods,
     transactions_with_spending,
@@ -125,6 +126,10 @@ async def has_everything(bank, stored):
         assert all(one.repeated for one in await bank.submit_many(transactions_with_waterfalls()))
         for tx_id, legs in holds["of waterfalls"].items():
             assert shown_capped_legs(await bank.get_transaction(tx_id)) == legs
+    if "of cards" in holds:
+        assert all(one.repeated for one in await bank.submit_many(transactions_with_cards()))
+        for tx_id, legs in holds["of cards"].items():
+            assert shown_card_legs(await bank.get_transaction(tx_id)) == legs
 
 
 async def have_equal_states(bank):

@@ -99,6 +99,8 @@ def fill(cluster, bank, version):
         bank.submit_many(transactions_with_spending())
     if version > 10:
         bank.submit_many(transactions_with_waterfalls())
+    if version > 11:
+        bank.submit_many(transactions_with_cards())
 
     cluster.join("n4")  # of this checkout's version
     bank.cluster.add_node("n4")
@@ -139,6 +141,10 @@ def fill(cluster, bank, version):
     if version > 10:
         sent = transactions_with_waterfalls()
         holds["of waterfalls"] = {one.tx_id: shown_capped_legs(bank.get_transaction(one.tx_id)) for one in sent}
+    if version > 11:
+        sent = transactions_with_cards()
+        holds["of cards"] = {one.tx_id: shown_card_legs(bank.get_transaction(one.tx_id)) for one in sent}
+        holds["holds"] |= {hold_id: shown_hold(bank.get_hold(hold_id)) for hold_id in ("card stay", "card lunch")}
     return holds
 
 
@@ -295,6 +301,24 @@ def transactions_with_waterfalls():
     return [TransactionRequest(one, tx_id) for tx_id, one in steps.items()]
 
 
+def transactions_with_cards():
+    """Return transactions that use all fields of cluster version 12. An extended hold stays open."""
+    pair = {"source": "cardholder", "target": "cardshop"}
+    steps = {
+        "card accounts": [legs.open("cardholder", floor=-100), legs.open("cardshop")],
+        "card stay": [legs.hold(**pair, amount=40)],
+        "card lunch": [legs.hold(**pair, amount=10)],
+        "card more": [legs.extend("card stay", 6, expires_in=timedelta(days=30), **pair)],
+        "card longer": [legs.extend("card stay", expires_in=NEVER, **pair), legs.extend("card lunch", 1, **pair)],
+        "card too much": [legs.extend("card stay", 99, **pair)],
+        "card part": [legs.capture("card stay", 2, final=False, beyond_hold=True, **pair)],
+        "card large tip": [legs.capture("card lunch", 99, beyond_hold=True, **pair)],
+        "card tip": [legs.capture("card lunch", 13, beyond_hold=True, **pair)],
+        "card late": [legs.capture("card lunch", 99, beyond_hold=True, force=True, **pair)],
+    }
+    return [TransactionRequest(one, tx_id) for tx_id, one in steps.items()]
+
+
 def hotel_with_vouchers():
     """Return the hotel's ledger after further entries, which use all of cluster version 10."""
     ledger, end_ns, sources = hotel(), SPEND_UNTIL_MIN + SECOND_NS, ["voucher", "ann"]
@@ -399,6 +423,11 @@ def shown_chain_legs(transaction):
 def shown_capped_legs(transaction):
     pairs = zip(shown_chain_legs(transaction), transaction.legs, strict=True)
     return [[*older, it.to_ceiling, it.at_most, it.left_over] for older, it in pairs]
+
+
+def shown_card_legs(transaction):
+    pairs = zip(shown_hold_legs(transaction), transaction.legs, strict=True)
+    return [[*older, it.beyond_hold, it.beyond, it.named_hold] for older, it in pairs]
 
 
 def shown_ends(accounts):
