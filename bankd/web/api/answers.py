@@ -183,6 +183,7 @@ class TransfersPage(_List, total=False):
     index: Required[Index]
     age_ms: Required[Number]
     balance: Annotated[Money, Field(description="The account's balance where the first page begins.")]
+    stopped_early: Annotated[bool, Field(description="A scan has reached its bound, so the page is short or empty.")]
 
 
 class Transaction(_Outcome, total=False):
