@@ -25,8 +25,8 @@ from bankd.core.ledger.queries import (
     ListTransfers,
     SumBalances,
 )
-from bankd.core.ledger.reads import history, holds, past_balances, sums
-from bankd.core.ledger.state import account_index, sorted_records
+from bankd.core.ledger.reads import history, past_balances, sums
+from bankd.core.ledger.state import account_index, holds, key_index, records_by_account, sorted_records
 from bankd.simulator.reference.bank import ReferenceBank, is_same_outcome
 from bankd.simulator.reference.reads import BankAt, listed, sums_of
 from bankd.types import ROW_ID_CONFLICT, ROW_MALFORMED, LegKind, Reason, TransferStatus
@@ -51,7 +51,10 @@ def make_small(monkeypatch):
     monkeypatch.setattr(core, "FORGET_ROWS", 3)
     monkeypatch.setattr(history, "ROWS_READ_MAX", 25)
     monkeypatch.setattr(history, "VALUES_READ_MAX", 25)
-    monkeypatch.setattr(holds, "HOLDS_READ_MAX", 4)
+    monkeypatch.setattr(holds, "STEP_HOLDS", 2)
+    monkeypatch.setattr(records_by_account, "BUCKETS", 2)
+    monkeypatch.setattr(records_by_account, "BUCKET_RECORDS_MAX", 1)
+    monkeypatch.setattr(key_index, "CHUNK", 4)
     monkeypatch.setattr(sorted_records, "CHUNK_RECORDS_MAX", 2)
     monkeypatch.setattr(past_balances, "UNDONE_ROWS_MAX", 12)
     monkeypatch.setattr(sums, "STEP_ACCOUNTS", 4)

@@ -7,10 +7,9 @@ from bankd.core.ledger import apply_expiries, rules
 from bankd.core.ledger.commands import Malformed, SubmitTransactions
 from bankd.core.ledger.leg_validation import validate_transaction
 from bankd.core.ledger.queries import GetHold, ListAccounts, ListHolds, ListTransfers, NotFound, SumBalances
-from bankd.core.ledger.reads import holds as hold_reads
 from bankd.core.ledger.reads import past_balances
 from bankd.core.ledger.restore import LedgerBuilder
-from bankd.core.ledger.state import holds, sorted_records
+from bankd.core.ledger.state import holds, records_by_account, sorted_records
 from bankd.core.ledger.state.blocks import HoldRows, StateInvalid
 from bankd.types import BALANCE_MAX, EXPIRES_IN_MS_MAX, NO_FLOOR, Reason
 from tests.core.ledger.bank import restored, said
@@ -208,19 +207,27 @@ def test_hold_with_too_many_parts_can_still_end(bank, monkeypatch):
     ("account", "limit"), [(None, 1), (None, 4), (None, 21), ("fees", 2), ("fees", 100), ("ext", 3)]
 )
 def test_pages_have_each_open_hold_once_in_the_order_of_the_ids(bank, monkeypatch, account, limit):
-    monkeypatch.setattr(hold_reads, "HOLDS_READ_MAX", 5)
+    """The index by account is built while the holds are placed. All accounts share one bucket, which overflows."""
+    monkeypatch.setattr(holds, "STEP_HOLDS", 2)
+    monkeypatch.setattr(records_by_account, "BUCKETS", 1)
+    monkeypatch.setattr(records_by_account, "BUCKET_RECORDS_MAX", 6)
     placed = {"stay": ("ann", "shop")}
     for number in range(20):
         hold_id = ("é", "h", "h ")[number % 3] + str(number * 7 % 20)
         placed[hold_id] = ("ext", "fees" if number % 4 else "shop")
         submit(bank, hold_id, hold(*placed[hold_id], 1))
+        if number > 10:
+            bank.ledger.prepare(ListHolds(account))
+        if number % 3 == 0:
+            ended = sorted(placed)[number * 5 % len(placed)]
+            assert bank.run(release(ended, *placed.pop(ended))) == "OK"
     pages = [bank.ledger.read(ListHolds(account, limit=limit))]
     while pages[-1].next_after:
         pages.append(bank.ledger.read(ListHolds(account, pages[-1].next_after, limit)))
     found = [record for page in pages for record in page.records]
     assert [one.hold_id for one in found] == sorted(id_ for id_, own in placed.items() if account in (None, *own))
     assert found == [bank.ledger.read(GetHold(one.hold_id)).record for one in found]
-    assert max(len(page.records) for page in pages) <= limit
+    assert [len(page.records) for page in pages[:-1]] == [limit] * ((len(found) - 1) // limit)
 
 
 def test_past_list_has_what_was_held_then_or_says_that_it_does_not(bank, monkeypatch):

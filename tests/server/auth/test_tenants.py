@@ -12,7 +12,7 @@ from bankd.client.legs import AtMost, reserve, spend, waterfall
 from bankd.core.ledger import queries
 from bankd.core.ledger.commands import SubmitTransactions, SubmitTransfers
 from bankd.core.ledger.queries import selected_prefixes
-from bankd.core.ledger.reads import history, holds
+from bankd.core.ledger.reads import history
 from bankd.core.velocity import Limit, pack_limits
 from bankd.server.auth import tenants
 from bankd.server.auth.tenants import WHOLE_BANK_DENIED, answer_as_seen, narrow, outcome_as_seen
@@ -58,18 +58,12 @@ def test_a_read_a_field_or_an_answer_that_is_not_listed_is_denied(monkeypatch):
     assert narrow(WITHIN, attrs.evolve(listing, text="x")).reason == "PERMISSION_DENIED"
 
 
-def test_a_page_of_holds_never_ends_at_a_hold_of_others(bank, monkeypatch):
-    monkeypatch.setattr(holds, "HOLDS_READ_MAX", 2)
+def test_a_page_of_holds_never_ends_at_a_hold_of_others(bank):
     for id_ in "abcdefghijklmnop":
         submit(bank, id_, hold("a:1" if id_ in "efj" else "b:1", "b:2", 1))
     pages = [read(bank, queries.ListHolds("a:1", after, 2)) for after in ("", "f", "j")]
     found = [("".join(one.hold_id for one in page.records), page.next_after) for page in pages]
     assert found == [("ef", "f"), ("j", ""), ("", "")]
-
-    query = narrow(WITHIN, queries.ListHolds("a:1"))
-    assert not any(bank.ledger.prepare(query) for _ in range(4))
-    submit(bank, "end", release("e", "a:1", "b:2"))
-    assert [one.hold_id for one in bank.ledger.read(query).records] == ["f", "j"]
 
 
 def test_the_pages_of_a_history_do_not_show_whether_others_have_used_a_reference(bank, monkeypatch):

@@ -2,24 +2,19 @@
 
 One hold is read from its rows, so that an open one and an ended one are read in the same way. A list is read from the
 open holds alone, and needs no history file.
-
-Limits: there is no index of open holds by account. A page for one account reads up to HOLDS_READ_MAX holds, and may be
-empty. With a million open holds, all pages take about 0.2 s together. A tenant's page must not end at the id of
-another's hold, so its search goes on in steps until the page is full.
 """
 
 from collections.abc import Mapping, Sequence
+from itertools import islice
 from typing import Final
 
 from bankd.core.ledger.commands import HoldRecord, TransferRecord, expiry_ns, extended_expiry_ns, is_due
-from bankd.core.ledger.queries import PAGE_RECORDS_MAX, HoldFound, HoldsPage, ListHolds, NotFound
+from bankd.core.ledger.queries import HoldFound, HoldsPage, ListHolds, NotFound, page_limit
 from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.blocks import OpenHold
 from bankd.core.ledger.state.holds import Holds
 from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import HoldState, LegKind, Reason, TimeNs, TxId
-
-HOLDS_READ_MAX: Final = 25_000  # about 5 ms
 
 _ENDED_BY: Final[Mapping[LegKind, HoldState]] = {
     LegKind.HOLD: HoldState.EMPTY,
@@ -39,17 +34,9 @@ def find_hold(transfers: Transfers, hold_id: TxId, time_ns: TimeNs) -> HoldFound
 
 
 def prepare_holds(holds: Holds, accounts: Accounts, query: ListHolds) -> bool:
-    """Do one step of a tenant's search. Return whether it has found more holds than the limit, or all."""
-    number = accounts.numbers.get(query.account) if query.account and query.within else None
-    after: str | None = query.progress.get("after", query.after)
-    if number is None or after is None or not (accounts.held[number] or accounts.incoming[number]):
-        return True
-    ids: list[TxId] = query.progress.setdefault("ids", [])
-    found, after, _ = holds.search(after, number, _limit(query) + 1 - len(ids), HOLDS_READ_MAX)
-    ids += [hold.hold_id for hold in found]
-    is_done = not after or len(ids) > _limit(query)
-    query.progress["after"] = None if is_done else after
-    return is_done
+    """Do a part of the work that `holds_page` would do first. Return whether nothing is left of it."""
+    number = None if query.account is None else accounts.numbers.get(query.account)
+    return number is None or not _has_holds(accounts, number) or holds.index_some()
 
 
 def holds_page(holds: Holds, accounts: Accounts, query: ListHolds, time_ns: TimeNs) -> HoldsPage | NotFound:
@@ -57,22 +44,15 @@ def holds_page(holds: Holds, accounts: Accounts, query: ListHolds, time_ns: Time
     number = None if query.account is None else accounts.numbers.get(query.account)
     if number is None and query.account is not None:
         return NotFound()
-    if number is not None and not (accounts.held[number] or accounts.incoming[number]):
+    if number is not None and not _has_holds(accounts, number):
         return HoldsPage((), "")
-    limit = _limit(query)
-    if query.within:
-        while not prepare_holds(holds, accounts, query):
-            pass
-        ids = query.progress.get("ids", ())
-        found = list(filter(None, map(holds.find, ids[:limit])))  # Some may have changed or ended since their step.
-        next_after, holds_read = ids[limit - 1] if len(ids) > limit else "", min(holds.count, HOLDS_READ_MAX)
-    else:
-        found, next_after, holds_read = holds.search(query.after, number, limit, HOLDS_READ_MAX)
-    return HoldsPage(tuple([_from_open(hold, accounts, time_ns) for hold in found]), next_after, holds_read)
+    following = holds.after(query.after, number)
+    records = tuple([_from_open(hold, accounts, time_ns) for hold in islice(following, page_limit(query.limit))])
+    return HoldsPage(records, "" if next(following, None) is None else records[-1].hold_id)
 
 
-def _limit(query: ListHolds) -> int:
-    return min(max(query.limit, 1), PAGE_RECORDS_MAX)
+def _has_holds(accounts: Accounts, number: int) -> bool:
+    return bool(accounts.held[number] or accounts.incoming[number])
 
 
 def _from_rows(rows: Sequence[TransferRecord], time_ns: TimeNs) -> HoldRecord:

@@ -5,6 +5,9 @@ and the name of its caller. As objects it would take three times as much, and th
 
     id · NUL · caller · the other fields of `OpenHold`, at fixed places
 
+The first list of one account's holds builds an index by account, in steps (`index_some`). From then on writes keep it
+up to date, and a hold takes 16 bytes more.
+
 Invariants
 - `Accounts.held` and `Accounts.incoming` are the sums of these holds (M8), because only `add` and `remove` change them.
 - A hold's number is below `placed`, and no other hold has it. So the order by expiry is the same on every node.
@@ -12,6 +15,7 @@ Invariants
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from heapq import merge
 from itertools import chain, islice
 from operator import itemgetter
 from struct import Struct
@@ -19,6 +23,7 @@ from typing import Final
 
 from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.blocks import OpenHold
+from bankd.core.ledger.state.records_by_account import RecordsByAccount
 from bankd.core.ledger.state.sorted_records import SortedRecords
 from bankd.types import CALLER_HOLDS_FEW, HOLDS_MAX, HOLDS_RESERVED, TIME_NS_MAX, TxId
 
@@ -30,6 +35,9 @@ _ACCOUNT: Final = Struct(">I")
 _NUMBERS_AT: Final = -_NUMBERS.size  # these three count from the end of a record
 _SOURCE_AT: Final = _NUMBERS_AT + _EXPIRY_KEY.size
 _TARGET_AT: Final = _SOURCE_AT + _ACCOUNT.size
+_BEHIND_ALL_KEYS: Final = b"\xff"  # UTF-8 never has this byte.
+
+STEP_HOLDS: Final = 2_000  # are indexed by account in about 4 ms
 
 
 class Holds:
@@ -42,6 +50,8 @@ class Holds:
         self._accounts = accounts
         self._by_id = SortedRecords(_id_key, key_is_prefix=True)
         self._by_expiry = SortedRecords(itemgetter(slice(_NUMBERS_AT, _SOURCE_AT)))  # without those that never expire
+        self._by_source, self._by_target = RecordsByAccount(_id_key, _source_of), RecordsByAccount(_id_key, _target_of)
+        self._indexed_before = b""  # These two have the holds whose keys are less.
 
     def has_room(self, caller: str) -> bool:
         """Whether this caller may place another hold (K42)."""
@@ -77,6 +87,9 @@ class Holds:
         )  # fmt: skip
         record = key + hold.caller.encode() + numbers
         self._by_id.add(key, record)
+        if key < self._indexed_before:
+            self._by_source.add(hold.source, key, record)
+            self._by_target.add(hold.target, key, record)
         if hold.expires_ns:
             self._by_expiry.add(record[_NUMBERS_AT:_SOURCE_AT], record)
         self.count += 1
@@ -86,7 +99,11 @@ class Holds:
 
     def remove(self, hold: OpenHold) -> None:
         """Remove a hold, which must be exactly as it was added."""
-        self._by_id.remove(hold.hold_id.encode() + b"\0")
+        key = hold.hold_id.encode() + b"\0"
+        self._by_id.remove(key)
+        if key < self._indexed_before:
+            self._by_source.remove(hold.source, key)
+            self._by_target.remove(hold.target, key)
         if hold.expires_ns:
             self._by_expiry.remove(_EXPIRY_KEY.pack(hold.expires_ns, hold.number))
         self.count -= 1
@@ -107,19 +124,27 @@ class Holds:
         """Return the first holds that are due at this time, in the order in which they expire."""
         return list(map(_unpack, islice(self._by_expiry.starting_at(b""), min(self.count_due(time_ns), limit))))
 
-    def search(self, after: str, account: int | None, limit: int, reads_max: int) -> tuple[list[OpenHold], str, int]:
-        """Return the first holds after an id, of one account or of any, among at most `reads_max`.
+    def index_some(self) -> bool:
+        """Add some holds to the index by account. Return whether it has all."""
+        if self._indexed_before == _BEHIND_ALL_KEYS:
+            return True
+        records = self._by_id.starting_at(self._indexed_before)
+        for record in islice(records, STEP_HOLDS):
+            key = _id_key(record)
+            self._by_source.add(_source_of(record), key, record)
+            self._by_target.add(_target_of(record), key, record)
+        following = next(records, None)
+        self._indexed_before = _BEHIND_ALL_KEYS if following is None else _id_key(following)
+        return following is None
 
-        Also return the id after which to go on, or "" at the end, and how many holds were read.
-        """
-        reads_max = limit if account is None else reads_max
-        following = self._by_id.starting_at(after.encode() + b"\1")
-        read = found = list(islice(following, reads_max))
-        if account is not None:
-            number = _ACCOUNT.pack(account)
-            found = [one for one in read if one.startswith(number, _SOURCE_AT) or one.startswith(number, _TARGET_AT)]
-        last = found[limit - 1] if len(found) > limit else read[-1] if next(following, None) else None
-        return list(map(_unpack, found[:limit])), "" if last is None else _unpack(last).hold_id, len(read)
+    def after(self, hold_id: str, account: int | None) -> Iterator[OpenHold]:
+        """Yield the holds after an id, of one account or of any. Nothing may change meanwhile."""
+        key = hold_id.encode() + b"\1"
+        if account is None:
+            return map(_unpack, self._by_id.starting_at(key))
+        while not self.index_some():
+            pass
+        return map(_unpack, merge(self._by_source.starting_at(account, key), self._by_target.starting_at(account, key)))
 
     def freeze(self) -> "FrozenHolds":
         return FrozenHolds(self._by_id.share())
@@ -137,6 +162,14 @@ class FrozenHolds(Iterable[OpenHold]):
 
 def _id_key(record: bytes) -> bytes:
     return record[: record.index(0) + 1]
+
+
+def _source_of(record: bytes) -> int:
+    return int.from_bytes(record[_SOURCE_AT:_TARGET_AT])
+
+
+def _target_of(record: bytes) -> int:
+    return int.from_bytes(record[_TARGET_AT : _TARGET_AT + _ACCOUNT.size])
 
 
 def _unpack(record: bytes) -> OpenHold:
