@@ -1,4 +1,5 @@
 from bankd.pb import bank_pb2 as _bank_pb2
+from bankd.pb import ledger_pb2 as _ledger_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -355,6 +356,38 @@ class ReadBlocksResponse(_message.Message):
     first: int
     filed: _containers.RepeatedScalarFieldContainer[bytes]
     def __init__(self, state: _Optional[bytes] = ..., first: _Optional[int] = ..., filed: _Optional[_Iterable[bytes]] = ...) -> None: ...
+
+class GetRowsRequest(_message.Message):
+    __slots__ = ("ids", "listed", "hold_ids", "read")
+    IDS_FIELD_NUMBER: _ClassVar[int]
+    LISTED_FIELD_NUMBER: _ClassVar[int]
+    HOLD_IDS_FIELD_NUMBER: _ClassVar[int]
+    READ_FIELD_NUMBER: _ClassVar[int]
+    ids: _containers.RepeatedScalarFieldContainer[str]
+    listed: _containers.RepeatedScalarFieldContainer[str]
+    hold_ids: _containers.RepeatedScalarFieldContainer[str]
+    read: _bank_pb2.ReadOptions
+    def __init__(self, ids: _Optional[_Iterable[str]] = ..., listed: _Optional[_Iterable[str]] = ..., hold_ids: _Optional[_Iterable[str]] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ...) -> None: ...
+
+class GetRowsResponse(_message.Message):
+    __slots__ = ("rows", "holds", "sees_all", "index")
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    HOLDS_FIELD_NUMBER: _ClassVar[int]
+    SEES_ALL_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    rows: _containers.RepeatedCompositeFieldContainer[_ledger_pb2.Transfer]
+    holds: _containers.RepeatedCompositeFieldContainer[HoldWithRows]
+    sees_all: bool
+    index: int
+    def __init__(self, rows: _Optional[_Iterable[_Union[_ledger_pb2.Transfer, _Mapping]]] = ..., holds: _Optional[_Iterable[_Union[HoldWithRows, _Mapping]]] = ..., sees_all: bool = ..., index: _Optional[int] = ...) -> None: ...
+
+class HoldWithRows(_message.Message):
+    __slots__ = ("record", "rows")
+    RECORD_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    record: _ledger_pb2.Hold
+    rows: _containers.RepeatedCompositeFieldContainer[_ledger_pb2.Transfer]
+    def __init__(self, record: _Optional[_Union[_ledger_pb2.Hold, _Mapping]] = ..., rows: _Optional[_Iterable[_Union[_ledger_pb2.Transfer, _Mapping]]] = ...) -> None: ...
 
 class ReadLogRequest(_message.Message):
     __slots__ = ("after",)

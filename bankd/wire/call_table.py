@@ -356,6 +356,23 @@ _ROWS: Final = (
         tenant_fields="hold_id with_extensions",
     ),
     Rpc(
+        Method.GET_ROWS,
+        Access.READ,
+        queries.GetRows,
+        queries.RowsFound,
+        encode="responses.encode_rows",
+        checks={
+            "ids": reads.at_most(queries.GET_ROWS_MAX),
+            "listed": reads.at_most(queries.GET_ROWS_MAX),
+            "hold_ids": reads.at_most(queries.GET_HOLDS_MAX),
+        },
+        has_rows=True,
+        answer_bytes=lambda read: ANSWER_BYTES + TRANSFER_BYTES * (len(read.query.ids) + 4 * len(read.query.hold_ids)),
+        feature=Feature.CARDS,
+        tenant_fields="ids listed hold_ids within progress",
+        is_shown_whole=True,
+    ),
+    Rpc(
         Method.LIST_HOLDS,
         Access.READ,
         queries.ListHolds,

@@ -57,6 +57,7 @@ class Method(IntEnum):
 
     # bankd.cluster.v1.ClusterService, continued
     READ_LOG = 28
+    GET_ROWS = 29
 
     # between nodes
     RAFT = 32
@@ -89,7 +90,7 @@ class Feature(IntFlag):
     WILDCARDS = 8192  # in the groups of GetTurnover
     WATERFALLS = 16384  # `to_ceiling` and `at_most`
     READ_LOG = 32768  # the call ReadLog
-    CARDS = 65536  # `extend` and `beyond_hold`
+    CARDS = 65536  # `extend` and `beyond_hold`, and the call GetRows
 
 
 NO_FEATURES: Final = Feature(0)

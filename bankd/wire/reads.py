@@ -135,6 +135,16 @@ def page_of(what: str) -> Check:
     return check_limit
 
 
+def at_most(count_max: int) -> Check:
+    """Return the check of a list of ids. A malformed id needs no check, because no row has it."""
+
+    def check_count(name: str, ids: tuple[str, ...]) -> Refusal | None:
+        message = f"{name} has {len(ids)} items, and the limit is {count_max}"
+        return Refusal(Code.INVALID_ARGUMENT, "LIMIT_OUT_OF_RANGE", message) if len(ids) > count_max else None
+
+    return check_count
+
+
 def check_account(_name: str, account: str) -> Refusal | None:
     return validate_account_id(account, system_allowed=True)
 

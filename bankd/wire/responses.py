@@ -47,6 +47,7 @@ from bankd.core.ledger.queries import (
     NotFound,
     OtherHistory,
     Rollback,
+    RowsFound,
     SumBalances,
     SumsFound,
     TransactionFound,
@@ -170,6 +171,12 @@ def encode_transaction(request: Request, found: TransactionFound, index: int, ag
         return ONLY_EXTENSIONS
     rows = [row_message(row, None, reversed=row.reversed) for row in asked]
     return ledger_pb2.GetTransactionResponse(rows=rows, index=index, age_ms=age_ms).SerializeToString()
+
+
+def encode_rows(_request: Request, found: RowsFound, index: int, _age_ms: int) -> bytes:
+    rows = [row_message(row, None, reversed=row.reversed) for row in found.rows]
+    body: bytes = RPCS[Method.GET_ROWS].answers.to_message(found, rows=rows, index=index).SerializeToString()
+    return body
 
 
 def encode_balance(found: BalanceFound, index: int, age_ms: int = 0) -> bytes:

@@ -32,6 +32,7 @@ FIRST_FIELDS = {
     "page_token page_token_suffix with_suffix",
     Method.LIST_CHANGES: "account after after_suffix limit wait_ms with_suffix",
     Method.GET_HOLD: "hold with_extensions",  # An older node has none.
+    Method.GET_ROWS: "ids listed hold_ids",
     Method.LIST_HOLDS: "account after limit",
     Method.LIST_CURRENCIES: "",
     Method.LIST_CLOSED_PERIODS: "",

@@ -19,6 +19,7 @@ from bankd.core.ledger.queries import (
     AccountsPage,
     GetAccount,
     GetHold,
+    GetRows,
     GetTransfer,
     HoldFound,
     HoldsPage,
@@ -29,6 +30,7 @@ from bankd.core.ledger.queries import (
     Position,
     ReadBlocks,
     ReadLog,
+    RowsFound,
 )
 from bankd.core.raft.messages import (
     AppendRequest,
@@ -45,7 +47,7 @@ from bankd.core.raft.messages import (
 )
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Code, HandshakeRefused, ProtocolError, Refusal
-from bankd.pb import bank_pb2, ledger_pb2
+from bankd.pb import bank_pb2, cluster_pb2, ledger_pb2
 from bankd.simulator.world.random import Stream
 from bankd.status import DigestReport, LeadershipMoved, MemberStatus, NodeStatus, SnapshotPart, SnapshotTaken
 from bankd.types import LINEARIZABLE, AtLeast, Bounded, Stale
@@ -114,6 +116,7 @@ def sound_requests():
         Method.SUBMIT_TRANSACTIONS: [
             transactions_request([one]).SerializeToString() for one in (EVERY_FIELD, OF_HOLDS)
         ],
+        Method.GET_ROWS: [codec.encode_read(GetRows(("t", "t#1"), ("t#1",), ("h",)), Stale())],
         Method.GET_HOLD: [codec.encode_read(GetHold("h#1"), Stale())],
         Method.LIST_HOLDS: [codec.encode_read(ListHolds("alice", "h#1", 10), AtLeast(INDEX))],
         Method.GET_NODE_STATUS: [codec.encode_request(GetNodeStatus())],
@@ -151,6 +154,7 @@ def sound_responses():
         Method.LIST_CHANGES: ledger_pb2.ListChangesResponse(
             changes=[{"position": "9_1", "opened": account}, {"position": "9_2", "transfer": record}], position="9"
         ),
+        Method.GET_ROWS: cluster_pb2.GetRowsResponse(rows=[record], holds=[{"record": hold, "rows": [record]}]),
         Method.GET_HOLD: ledger_pb2.GetHoldResponse(hold=hold, rows=[record] * 2, index=9),
         Method.LIST_HOLDS: ledger_pb2.ListHoldsResponse(holds=[hold] * 3, next_after="t1", index=9),
         Method.GET_NODE_STATUS: encode_response(Method.GET_NODE_STATUS, None, status),
@@ -176,6 +180,7 @@ RESPONSE_READERS = {
     Method.LIST_ACCOUNTS: partial(client_codec.decode_answer, AccountsPage),
     Method.LIST_TRANSFERS: client_codec.decode_list_transfers,
     Method.LIST_CHANGES: client_codec.decode_list_changes,
+    Method.GET_ROWS: partial(client_codec.decode_answer, RowsFound),
     Method.GET_HOLD: partial(client_codec.decode_answer, HoldFound),
     Method.LIST_HOLDS: partial(client_codec.decode_answer, HoldsPage),
     Method.GET_NODE_STATUS: decode_node_status,

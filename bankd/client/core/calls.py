@@ -41,7 +41,7 @@ from bankd.core.ledger.commands import AccountCreated, AccountRecord, CreateAcco
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, ListTransfers, Moment
 from bankd.core.ledger.validation import validate_account_id, validate_create_account, validate_tx_id
 from bankd.errors import Code, ProtocolError, Refusal
-from bankd.types import LINEARIZABLE, AccountId, Currency, LegKind, ReadMode, TxId
+from bankd.types import LINEARIZABLE, AccountId, Currency, LegKind, LogIndex, ReadMode, TxId
 from bankd.wire import client_codec as codec
 from bankd.wire.call_table import RPC_OF
 from bankd.wire.frequent_calls import SHORT_BYTES_MAX, decode_latest_balance, encode_latest_balance
@@ -153,7 +153,7 @@ def list_accounts(
     """Build the call. An older node ignores `at.index`, so its page is accepted only if it has exactly that index."""
     query = queries.ListAccounts(
         text("after", after),
-        _limit(limit, "accounts"),
+        page_limit(limit, "accounts"),
         system,
         at.index,
         _prefix(prefix),
@@ -237,7 +237,7 @@ def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -
         until_index=whole("until_index", conditions.until_index),
         statuses=transfer_statuses(conditions.statuses),
         text=text("text", conditions.text),
-        limit=_limit(conditions.limit, "transfers"),
+        limit=page_limit(conditions.limit, "transfers"),
         reference=text("reference", conditions.reference),
         caller=text("caller", conditions.caller),
         amount_min=None if conditions.amount_min is None else money("amount_min", conditions.amount_min),
@@ -269,7 +269,7 @@ def list_changes(
     if after == "":
         raise ValueError("after is empty: 0 is the beginning of the bank, and None is now")
     position = "" if after is None else text("after", after) if isinstance(after, str) else str(whole("after", after))
-    query = queries.ListChanges(None, _account_or_any(account), _limit(limit, "changes"), kinds=row_kinds(kinds))
+    query = queries.ListChanges(None, _account_or_any(account), page_limit(limit, "changes"), kinds=row_kinds(kinds))
 
     def decode(body: bytes) -> ChangesPage:
         changes, reached, more, index, age_ms, lost = codec.decode_list_changes(body)
@@ -285,13 +285,34 @@ def get_transfer_status(tx_id: TextLike, mode: ReadMode) -> ClientCall[Transfer]
     return read_call(query, mode, lambda body: transfer_of(codec.decode_get_transfer_status(body, query.tx_id)[0]))
 
 
+def get_rows(query: queries.GetRows, mode: ReadMode) -> ClientCall[tuple[queries.RowsFound | None, int]]:
+    """The result has the answer and its log index. An older node gets a cheap call instead, and yields None."""
+    asked: ClientCall[tuple[queries.RowsFound | None, int]]
+    asked = read_call(query, mode, lambda body: codec.decode_answer(queries.RowsFound, body)[:2])
+    older = asked._replace(method=Method.GET_NODE_STATUS, body=b"", decode=lambda _: (None, 0))
+
+    def for_node(features: int) -> ClientCall[tuple[queries.RowsFound | None, int]]:
+        call = asked if features & Feature.CARDS else older
+        return call._replace(features=Feature.TRANSACTIONS, for_node=for_node)
+
+    return for_node(Feature.CARDS)
+
+
 def get_transaction(tx_id: TextLike, mode: ReadMode) -> ClientCall[Transaction]:
-    def decode(body: bytes) -> Transaction:
-        rows = codec.decode_answer(queries.TransactionFound, body)[0].rows
+    call = get_transaction_rows(tx_id, mode)
+    return ClientCall(call.method, call.body, lambda body: transaction_of(call.decode(body)[0]), features=call.features)
+
+
+def get_transaction_rows(tx_id: TextLike, mode: ReadMode) -> ClientCall[tuple[list[Transfer], LogIndex]]:
+    """The result has the header and the legs, and the log index of the answer."""
+
+    def decode(body: bytes) -> tuple[list[Transfer], LogIndex]:
+        found, index, _age_ms = codec.decode_answer(queries.TransactionFound, body)
+        rows = found.rows
         legs = rows[0].optional.get("legs", 0) if rows else 0
         if not min(legs, 1) < len(rows) <= legs + 1:  # A tenant gets only its own legs.
             raise ProtocolError(f"{len(rows)} rows that are not a whole transaction")
-        return transaction_of(rows)
+        return [*map(transfer_of, rows)], index
 
     return read_call(queries.GetTransaction(TxId(text("tx_id", tx_id))), mode, decode)
 
@@ -309,7 +330,7 @@ def list_holds(account: TextLike | None, after: TextLike, limit: IntLike, mode: 
         page, index, age_ms = codec.decode_answer(queries.HoldsPage, body)
         return HoldsPage(tuple([hold_of(record, index) for record in page.records]), page.next_after, index, age_ms)
 
-    query = queries.ListHolds(_account_or_any(account), text("after", after), _limit(limit, "holds"))
+    query = queries.ListHolds(_account_or_any(account), text("after", after), page_limit(limit, "holds"))
     return read_call(query, mode, decode)
 
 
@@ -421,7 +442,7 @@ def _account_or_any(account: object) -> AccountId | None:
 # For these three arguments, the client has other words or reasons than a node. Programs may compare them.
 
 
-def _limit(given: object, what: str) -> int:
+def page_limit(given: object, what: str) -> int:
     """Return the limit of a page. A node would take 0 for the default."""
     if not 1 <= (limit := whole("limit", given)) <= PAGE_RECORDS_MAX:
         message = f"a page has 1 to {PAGE_RECORDS_MAX} {what}, {limit} were asked for"

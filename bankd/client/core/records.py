@@ -123,9 +123,8 @@ def mark_as_write(error: BankError | None) -> None:
     setattr(error, OF_WRITE, True)
 
 
-def transaction_of(records: Sequence[TransferRecord]) -> Transaction:
+def transaction_of(rows: Sequence[Transfer]) -> Transaction:
     """Return the result for all rows of a transaction: its header, if it has several legs, and then each leg."""
-    rows = list(map(transfer_of, records))
     first, legs = rows[0], tuple(rows[1:] or rows)
     causes = [leg for leg in legs if leg.reason not in (Reason.OK, Reason.OTHER_LEG_REFUSED)]
     decisive, number = (causes[0], causes[0].leg or 1) if causes else (first, 0)

@@ -79,6 +79,7 @@ from bankd.core.ledger.queries import (
     GetAccount,
     GetBalance,
     GetHold,
+    GetRows,
     GetTransaction,
     GetTransfer,
     GetTurnover,
@@ -95,6 +96,7 @@ from bankd.core.ledger.queries import (
     Query,
     ReadBlocks,
     ReadLog,
+    RowsFound,
     SumBalances,
     TransactionFound,
     TransferFound,
@@ -107,6 +109,7 @@ from bankd.core.ledger.reads.history import History
 from bankd.core.ledger.reads.holds import find_hold, holds_page, prepare_holds
 from bankd.core.ledger.reads.marks import TIME_MS_MAX, Marks, mark_at
 from bankd.core.ledger.reads.past_balances import PastAccounts, PastBalances
+from bankd.core.ledger.reads.rows import find_holds, find_rows
 from bankd.core.ledger.reads.sums import Summation, Sums
 from bankd.core.ledger.reads.turnover import Turnovers
 from bankd.core.ledger.recording import Recorder
@@ -406,6 +409,8 @@ class Ledger:
             case GetHold(hold_id):
                 wanted = self._unread_by_read((hold_id,), range(0))
                 return wanted or find_hold(self._transfers, hold_id, self._time_at(clock_ns))
+            case GetRows():
+                return self._read_rows(query, clock_ns)
             case ListHolds():
                 return holds_page(self._holds, self._accounts, query, self._time_at(clock_ns))
             case ListCurrencies():
@@ -470,6 +475,16 @@ class Ledger:
         rows = tuple(filter(None, map(self._transfers.find_with_sum, ids)))
         assert len(rows) == len(ids), f"{len(rows)} of the {len(ids)} rows of {ids[0]} are recorded (M5)"
         return TransactionFound(rows)
+
+    def _read_rows(self, query: GetRows, clock_ns: int) -> RowsFound | RowsWanted:
+        """History files are asked for the holds with all their rows, and then for the rows without their reversals."""
+        if "holds" not in query.progress:
+            if (wanted := self._unread_by_read(query.hold_ids, range(0))) is not None:
+                return wanted
+            query.progress["holds"] = find_holds(self._transfers, query, self._time_at(clock_ns))
+        if (wanted := self._unread_by_read(query.ids, AS_FOR_ENTRY)) is not None:
+            return wanted
+        return RowsFound(find_rows(self._transfers, query), query.progress.pop("holds"), sees_all=not query.within)
 
     def _read_page(self, query: ListTransfers | ListChanges) -> Answer | PageWanted:
         if not self._marks.fits(query):

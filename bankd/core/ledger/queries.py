@@ -12,13 +12,15 @@ import attrs
 
 from bankd.core.ledger.commands import AccountRecord, Closing, HoldRecord, Outcome, TransferRecord, shown_available
 from bankd.core.ledger.excerpt import Excerpt, Names, Write
-from bankd.types import DEFAULT_CURRENCY, NO_END, AccountId, Currency, LegKind, LogIndex, TxId, frozen
+from bankd.types import DEFAULT_CURRENCY, LEGS_MAX, NO_END, AccountId, Currency, LegKind, LogIndex, TxId, frozen
 
 if TYPE_CHECKING:
     from bankd.core.ledger.state.blocks import Block, StateHead  # Clients start faster without it.
 
 PAGE_RECORDS_MAX: Final = 1000  # of every list: accounts, holds, transfers and changes
 PAGE_RECORDS_DEFAULT: Final = 100  # for a request without a limit
+GET_ROWS_MAX: Final = LEGS_MAX + 1  # of `GetRows`: the longest transaction, with its header
+GET_HOLDS_MAX: Final = 64  # of `GetRows`: each may have 200 rows in history files
 TURNOVER_CHANGES_MAX: Final = 500_000  # lines of groups times parts of the period; each takes 16 bytes at the node
 
 
@@ -43,6 +45,17 @@ class GetTransaction:
 class GetHold:
     hold_id: TxId
     with_extensions: bool = True  # as in GetTransaction
+
+
+@attrs.frozen
+class GetRows:
+    """Rows and holds by their ids. See `GetRowsRequest` in proto/cluster.proto."""
+
+    ids: tuple[TxId, ...] = ()
+    listed: tuple[TxId, ...] = ()
+    hold_ids: tuple[TxId, ...] = ()
+    within: tuple[str, ...] = ()
+    progress: dict[str, Any] = attrs.field(init=False, factory=dict, repr=False, eq=False)  # belongs to `Ledger`
 
 
 @attrs.frozen
@@ -255,6 +268,7 @@ Query = (
     | GetTransfer
     | GetTransaction
     | GetHold
+    | GetRows
     | ListHolds
     | ListCurrencies
     | ListClosedPeriods
@@ -299,6 +313,13 @@ class TransactionFound:
 class HoldFound:
     record: HoldRecord
     rows: tuple[TransferRecord, ...]  # its own, and then those that changed it
+
+
+@attrs.frozen
+class RowsFound:
+    rows: tuple[TransferRecord, ...]  # without `reversals`
+    holds: tuple[HoldFound, ...]
+    sees_all: bool  # the reader is no tenant
 
 
 @attrs.frozen
@@ -489,6 +510,7 @@ Answer = (
     | TransferFound
     | TransactionFound
     | HoldFound
+    | RowsFound
     | HoldsPage
     | CurrenciesFound
     | ClosingsFound

@@ -19,6 +19,7 @@ from bankd.core.ledger.queries import (
     HoldFound,
     HoldsPage,
     LogPage,
+    RowsFound,
     SumsFound,
     TransactionFound,
     TransfersPage,
@@ -71,6 +72,8 @@ def answering_ns(result: Result, account_count: int) -> int:
         return READ_NS + PAGE_TRANSFER_NS * len(page.changes)
     if isinstance(page, TransactionFound | HoldFound):
         return READ_NS + PAGE_TRANSFER_NS * len(page.rows)
+    if isinstance(page, RowsFound):
+        return READ_NS + PAGE_TRANSFER_NS * (len(page.rows) + sum(len(hold.rows) for hold in page.holds))
     if isinstance(page, HoldsPage):
         return READ_NS + PAGE_TRANSFER_NS * len(page.records) + PAGE_HOLD_NS * page.holds_read
     if isinstance(page, TurnoverPage):
