@@ -54,6 +54,7 @@ def make_small(monkeypatch):
     monkeypatch.setattr(holds, "STEP_HOLDS", 2)
     monkeypatch.setattr(records_by_account, "BUCKETS", 2)
     monkeypatch.setattr(records_by_account, "BUCKET_RECORDS_MAX", 1)
+    monkeypatch.setattr("bankd.core.ledger.state.accounts.FEW_ACCOUNTS", 1)
     monkeypatch.setattr(key_index, "CHUNK", 4)
     monkeypatch.setattr(sorted_records, "CHUNK_RECORDS_MAX", 2)
     monkeypatch.setattr(past_balances, "UNDONE_ROWS_MAX", 12)

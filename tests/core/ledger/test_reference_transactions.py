@@ -40,7 +40,8 @@ def seen_in(seeds, kind):
 def test_every_answer_and_read_agrees_with_the_reference_bank_and_every_reason_occurs():
     seen = seen_in(range(4), Aimed)
     assert [answer for answer in OTHERS if not (seen[answer, False] and seen[answer, True])] == []
-    assert min(seen[None, False], seen["malformed"], seen["sum of an earlier index"]) > 10
+    assert min(seen[None, False], seen["malformed"]) > 10
+    assert seen["sum of an earlier index"] > 3  # A sum of few accounts has only one step.
 
 
 @pytest.mark.seeds
