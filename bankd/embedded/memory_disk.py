@@ -54,6 +54,9 @@ class MemoryDisk:
             raise DiskFailed(f"{path}: there is no such file")
         return file
 
+    def open_briefly(self, path: Path) -> MemoryFile:
+        return self.open(path)
+
     def create(self, path: Path) -> MemoryFile:
         self._names.setdefault(path, MemoryFile())
         return self.open(path)

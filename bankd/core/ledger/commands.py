@@ -345,7 +345,7 @@ class Malformed:
 Outcome = AccountCreated | RequestConflict | TransfersDone | TransactionsDone | Malformed
 
 
-@attrs.frozen
+@frozen
 class TransferRecord:
     """A row of the history: a transfer, or another `kind` of leg. An account that it does not name is empty."""
 

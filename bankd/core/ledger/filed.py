@@ -20,7 +20,7 @@ from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.queries import Boundary, ChangePosition, ListTransfers, Moment
 from bankd.core.ledger.reads.plan import PartEnd, Plan
 from bankd.core.ledger.state.blocks import StateHead
-from bankd.types import AccountId, LogIndex
+from bankd.types import AccountId, LogIndex, frozen
 
 FILE_ROWS: Final = 262_144  # a part of the format: with another number, no node could go on with its files
 REQUEST_FILES_PER_FILE: Final = 8  # likewise. A bank has far fewer openings than transfers, and they shall leave, too
@@ -73,7 +73,7 @@ class Filed:
     request_ids: FiledIds
 
 
-@attrs.frozen
+@frozen
 class FiledTransfer:
     """A row that was read back."""
 

@@ -291,6 +291,9 @@ class SimDisk:
         self.operate("open", path)
         return SimFile(self, path, inode)
 
+    def open_briefly(self, path: Path) -> SimFile:
+        return self.open(path)
+
     def create(self, path: Path) -> SimFile:
         self._find(path.parent, "create")
         inode = self._names.get(path)

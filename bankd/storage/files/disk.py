@@ -110,6 +110,9 @@ class Disk(Protocol):
     def open(self, path: Path) -> DiskFile:
         """Open an existing file for reading and writing."""
 
+    def open_briefly(self, path: Path) -> DiskFile:
+        """Open an existing file for a few reads. This is quicker than `open`, which also prepares to guard writes."""
+
     def create(self, path: Path) -> DiskFile:
         """Open a file for reading and writing.
 
@@ -324,6 +327,10 @@ class OsDisk:
     @_disk_operation
     def open(self, path: Path) -> OsFile:
         return self._open(path, 0)
+
+    @_disk_operation
+    def open_briefly(self, path: Path) -> OsFile:
+        return OsFile(path, open_file(path, os.O_RDONLY))
 
     @_disk_operation
     def create(self, path: Path) -> OsFile:

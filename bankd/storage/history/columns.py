@@ -31,6 +31,7 @@ from collections.abc import Iterable, Sequence
 from itertools import accumulate, pairwise
 from struct import Struct
 from typing import Final, Literal
+from zlib import adler32
 
 import attrs
 
@@ -88,7 +89,14 @@ class Numbers:
 
     def total(self, end: int) -> int:
         """Return the sum of the values before place `end`."""
-        return self.least * end + (0 if self.steps is None else sum(self.steps[:end]))
+        return self.least * end + (0 if self.steps is None else _sum(self.steps[:end]))
+
+
+def _sum(steps: "memoryview[int]") -> int:
+    """The low half of an Adler-32 is the sum of the bytes modulo 65,521 (RFC 1950), which 256 bytes cannot reach."""
+    if steps.itemsize > 1 or len(steps) > 512:
+        return sum(steps)
+    return (adler32(steps[:256], 0) & 0xFFFF) + (adler32(steps[256:], 0) & 0xFFFF)
 
 
 @attrs.define(eq=False)
@@ -97,7 +105,7 @@ class Texts:
     data: bytes
 
     def __len__(self) -> int:
-        return len(self.sizes)
+        return self.sizes.count
 
     def __getitem__(self, place: int) -> str:
         begin = self.sizes.total(place)
@@ -115,7 +123,7 @@ class Ids:
     uuids: bytes
 
     def __len__(self) -> int:
-        return len(self.texts) + len(self.uuids) // _UUID_BYTES
+        return self.texts.sizes.count + len(self.uuids) // _UUID_BYTES
 
     def __getitem__(self, place: int) -> str:
         before = self.text_places.count_below(place)
@@ -268,12 +276,14 @@ class ColumnReader:
 
     def __init__(self, data: bytes, count_max: int) -> None:
         self._data = data
+        self._view = memoryview(data)
+        self._size = len(data)
         self._at = 0
         self._count_max = count_max
 
     def numbers(self, *, signed: bool = False) -> Numbers:
         begin = self._at + _NUMBERS.size
-        if begin > len(self._data):
+        if begin > self._size:
             raise ValueError(_TOO_SHORT)
         count, width, least = _NUMBERS.unpack_from(self._data, self._at)
         if count > self._count_max:  # equal values take no bytes, so the data does not limit their count
@@ -286,9 +296,9 @@ class ColumnReader:
         if width not in _CODES:
             raise ValueError(f"numbers of {width} bytes")
         self._at = end = begin + count * width
-        if end > len(self._data):
+        if end > self._size:
             raise ValueError(_TOO_SHORT)
-        steps = memoryview(self._data)[begin:end].cast(_CODES[width])
+        steps = self._view[begin:end].cast(_CODES[width])
         return Numbers(count, least, steps if sys.byteorder == "little" else _swapped(steps))
 
     def small_numbers(self) -> bytes:
@@ -309,13 +319,13 @@ class ColumnReader:
             return _NO_TEXTS
         sizes = self.numbers()
         data = self._bytes()
-        if sizes.total(len(sizes)) != len(data):
+        if sizes.total(sizes.count) != len(data):
             raise ValueError("texts of other lengths than announced")
         return Texts(sizes, data)
 
     def ids(self) -> Ids:
         places, texts, uuids = self.numbers(), self.texts(), self._bytes()
-        if len(places) != len(texts) or len(uuids) % _UUID_BYTES:
+        if places.count != texts.sizes.count or len(uuids) % _UUID_BYTES:
             raise ValueError("ids that do not fit their places")
         return Ids(places, texts, uuids)
 
@@ -327,19 +337,16 @@ class ColumnReader:
 
     @property
     def has_more(self) -> bool:
-        return self._at < len(self._data)
+        return self._at < self._size
 
     def end(self) -> None:
         """Check that everything was read."""
-        if self._at != len(self._data):
-            raise ValueError(f"{len(self._data) - self._at} bytes after the last column")
+        if self._at != self._size:
+            raise ValueError(f"{self._size - self._at} bytes after the last column")
 
     def _bytes(self) -> bytes:
-        (size,) = _BYTES.unpack(self._take(_BYTES.size))
-        return self._take(size)
-
-    def _take(self, size: int) -> bytes:
-        begin, self._at = self._at, self._at + size
-        if self._at > len(self._data):
+        begin = self._at + _BYTES.size
+        self._at = end = begin + int.from_bytes(self._data[self._at : begin], "little")
+        if end > self._size:
             raise ValueError(_TOO_SHORT)
-        return self._data[begin : self._at]
+        return self._data[begin:end]

@@ -263,10 +263,11 @@ def decode_block(data: bytes, first_row: int) -> HistoryBlock:
     optional = _decode_optional(reader)
     reader.end()
     rows = len(statuses)
-    _require(0 < rows <= ROWS_MAX and {len(ids), len(sources), len(targets), len(amounts)} == {rows}, "rows")
-    _require(len(first_rows) == len(indexes) == len(times) > 0 == first_rows[0] - first_row, "runs")
-    _require(len(available) == _count(statuses, *WITH_AVAILABLE), "balances")
-    lacks_numbers = NO_ACCOUNT in (sources.least, targets.least)  # otherwise the two columns need not be decoded
+    _require(0 < rows <= ROWS_MAX and len(ids) == sources.count == targets.count == amounts.count == rows, "rows")
+    _require(first_rows.count == indexes.count == times.count > 0 == first_rows[0] - first_row, "runs")
+    has_refusals = statuses.count(_OK) < rows
+    _require(available.count == (_count(statuses, *WITH_AVAILABLE) if has_refusals else 0), "balances")
+    lacks_numbers = has_refusals and NO_ACCOUNT in (sources.least, targets.least)  # or no column need be decoded
     named = named_rows(statuses, sources.values(), targets.values()) if lacks_numbers else []
     _require(len(unknown) == 2 * len(named), "unknown accounts")
     return HistoryBlock(first_row, *runs, ids, sources, targets, amounts, statuses, available, named, unknown, optional)
@@ -382,6 +383,6 @@ def decode_page(data: bytes) -> AccountPage:
     reader = ColumnReader(data, PAGE_ENTRIES)
     page = AccountPage(reader.numbers(), reader.numbers(), reader.numbers(), reader.numbers(signed=True))
     reader.end()
-    if not len(page.accounts) == len(page.ends) > 0 < len(page.rows) == len(page.balances) == page.ends[-1]:
+    if not page.accounts.count == page.ends.count > 0 < page.rows.count == page.balances.count == page.ends[-1]:
         raise ValueError("a page of the table by account whose columns do not fit together")
     return page

@@ -196,7 +196,7 @@ class HistoryReader:
 
     def _parts(self, parts: Parts, numbers: range, decode: Callable[[bytes, int], T]) -> list[T]:
         """Read and verify consecutive blocks or pages. `decode` gets the bytes and the number of each."""
-        offset, decoded = parts.begins[numbers.start], list[T]()
+        offset, decoded = parts.begins[numbers.start], []
         joined = self.pread(parts.begins[numbers.stop] - offset, offset)
         for number in numbers:
             begin, end = parts.begins[number], parts.begins[number + 1]

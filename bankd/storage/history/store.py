@@ -192,7 +192,7 @@ class HistoryStore:
         return self._disk.listdir(self.directory) if is_there else []
 
     def open_segment(self, name: str) -> DiskFile:
-        return self._disk.open(self.directory / name)
+        return self._disk.open_briefly(self.directory / name)
 
     def copy_segment(self, name: str, source: Readable) -> None:
         """Copy a segment from another directory. It is verified at the next start."""
@@ -256,7 +256,7 @@ class StoredFile:
 
     def pread(self, size: int, offset: int) -> bytes:
         # A failure to open does not count as damage, because the file may be intact.
-        with closing(self._disk.open(self._path)) as file:
+        with closing(self._disk.open_briefly(self._path)) as file:
             return pread_or_damaged(file, self._path, size, offset)
 
     def size(self) -> int:

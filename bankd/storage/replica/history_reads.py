@@ -81,6 +81,7 @@ class HistoryFiles:
     )
     blocks_read: int = 0
     _block: HistoryBlock | None = None  # the last one that was read
+    _readers: dict[int, HistoryReader] = attrs.field(init=False, factory=dict)
     _file_rows: int = attrs.field(init=False, default=0)
 
     @property
@@ -90,7 +91,9 @@ class HistoryFiles:
         return self._file_rows
 
     def reader(self, number: int) -> HistoryReader:
-        return self.source.reader(self.files[number])
+        if number not in self._readers:
+            self._readers[number] = self.source.reader(self.files[number])
+        return self._readers[number]
 
     def reader_of(self, row: int) -> HistoryReader:
         return self.reader(row // self.file_rows)
@@ -151,11 +154,11 @@ class HistoryFiles:
         number = bisect_left(range(len(self.files)), index, key=lambda number: self.reader(number).first_index)
         return max(number - 1, 0) * self.file_rows
 
-    def balance_before(self, account: int, row: int, first_row: int) -> int | None:
-        """Return what an account held before a row, or None if it had no row since the file at `first_row`."""
+    def last_before(self, account: int, row: int, first_row: int) -> tuple[int, int] | None:
+        """Return an account's last row before this one, and its balance after it. The first file is at `first_row`."""
         for first in reversed(range(first_row, row, self.file_rows)):
-            for _, balance in self.reader_of(first).balances_of(account, first, row, newest_first=True):
-                return balance
+            for entry in self.reader_of(first).balances_of(account, first, row, newest_first=True):
+                return entry
         return None
 
 
@@ -245,11 +248,13 @@ class _FiledPart:
         self._files, self._plan, self._ids = files, wanted.plan, wanted.ids
         begin, self.end = _bounds(files, wanted)
         oldest = files.first_row_of_file_with(wanted.opened_index) if wanted.opened_index else 0
-        self._balance = None
+        end, self._balance = self.end, None
         if wanted.wants_balance and wanted.number is not None:
-            balance = files.balance_before(wanted.number, self.end if wanted.query.newest_first else begin, oldest)
-            self._balance = wanted.opening if balance is None else balance
-        self._part = Part(self._plan, in_page_order(wanted.query, max(begin, oldest), self.end))
+            last = files.last_before(wanted.number, end if wanted.query.newest_first else begin, oldest)
+            last_row, self._balance = last or (-1, wanted.opening)
+            if wanted.query.newest_first:
+                end = last_row + 1  # The files after it need not be asked again.
+        self._part = Part(self._plan, in_page_order(wanted.query, max(begin, oldest), end))
         self._candidates = Search(files, self._plan, wanted.ids).rows(self._part.window)
         self._rows_read = 0
         self._transfers: list[FiledTransfer] = []

@@ -234,6 +234,7 @@ def test_a_history_file_that_cannot_be_read_for_a_moment_counts_again_when_it_ca
 
     with monkeypatch.context() as patch:
         patch.setattr(OsDisk, "open", refuse)
+        patch.setattr(OsDisk, "open_briefly", refuse)
         node.check_history()
     assert node.logged == [SnapshotEvent.HISTORY_UNREADABLE, SnapshotEvent.INDEX_DAMAGED]
     assert len(node.manager.history.unusable) == 1
