@@ -4,6 +4,7 @@ import attrs
 import pytest
 
 from bankd.core.ledger.filed import RowsRead
+from bankd.storage.history.reference_index import ReferenceIndex
 from bankd.storage.history.store import HistoryStore
 from bankd.storage.replica import history_reads
 from bankd.storage.replica.history import extend_history
@@ -28,6 +29,7 @@ class StoredFiles:
     written: object = None
     read: int = 0
     rows_wanted: int = 0
+    references: ReferenceIndex = attrs.field(factory=ReferenceIndex)
 
     def take(self, state):
         self.written = run_blocking(extend_history(self.store, self.indexer, state, self.file_rows))
@@ -40,7 +42,7 @@ class StoredFiles:
 
     def answer(self, wanted):
         self.read += 1
-        read = run_blocking(read_history(HistoryFiles(self.store, self.written.files), wanted))
+        read = run_blocking(read_history(HistoryFiles(self.store, self.written.files, self.references), wanted))
         self.rows_wanted += len(read.transfers) if isinstance(read, RowsRead) else 0
         return read
 

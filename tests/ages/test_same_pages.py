@@ -1,0 +1,226 @@
+"""One history gives the same pages in memory and in small history files, for an admin and for a tenant (K47)."""
+
+from collections import Counter
+from functools import cache
+from random import Random
+from typing import get_args
+
+import attrs
+import pytest
+
+from bankd.core.labels import pack_labels, unpack_labels
+from bankd.core.ledger import queries
+from bankd.core.ledger.commands import SubmitTransactions, Transaction
+from bankd.core.ledger.reads import history, plan
+from bankd.core.ledger.reads.within import sees_row
+from bankd.core.ledger.state import accounts, key_index
+from bankd.core.replica.effects import ReadDone
+from bankd.core.replica.events import ReadCall
+from bankd.core.replica.reads import with_part
+from bankd.errors import Refusal
+from bankd.server.auth.tenants import answer_as_seen, narrow
+from bankd.storage.replica import history_reads
+from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.reference_indexing import ReferenceIndexer
+from bankd.types import LINEARIZABLE, NO_FLOOR, PAYMENT_KINDS, LegKind, TransferStatus
+from tests.books.export.banks import NOVEMBER_NS, Books
+from tests.core.ledger.legs import capture, extend, hold, open_, pay, update
+
+ENTRIES = 40
+NAMES = [f"{owner}:{number}" for number in range(8) for owner in "ab"]
+LABELS = [{"job": "7"}, {"job": "70"}, {"subjob": "7"}, {"job": "7", "team": "zürich"}]  # Their bytes overlap.
+DAYS = ["2026-10-01", "2026-11-01", "2026-12-01"]
+VALUES = {
+    "labels": list(map(pack_labels, LABELS)),
+    "reference": ["inv-1", "inv-10", "inv-2"],
+    "memo": ["Straße", "tea"],
+    "value_date": DAYS,
+}
+TIMES = [NOVEMBER_NS + index * 10**9 for index in range(ENTRIES)]
+CONDITIONS = {
+    "prefix": ["a:", "a:1", "a:7", "b:"],
+    "labels": VALUES["labels"],
+    "reference": VALUES["reference"],
+    "text": ["STRASS", "v-1"],
+    "value_date_min": DAYS,
+    "value_date_max": DAYS,
+    "amount_min": [1, 90],
+    "since_ns": TIMES,
+    "until_ns": TIMES,
+    "until_index": range(1, ENTRIES),
+    "statuses": [(TransferStatus.COMMITTED_OK,), (TransferStatus.COMMITTED_INSUFFICIENT_FUNDS,)],
+    "kinds": [tuple(LegKind), (LegKind.HOLD,), (LegKind.TRANSFER, LegKind.EXTEND)],
+}
+
+pytestmark = [
+    pytest.mark.parametrize("within", [(), ("a:",)], ids=["admin", "tenant"]),
+    pytest.mark.parametrize(
+        "sizes", [(3, 16), pytest.param((28, 600), marks=pytest.mark.seeds)], ids=["small files", "two blocks"]
+    ),
+]
+
+
+@pytest.fixture(autouse=True)
+def _small_limits(monkeypatch):
+    monkeypatch.setattr(plan, "SELECTED_ROWS_MAX", 9)
+    monkeypatch.setattr(plan, "BANK_ROWS_MAX", 70)
+    monkeypatch.setattr(history, "ROWS_READ_MAX", 30)
+    monkeypatch.setattr(history, "VALUES_READ_MAX", 7)
+    monkeypatch.setattr(history_reads, "BLOCKS_MAX", 6)
+    monkeypatch.setattr(accounts, "IDS_READ_MAX", 2)
+    monkeypatch.setattr(accounts, "FEW_ACCOUNTS", 3)
+    monkeypatch.setattr(key_index, "CHUNK", 4)
+
+
+def some_of(random, choices, share):
+    return {name: random.choice(values) for name, values in choices.items() if random.random() < share}
+
+
+def draw_transaction(random, tx_id, names):
+    pair, amount = random.sample(names, 2), random.randint(2, 100)
+    legs = random.choice([
+        *[[pay(*pair, amount)]] * 3,
+        [pay("ext", pair[0], amount), pay(*pair, 1)],
+        [pay(*pair, amount, up_to=True)],
+        [hold(*pair, 2), extend(f"{tx_id}#1", *pair, 1), capture(f"{tx_id}#1", *pair, 1, keep_open=True)],
+        [update(pair[0], account_labels=random.choice(LABELS))],
+    ])  # fmt: skip
+    return Transaction(tx_id, legs, some_of(random, VALUES, 0.4))
+
+
+@cache
+def ledgers(transactions_of_entry, file_rows):
+    """Return a young ledger and an old one. That has its newest rows in memory, and an index for half of its files."""
+    random, entries = Random(1), [[Transaction("first", [open_("ext", floor=NO_FLOOR), open_(NAMES[0])])]]
+    for entry in range(ENTRIES):
+        names = NAMES[: 2 + entry // 2]
+        drawn = [draw_transaction(random, f"t{entry}-{one}", names) for one in range(transactions_of_entry)]
+        entries.append([Transaction(f"open{entry}", [open_(names[-1])]), *drawn])
+    entries = [[SubmitTransactions(one)] for one in entries]
+    young, old = Books(entries), Books(filed=True)
+    stored = old.ledger.files
+    stored.file_rows = file_rows
+    old.add(*entries[: ENTRIES * 2 // 3])
+    old.filed = False
+    old.add(*entries[ENTRIES * 2 // 3 :])
+    assert len(stored.written.files) >= 2
+    indexer = ReferenceIndexer(stored.store)
+    run_blocking(indexer.update(stored.written.files[: len(stored.written.files) // 2]))
+    stored.references = indexer.index
+    return young.ledger, old.ledger
+
+
+def answer(ledger, query, within):
+    """Answer as a node does."""
+    query = narrow(within, query) if within else attrs.evolve(query)
+    if isinstance(query, Refusal):
+        return query
+    call = ReadCall(None, query, LINEARIZABLE, 0)
+    while isinstance(call, ReadCall):
+        if ledger.prepare(call.query):
+            call = with_part(call, ReadDone(ledger.read(call.query), ledger.applied_index))
+    return answer_as_seen(within, query, call.answer) if within else call.answer
+
+
+def same_answer(sizes, query, within):
+    young, old = (answer(ledger, query, within) for ledger in ledgers(*sizes))
+    assert young == old, query
+    return old
+
+
+def pages_of(sizes, query, within):
+    pages = [same_answer(sizes, query, within)]
+    while not isinstance(pages[0], Refusal) and pages[-1].next:
+        pages.append(same_answer(sizes, attrs.evolve(query, position=pages[-1].next), within))
+    return pages
+
+
+def is_wanted(query, row):
+    values, day = row.optional, row.optional.get("value_date", "")
+    has_dates = query.value_date_min or query.value_date_max
+    return (
+        query.account in (None, row.source, row.target)
+        and (row.source.startswith(query.prefix) or row.target.startswith(query.prefix))
+        and unpack_labels(query.labels).items() <= unpack_labels(values.get("labels", "")).items()
+        and query.reference in ("", values.get("reference"))
+        and query.text.casefold() in f"{values.get('memo')} {values.get('reference')}".casefold()
+        and (not has_dates or (day != "" and query.value_date_min <= day <= (query.value_date_max or day)))
+        and row.amount >= (query.amount_min or 0)
+        and query.since_ns <= row.time_ns < (query.until_ns or 2**63)
+        and row.index <= (query.until_index or row.index)
+        and row.status in (query.statuses or TransferStatus)
+        and row.kind in (query.kinds or PAYMENT_KINDS)
+    )
+
+
+def test_pages_of_rows_are_the_same_and_right_and_only_a_scan_has_a_short_one(sizes, within, monkeypatch):
+    random, seen = Random(2), Counter()
+    everything = queries.ListTransfers(kinds=tuple(LegKind), limit=1000)
+    rows = [row for page in pages_of(sizes, everything, ()) for row in page.records]
+    rows = [row for row in rows if not within or sees_row(within, row)]
+    for _ in range(200):
+        monkeypatch.setattr(history, "MERGED_ACCOUNTS_MAX", random.choice([2, 100]))
+        account, asked = random.choice([None, None, "a:0", "a:3", "a:7"]), some_of(random, CONDITIONS, 0.15)
+        asked |= {"prefix": "a:"} if within and account is None else {}
+        query = queries.ListTransfers(account, newest_first=random.random() < 0.5, limit=sizes[0], **asked)
+        if isinstance((pages := pages_of(sizes, query, within))[0], Refusal):
+            continue
+        expected = [row.tx_id for row in rows if is_wanted(query, row)][:: -1 if query.newest_first else 1]
+        assert [row.tx_id for page in pages for row in page.records] == expected, query
+        sizes_of_pages = [len(page.records) for page in pages[:-1]]
+        may_scan = {"text", "amount_min", "prefix", "statuses", "kinds", *(("reference", "labels") if within else ())}
+        if may_scan.isdisjoint(asked):
+            assert sizes_of_pages == [query.limit] * ((len(expected) - 1) // query.limit), query
+        seen.update(size == query.limit for size in sizes_of_pages)
+    assert min(seen[True], seen[False]) > 20
+
+
+def other_reads(random):
+    account, tx_id = random.choice(NAMES), f"t{random.randrange(ENTRIES)}-{random.randrange(3)}"
+    which = some_of(random, {"prefix": ["a:", "a:1"], "labels": VALUES["labels"], "at_ns": TIMES[2:]}, 0.5)
+    since = queries.Boundary(random.choice(TIMES), DAYS[1])
+    return [
+        queries.GetBalance(account),
+        queries.GetAccount(account),
+        queries.GetTransfer(tx_id),
+        queries.GetTransaction(tx_id),
+        queries.GetHold(f"{tx_id}#1"),
+        queries.ListHolds(account, limit=2),
+        queries.ListAccounts(limit=3, **which),
+        queries.SumBalances(**which),
+        queries.GetTurnover(since, by_value_date=random.random() < 0.5, limit=3),
+        queries.GetTurnover(until=since, limit=3),
+        queries.DryRun([SubmitTransactions([Transaction(tx_id, [pay("a:0", "a:1", 1)])])]),
+        queries.ListCurrencies(),
+        queries.ListClosedPeriods(),
+    ]
+
+
+def test_all_other_reads_are_the_same(sizes, within):
+    random = Random(3)
+    asked = [query for _ in range(20) for query in other_reads(random)]
+    for query in asked:
+        found = same_answer(sizes, query, within)
+        if isinstance(found, queries.AccountsPage) and found.more:
+            assert len(found.records) == query.limit
+        if isinstance(found, queries.TurnoverPage) and found.next_after:
+            assert len(found.lines) == query.limit
+    of_stored_bytes = {queries.ReadBlocks, queries.ReadLog}
+    assert {*map(type, asked), queries.ListTransfers, queries.ListChanges} == {
+        *get_args(queries.Query)
+    } - of_stored_bytes
+
+
+@pytest.mark.parametrize("account", ["a:0", "a:7"])
+def test_pages_of_changes_are_the_same(sizes, within, account, monkeypatch):
+    """Their positions may be at different places between two changes."""
+    monkeypatch.setattr(history, "VALUES_READ_MAX", 5000)
+
+    def pages(ledger):
+        page = queries.ChangesPage((), queries.ChangePosition(1, 0), more=True)
+        while page.more:
+            page = answer(ledger, queries.ListChanges(page.position, account, limit=4), within)
+            yield page.changes
+
+    young, old = (list(filter(None, pages(ledger))) for ledger in ledgers(*sizes))
+    assert young == old != []
