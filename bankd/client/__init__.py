@@ -29,6 +29,8 @@ if TYPE_CHECKING:
     from bankd.client.dry_run_operations import AccountRequest, DryRunResult
     from bankd.client.hold_results import Hold, HoldsPage
     from bankd.client.legs import NEVER, AtMost
+    from bankd.client.payments.results import Payment, PaymentsPage, PaymentState
+    from bankd.client.payments.undo_results import Reversal, UndoOutcome, UndoPlan, UndoResult
     from bankd.client.results import (
         Account,
         AccountsPage,
@@ -75,6 +77,13 @@ _HOMES = {
     "Limit": "legs",
     "LimitUse": "results",
     "NEVER": "legs",
+    "Payment": "payments.results",
+    "PaymentState": "payments.results",
+    "PaymentsPage": "payments.results",
+    "Reversal": "payments.undo_results",
+    "UndoOutcome": "payments.undo_results",
+    "UndoPlan": "payments.undo_results",
+    "UndoResult": "payments.undo_results",
     "Prefix": "spending.sources",
     "AtMost": "legs",
     "RetryPolicy": "retry",
@@ -123,9 +132,13 @@ __all__ = [
     "Limit",
     "LimitUse",
     "Linearizable",
+    "Payment",
+    "PaymentState",
+    "PaymentsPage",
     "Prefix",
     "ReadMode",
     "RetryPolicy",
+    "Reversal",
     "Rollback",
     "Stale",
     "Statement",
@@ -142,6 +155,9 @@ __all__ = [
     "TrialBalance",
     "Turnover",
     "TurnoverLine",
+    "UndoOutcome",
+    "UndoPlan",
+    "UndoResult",
     "legs",
     "to_pandas",
     "to_polars",

@@ -17,6 +17,7 @@ from bankd.client.drivers.environment import SYSTEM, Environment
 from bankd.client.dry_run_operations import DryRunOperations
 from bankd.client.history_operations import HistoryOperations
 from bankd.client.hold_operations import HoldOperations
+from bankd.client.payments.operations import PaymentOperations
 from bankd.client.retry import RetryPolicy
 from bankd.client.spending.operations import SpendingOperations
 from bankd.client.statement_operations import StatementOperations
@@ -153,6 +154,10 @@ class BankClient:
     close_period = TransactionOperations.close_period
     list_closed_periods = TransactionOperations.list_closed_periods
     list_transfers = HistoryOperations.list_transfers
+    list_payments = PaymentOperations.list_payments
+    get_payment = PaymentOperations.get_payment
+    plan_undo = PaymentOperations.plan_undo
+    undo = PaymentOperations.undo
     list_changes = HistoryOperations.list_changes
     get_balance_at = HistoryOperations.get_balance_at
     statement = StatementOperations.statement
@@ -160,6 +165,7 @@ class BankClient:
     iter_accounts = AccountOperations.iter_accounts
     iter_holds = HoldOperations.iter_holds
     iter_transfers = HistoryOperations.iter_transfers
+    iter_payments = PaymentOperations.iter_payments
     watch = HistoryOperations.watch
     watch_pages = HistoryOperations.watch_pages
 

@@ -14,6 +14,7 @@ from bankd.client.drivers.sync_driver import SyncDriver
 from bankd.client.dry_run_operations import DryRunOperations
 from bankd.client.history_operations import HistoryOperations
 from bankd.client.hold_operations import HoldOperations
+from bankd.client.payments.operations import PaymentOperations
 from bankd.client.retry import RetryPolicy
 from bankd.client.spending.operations import SpendingOperations
 from bankd.client.statement_operations import StatementOperations
@@ -162,6 +163,10 @@ class SyncBankClient:
     close_period = blocking(TransactionOperations.close_period)
     list_closed_periods = blocking(TransactionOperations.list_closed_periods)
     list_transfers = blocking(HistoryOperations.list_transfers)
+    list_payments = blocking(PaymentOperations.list_payments)
+    get_payment = blocking(PaymentOperations.get_payment)
+    plan_undo = blocking(PaymentOperations.plan_undo)
+    undo = blocking(PaymentOperations.undo)
     list_changes = blocking(HistoryOperations.list_changes)
     get_balance_at = blocking(HistoryOperations.get_balance_at)
     statement = blocking(StatementOperations.statement)
@@ -169,6 +174,7 @@ class SyncBankClient:
     iter_accounts = blocking_iterator(AccountOperations.iter_accounts)
     iter_holds = blocking_iterator(HoldOperations.iter_holds)
     iter_transfers = blocking_iterator(HistoryOperations.iter_transfers)
+    iter_payments = blocking_iterator(PaymentOperations.iter_payments)
     watch = blocking_iterator(HistoryOperations.watch)
     watch_pages = blocking_iterator(HistoryOperations.watch_pages)
 

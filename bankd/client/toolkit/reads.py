@@ -3,10 +3,13 @@
 from collections.abc import Callable
 from typing import Final, TypeVar
 
+from bankd.client.account_operations import AccountOperations
 from bankd.client.core import calls, cluster_calls
 from bankd.client.operations import Client as Client
 from bankd.client.operations import run
+from bankd.client.payments.reader import PaymentReader as PaymentReader
 from bankd.client.retry import RetryPolicy
+from bankd.client.statement_operations import StatementOperations
 from bankd.client.sync import SyncBankClient
 from bankd.client.toolkit.blocking import run_blocking
 from bankd.client.turnover import TurnoverOperations
@@ -15,7 +18,9 @@ from bankd.types import Currency, ReadMode
 
 T = TypeVar("T")
 
-# This and `read_currencies` are coroutines with either client, so a report is written once (see client/operations.py).
+# These and `read_currencies` are coroutines with either client, so a report is written once (see client/operations.py).
+read_account: Final = AccountOperations.get_account
+read_statement: Final = StatementOperations.statement
 read_turnover: Final = TurnoverOperations.turnover
 
 

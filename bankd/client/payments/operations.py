@@ -1,0 +1,217 @@
+"""Define the methods for payments, once for both clients (see client/operations.py).
+
+They import the other modules of this folder when they are called, so that programs without them start faster.
+"""
+
+from collections.abc import AsyncIterator, Callable, Mapping
+from datetime import UTC, date, tzinfo
+from math import inf
+from typing import Final, Protocol, Unpack
+
+from bankd.client.core import calls
+from bankd.client.core.arguments import read_mode
+from bankd.client.operations import Client, countdown, run
+from bankd.client.payments.results import Payment, PaymentConditions, PaymentsPage
+from bankd.client.payments.undo_results import UndoPlan, UndoResult
+from bankd.client.toolkit.argument_types import IntLike, TextLike, TimeLike
+from bankd.client.toolkit.arguments import day, flag, seconds, start_of_day, text
+from bankd.client.toolkit.periods import time_zone
+from bankd.core.ledger.queries import PAGE_RECORDS_MAX
+from bankd.errors import TransferNotFound
+from bankd.types import LINEARIZABLE, AtLeast, ReadMode
+
+UNDO_REQUEST_S: Final = 60.0  # A node that has just started may need many seconds for its first page of the history.
+
+
+class PaymentOperations(Client, Protocol):
+    """The methods that list payments and undo them."""
+
+    async def list_payments(
+        self,
+        account: TextLike | None = None,
+        *,
+        limit: IntLike = 100,
+        page_token: str = "",
+        search_s: float | None = None,
+        timeout_s: float | None = None,
+        **conditions: Unpack[PaymentConditions],
+    ) -> PaymentsPage:
+        """Return a page of at most `limit` payments (1 to 1,000), of one account or of all, the newest first.
+
+        A transaction is one payment, whatever its number of legs. So is each capture. A hold is listed while it is
+        open, or if it ended without a capture.
+
+        For the next page, pass this page's `next_page_token` and the same conditions. Later pages have no payment that
+        was recorded after the first page was read, but each page shows the states of its own moment.
+
+        A payment must meet all conditions:
+
+        - `reference`, `labels` and `text` match the transaction, any of its legs, or a hold that it captured. Each word
+          of `text` must be part of a memo or a reference, in upper or lower case. Without an `account`, a capture that
+          matches only through its hold may come on the page on which that hold would be.
+        - `caller` sent the payment, or placed its hold at `since` or later.
+        - `state` is a `PaymentState`, such as "refunded". "captured" selects the captures among the paid ones.
+          "refused" also selects refused transactions that were no payments, such as an opening.
+        - `amount` is the total, the amount of a leg, or what one account paid or got, in any currency. It may be a list
+          of amounts. `leg_amount` compares only what single legs moved, and is much faster.
+        - `where` is a function of yours that says whether to keep a payment.
+        - `prefix`, `since`, `until`, `until_index`, `newest_first`, `read` and `at_least` work as in `list_transfers`.
+
+        The call reads until the page is full, and each of its requests has `timeout_s` seconds. With a rare text, state
+        or amount, it may read the whole history. Pass `search_s` to stop after about so many seconds.
+
+        Raises:
+          AccountNotFound: the account does not exist.
+          InvalidArgument: a condition is invalid, or the token belongs to others (reason "PAGE_TOKEN_INVALID").
+        """
+        from bankd.client.payments.search import Search
+
+        limit = calls.page_limit(limit, "payments")
+        search_s = inf if search_s is None else seconds("search_s", search_s)
+        search = await Search.begin(self, account, conditions, lambda: timeout_s, page_token)
+        return await search.next_page(limit, search_s)
+
+    async def iter_payments(
+        self,
+        account: TextLike | None = None,
+        *,
+        timeout_s: float | None = None,
+        **conditions: Unpack[PaymentConditions],
+    ) -> AsyncIterator[Payment]:
+        """Yield the payments of all pages of `list_payments`, whose conditions and errors it has."""
+        from bankd.client.payments.search import Search
+
+        search = await Search.begin(self, account, conditions, lambda: timeout_s)
+        limit = 100  # Many loops end after a few payments.
+        while not search.is_done:
+            for payment in (await search.next_page(limit)).payments:
+                yield payment
+            limit = PAGE_RECORDS_MAX
+
+    async def get_payment(
+        self,
+        tx_id: TextLike,
+        account: TextLike | None = None,
+        *,
+        read: ReadMode | None = None,
+        at_least: IntLike | None = None,
+        timeout_s: float | None = None,
+    ) -> Payment | None:
+        """Return the payment with the id of this transaction or leg, or None if none is committed so far.
+
+        With `account`, return the payment as that account's list shows it, but without a `balance`. The result is then
+        also None if no leg names the account.
+
+        This finds any transaction, also one that lists leave out, such as a hold that was captured. As in
+        `get_transaction`, the read is linearizable unless `read` or `at_least` is given.
+        """
+        from bankd.client.payments.reader import PaymentReader
+
+        mode, left_s = read_mode(read, at_least, LINEARIZABLE), countdown(self, timeout_s)
+        name = "" if account is None else text("account", account)
+        try:
+            rows, index = await run(self, calls.get_transaction_rows(tx_id, mode), left_s())
+        except TransferNotFound:
+            return None
+        if account is not None and not (name and any(name in (row.source, row.target) for row in rows)):
+            return None
+        reader = PaymentReader(self, AtLeast(index), left_s)
+        reader.add_transaction(rows)
+        await reader.read(rows[-1:])
+        return reader.payment(rows[-1], name)
+
+    async def plan_undo(
+        self,
+        *,
+        reference: TextLike | None = None,
+        labels: Mapping[str, str] | None = None,
+        caller: str | None = None,
+        prefix: str = "",
+        since: TimeLike | None = None,
+        until: TimeLike | None = None,
+        holds: bool = False,
+        memo: TextLike = "",
+        value_date: date | str | None = None,
+        keep_dates: bool = False,
+        timezone: tzinfo | str = UTC,
+        force: bool = False,
+        timeout_s: float | None = None,
+        on_progress: Callable[[str, int, int], object] | None = None,
+    ) -> UndoPlan:
+        """Select payments as `list_payments` does, and make a dry run of paying them back. Nothing is recorded.
+
+        Select by `reference`, by `labels`, or by `caller` with `since`. Refunds are never selected. Check the plan's
+        `left_out`, `refused` and `other_months`, and then pass it to `undo`.
+
+        Args:
+          holds: also release the open holds that match, and refund the captures that match only through their holds.
+          memo: the memo of each reversal.
+          value_date: the day on which the reversals count. By default, they count when they are recorded.
+          keep_dates: let each reversal count on the day of its payment, unless that day is closed.
+          timezone: the zone in which days and months begin.
+          force: pay back in spite of a floor, a ceiling, a freeze or a velocity limit.
+          timeout_s: the time limit for the whole call. By default only each request has one.
+          on_progress: gets "search" or "dry run", how far that step has come, and where it ends.
+
+        Raises:
+          ValueError: the selection is missing, or one of its three conditions is given but empty.
+          InvalidArgument: more than 100,000 legs match (reason "SELECTION_TOO_LARGE"). Divide the period, and begin
+            with the latest part.
+        """
+        from bankd.client.payments.search import Search
+        from bankd.client.payments.undo import Planner
+
+        for name, value in {"reference": reference, "labels": labels, "caller": caller}.items():
+            if value is not None and not value:  # An unset variable must not widen the selection.
+                raise ValueError(f"{name} is empty: give a value, or leave it out")
+        if not (reference or labels or (caller and since is not None)):
+            raise ValueError("plan_undo needs a selection: a reference, labels, or a caller together with since")
+        zone, left_s = time_zone(timezone), _time_for_undo(self, timeout_s)
+        keeps_days_after = date.max
+        if flag("keep_dates", keep_dates):
+            closed = await run(self, calls.list_closed_periods(LINEARIZABLE), left_s())
+            keeps_days_after = closed[-1].last_day if closed else date.min
+        planner = Planner(
+            self,
+            holds=flag("holds", holds),
+            memo=text("memo", memo),
+            value_date=day("value_date", value_date) or None,
+            keeps_days_after=keeps_days_after,
+            zone=zone,
+            force=flag("force", force),
+            dry_run_s=lambda: None if timeout_s is None else left_s(),
+            on_progress=on_progress or _ignore,
+        )
+        conditions = PaymentConditions(reference=reference or "", labels=labels, caller=caller or "", prefix=prefix)
+        conditions["since"] = None if since is None else start_of_day(since, zone)
+        conditions["until"] = None if until is None else start_of_day(until, zone)
+        return await planner.plan(await Search.begin(self, None, conditions, left_s))
+
+    async def undo(
+        self, plan: UndoPlan, *, timeout_s: float | None = None, on_progress: Callable[[int, int], object] | None = None
+    ) -> UndoResult:
+        """Send the reversals of a plan that passed its dry run, the newest payment first.
+
+        Each payment is paid back whole or not at all. One that the ledger refuses is in the result's `refused`, and the
+        others go on. After an error, a cancellation or a crash, make a new plan: nothing is ever paid back twice.
+
+        `timeout_s` works as in `plan_undo`. Before and after each request, `on_progress` gets the number of reversals
+        that took effect, and the number that have no answer.
+
+        Raises:
+          NotAllowed: the plan is `denied`. Nothing was sent.
+          BankError: a request failed. Some payments may have been paid back.
+        """
+        from bankd.client.payments.undo import send
+
+        if not isinstance(plan, UndoPlan):
+            raise TypeError(f"plan must be the result of plan_undo, not {type(plan).__name__}")
+        return await send(self, plan, _time_for_undo(self, timeout_s), on_progress or _ignore)
+
+
+def _time_for_undo(client: Client, timeout_s: float | None) -> Callable[[], float]:
+    return (lambda: UNDO_REQUEST_S) if timeout_s is None else countdown(client, timeout_s)
+
+
+def _ignore(*_progress: object) -> None:
+    pass

@@ -1,0 +1,140 @@
+"""Define the values of the calls that list payments. They follow the conventions of client/results.py."""
+
+from collections.abc import Callable, Collection, Mapping
+from datetime import date, datetime
+from enum import StrEnum
+from typing import TypedDict
+
+import attrs
+
+from bankd.base.text.times import rfc3339
+from bankd.client.hold_results import Hold
+from bankd.client.result_parts import EXPONENT, NO_FIELDS, currency_json, without_none
+from bankd.client.results import Transfer
+from bankd.client.toolkit.argument_types import IntLike, TextLike, TimeLike
+from bankd.client.transaction_results import Transaction
+from bankd.types import ReadMode
+from bankd.values.json_result import Json, fields_json, json_result
+from bankd.values.times import to_datetime
+
+
+class PaymentState(StrEnum):
+    """The state that a payment has now. Each member equals its text, such as "partly refunded"."""
+
+    PAID = "paid"
+    PARTLY_REFUNDED = "partly refunded"
+    REFUNDED = "refunded"
+    REFUSED = "refused"
+    HELD = "held"
+    CAPTURED = "captured"  # It is a hold that has ended. Lists have its captures in its place.
+    RELEASED = "released"
+    EXPIRED = "expired"
+    REFUND = "refund"  # It paid another payment back.
+    NOTHING_PAID = "nothing paid"
+    COMMITTED = "committed"  # It only opened, changed, extended or checked something.
+
+
+@json_result
+@attrs.frozen
+class Payment:
+    """A transaction as a person sees it: one line, with one amount in minor units and one state.
+
+    With an `account`, the figures and the state are those of that account's legs. `amount` then has a sign: it is what
+    the account got, less what it paid. Without an account, `amount` is the total in the payment's first currency, in
+    which money that is passed on counts once.
+
+    For an open hold, `amount` is what is still held. For a refused payment or an ended hold, it is what would have
+    moved. So add up only the payments that have `moved`. A refund is a payment of its own, and changes no `amount`.
+
+    `memo`, `reference` and `labels` are those of the transaction, or else of a hold that it captured. If only legs have
+    a memo or a reference, it is that of the first one.
+    """
+
+    tx_id: str
+    state: PaymentState
+    amount: int
+    moved: bool  # whether money has moved
+    index: int
+    time_ns: int
+    totals: Mapping[str, int] = attrs.field(repr=False)  # without a sign, by the code of the currency
+    transaction: Transaction = attrs.field(repr=False)
+    legs: tuple[Transfer, ...] = attrs.field(repr=False)  # those that count for the amount
+    holds: Mapping[str, Hold] = attrs.field(repr=False)  # those that these legs placed, by id
+    currency: str = ""  # of `amount`; empty for a default currency without a code
+    exponent: int = EXPONENT
+    memo: str = ""
+    reference: str = ""
+    labels: Mapping[str, str] = NO_FIELDS
+    value_date: date | None = None
+    refunded: int = 0  # how much has been paid back, in `currency`
+    account: str = ""
+    passed_on: int = 0  # what the account both got and paid, as a card does whose `amount` is 0
+    balance: int | None = None  # in the list of an account, its balance after this payment
+
+    @property
+    def time(self) -> datetime:
+        """When it was recorded, in UTC."""
+        return to_datetime(self.time_ns)
+
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON, without `transaction` and `holds`."""
+        return without_none(
+            {
+                "tx_id": self.tx_id,
+                "state": self.state.value,
+                "amount": str(self.amount),
+                **currency_json(self.currency, self.exponent),
+                "moved": self.moved,
+                "totals": {code: str(total) for code, total in self.totals.items()},
+                "refunded": str(self.refunded) if self.refunded else None,
+                "index": str(self.index),
+                "time": rfc3339(self.time_ns),
+                "memo": self.memo or None,
+                "reference": self.reference or None,
+                "labels": dict(self.labels) or None,
+                "value_date": None if self.value_date is None else self.value_date.isoformat(),
+                "account": self.account or None,
+                "passed_on": str(self.passed_on) if self.passed_on else None,
+                "balance": None if self.balance is None else str(self.balance),
+                "legs": [leg.to_dict() for leg in self.legs],
+            }
+        )
+
+
+@json_result
+@attrs.frozen
+class PaymentsPage:
+    """A page of the payments that were recorded up to the log index `index`.
+
+    It is full, or it is the last one and has no `next_page_token`. Only with `search_s` can it have `stopped_early`.
+    """
+
+    payments: tuple[Payment, ...]
+    next_page_token: str
+    index: int
+    stopped_early: bool = False
+    reached_ns: int = 0  # the time of the last row that was searched, or 0
+
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON, without `reached_ns`."""
+        return fields_json(attrs.evolve(self, reached_ns=0), "stopped_early", "reached_ns")
+
+
+class PaymentConditions(TypedDict, total=False):
+    """The keyword arguments that select and order payments. `list_payments` explains them."""
+
+    prefix: str
+    since: TimeLike | None
+    until: TimeLike | None
+    until_index: int
+    state: str
+    amount: IntLike | Collection[IntLike] | None
+    leg_amount: IntLike | None
+    text: str
+    reference: TextLike
+    labels: Mapping[str, str] | None
+    caller: str
+    where: Callable[[Payment], bool] | None
+    newest_first: bool
+    read: ReadMode | None
+    at_least: IntLike | None

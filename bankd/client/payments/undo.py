@@ -1,0 +1,218 @@
+"""Plan and send the reversals that undo a selection of payments.
+
+Each payment gets one reversal, which returns all that is left of it. The ledger never returns more than was paid (K20).
+So no second run can pay back twice, whatever its ids and options are. No state is kept: a new plan reads from the
+ledger what is left. Only reversals that passed a dry run are sent, so a rerun adds no refused rows to the history.
+
+The id of a reversal is a hash of the original's id, and the number of the attempt. A refused id stays refused, so the
+next run needs the next number. Two runs at the same time make the same ids, and one gets repeats.
+
+The newest payment is reversed first, because it may have passed on the money of an earlier one.
+"""
+
+from collections.abc import Callable, Sequence
+from datetime import date, tzinfo
+from hashlib import sha256
+from typing import Final
+
+import attrs
+
+from bankd.client import legs
+from bankd.client.dry_run_operations import DryRunOperations
+from bankd.client.operations import Client, wall_ns
+from bankd.client.payments.reader import in_batches
+from bankd.client.payments.results import Payment
+from bankd.client.payments.search import Search
+from bankd.client.payments.selection import Texts
+from bankd.client.payments.undo_results import Reversal, UndoOutcome, UndoPlan, UndoResult, with_outcome
+from bankd.client.results import Transfer
+from bankd.client.toolkit.totals import has_moved, is_charge
+from bankd.client.transaction_operations import TransactionOperations
+from bankd.client.transaction_results import Transaction, TransactionRequest
+from bankd.core.ledger.commands import Leg
+from bankd.core.ledger.queries import PAGE_RECORDS_MAX
+from bankd.errors import Code, IdConflict, InvalidArgument, NotAllowed, OutcomeUnknown, Refusal
+from bankd.types import LEGS_MAX, HoldState, LegKind
+from bankd.values.times import to_datetime
+
+LEGS_SELECTED_MAX: Final = 100_000  # All of them are in memory at once.
+HASH_DIGITS: Final = 24  # An original's id may have the greatest length, so it cannot be a part of another id.
+PROGRESS_S: Final = 0.2  # between two reports of a long search
+DENIED: Final = "this caller may not send some of these reversals"
+
+
+@attrs.frozen
+class Planner:
+    """Makes one plan. The attributes are the arguments of `plan_undo`."""
+
+    client: Client
+    holds: bool
+    memo: str
+    value_date: str | None
+    keeps_days_after: date  # Payments that count on a later day are reversed on that day.
+    zone: tzinfo
+    force: bool
+    dry_run_s: Callable[[], float | None]
+    on_progress: Callable[[str, int, int], object]
+
+    async def plan(self, search: Search) -> UndoPlan:
+        found, texts = await self._select(search), search.selection.texts
+        chosen = [payment for payment in found if self._is_chosen(payment, texts)]
+        reversals, denied = await self._rehearse([*map(self._reversal, chosen)])
+        selected = {leg.tx_id for payment in found for leg in payment.legs}
+        # The reversals of an earlier run match, too. They are no news.
+        refunds = [one for one in found if any(leg.reverses and leg.reverses not in selected for leg in one.legs)]
+        left_out = [] if self.holds else [payment for payment in found if _needs_holds(payment, texts)]
+        return UndoPlan(tuple(reversals), tuple(left_out), tuple(refunds), self._other_months(reversals), denied)
+
+    async def _select(self, search: Search) -> list[Payment]:
+        """Return the matching payments that took effect, the newest first."""
+        found: list[Payment] = []
+        original_legs = refund_legs = 0
+        while not search.is_done:
+            page = await search.next_page(PAGE_RECORDS_MAX, PROGRESS_S)
+            for payment in [one for one in page.payments if one.transaction.ok]:
+                found.append(payment)
+                if any(leg.reverses for leg in payment.legs):  # They count apart, so that a rerun fits the limit.
+                    refund_legs += len(payment.transaction.legs)
+                else:
+                    original_legs += len(payment.transaction.legs)
+            if max(original_legs, refund_legs) > LEGS_SELECTED_MAX:
+                message = f"the selection has more than {LEGS_SELECTED_MAX:,} legs, which is the limit for one run"
+                raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "SELECTION_TOO_LARGE", message))
+            self.on_progress("search", page.index - found[-1].index if found else 0, page.index)
+        return sorted(found, key=lambda payment: payment.index, reverse=True)
+
+    def _is_chosen(self, payment: Payment, texts: Texts) -> bool:
+        has_paid = any(map(is_charge, payment.legs))
+        if self.holds:
+            return has_paid or bool(payment.holds)
+        return has_paid and _matches_by_itself(payment, texts)
+
+    def _reversal(self, payment: Payment) -> Reversal:
+        """Return the reversal of what is left of a payment. It is refused if it cannot take the whole transaction."""
+        undone = [
+            leg for leg in reversed(payment.legs) if has_moved(leg) or (self.holds and leg.tx_id in payment.holds)
+        ]
+        parts = tuple([(leg, left) for leg in undone if (left := _left_of(payment, leg))])
+        day = self._day_of(payment)
+        request = TransactionRequest(
+            [self._leg(leg, amount) for leg, amount in parts],
+            f"{self.client._options.id_prefix}undo-{sha256(payment.tx_id.encode()).hexdigest()[:HASH_DIGITS]}-1",
+            self.memo,
+            value_date=day if day > self.keeps_days_after else self.value_date,
+            labels=payment.labels,  # so that a search finds both
+        )
+        if not parts:
+            whole = tuple([(leg, leg.amount or payment.holds[leg.tx_id].amount) for leg in undone])
+            return Reversal(payment, UndoOutcome.ALREADY, whole, request)
+        if len(payment.transaction.legs) < payment.legs[0].legs:
+            return Reversal(payment, UndoOutcome.REFUSED, parts, request, error=_denial("you do not see all its legs"))
+        return Reversal(payment, UndoOutcome.PLANNED, parts, request)
+
+    def _leg(self, leg: Transfer, amount: int) -> Leg:
+        if leg.kind is LegKind.HOLD:
+            return legs.release(leg.tx_id, source=leg.source, target=leg.target, currency=leg.currency)
+        return legs.transfer(
+            leg.target,
+            leg.source,
+            amount,
+            currency=leg.currency,
+            reverses=leg.tx_id,
+            reference=leg.reference,
+            force=self.force,
+        )
+
+    async def _rehearse(self, reversals: Sequence[Reversal]) -> tuple[list[Reversal], bool]:
+        """Find a free id for each reversal, and mark those that would be refused. Also return if rights are missing."""
+        planned = [*with_outcome(reversals, UndoOutcome.PLANNED)]
+        if not planned:
+            return [*reversals], False
+        while True:
+            self.on_progress("dry run", 0, len(planned))
+            dry = await DryRunOperations.dry_run(
+                self.client,
+                [one.request for one in planned],
+                timeout_s=self.dry_run_s(),
+                on_progress=lambda count: self.on_progress("dry run", count, len(planned)),
+            )
+            results = [result for result in dry.results if isinstance(result, Transaction)]
+            used_up = [place for place, result in enumerate(results) if _is_id_used_up(result)]
+            if not used_up:
+                decided = [_decided(*pair, UndoOutcome.PLANNED) for pair in zip(planned, results, strict=True)]
+                return _replace_planned(reversals, decided), dry.denied
+            for place in used_up:
+                planned[place] = _with_next_id(planned[place])
+
+    def _day_of(self, payment: Payment) -> date:
+        return payment.value_date or payment.time.astimezone(self.zone).date()
+
+    def _other_months(self, reversals: Sequence[Reversal]) -> tuple[str, ...]:
+        today = to_datetime(wall_ns(self.client)).astimezone(self.zone).date()
+        paid = [one for one in with_outcome(reversals, UndoOutcome.PLANNED) if one.payment.moved]
+        pairs = {(f"{self._day_of(one.payment):%Y-%m}", str(one.request.value_date or today)) for one in paid}
+        return tuple(sorted({month for month, reversed_on in pairs if not reversed_on.startswith(month)}))
+
+
+async def send(
+    client: Client, plan: UndoPlan, left_s: Callable[[], float | None], on_progress: Callable[[int, int], object]
+) -> UndoResult:
+    """Send one request at a time, so that a retry cannot change the order."""
+    if plan.denied:
+        raise _denial(DENIED)
+    decided: list[Reversal] = []
+    count = 0
+    for some in in_batches(with_outcome(plan.reversals, UndoOutcome.PLANNED), lambda one: len(one.parts), LEGS_MAX):
+        on_progress(count, len(some))
+        requests = [one.request for one in some]
+        results = await TransactionOperations.submit_many(client, requests, batch_size=LEGS_MAX, timeout_s=left_s())
+        count += sum(result.ok for result in results)
+        on_progress(count, sum(isinstance(result.error, OutcomeUnknown) for result in results))
+        for reversal, result in zip(some, results, strict=True):
+            is_recorded = result.reason is not None
+            if not is_recorded and result.error is not None and not isinstance(result.error, IdConflict):
+                raise result.error
+            decided.append(_decided(reversal, result, UndoOutcome.REVERSED, result.tx_id if is_recorded else ""))
+    return UndoResult(tuple(_replace_planned(plan.reversals, decided)))
+
+
+def _matches_by_itself(payment: Payment, texts: Texts) -> bool:
+    return texts.are_in([payment.transaction, *payment.transaction.legs])
+
+
+def _needs_holds(payment: Payment, texts: Texts) -> bool:
+    """Whether something is left of a payment that only `holds=True` undoes."""
+    if any(hold.state is HoldState.OPEN for hold in payment.holds.values()):
+        return True
+    is_unrefunded = any(is_charge(leg) and leg.reversed < leg.amount for leg in payment.legs)
+    return is_unrefunded and not _matches_by_itself(payment, texts)
+
+
+def _left_of(payment: Payment, leg: Transfer) -> int:
+    if (hold := payment.holds.get(leg.tx_id)) is not None:
+        return hold.held if hold.state is HoldState.OPEN else 0
+    return leg.amount - leg.reversed
+
+
+def _is_id_used_up(result: Transaction) -> bool:
+    return isinstance(result.error, IdConflict) or (result.repeated and not result.ok)
+
+
+def _with_next_id(reversal: Reversal) -> Reversal:
+    stem, _, attempt = str(reversal.request.tx_id).rpartition("-")
+    return attrs.evolve(reversal, request=attrs.evolve(reversal.request, tx_id=f"{stem}-{int(attempt) + 1}"))
+
+
+def _decided(reversal: Reversal, result: Transaction, if_ok: UndoOutcome, tx_id: str = "") -> Reversal:
+    """Return a reversal with what the ledger, or a dry run, has answered."""
+    outcome = UndoOutcome.REFUSED if result.error else UndoOutcome.ALREADY if result.repeated else if_ok
+    return attrs.evolve(reversal, outcome=outcome, result=result, error=result.error, tx_id=tx_id)
+
+
+def _replace_planned(reversals: Sequence[Reversal], decided: Sequence[Reversal]) -> list[Reversal]:
+    replacements = iter(decided)
+    return [next(replacements) if one.outcome is UndoOutcome.PLANNED else one for one in reversals]
+
+
+def _denial(message: str) -> NotAllowed:
+    return NotAllowed(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", message))

@@ -1,0 +1,92 @@
+"""Define the plan to undo a selection of payments, and its result."""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from enum import StrEnum
+
+import attrs
+
+from bankd.client.payments.results import Payment
+from bankd.client.results import Transfer
+from bankd.client.toolkit.totals import add_up, totals_of
+from bankd.client.transaction_results import Transaction, TransactionRequest
+from bankd.errors import BankError
+
+
+class UndoOutcome(StrEnum):
+    """How far the reversal of a payment has come."""
+
+    PLANNED = "to reverse"
+    REVERSED = "reversed"
+    ALREADY = "already reversed"
+    REFUSED = "refused"
+
+
+@attrs.frozen
+class Reversal:
+    """The transaction that undoes one payment."""
+
+    payment: Payment
+    outcome: UndoOutcome
+    # Each leg that it refunds or releases, last first, with the amount. If nothing was left, that is the whole amount.
+    parts: tuple[tuple[Transfer, int], ...] = attrs.field(repr=False)
+    request: TransactionRequest = attrs.field(repr=False)
+    result: Transaction | None = attrs.field(default=None, repr=False)  # from the dry run, or else from the ledger
+    error: BankError | None = None  # why it is refused
+    tx_id: str = ""  # its id, once `undo` has sent it and the ledger has recorded it
+
+    @property
+    def totals(self) -> Mapping[str, int]:
+        """The sum of `parts` by the code of the currency. As in a payment, money that was passed on counts once."""
+        amounts = {leg.tx_id: amount for leg, amount in self.parts}
+        return totals_of(add_up([leg for leg, _ in self.parts], lambda leg: amounts[leg.tx_id]))
+
+
+@attrs.frozen
+class UndoPlan:
+    """What `undo` would do. `reversals` has one item for each selected payment, the newest first."""
+
+    reversals: tuple[Reversal, ...]
+    left_out: tuple[Payment, ...]  # open holds, and captures that match only through their holds; see `holds=True`
+    refunds: tuple[Payment, ...]  # matching refunds of other payments; a refund cannot be reversed
+    other_months: tuple[str, ...]  # such as "2026-11": some payments count in these, and their reversals would not
+    denied: bool  # the caller lacks the rights for some reversals, so `undo` would raise NotAllowed
+
+    @property
+    def payments(self) -> tuple[Payment, ...]:
+        """The payments that `undo` would pay back or release."""
+        return tuple([one.payment for one in with_outcome(self.reversals, UndoOutcome.PLANNED)])
+
+    @property
+    def totals(self) -> Mapping[str, int]:
+        """What is left of `payments`, in minor units by the code of the currency."""
+        totals = Counter[str]()
+        for reversal in with_outcome(self.reversals, UndoOutcome.PLANNED):
+            totals.update(reversal.totals)
+        return dict(totals)
+
+    @property
+    def refused(self) -> tuple[Reversal, ...]:
+        """The reversals that the dry run has refused. `undo` does not send them."""
+        return with_outcome(self.reversals, UndoOutcome.REFUSED)
+
+
+@attrs.frozen
+class UndoResult:
+    """What `undo` has done. `reversals` has those of the plan, each with its outcome."""
+
+    reversals: tuple[Reversal, ...]
+
+    @property
+    def reversed(self) -> tuple[Reversal, ...]:
+        """The reversals that took effect in this call."""
+        return with_outcome(self.reversals, UndoOutcome.REVERSED)
+
+    @property
+    def refused(self) -> tuple[Reversal, ...]:
+        """The reversals that the dry run or the ledger has refused. A new plan tries them again."""
+        return with_outcome(self.reversals, UndoOutcome.REFUSED)
+
+
+def with_outcome(reversals: Iterable[Reversal], outcome: UndoOutcome) -> tuple[Reversal, ...]:
+    return tuple([one for one in reversals if one.outcome is outcome])

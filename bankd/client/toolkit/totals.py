@@ -1,0 +1,80 @@
+"""Add up the legs of a payment.
+
+Every figure comes from the legs that the node has shown to the caller. So a tenant's totals reveal no other legs.
+"""
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final, NamedTuple
+
+from bankd.client.results import Transfer
+from bankd.types import PAYMENT_KINDS, LegKind
+
+_RESERVING: Final = frozenset({LegKind.HOLD, LegKind.EXTEND, LegKind.RELEASE})
+
+
+class Sum(NamedTuple):
+    """What the legs of one currency pay, or what they reserve."""
+
+    currency: str
+    exponent: int
+    is_reserved: bool
+    paid: dict[str, int]  # by account
+    got: dict[str, int]
+
+    @property
+    def total(self) -> int:
+        """Money that an account passes on counts once: a price of 100 from which the shop pays a fee of 3 is 100.
+
+        If all money returns to where it came from, this is the most that one account paid.
+        """
+        return sum([max(-self.change(account), 0) for account in self.paid]) or max(self.paid.values())
+
+    def change(self, account: str) -> int:
+        return self.got.get(account, 0) - self.paid.get(account, 0)
+
+    def passed_on(self, account: str) -> int:
+        return min(self.got.get(account, 0), self.paid.get(account, 0))
+
+
+def has_moved(leg: Transfer) -> bool:
+    return leg.kind in PAYMENT_KINDS and leg.ok
+
+
+def is_charge(leg: Transfer) -> bool:
+    """Whether a leg moved money that can be refunded."""
+    return has_moved(leg) and not leg.reverses
+
+
+def figure(row: Transfer) -> int:
+    """Return what a row moved, reserved or gave back, or else what it asked for. It is 0 for "all that is left"."""
+    if row.amount:
+        return row.amount
+    if row.kind is LegKind.HOLD:
+        return (row.held or 0) if row.ok else row.asked
+    if row.kind in (LegKind.EXTEND, LegKind.RELEASE, LegKind.EXPIRE):
+        return row.released or row.asked
+    return 0 if row.ok or row.sweep else row.asked
+
+
+def add_up(legs: Sequence[Transfer], amount_of: Callable[[Transfer], int] = figure) -> list[Sum]:
+    """Add up each currency by itself. What is only reserved is not added to what is paid, and comes last."""
+    sums: dict[tuple[str, bool], Sum] = {}
+    numbers = {leg.leg for leg in legs}
+    for leg in legs:
+        if leg.continues and not leg.ok and leg.leg - 1 in numbers:
+            continue  # Each leg of a refused chain has the whole amount, which counts only once.
+        key = leg.currency, leg.kind in _RESERVING
+        if key not in sums:
+            sums[key] = Sum(leg.currency, leg.exponent, key[1], {}, {})
+        paid, got, amount = sums[key].paid, sums[key].got, amount_of(leg)
+        paid[leg.source] = paid.get(leg.source, 0) + amount
+        got[leg.target] = got.get(leg.target, 0) + amount
+    return sorted(sums.values(), key=lambda one: (not any(one.paid.values()), one.is_reserved))
+
+
+def totals_of(sums: Iterable[Sum]) -> dict[str, int]:
+    """Return a total for each code of a currency: what was paid, or else what was reserved."""
+    totals: dict[str, int] = {}
+    for one in sums:
+        totals.setdefault(one.currency, one.total)
+    return totals

@@ -1,0 +1,194 @@
+"""`list_payments`, `iter_payments` and `get_payment`."""
+
+import pickle
+from datetime import timedelta
+from random import Random
+
+import pytest
+
+from bankd.client import NO_FLOOR, SyncBankClient, TransferRequest, legs
+from bankd.client.payments import search
+from bankd.core.versions import CARDS_SINCE
+from bankd.errors import AccountNotFound, InvalidArgument
+from bankd.wire.methods import Method
+from tests.client.fake_server import FakeServer
+from tests.client.payments.shop import TOTALS, run_job
+
+
+@pytest.fixture
+def shop(bank):
+    run_job(bank)
+    return bank
+
+
+def ids(payments):
+    return [payment.tx_id for payment in payments]
+
+
+def in_pages(bank, account, limit, **conditions):
+    found, token = [], ""
+    while True:
+        page = bank.list_payments(account, limit=limit, page_token=token, **conditions)
+        found += page.payments
+        if not (token := page.next_page_token):
+            return found
+        assert page.stopped_early == (len(page.payments) != limit)
+        assert "search_s" in conditions or not page.stopped_early
+
+
+def test_account_has_one_line_for_each_payment(shop):
+    assert [(one.tx_id, one.memo, one.state, one.amount, one.balance) for one in shop.iter_payments("ann")] == [
+        ("other", "", "paid", -7, -218_07),
+        ("room", "night", "paid", -40_00, -218_00),
+        ("bill", "Spring sale", "paid", -53_00, -178_00),
+        ("open", "Spring sale", "held", -26_00, -125_00),
+        ("order", "Spring sale", "paid", -100_00, -125_00),
+        ("split", "Spring sale", "paid", -20_00, -25_00),
+        ("lone", "Spring sale", "paid", -5_00, -5_00),
+    ]
+
+
+def test_card_shows_what_it_passed_on_with_the_texts_of_the_hold(shop):
+    [bill] = shop.iter_payments("card")
+    assert (bill.amount, bill.passed_on, bill.reference, bill.labels) == (0, 53_00, "run-7", {"job": "7"})
+    assert bill.transaction == shop.get_transaction("bill")
+    assert pickle.loads(pickle.dumps(bill)) == bill
+
+
+def test_capture_that_only_names_a_hold_has_none_of_its_texts(shop):
+    shop.submit([legs.capture("open", 1, source="ann", target="fees", beyond_hold=True)], tx_id="stray")
+    shop.try_submit([legs.capture("open", 1, source="ann", target="fees")], tx_id="refused")
+    assert [shop.get_payment(id_).memo for id_ in ("stray", "refused")] == ["", ""]
+    assert ids(shop.iter_payments("ann", text="spring")) == [*TOTALS]
+
+
+def test_state_follows_refunds_and_the_end_of_a_hold(shop):
+    shop.reverse("order#1", amount=10_00, tx_id="back")
+    shop.reverse_transaction("room")
+    shop.clock.advance(timedelta(days=8))
+    found = map(shop.get_payment, ["order#2", "back", "nights", "stay", "open", "more"])
+    assert [(one.state, one.amount, one.refunded, one.moved) for one in found] == [
+        ("partly refunded", 100_00, 10_00, True),
+        ("refund", 10_00, 0, True),
+        ("refunded", 40_00, 40_00, False),
+        ("captured", 45_00, 0, False),
+        ("expired", 26_00, 0, False),
+        ("committed", 6_00, 0, False),
+    ]
+    assert shop.get_payment("order", "shop").amount == 97_00
+    assert shop.get_payment("order", "card") is shop.get_payment("nothing") is None
+
+
+def test_exchange_has_a_total_in_each_currency(shop):
+    shop.add_currency("JPY", exponent=0)
+    shop.submit([legs.open(name, currency="JPY", floor=NO_FLOOR) for name in ("desk", "yen")])
+    shop.submit([legs.transfer("ann", "shop", 1_00), legs.transfer("desk", "yen", 160, currency="JPY")], tx_id="fx")
+    assert shop.get_payment("fx").totals == {"": 1_00, "JPY": 160}
+    assert [(one.amount, one.currency, one.exponent) for one in shop.iter_payments("yen")] == [(160, "JPY", 0)]
+
+
+@pytest.mark.parametrize("conditions", [{}, {"reference": "run-7"}])
+def test_hold_that_is_captured_between_two_pages_stays_in_the_list(shop, conditions):
+    first = shop.list_payments(limit=1, **conditions)
+    shop.capture("open", tx_id="late")
+    rest = shop.list_payments(page_token=first.next_page_token, **conditions)
+    assert [id_ for id_ in ids(first.payments + rest.payments) if id_ != "other"] == [*TOTALS]
+
+
+def random_history(bank, random):
+    """Return the ids of all transactions."""
+    accounts, holds, made = ["a:1", "a:2", "b:1"], [], []
+    bank.submit([legs.open(name, floor=NO_FLOOR) for name in accounts])
+
+    def texts():
+        return {"memo": random.choice(["", "", "red", "tea"]), "reference": random.choice(["", "", "R", "S"])}
+
+    def leg():
+        if holds and random.random() < 0.45:
+            hold = random.choice(holds[-4:])
+            of_hold = {"source": hold.source, "target": hold.target}
+            if random.random() < 0.15:
+                return legs.release(hold.tx_id, **of_hold)
+            return legs.capture(hold.tx_id, 1, final=random.random() < 0.3, **of_hold, **texts())
+        return random.choice([legs.transfer, legs.hold])(*random.sample(accounts, 2), 9, **texts())
+
+    for number in range(40):
+        labels = random.choice([None, None, {"job": "7"}])
+        done = bank.try_submit(
+            [leg() for _ in range(random.choice([1, 1, 3]))], tx_id=f"t#{number}", labels=labels, **texts()
+        )
+        holds += [one for one in done.legs if one.ok and one.kind == "hold"]
+        made.append(done.tx_id)
+    return made
+
+
+def texts_of(bank, payment):
+    """Read with single calls all that a search must match."""
+    rows = [payment.transaction, *payment.transaction.legs]
+    for hold_id in [leg.hold for leg in rows[1:] if leg.ok and leg.kind == "capture"]:
+        rows += [bank.get_hold(hold_id).rows[0], bank.get_transaction(hold_id)]
+    return {text for row in rows for text in (row.memo, row.reference, *row.labels)}
+
+
+@pytest.mark.parametrize("seed", [0, *[pytest.param(seed, marks=pytest.mark.seeds) for seed in range(1, 12)]])
+def test_every_search_finds_each_payment_once_whatever_the_size_of_its_pages(bank, seed, monkeypatch):
+    made = random_history(bank, random := Random(seed))
+    monkeypatch.setattr(search, "STEP_PAYMENTS", random.choice([2, 100]))
+    since, until = (bank.get_transaction(made[number]).time_ns for number in (15, 33))
+    searches = {
+        "": {},
+        "R": {"reference": "R"},
+        "red tea": {"text": "RED tea"},
+        "job red": {"labels": {"job": "7"}, "text": "red"},
+    }
+    for account, scope in (None, {}), ("a:1", {}), (None, {"prefix": "b:"}), (None, {"since": since, "until": until}):
+        everything = {one: texts_of(bank, one) for one in bank.iter_payments(account, **scope)}
+        assert account or all(one == bank.get_payment(one.tx_id) for one in everything)
+        for words, conditions in searches.items():
+            expected = [one for one, texts in everything.items() if texts.issuperset(words.split())]
+            assert [*bank.iter_payments(account, **scope, **conditions)] == expected
+            how = random.choice([{}, {"newest_first": False}, {"search_s": 0}])
+            paged = in_pages(bank, account, random.randint(1, 4), **scope, **conditions, **how)
+            assert sorted(paged, key=lambda one: -one.index) == expected
+
+
+def test_longest_transaction_and_many_holds_are_read_whole(shop):
+    shop.submit([legs.hold("ann", "shop", 1)] * 1000, tx_id="wide")
+    assert [(one.amount, len(one.holds)) for one in shop.list_payments("ann", limit=2).payments] == [
+        (-1000, 1000),
+        (-7, 0),
+    ]
+
+
+def test_page_takes_two_calls_and_an_older_node_gives_the_same_payments():
+    found = []
+    for version in CARDS_SINCE - 1, CARDS_SINCE:
+        with FakeServer() as server, SyncBankClient(server.address) as bank:
+            server.reads = server.bank.version = version
+            random_history(bank, Random(1))
+            lists = bank.iter_payments("a:1", reference="R"), bank.iter_payments(text="tea")
+            found.append([(one.tx_id, one.state, one.amount, one.memo, one.balance) for some in lists for one in some])
+            bank.transfer_many([TransferRequest("a:1", "a:2", 1)] * 50)
+            server.requests.clear()
+            bank.list_payments("a:1", limit=20)
+    assert found[0] == found[1]
+    assert [method for method, _ in server.requests] == [Method.LIST_TRANSFERS, Method.GET_ROWS]
+
+
+def test_bad_arguments_are_refused(shop):
+    token = shop.list_payments("ann", limit=1).next_page_token
+    for error, arguments in [
+        (AccountNotFound, {"account": "eve", "reference": "none"}),
+        (InvalidArgument, {"account": ""}),
+        (InvalidArgument, {"limit": 0}),
+        (InvalidArgument, {"account": "ann", "text": "x" * 999}),
+        (InvalidArgument, {"account": "shop", "page_token": token}),
+        (InvalidArgument, {"account": "ann", "page_token": token[:-1]}),
+        (ValueError, {"state": "payed"}),
+        (TypeError, {"search_s": "1"}),
+        (TypeError, {"amount": 1.5}),
+        (TypeError, {"amount": ""}),
+        (TypeError, {"memo": "x"}),
+    ]:
+        with pytest.raises(error):
+            shop.list_payments(**arguments)

@@ -1,0 +1,58 @@
+"""`plan_undo` and `undo`. tests/bankctl/commands/test_undo.py has reruns, races and interruptions."""
+
+from datetime import UTC, date, datetime
+
+import pytest
+
+from bankd.client import NO_FLOOR, legs
+from tests.client.payments.shop import THROUGH_HOLDS, TOTALS, run_job
+
+
+def ids(payments):
+    return [payment.tx_id for payment in payments]
+
+
+@pytest.mark.parametrize("selection", [{"reference": "run-7"}, {"labels": {"job": "7"}}])
+def test_holds_are_named_and_left_out_until_they_are_asked_for(bank, selection):
+    run_job(bank)
+    plan = bank.plan_undo(**selection)
+    assert (ids(plan.payments), plan.totals) == (["order", "split", "lone"], {"": 125_00})
+    assert ids(plan.left_out) == THROUGH_HOLDS
+    assert len(bank.undo(plan).reversed) == 3
+    assert bank.undo(plan).reversed == ()
+    done = bank.undo(bank.plan_undo(**selection, holds=True, keep_dates=True))
+    assert (ids(one.payment for one in done.reversed), done.refused) == (THROUGH_HOLDS, ())
+    assert (bank.get_balance("ann").balance, bank.get_balance("ann").held) == (-7, 0)
+    again = bank.plan_undo(**selection, holds=True)
+    assert [(one.payment.tx_id, one.outcome) for one in again.reversals] == [
+        (id_, "already reversed") for id_ in TOTALS
+    ]
+    assert again.refunds == bank.plan_undo(**selection).left_out == ()
+
+
+def test_hold_that_is_captured_after_the_plan_is_refused_and_the_next_plan_refunds_it(bank):
+    run_job(bank)
+    plan = bank.plan_undo(reference="run-7", holds=True)
+    bank.capture("open", tx_id="late")
+    assert [(one.payment.tx_id, one.error.reason) for one in bank.undo(plan).refused] == [("open", "HOLD_NOT_OPEN")]
+    assert ids(bank.plan_undo(reference="run-7", holds=True).payments) == ["late"]
+
+
+@pytest.mark.bank(start=datetime(2030, 3, 15, tzinfo=UTC))
+def test_reversals_can_keep_the_days_that_are_open(bank):
+    bank.submit([legs.open("ann", floor=NO_FLOOR), legs.open("fees")])
+    for day in "2030-01-31", "2030-02-01", None:
+        bank.transfer("ann", "fees", 9_00, value_date=day, reference="fee")
+    bank.close_period(date(2030, 1, 31))
+    assert bank.plan_undo(reference="fee").other_months == ("2030-01", "2030-02")
+    assert bank.plan_undo(reference="fee", value_date="2030-02-28").other_months == ("2030-01", "2030-03")
+    plan = bank.plan_undo(reference="fee", keep_dates=True)
+    assert plan.other_months == ("2030-01",)
+    days = [bank.get_payment(one.tx_id).value_date for one in bank.undo(plan).reversed]
+    assert days == [date(2030, 3, 15), date(2030, 2, 1), None]
+
+
+def test_selection_that_is_empty_or_too_wide_is_refused(bank):
+    for selection in {}, {"caller": "job"}, {"prefix": "a"}, {"labels": {}}, {"reference": "", "labels": {"job": "7"}}:
+        with pytest.raises(ValueError, match=r"needs a selection|is empty"):
+            bank.plan_undo(**selection)
