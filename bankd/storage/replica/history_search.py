@@ -165,8 +165,9 @@ def _stored_texts(plan: Plan) -> list[str]:
 
 def _selected_places(plan: Plan, block: HistoryBlock) -> list[int]:
     """Return the places of the rows of a block that have the plan's accounts, and may have its values."""
-    name, key = plan.keys[0] if plan.keys else ("value_date", "")
-    places = [place for place, value in block.values(name).items() if key in value]
+    keys = plan.keys or [("value_date", "")]
+    of_each = [{place for place, value in block.values(name).items() if key in value} for name, key in keys]
+    places = sorted(set.intersection(*of_each))
     if plan.accounts is None:
         return places
     accounts = set(plan.accounts)

@@ -1,4 +1,4 @@
-"""A list by reference or by caller has the same rows with any state of the index, and reads little with it (K47)."""
+"""A list by reference, label or caller has the same rows with any state of the index, which spares it reads (K47)."""
 
 from itertools import product
 from random import Random
@@ -6,11 +6,12 @@ from random import Random
 import attrs
 import pytest
 
+from bankd.core.labels import pack_labels
 from bankd.core.ledger.filed import PageWanted
 from bankd.core.ledger.reads import history
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.errors import DiskFull
-from bankd.storage.history import id_segment
+from bankd.storage.history import id_segment, reference_index
 from bankd.storage.history.id_segment import SegmentUnusable
 from bankd.storage.history.reader import HistoryReader
 from bankd.storage.history.store import HistoryStore
@@ -67,6 +68,11 @@ def draw_rows():
     return rows
 
 
+def labels_of(reference):
+    """The longer label is the common one."""
+    return reference and pack_labels({"of": reference, "channel": "the shop on the web"})
+
+
 ALL_ROWS = draw_rows()
 
 
@@ -77,7 +83,8 @@ def bank():
     for first in range(0, ROWS, ENTRY_ROWS):
         rows = ALL_ROWS[first : first + ENTRY_ROWS]
         sent = batch(*[(row.tx_id, row.source, row.target, row.amount, "", row.reference) for row in rows])
-        bank.apply(attrs.evolve(sent, optional={**sent.optional, "caller": [row.caller for row in rows]}))
+        values = {"caller": [row.caller for row in rows], "labels": [labels_of(row.reference) for row in rows]}
+        bank.apply(attrs.evolve(sent, optional={**sent.optional, **values}))
     bank.ledger.file()
     bank.ledger.forget()
     return bank
@@ -122,6 +129,7 @@ class Node:
     def require_right(self):
         for reference in ("edge", "inv-1500"):
             assert self.found(reference=reference) == expected(reference=reference)
+            assert self.found(labels=labels_of(reference)) == expected(reference=reference)
 
     def damage(self, name, offset):
         file = self.disk.open(HIST / name)
@@ -179,6 +187,22 @@ def test_the_index_is_asked_once_for_each_segment_with_references_and_only_the_r
     node.update()
     assert (node.found(reference="inv-1500"), node.blocks_read) == ([("t1500", None)], 3 + 1)
     assert (node.found(reference="unknown"), node.blocks_read) == ([], 3)
+
+
+def test_an_index_without_labels_serves_references_until_it_is_replaced(bank, monkeypatch):
+    node = Node(bank)
+    with monkeypatch.context() as older:
+        older.setattr(id_segment, "FORMAT_WITH_LABELS", id_segment.FORMAT)
+        older.setattr(reference_index, "PAIR_END", "\0")  # So no record is that of a label.
+        node.update()
+    node = node.restarted()
+    for step in filter(None, node.indexer.update(node.files)):
+        assert node.found(labels=labels_of("inv-1500")) == [("t1500", None)]
+        step()
+        assert node.found(reference="inv-1500") == [("t1500", None)]
+        assert node.blocks_read < 3 * FILES, "all blocks were scanned"
+    assert (node.found(labels=labels_of("inv-1500")), node.blocks_read) == ([("t1500", None)], 3 + 1)
+    assert (len(node.segments()), node.restarted().update()) == (3, 0)
 
 
 def test_blocks_without_the_bytes_of_a_caller_are_not_decoded(bank, monkeypatch):
