@@ -33,7 +33,7 @@ from bankd.core.ledger.state.blocks import (
     Usage,
 )
 from bankd.core.ledger.state.transfers import NO_ACCOUNT, WITH_AVAILABLE, named_rows, places
-from bankd.core.ledger.validation import SYSTEM_PREFIX, ids_well_formed, values_well_formed
+from bankd.core.ledger.validation import SYSTEM_PREFIX, ids_well_formed, many_labels_well_formed, values_well_formed
 from bankd.core.velocity import Limit, are_limits, pack_limits, unpack_limits
 from bankd.types import (
     BALANCE_MAX,
@@ -152,7 +152,7 @@ def _verify_settings(settings: SettingsRows, rows: AccountRows, head: StateHead)
     _require_within([*settings.floors, *settings.ceilings], BALANCE_MIN, BALANCE_MAX, "a bound")
     _require_within(settings.updated_indexes, 0, head.applied_index, "the log index of an update")
     require(all(states) and values_well_formed(STORED["state"], states), "an unknown state")
-    require(values_well_formed(STORED["account_labels"], labels), "malformed labels")
+    require(many_labels_well_formed(labels), "malformed labels")
     require(not any(compress(rows.initial_balances, currencies)), "an opening balance in another currency")  # K27
     closed = [state == AccountState.CLOSED for state in states]
     require(not any(compress(rows.balances, closed)), "a closed account that has money")  # M7

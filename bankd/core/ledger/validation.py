@@ -18,6 +18,7 @@ K19: an optional text follows the same rules, with the limit of its column. An e
 
 import re
 from collections.abc import Callable, Mapping, Sequence
+from itertools import repeat
 from operator import eq, lt
 from typing import Any, Final
 
@@ -68,6 +69,7 @@ _CODE: Final = re.compile(rf"[A-Z][A-Z0-9]{{1,{CURRENCY_BYTES_MAX - 1}}}")
 _NO_TEXT: Final = r"\x00-\x1f\x7f-\x9f\ud800-\udfff"  # control characters, and surrogates, which are not UTF-8
 _LABEL: Final = rf"[^={_NO_TEXT}]+{KEY_END}[^{_NO_TEXT}]*"
 _LABELS: Final = re.compile(rf"{_LABEL}(?:{PAIR_END}{_LABEL})*")
+_LABEL_VALUE: Final = re.compile(rf"{KEY_END}[^{_NO_TEXT}]*")
 _LABEL_KEY: Final = re.compile(rf"(?:^|{PAIR_END})([^{KEY_END}]*)")
 _SHOWN_CHARS_MAX: Final = 64  # of an invalid id in a message, because it may have megabytes
 
@@ -199,6 +201,13 @@ def values_well_formed(column: Column, values: Sequence[Any]) -> bool:
         return bool(0 <= min(values) <= max(values) <= column.limit)
     is_valid, _ = _SHAPES[kind]
     return all(map(is_valid, set(values) - {""}))
+
+
+def many_labels_well_formed(texts: Sequence[str]) -> bool:
+    """Whether all these packed labels are valid. Most differ only in their values, so their keys are checked once."""
+    without_values = set(map(_LABEL_VALUE.sub, repeat(KEY_END), texts)) - {""}
+    long = [text for text in texts if len(text) > LABELS_BYTES_MAX // 4]  # A character has at most 4 bytes.
+    return all(map(_are_labels, [*without_values, *long]))
 
 
 def _are_labels(packed: str) -> bool:

@@ -220,11 +220,16 @@ class Accounts:
         self.settings.extend(rows.settings or SettingsRows.defaults(len(rows.ids)))
         self.held += array("q", [0]) * len(numbers)
         self.incoming += array("q", [0]) * len(numbers)
-        self.lowest += array("q", [DEFAULT_BOUNDS.floor]) * len(numbers)
-        self.highest += array("q", [DEFAULT_BOUNDS.ceiling]) * len(numbers)
+        if rows.settings is None:
+            self.lowest += array("q", [DEFAULT_BOUNDS.floor]) * len(numbers)
+            self.highest += array("q", [DEFAULT_BOUNDS.ceiling]) * len(numbers)
+        else:
+            bounds = self.settings.bounds[numbers.start :]
+            self.lowest.fromlist([one.floor if _pays_freely(one) else _NO_DEBIT for one in bounds])
+            self.highest.fromlist([one.ceiling if one.state in ALLOW_CREDITS else _NO_CREDIT for one in bounds])
         self.usages.update({numbers[row]: usages for row, usages in rows.velocity.items()})
-        for number in numbers if rows.settings or rows.velocity else ():
-            self._bound_fast_path(number)
+        for row in rows.velocity:
+            self._bound_fast_path(numbers[row])
         return len(self.numbers) == len(self.ids)
 
     def interned(self, account: AccountId) -> AccountId:
