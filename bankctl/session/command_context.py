@@ -140,7 +140,8 @@ class CommandContext:
         """Make a client for the cluster of this command. Raises CommandFailed (usage): a certificate cannot be used."""
         if self.options.data is None:
             return make_client(self.target, kind, **arguments)
-        node = self._node or self._open_folder(self.options.data)
+        with self.clock_stopped():
+            node = self._node or self._open_folder(self.options.data)
         return kind(node.address, local_node=node, id_prefix=self.id_prefix, **arguments)
 
     def _open_folder(self, folder: str) -> "SharedNode":
@@ -178,7 +179,7 @@ class CommandContext:
 
     @contextmanager
     def clock_stopped(self) -> Iterator[None]:
-        """Surround a wait for the user, which does not count for --timeout."""
+        """Surround what does not count for --timeout: a wait for the user, or the opening of a folder."""
         stopped_at = time.monotonic()
         yield
         self._started_at += time.monotonic() - stopped_at

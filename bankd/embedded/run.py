@@ -27,6 +27,7 @@ import trio
 from bankd.base.config import Config
 from bankd.base.system.os_sockets import HAS_UNIX_SOCKETS
 from bankd.client.drivers.clocks import real_monotonic
+from bankd.core.replica.events import SnapshotCall
 from bankd.embedded import forks, uwsgi
 from bankd.embedded.environment import FolderDisk, PairListener, RealClock, guest_environment
 from bankd.embedded.folder_socket import FolderListener, also_listening
@@ -36,9 +37,12 @@ from bankd.errors import Code, NodeError, OutOfMemory, Refusal, Unavailable
 from bankd.server.node.io.environment import Environment
 from bankd.server.node.io.error_text import innermost, only_error
 from bankd.server.node.monitor.health import Health
+from bankd.server.node.replica_driver.calls import InternalCall
+from bankd.server.node.replica_driver.loop import monotonic_ns
 from bankd.server.node.replica_driver.node import Node
 from bankd.server.node.serve import serve
 from bankd.server.node.tasks.readiness import can_read
+from bankd.types import LogIndex
 
 log = logging.getLogger("bankd.embedded")
 
@@ -227,10 +231,12 @@ class Run:
         """Wait for `stop`, and let a snapshot finish before the shutdown. A server would abandon the snapshot.
 
         Otherwise a bank that is only ever open for a moment would never get a snapshot, and each start would take
-        longer.
+        longer. After a long log it takes one more, or each start would apply that log again.
         """
         await self._stop_asked.wait()
         with trio.move_on_after(self._config.limits.drain_timeout_s):
+            if health.node is not None and self._folder is not None and self.is_ready:
+                await _shorten_next_start(health.node, self._config.limits.drain_timeout_s)
             while health.node is not None and _takes_snapshot(health.node):  # noqa: ASYNC110
                 await trio.sleep(POLL_S)
         shutdown.set()
@@ -265,6 +271,15 @@ def _is_up_to_date(node: Node, time_ns: int) -> bool:
     raft, expiry_ns = node.replica.raft, node.replica.ledger.next_expiry_ns
     is_due = expiry_ns is not None and expiry_ns <= time_ns and not node.supplies.short_of
     return raft.committed_version == raft.configuration.version and not is_due
+
+
+async def _shorten_next_start(node: Node, timeout_s: float) -> None:
+    """Take a snapshot if that is worth it. If it fails, the log still has everything."""
+    node.snapshot_manager.taking.urgent = True  # The program waits for the end.
+    if node.replica.snapshots.would_shorten_start:
+        call = InternalCall(quiet=True)
+        node.submit([], (SnapshotCall(call, LogIndex(0), monotonic_ns() + int(timeout_s * 1e9)),))
+        await call.wait_answered()
 
 
 def _takes_snapshot(node: Node) -> bool:

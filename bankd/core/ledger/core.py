@@ -234,6 +234,10 @@ class Ledger:
         """What history files have; None: nothing."""
         return self._transfers.filed
 
+    def rows_since(self, index: LogIndex) -> int:
+        """Return how many of the rows in memory were recorded after this log index."""
+        return len(self._transfers) - self._transfers.first_row_behind(index)
+
     def set_large_batch_rows(self, rows: int) -> None:
         """Use the code for large batches from this many rows on (at least 1). Results do not depend on it."""
         self._accounts.large_batch_rows = rows

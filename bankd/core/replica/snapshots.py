@@ -17,6 +17,8 @@ The log is compacted up to where **two** snapshots cover it, in memory as on dis
 one snapshot's worth of entries finds them in the log, and a damaged newest snapshot does no harm.
 """
 
+from typing import Final
+
 from bankd.core.ledger.core import Ledger
 from bankd.core.raft.core import Raft
 from bankd.core.raft.messages import SnapshotRef
@@ -33,9 +35,12 @@ from bankd.core.replica.events import (
     SnapshotWorkDone,
 )
 from bankd.core.replica.refusals import not_applied, snapshot_failed, snapshot_under_way
+from bankd.core.replica.snapshot_policy import ENTRY_ROWS
 from bankd.errors import Refusal
 from bankd.status import SnapshotTaken
 from bankd.types import LogIndex
+
+REPLAYED_ROWS_MIN: Final = 20_000  # A start applies fewer in about 0.2 s, which is not worth a snapshot.
 
 
 class Snapshots:
@@ -62,6 +67,13 @@ class Snapshots:
             return True
         is_wanted = self._next is not None or self._newest_is_lost or (bool(self._calls) and self._is_asked_for)
         return is_wanted and self._can_begin
+
+    @property
+    def would_shorten_start(self) -> bool:
+        """Whether applying the entries since the newest snapshot is a large part of a start."""
+        ledger, index = self._applier.ledger, LogIndex(0) if self.newest is None else self.newest.index
+        replayed = ledger.rows_since(index) + ENTRY_ROWS * (ledger.applied_index - index)
+        return replayed >= max(REPLAYED_ROWS_MIN, (ledger.account_count + ledger.open_hold_count) // 4)
 
     @property
     def _can_begin(self) -> bool:
