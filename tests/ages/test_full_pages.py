@@ -10,13 +10,18 @@ from bankd.core.ledger.reads import history, plan
 from bankd.core.ledger.state import accounts
 from bankd.storage.replica import history_reads
 from tests.ages import aged
+from tests.bankctl.harness import bankctl
 
 
 @pytest.fixture(scope="module")
-def bank(tmp_path_factory):
+def folder(tmp_path_factory):
+    return tmp_path_factory.mktemp("old")
+
+
+@pytest.fixture(scope="module")
+def bank(folder):
     """ann has 30 old payments, which 100 of others follow, and a new one."""
-    folder = tmp_path_factory.mktemp("old")
-    with aged(file_rows=32), open_bank(folder, timeout_s=60) as bank:
+    with aged(file_rows=32), open_bank(folder, timeout_s=60, shared=True) as bank:
         bank.submit([legs.open("cards", floor=NO_FLOOR), legs.open("ann"), legs.open("fees")])
         bank.transfer_columns("cards", "ann", [10] * 30)
         bank.submit([legs.open(f"b{number:02}", labels={"rest": str(number % 10)}) for number in range(40)])
@@ -57,6 +62,14 @@ def test_a_scan_stops_at_its_bound_and_says_so(bank, account):
     assert (first.transfers, first.stopped_early) == ((), True)
     last = bank.list_transfers(account, text="tea", page_token=first.next_page_token)
     assert ([row.tx_id for row in last.transfers], last.stopped_early) == (["new"], False)
+
+
+@pytest.mark.usefixtures("bank")
+def test_bankctl_has_the_columns_of_a_row_behind_an_empty_page(folder):
+    command = ["--data", str(folder), "-o", "csv", "history"]
+    scanned = bankctl(*command, "--text", "tea").out
+    assert "labels" in scanned
+    assert scanned == bankctl(*command, "--reference", "INV-1").out
 
 
 def test_a_page_of_accounts_passes_over_any_number_of_others(bank):

@@ -72,9 +72,11 @@ def history(
     kind = kind or (tuple(LegKind) if caller else ())
     only = _currency(context, account, currency) if currency or amount_min or amount_max else None
     least, most = _amounts(amount_min, amount_max, only) if only else (None, None)
+    page_rows = PAGE_ROWS if currency else min(limit or PAGE_ROWS, PAGE_ROWS)
     found = pages(
         context,
         account,
+        page_rows,
         since=since_ns,
         until=until_ns,
         statuses=[one for one, word in WORDS.items() if status_word(word) == status],
@@ -92,8 +94,12 @@ def history(
     if only is not None and currency:  # a node compares the amounts of all currencies
         found = (_in_currency(page, only) for page in found)
     first = next(found)
+    # The first rows decide the columns, and the first page of a scan may have none.
+    while context.printer.has_fixed_columns and first.stopped_early and len(first.transfers) < page_rows:
+        later = next(found)
+        first = attrs.evolve(later, transfers=first.transfers + later.transfers)
     transfers = islice(chain.from_iterable(page.transfers for page in chain([first], found)), limit)
-    more = bool(first.next_page_token)
+    more = bool(first.next_page_token) and (limit is None or len(first.transfers) < limit)
     is_wide = wide or bool(kind) or needs_wide(context, HISTORY, map(row_of, first.transfers[:limit]), more=more)
     context.printer.listing(Listing("transfers", HISTORY, map(row_of, transfers), is_wide=is_wide))
     if caller:
@@ -128,12 +134,14 @@ def _in_currency(page: TransfersPage, currency: Currency) -> TransfersPage:
     return attrs.evolve(page, transfers=tuple([row for row in page.transfers if row.currency == currency.code]))
 
 
-def pages(context: CommandContext, account: str | None, **conditions: Unpack[Conditions]) -> Iterator[TransfersPage]:
+def pages(
+    context: CommandContext, account: str | None, page_rows: int = PAGE_ROWS, **conditions: Unpack[Conditions]
+) -> Iterator[TransfersPage]:
     """All pages of a history, each within what is left of --timeout."""
     token, is_first = "", True
     while token or is_first:
         page = context.bank.list_transfers(
-            account, limit=PAGE_ROWS, page_token=token, timeout_s=context.left_s() or HISTORY_S, **conditions
+            account, limit=page_rows, page_token=token, timeout_s=context.left_s() or HISTORY_S, **conditions
         )
         yield page
         token, is_first = page.next_page_token, False
