@@ -20,11 +20,11 @@ interface Outcome {
   readonly exceeded?: VelocityUse | undefined;
 }
 
-type Placed = Pick<Transfer, 'exponent' | 'kind' | 'leg' | 'legs' | 'caller' | 'asked' | 'continues' | 'atMost' | 'leftOver' | 'settings' | 'hold' | 'held' | 'released' | 'rest' | 'keepOpen' | 'expiresAt'>;
+type Placed = Pick<Transfer, 'exponent' | 'kind' | 'leg' | 'legs' | 'caller' | 'asked' | 'continues' | 'atMost' | 'leftOver' | 'settings' | 'hold' | 'held' | 'released' | 'rest' | 'keepOpen' | 'expiresAt' | 'beyondHold' | 'beyond' | 'namedHold'>;
 
 const ALONE: Placed = {
   exponent: 2, kind: 'transfer', leg: 0, legs: 0, caller: '', asked: 0n, continues: false, atMost: undefined, leftOver: 0n, settings: Object.freeze({}),
-  hold: '', held: undefined, released: undefined, rest: false, keepOpen: false, expiresAt: undefined,
+  hold: '', held: undefined, released: undefined, rest: false, keepOpen: false, expiresAt: undefined, beyondHold: false, beyond: 0n, namedHold: '',
 };
 const BOUNDS = ['floor', 'ceiling', 'balanceMin', 'balanceMax', 'availableMin', 'availableMax'] as const;
 
@@ -42,7 +42,8 @@ export function toTransfer(row: Row & Partial<Placed>, { status, index, timeNs, 
 export function commonFields(message: ListedMessage | GetTransferStatusResponse) {
   const { amount, memo, reference, reverses, valueDate, labels, caller, leg, legs, asked, upTo, continues, sweep, force, hold, held, rest, keepOpen } = message;
   const ofWaterfall = { toCeiling: message.toCeiling, atMost: message.atMost, leftOver: message.leftOver };
-  const ofHold = { hold, held, released: held === undefined ? undefined : message.released, rest, keepOpen };
+  const { beyondHold, beyond, namedHold } = message;
+  const ofHold = { hold, held, released: held === undefined ? undefined : message.released, rest, keepOpen, beyondHold, beyond, namedHold };
   return { amount, memo, reference, reverses, valueDate, labels, caller, leg, legs, asked, upTo, continues, sweep, force, ...ofHold, ...ofWaterfall, ...inCurrency(message) };
 }
 
@@ -65,7 +66,7 @@ export function fromMessage(message: ListedMessage): Transfer {
     ...(expiresInMs !== undefined && { expiresInMs: Number(expiresInMs) }),
     ...(neverExpires && { expiresInMs: 'never' as const }),
   };
-  const expires = kind === 'hold' && message.held !== undefined && !neverExpires;
+  const expires = message.status === Status.COMMITTED_OK && (kind === 'hold' ? !neverExpires : expiresInMs !== undefined);
   const expiresAt = expires ? toDate(message.timeNs + (expiresInMs ?? BigInt(EXPIRES_IN_MS_DEFAULT)) * 1_000_000n) : undefined;
   return toTransfer({ txId, from, to, ...commonFields(message), kind, settings, expiresAt }, message);
 }

@@ -26,7 +26,7 @@ const TRANSFER_FIELDS: check.Fields<TransferRequest> = {
 const RESULT_FIELDS: readonly string[] = [
   'status', 'index', 'time', 'available', 'missing', 'repeated', 'ok', 'error', 'balance', 'reversed', 'reversals', 'readIndex', 'ageMs',
   'reason', 'exponent', 'kind', 'leg', 'legs', 'caller', 'asked', 'settings', 'hold', 'held', 'released', 'rest', 'keepOpen', 'expiresAt', 'exceeded',
-  'continues', 'atMost', 'leftOver',
+  'continues', 'atMost', 'leftOver', 'beyondHold', 'beyond', 'namedHold',
 ];
 
 type Failed<Asked> = Asked & { readonly ok: false; readonly error: BankError };

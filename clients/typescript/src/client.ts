@@ -21,6 +21,7 @@ import {
   toSelection,
   TRANSFERS_FIELDS,
   TRANSFERS_PAGE_FIELDS,
+  withKnownKinds,
   WRITE_FIELDS,
   type AccountConditions,
   type ChangeConditions,
@@ -35,7 +36,7 @@ import { explained, LIMITED, type Hinted } from './explanations.js';
 import { alone, HOLDS_FIELDS, readHold, readHoldsPage, toPlaced } from './holds.js';
 import type { Alone, Hold, HoldConditions, HoldsPage, PlacedHold, RecordedHold } from './holds.js';
 import { legs, NEVER } from './legs.js';
-import type { CaptureFields, CurrencyFields, HoldFields, HoldName, Leg, ReleaseFields, ReserveFields, UpdateFields } from './legs.js';
+import type { CaptureFields, CurrencyFields, ExtendFields, HoldFields, HoldName, Leg, ReleaseFields, ReserveFields, UpdateFields } from './legs.js';
 import { CALL_FIELDS, parseTimeout, type BankClientOptions, type CallOptions } from './options.js';
 import { BankService, CreateAccountRequestSchema, GetBalanceRequestSchema, GetTransferStatusRequestSchema, TransferRequestSchema } from './pb/bankd/pb/bank_pb.js';
 import {
@@ -68,7 +69,7 @@ import {
   type TransferRequest,
   type TransfersPage,
 } from './results.js';
-import { checkId, checkPrefix, findSources, mayBeRetry, SETTLE_FIELDS, settlingLegs, SPEND_REQUEST_FIELDS, withLeftOut } from './spending.js';
+import { checkId, checkPrefix, findSources, mayBeRetry, SETTLE_FIELDS, recordedLegs, settlingLegs, SPEND_REQUEST_FIELDS, withLeftOut } from './spending.js';
 import type { ReserveRequest, SettleRequest, SpendRequest, WaterfallRequest } from './spending.js';
 import {
   checkTransaction,
@@ -327,7 +328,8 @@ export class BankClient {
       read: check.readOptions(read),
     });
     const hasNewCondition = [request.kinds, request.reference, request.caller, request.valueDateMin, request.valueDateMax].some(({ length }) => length > 0);
-    const page = await checkSearched(request, this.#caller.call(LedgerService.method.listTransfers, request, { timeoutMs, signal, hasNewCondition }));
+    const limits = { timeoutMs, signal, hasNewCondition };
+    const page = await checkSearched(request, withKnownKinds(request, (known) => this.#caller.call(LedgerService.method.listTransfers, known, limits)));
     const { transfers, nextPageToken, index, ageMs, balance } = page;
     const stoppedEarly = nextPageToken !== '' && transfers.length < request.limit; // A node up to 0.4.0 does not say so itself.
     return { transfers: transfers.map(toListed), nextPageToken, stoppedEarly, index, ageMs: Number(ageMs), balance };
@@ -385,7 +387,8 @@ export class BankClient {
     });
     // Twice: one try may only take a half, if there are several gateways.
     const limits = { timeoutMs: parseTimeout(timeoutMs) + 2 * waitMs, signal, hasNewCondition: request.kinds.length > 0 };
-    const { changes, position, more, index, ageMs, rollback } = await this.#caller.call(LedgerService.method.listChanges, request, limits);
+    const answer = await withKnownKinds(request, (known) => this.#caller.call(LedgerService.method.listChanges, known, limits));
+    const { changes, position, more, index, ageMs, rollback } = answer;
     const page = { changes: changes.map(toChange), position, more, index, ageMs: Number(ageMs) };
     return rollback ? { ...page, rollback: { lastPosition: rollback.lastPosition, mayHaveMissed: rollback.mayHaveMissed } } : page;
   }
@@ -434,7 +437,7 @@ export class BankClient {
       const found = await this.#caller.call(BankService.method.getTransferStatus, request, limits);
       const { from, to, reversed, reversals, readIndex, ageMs } = found;
       if (from === undefined || to === undefined) throw unreadable('accounts');
-      const transfer = toTransfer({ txId, from: from.id, to: to.id, ...commonFields(found), kind: found.hold ? 'capture' : 'transfer' }, found);
+      const transfer = toTransfer({ txId, from: from.id, to: to.id, ...commonFields(found), kind: found.hold || found.namedHold ? 'capture' : 'transfer' }, found);
       return { ...transfer, reversed, reversals, readIndex, ageMs: Number(ageMs) };
     } catch (error) {
       if (error instanceof TransferNotFoundError) return null;
@@ -532,7 +535,8 @@ export class BankClient {
 
   /**
    * Charge `amount` of a reservation, and release the rest, in one transaction. The holds are captured in their order, even if the `spendUntil` of
-   * a source has passed since. A reservation that is given by its id costs a read.
+   * a source has passed since. A reservation that is given by its id costs a read. So does each hold that was placed with less than is still to be
+   * charged, because it may have been extended.
    *
    * Rejects with a `HoldNotOpenError` if it has expired, was settled under another id or was refused, with an `InvalidArgumentError` if it
    * reserved less, with a `HoldNotFoundError`, and as `submit` does.
@@ -548,7 +552,15 @@ export class BankClient {
       });
     // A result that is not `ok` may only mean that its answer was lost.
     const recorded = typeof reservation === 'string' ? await read(reservation) : check.object('the reservation', reservation).ok ? reservation : await read(reservation.txId);
-    return this.submit({ ...fields, legs: settlingLegs(recorded, amount, check.flag('force', force)) }, left());
+    const readReserved = async (id: string) => (await readHold(this.#caller, id, left())).amount;
+    const steps = await settlingLegs(recorded, amount, check.flag('force', force), readReserved);
+    return this.submit({ ...fields, legs: steps }, left()).catch(async (error: unknown) => {
+      // After a conflict the id is taken, so nothing can move. The ledger repeats its outcome, or names what really differs.
+      const sent = error instanceof IdConflictError && fields.txId !== undefined ? await this.getTransaction(fields.txId, left()) : null;
+      const again = sent === null ? [] : recordedLegs(recorded, amount, force, sent);
+      if (again.length === 0) throw error;
+      return this.submit({ ...fields, legs: again }, left());
+    });
   }
 
   /**
@@ -558,6 +570,14 @@ export class BankClient {
   async hold(request: Alone<HoldFields>, options: CallOptions = {}): Promise<PlacedHold> {
     const { legs: [row], repeated } = await this.submit(alone(request, legs.hold), options);
     return toPlaced({ ...row!, repeated });
+  }
+
+  /**
+   * Add an amount to an open hold, give it a later expiry, or both. The hold keeps its id, and stays as it was if that is refused. The result is
+   * a row of the kind 'extend'. Rejects with a `HoldNotOpenError`, `TooManyHoldExtensionsError` or `HoldNotFoundError`, and as `hold` does.
+   */
+  async extendHold(hold: HoldName | string, request: Alone<ExtendFields>, options: CallOptions = {}): Promise<SentTransfer> {
+    return this.#changeHold(hold, options, (named) => alone(request, (fields) => legs.extend(named, fields)));
   }
 
   /**
@@ -638,7 +658,7 @@ export class BankClient {
 
   async #getTransaction(txId: string, options: ReadCallOptions): Promise<RecordedTransaction> {
     const { read, ...limits } = check.withFields('options', options, READ_FIELDS);
-    const request = create(GetTransactionRequestSchema, { txId: check.text('txId', txId), read: check.readOptions(read) });
+    const request = create(GetTransactionRequestSchema, { txId: check.text('txId', txId), read: check.readOptions(read), withExtensions: true });
     return toRecorded((await this.#caller.call(LedgerService.method.getTransaction, request, limits)).rows);
   }
 

@@ -152,6 +152,18 @@ export function toKinds(kinds: readonly RowKind[] = []): RowKind[] {
   return check.many('kinds', kinds, (kind) => check.oneOf(ROW_KINDS)('a kind', kind));
 }
 
+/** Send a request for rows. A server that is too old to have extensions refuses that kind, so it is asked for the other kinds. */
+export async function withKnownKinds<Request extends { kinds: string[] }, Page>(request: Request, send: (request: Request) => Promise<Page>): Promise<Page> {
+  try {
+    return await send(request);
+  } catch (error) {
+    const kinds = request.kinds.filter((kind) => kind !== 'extend');
+    const isTooOld = error instanceof BankError && ['KIND_UNKNOWN', 'PROGRAM_TOO_OLD'].includes(error.reason);
+    if (!isTooOld || kinds.length === 0 || kinds.length === request.kinds.length) throw error;
+    return send({ ...request, kinds });
+  }
+}
+
 /** The conditions on accounts as the request has them. */
 export function toSelection({ prefix = '', labels = {}, system = false }: SumConditions) {
   return { prefix: check.text('prefix', prefix), labels: check.labels('labels', labels), system: check.flag('system', system) };

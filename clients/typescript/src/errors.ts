@@ -189,6 +189,9 @@ export class TooManyHoldsError extends LimitExceededError {}
 /** The hold has had 100 partial captures and releases, which is the limit. The next one must end the hold. */
 export class TooManyHoldPartsError extends LimitExceededError {}
 
+/** The hold has had 100 extensions, which is the limit. It is still open. */
+export class TooManyHoldExtensionsError extends LimitExceededError {}
+
 /** The value date is in a closed period. Send the payment again with a later value date and a new id. */
 export class PeriodClosedError extends LimitExceededError {}
 
@@ -281,6 +284,7 @@ const CLASS_OF_RECORDED: Readonly<Record<string, typeof BankError>> = {
   HOLD_NOT_OPEN: HoldNotOpenError,
   HOLD_EXCEEDED: HoldExceededError,
   TOO_MANY_HOLDS: TooManyHoldsError,
+  TOO_MANY_HOLD_EXTENSIONS: TooManyHoldExtensionsError,
   TOO_MANY_HOLD_PARTS: TooManyHoldPartsError,
   VELOCITY_EXCEEDED: VelocityExceededError,
   PERIOD_CLOSED: PeriodClosedError,

@@ -23,10 +23,11 @@ export interface Hold extends InCurrency {
   readonly from: string;
   readonly to: string;
   readonly state: HoldState;
-  /** What the hold reserved: the sum of `held`, `captured`, `released` and `expired`. */
+  /** What the hold and its extensions reserved: the sum of `held`, `captured`, `released` and `expired`. */
   readonly amount: bigint;
   /** What is still reserved. */
   readonly held: bigint;
+  /** It lacks what a capture took beyond the hold. */
   readonly captured: bigint;
   readonly released: bigint;
   readonly expired: bigint;
@@ -41,7 +42,7 @@ export interface Hold extends InCurrency {
 export interface PlacedHold extends Hold, Pick<SentTransfer, 'index' | 'repeated'> {}
 
 export interface RecordedHold extends Hold, AsOf {
-  /** Its own row, and then the captures, releases and the expiry that took effect. */
+  /** Its own row, and then the extensions, captures, releases and the expiry that took effect. */
   readonly rows: readonly Transfer[];
 }
 
@@ -76,7 +77,7 @@ export function toPlaced({ txId: id, from, to, held = 0n, time, expiresAt, curre
 
 export async function readHold(caller: Caller, id: string, options: ReadCallOptions): Promise<RecordedHold> {
   const { read, ...limits } = check.withFields('options', options, READ_FIELDS);
-  const request = create(GetHoldRequestSchema, { hold: check.text('the id of a hold', id), read: check.readOptions(read) });
+  const request = create(GetHoldRequestSchema, { hold: check.text('the id of a hold', id), read: check.readOptions(read), withExtensions: true });
   const { hold, rows, index, ageMs } = await caller.call(LedgerService.method.getHold, request, limits);
   if (hold === undefined) throw unreadable('hold');
   return { ...toHold(hold), rows: rows.map(fromMessage), index, ageMs: Number(ageMs) };

@@ -35,6 +35,7 @@ export {
   PeriodClosedError,
   PeriodNotOverError,
   TooManyCurrenciesError,
+  TooManyHoldExtensionsError,
   TooManyHoldPartsError,
   TooManyHoldsError,
   TooManyLabelsError,
@@ -47,7 +48,7 @@ export {
 } from './errors.js';
 export type { Hold, HoldConditions, HoldsPage, HoldState, PlacedHold, RecordedHold } from './holds.js';
 export { legs, NEVER } from './legs.js';
-export type { AccountState, CaptureFields, CheckFields, CurrencyFields, HoldFields, HoldName, Leg, OpenFields, ReleaseFields, TransferFields, UpdateFields } from './legs.js';
+export type { AccountState, CaptureFields, CheckFields, CurrencyFields, ExtendFields, HoldFields, HoldName, Leg, OpenFields, ReleaseFields, TransferFields, UpdateFields } from './legs.js';
 export type { AtMost, ChainFields, ReserveFields, SpendFields, WaterfallFields } from './legs.js';
 export type { BankClientOptions, CallOptions } from './options.js';
 export type {

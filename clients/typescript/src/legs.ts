@@ -98,6 +98,13 @@ export interface HoldName {
   readonly currency?: string;
 }
 
+export interface ExtendFields extends Notes {
+  /** The minor units to add. They pass the rules of a hold. */
+  amount?: bigint;
+  /** How long the hold lasts at least from this extension on, or `NEVER`. Without it, or if the hold ends later anyway, the expiry stays. */
+  expiresInMs?: number | typeof NEVER;
+}
+
 export interface ReleaseFields extends Notes {
   /** In minor units, 1 or more. If the field is left out, all that is still held. */
   amount?: bigint;
@@ -106,8 +113,13 @@ export interface ReleaseFields extends Notes {
 export interface CaptureFields extends ReleaseFields {
   /** With `false` the hold keeps what is left, for further captures. Otherwise that is released, and the hold ends. */
   final?: boolean;
-  /** Skip a freeze. It needs the role of a manager. */
+  /** Skip a freeze. Beyond the hold it works as for a transfer, but velocity limits still count that part. It needs the role of a manager. */
   force?: boolean;
+  /**
+   * Take what the hold has, and the rest of `amount` by the rules of a transfer. If the hold is not open, the whole amount is beyond it.
+   * It needs cluster version 12.
+   */
+  beyondHold?: boolean;
 }
 
 export interface Settings<Value = string> {
@@ -161,6 +173,7 @@ type OfHold = { hold: string } & Omit<HoldName, 'id'>;
 export type Leg =
   | Readonly<{ kind: 'transfer' } & TransferFields & ChainFields>
   | Readonly<{ kind: 'hold' } & HoldFields & ChainFields>
+  | Readonly<{ kind: 'extend' } & OfHold & ExtendFields>
   | Readonly<{ kind: 'capture' } & OfHold & CaptureFields>
   | Readonly<{ kind: 'release' } & OfHold & ReleaseFields>
   | Readonly<{ kind: 'open'; account: string } & OpenFields>
@@ -177,7 +190,8 @@ const MONEY = { from: check.text, to: check.text, amount: check.money, currency:
 const RULES: Readonly<Record<Leg['kind'], Readonly<Record<string, Rule>>>> = {
   transfer: { ...MONEY, reverses: check.text, upTo: check.flag, sweep: check.flag, toCeiling: check.flag, force: check.flag, continues: check.flag, atMost: check.money },
   hold: { ...MONEY, expiresInMs: lifetime, upTo: check.flag, force: check.flag, continues: check.flag, atMost: check.money },
-  capture: { hold: check.text, ...MONEY, final: check.flag, force: check.flag },
+  capture: { hold: check.text, ...MONEY, final: check.flag, force: check.flag, beyondHold: check.flag },
+  extend: { hold: check.text, ...MONEY, expiresInMs: lifetime },
   release: { hold: check.text, ...MONEY },
   open: { account: check.text, ...SETTINGS, labels: check.labels, currency: check.text, existOk: check.flag },
   update: { account: check.text, ...SETTINGS, labels: (name, value) => check.labels(name, value, true) },
@@ -187,7 +201,7 @@ const RULES: Readonly<Record<Leg['kind'], Readonly<Record<string, Rule>>>> = {
 };
 const REQUIRED: Readonly<Record<Leg['kind'], readonly string[]>> = {
   transfer: ['from', 'to', 'amount'], open: ['account'], update: ['account'], check: ['account'], currency: ['currency', 'exponent'],
-  hold: ['from', 'to', 'amount'], capture: ['hold', 'from', 'to'], release: ['hold', 'from', 'to'], close_period: ['lastDay'],
+  hold: ['from', 'to', 'amount'], extend: ['hold', 'from', 'to'], capture: ['hold', 'from', 'to'], release: ['hold', 'from', 'to'], close_period: ['lastDay'],
 };
 export const SPEND_FIELDS: check.Fields<SpendFields> = { from: true, to: true, amount: true, currency: false, memo: true, reference: true, valueDate: true };
 const kindOf = check.oneOf(Object.keys(RULES) as Leg['kind'][]);
@@ -211,7 +225,9 @@ export const legs = {
    * left after the last target, the transaction is refused. The legs must stay together, and need cluster version 11.
    */
   waterfall,
-  /** Move money that a hold has reserved. It cannot fail for funds or for a limit. */
+  /** Add an amount to an open hold, give it a later expiry, or both. It needs cluster version 12. */
+  extend: (hold: HoldName, fields: ExtendFields): Leg => ofHold('extend', hold, fields),
+  /** Move money that a hold has reserved. What is held cannot fail for funds or for a limit. */
   capture: (hold: HoldName, fields: CaptureFields = {}): Leg => ofHold('capture', hold, fields),
   /** Give reserved money back to the source. The hold ends if nothing is left. */
   release: (hold: HoldName, fields: ReleaseFields = {}): Leg => ofHold('release', hold, fields),
@@ -259,12 +275,12 @@ function withCaps(name: string, accounts: readonly (string | AtMost)[]): { accou
   });
 }
 
-function ofHold(kind: 'capture' | 'release', hold: HoldName, fields: object): Leg {
+function ofHold(kind: 'extend' | 'capture' | 'release', hold: HoldName, fields: object): Leg {
   if (typeof hold === 'string') throw new TypeError('a leg needs the hold with its accounts, not only its id: pass { id, from, to }, or what getHold returns');
   const { id, from, to, currency = '' } = check.object('the hold', hold);
   const named = { hold: id, from, to, currency };
   const taken = Object.keys(check.object('the fields of a leg', fields)).find((name) => name in named);
-  if (taken !== undefined) throw new TypeError(`a ${kind} takes "${taken}" from its hold: leave the field out`);
+  if (taken !== undefined) throw new TypeError(`${kind === 'extend' ? 'an extension' : `a ${kind}`} takes "${taken}" from its hold: leave the field out`);
   return make(kind, fields, named);
 }
 
@@ -299,6 +315,7 @@ export function checkLeg(leg: Leg): Leg {
     if (value !== undefined || !Object.hasOwn(NOTES, name)) checked[name] = rules[name]!(name, value);
   }
   if (checked['final'] === false && !('amount' in checked)) throw new TypeError('final: false needs an amount: a capture of all leaves nothing to keep open');
+  if (checked['beyondHold'] && !('amount' in checked)) throw new TypeError('beyondHold needs an amount: without one, a capture takes only what is held');
   return checked as Leg;
 }
 
@@ -309,10 +326,10 @@ export function toMessage(leg: Leg): MessageInitShape<typeof LegSchema> {
   const value = {
     ...same,
     ...(source === undefined ? { accountLabels } : { source, target }),
-    ...('hold' in same && { rest: same.amount === undefined, keepOpen: final === false }),
+    ...((kind === 'capture' || kind === 'release') && { rest: same.amount === undefined, keepOpen: final === false }),
     ...(expiresInMs === NEVER && { neverExpires: true }),
-    // A retry is compared as it was sent, so the default has one form only, the same as in the Python client.
-    ...(typeof expiresInMs === 'number' && expiresInMs !== EXPIRES_IN_MS_DEFAULT && { expiresInMs: BigInt(expiresInMs) }),
+    // A retry is compared as it was sent, so the default has one form only, the same as in the Python client. An extension has no default.
+    ...(typeof expiresInMs === 'number' && (kind === 'extend' || expiresInMs !== EXPIRES_IN_MS_DEFAULT) && { expiresInMs: BigInt(expiresInMs) }),
     ...(spendUntil && (kind === 'update' || spendUntil !== NEVER) && { spendUntil: toEndNs(spendUntil) }),
     ...(velocity && (kind === 'update' || velocity.length > 0) && { velocity: { limits: velocity } }),
   };

@@ -22,7 +22,7 @@ export function refusalOf(recorded: Transfer, legs: readonly Transfer[] = []): B
     client_tx_id: txId,
     ...(to ? { from, to } : from && { account: from }),
     ...(WITH_NEEDED.includes(reason) && { needed: String(needed(row)) }),
-    ...(hold && { hold }),
+    ...((hold || row.namedHold) && { hold: hold || row.namedHold }),
     ...(exceeded && limitMetadata(row, exceeded)),
     ...(available !== undefined && { available: String(available) }),
     ...(mayNeedLess(row) && { needed_is_max: 'true' }),
@@ -78,9 +78,9 @@ export function place(leg: number, legs: number): string {
   return leg === 0 ? '' : `leg ${leg} of ${legs}: `;
 }
 
-/** The amount that a refused row named. A hold and a release have it in `asked`. */
-function needed({ amount, asked }: Transfer): bigint {
-  return amount || asked;
+/** The amount that was refused. A row that moves no money has it in `asked`. */
+function needed({ beyond, amount, asked }: Transfer): bigint {
+  return beyond || amount || asked;
 }
 
 /** Whether the refusal is about a part of the row's amount. The ledger does not record how large that part was. */
@@ -108,7 +108,8 @@ export function limitCause(row: Transfer, { limit, amount, count, resetsAt }: Li
   const payments = `${count} of its limit of ${limit.count} ${way} payments a ${limit.period}`;
   const amountFits = limit.amount === undefined || amount + needed(row) <= limit.amount;
   let used = `${amount} of its ${way} limit of ${limit.amount} a ${limit.period}, ${neededWords(row)}`;
-  if (limit.count !== undefined && count >= limit.count) used = payments;
+  const addsToHold = row.kind === 'extend' || (row.beyond > 0n && row.beyond < row.amount); // Then no count was tested.
+  if (limit.count !== undefined && count >= limit.count && !addsToHold) used = payments;
   else if (limit.count !== undefined && amountFits) used = `${payments}, and each leg counts as one`;
   const who = row.continues ? `with the earlier legs, ${account} would have` : `${account} had`;
   return `${who} used ${used}; the limit starts again at ${resetsAt.toISOString().replace('.000', '')}`;
@@ -133,6 +134,7 @@ function cause(row: Transfer): string {
   }
   switch (reason) {
     case 'INSUFFICIENT_FUNDS':
+      if (row.beyond > 0n || row.kind === 'extend') return `${from} had ${available} available, ${amount} needed beyond what was held ${unit}`;
       if (row.toCeiling) return `${from} had ${available}, ${neededWords(row)}`;
       if (row.continues || row.atMost !== undefined) return `the sources could give ${available} in all, ${amount} needed, ${amount - available} missing ${unit}`;
       return `${from} had ${available}${row.kind === 'hold' ? ' that no other hold had reserved' : ''}, ${amount} needed ${unit}`;
@@ -176,6 +178,8 @@ function cause(row: Transfer): string {
       return 'the bank had its limit of 1000000 open holds, or 900000 of which this caller had 1000 or more (capture or release some)';
     case 'TOO_MANY_HOLD_PARTS':
       return `hold ${hold} had 100 partial captures and releases already, which is the limit (the next one must end it)`;
+    case 'TOO_MANY_HOLD_EXTENSIONS':
+      return `hold ${hold} had 100 extensions already, which is the limit (place a new one)`;
     case 'PERIOD_CLOSED':
       return `the value date ${row.valueDate} was in a closed period (use a later one, and a new id)`;
     case 'PERIOD_NOT_OVER':

@@ -14,7 +14,7 @@ export const NO_CEILING = 2n ** 63n - 1n;
  * The kinds of legs, 'transaction' for the row before several legs, 'empty' for a transfer that found nothing to move, and 'expire'
  * for the end of a hold that was due.
  */
-export const ROW_KINDS = ['transfer', 'open', 'update', 'check', 'currency', 'transaction', 'empty', 'hold', 'capture', 'release', 'expire', 'close_period'] as const;
+export const ROW_KINDS = ['transfer', 'open', 'update', 'check', 'currency', 'transaction', 'empty', 'hold', 'capture', 'release', 'expire', 'close_period', 'extend'] as const;
 export type RowKind = (typeof ROW_KINDS)[number];
 
 /** What the ledger decided, more precisely than the status. A newer bank may have further ones. */
@@ -22,7 +22,7 @@ export type Reason =
   | 'OK' | 'INSUFFICIENT_FUNDS' | 'INVALID_ACCOUNT' | 'LIMIT_EXCEEDED' | 'INVALID_REVERSAL' | 'ACCOUNT_CLOSED' | 'CURRENCY_MISMATCH'
   | 'ACCOUNT_FROZEN' | 'CEILING_EXCEEDED' | 'OTHER_LEG_REFUSED' | 'CHECK_FAILED' | 'ACCOUNT_EXISTS' | 'ACCOUNT_NOT_EMPTY' | 'TOO_MANY_LABELS'
   | 'UNKNOWN_CURRENCY' | 'CURRENCY_EXISTS' | 'TOO_MANY_CURRENCIES' | 'HOLD_NOT_OPEN' | 'HOLD_EXCEEDED' | 'TOO_MANY_HOLDS'
-  | 'TOO_MANY_HOLD_PARTS' | 'VELOCITY_EXCEEDED' | 'PERIOD_CLOSED' | 'PERIOD_NOT_OVER' | 'ACCOUNT_EXPIRED';
+  | 'TOO_MANY_HOLD_PARTS' | 'VELOCITY_EXCEEDED' | 'PERIOD_CLOSED' | 'PERIOD_NOT_OVER' | 'ACCOUNT_EXPIRED' | 'TOO_MANY_HOLD_EXTENSIONS';
 
 export interface Currency {
   /** Empty for the default currency while that has none. */
@@ -79,7 +79,7 @@ export interface Transfer extends InCurrency {
   /** The authenticated caller that first sent it. It is empty in the answer to a write. */
   readonly caller: string;
   /**
-   * With `upTo` or in a chain, the most that it could move; `amount` is what it moved. In a hold or a release, the
+   * With `upTo` or in a chain, the most that it could move; `amount` is what it moved. In a hold, an extension or a release, the
    * requested amount.
    */
   readonly asked: bigint;
@@ -96,10 +96,15 @@ export interface Transfer extends InCurrency {
   readonly force: boolean;
   /** The arguments of a leg that is not a transfer. */
   readonly settings: Readonly<Omit<OpenFields & CheckFields & CurrencyFields, keyof Notes | keyof InCurrency> & Pick<HoldFields, 'expiresInMs'> & { lastDay?: string }>;
-  /** In a capture, a release or an expiry, the id of the hold. */
+  /** In an extension, a capture, a release or an expiry, the id of the hold. */
   readonly hold: string;
+  /** In place of `hold`, the id that a capture with `beyondHold` was sent with, if it took nothing from a hold. */
+  readonly namedHold: string;
+  readonly beyondHold: boolean;
+  /** The part of a capture's amount that no hold covered. A refusal is about that part alone. */
+  readonly beyond: bigint;
   /**
-   * In a hold, capture, release or expiry that took effect, `held` is what the hold has left after this row, and
+   * In a row that placed or changed a hold, `held` is what the hold has left after this row, and
    * `released` is what the row gave back to the source. The answer to a write has `undefined` for what does not follow
    * from the request.
    */
@@ -109,7 +114,7 @@ export interface Transfer extends InCurrency {
   readonly rest: boolean;
   /** It is a capture with `final: false`. */
   readonly keepOpen: boolean;
-  /** When a hold that took effect is due. `undefined`: never. */
+  /** When a hold that took effect is due. `undefined`: never. In an extension, until when the hold lasts at least. */
   readonly expiresAt: Date | undefined;
   /** With VELOCITY_EXCEEDED, the limit and what was used of it. */
   readonly exceeded: LimitUse | undefined;

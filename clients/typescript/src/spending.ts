@@ -168,10 +168,37 @@ function fewer(usable: readonly Source[], amount: bigint): Source[] {
 }
 
 /**
- * A leg for each hold, in order. They capture `amount` in all, and release the rest. They follow from what each hold reserved when it was
- * placed. That never changes, so a retry sends the same legs.
+ * A leg for each hold, in order. They capture `amount` in all, and release the rest. `readReserved` says what a hold has reserved with its
+ * extensions. That never shrinks, so it is only called for a hold that was placed with too little.
  */
-export function settlingLegs({ txId, ok, legs: rows }: Transaction, amount: bigint, force: boolean): Leg[] {
+export async function settlingLegs(reservation: Transaction, amount: bigint, force: boolean, readReserved: (id: string) => Promise<bigint>): Promise<Leg[]> {
+  const steps: Leg[] = [];
+  let missing = amount;
+  for (const hold of placedHolds(reservation)) {
+    const reserved = missing <= hold.held ? hold.held : await readReserved(hold.id);
+    const part = reserved < missing ? reserved : missing;
+    missing -= part;
+    steps.push(part > 0n ? legs.capture(hold, { amount: part, force }) : legs.release(hold));
+  }
+  if (missing === 0n) return steps;
+  const reserved = String(amount - missing);
+  throw invalid('MORE_THAN_RESERVED', `${reservation.txId} reserved ${reserved}, and ${amount} was to be settled (minor units)`, { reserved });
+}
+
+/** The legs that repeat `sent`, or none unless it settles this reservation with this amount. After an extension, `settlingLegs` may give others. */
+export function recordedLegs(reservation: Transaction, amount: bigint, force: boolean, { legs: rows }: Transaction): Leg[] {
+  const holds = placedHolds(reservation);
+  const hasTheseHolds = rows.length === holds.length && rows.every(({ hold }, at) => hold === holds[at]!.id);
+  if (!hasTheseHolds || rows.reduce((sum, row) => sum + row.amount, 0n) !== amount) return [];
+  return holds.map((hold, at) => {
+    const { amount: part, rest } = rows[at]!;
+    // Clients up to 0.4.0 released the amount that was placed, and not the rest.
+    return part > 0n ? legs.capture(hold, { amount: part, force }) : legs.release(hold, rest ? {} : { amount: hold.held });
+  });
+}
+
+/** The holds that reserved something, each with that amount. */
+function placedHolds({ txId, ok, legs: rows }: Transaction) {
   const holds = rows.filter(({ kind }) => kind === 'hold');
   if (holds.length === 0) throw invalid('NOT_A_RESERVATION', `transaction ${txId} has no hold, so there is nothing to settle`);
   checkOneTarget(txId, holds, 'capture or release each hold by its id');
@@ -181,14 +208,5 @@ export function settlingLegs({ txId, ok, legs: rows }: Transaction, amount: bigi
     const refusal = { code: 'FAILED_PRECONDITION', reason: 'HOLD_NOT_OPEN', message, retryable: false, metadata: { hold: txId } } as const;
     throw toError(refusal, undefined, 'COMMITTED_LIMIT_EXCEEDED');
   }
-  const total = placed.reduce((sum, { held }) => sum + held, 0n);
-  if (amount > total) {
-    throw invalid('MORE_THAN_RESERVED', `${txId} reserved ${total}, and ${amount} was to be settled (minor units)`, { reserved: String(total) });
-  }
-  let missing = amount;
-  return placed.map((hold) => {
-    const part = hold.held < missing ? hold.held : missing;
-    missing -= part;
-    return part > 0n ? legs.capture(hold, { amount: part, force }) : legs.release(hold, { amount: hold.held });
-  });
+  return placed;
 }

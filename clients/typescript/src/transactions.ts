@@ -114,7 +114,7 @@ function toRow(asked: Asked, number: number, outcome: TransactionOutcome, curren
   });
   row.exponent ??= currencies.find(({ code }) => code === row.currency)?.exponent ?? 2;
   const amount = outcome.amounts[number - 1] ?? row.amount; // that it moved, reserved or released
-  const movesNothing = leg.kind === 'hold' || leg.kind === 'release';
+  const movesNothing = leg.kind === 'hold' || leg.kind === 'extend' || leg.kind === 'release';
   const mayMoveLess = row.upTo || row.continues || row.toCeiling || row.atMost !== undefined;
   const before = asked.legs[number - 2];
   const isInWaterfall = row.continues && before?.kind === 'transfer' && before.toCeiling;
@@ -122,11 +122,17 @@ function toRow(asked: Asked, number: number, outcome: TransactionOutcome, curren
   if (mayMoveLess || movesNothing) row.asked = row.amount;
   row.amount = movesNothing ? 0n : amount;
   if (mayMoveLess && !movesNothing && amount === 0n) row.kind = 'empty';
+  row.beyond = outcome.beyond[number - 1] ?? 0n;
+  const tookNothingFromHold = status !== Status.COMMITTED_OK || row.beyond === amount;
+  if (row.beyondHold && tookNothingFromHold) return fromMessage({ ...row, hold: '', namedHold: row.hold });
   if (status !== Status.COMMITTED_OK) return fromMessage(row);
   switch (leg.kind) {
     case 'hold':
       return fromMessage({ ...row, held: amount });
+    case 'extend':
+      return { ...fromMessage(row), released: 0n };
     case 'capture':
+      if (row.beyond > 0n) return fromMessage({ ...row, held: 0n });
       return { ...fromMessage(row), held: row.keepOpen ? undefined : 0n, released: row.keepOpen || row.rest ? 0n : undefined };
     case 'release':
       return { ...fromMessage(row), held: row.rest ? 0n : undefined, released: amount };

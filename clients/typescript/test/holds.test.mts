@@ -49,6 +49,31 @@ test('the answer to a write is what is read later, where it says something', asy
   assert.deepEqual(done.legs.slice(0, 7).map(({ held }) => held), [1000n, 0n, undefined, undefined, 0n, 9n, 0n]);
 });
 
+test('a hold grows, and captures go beyond it', async () => {
+  await bank.submit({ legs: [legs.open('guest', { floor: -100n }), legs.open('inn')] });
+  const hold = await bank.hold({ from: 'guest', to: 'inn', amount: 40n, expiresInMs: 3_600_000, txId: 'stay' });
+  const more = await bank.extendHold('stay', { amount: 6n, expiresInMs: 7 * 86_400_000 });
+  const { amount, expiresAt, rows } = (await bank.getHold('stay'))!;
+  assert.deepEqual([amount, expiresAt, rows.map(({ kind }) => kind)], [46n, more.expiresAt, ['hold', 'extend']]);
+  await assert.rejects(bank.capture(hold, { amount: 101n, beyondHold: true }), { shortfall: 1n, message: /54 available, 55 needed beyond/ });
+  assert.throws(() => legs.capture(hold, { beyondHold: true }), /needs an amount/);
+  const beyond = legs.capture(hold, { amount: 50n, beyondHold: true });
+  const done = await bank.submit({ txId: 'bill', legs: [legs.extend(hold, { expiresInMs: NEVER }), beyond, beyond] });
+  const read = (await bank.getTransaction('bill'))!;
+  assert.deepEqual(done.legs.map((leg, at) => ({ ...leg, reversed: 0n, held: leg.held ?? read.legs[at]!.held })), read.legs);
+  assert.deepEqual(done.legs.map((leg) => [leg.beyond, leg.hold, leg.namedHold]), [[0n, 'stay', ''], [4n, 'stay', ''], [50n, '', 'stay']]);
+  assert.equal((await bank.getTransferStatus('bill#3'))!.kind, 'capture');
+});
+
+test('a settlement charges what an extension has added, and repeats the legs of an older client', async () => {
+  const job = await bank.reserve({ from: ['inn'], to: 'guest', amount: 10n });
+  await bank.extendHold(job.txId, { amount: 5n });
+  assert.equal((await bank.settle(job, { amount: 15n })).legs[0]!.amount, 15n);
+  const other = await bank.reserve({ from: ['inn'], to: 'guest', amount: 10n });
+  await bank.release(other.txId, { amount: 10n, txId: 'older' });
+  assert.equal((await bank.settle(other, { amount: 0n, txId: 'older' })).repeated, true);
+});
+
 test('a retry of a capture by id gets its first answer after the hold has ended', async () => {
   await bank.hold({ ...pair, amount: 10n, txId: 'retried' });
   for (const repeated of [false, true]) {
