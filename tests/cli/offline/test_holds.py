@@ -198,6 +198,26 @@ def test_a_backup_whose_holds_do_not_follow_from_its_rows_is_damaged(tmp_path, s
     assert files.verify(backup_of(ledger, tmp_path, 45)).damage.expected == expected
 
 
+@pytest.mark.parametrize(
+    ("spoil", "expected"),
+    [
+        (with_row("more"), None),
+        (with_row("more", asked=3), "hold 'a' to add up: it held 5, but the extension 'more' adds 3 and leaves 7"),
+        (
+            with_row("tip", beyond=2),
+            "hold 'b' to add up: it held 5, but the capture 'tip' moves 4, releases 0 and leaves 0",
+        ),
+        (with_hold("a", extensions=0), "hold 'a' as its rows leave it, with `extensions` 1, not 0"),
+    ],
+)
+def test_a_backup_is_checked_with_its_extensions_and_captures_beyond_a_hold(tmp_path, spoil, expected):  # K61 to K63
+    ledger, beyond = hotel(1), change("capture", "b", 6, beyond_hold=True)
+    more = alone("more", change("extend", "a", 2, never_expires=True))
+    apply_next(ledger, [submit(hold("a", 5), hold("b", 5), more, alone("tip", beyond), alone("late", beyond))])
+    damage = files.verify(backup_of(restored(None, map(spoil, ledger.freeze().blocks())), tmp_path, 4)).damage
+    assert (damage and damage.expected) == expected
+
+
 def test_a_backup_with_a_wrong_hold_is_not_restored(tmp_path, capsys):
     config_of(tmp_path)
     path = backup_of(restored(None, map(without_last_hold, hotel().freeze().blocks())), tmp_path, 45)

@@ -1,4 +1,4 @@
-"""The released programs, out of the project's own history: 0.1.0 (2fe6bbd), an early 0.2.0 (526aefc), 0.2.0, 0.3.0.
+"""The released programs, out of the project's own history: 0.1.0 (2fe6bbd), an early 0.2.0 (526aefc), and later ones.
 
 They run in the environment of this checkout, where one library is missing that 0.1.0 imports.
 """
@@ -17,6 +17,7 @@ from tests import ROOT
 
 COMMIT = "2fe6bbd61fb317f265a97517ddd456a112c4a3b6"
 EARLY_COMMIT = "526aefc54bddb7788a860d2400ebcae3ed382ea3"
+COMMIT_0_4_0 = "d8e54c15e3e2bfef5c1c6aeb69af4d14e8b478b1"
 COMMIT_0_3_0 = "3e8902f714542512617225566d969b77b9003ed3"
 COMMIT_0_2_0 = "0dc212e365eaca1d34d486517b7d0c69f191703a"
 
@@ -78,6 +79,12 @@ def latest(tmp_path_factory):
 def release_0_3_0(tmp_path_factory):
     """Release 0.3.0, which writes cluster version 10."""
     return unpack(tmp_path_factory.mktemp("release-0.3.0"), COMMIT_0_3_0)
+
+
+@pytest.fixture(scope="session")
+def release_0_4_0(tmp_path_factory):
+    """Release 0.4.0, which writes cluster version 11."""
+    return unpack(tmp_path_factory.mktemp("release-0.4.0"), COMMIT_0_4_0)
 
 
 def unpack(directory, commit=COMMIT):

@@ -123,6 +123,12 @@ LEGS = [
     (leg("capture", "shop-1", "rich", hold="h", rest=True), "tom"),
     (leg("capture", "shop-1", "rich", hold="h", rest=True, force=True), "m"),
     (leg("capture", "rich", "poor", hold="h", rest=True), ""),
+    (leg("extend", "shop-1", "rich", hold="h"), "tom"),
+    (leg("extend", "rich", "shop-1", hold="h"), ""),
+    (leg("capture", "shop-1", "shop-2", hold="h", beyond_hold=True), "tom"),
+    (leg("capture", "shop-1", "rich", hold="h", beyond_hold=True, keep_open=True), "tom"),
+    (leg("capture", "shop-1", "rich", hold="h", beyond_hold=True), ""),  # the payer could cancel the hold
+    (leg("capture", "rich", "shop-1", hold="h", beyond_hold=True), ""),  # the payee could take any amount
     (leg("release", "rich", "shop-1", hold="h"), "tom"),
     (leg("release", "shop-1", "rich", hold="h", rest=True), ""),
     *[
@@ -200,6 +206,8 @@ TARGETS = [
     (transactions(leg("capture", "shop-1", "poor", hold="h", rest=True)), "poor"),
     (transactions(leg("capture", "shop-1", "bank-1", hold="h", rest=True)), ""),
     (transactions(leg("capture", "poor", "shop-2", hold="h")), ""),
+    (transactions(leg("capture", "shop-1", "shop-2", hold="h", beyond_hold=True)), "shop-2"),
+    (transactions(leg("extend", "shop-1", "poor", hold="h")), "poor"),
     (transactions(leg("release", "poor", "shop-2", hold="h")), ""),
     (transactions(leg("open", "shop-2"), leg("update", "shop-2", floor=0), leg("check", "shop-2", balance_min=0)), ""),
     (CreateAccount(AccountId("poor"), 0), ""),

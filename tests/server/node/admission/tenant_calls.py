@@ -10,7 +10,7 @@ from bankd.wire.methods import Method
 
 RIGHTS = 'prefixes = ["a:"]\naccounts = ["ext"]\nread_prefixes = ["d:", "a:", "a:1"]\nid_prefixes = ["t-"]\n'
 DENIED = "PERMISSION_DENIED"
-KINDS = ["transfer", "capture", "hold", "release", "open", "update", "check", "transaction", "empty"]
+KINDS = ["transfer", "capture", "hold", "extend", "release", "open", "update", "check", "transaction", "empty"]
 STALE = {"read": {"mode": "STALE"}}
 
 
@@ -136,6 +136,14 @@ def _writes(t):
         (*submit(t + "no", leg("release", "a:1", "b:1", hold="out", rest=True)), DENIED),
         (*submit(t + "take", leg("capture", "b:1", "a:1", hold="b-hold", rest=True)), "HOLD_NOT_OPEN"),
         (*submit(t + "free", leg("release", "b:1", "a:1", hold="b-hold", rest=True)), "HOLD_NOT_OPEN"),
+        (*submit(t + "no", leg("extend", "b:1", "a:1", 1, hold="in")), DENIED),
+        (*submit(t + "no", leg("capture", "b:1", "a:1", 1, hold="in", beyond_hold=True)), DENIED),
+        (*submit(t + "grow", leg("extend", "a:1", "b:1", 1, hold="b-hold")), "HOLD_NOT_OPEN"),
+        (*submit(t + "longer", leg("extend", "a:1", "b:1", hold="out", never_expires=True)), "COMMITTED_OK"),
+        (
+            *submit(t + "late", leg("capture", "a:1", "b:1", 1, hold="b-hold", beyond_hold=True, keep_open=True)),
+            "beyond: 1",
+        ),
         (*submit(t + "part", leg("capture", "b:1", "a:1", 1, hold="in", keep_open=True)), "COMMITTED_OK"),
         (*submit("b-whole", pay("a:1", "a:2", 1)), DENIED),
         (*submit("t-whole", pay("a:1", "b:2", 1), pay("a:1", "b:2", 1), memo="secret 0"), "ID_CONFLICT"),
@@ -197,6 +205,10 @@ def _reads(t):
         (Method.GET_TRANSACTION, {"tx_id": "mixed", **STALE}, "for a"),
         (Method.GET_TRANSACTION, {"tx_id": "failed#1"}, "OTHER_LEG_REFUSED"),
         (Method.GET_TRANSACTION, {"tx_id": t + "legs"}, "CEILING_EXCEEDED"),
+        (Method.GET_TRANSACTION, {"tx_id": t + "late"}, "named_hold"),
+        (Method.GET_TRANSACTION, {"tx_id": t + "longer"}, "EXTENSIONS_NOT_REQUESTED"),
+        (Method.GET_TRANSACTION, {"tx_id": t + "longer", "with_extensions": True}, "never_expires"),
+        (Method.GET_HOLD, {"hold": "out", "with_extensions": True}, t + "longer"),
         (Method.GET_HOLD, {"hold": "in", **STALE}, t + "part"),
         (Method.GET_HOLD, {"hold": t + "hold"}, "refused"),
         (Method.LIST_CURRENCIES, STALE, "is_default"),
