@@ -73,13 +73,13 @@ _DECIDED: Final = {int(reason): (reason, reason.status) for reason in Reason}  #
 
 
 class RowsByHold:
-    """The index by hold id: which rows in memory have captured, released or expired a hold. Only `GetHold` asks.
+    """The index by hold id: which rows in memory have changed a hold. Only `GetHold` asks.
 
     History files have an index of their own.
     """
 
     def __init__(self) -> None:
-        self._rows: dict[str, tuple[int, ...]] = {}  # a tuple is the smallest, and a hold has at most 101 (K39)
+        self._rows: dict[str, tuple[int, ...]] = {}  # a tuple is the smallest, and a hold has at most 201 (K39, K61)
 
     def find(self, hold_id: str) -> tuple[int, ...]:
         return self._rows.get(hold_id, ())
@@ -381,7 +381,7 @@ class Transfers:
         return found
 
     def rows_of_hold(self, hold_id: TxId) -> list[int]:
-        """Return the rows that captured, released or expired a hold, as far as they are in memory or were read back."""
+        """Return the rows that changed a hold, as far as they are in memory or were read back."""
         return sorted({*self.read_back.of_hold.get(hold_id, ()), *self._by_hold.find(hold_id)})
 
     def value(self, row: int, name: str) -> Any:
