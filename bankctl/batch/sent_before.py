@@ -25,6 +25,7 @@ from bankctl.batch.computed_ids import TEXTS, Ids, first_without_id, needs_ids
 from bankctl.batch.layout import BatchInvalid, Fault, words
 from bankctl.batch.ledger import EitherPrefix, Records
 from bankctl.batch.payment import Payment
+from bankd.base.text.shell import shell_word
 from bankd.base.text.spreadsheet import for_spreadsheet, from_spreadsheet, has_at_sign
 from bankd.client import Transfer
 from bankd.core.labels import pack_labels
@@ -282,7 +283,7 @@ def plurals(columns: Sequence[str]) -> str:
 
 
 def refuse_as_forgotten(payments: Sequence[Payment], columns: Sequence[str]) -> NoReturn:
-    refuse(payments, columns, f"without its {plurals(columns)}", f"add --ignore {','.join(columns)}")
+    refuse(payments, columns, f"without its {plurals(columns)}", f"add --ignore {shell_word(','.join(columns))}")
 
 
 def refuse(payments: Sequence[Payment], columns: Sequence[str], how: str, go_on: str) -> NoReturn:

@@ -21,6 +21,7 @@ from bankctl.errors import CommandFailed, Failure, usage
 from bankctl.ledger.lookups import Lookups
 from bankctl.session.command_context import CommandContext
 from bankd.base.text.currency_signs import is_sign_of
+from bankd.base.text.shell import shell_word
 from bankd.base.text.times import rfc3339
 from bankd.errors import Code, Exit
 from bankd.types import Currency
@@ -102,7 +103,8 @@ def unexpected(plan: Plan, options: BatchOptions) -> Iterator[str]:
             if len(named) > 1:  # The default currency may have no code to name it by.
                 named = [one for one in named if not one.code] or named
             if len(named) > 1:
-                raise ValueError(f"{text} does not say which currency it is, as in '{written.number} {named[-1].code}'")
+                example = shell_word(f"{written.number} {named[-1].code}")
+                raise ValueError(f"{text} does not say which currency it is, as in {example}")
             is_equal = bool(named) and written.minor_units(named[0]) == totals[named[0]]
         except ValueError as error:
             # That flag applies only to the file, so it would not help.
