@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from bankd.base.system.os_files import open_file
-from bankd.client import NO_FLOOR, legs
+from bankd.client import legs
 from bankd.client.core.arguments import names_lifetime
 from bankd.client.core.batches import USUAL_PACE, Batch, BatchRow, Pace
 from bankd.client.core.transactions import TransactionBatch, TransactionRow
@@ -141,7 +141,7 @@ def _record_end(bank: ImportingBank, began: datetime) -> None:
     memo = f"The history from {began:%Y-%m-%d} to {bank.clock.now:%Y-%m-%d} was imported"
     bank.clock._move_to(time_of_day_ns())
     if accounts := bank.list_accounts(limit=1).accounts:
-        bank.submit([legs.check(accounts[0].account, balance_min=NO_FLOOR)], memo=memo, labels=END_LABELS)
+        bank.submit([legs.check(accounts[0].account, available_min=0)], memo=memo, labels=END_LABELS)
 
 
 def _past_ns(name: str, time: object) -> int:

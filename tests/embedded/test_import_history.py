@@ -198,3 +198,12 @@ def test_files_are_synced_only_at_the_end_and_before_the_folder_is_a_bank(tmp_pa
     assert [path.name for path in tmp_path.rglob("*") if path.is_file() and path.stat().st_ino not in synced] == [
         "LOCK"
     ]
+
+
+@pytest.mark.parametrize("leg", [legs.update("ann", state="closed"), legs.transfer("ann", "cards", 5, force=True)])
+def test_end_is_recorded_also_on_an_account_that_is_closed_or_overdrawn(tmp_path, leg):
+    with import_history(tmp_path, start=START) as bank, bank:
+        open_accounts(bank)
+        bank.submit([leg])
+    with open_bank(tmp_path) as bank:
+        assert [row.ok for row in bank.iter_transfers("ann", kinds=[LegKind.CHECK])] == [True]
