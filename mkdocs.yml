@@ -48,6 +48,7 @@ nav:
       - Model your money: docs/books.md
       - Batches: docs/batch.md
       - Bulk loads: docs/bulk-loads.md
+      - Move an existing ledger: docs/move-in.md
       - Answer a customer: docs/support.md
       - Statements and reports: docs/reports.md
       - Parquet: docs/parquet.md

@@ -1,0 +1,184 @@
+"""Move a ledger from the SQL tables of old.sql into a bank. docs/move-in.md explains each step.
+
+    python move.py old.db my-bank import
+    python move.py old.db my-bank catch-up 2025-02-01
+    python move.py old.db my-bank compare
+
+The import and the catching up both call `copy`. It derives every argument from columns that never change, so an event
+that is copied twice is a repeat.
+"""
+
+import re
+import sqlite3
+import sys
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import closing, suppress
+from datetime import UTC, date, datetime, timedelta
+from sqlite3 import Connection
+from typing import NamedTuple
+
+from bankd import import_history, open_bank
+from bankd.client import NEVER, NO_FLOOR, SyncBankClient, legs
+from bankd.errors import HoldNotOpen
+
+MEMO_BYTES_MAX = 256
+
+# At one time, an account comes before its entries, and a hold before its release.
+EVENTS = """
+    SELECT created_at, kind, id FROM (
+        SELECT created_at, 'account' AS kind, id FROM accounts
+        UNION ALL SELECT created_at, 'entry', id FROM entries
+        UNION ALL SELECT created_at, 'hold', id FROM holds WHERE cents > 0
+        UNION ALL SELECT ended_at, 'release', id FROM holds WHERE cents > 0
+    ) AS events WHERE created_at >= ? ORDER BY created_at, kind, id
+"""
+PAID_BETWEEN = """
+    SELECT payer, payee, sum(cents) FROM legs JOIN entries ON entries.id = legs.entry
+    WHERE created_at >= ? AND created_at < ? GROUP BY payer, payee
+"""
+HELD_AT = """
+    SELECT payer, sum(cents) FROM holds WHERE ended_at IS NULL AND (expires_at IS NULL OR expires_at > ?) GROUP BY payer
+"""
+
+
+class Event(NamedTuple):
+    time: datetime
+    kind: str
+    key: int
+
+
+def events(old: Connection, since: date = date.min) -> Iterator[Event]:
+    for time, kind, key in old.execute(EVENTS, [str(since)]):
+        yield Event(utc(time), kind, key)
+
+
+def utc(stored: object) -> datetime:
+    time = datetime.fromisoformat(str(stored))
+    return time.astimezone(UTC) if time.tzinfo else time.replace(tzinfo=UTC)
+
+
+def account_id(old: Connection, key: int) -> str:
+    """Return an id such as "wallet:4". The owner's name stays in the old database, where it can be erased."""
+    [kind] = old.execute("SELECT kind FROM accounts WHERE id = ?", [key]).fetchone()
+    return f"{kind}:{key}"
+
+
+def one_line(memo: str | None) -> str:
+    """Return a memo that a bank takes: without control characters, and cut between two characters."""
+    line = re.sub(r"[\s\x00-\x1f\x7f-\x9f]+", " ", memo or "").strip()
+    return line.encode()[:MEMO_BYTES_MAX].decode(errors="ignore")
+
+
+def copy(old: Connection, bank: SyncBankClient, event: Event) -> None:
+    copiers = {"account": copy_account, "entry": copy_entry, "hold": copy_hold, "release": copy_release}
+    try:
+        copiers[event.kind](old, bank, event)
+    except Exception as error:
+        error.add_note(f"while copying {event.kind} {event.key} of {event.time}")
+        raise
+
+
+def copy_account(old: Connection, bank: SyncBankClient, event: Event) -> None:
+    account = account_id(old, event.key)
+    floor = NO_FLOOR if account.startswith("outside:") else 0
+    bank.submit([legs.open(account, floor=floor)], tx_id=f"account:{event.key}")
+
+
+def copy_entry(old: Connection, bank: SyncBankClient, event: Event) -> None:
+    """The legs are forced: the old system has decided already. The value date keeps a late copy in its month."""
+    memo, refund_of = old.execute("SELECT memo, refund_of FROM entries WHERE id = ?", [event.key]).fetchone()
+    original = None if refund_of is None else bank.get_transaction(f"entry:{refund_of}")
+    paid_back = {(leg.target, leg.source): leg.tx_id for leg in original.legs} if original is not None else {}
+    steps = [
+        legs.transfer(source, target, cents, force=True, reverses=paid_back.get((source, target), ""))
+        for source, target, cents in movements(old, event.key)
+    ]
+    if steps:
+        bank.submit(steps, tx_id=f"entry:{event.key}", memo=one_line(memo), value_date=event.time.date())
+
+
+def movements(old: Connection, entry: int) -> Iterator[tuple[str, str, int]]:
+    """Yield the legs of an entry that move money, each with an amount above 0."""
+    query = "SELECT payer, payee, cents FROM legs WHERE entry = ? AND cents <> 0 AND payer <> payee ORDER BY place"
+    for payer, payee, cents in old.execute(query, [entry]):
+        source, target = (payer, payee) if cents > 0 else (payee, payer)
+        yield account_id(old, source), account_id(old, target), abs(cents)
+
+
+def copy_hold(old: Connection, bank: SyncBankClient, event: Event) -> None:
+    query = "SELECT payer, payee, cents, expires_at FROM holds WHERE id = ?"
+    payer, payee, cents, expires_at = old.execute(query, [event.key]).fetchone()
+    source, target = account_id(old, payer), account_id(old, payee)
+    expires_in = NEVER if expires_at is None else utc(expires_at) - event.time
+    bank.hold(source, target, cents, tx_id=f"hold:{event.key}", expires_in=expires_in, force=True)
+
+
+def copy_release(old: Connection, bank: SyncBankClient, event: Event) -> None:
+    """If the hold was captured, the old system has an entry for the money."""
+    with suppress(HoldNotOpen):  # It has expired.
+        bank.release(f"hold:{event.key}", tx_id=f"release:{event.key}")
+
+
+def import_all(old: Connection, folder: str) -> None:
+    with import_history(folder, start=next(events(old)).time) as bank:
+        bank.add_currency("EUR", exponent=2, default=True)
+        for event in events(old):
+            bank.clock.set(event.time)
+            copy(old, bank, event)
+
+
+def catch_up(old: Connection, bank: SyncBankClient, since: date) -> None:
+    for event in events(old, since):
+        copy(old, bank, event)
+
+
+def differences(old: Connection, bank: SyncBankClient) -> Iterator[str]:
+    """Compare all balances at the end of each month, and what is held now."""
+    now, balances = datetime.now(UTC), Counter[str]()
+    month = next(events(old)).time.date().replace(day=1)
+    while month <= now.date():
+        end = (month + timedelta(days=31)).replace(day=1)
+        for payer, payee, cents in old.execute(PAID_BETWEEN, [str(month), str(end)]):
+            balances[account_id(old, payer)] -= cents
+            balances[account_id(old, payee)] += cents
+        accounts = bank.trial_balance(at=end, by="value-date").accounts
+        yield from unequal(f"{month:%Y-%m}", balances, {one.account: one.balance for one in accounts})
+        month = end
+    held = {account_id(old, payer): cents for payer, cents in old.execute(HELD_AT, [str(now)])}
+    yield from unequal("held", held, {one.account: one.held or 0 for one in bank.iter_accounts()})
+
+
+def unequal(title: str, old: dict[str, int], new: dict[str, int]) -> Iterator[str]:
+    for account in sorted(old.keys() | new.keys()):
+        if old.get(account, 0) != new.get(account, 0):
+            yield f"{title} {account}: old {old.get(account, 0)}, new {new.get(account, 0)}"
+
+
+def connect(database: str) -> closing[Connection]:
+    old = sqlite3.connect(f"file:{database}?mode=ro", uri=True)
+    old.execute("BEGIN")  # So all queries see one moment.
+    return closing(old)
+
+
+def main(arguments: list[str]) -> int:
+    match arguments:
+        case [database, folder, "import"]:
+            with connect(database) as old:
+                import_all(old, folder)
+        case [database, where, "catch-up", since]:
+            with connect(database) as old, open_bank(where, shared=True, create=False) as bank:
+                catch_up(old, bank, date.fromisoformat(since))
+        case [database, where, "compare"]:
+            with connect(database) as old, open_bank(where, shared=True, create=False) as bank:
+                found = list(differences(old, bank))
+            print("\n".join(found) or "all months and all holds agree")
+            return 1 if found else 0
+        case _:
+            print("usage: move.py DATABASE BANK (import | catch-up DAY | compare)", file=sys.stderr)
+            return 2
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
