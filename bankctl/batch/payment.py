@@ -58,7 +58,7 @@ class Payment:
     """A row that can be sent. `typed` and `in_0_2_0` are set where they differ from the values here.
 
     A decimal amount is taken to be in the default currency, until `currencies` sets the real one and corrects `amount`.
-    Apart from that, only `recorded.check_expired` changes a payment.
+    Apart from that, only `recorded.check_expired` and `copying` change a payment.
     """
 
     number: int  # the first payment is 1
@@ -82,7 +82,9 @@ class Payment:
     doubt: str = ""  # a possible misreading, which is reported as a fault unless the currency has two decimals
     currency: Currency = DEFAULT_CURRENCY
     is_capture: bool = False  # the ledger recorded it as a capture
-    is_forced: bool = False  # its source has a `spend_until`, which may have passed since it was recorded
+    time: str = ""  # when the ledger recorded it, as the file has it
+    was_forced: bool = False  # the ledger recorded it, or the hold that it captures, as forced
+    is_forced: bool = False  # it is sent with `force`
     in_0_2_0: "Payment | None" = None  # the same row as early builds of 0.2.0 read it (`older_versions`)
 
     @property

@@ -38,7 +38,15 @@ from bankctl.batch.payment import (
     fault_of,
     labels_fault,
 )
-from bankctl.batch.recorded import as_recorded, has_moved_money, has_records, incomplete, record_of, unpaid_rows
+from bankctl.batch.recorded import (
+    as_recorded,
+    has_force,
+    has_moved_money,
+    has_records,
+    incomplete,
+    record_of,
+    unpaid_rows,
+)
 from bankctl.batch.source.csv_file import find_split_thousands
 from bankctl.batch.source.table import Source, Table
 from bankctl.batch.transactions import number_legs
@@ -88,6 +96,7 @@ def read_payments(table: Table) -> list[Payment]:
     payments: list[Payment] = []
     faults: list[Fault] = []
     unpaid_ids: set[str] = set()
+    forced_holds: set[str] = set()
     for line, cells in table.records(layout):
         try:
             if isinstance(cells, ValueError):
@@ -95,13 +104,15 @@ def read_payments(table: Table) -> list[Payment]:
             record = record_of(cells, ignored) if is_recorded else None
             if record is not None and not has_moved_money(record):
                 unpaid_ids.add(reading.value(str(record.get("tx_id", ""))))
+                if has_force(record):
+                    forced_holds.add(str(record.get("tx_id", "")))
                 continue
             if skipped or is_recorded:
                 cells = [None if name in skipped else cell for name, cell in zip(COLUMNS, cells, strict=False)]
             payment = to_payment(len(payments) + 1, line, cells, reading, amounts)
             payment = with_reading_of_0_2_0(payment, cells, read_as_0_2_0) if read_as_0_2_0 else payment
             if record is not None:
-                payment = as_recorded(payment, record, keeps_transactions="transaction" not in skipped)
+                payment = as_recorded(payment, record, forced_holds, keeps_transactions="transaction" not in skipped)
             payments.append(payment)
         except ValueError as error:
             faults.append(Fault(line, str(error)))

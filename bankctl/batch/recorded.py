@@ -77,8 +77,16 @@ def has_moved_money(record: Record) -> bool:
     return status == TransferStatus.COMMITTED_OK.name
 
 
-def as_recorded(payment: Payment, record: Record, *, keeps_transactions: bool) -> Payment:
-    """Return the payment with its currency's exponent, and its place in its transaction. Raises ValueError."""
+def has_force(record: Record) -> bool:
+    return str(record.get("force")).lower() == "true"
+
+
+def as_recorded(
+    payment: Payment, record: Record, forced_holds: Collection[str], *, keeps_transactions: bool
+) -> Payment:
+    """Return the payment with its time, its force, its exponent and its place in its transaction. Raises ValueError."""
+    was_forced = has_force(record) or str(record.get("hold")) in forced_holds
+    payment = attrs.evolve(payment, time=str(record.get("time", "")), was_forced=was_forced)
     if "exponent" in record:
         payment = attrs.evolve(payment, named_exponent=to_count(record, "exponent", EXPONENT_MAX))
     if LegKind.CAPTURE in (record.get("change"), record.get("kind")):

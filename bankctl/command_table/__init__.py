@@ -170,6 +170,7 @@ faster, and a later run adds what is new. It needs the extra `parquet`, and take
 locks and atomic renames. For object storage, export to a local folder and copy that."""
 
 TX_ID_ABOUT: Final = "An id moves money once. With --tx-id it is safe to run the same command again."
+KEEP_DAYS: Final = Flag("--keep-days", "for an export: give each payment without a value date the day of its time")
 BATCH_DRY_RUN: Final = Flag("--dry-run", "say what would be refused, and why, and send nothing")
 BATCH_ABOUT: Final = """\
 A file names its columns: from, to, amount, and optionally tx_id, memo, reference, reverses, currency, value_date, labels and transaction. Files are read
@@ -361,6 +362,9 @@ COMMANDS: Final = (
             Flag("--refuse-lookalikes", "refuse a file if a row looks like a payment of the last 40 days, or if that cannot be ruled out in 10 s"),
             Flag("--allow-lookalikes", "pay a file although it looks like one that was paid"),
             Flag("--force-expired", "for an export: force the payments from accounts with a spend_until, which may have passed since; needs a manager's rights"),
+            Flag("--keep-forced", "for an export: force the payments that were forced, and all captures; needs a manager's rights"),
+            KEEP_DAYS,
+            attrs.evolve(TIMEZONE, summary="with --keep-days: the time zone of your books, such as Europe/Zurich", needs=KEEP_DAYS),
             BATCH_DRY_RUN,
             attrs.evolve(READ, summary=f"with --dry-run: {READ.summary}", needs=BATCH_DRY_RUN),
         ),

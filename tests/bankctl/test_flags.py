@@ -26,6 +26,7 @@ from tests.client.fake_server import FakeServer
 
 FILES = {
     "pay.csv": b"from,to,amount\nann,bob,1.00\n",
+    "copy.csv": b"from,to,amount,tx_id,status,time\nann,bob,1.00,copied,COMMITTED_OK,2024-03-31T23:00:00Z\n",
     "pay.txt": b"from,to,amount\nann,bob,1.00\n",
     "memo.csv": b"from,to,amount,memo\nann,bob,1.00,rent\n",
     "old.csv": b"from,to,amount,memo\nann,bob,1.00,caf\xe9\n",
@@ -147,6 +148,9 @@ EFFECTS = {
         )
     },
     "batch pay.csv [--force-expired]": "for copying an export",
+    "batch pay.csv [--keep-forced]": "for copying an export",
+    "batch pay.csv [--keep-days]": "for copying an export",
+    f"batch copy.csv --keep-days -o json {TOKYO}": "2024-04-01",
     "hold release-all shop [--yes]": "released 2 holds",
     "hold release-all shop --yes [--dry-run]": "h1\t",
     f"hold release-all shop --yes [--memo {'m' * 2000}]": "MEMO_INVALID",

@@ -43,7 +43,7 @@ ACCOUNTS: Final = frozenset({"account", "exponent", "initial_balance", "created_
 NO_VELOCITY: Final = "an export has no velocity limits of accounts: set them with bankctl account update --velocity"
 
 _OF_PAYMENT: Final = (
-    *("kind", "tx_id", "amount", "currency", "exponent", "value_date", "labels", "leg", "legs"),
+    *("kind", "tx_id", "amount", "currency", "exponent", "value_date", "labels", "leg", "legs", "time", "hold"),
     *(column.name for column in AS_WRITTEN),
 )
 _PANDAS_INDEX: Final = re.compile(r"__index_level_[0-9]+__")
@@ -169,6 +169,8 @@ def _payment(row: ParquetRow) -> ParquetRow:
     """Any refusal will do for a row that took no effect, since it is not sent."""
     status = TransferStatus.COMMITTED_OK if row["ok"] is True else TransferStatus.COMMITTED_LIMIT_EXCEEDED
     own = {name: row[name] for name in _OF_PAYMENT if row.get(name) is not None}
+    if row.get("force"):
+        own["force"] = True
     return {"status": status.name, "from": row["source"], "to": row["target"], **own}
 
 

@@ -7,12 +7,13 @@ code is that of the worst row.
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from datetime import date
+from datetime import UTC, date, datetime, tzinfo
 from typing import Unpack
 
 import attrs
 
 from bankctl.batch.computed_ids import HASHED, NAMES_BYTES_MAX
+from bankctl.batch.copying import date_by_times, days_warning, force_again, force_warning
 from bankctl.batch.currencies import check_shown_signs
 from bankctl.batch.guard.checks import BatchOptions, check
 from bankctl.batch.layout import BatchInvalid
@@ -54,6 +55,9 @@ def batch(
     refuse_lookalikes: bool,
     allow_lookalikes: bool,
     force_expired: bool,
+    keep_forced: bool,
+    keep_days: bool,
+    timezone: tzinfo,
     confirm: bool | None,
     yes: bool,
     dry_run: bool,
@@ -82,8 +86,11 @@ def batch(
             context.printer.warn(warning)
         if warning := capture_warning(payments):
             context.printer.warn(warning)
-        if force_expired and payments and not payments[0].is_recorded:
-            raise usage(f"--force-expired is for copying an export, and {file} is none", "leave it out")
+        copying = {"--force-expired": force_expired, "--keep-forced": keep_forced, "--keep-days": keep_days}
+        if payments and payments[0].is_recorded:
+            keep_or_warn(context.printer, payments, timezone, keep_days=keep_days, keep_forced=keep_forced)
+        elif payments and (given := [flag for flag, is_given in copying.items() if is_given]):
+            raise usage(f"{given[0]} is for copying an export, and {file} is none", "leave it out")
         days = {payment.value_date for payment in payments if payment.value_date}
         warn_of_value_dates(context.printer, map(date.fromisoformat, days))
         if run and payments and all(payment.tx_id for payment in payments):
@@ -110,6 +117,20 @@ def batch(
             dry.confirm_batch(context, source, prepared.plan, prepared.last_index)
             prepared = attrs.evolve(prepared, last_index=context.last_index())  # A colleague may have sent it since.
     return send(context, file, prepared, run)
+
+
+def keep_or_warn(
+    printer: Printer, payments: Sequence[Payment], zone: tzinfo, *, keep_days: bool, keep_forced: bool
+) -> None:
+    """Keep the days and the force of an export's payments, or warn of their loss. Raises BatchInvalid."""
+    if keep_days:
+        date_by_times(payments, zone)
+    elif warning := days_warning(payments, datetime.now(UTC).date()):
+        printer.warn(warning)
+    if keep_forced:
+        force_again(payments)
+    elif warning := force_warning(payments):
+        printer.warn(warning)
 
 
 def choose_reading(context: CommandContext, readings: FileVersions, run: str | None) -> Source:

@@ -1,0 +1,60 @@
+"""Keep the days and the force of exported payments in another bank, or warn that they are lost. This does no I/O.
+
+Both are part of a request. So they are sent only if the user asks: otherwise a copy that an older bankctl has begun
+would go on with id conflicts.
+"""
+
+from collections.abc import Sequence
+from datetime import UTC, date, datetime, tzinfo
+
+from bankctl.batch.layout import BatchInvalid, Fault
+from bankctl.batch.payment import Payment
+from bankctl.batch.recorded import WRITE_AGAIN
+
+
+def date_by_times(payments: Sequence[Payment], zone: tzinfo) -> None:
+    """Give each payment without a value date the day on which it was recorded. Raises BatchInvalid."""
+    faults = []
+    for row in payments:
+        if row.value_date:
+            continue
+        if (day := _recorded_day(row, zone)) is None:
+            faults.append(Fault(row.line, f"time: {row.time!r:.60} is not a time with its zone ({WRITE_AGAIN})"))
+        else:
+            row.value_date = day.isoformat()
+    if faults:
+        raise BatchInvalid(faults)
+
+
+def force_again(payments: Sequence[Payment]) -> None:
+    """Force what was forced. Captures are forced, too: no floor could refuse them, but one can refuse their copies."""
+    for row in payments:
+        row.is_forced = row.was_forced or row.is_capture
+
+
+def days_warning(payments: Sequence[Payment], today: date) -> str | None:
+    for row in payments:
+        if not row.value_date and (day := _recorded_day(row, UTC)) is not None and day < today:
+            return (
+                f"in another bank, old payments count on today, such as {row.row_id} of {day} in line {row.line} "
+                "(to keep their days as value dates, add --keep-days)"
+            )
+    return None
+
+
+def force_warning(payments: Sequence[Payment]) -> str | None:
+    first = next((row for row in payments if row.was_forced), None)
+    if first is None:
+        return None
+    return (
+        f"forced payments, such as {first.row_id} in line {first.line}, are sent without force, and may be refused "
+        "(add --keep-forced: a refusal would use up the id)"
+    )
+
+
+def _recorded_day(row: Payment, zone: tzinfo) -> date | None:
+    try:
+        time = datetime.fromisoformat(row.time)
+        return None if time.tzinfo is None else time.astimezone(zone).date()
+    except (ValueError, OverflowError):
+        return None
