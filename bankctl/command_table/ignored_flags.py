@@ -25,7 +25,7 @@ def ignored_flags(asked: Invocation) -> Iterator[str]:
         elif len(set(texts)) > 1 and name not in repeatable:
             yield f"{word} is given {len(texts)} times, and all but the last are ignored"
     local_times = [value for value in asked.values.values() if isinstance(value, datetime) and value.tzinfo is None]
-    has_days = command.path == ("statement",) or asked.values.get("by") == "value-date"
+    has_days = command.path == ("statement",) or asked.values.get("by") == "value-date" or "keep_days" in typed
     if "timezone" in typed and not (local_times or has_days or command.path[0] in ("report", "reconcile")):
         yield "--timezone is ignored: it applies to times that you give without an offset, and times are printed in UTC"
     if "color" in typed and options.color == "always" and options.output in ("json", "jsonl"):
