@@ -27,7 +27,7 @@ from bankd.base.text.shell import shell_command
 from bankd.base.text.units import format_money
 from bankd.client import Transaction, Transfer
 from bankd.client.toolkit.causes import NOTHING_KNOWN, Background, beside_balance
-from bankd.client.toolkit.rows import is_one_waterfall
+from bankd.client.toolkit.rows import hidden_waterfall_note, is_one_waterfall
 from bankd.core.columns import BY_NAME
 from bankd.core.ledger.validation import validate_account_id, validate_tx_id, validate_value
 from bankd.errors import BankError, Code, Exit, IdConflict, InvalidReversal, NotATransfer, TransferRefused
@@ -211,7 +211,7 @@ def first_payment(original: str, found: Transaction) -> Transfer:
         raise usage(f"{original} moved no money, and --amount is for a transfer", hint)
     if len({leg.target for leg in paid}) > 1 and not is_one_waterfall(found.legs):
         message = f"transaction {original} paid several accounts, and --amount does not say which one pays back"
-        raise usage(message, f"name a leg: {paid[0].tx_id}")
+        raise usage(message + hidden_waterfall_note(paid), f"name a leg: {paid[0].tx_id}")
     return paid[0]
 
 

@@ -72,7 +72,7 @@ def parts(original: Transaction, sent: Transaction | None, amount: int) -> list[
     paid = _paid(original.legs)
     if not is_one_waterfall(original.legs):
         advice = "refund an amount of one leg with reverse"
-        check_one_target(original.tx_id, paid.values(), hidden_waterfall_note(paid.values()) + advice)
+        check_one_target(original.tx_id, paid.values(), advice + hidden_waterfall_note(paid.values()))
     if sent is not None:
         is_reversal = all(leg.reverses in paid for leg in sent.legs)
         if not is_reversal or sum([leg.amount for leg in sent.legs]) != amount:

@@ -25,10 +25,10 @@ def is_one_waterfall(legs: Sequence[Transfer]) -> bool:
 
 
 def hidden_waterfall_note(payments: Iterable[Transfer]) -> str:
-    """Return the beginning of an advice about payments that may be a waterfall which the caller cannot tell (K49)."""
+    """Return a note to end a message with, if these payments may be a waterfall whose flags are hidden (K49)."""
     if len({row.source for row in payments}) > 1:
         return ""
-    return "a tenant sees a waterfall as separate payments unless it may read the source and all targets; "
+    return "; a tenant sees a waterfall as separate payments unless it may read the source and all targets"
 
 
 class RunningSums:
