@@ -385,7 +385,7 @@ _ROWS: Final = (
         },
         answer_bytes=_page_of(TRANSFER_BYTES),
         feature=Feature.TRANSACTIONS,
-        tenant_fields="account after limit within progress",
+        tenant_fields="account after limit",
         is_shown_whole=True,
     ),
     Rpc(

@@ -65,8 +65,6 @@ class ListHolds:
     account: AccountId | None = None  # their source or their target; None: any
     after: str = ""
     limit: int = 100
-    within: tuple[str, ...] = ()
-    progress: dict[str, Any] = attrs.field(init=False, factory=dict, repr=False, eq=False)  # belongs to `reads.holds`
 
 
 @attrs.frozen
@@ -325,8 +323,7 @@ class RowsFound:
 @attrs.frozen
 class HoldsPage:
     records: tuple[HoldRecord, ...]
-    next_after: str  # empty: this is the last page. Otherwise it may be short, or empty
-    holds_read: int = attrs.field(default=0, eq=False)  # to estimate the time that it took
+    next_after: str  # empty: this is the last page
 
 
 @attrs.frozen

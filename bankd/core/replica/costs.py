@@ -44,7 +44,6 @@ PAGE_ACCOUNT_NS: Final = 5_500  # found among a million, and written into the re
 PAGE_RUN_NS: Final = 3_500  # for each sorted list of ids that a page of accounts merges
 PAGE_TRANSFER_NS: Final = 10_000  # the same for a transfer of a history
 PAGE_ROW_NS: Final = 100  # read to find them
-PAGE_HOLD_NS: Final = 200  # an open hold that was read for a page
 BLOCK_NS: Final = 500_000  # 512 accounts or rows are copied from memory, and encoded
 PAGE_ENTRY_NS: Final = 2_000  # an entry of the log and its digest; each of its bytes takes about 1 ns more
 PREPARE_NS: Final = 4_000_000  # a step of `Ledger.prepare`
@@ -75,7 +74,7 @@ def answering_ns(result: Result, account_count: int) -> int:
     if isinstance(page, RowsFound):
         return READ_NS + PAGE_TRANSFER_NS * (len(page.rows) + sum(len(hold.rows) for hold in page.holds))
     if isinstance(page, HoldsPage):
-        return READ_NS + PAGE_TRANSFER_NS * len(page.records) + PAGE_HOLD_NS * page.holds_read
+        return READ_NS + PAGE_TRANSFER_NS * len(page.records)
     if isinstance(page, TurnoverPage):
         return PREPARE_NS + PAGE_TRANSFER_NS * (len(page.lines) + len(page.totals))
     if isinstance(page, BlocksFound):
