@@ -185,6 +185,7 @@ def other_reads(random):
         queries.GetTransfer(tx_id),
         queries.GetTransaction(tx_id),
         queries.GetHold(f"{tx_id}#1"),
+        queries.GetRows((tx_id,), hold_ids=(f"{tx_id}#1",)),
         queries.ListHolds(account, limit=2),
         queries.ListAccounts(limit=3, **which),
         queries.SumBalances(**which),
