@@ -261,7 +261,6 @@ class AccountOperations(Client, Protocol):
         With `system`, the page includes the accounts whose ids begin with "@".
 
         `prefix` selects the accounts whose ids begin with it, and `labels` those that have all of these labels now.
-        With `labels`, a page may be short or empty although `more` is true.
 
         With `at_index`, the page shows the accounts as they were right after that log index. To list all accounts as of
         one moment, pass the `index` of the first page as the `at_index` of all others, and each page's `next_after` as

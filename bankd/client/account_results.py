@@ -159,8 +159,8 @@ class Balance:
 class AccountsPage:
     """A page of accounts, in byte order of their ids.
 
-    If `more` is true, another page follows: pass `next_after` as its `after`. A page that was requested with `at_index`
-    or `labels` may be short, or even empty, although others follow.
+    If `more` is true, another page follows: pass `next_after` as its `after`. Only the last page can be short, unless
+    the node runs 0.4.0 or older.
 
     `holds_index` is usually 0. On a busy bank, the node may no longer know what was held at `index`. Then `held` and
     `incoming` are newer than the balances, and `holds_index` is their log index.

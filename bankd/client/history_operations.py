@@ -38,6 +38,9 @@ class HistoryOperations(Client, Protocol):
         For the next page, pass this page's `next_page_token` and the same conditions. Later pages show nothing that was
         recorded after the first one was read. `iter_transfers` does this for you.
 
+        A page is full, or it is the last one. Only a search that must scan, such as one by `text`, may return a short
+        or empty page, which has `stopped_early`.
+
         The conditions are keyword arguments. A time is a datetime with a time zone, nanoseconds since 1970 UTC, or a
         date, which means the start of that day in UTC.
 
@@ -51,7 +54,7 @@ class HistoryOperations(Client, Protocol):
         - `text` selects transfers whose memo or reference contains this text, in upper or lower case.
         - `reference` selects transfers with exactly this reference. Nodes have an index for it.
         - `caller` selects transfers that the caller of this name sent. Add `kinds` to see the caller's other rows.
-        - `labels` selects transfers whose transaction has all of these labels.
+        - `labels` selects transfers whose transaction has all of these labels. They have an index, too.
         - `amount_min` and `amount_max` select transfers whose `amount` is in this range of minor units, in any
           currency.
         - `value_date_min` and `value_date_max` select transfers with a value date in this range, including both days.

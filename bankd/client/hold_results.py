@@ -87,7 +87,8 @@ new_hold = fast_maker(Hold)
 class HoldsPage:
     """A page of the holds that have not ended, in byte order of their ids, as of the log index `index`.
 
-    Other pages follow as long as there is a `next_after`, even if this one is short or empty.
+    Other pages follow as long as there is a `next_after`. Only the last page can be short, unless the node runs 0.4.0
+    or older.
     """
 
     holds: tuple[Hold, ...]

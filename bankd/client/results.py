@@ -288,7 +288,8 @@ class TransfersPage:
     """A page of recorded transfers, as of the log index `index`.
 
     Other pages follow as long as there is a `next_page_token`. A page is full, or it is the last one, unless
-    `stopped_early` is true. Then a search that must scan has reached its bound, and the page may even be empty.
+    `stopped_early` is true. Then a search that must scan has reached its bound, and the page may even be empty. A
+    node that runs 0.4.0 or older may stop any page early.
 
     `balance` is the account's balance at the top of the first page. That is before the page's first transfer, or with
     `newest_first` after that transfer. It is None on later pages, if no account was named, and if the account was not
