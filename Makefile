@@ -175,6 +175,7 @@ FIGURES := --page docs/performance.md bench/README.md
 
 performance: $(STAMP)  ## measure the figures of docs/performance.md and bench/README.md again, and write them there (about an hour, on a quiet machine)
 	$(PY) -m bench.compare.peers --rounds 3 --history 2 $(FIGURES)
+	$(PY) -m bench.compare.old_bank $(FIGURES)
 	$(PY) -m bench.compare.embedded $(FIGURES)
 	$(PY) -m bench.features.quiet_watches $(FIGURES)
 	$(PY) -m bench.scale.many_accounts $(FIGURES)

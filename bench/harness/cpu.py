@@ -24,6 +24,15 @@ def process_cpu_s(pid: int) -> float:
     return time.clock_gettime((~pid << 3) | 2)  # the clock that clock_getcpuclockid(3) gives for a process
 
 
+def wait_until_idle(pid: int) -> None:
+    """Wait for the snapshots and indexes that a node makes in the background."""
+    used_s = 1.0
+    while used_s > 0.05:
+        before_s = process_cpu_s(pid)
+        time.sleep(2)
+        used_s = process_cpu_s(pid) - before_s
+
+
 def status_of(pid: int, name: str) -> int:
     """A number in `/proc/PID/status`. 0: the process is ending, and has it no more."""
     _, found, after = Path(f"/proc/{pid}/status").read_text().partition(f"\n{name}:")

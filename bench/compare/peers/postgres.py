@@ -347,10 +347,7 @@ def running(directory: Path, accounts: int) -> Iterator[Postgres]:
       SystemFailed: PostgreSQL is not installed, or does not start.
     """
     programs = programs_of_postgres()
-    user = "postgres" if os.geteuid() == 0 else None  # it refuses to run as root
-    directory.mkdir()
-    if user:
-        shutil.chown(directory, user)
+    user = _make_directory(directory)
     ports = free_ports(1 + len(STANDBYS))
     primary, *standbys = servers = [
         _server(programs, directory, user, name, port) for name, port in zip(("primary", *STANDBYS), ports, strict=True)
@@ -378,6 +375,30 @@ def running(directory: Path, accounts: int) -> Iterator[Postgres]:
         yield postgres
 
 
+@contextmanager
+def alone(directory: Path) -> Iterator[str]:
+    """Run one server without standbys, and yield its address. It has the data of an earlier run in this directory."""
+    programs, [port] = programs_of_postgres(), free_ports(1)
+    server = _server(programs, directory, _make_directory(directory), "alone", port)
+    server.stop_signal = signal.SIGINT  # with a checkpoint, so that the next start is quick
+    if not (directory / server.name).exists():
+        _make_primary(programs, server)
+    try:
+        _start(programs, server, port)
+        yield f"host={HOST} port={port} user=bench"
+    finally:
+        server.stop()
+
+
+def _make_directory(directory: Path) -> str | None:
+    """Return the user as which the servers in it run. PostgreSQL refuses to run as root."""
+    user = "postgres" if os.geteuid() == 0 else None
+    directory.mkdir(exist_ok=True)
+    if user:
+        shutil.chown(directory, user)
+    return user
+
+
 def programs_of_postgres() -> Path:
     """The folder with the newest version.
 
@@ -397,7 +418,7 @@ def _server(programs: Path, directory: Path, user: str | None, name: str, port: 
         "listen_addresses": HOST,
         "unix_socket_directories": "",
         "cluster_name": name,  # by which the primary knows a standby
-        "synchronous_standby_names": f"ANY 1 ({', '.join(STANDBYS)})" if name not in STANDBYS else "",
+        "synchronous_standby_names": f"ANY 1 ({', '.join(STANDBYS)})" if name == "primary" else "",
     }
     options = [word for setting, value in settings.items() for word in ("-c", f"{setting}={value}")]
     command = [programs / "postgres", "-D", name, "-p", str(port), *options]

@@ -1,0 +1,1 @@
+"""The questions that an application asks of an old bank, beside PostgreSQL."""
