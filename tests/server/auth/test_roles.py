@@ -27,7 +27,7 @@ MAY = {
     "LIST_CHANGES": "rtmoa", "GET_NODE_STATUS": "rtmoa", "SUBMIT_TRANSACTIONS": "tma", "GET_TRANSACTION": "rtmoa",
     "LIST_CURRENCIES": "rtmoa", "SUM_BALANCES": "rtmoa", "DRY_RUN": "rtmoa", "GET_HOLD": "rtmoa", "LIST_HOLDS": "rtmoa",
     "LIST_CLOSED_PERIODS": "rtmoa",
-    "GET_TURNOVER": "rtmoa",
+    "GET_TURNOVER": "rtmoa", "GET_ROWS": "rtmoa",
     "GET_DIGEST": "oa", "TRANSFER_LEADERSHIP": "oa", "TRIGGER_SNAPSHOT": "oa", "READ_SNAPSHOT": "oa",
     "GET_MEMBERS": "rtmoa", "CHANGE_MEMBERS": "oa", "UPGRADE_CLUSTER": "oa", "READ_BLOCKS": "rtmoa", "READ_LOG": "oa",
 }  # fmt: skip

@@ -211,6 +211,10 @@ def _reads(t):
         (Method.GET_HOLD, {"hold": "out", "with_extensions": True}, t + "longer"),
         (Method.GET_HOLD, {"hold": "in", **STALE}, t + "part"),
         (Method.GET_HOLD, {"hold": t + "hold"}, "refused"),
+        (Method.GET_ROWS, {"ids": [*foreign, "b-whole#2", "too-poor"], "hold_ids": ["in", "b-hold"]}, t + "part"),
+        (Method.GET_ROWS, {"ids": ["mixed#2", "mixed", "mixed#1"], "listed": ["mixed#2"], **STALE}, "for a"),
+        (Method.GET_ROWS, {"ids": ["mixed", "mixed#1", "mixed#1"]}, "for a"),
+        (Method.GET_ROWS, {"hold_ids": ["in"] * 65}, "LIMIT_OUT_OF_RANGE"),
         (Method.LIST_CURRENCIES, STALE, "is_default"),
         (Method.LIST_CLOSED_PERIODS, STALE, "index"),
     ]
