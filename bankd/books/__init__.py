@@ -1,4 +1,4 @@
-"""Reports for accountants: a balance sheet, an income statement, and a journal for beancount (docs/books.md).
+"""Reports for accountants: a balance sheet, an income statement, a journal, and a reconciliation (docs/books.md).
 
     balance_sheet(bank, "chart.toml", "2026-11").total("Assets")
 
@@ -16,6 +16,7 @@ from typing import Any, TypeVar, Unpack, overload
 
 from bankd.books.beancount import journal_text
 from bankd.books.chart import Chart, ChartInvalid
+from bankd.books.matching import ReconciledItem
 from bankd.books.reading import (
     Month,
     PeriodOptions,
@@ -24,6 +25,7 @@ from bankd.books.reading import (
     read_days,
     read_income_statement,
 )
+from bankd.books.reconciliation import ReconcileOptions, Reconciliation, Rows, read_reconciliation
 from bankd.books.reports import Report, ReportLine, unmapped_warning
 from bankd.client import BankClient, SyncBankClient, Turnover
 from bankd.client.toolkit.blocking import run_blocking
@@ -32,12 +34,15 @@ from bankd.client.toolkit.options import FilePath
 __all__ = [
     "Chart",
     "ChartInvalid",
+    "ReconciledItem",
+    "Reconciliation",
     "Report",
     "ReportLine",
     "UnmappedWarning",
     "balance_sheet",
     "income_statement",
     "journal",
+    "reconcile",
 ]
 
 T = TypeVar("T")
@@ -124,6 +129,38 @@ def journal(
         return journal_text(loaded, parts)
 
     return _finish(bank, read())
+
+
+@overload
+def reconcile(
+    bank: SyncBankClient, account: str, rows: Rows, month: Month = None, **options: Unpack[ReconcileOptions]
+) -> Reconciliation: ...
+@overload
+def reconcile(
+    bank: BankClient, account: str, rows: Rows, month: Month = None, **options: Unpack[ReconcileOptions]
+) -> Pending[Reconciliation]: ...
+def reconcile(
+    bank: SyncBankClient | BankClient,
+    account: str,
+    rows: Rows,
+    month: Month = None,
+    **options: Unpack[ReconcileOptions],
+) -> Reconciliation | Pending[Reconciliation]:
+    """Compare what a bank or a processor reports for a period with the payments of an account, by reference.
+
+    Each of `rows` is a reference and an amount in minor units, such as `("ch_1", 80_00)`. A third value is the row's
+    `line`, which is otherwise its number. `rows` may also be a function that gets the references which the ledger has
+    in the period, and returns the rows. All rows and payments of the period are kept in memory.
+
+    With `signs="same"`, the default, an amount above 0 is money to the account. With "opposite" it is money from the
+    account. "auto" takes what most references show. The other arguments are those of `balance_sheet`.
+
+    Raises:
+      AccountNotFound: the account does not exist.
+      ValueError: the period is missing or invalid.
+      InvalidArgument: with "auto", each reading of the signs fits as many references (reason "SIGNS_UNCLEAR").
+    """
+    return _finish(bank, read_reconciliation(bank, account, rows, month, **options))
 
 
 def _finish(bank: SyncBankClient | BankClient, reading: Pending[T]) -> T | Pending[T]:

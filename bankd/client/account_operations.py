@@ -208,7 +208,7 @@ class AccountOperations(Client, Protocol):
         raise error
 
     async def get_account(
-        self,
+        self: Client,
         account: TextLike,
         *,
         read: ReadMode | None = None,

@@ -20,7 +20,7 @@ class StatementOperations(Client, Protocol):
     """The method for statements."""
 
     async def statement(
-        self,
+        self: Client,
         account: TextLike,
         month: str | date | None = None,
         *,

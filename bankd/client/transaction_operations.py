@@ -77,7 +77,7 @@ class TransactionOperations(Client, Protocol):
         return await send_row(self, row, timeout_s)
 
     async def submit_many(
-        self,
+        self: Client,
         requests: Iterable[TransactionRequest],
         *,
         batch_size: IntLike = BATCH_SIZE,

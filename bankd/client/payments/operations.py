@@ -14,7 +14,7 @@ from bankd.client.operations import Client, countdown, run
 from bankd.client.payments.results import Payment, PaymentConditions, PaymentsPage
 from bankd.client.payments.undo_results import UndoPlan, UndoResult
 from bankd.client.toolkit.argument_types import IntLike, TextLike, TimeLike
-from bankd.client.toolkit.arguments import day, flag, seconds, start_of_day, text
+from bankd.client.toolkit.arguments import day, flag, moment, seconds, start_of_day, text
 from bankd.client.toolkit.periods import time_zone
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX
 from bankd.errors import TransferNotFound
@@ -183,8 +183,8 @@ class PaymentOperations(Client, Protocol):
             on_progress=on_progress or _ignore,
         )
         conditions = PaymentConditions(reference=reference or "", labels=labels, caller=caller or "", prefix=prefix)
-        conditions["since"] = None if since is None else start_of_day(since, zone)
-        conditions["until"] = None if until is None else start_of_day(until, zone)
+        conditions["since"] = moment("since", start_of_day(since, zone))
+        conditions["until"] = None if until is None else moment("until", start_of_day(until, zone))
         return await planner.plan(await Search.begin(self, None, conditions, left_s))
 
     async def undo(

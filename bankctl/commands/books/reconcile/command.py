@@ -1,10 +1,10 @@
 """`reconcile`: compare the file of a bank or a processor with one account in one period.
 
-All amounts are shown with the signs of the file. The period and its neighbours are read at one log index.
+All amounts are shown with the signs of the file.
 """
 
-from collections.abc import Mapping, Sequence
-from datetime import UTC, date, datetime, timedelta, tzinfo
+from collections.abc import Collection, Sequence
+from datetime import UTC, datetime, tzinfo
 from typing import Final, Literal, Unpack
 
 import attrs
@@ -14,16 +14,6 @@ from bankctl.batch.source.loading import FileFlags, read_source, refuse_file
 from bankctl.batch.source.table import Source
 from bankctl.commands.books.period import period_in_words, period_of_flags
 from bankctl.commands.books.reconcile.file import COLUMNS, Fees, FileReader, FileRow, layout_with
-from bankctl.commands.books.reconcile.items import (
-    Booking,
-    Item,
-    Status,
-    count_signs,
-    explain,
-    is_usable,
-    to_items,
-    usable_references,
-)
 from bankctl.errors import refusal, usage
 from bankctl.ledger.lookups import Lookups
 from bankctl.ledger.outcomes import named_values
@@ -31,13 +21,13 @@ from bankctl.printing.columns import CURRENCY, EXACT_TEXT, INT, MONEY, TIME, WOR
 from bankctl.printing.output import Format, Listing, Record
 from bankctl.printing.table import GAP
 from bankctl.session.command_context import HISTORY_S, CommandContext
+from bankd import books
 from bankd.base.text.tidy import tidy, to_key
+from bankd.books import ReconciledItem, Reconciliation
+from bankd.books.matching import Status, count_signs, is_usable
 from bankd.client.toolkit.periods import Period
-from bankd.errors import AccountNotFound, Exit
+from bankd.errors import Exit, InvalidArgument
 from bankd.types import LINEARIZABLE, Currency
-
-NEIGHBOUR: Final = timedelta(days=31)  # before and after the period; it covers a whole month on each side
-FIRST_DAY: Final = date(1970, 1, 2)  # no time of the ledger is earlier, in any zone
 
 SUMS: Final = (Column("file", MONEY), Column("ledger", MONEY), Column("difference", MONEY))
 ITEMS: Final = (
@@ -53,55 +43,6 @@ HEAD: Final = (
 )
 
 
-@attrs.frozen
-class Books:
-    """The payments of one account as of one log index."""
-
-    context: CommandContext
-    account: str
-    zone: tzinfo
-    by: Literal["time", "value-date"]
-    index: int
-
-    def bookings(self, since: int | date, until: int | date | None) -> list[Booking]:
-        try:
-            statement = self.context.bank.statement(
-                self.account,
-                since=since,
-                until=until,
-                timezone=self.zone,
-                by=self.by,
-                at_index=None if self.by == "time" else self.index,
-                timeout_s=self.context.left_s() or HISTORY_S,
-            )
-        except AccountNotFound:  # It was opened after these days.
-            return []
-        paid = [
-            (line, line.transfer)
-            for line in statement.lines
-            if line.amount and line.transfer is not None and line.transfer.index <= self.index
-        ]
-        known = {one.tx_id: one for _, one in paid}
-        earlier = {one.reverses for _, one in paid if one.reverses and one.reverses not in known}
-        known.update(Lookups(self.context).transfers(earlier, at_least=self.index))
-        originals = [known.get(one.reverses, one) for _, one in paid]
-        captured = {one.hold for one in originals if one.hold and not one.reference}
-        holds = Lookups(self.context).holds(captured, at_least=self.index)
-        of_hold = {hold_id: hold.rows[0].reference for hold_id, hold in holds.items()}
-        references = [tidy(one.reference or of_hold.get(one.hold, "")) for one in originals]
-        return [
-            Booking(one.tx_id, original.tx_id, reference, line.day, line.amount, tidy(one.reference))
-            for (line, one), original, reference in zip(paid, originals, references, strict=True)
-        ]
-
-    def before(self, span: Period) -> list[Booking]:
-        since = max(span.first_day - NEIGHBOUR, FIRST_DAY)
-        return self.bookings(since, span.since_ns) if since < span.first_day else []
-
-    def after(self, span: Period) -> list[Booking]:
-        return [] if span.until_ns is None else self.bookings(span.until_ns, span.day_of(span.until_ns) + NEIGHBOUR)
-
-
 def reconcile(
     context: CommandContext,
     *,
@@ -113,7 +54,7 @@ def reconcile(
     timezone: tzinfo,
     by: Literal["time", "value-date"],
     at_index: int | None,
-    signs: str | None,
+    signs: Literal["same", "opposite"] | None,
     skip_other_currencies: bool,
     only_open: bool,
     fee_column: Sequence[str],
@@ -131,25 +72,36 @@ def reconcile(
     if skip_other_currencies and not currency.code:
         raise usage(f"the currency of {account} needs a code before others can be skipped", "see bankctl currency add")
     source = open_file(context, file, flags, fees)
-    books = Books(context, account, timezone, by, at_index or found.index)
-    bookings = books.bookings(span.since_ns, span.until_ns)
-    booked = set(filter(is_usable, {name for one in bookings for name in (one.reference, one.own_reference)}))
-    rows = read_rows(context, file, source, flags, FileReader(currency, skip_other_currencies, fees, booked))
-    in_file = usable_references(rows)
-    items = to_items(rows, bookings, in_file)
-    signs = signs or find_signs(context, account, items)
-    sign = -1 if signs == "opposite" else 1
-    if unexplained := [item for item in items if item.reference in in_file and item.difference(sign)]:
-        explain(unexplained, sign, books.before(span), books.after(span), in_file)
-    groups: dict[Status, list[Item]] = {status: [] for status in Status}
-    for item in items:
-        groups[item.status(sign)].append(item)
-    open_items = sum(len(group) for status, group in groups.items() if status.is_open)
-    head = head_of(books, span, signs, open_items)
-    context.printer.listing(attrs.evolve(listing_of(groups, sign, currency, only_open=only_open), head=head))
+
+    def rows(booked: Collection[str]) -> list[tuple[str, int, int]]:
+        read = read_rows(context, file, source, flags, FileReader(currency, skip_other_currencies, fees, booked))
+        return [(row.reference, row.amount, row.line) for row in read]
+
+    try:
+        result = books.reconcile(
+            context.bank,
+            account,
+            rows,
+            since=span.since_ns,
+            until=span.until_ns,
+            timezone=timezone,
+            by=by,
+            at_index=at_index or found.index,
+            signs=signs or "auto",
+            timeout_s=context.left_s() or HISTORY_S,
+        )
+    except InvalidArgument as error:
+        if error.reason != "SIGNS_UNCLEAR":
+            raise
+        hint = f"add --signs same if a plus in the file is money to {account}, or else --signs opposite"
+        raise usage(error.refusal.message, hint) from None
+    if signs is None:
+        context.printer.warn(assumed_signs(account, result))
+    head = head_of(context, account, span, by, result)
+    context.printer.listing(attrs.evolve(listing_of(result, currency, only_open=only_open), head=head))
     if span.until_ns is None or span.until_ns > datetime.now(UTC).timestamp() * 10**9:
         context.printer.warn("this period is not over, and more transfers may follow")
-    return Exit.UNHEALTHY if open_items else Exit.OK
+    return Exit.UNHEALTHY if result.open else Exit.OK
 
 
 def fees_of_flags(headings: Sequence[str], reference: str | None, flags: FileFlags) -> Fees:
@@ -189,24 +141,21 @@ def read_rows(
     return rows
 
 
-def find_signs(context: CommandContext, account: str, items: Sequence[Item]) -> str:
-    """Return "same" or "opposite", as most references show, and warn of it. Raises CommandFailed (usage) on a tie."""
-    same, opposite = count_signs(items)
-    if same == opposite != 0:
-        message = f"as many references have the signs of {account} as the opposite ones"
-        raise usage(message, f"add --signs same if a plus in the file is money to {account}, or else --signs opposite")
-    signs = "opposite" if opposite > same else "same"
-    why = f"as {max(same, opposite)} of {same + opposite} references show" if same or opposite else "without evidence"
-    direction = "from" if opposite > same else "to"
-    context.printer.warn(f"a plus in the file is read as money {direction} {account}, {why} (confirm: --signs {signs})")
-    return signs
+def assumed_signs(account: str, result: Reconciliation) -> str:
+    agreeing, others = count_signs(result.items)
+    why = f"as {agreeing} of {agreeing + others} references show" if agreeing else "without evidence"
+    direction = "from" if result.signs == "opposite" else "to"
+    return f"a plus in the file is read as money {direction} {account}, {why} (confirm: --signs {result.signs})"
 
 
-def listing_of(groups: Mapping[Status, Sequence[Item]], sign: int, currency: Currency, *, only_open: bool) -> Listing:
+def listing_of(result: Reconciliation, currency: Currency, *, only_open: bool) -> Listing:
+    groups: dict[Status, list[ReconciledItem]] = {status: [] for status in Status}
+    for item in result.items:
+        groups[item.status].append(item)
     money = currency_values(currency.code, currency.exponent)
 
-    def total(name: str, items: Sequence[Item]) -> Row:
-        in_file, in_ledger = sum(item.in_file for item in items), sign * sum(item.in_ledger for item in items)
+    def total(name: str, items: Sequence[ReconciledItem]) -> Row:
+        in_file, in_ledger = sum(item.in_file for item in items), sum(item.in_ledger for item in items)
         sums = {"file": in_file, "ledger": in_ledger, "difference": in_file - in_ledger}
         return {"status": name, "items": len(items), **sums, **money}
 
@@ -214,20 +163,20 @@ def listing_of(groups: Mapping[Status, Sequence[Item]], sign: int, currency: Cur
         return GAP.join([f"{row['status']} {row['items']}", *named_values(SUMS, row)])
 
     totals = [total(status, items) for status, items in groups.items() if items]
-    totals.append(total("total", [item for items in groups.values() for item in items]))
+    totals.append(total("total", result.items))
     shown = [status for status in groups if status.is_open or not only_open]
-    rows = ({**row_of(item, status, sign), **money} for status in shown for item in groups[status])
+    rows = ({**row_of(item, status), **money} for status in shown for item in groups[status])
     return Listing("items", ITEMS, rows, is_wide=bool(money), foot=lambda: Listing("totals", TOTALS, totals, in_words))
 
 
-def row_of(item: Item, status: Status, sign: int) -> Row:
+def row_of(item: ReconciledItem, status: Status) -> Row:
     """`line`, `tx_id` and `day` are those of the first row on each side."""
-    row: Row = {"status": status, "reference": item.reference or None, "difference": item.difference(sign)}
+    row: Row = {"status": status, "reference": item.reference or None, "difference": item.difference}
     row = {**row, "file_rows": len(item.rows), "ledger_rows": len(item.bookings)}
     if item.rows:
         row |= {"file": item.in_file, "line": item.rows[0].line}
     if item.bookings:
-        row |= {"ledger": sign * item.in_ledger, "tx_id": item.bookings[0].tx_id, "day": str(item.bookings[0].day)}
+        row |= {"ledger": item.in_ledger, "tx_id": item.bookings[0].tx_id, "day": str(item.bookings[0].day)}
     notes = [
         f"booked on {item.other_day}" if item.other_day else "",
         f"{len(item.rows)} rows in the file" if len(item.rows) > 1 else "",
@@ -237,13 +186,13 @@ def row_of(item: Item, status: Status, sign: int) -> Row:
     return {**row, "other_day": other_day, "note": ", ".join(filter(None, notes)) or None}
 
 
-def head_of(books: Books, span: Period, signs: str, open_items: int) -> Record | None:
+def head_of(context: CommandContext, account: str, span: Period, by: str, result: Reconciliation) -> Record | None:
     """Return the heading with the period and the log index. In a format without headings, print it as a note."""
-    printer = books.context.printer
-    parts = (f"{books.account} {period_in_words(span, books.by)}", f"as of index {books.index}", f"{signs} signs")
+    printer, open_items = context.printer, len(result.open)
+    parts = (f"{account} {period_in_words(span, by)}", f"as of index {result.index}", f"{result.signs} signs")
     text = GAP.join([*parts, f"{open_items} open"])
     if printer.has_fixed_columns or printer.format is Format.TABLE:
         printer.note(text)
         return None
-    row: Row = {"account": books.account, "since": span.since_ns, "until": span.until_ns, "timezone": str(span.zone)}
-    return Record(HEAD, {**row, "by": books.by, "index": books.index, "signs": signs, "open": open_items}, text)
+    row: Row = {"account": account, "since": span.since_ns, "until": span.until_ns, "timezone": str(span.zone)}
+    return Record(HEAD, {**row, "by": by, "index": result.index, "signs": result.signs, "open": open_items}, text)

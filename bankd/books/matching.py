@@ -9,11 +9,9 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from datetime import date
 from enum import StrEnum
-from typing import Final
+from typing import Final, NamedTuple
 
 import attrs
-
-from bankctl.commands.books.reconcile.file import FileRow
 
 # What stands in place of a reference. SEPA prescribes NOTPROVIDED, and SWIFT statements have NONREF.
 _NO_REFERENCE: Final = re.compile(
@@ -38,6 +36,14 @@ class Status(StrEnum):
         return self not in (Status.MATCHED, Status.OFFSET)
 
 
+class ForeignRow(NamedTuple):
+    """A payment as a bank or a processor reports it."""
+
+    reference: str
+    amount: int
+    line: int
+
+
 @attrs.frozen
 class Booking:
     """A payment of the account. A reversal has the `reference` of its original, whose id is in `original`.
@@ -58,27 +64,39 @@ class Booking:
 
 
 @attrs.define
-class Item:
+class ReconciledItem:
+    """All rows and payments of one reference. Its three sums are in minor units, and have the signs of the rows.
+
+    Each of `rows` has a `reference`, an `amount` and a `line`. Each of `bookings` has a `tx_id`, a `day`, and an
+    `amount` that is below 0 if the account paid.
+    """
+
     reference: str
-    rows: list[FileRow] = attrs.Factory(list)
+    rows: list[ForeignRow] = attrs.Factory(list)
     bookings: list[Booking] = attrs.Factory(list)
     other_day: date | None = None  # when the difference was booked outside the period
+    sign: int = 1  # -1 if the rows have the opposite signs of the account
 
     @property
     def in_file(self) -> int:
+        """The sum of the rows."""
         return sum(row.amount for row in self.rows)
 
     @property
     def in_ledger(self) -> int:
-        return sum(booking.amount for booking in self.bookings)
+        """The sum of the bookings."""
+        return self.sign * sum(booking.amount for booking in self.bookings)
 
-    def difference(self, sign: int) -> int:
-        """Return the file's sum minus the ledger's. `sign` is -1 if the file has opposite signs, and otherwise 1."""
-        return self.in_file - sign * self.in_ledger
+    @property
+    def difference(self) -> int:
+        """`in_file` less `in_ledger`."""
+        return self.in_file - self.in_ledger
 
-    def status(self, sign: int) -> Status:
+    @property
+    def status(self) -> Status:
+        """One of "matched", "offset", "other-period", "differs", "only-in-file" and "only-in-ledger"."""
         has_both = self.rows and self.bookings
-        if not self.difference(sign):
+        if not self.difference:
             return Status.MATCHED if has_both else Status.OFFSET
         if self.other_day:
             return Status.OTHER_PERIOD
@@ -91,33 +109,35 @@ def is_usable(reference: str) -> bool:
     return len(reference) > NO_REFERENCE_CHARS_MAX or _NO_REFERENCE.fullmatch(reference) is None
 
 
-def usable_references(rows: Iterable[FileRow]) -> set[str]:
+def usable_references(rows: Iterable[ForeignRow]) -> set[str]:
     return set(filter(is_usable, {row.reference for row in rows}))
 
 
-def to_items(rows: Iterable[FileRow], bookings: Iterable[Booking], in_file: Collection[str]) -> list[Item]:
+def to_items(rows: Iterable[ForeignRow], bookings: Iterable[Booking], in_file: Collection[str]) -> list[ReconciledItem]:
     """Return the items in the order of the file, and then in that of the ledger.
 
     `in_file` has the usable references of the rows.
     """
-    items: dict[object, Item] = {}
+    items: dict[object, ReconciledItem] = {}
     for place, row in enumerate(rows):  # In JSON, many rows may share a line.
-        items.setdefault(row.reference if row.reference in in_file else place, Item(row.reference)).rows.append(row)
+        items.setdefault(
+            row.reference if row.reference in in_file else place, ReconciledItem(row.reference)
+        ).rows.append(row)
     for booking in bookings:
         reference = booking.reference_among(in_file)
         key = reference if is_usable(reference) else (booking.original,)
-        items.setdefault(key, Item(reference)).bookings.append(booking)
+        items.setdefault(key, ReconciledItem(reference)).bookings.append(booking)
     return [*items.values()]
 
 
-def count_signs(items: Iterable[Item]) -> tuple[int, int]:
+def count_signs(items: Iterable[ReconciledItem]) -> tuple[int, int]:
     """Return how many references have the same sign on both sides, and how many have opposite signs."""
     products = [item.in_file * item.in_ledger for item in items]
     return sum(product > 0 for product in products), sum(product < 0 for product in products)
 
 
 def explain(
-    items: Sequence[Item], sign: int, before: Iterable[Booking], after: Iterable[Booking], in_file: Collection[str]
+    items: Sequence[ReconciledItem], before: Iterable[Booking], after: Iterable[Booking], in_file: Collection[str]
 ) -> None:
     """Set `other_day` of each item whose difference was booked before or after the period.
 
@@ -131,7 +151,7 @@ def explain(
                 nearby[reference][side].append(booking)
     for item in items:
         earlier, later = nearby[item.reference]
-        missing = sign * item.difference(sign)
+        missing = item.sign * item.difference
         groups = [later, earlier, earlier + later, *([one] for one in later + earlier)]
         fitting = (group for group in groups if group and sum(one.amount for one in group) == missing)
         item.other_day = next((group[0].day for group in fitting), None)
