@@ -5,14 +5,13 @@ from datetime import date, timedelta
 from typing import Final
 
 from bankd.base.text.shell import shell_command
-from bankd.client import Account, BankClient, Transfer
+from bankd.client import Account, BankClient, Payment, Transfer
 from bankd.types import AccountState, LegKind
 from bankd.values.times import to_datetime
 from bankd.web.console import notation
-from bankd.web.console.filters import OUTCOMES, Filter
+from bankd.web.console.filters import OUTCOMES, read_filter
 from bankd.web.console.finding import ROWS, Found, fill, find_holds
 from bankd.web.console.page import HISTORY_S, Values, Visit
-from bankd.web.console.payment import Payment, has_moved
 from bankd.web.console.payment_list import find_payments
 from bankd.web.console.pictures import balance_chart
 
@@ -21,14 +20,15 @@ DAYS_BACK: Final = {"month": range(31), "year": range(0, 365, 28)}  # Each point
 
 
 async def account(visit: Visit) -> Values:
-    bank, wanted = visit.bank, Filter.of(visit, visit.id())
+    bank, wanted = visit.bank, read_filter(visit)
+    is_filtered = any(wanted.values())
     found = await bank.get_account(visit.id())
     # With this index, the balance in the first line equals the one shown above the list.
     until_index = found.index
     if visit.text("page"):  # The addresses of earlier versions name it for their later pages.
         until_index = visit.whole("at_index") or until_index
-    activity = await find_payments(bank, wanted, visit.text("page"), until_index=until_index)
-    if days := DAYS_BACK.get(visit.text("span") or ("" if wanted.is_empty else "month")):
+    activity = await find_payments(bank, wanted | {"until_index": until_index}, visit.text("page"), account=visit.id())
+    if days := DAYS_BACK.get(visit.text("span") or ("month" if is_filtered else "")):
         points = await _balances_by_day(bank, found, days)
     else:
         points = _balances_of_rows(found, activity)
@@ -38,7 +38,7 @@ async def account(visit: Visit) -> Values:
         "account": found,
         "command": shell_command(f"bankctl account update --state {new_state}", found.account),
         "outcomes": OUTCOMES,
-        "is_filtered": not wanted.is_empty,
+        "is_filtered": is_filtered,
         "activity": activity,
         "chart": balance_chart(points),
         "is_by_day": bool(days),
@@ -74,9 +74,9 @@ async def _find_changes(bank: BankClient, account: Account, start: str, limit: i
 
 def _balances_of_rows(account: Account, activity: Found[Payment]) -> Sequence[tuple[str, int]]:
     points = [
-        (notation.moment(payment.transaction.time_ns), payment.balance)
+        (notation.moment(payment.time_ns), payment.balance)
         for payment in reversed(activity.rows)
-        if payment.balance is not None and any(map(has_moved, payment.legs))
+        if payment.balance is not None and payment.moved
     ]
     return points if activity.next else [(notation.moment(account.created_ns), account.initial_balance), *points]
 

@@ -1,7 +1,7 @@
 """Read an amount as a customer writes it. A search moves no money, so it tries each meaning that the text may have."""
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Final, Self
 
@@ -9,10 +9,9 @@ import attrs
 
 from bankd.base.text.currency_signs import is_known_sign, is_sign_of, split_signs
 from bankd.base.text.money_text import SHOWN_CHARS_MAX, parse_money
-from bankd.client import Transfer
+from bankd.client import Payment
+from bankd.client.toolkit.payments import amounts_in
 from bankd.types import Currency
-from bankd.web.console.notation import InCurrency, figure
-from bankd.web.console.payment import add_up
 
 _SIGNS_BY_NAME: Final = {"euro": "€", "dollar": "$", "pound": "£", "yen": "¥", "franc": "Fr", "rupee": "Rs"}
 _NAME: Final = re.compile(rf"({'|'.join(_SIGNS_BY_NAME)})s?\b", re.IGNORECASE)
@@ -40,17 +39,13 @@ class Amount:
             raise ValueError(f"{text[:SHOWN_CHARS_MAX]!r} is no amount in a currency of this bank ({advice})")
         return cls(meanings)
 
-    def is_in(self, legs: Sequence[Transfer]) -> bool:
-        """Whether this is the amount of a leg, the total of all, or what one account paid or got."""
-        if any(self._is_among(leg, [figure(leg)]) for leg in legs):
-            return True
-        return len(legs) > 1 and any(
-            self._is_among(one, [one.total, *one.paid.values(), *one.got.values(), *(one.got - one.paid).values()])
-            for one in add_up(legs)
-        )
+    @property
+    def minor_units(self) -> list[int]:
+        """All its meanings, whatever their currency."""
+        return sorted(set[int]().union(*self.meanings.values()))
 
-    def _is_among(self, holder: InCurrency, figures: Iterable[int]) -> bool:
-        return not self.meanings.get(holder.currency, set()).isdisjoint(figures)
+    def is_in(self, payment: Payment) -> bool:
+        return any(amount in self.meanings.get(code, ()) for code, amount in amounts_in(payment))
 
 
 def _minor_units(number: str, exponent: int) -> set[int]:

@@ -11,6 +11,8 @@ import anyio
 import attrs
 
 from bankd.client import Account, BankClient, Hold
+from bankd.client.toolkit.reads import PaymentReader
+from bankd.types import AtLeast, LogIndex
 
 ROWS: Final = 25
 SIFTED: Final = 1000  # rows per call when the console itself filters them; a node returns no more
@@ -72,9 +74,13 @@ async def find_accounts(
 
 async def find_holds(
     bank: BankClient, account: str | None, *, start: str = "", limit: int = ROWS, share: float = 1
-) -> Found[Hold]:
-    async def read(after: str, count: int) -> tuple[Sequence[Hold], str]:
+) -> Found[tuple[Hold, str]]:
+    """Find open holds, each with its memo."""
+
+    async def read(after: str, count: int) -> tuple[Sequence[tuple[Hold, str]], str]:
         page = await bank.list_holds(account, after=after, limit=count)
-        return page.holds, page.next_after
+        reader = PaymentReader(bank, AtLeast(LogIndex(page.index)), lambda: None)
+        await reader.read_rows([hold.id for hold in page.holds])
+        return [(hold, reader.rows[hold.id].memo) for hold in page.holds], page.next_after
 
     return await fill(read, start, limit, share)

@@ -3,12 +3,11 @@
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from bankd.client import Account
+from bankd.client import Account, PaymentState
 from bankd.web.console.books import totals
-from bankd.web.console.filters import OUTCOMES, Filter, read_label
+from bankd.web.console.filters import OUTCOMES, read_filter, read_label
 from bankd.web.console.finding import find_accounts, find_holds
 from bankd.web.console.page import Values, Visit
-from bankd.web.console.payment import State
 from bankd.web.console.payment_list import find_payments
 
 BY_BALANCE: Final[Mapping[str, Callable[[Account], bool]]] = {
@@ -22,8 +21,8 @@ FEW: Final = 8
 async def overview(visit: Visit) -> Values:
     return {
         **await totals(visit),
-        "latest": await find_payments(visit.bank, Filter(), limit=FEW, share=0.5),
-        "refused": await find_payments(visit.bank, Filter(outcome=State.REFUSED), limit=FEW, share=0.25),
+        "latest": await find_payments(visit.bank, {}, limit=FEW, share=0.5),
+        "refused": await find_payments(visit.bank, {"state": PaymentState.REFUSED}, limit=FEW, share=0.25),
     }
 
 
@@ -44,7 +43,7 @@ async def accounts(visit: Visit) -> Values:
 
 
 async def payments(visit: Visit) -> Values:
-    return {"found": await find_payments(visit.bank, Filter.of(visit), visit.text("page")), "outcomes": OUTCOMES}
+    return {"found": await find_payments(visit.bank, read_filter(visit), visit.text("page")), "outcomes": OUTCOMES}
 
 
 async def holds(visit: Visit) -> Values:

@@ -8,6 +8,7 @@ from typing import Final, Protocol
 from bankd.base.text.units import format_money
 from bankd.client import NEVER, Transfer
 from bankd.client.toolkit.causes import NOTHING_KNOWN, Background, Wording, used_text
+from bankd.client.toolkit.totals import figure
 from bankd.types import NO_CEILING, NO_FLOOR, LegKind, Reason
 from bankd.values.times import to_datetime
 from bankd.values.velocity_limits import Limit, LimitUse
@@ -25,6 +26,7 @@ _KINDS: Final = {
     LegKind.UPDATE: "Change of settings",
     LegKind.CURRENCY: "New currency",
     LegKind.CLOSE_PERIOD: "Closing of a period",
+    LegKind.EXTEND: "Extension",
     LegKind.EXPIRE: "Expiry",
     LegKind.EMPTY: "Transfer",
 }
@@ -86,18 +88,9 @@ def kind(row: Transfer) -> str:
     return "Refund" if row.reverses else _KINDS.get(row.kind, row.kind.capitalize())
 
 
-def figure(row: Transfer) -> int:
-    """Return what a row moved, reserved or gave back, or else what it asked for. It is 0 for "all that is left"."""
-    if row.kind is LegKind.HOLD:
-        return (row.held or 0) if row.ok else row.asked
-    if row.kind in (LegKind.RELEASE, LegKind.EXPIRE):
-        return row.released or row.asked
-    return row.amount if row.ok or row.sweep else row.amount or row.asked
-
-
 def leg_amount(leg: Transfer) -> str:
     """A refused leg of a chain records the whole amount, and not the part that it would have moved."""
-    if leg.ok:
+    if leg.ok or leg.kind is LegKind.EXTEND:
         return money(leg, figure(leg))
     if is_open_amount(leg) and figure(leg):
         return f"up to {money(leg, upper_bound(leg))}"

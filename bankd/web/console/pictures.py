@@ -10,8 +10,9 @@ from typing import Final
 import attrs
 
 from bankd.client import Transfer
+from bankd.client.toolkit.totals import add_up, figure
 from bankd.types import LegKind, Reason
-from bankd.web.console.notation import figure, is_open_amount, upper_bound
+from bankd.web.console.notation import is_open_amount, upper_bound
 from bankd.web.console.payment import total_text
 
 BOX_PX: Final = 68  # the height of an account in a flow, with its gap; console.css has the same
@@ -110,11 +111,11 @@ def _box(account: str, legs: Sequence[Transfer]) -> Box:
     """In a refused chain, the account that all legs share has the whole amount. The others have only a bound."""
     is_shared = legs[1:] and any(leg.continues for leg in legs)
     if not is_shared and all(not leg.ok and is_open_amount(leg) for leg in legs):
-        return Box(account, f"up to {total_text(legs, upper_bound)}")
-    return Box(account, total_text(legs))
+        return Box(account, f"up to {total_text(add_up(legs, upper_bound))}")
+    return Box(account, total_text(add_up(legs)))
 
 
 def _style(leg: Transfer) -> str:
     if leg.ok:
-        return "reserved" if leg.kind is LegKind.HOLD and leg.held else "moved" if leg.amount else "idle"
+        return "reserved" if leg.held and not leg.amount else "moved" if leg.amount else "idle"
     return "idle" if leg.reason is Reason.OTHER_LEG_REFUSED else "stopped"

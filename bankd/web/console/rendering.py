@@ -9,7 +9,7 @@ from starlette.requests import Request
 from bankd import __version__
 from bankd.client.toolkit.rows import transaction_id
 from bankd.types import NO_CEILING, NO_FLOOR, OPENING_ACCOUNT
-from bankd.web.console import notation
+from bankd.web.console import notation, payment
 
 
 def link(path: str, /, **query: object) -> str:
@@ -45,6 +45,7 @@ _TEMPLATES: Final = Environment(
 _TEMPLATES.globals.update(
     link=link,
     say=notation,
+    show=payment,
     transaction_id=transaction_id,
     version=__version__,
     NO_CEILING=NO_CEILING,

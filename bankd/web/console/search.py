@@ -9,22 +9,21 @@ from typing import Final
 import attrs
 
 from bankd.base.text.currency_signs import is_known_sign, split_signs
-from bankd.client import Account
+from bankd.client import Account, Payment
 from bankd.errors import InvalidArgument, NotAllowed
 from bankd.web.console import notation
 from bankd.web.console.amounts import Amount
 from bankd.web.console.days import split_day
-from bankd.web.console.filters import Filter, read_label
+from bankd.web.console.filters import read_filter, read_label
 from bankd.web.console.finding import Found, find_accounts
 from bankd.web.console.lists import FEW
 from bankd.web.console.page import Values, Visit
-from bankd.web.console.payment import Payment
 from bankd.web.console.payment_list import find_payments
 
 SEARCH_CHARS_MAX: Final = 1000  # No id, reference or label is as long.
 SHARE: Final = 0.15  # of a page's time, for each way to read the text
 EXACT_SHARE: Final = 0.5  # A search for a reference or a label is so fast that it may reach the end.
-TOTALS_SHARE: Final = 0.75  # The console adds up totals itself, which takes longer than a search by a node.
+TOTALS_SHARE: Final = 0.75  # The client adds up totals itself, which takes longer than a search by a node.
 
 _NUMBER: Final = re.compile(r"(?:\A|\s)\W*\d(?![0-9a-fA-F]{7})|\d[.,]\d")  # but not the beginning of a UUID
 _TIME: Final = re.compile(
@@ -79,7 +78,7 @@ class _Results:
         # If a text is not valid as an id, a prefix or a reference, then nothing has it.
         no_such_name = suppress(ValueError, InvalidArgument, NotAllowed)
         with no_such_name:
-            payment = await Payment.read(self.visit.bank, text)
+            payment = await self.visit.bank.get_payment(text)
             self._add("The transaction with this id", {}, Found([payment] if payment else [], "", is_cut=False))
         with no_such_name:
             await self._accounts("that begin with this", {"prefix": text})
@@ -100,7 +99,7 @@ class _Results:
             return
         await self._payments("of this amount", {"amount": text}, day, TOTALS_SHARE)
         if self.parts[-1].found.is_cut:  # A search for single legs reaches much further back in the same time.
-            for minor_units in sorted(set[int]().union(*amount.meanings.values())):
+            for minor_units in amount.minor_units:
                 await self._payments("with a single leg of this amount", {"amount": text, "leg": str(minor_units)}, day)
 
     async def read_as_words(self, text: str, day: date | None) -> None:
@@ -124,11 +123,11 @@ class _Results:
     ) -> None:
         if day is not None:
             words, query = f"{words} on {day:%A}, {notation.day(day)}", {**query, "from": str(day), "to": str(day)}
-        wanted = Filter.of(attrs.evolve(self.visit, query=query))
+        wanted = read_filter(attrs.evolve(self.visit, query=query))
         self._add(f"Payments {words}", query, await find_payments(self.visit.bank, wanted, limit=FEW, share=share))
 
     def _add(self, heading: str, query: Mapping[str, str], found: Found[Payment]) -> None:
         """Leave out the payments that are shown already. Otherwise one payment would look like a double charge."""
-        new = [payment for payment in found.rows if payment.transaction.tx_id not in self._shown]
-        self._shown.update(payment.transaction.tx_id for payment in new)
+        new = [payment for payment in found.rows if payment.tx_id not in self._shown]
+        self._shown.update(payment.tx_id for payment in new)
         self.parts.append(Part(heading, "payments", query, attrs.evolve(found, rows=new)))

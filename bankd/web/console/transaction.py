@@ -7,14 +7,15 @@ from typing import Final
 import attrs
 
 from bankd.base.text.shell import shell_command
-from bankd.client import Account, BankClient, Transfer
+from bankd.client import Account, BankClient, Payment, PaymentState, Transfer
 from bankd.client.toolkit.causes import BY_SETTINGS, NOTHING_KNOWN, Background
+from bankd.client.toolkit.payments import PaymentConditions, captures_of, charges_of, counted_legs, make_payment
+from bankd.client.toolkit.totals import is_charge
 from bankd.errors import AccountNotFound, NotAllowed
 from bankd.types import NO_FLOOR, LegKind, Reason
-from bankd.web.console.filters import Filter
 from bankd.web.console.finding import Found
 from bankd.web.console.page import NotFound, Values, Visit
-from bankd.web.console.payment import Payment, State, chains_of, has_moved, refund_ids, total_text
+from bankd.web.console.payment import chains_of, stopped_leg, sums, total_text
 from bankd.web.console.payment_list import find_payments
 from bankd.web.console.pictures import flow
 
@@ -24,16 +25,16 @@ FOLLOWERS_MAX: Final = 50  # Each takes a call. The legs and the holds link to a
 
 async def transaction(visit: Visit) -> Values:
     bank = visit.bank
-    payment = await Payment.read(bank, visit.id())
+    payment = await bank.get_payment(visit.id())
     if payment is None:
         raise NotFound(f"no transaction that you may see has the id {visit.id()}")
-    found, stopped, skipped = payment.transaction, payment.stopped, visit.whole("page") or 0
+    found, stopped, skipped = payment.transaction, stopped_leg(payment), visit.whole("page") or 0
     legs = found.legs[skipped : skipped + LEGS]
     hold_ids = dict.fromkeys(leg.tx_id if leg.tx_id in payment.holds else leg.hold for leg in legs)
     holds = [payment.holds.get(hold_id) or await bank.get_hold(hold_id) for hold_id in hold_ids if hold_id]
     followers, has_more = await _followers(bank, payment)
     refusals = await _refused_followers(bank, payment, visit.text("refusals"))
-    refused = [attrs.evolve(one, account="") for one in refusals.rows]
+    refused = [make_payment(one.transaction, counted_legs(one.transaction, ""), {}) for one in refusals.rows]
     chains = chains_of(found.legs)
     if stopped is not None and stopped.tx_id in chains and chains[stopped.tx_id].is_waterfall:
         # The last leg lacks this flag, so its cause would be worded as that of several sources.
@@ -42,15 +43,15 @@ async def transaction(visit: Visit) -> Values:
         "payment": payment,
         "transaction": found,
         "legs": legs,
-        "refunds": {leg.tx_id: await refund_ids(bank, leg) for leg in legs},
+        "refunds": {leg.tx_id: await _refund_ids(bank, leg) for leg in legs},
         "next": skipped + LEGS if found.legs[skipped + LEGS :] else None,
-        "total": total_text(payment.legs),
+        "total": total_text(sums(payment)),
         "chains": chains,
         "flow": flow(found.legs),
         "stopped": stopped,
         "known": await _background(bank, stopped) if stopped else NOTHING_KNOWN,
         "holds": [*filter(None, holds)],
-        "followers": sorted([*followers, *refused], key=lambda one: one.transaction.index),
+        "followers": sorted([*followers, *refused], key=lambda one: one.index),
         "has_more_followers": has_more,
         "refusals": refusals,
         "commands": [shell_command("bankctl reverse", tx_id) for tx_id in _ids_to_refund(payment)],
@@ -59,20 +60,26 @@ async def transaction(visit: Visit) -> Values:
 
 
 async def _followers(bank: BankClient, payment: Payment) -> tuple[Sequence[Payment], bool]:
-    """Return the captures, releases and refunds that took effect, and whether there are more than FOLLOWERS_MAX."""
+    """Return the changes of its holds and its refunds, and whether there are more than FOLLOWERS_MAX."""
     row_ids = [row.tx_id for hold in payment.holds.values() for row in hold.rows if row.kind is not LegKind.EXPIRE]
-    refunded = [row for row in payment.charges if row.reversed]
+    refunded = [row for row in charges_of(payment.legs, payment.holds) if row.reversed]
     for row in refunded[:FOLLOWERS_MAX]:
-        row_ids += await refund_ids(bank, row)
+        row_ids += await _refund_ids(bank, row)
     seen = {leg.tx_id for leg in payment.transaction.legs}
     followers: list[Payment] = []
     for row_id in row_ids:
-        if row_id not in seen and (follower := await Payment.read(bank, row_id)):
+        if row_id not in seen and (follower := await bank.get_payment(row_id)):
             if len(followers) == FOLLOWERS_MAX:
                 return followers, True
             followers.append(follower)
             seen.update(leg.tx_id for leg in follower.transaction.legs)
     return followers, len(refunded) > FOLLOWERS_MAX
+
+
+async def _refund_ids(bank: BankClient, leg: Transfer) -> Sequence[str]:
+    """Return the ids of the rows that paid a leg back. A transaction's legs have only the sum of these."""
+    found = await bank.get_transfer_status(leg.tx_id) if leg.reversed else None
+    return () if found is None else found.reversals
 
 
 async def _refused_followers(bank: BankClient, payment: Payment, start: str) -> Found[Payment]:
@@ -87,13 +94,15 @@ async def _refused_followers(bank: BankClient, payment: Payment, start: str) -> 
         name for name in (first.source, first.target) if all(name in (leg.source, leg.target) for leg in payment.legs)
     ]
     readable = await _accounts(bank, shared)
-    wanted = Filter(
-        account=min(readable, key=lambda name: readable[name].floor == NO_FLOOR, default=""),  # External ones are busy.
-        since=payment.transaction.time_ns,
-        outcome=State.REFUSED,
-        follows=frozenset(row.tx_id for row in (*payment.legs, *payment.captures)),
+    account = min(readable, key=lambda name: readable[name].floor == NO_FLOOR, default=None)  # External ones are busy.
+    ids = {row.tx_id for row in (*payment.legs, *captures_of(payment.holds))}
+    wanted = PaymentConditions(
+        since=payment.time_ns,
+        state=PaymentState.REFUSED,
+        where=lambda later: any((leg.reverses or leg.hold or leg.named_hold) in ids for leg in later.transaction.legs),
+        newest_first=False,
     )
-    return await find_payments(bank, wanted, start)
+    return await find_payments(bank, wanted, start, account=account)
 
 
 def _ids_to_refund(payment: Payment) -> list[str]:
@@ -102,7 +111,7 @@ def _ids_to_refund(payment: Payment) -> list[str]:
     It refuses a whole transaction that includes a refund, or of which a tenant sees only some legs.
     """
     legs = payment.transaction.legs
-    left = [leg.tx_id for leg in reversed(legs) if has_moved(leg) and not leg.reverses and leg.reversed < leg.amount]
+    left = [leg.tx_id for leg in reversed(legs) if is_charge(leg) and leg.reversed < leg.amount]
     is_whole = len(legs) >= legs[0].legs and not any(leg.reverses for leg in legs)
     return [payment.transaction.tx_id] if left and is_whole else left
 

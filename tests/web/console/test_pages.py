@@ -15,7 +15,7 @@ from starlette.testclient import TestClient
 
 from bankd.books import Chart
 from bankd.cli.demo.local_cluster import free_ports
-from bankd.client import BankClient, Transfer, TransfersPage
+from bankd.client import BankClient, PaymentsPage, Transfer, TransfersPage
 from bankd.types import TransferStatus
 from bankd.web import create_app, places
 from bankd.web.console import books, finding, notation, page, session, statement
@@ -109,14 +109,14 @@ def test_amount_is_not_found_in_a_currency_with_other_decimals(web):
 
 
 def test_search_that_has_not_reached_the_end_says_so_and_goes_on(web, monkeypatch):
-    list_transfers = BankClient.list_transfers
+    list_payments = BankClient.list_payments
 
     async def with_an_empty_first_page(self, account, *, page_token, **options):
         if not page_token:
-            return TransfersPage((), "further", 1, 0)
-        return await list_transfers(self, account, **options)
+            return PaymentsPage((), "p_further", 1, stopped_early=True)
+        return await list_payments(self, account, **options)
 
-    monkeypatch.setattr(BankClient, "list_transfers", with_an_empty_first_page)
+    monkeypatch.setattr(BankClient, "list_payments", with_an_empty_first_page)
     monkeypatch.setattr(finding, "SEARCH_S", 0)
     first = web.get("/search?q=INV-1002")
     assert "The search has not reached the end" in text_of(first)

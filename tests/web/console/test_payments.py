@@ -8,11 +8,12 @@ from datetime import date, timedelta
 
 import pytest
 
-from bankd.client import NO_FLOOR, legs
+from bankd.client import NO_FLOOR, TransferRequest, legs
+from bankd.client.payments import search
 from bankd.embedded import open_bank
 from bankd.errors import TransferRefused
 from bankd.types import Currency
-from bankd.web.console import finding, notation, payment_list, transaction
+from bankd.web.console import finding, notation, transaction
 from bankd.web.console.amounts import Amount
 from bankd.web.console.days import split_day
 from tests.waiting import wait_until
@@ -30,10 +31,8 @@ LINES = {
     "all-back": "Refund 49.90 EUR",
     "refused": "Refused Insufficient funds 1,250.00 EUR",
     "passed-on": "Paid 100.00 EUR",
-    "held": "Held 1.00 EUR captured 19.00 EUR still held 20.00 EUR hold",
-    "captured": "Captured 15.00 EUR captured 20.00 EUR hold",
+    "held": "Held 1.00 EUR captured 19.00 EUR hold",
     "released": "Released 20.00 EUR hold",
-    "returned": "Refunded 20.00 EUR captured 20.00 EUR hold",
     "first-night": "Paid 1.00 EUR",
     "bill": "Paid 15.00 EUR",
     "wrong-bill": "Refunded 20.00 EUR",
@@ -98,12 +97,17 @@ def ids(found):
     return " ".join(tx_id for tx_id, _ in found if tx_id in LINES)
 
 
+def take_small_steps(monkeypatch):
+    monkeypatch.setattr(search, "PAGE_RECORDS_MAX", 3)
+    monkeypatch.setattr(search, "STEP_PAYMENTS", 1)
+    monkeypatch.setattr(finding, "SEARCH_S", 0)
+
+
 @pytest.fixture(params=["in one page", "in small steps"])
 def steps(request, monkeypatch):
-    """In small steps, the node's pages end within transactions, and the time is up after each transaction."""
+    """In small steps, the node's pages end within transactions, and the time is up after each of them."""
     if request.param == "in small steps":
-        monkeypatch.setattr(payment_list, "SIFTED", 3)
-        monkeypatch.setattr(finding, "SEARCH_S", 0)
+        take_small_steps(monkeypatch)
 
 
 def test_each_payment_has_one_line_with_its_total_and_its_state_now(web, steps):
@@ -137,7 +141,8 @@ def test_filter_finds_each_payment_once(web, steps, address, found):
 @pytest.mark.parametrize(
     ("query", "found"),
     [
-        *((f"show={state}", state) for state in ("held", "captured", "released", "expired")),
+        *((f"show={state}", state) for state in ("held", "released", "expired")),
+        ("show=captured", "first-night bill"),
         ("show=paid", "paid passed-on first-night bill"),
         ("show=partly refunded", "partly"),
         ("show=refunded&amount=49.90", "refunded"),
@@ -166,20 +171,6 @@ def test_new_payments_do_not_shift_the_next_page(web, bank):
     assert [tx_id for tx_id, _ in lines(follow(web, first, "Show more"))] == ["busy-1", "busy-0"]
 
 
-def test_texts_of_a_payment_are_found_although_its_legs_have_their_own(web, bank):
-    bank.create_account("florist")
-    parts = [legs.transfer("cards", "florist", 11, memo=name, reference=name) for name in ("price", "tip")]
-    bank.submit(parts, tx_id="flowers", memo="Wedding bouquet", reference="F-9")
-    for address in (
-        "/search?q=wedding",
-        "/payments?reference=F-9",
-        "/payments?words=bouquet tip&amount=0.22&show=paid",
-        "/account?id=florist&words=wedding",
-    ):
-        assert [tx_id for tx_id, _ in lines(web.get(address))] == ["flowers"], address
-    assert lines(web.get("/account?id=florist&words=funeral")) == []
-
-
 def test_saved_address_of_a_later_page_of_rows_opens_at_the_same_payment(web, bank):
     kinds, index = ["transfer", "capture", "hold"], bank.get_transaction("bill").index
     of_bank = bank.list_transfers(prefix="ann", kinds=kinds, newest_first=True, limit=2)
@@ -187,6 +178,13 @@ def test_saved_address_of_a_later_page_of_rows_opens_at_the_same_payment(web, ba
     kinds += ["release", "expire"]
     own = bank.list_transfers("ann", kinds=kinds, newest_first=True, limit=2, until_index=index)
     assert lines(web.get(f"/account?id=ann&at_index={index}&page={own.next_page_token}"))[0][0] == "returned"
+    assert lines(web.get(f"/payments?prefix=ann&page=0~{of_bank.next_page_token}~1~sorry"))[0][0] == "wrong-bill"
+
+
+def test_captured_hold_has_no_line_but_is_found_by_its_id(web):
+    assert "captured" not in dict(all_lines(web, "/payments"))
+    assert lines(web.get("/search?q=captured")) == [("captured", "Captured 15.00 EUR captured 20.00 EUR hold")]
+    assert lines(web.get("/search?q=returned")) == [("returned", "Refunded 20.00 EUR captured 20.00 EUR hold")]
 
 
 def test_amount_and_day_take_one_search_or_one_more_click(web, bank, monkeypatch):
@@ -213,7 +211,7 @@ def test_search_says_what_it_could_not_read(web, text):
 
 
 def test_search_without_time_for_all_totals_still_finds_a_single_leg(web, monkeypatch):
-    monkeypatch.setattr(finding, "SEARCH_S", 0)
+    take_small_steps(monkeypatch)
     answer = web.get("/search?q=100")
     assert ids(lines(answer)) == "passed-on"
     assert "The search has not reached the end" in text_of(answer)
@@ -227,10 +225,26 @@ def test_page_of_a_payment_has_all_that_followed(web, monkeypatch):
     assert "What followed" not in read(web, "/transaction", id="paid")
     monkeypatch.setattr(transaction, "FOLLOWERS_MAX", 1)
     assert "may be incomplete" in read(web, "/transaction", id="returned")
-    monkeypatch.setattr(finding, "SEARCH_S", 0)
+    take_small_steps(monkeypatch)
     first = web.get("/transaction?id=partly")
     assert "has not reached the end" in text_of(first)
     assert ids(lines(follow(web, first, "Keep searching"))) == "fee-back"
+
+
+def test_texts_of_a_payment_are_found_although_its_legs_have_their_own(web, bank):
+    bank.create_account("florist")
+    bank.transfer_many([TransferRequest("cards", "florist", 1)] * 310)
+    parts = [legs.transfer("cards", "florist", 11, memo=name, reference=name) for name in ("price", "tip")]
+    bank.submit(parts, tx_id="flowers", memo="Wedding bouquet", reference="F-9")
+    for address in (
+        "/search?q=wedding",
+        "/payments?reference=F-9",
+        "/payments?words=bouquet tip&amount=0.22&show=paid",
+        "/account?id=florist&words=wedding",
+        "/payments?prefix=flo&words=wedding",
+    ):
+        assert [tx_id for tx_id, _ in lines(web.get(address))] == ["flowers"], address
+    assert lines(web.get("/account?id=florist&words=funeral")) == []
 
 
 @pytest.mark.tools
