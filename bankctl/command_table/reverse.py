@@ -24,6 +24,7 @@ or be one waterfall.
 
 Without TX_ID, it reverses all payments that match --reference, --label and --caller, between --since and --until. It shows their count and total, and
 asks. It takes whole transactions, at most 100,000 legs, and is safe to run again. The exit code is 1 if some were refused, and 3 if none matches.
+Open holds, and captures that match only through their holds, are left out with a warning, unless you give --holds.
 This form has no time limit unless you give --timeout."""
 SEE_HELP: Final = "see bankctl reverse --help"
 
@@ -44,6 +45,8 @@ OF_SELECTION: Final = (
     SINCE,
     UNTIL,
     TIMEZONE,
+    Flag("--holds", "also release the open holds of the selection, and refund the captures of its holds"),
+    Flag("--keep-dates", "for a selection: let each reversal count on the day of its payment, unless that is closed"),
     Flag("--dry-run", "for a selection: say what would be reversed or refused, and send nothing"),
     YES,
 )

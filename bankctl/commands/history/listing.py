@@ -1,13 +1,14 @@
 """`history`: the transfers and captures of an account, or of all, and other kinds of rows if they are asked for."""
 
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from datetime import datetime, tzinfo
 from itertools import chain, islice
 from typing import Final, Unpack
 
 import attrs
 
-from bankctl.errors import usage
+from bankctl.errors import CommandFailed, usage
 from bankctl.ledger.currencies import Currencies, read_amount
 from bankctl.ledger.outcomes import STATUS, WORDS, optional_columns, row_of
 from bankctl.ledger.rows import AMOUNT, OF_CARDS, OF_SPENDING, OF_WATERFALLS, OTHER_KINDS, leg_columns, needs_wide
@@ -16,10 +17,11 @@ from bankctl.printing.columns import EXACT_TEXT, INT, MONEY, TEXT, TIME, Column
 from bankctl.printing.output import Listing
 from bankctl.session.command_context import HISTORY_S, PAGE_ROWS, CommandContext
 from bankd.base.text.money_text import parse_money
-from bankd.client import TransfersPage
+from bankd.client import Payment, Transaction, Transfer, TransfersPage
 from bankd.client.toolkit.argument_types import Conditions
-from bankd.errors import Exit
-from bankd.types import Currency, LegKind, ReadMode
+from bankd.client.toolkit.payments import PaymentConditions
+from bankd.errors import BankError, Exit
+from bankd.types import PAYMENT_KINDS, Currency, LegKind, ReadMode
 
 HISTORY: Final = (
     Column("time", TIME),
@@ -44,6 +46,11 @@ WITHOUT_CALLER: Final = (
     "Reads, accounts that were opened without settings, and rows from before cluster version 7 record no caller, so "
     "they are not listed. The logs of the nodes have denied calls and changes of the cluster."
 )
+ELSEWHERE: Final = (
+    "on a hold or on the header of a transaction, and these rows are not listed. "
+    "To see them, add --kind hold,transaction and name no account."
+)
+HINT_S: Final = 0.5  # to search for such a payment
 
 
 def history(
@@ -73,7 +80,7 @@ def history(
     only = _currency(context, account, currency) if currency or amount_min or amount_max else None
     least, most = _amounts(amount_min, amount_max, only) if only else (None, None)
     page_rows = PAGE_ROWS if currency else min(limit or PAGE_ROWS, PAGE_ROWS)
-    found = pages(
+    found = _pages(
         context,
         account,
         page_rows,
@@ -104,7 +111,33 @@ def history(
     context.printer.listing(Listing("transfers", HISTORY, map(row_of, transfers), is_wide=is_wide))
     if caller:
         context.printer.note(WITHOUT_CALLER)
+    if (text or reference or label) and not kind:
+        wanted = PaymentConditions(text=text, reference=reference or "", labels=label, prefix=prefix or "")
+        _note_unlisted(context, account, wanted | {"since": since_ns, "until": until_ns, "read": read})
     return Exit.OK
+
+
+def _note_unlisted(context: CommandContext, account: str | None, wanted: PaymentConditions) -> None:
+    """Say if a payment has the wanted texts on its header or on a hold, but on none of the rows that were listed."""
+
+    def has_texts(row: Transfer | Transaction) -> bool:
+        has_text = any(wanted["text"].casefold() in one.casefold() for one in (row.memo, row.reference))
+        has_labels = (wanted["labels"] or {}).items() <= row.labels.items()
+        return has_text and has_labels and wanted["reference"] in ("", row.reference)
+
+    def is_unlisted(payment: Payment) -> bool:
+        if any(leg.kind in PAYMENT_KINDS and has_texts(leg) for leg in payment.legs):
+            return False
+        return has_texts(payment.transaction) or any(leg.held is not None for leg in payment.transaction.legs)
+
+    context.printer.flush()
+    with suppress(BankError, CommandFailed):  # The list is complete, and must not fail for a hint.
+        conditions = wanted | {"where": is_unlisted}
+        page = context.bank.list_payments(account, limit=1, search_s=HINT_S, timeout_s=context.left_s(), **conditions)
+        if page.payments:
+            context.printer.note(f"The payment {page.payments[0].tx_id} matches {ELSEWHERE}")
+        elif page.stopped_early:
+            context.printer.note(f"Further payments may match {ELSEWHERE}")
 
 
 def _currency(context: CommandContext, account: str | None, code: str | None) -> Currency:
@@ -134,7 +167,7 @@ def _in_currency(page: TransfersPage, currency: Currency) -> TransfersPage:
     return attrs.evolve(page, transfers=tuple([row for row in page.transfers if row.currency == currency.code]))
 
 
-def pages(
+def _pages(
     context: CommandContext, account: str | None, page_rows: int = PAGE_ROWS, **conditions: Unpack[Conditions]
 ) -> Iterator[TransfersPage]:
     """All pages of a history, each within what is left of --timeout."""

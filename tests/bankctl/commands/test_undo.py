@@ -3,12 +3,11 @@
 import re
 import shlex
 
-import attrs
 import pytest
 
 from bankctl.commands.payments import undo
-from bankctl.commands.payments.undo import plan
-from bankd.client import SyncBankClient
+from bankd.client.payments import undo as library
+from bankd.client.transaction_operations import TransactionOperations
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 from tests.bankctl.harness import Keyboard, bankctl
@@ -96,29 +95,23 @@ def test_of_two_runs_at_once_only_one_pays(ask, monkeypatch):
 
 
 def test_a_run_that_is_interrupted_before_an_answer_is_finished_by_the_next(ask, monkeypatch):
-    submit_many = SyncBankClient.submit_many
+    submit_many = TransactionOperations.submit_many
 
-    def interrupted(*arguments, **options):
-        submit_many(*arguments, **options)
+    async def interrupted(*arguments, **options):
+        await submit_many(*arguments, **options)
         raise KeyboardInterrupt
 
     with monkeypatch.context() as patch:
-        patch.setattr(plan, "LEGS_MAX", 2)
-        patch.setattr(SyncBankClient, "submit_many", interrupted)
+        patch.setattr(library, "LEGS_MAX", 2)
+        patch.setattr(TransactionOperations, "submit_many", interrupted)
         assert undo.RUN_AGAIN in ask(UNDO).err
     assert ask(UNDO).lines[1:] == ["reversed: 1 payment, total 1.00", "already reversed: 1 payment, total 2.50"]
-
-
-def test_a_transaction_with_legs_that_a_tenant_does_not_see_is_refused(ask, server):
-    with SyncBankClient(server.address) as bank:
-        whole = bank.get_transaction("two")
-    assert plan.plan_undo(attrs.evolve(whole, legs=whole.legs[:1])).outcome is plan.Outcome.REFUSED
 
 
 def test_it_says_what_it_cannot_undo(ask):
     ask("reverse two --label job=9")
     ask("submit --label job=9 --leg 'open eve' --leg 'transfer acct1 eve 1'")
-    assert ask("reverse --label job=9 --yes").err.splitlines() == [
+    assert ask("reverse --label job=9 --yes --keep-dates").err.splitlines() == [
         "warning: refunds of 2 payments match, too, but a refund cannot be reversed",
         "warning: legs that moved no money are not undone: open",
     ]
@@ -126,7 +119,7 @@ def test_it_says_what_it_cannot_undo(ask):
 
 
 def test_a_slip_reverses_nothing(ask, monkeypatch):
-    monkeypatch.setattr(undo, "LEGS_SELECTED_MAX", 2)
+    monkeypatch.setattr(library, "LEGS_SELECTED_MAX", 2)
     for words, said in {
         "--since 2020-01-01 --yes": "needs TX_ID, or a selection",
         "--caller shop --yes": "add --since",

@@ -1,0 +1,203 @@
+"""`reverse` without an id: plan to pay back all payments with a reference, labels or a caller, ask, and do it."""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import date, datetime, tzinfo
+from functools import partial
+from typing import Final
+
+from bankctl.errors import Reached, usage
+from bankctl.ledger.causes import cause
+from bankctl.parsing.periods import period
+from bankctl.parsing.slips import warn_of_value_dates
+from bankctl.printing.columns import (
+    CURRENCY,
+    EXACT_TEXT,
+    INT,
+    MONEY,
+    TEXT,
+    WORD,
+    YES_NO,
+    Column,
+    Row,
+    currency_values,
+    to_the_millisecond,
+)
+from bankctl.printing.output import Format, Listing, Record
+from bankctl.session.command_context import CommandContext
+from bankctl.session.confirmation import ask_user
+from bankd.base.terminal.terminal import Progress
+from bankd.base.text.units import format_money
+from bankd.client import Reversal, UndoOutcome, UndoPlan, UndoResult
+from bankd.errors import Exit, InvalidArgument
+from bankd.types import PAYMENT_KINDS, LegKind
+
+RUN_AGAIN: Final = "run the same command again for the rest"
+NAMED_MAX: Final = 10  # ids in a warning
+_UNDONE_OR_HARMLESS: Final = frozenset({*PAYMENT_KINDS, LegKind.HOLD, LegKind.EMPTY, LegKind.CHECK})
+
+COUNTS: Final = {outcome: Column(outcome.value.replace(" ", "_"), INT) for outcome in UndoOutcome}
+HEAD: Final = (Column("dry_run", YES_NO), *COUNTS.values(), Column("left_out", INT))
+# A row for each leg of a reversal. All legs of one reversal have the same outcome.
+LEGS: Final = (
+    Column("reverses", EXACT_TEXT),
+    Column("from", EXACT_TEXT),
+    Column("to", EXACT_TEXT),
+    Column("amount", MONEY),
+    Column("outcome", WORD),
+    Column("reason", WORD, aside=True),
+    Column("cause", TEXT, aside=True),
+    Column("tx_id", EXACT_TEXT, "TX ID", aside=True),
+    *CURRENCY,
+)
+
+
+def reverse_selected(
+    context: CommandContext,
+    *,
+    reference: str | None,
+    label: Mapping[str, str],
+    caller: str | None,
+    prefix: str | None,
+    since: datetime | None,
+    until: datetime | None,
+    timezone: tzinfo,
+    holds: bool,
+    memo: str,
+    value_date: date | None,
+    keep_dates: bool,
+    force: bool,
+    dry_run: bool,
+    yes: bool,
+) -> Exit:
+    printer = context.printer
+    since_ns, until_ns = period(since, until, timezone)
+    warn_of_value_dates(printer, [value_date])
+    try:
+        with printer.progress() as progress:
+            plan = context.bank.plan_undo(
+                reference=reference,
+                labels=label or None,
+                caller=caller,
+                prefix=prefix or "",
+                since=since_ns,
+                until=until_ns,
+                holds=holds,
+                memo=memo,
+                value_date=value_date,
+                keep_dates=keep_dates,
+                timezone=timezone,
+                force=force,
+                timeout_s=context.left_s(),
+                on_progress=partial(_show, progress),
+            )
+    except InvalidArgument as error:
+        if error.reason != "SELECTION_TOO_LARGE":
+            raise
+        raise usage(
+            error.refusal.message, "divide it with --since and --until, and begin with the latest part"
+        ) from None
+    for warning in _warnings(plan, keep_dates=keep_dates):
+        printer.warn(warning)
+    if plan.denied and dry_run:
+        printer.warn("this caller may not send some of these reversals")
+    if plan.payments and not (dry_run or yes or plan.denied):
+        ask_user(context, *_summary(plan.reversals), "A reversal cannot be reversed.")
+    done = plan if dry_run else _send(context, plan)
+    printer.listing(_listing(done.reversals, len(plan.left_out), dry_run=dry_run))
+    printer.flush()
+    if printer.format is not Format.TEXT:
+        for line in _summary(done.reversals):
+            printer.note(line)
+    if done.refused:
+        printer.note("each run tries the refused ones again" + ("" if force else "; --force skips floors and freezes"))
+        return Exit.REFUSED
+    return Exit.OK if done.reversals else Exit.NOT_FOUND
+
+
+def _show(progress: Progress, stage: str, done: int, total: int) -> None:
+    progress.report(stage, done, total)
+    if not done:  # The first request of a stage may take long.
+        progress.show(stage)
+
+
+def _send(context: CommandContext, plan: UndoPlan) -> UndoResult:
+    planned = len(plan.payments)
+
+    def note_progress(count: int, unanswered: int) -> None:
+        in_doubt = {"unanswered": str(unanswered)} if unanswered else {}
+        context.reached = Reached(f"{count:,} or more of {_payments(planned)} are reversed", RUN_AGAIN, in_doubt)
+        progress.report("reversing", count, planned)
+
+    with context.printer.progress() as progress:
+        return context.bank.undo(plan, timeout_s=context.left_s(), on_progress=note_progress)
+
+
+def _warnings(plan: UndoPlan, *, keep_dates: bool) -> Iterator[str]:
+    if refunded := {leg.reverses for refund in plan.refunds for leg in refund.legs if leg.reverses}:
+        yield f"refunds of {_payments(len(refunded))} match, too, but a refund cannot be reversed"
+    if others := sorted({leg.kind for one in plan.payments for leg in one.transaction.legs} - _UNDONE_OR_HARMLESS):
+        yield f"legs that moved no money are not undone: {', '.join(others)}"
+    if count := len(plan.left_out):
+        ids = ", ".join(one.tx_id for one in plan.left_out[:NAMED_MAX]) + (", ..." if count > NAMED_MAX else "")
+        yield f"{_payments(count)} with a matching hold left out: {ids} (--holds releases or refunds them)"
+    if plan.other_months:
+        hint = "their days are closed" if keep_dates else "--keep-dates gives each the value date of its payment"
+        yield f"some payments count in {', '.join(plan.other_months)}, but their reversals in another month ({hint})"
+
+
+def _payments(count: int) -> str:
+    return "1 payment" if count == 1 else f"{count:,} payments"
+
+
+def _summary(reversals: Sequence[Reversal]) -> Iterator[str]:
+    """Yield the period of the originals, and the count and total for each outcome."""
+    if not reversals:
+        yield "no payment matches"
+        return
+    times = [one.payment.time_ns for one in reversals]
+    yield f"{_payments(len(reversals))} from {to_the_millisecond(min(times))} to {to_the_millisecond(max(times))}"
+    for outcome in UndoOutcome:
+        if some := [one for one in reversals if one.outcome is outcome]:
+            held = [one for one in some if not one.payment.moved]
+            of_holds = f", of which {_total(held)} only held" if held else ""
+            yield f"{outcome}: {_payments(len(some))}, total {_total(some)}{of_holds}"
+
+
+def _listing(reversals: Sequence[Reversal], left_out: int, *, dry_run: bool) -> Listing:
+    """Return the result. As text it has a line only for each refused reversal."""
+    counts = Counter(one.outcome for one in reversals)
+    row = {"dry_run": dry_run, "left_out": left_out, **{column.key: counts[one] for one, column in COUNTS.items()}}
+    lines = ["dry run: nothing was sent", *_summary(reversals)] if dry_run else _summary(reversals)
+    rows = (leg for reversal in reversals for leg in _rows(reversal))
+    head = Record(HEAD, row, "\n".join(lines))
+    return Listing("reversals", LEGS, rows, lambda leg: str(leg["line"]), head, is_wide=True)
+
+
+def _total(reversals: Sequence[Reversal]) -> str:
+    totals, exponents = Counter[str](), {leg.currency: leg.exponent for one in reversals for leg, _ in one.parts}
+    for reversal in reversals:
+        totals.update(reversal.totals)
+    return " and ".join(format_money(total, exponents[code], code) for code, total in sorted(totals.items()))
+
+
+def _rows(reversal: Reversal) -> Iterator[Row]:
+    reason = why = line = ""
+    if (error := reversal.error) is not None:
+        reason, why = error.reason, error.refusal.message
+        if (result := reversal.result) is not None and result.reason is not None:
+            why = cause(result.legs[max(result.leg, 1) - 1])
+        line = f"  {reversal.payment.tx_id}  {_total([reversal])}  {reason}" + (f": {why}" if why else "")
+    for place, (leg, amount) in enumerate(reversal.parts):
+        yield {
+            "reverses": leg.tx_id,
+            "from": leg.target,
+            "to": leg.source,
+            "amount": amount,
+            "outcome": reversal.outcome.value,
+            "reason": reason or None,
+            "cause": why or None,
+            "tx_id": reversal.tx_id or None,
+            **currency_values(leg.currency, leg.exponent),
+            "line": "" if place else line,
+        }
