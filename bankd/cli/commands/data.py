@@ -217,8 +217,8 @@ RESTORE: Final = Command(
     details="""\
 Run it on each node of the new cluster. The data directory must be empty, and
 the command needs as much memory as a node. A copy of a node's snap/ and hist/
-folders together is a backup, too. If CONFIG does not exist and its name has no
-dot, it becomes the folder of a bank.
+folders together is a backup, too. If CONFIG does not exist, it becomes the
+folder of a bank, unless it ends like a configuration, as in .toml or .conf.
 
 From an archive, the command needs room for the bank in TMPDIR. For a cluster
 of several nodes, first make one file with `bankctl backup extract`.

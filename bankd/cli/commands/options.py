@@ -19,6 +19,8 @@ UNUSED_BY_GATEWAYS: Final = (
 )
 UNUSED_OFFLINE: Final = ("raft.", "gossip.", "limits.", "log.", "storage.snapshot_every", "storage.min_free")
 
+OTHER_CONFIG_ENDINGS: Final = ("cfg", "conf", "config", "ini", "json", "yaml", "yml")
+
 
 def declare_config(parser: Parser, *, or_folder: bool = False) -> None:
     folder = ". Or the folder of a bank, which needs no file; an empty folder becomes a new bank" if or_folder else ""
@@ -41,16 +43,22 @@ def load(options: argparse.Namespace, role: Role | None) -> LoadedConfig:
 def load_node(options: argparse.Namespace, *, or_new_folder: bool = False) -> Config:
     """Return the configuration of a node, for a command that takes a file or a folder.
 
-    With `or_new_folder`, a name that does not exist is a folder, unless it has a dot like a mistyped n1.toml.
+    With `or_new_folder`, a name that does not exist is a folder, unless it ends like a configuration file.
     """
-    is_new_folder = (
-        or_new_folder and not os.path.lexists(options.config or ".") and "." not in os.path.basename(options.config)
-    )
+    is_new_folder = or_new_folder and not os.path.lexists(options.config or ".") and not _names_config(options.config)
     if not os.path.isdir(options.config) and not is_new_folder:
         return load(options, Role.NODE).config
     from bankd.server.node.folder import load_folder
 
     return load_folder(Path(options.config).absolute(), overrides=options.overrides, environ=os.environ)
+
+
+def _names_config(name: str) -> bool:
+    """Whether a name ends in .toml, in a slip of that, or in what other programs call their configurations."""
+    from difflib import get_close_matches
+
+    ending = os.path.splitext(name)[1].lower().removeprefix(".")
+    return ending in OTHER_CONFIG_ENDINGS or bool(get_close_matches(ending, ["toml"], cutoff=0.75))
 
 
 def warn_of_unused_overrides(options: argparse.Namespace, unused: tuple[str, ...] = ()) -> None:
