@@ -1,0 +1,50 @@
+"""Let several pieces of `Work` send their requests at the same time, so that they share one round trip to the store."""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+import attrs
+
+from bankd.storage.replica.jobs import Work, next_step
+
+
+@attrs.frozen
+class Together:
+    """A step that consists of several calls. A driver may make them in any order, or at once. None of them raises."""
+
+    calls: list[Callable[[], None]]
+
+    def __call__(self) -> None:
+        for call in self.calls:
+            call()
+
+
+def together(*works: Work[Any]) -> Work[list[Any]]:
+    """Return the result of each work. Each step has the next request of all of them. The first error ends them all."""
+    results: list[Any] = [None] * len(works)
+    unfinished = dict(enumerate(works))
+    errors: dict[int, Exception] = {}
+
+    def attempt(number: int, step: Callable[[], None]) -> None:
+        try:
+            step()
+        except Exception as error:  # The work handles it, or raises it again.
+            errors[number] = error
+
+    while unfinished:
+        calls: list[Callable[[], None]] = []
+        for number, work in list(unfinished.items()):
+            try:
+                step = next_step(work, errors.pop(number, None))
+            except StopIteration as ended:
+                results[number] = ended.value
+                del unfinished[number]
+                continue
+            if isinstance(step, Together):
+                calls += step.calls
+            elif step is not None:
+                calls.append(partial(attempt, number, step))
+        if calls:
+            yield Together(calls)
+    return results
