@@ -201,6 +201,25 @@ class ArchiveUnreachable(NodeError):
     exit_code = Exit.UNAVAILABLE
 
 
+class BackupBehind(ArchiveUnreachable):
+    """`bank.backup.wait` has run out of time. The writes stand, but a lost machine may still lose them."""
+
+    reason = "BACKUP_BEHIND"
+
+
+class NoBackup(NodeError):
+    """A method of `bank.backup` was called, and the bank was opened without `backup=`."""
+
+    reason = "NO_BACKUP"
+    exit_code = Exit.USAGE
+
+
+class BankReplaced(NodeError):
+    """The archive shows that another bank has taken this one's place, by a restore or by `bankctl backup keep`."""
+
+    reason = "BANK_REPLACED"
+
+
 class ArchiveDamaged(NodeError):
     """An object of an archive is missing, or is not what was written."""
 

@@ -19,15 +19,22 @@ Several may run at once. SIGTERM or Ctrl-C ships what is left, for at most 5 s, 
 
 While the nodes or the store cannot be reached, it warns and keeps trying. With --once it fails after 30 s of that.
 
+--new-base repairs an archive whose check fails, also beside a running shipper. It reads every history file, and replaces the damaged ones and a damaged BANK.
+
 S3 needs the extra s3. Keys, region and endpoint come from the environment and the profiles of AWS."""
 CHECK_ABOUT: Final = """\
-Checks both ends of each timeline, that the newest snapshot has its history files, and that there is only one history. That takes a few requests.
+Checks both ends of each timeline, that no object which the newest moment needs is missing or in cold storage, and that there is only one history.
 --replay reads every object, replays the whole log, and compares the digests. It needs as much memory as a node, and room for the bank in TMPDIR.
 
 The exit code is 8 if the archive is damaged or too old, or has several histories."""
 PRUNE_ABOUT: Final = """\
 Keeps what is needed to restore every moment of that time, counted back from the newest entry. No transfer is lost: each later moment has the whole history.
-It may run beside a shipper, and may be interrupted. If the archive has several histories, they all stay until you --drop the wrong ones."""
+It may run beside a shipper, and may be interrupted. If the archive has several histories, they all stay until `backup keep` names the right one."""
+KEEP_ABOUT: Final = """\
+Ends a fork, or undoes a restore that has replaced the wrong bank. `backup list` shows the host and the folder of each timeline.
+All other timelines are marked as replaced, and their folders no longer open with this archive. Stop their banks yourself: one that runs only warns.
+
+Nothing is deleted, so you can still keep another timeline, until a prune deletes the replaced ones by their age."""
 EXTRACT_ABOUT: Final = """\
 Replays the archive up to a moment, compares the digests, and writes a backup as `snapshot save` does. Without --until and --index that is the last moment.
 A moment that the archive lacks is refused, and never rounded. It needs as much memory as a node, and room for the bank in TMPDIR."""
@@ -40,6 +47,7 @@ BACKUP_COMMANDS: Final = (
             Flag("--once", "catch up, and end"),
             Flag("--interval", "time between two objects of the log, from 100ms to 1h; so much can be lost", "TIME", parse_duration, "1s"),
             Flag("--metrics", "serve metrics for Prometheus at this address, without TLS or tokens", "HOST:PORT", split_address),
+            Flag("--new-base", "repair the archive: begin a new timeline now, with a snapshot"),
         ),
         about=RUN_ABOUT, timeout_s=None,
     ),
@@ -67,6 +75,12 @@ BACKUP_COMMANDS: Final = (
             attrs.evolve(YES, summary="with --drop: do not ask for confirmation"),
         ),
         about=PRUNE_ABOUT, timeout_s=None, ignores=REMOTE,
+    ),
+    Command(
+        ("backup", "keep"), "say which of several histories is the bank", "bankctl.commands.backup.pruning:keep_timeline",
+        ("backup keep s3://acme/bank 1", "backup keep /mnt/backup/bank 2"),
+        (ARCHIVE, Argument("timeline", "NUMBER", "the timeline of the right bank", parse_count)),
+        about=KEEP_ABOUT, timeout_s=None, ignores=REMOTE,
     ),
     Command(
         ("backup", "extract"), "write the bank of one moment to a file", "bankctl.commands.backup.archive:extract",

@@ -24,6 +24,7 @@ from bankd.types import (
 if TYPE_CHECKING:
     from bankd.client import legs
     from bankd.client.aio import BankClient, ClusterAdmin
+    from bankd.client.backup import Backup, BackupStatus, SyncBackup
     from bankd.client.core.columns.frames import to_pandas, to_polars
     from bankd.client.core.columns.results import TransferResults
     from bankd.client.dry_run_operations import AccountRequest, DryRunResult
@@ -62,6 +63,8 @@ _HOMES = {
     "Account": "results",
     "AccountRequest": "dry_run_operations",
     "AccountsPage": "results",
+    "Backup": "backup",
+    "BackupStatus": "backup",
     "Balance": "results",
     "BalanceSum": "transaction_results",
     "BankClient": "aio",
@@ -90,6 +93,7 @@ _HOMES = {
     "Statement": "statements",
     "StatementLine": "statements",
     "Sums": "transaction_results",
+    "SyncBackup": "backup",
     "SyncBankClient": "sync",
     "SyncClusterAdmin": "sync",
     "Transaction": "transaction_results",
@@ -115,6 +119,8 @@ __all__ = [
     "AccountsPage",
     "AtLeast",
     "AtMost",
+    "Backup",
+    "BackupStatus",
     "Balance",
     "BalanceSum",
     "BankClient",
@@ -144,6 +150,7 @@ __all__ = [
     "Statement",
     "StatementLine",
     "Sums",
+    "SyncBackup",
     "SyncBankClient",
     "SyncClusterAdmin",
     "Transaction",

@@ -10,6 +10,7 @@ from types import TracebackType
 from typing import Self
 
 from bankd.client.account_operations import AccountOperations
+from bankd.client.backup import Backup
 from bankd.client.bank_operations import BankOperations, LocalOperations
 from bankd.client.cluster_operations import ClusterOperations
 from bankd.client.drivers.aio_driver import AioDriver
@@ -73,6 +74,7 @@ class BankClient:
         self._driver = AioDriver(options, environment)
         self._options = options
         self.cluster = ClusterAdmin(self._driver, options)
+        self.backup = Backup(options)
 
     @classmethod
     def from_url(cls, url: str, **overrides: object) -> Self:

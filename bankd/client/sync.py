@@ -8,6 +8,7 @@ from types import TracebackType
 from typing import Self
 
 from bankd.client.account_operations import AccountOperations
+from bankd.client.backup import SyncBackup
 from bankd.client.bank_operations import BankOperations, LocalOperations
 from bankd.client.cluster_operations import ClusterOperations
 from bankd.client.drivers.sync_driver import SyncDriver
@@ -94,6 +95,7 @@ class SyncBankClient:
         self._driver = SyncDriver(options)
         self._options = options
         self.cluster = SyncClusterAdmin(self._driver, options)  # the calls for operators
+        self.backup = SyncBackup(options)
 
     @classmethod
     def from_url(cls, url: str, **overrides: object) -> Self:

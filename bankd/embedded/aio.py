@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 import anyio.to_thread
 
 from bankd.client.aio import BankClient
+from bankd.client.backup import Backup
 
 if TYPE_CHECKING:
     from bankd.embedded.backup import FolderBackup
@@ -24,6 +25,7 @@ class EmbeddedBank(BankClient):
         super().__init__(node.address, local_node=node, **options)
         self._node = node
         self._backup = backup
+        self.backup = Backup(self._options, backup)
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None

@@ -1,35 +1,47 @@
 """Run a shipper (server/shipper) beside an embedded bank: `open_bank(folder, backup=archive)`.
 
-Each process that has the folder open with a backup has a shipper. Only the one that holds a lock in the folder works,
-and the kernel passes the lock on when that process ends. The lock only saves requests: two shippers do no harm.
-It is not the lock of the host, because the host may be a process without a backup, such as `bankctl --data`.
+Each process that has the folder open with a backup has a shipper, and one of them has the turn (backup_locks.py). The
+others work only while a caller in their process waits, so no wait depends on a process that may be frozen.
+
+A broken backup never stops a sound bank. So the archive fails an opening in only three cases:
+
+- The bank has never shipped there, and the store refuses it. The name or the key is then most likely wrong.
+- The bank is empty, and the archive may hold the bank whose folder was lost.
+- Another bank has replaced this one, and this one does not run yet.
 """
 
 import atexit
-import logging
 import os
+from collections.abc import Generator
 from contextlib import suppress
-from hashlib import blake2b
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import Final
 
-from bankd.base.system.file_errors import unwritable
-from bankd.base.system.os_files import lock_file
+from bankd.base.text.shell import shell_word
+from bankd.client.backup import BackupStatus
 from bankd.client.sync import SyncBankClient
 from bankd.embedded import forks, uwsgi
+from bankd.embedded.backup_locks import Opening, log
 from bankd.embedded.environment import lacks_bank
 from bankd.embedded.node import ManagedNode
+from bankd.embedded.run import CLOSED
 from bankd.embedded.shared import SharedNode
-from bankd.errors import ArchiveUnreachable, BankError, NodeError
+from bankd.embedded.shipping import Shipping
+from bankd.errors import (
+    ArchiveForeign,
+    ArchiveUnreachable,
+    BankError,
+    BankReplaced,
+    Unavailable,
+)
 from bankd.server.shipper.core import INTERVAL_S, check_interval
+from bankd.server.shipper.folder_notes import FolderNotes
+from bankd.server.shipper.health import describe
 from bankd.server.shipper.joining import require_same_bank
-from bankd.server.shipper.threads import FINISH_S, RunningShipper, describe
+from bankd.server.shipper.threads import FINISH_S
 from bankd.storage.archive.location import open_catalog, open_store
 from bankd.storage.archive.probe import probe
-from bankd.storage.files.file_names import SHIPPER
 from bankd.storage.replica.jobs import run_blocking
-
-log = logging.getLogger("bankd.backup")
 
 OPEN_S: Final = 5.0  # how long the opening of a bank with accounts waits for the store's first answers
 OPEN_EMPTY_S: Final = 60.0  # An empty bank cannot open without them, so it waits longer.
@@ -49,17 +61,26 @@ class FolderBackup:
         self._location = open_store(archive, outside_of=folder).location
         self._node = node
         self._folder = folder
-        self._shipping: _Shipping | None = None  # In a forked child it is the parent's, until the first call.
+        self._opening: Opening | None = None
+        self._shipping: Shipping | None = None  # In a forked child it is the parent's, until the first call.
         if isinstance(node, SharedNode):
             node.on_connect = self._continue_after_fork
 
+    # Opening
+
     def before_start(self) -> None:
-        """Make sure that no new bank begins in place of one whose folder was lost. Raises NodeError.
+        """Do what must come before the node starts. Raises NodeError."""
+        if lacks_bank(self._folder):
+            self._require_no_lost_bank()
+        elif self._shipping is None and isinstance(self._node, SharedNode):
+            notes = FolderNotes(self._location, self._folder)
+            self._opening = Opening(notes.lock_path) if notes.has_shipped else None
+
+    def _require_no_lost_bank(self) -> None:
+        """Make sure that no new bank begins in place of one whose folder was lost.
 
         This also tries a put, because an archive on a disk that is not mounted looks empty until then.
         """
-        if not lacks_bank(self._folder):
-            return
         try:
             with open_catalog(self._location) as catalog:
                 archived = run_blocking(catalog.bank())
@@ -71,126 +92,120 @@ class FolderBackup:
             require_same_bank(self._location, archived, None)
 
     def start(self) -> None:
-        """Begin to ship, unless that is under way. The node must be ready. This does not wait."""
+        """Start the shipper, unless it runs. The node must be ready. This does not wait."""
         uwsgi.require_safe_process(is_shared=isinstance(self._node, SharedNode))
         with forks.guard:
             if self._shipping is None:
-                self._begin_shipping()
+                self._new_shipping().shipper.start()
 
     def wait_checked(self) -> None:
-        """Wait for the shipper's first look at the archive. Raises NodeError if it is wrong for this bank."""
+        """Wait for the shipper's first look at the archive. Raises NodeError if the bank must not open."""
         shipping = self._shipping
         if shipping is None or shipping.was_awaited:  # A `with` block opens a bank that is open already.
             return
-        shipping.was_awaited, shipper = True, shipping.shipper
+        shipping.was_awaited = True
         try:
-            _wait_for_store(shipper, OPEN_S)
-            if not shipper.core.is_prepared:
-                self._judge_delay(shipper)
+            shipping.wait_prepared(OPEN_S)
+            if not shipping.shipper.core.is_prepared:
+                self._judge_delay(shipping)
+            self._refuse_if_replaced(shipping)
+            shipping.queue_for_turn()
         except BaseException:
-            self._take_shipping()
-            shipping.stop()
+            if self._shipping is shipping:  # Otherwise a cancelled opening has closed the bank already.
+                self._take_shipping()
+                shipping.stop()
+                self._node.close()  # Without the mark of the opening, other processes would join this node.
             raise
+        finally:
+            self._end_opening()
 
-    def _judge_delay(self, shipper: RunningShipper) -> None:
-        """Raise a failure of the opening, unless it may pass and the bank is certainly not a new one."""
+    def _judge_delay(self, shipping: Shipping) -> None:
+        """Raise what keeps the shipper from its work, unless the bank may open without its backup."""
         with self._new_client() as bank:
             is_empty = not bank.list_accounts(limit=1).accounts
         if is_empty:
-            _wait_for_store(shipper, OPEN_EMPTY_S)
-        failure = shipper.failure or ArchiveUnreachable(f"{self._location} does not answer")
-        if shipper.core.is_prepared:
+            shipping.wait_prepared(OPEN_EMPTY_S)
+        failure = shipping.shipper.health.failure or ArchiveUnreachable(f"{self._location} does not answer")
+        if shipping.shipper.core.is_prepared:
             return
-        if not isinstance(failure, ArchiveUnreachable | BankError):
-            raise failure
+        may_pass, notes = isinstance(failure, ArchiveUnreachable | BankError), shipping.notes
         if is_empty:
-            raise _may_hide_a_bank(failure)
+            raise _may_hide_a_bank(failure) if may_pass else failure
+        has_shipped = notes.has_certainly_shipped if isinstance(failure, ArchiveForeign) else notes.has_shipped
+        if not may_pass and not has_shipped:
+            raise failure
         log.warning("the bank opens without its backup, which keeps trying: %s", describe(failure))
 
-    def close(self) -> None:
-        """Ship what is left, for at most FINISH_S. Closing again does nothing."""
-        if (shipping := self._take_shipping()) is None:
-            return
-        try:
-            if not shipping.finish():
-                failure = shipping.shipper.failure
-                why = f"it was not complete after {FINISH_S:g} s" if failure is None else describe(failure)
-                log.warning(
-                    "the backup in %s lacks the newest writes until the bank is open again: %s", self._location, why
-                )
-        finally:
-            shipping.stop()
+    def _refuse_if_replaced(self, shipping: Shipping) -> None:
+        conflict = shipping.shipper.core.joiner.conflict
+        runs_already = self._opening is not None and self._opening.joins_running_bank
+        if isinstance(conflict, BankReplaced) and not runs_already:
+            raise conflict
+        if conflict is not None:
+            shipping.shipper.health.report()
 
-    def _take_shipping(self) -> "_Shipping | None":
-        with forks.guard:
-            shipping, self._shipping = self._shipping, None
-            _open_backups.discard(self)
-        return shipping if shipping is not None and shipping.process == os.getpid() else None
+    def _end_opening(self) -> None:
+        opening, self._opening = self._opening, None
+        if opening is not None:
+            opening.close()
 
     def _continue_after_fork(self) -> None:
         """Give a forked child a shipper of its own, since its parent may end first. The caller holds `forks.guard`."""
         if self._shipping is not None and self._shipping.process != os.getpid():
             with suppress(RuntimeError):  # Python is ending, and starts no thread.
-                self._begin_shipping(is_checked=True)
+                shipping = self._new_shipping()
+                shipping.was_awaited = shipping.shipper.core.is_prepared = True  # The parent has checked the archive.
+                shipping.shipper.start()
+                shipping.queue_for_turn()
 
-    def _begin_shipping(self, *, is_checked: bool = False) -> None:
-        """With `is_checked`, the shipper sends no request to the store before it has its turn."""
-        self._shipping = _Shipping(self._new_client(), self._folder, self._location, self._interval_s)
-        self._shipping.shipper.core.is_prepared = is_checked
+    def _new_shipping(self) -> Shipping:
+        self._shipping = Shipping(self._new_client(), self._folder, self._location, self._interval_s)
         _open_backups.add(self)
-        self._shipping.shipper.start()
+        return self._shipping
 
     def _new_client(self) -> SyncBankClient:
         return SyncBankClient(self._node.address, local_node=self._node)
 
+    # The calls of `bank.backup`
 
-class _Shipping:
-    """The shipper of one process, and its claim to be the one that works. Make it under `forks.guard`."""
+    def pauses_until_stored(self, timeout_s: float) -> Generator[float, None, None]:
+        return self._own_shipping().pauses_until_stored(timeout_s)
 
-    def __init__(self, bank: SyncBankClient, folder: Path, location: str, interval_s: float) -> None:
-        self.process = os.getpid()
-        self._lock = forks.close_in_children(_open_lock(folder, location))
-        self.was_awaited = False
-        self._has_turn = False
-        self.shipper = RunningShipper(
-            bank, open_store(location), interval_s, warn=log.warning, inform=log.info, may_ship=self._take_turn
-        )
+    def status(self) -> BackupStatus:
+        return self._own_shipping().status()
 
-    def _take_turn(self) -> bool:
-        if not self._has_turn:
-            with suppress(BlockingIOError):
-                lock_file(self._lock.fileno())
-                self._has_turn = True
-        return self._has_turn
+    def _own_shipping(self) -> Shipping:
+        """Raises Unavailable if the bank is closed, or belongs to the parent of this process."""
+        with forks.guard:
+            self._node.check()
+            self._continue_after_fork()
+            if self._shipping is None:
+                raise Unavailable(CLOSED)
+            return self._shipping
 
-    def finish(self) -> bool:
-        """Ship what is left, unless another process does. Return False if the time ran out."""
-        if not self._take_turn():
-            return True
-        # The lock goes before the last read. So if another process closes and finds it taken, its writes are shipped.
-        self._lock.close()
-        self.shipper.finish()
-        core = self.shipper.core
-        self.shipper.wait_until(lambda: core.is_finished and not core.owes_base, FINISH_S)
-        return core.is_finished
+    # Closing
 
-    def stop(self) -> None:
-        self.shipper.stop()
-        self._lock.close()
+    def close(self) -> None:
+        """Ship what is left, for FINISH_S or as long as a slow store needs. Closing again does nothing."""
+        self._end_opening()
+        if (shipping := self._take_shipping()) is None:
+            return
+        try:
+            if not shipping.finish(FINISH_S):
+                command = f"bankctl --data {shell_word(str(self._folder))} backup run {shell_word(self._location)}"
+                log.warning(
+                    "the backup lacks the newest writes until the bank is open again, or you run `%s --once`: %s",
+                    command,
+                    shipping.why_late(),
+                )
+        finally:
+            shipping.stop()
 
-
-def _wait_for_store(shipper: RunningShipper, timeout_s: float) -> None:
-    """Wait until the archive is accepted, or has failed. A read that a busy node lets time out says nothing of it."""
-    shipper.wait_until(lambda: shipper.core.is_prepared or isinstance(shipper.failure, NodeError), timeout_s)
-
-
-def _open_lock(folder: Path, location: str) -> BinaryIO:
-    """Each archive has its own lock. The file is only read, so that its owner does not matter."""
-    path = folder / f"{SHIPPER}{blake2b(os.fsencode(location), digest_size=4).hexdigest()}"
-    try:
-        return open(os.open(path, os.O_RDONLY | os.O_CREAT, 0o644), "rb", buffering=0)
-    except OSError as error:
-        raise unwritable(path, error) from error
+    def _take_shipping(self) -> Shipping | None:
+        with forks.guard:
+            shipping, self._shipping = self._shipping, None
+            _open_backups.discard(self)
+        return shipping if shipping is not None and shipping.process == os.getpid() else None
 
 
 def _may_hide_a_bank(error: Exception) -> ArchiveUnreachable:

@@ -2,6 +2,7 @@
 
 from typing import TYPE_CHECKING, Any, Self
 
+from bankd.client.backup import SyncBackup
 from bankd.client.sync import SyncBankClient
 
 if TYPE_CHECKING:
@@ -16,6 +17,7 @@ class SyncEmbeddedBank(SyncBankClient):
         super().__init__(node.address, local_node=node, **options)
         self._node = node
         self._backup = backup
+        self.backup = SyncBackup(self._options, backup)
 
     def __enter__(self) -> Self:
         try:
@@ -34,7 +36,7 @@ class SyncEmbeddedBank(SyncBankClient):
         """Close the bank and release its folder, once no other thread is in a call.
 
         This waits for a snapshot that is being written, at most for `limits.drain_timeout`. With a backup, it first
-        waits up to 5 seconds until the last writes are in the archive.
+        waits up to 5 seconds until the last writes are in the archive, or up to 30 if the store is slow and works.
 
         Closing a closed bank does nothing. A `with` block opens it again; a bank in memory is then empty. After
         Ctrl-C this still waits until the folder is free. A second Ctrl-C ends the wait, and the bank closes by itself.

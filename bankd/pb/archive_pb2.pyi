@@ -39,48 +39,66 @@ class Point(_message.Message):
     def __init__(self, index: _Optional[int] = ..., digest: _Optional[bytes] = ..., time_ns: _Optional[int] = ..., seen_ns: _Optional[int] = ..., rows: _Optional[int] = ...) -> None: ...
 
 class Origin(_message.Message):
-    __slots__ = ("reason", "start", "earlier")
+    __slots__ = ("reason", "start", "earlier", "site", "has_restore_note")
     REASON_FIELD_NUMBER: _ClassVar[int]
     START_FIELD_NUMBER: _ClassVar[int]
     EARLIER_FIELD_NUMBER: _ClassVar[int]
+    SITE_FIELD_NUMBER: _ClassVar[int]
+    HAS_RESTORE_NOTE_FIELD_NUMBER: _ClassVar[int]
     reason: str
     start: Point
     earlier: _containers.RepeatedCompositeFieldContainer[Earlier]
-    def __init__(self, reason: _Optional[str] = ..., start: _Optional[_Union[Point, _Mapping]] = ..., earlier: _Optional[_Iterable[_Union[Earlier, _Mapping]]] = ...) -> None: ...
+    site: Site
+    has_restore_note: bool
+    def __init__(self, reason: _Optional[str] = ..., start: _Optional[_Union[Point, _Mapping]] = ..., earlier: _Optional[_Iterable[_Union[Earlier, _Mapping]]] = ..., site: _Optional[_Union[Site, _Mapping]] = ..., has_restore_note: bool = ...) -> None: ...
+
+class Site(_message.Message):
+    __slots__ = ("host", "folder")
+    HOST_FIELD_NUMBER: _ClassVar[int]
+    FOLDER_FIELD_NUMBER: _ClassVar[int]
+    host: str
+    folder: str
+    def __init__(self, host: _Optional[str] = ..., folder: _Optional[str] = ...) -> None: ...
 
 class Earlier(_message.Message):
-    __slots__ = ("timeline", "index", "digest", "differs")
+    __slots__ = ("timeline", "index", "digest", "differs", "is_inherited")
     TIMELINE_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     DIGEST_FIELD_NUMBER: _ClassVar[int]
     DIFFERS_FIELD_NUMBER: _ClassVar[int]
+    IS_INHERITED_FIELD_NUMBER: _ClassVar[int]
     timeline: int
     index: int
     digest: bytes
     differs: bool
-    def __init__(self, timeline: _Optional[int] = ..., index: _Optional[int] = ..., digest: _Optional[bytes] = ..., differs: bool = ...) -> None: ...
+    is_inherited: bool
+    def __init__(self, timeline: _Optional[int] = ..., index: _Optional[int] = ..., digest: _Optional[bytes] = ..., differs: bool = ..., is_inherited: bool = ...) -> None: ...
 
 class Current(_message.Message):
-    __slots__ = ("end", "last_object", "base")
+    __slots__ = ("end", "last_object", "base", "site")
     END_FIELD_NUMBER: _ClassVar[int]
     LAST_OBJECT_FIELD_NUMBER: _ClassVar[int]
     BASE_FIELD_NUMBER: _ClassVar[int]
+    SITE_FIELD_NUMBER: _ClassVar[int]
     end: Point
     last_object: int
     base: int
-    def __init__(self, end: _Optional[_Union[Point, _Mapping]] = ..., last_object: _Optional[int] = ..., base: _Optional[int] = ...) -> None: ...
+    site: Site
+    def __init__(self, end: _Optional[_Union[Point, _Mapping]] = ..., last_object: _Optional[int] = ..., base: _Optional[int] = ..., site: _Optional[_Union[Site, _Mapping]] = ...) -> None: ...
 
 class LogSummary(_message.Message):
-    __slots__ = ("before", "end", "base", "entries_crc")
+    __slots__ = ("before", "end", "base", "entries_crc", "serial")
     BEFORE_FIELD_NUMBER: _ClassVar[int]
     END_FIELD_NUMBER: _ClassVar[int]
     BASE_FIELD_NUMBER: _ClassVar[int]
     ENTRIES_CRC_FIELD_NUMBER: _ClassVar[int]
+    SERIAL_FIELD_NUMBER: _ClassVar[int]
     before: Point
     end: Point
     base: int
     entries_crc: int
-    def __init__(self, before: _Optional[_Union[Point, _Mapping]] = ..., end: _Optional[_Union[Point, _Mapping]] = ..., base: _Optional[int] = ..., entries_crc: _Optional[int] = ...) -> None: ...
+    serial: int
+    def __init__(self, before: _Optional[_Union[Point, _Mapping]] = ..., end: _Optional[_Union[Point, _Mapping]] = ..., base: _Optional[int] = ..., entries_crc: _Optional[int] = ..., serial: _Optional[int] = ...) -> None: ...
 
 class Entries(_message.Message):
     __slots__ = ("terms", "types", "bodies")
@@ -91,3 +109,73 @@ class Entries(_message.Message):
     types: _containers.RepeatedScalarFieldContainer[int]
     bodies: _containers.RepeatedScalarFieldContainer[bytes]
     def __init__(self, terms: _Optional[_Iterable[int]] = ..., types: _Optional[_Iterable[int]] = ..., bodies: _Optional[_Iterable[bytes]] = ...) -> None: ...
+
+class Forks(_message.Message):
+    __slots__ = ("pairs",)
+    PAIRS_FIELD_NUMBER: _ClassVar[int]
+    pairs: _containers.RepeatedCompositeFieldContainer[Fork]
+    def __init__(self, pairs: _Optional[_Iterable[_Union[Fork, _Mapping]]] = ...) -> None: ...
+
+class Fork(_message.Message):
+    __slots__ = ("earlier", "later")
+    EARLIER_FIELD_NUMBER: _ClassVar[int]
+    LATER_FIELD_NUMBER: _ClassVar[int]
+    earlier: int
+    later: int
+    def __init__(self, earlier: _Optional[int] = ..., later: _Optional[int] = ...) -> None: ...
+
+class Choice(_message.Message):
+    __slots__ = ("kept", "up_to", "time_ns", "dropped")
+    KEPT_FIELD_NUMBER: _ClassVar[int]
+    UP_TO_FIELD_NUMBER: _ClassVar[int]
+    TIME_NS_FIELD_NUMBER: _ClassVar[int]
+    DROPPED_FIELD_NUMBER: _ClassVar[int]
+    kept: int
+    up_to: int
+    time_ns: int
+    dropped: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, kept: _Optional[int] = ..., up_to: _Optional[int] = ..., time_ns: _Optional[int] = ..., dropped: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class ArchiveNote(_message.Message):
+    __slots__ = ("location", "has_shipped", "mount", "restore")
+    LOCATION_FIELD_NUMBER: _ClassVar[int]
+    HAS_SHIPPED_FIELD_NUMBER: _ClassVar[int]
+    MOUNT_FIELD_NUMBER: _ClassVar[int]
+    RESTORE_FIELD_NUMBER: _ClassVar[int]
+    location: str
+    has_shipped: bool
+    mount: bytes
+    restore: RestoreNote
+    def __init__(self, location: _Optional[str] = ..., has_shipped: bool = ..., mount: _Optional[bytes] = ..., restore: _Optional[_Union[RestoreNote, _Mapping]] = ...) -> None: ...
+
+class RestoreNote(_message.Message):
+    __slots__ = ("index", "ends")
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    ENDS_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    ends: _containers.RepeatedCompositeFieldContainer[Earlier]
+    def __init__(self, index: _Optional[int] = ..., ends: _Optional[_Iterable[_Union[Earlier, _Mapping]]] = ...) -> None: ...
+
+class Progress(_message.Message):
+    __slots__ = ("covered", "problem", "noted_ns")
+    COVERED_FIELD_NUMBER: _ClassVar[int]
+    PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    NOTED_NS_FIELD_NUMBER: _ClassVar[int]
+    covered: Point
+    problem: str
+    noted_ns: int
+    def __init__(self, covered: _Optional[_Union[Point, _Mapping]] = ..., problem: _Optional[str] = ..., noted_ns: _Optional[int] = ...) -> None: ...
+
+class Position(_message.Message):
+    __slots__ = ("timeline", "end", "last_object", "serial", "base")
+    TIMELINE_FIELD_NUMBER: _ClassVar[int]
+    END_FIELD_NUMBER: _ClassVar[int]
+    LAST_OBJECT_FIELD_NUMBER: _ClassVar[int]
+    SERIAL_FIELD_NUMBER: _ClassVar[int]
+    BASE_FIELD_NUMBER: _ClassVar[int]
+    timeline: int
+    end: Point
+    last_object: int
+    serial: int
+    base: int
+    def __init__(self, timeline: _Optional[int] = ..., end: _Optional[_Union[Point, _Mapping]] = ..., last_object: _Optional[int] = ..., serial: _Optional[int] = ..., base: _Optional[int] = ...) -> None: ...

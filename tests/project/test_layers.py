@@ -19,7 +19,7 @@ from tests import ROOT
 LAYERS = (
     "__main__ local demo",
     "cli",
-    "web testing",
+    "web testing backup",
     "embedded simulator",
     "server books temporal money",
     "client storage",
@@ -75,7 +75,7 @@ ONLY = {
     # A gateway has no state of the bank. So neither it nor the services that it serves know Raft or a node's files.
     "server.grpc": f"{CORE_VALUES} core.ledger pb server wire",
     "server.gateway": f"{CORE_VALUES} base.config base.text client core.ledger pb server wire",
-    "server.shipper": f"{VALUES} client core storage wire.entries",  # It reaches the nodes only as a client.
+    "server.shipper": f"{VALUES} base.system base.text client core storage wire.entries",  # It is only a client.
     "server.node": f"{VALUES} base core storage wire server.auth server.monitoring server.process server.turns",
     "server.node.grpc": f"{VALUES} base client core pb server wire",
     "web": f"{CORE_VALUES} base.text books client embedded money",  # It has no rules of its own.
@@ -94,13 +94,15 @@ ONLY = {
     "bankctl": f"{CORE_VALUES} base.cluster_view base.system base.terminal base.text books client "
     "core.ledger.filed.HistoryFile "
     "core.ledger.queries.PAGE_RECORDS_MAX core.ledger.validation embedded server.shipper storage.archive "
-    "storage.replica wire.tracing.setup",
+    "backup storage.replica wire.tracing.setup",
 }
 
 PURE = (
     "types errors node_errors status values core base.cluster_view base.text.shell server.auth server.turns "
     "simulator.reference simulator.world storage.archive.catalog storage.archive.pruning storage.archive.timelines "
-    "server.shipper.buffer server.shipper.core server.shipper.joining server.shipper.source"
+    "server.shipper.buffer server.shipper.core server.shipper.joining server.shipper.source server.shipper.bases "
+    "server.shipper.notes server.shipper.shipment server.shipper.standing server.shipper.health "
+    "storage.archive.completeness storage.archive.together"
 )
 # Some pure parts lie above these, but must not import them: they reach the world, or are the generated messages.
 NOT_FOR_THE_PURE = "base.system base.terminal base.text.textfile pb wire.tls wire.tracing"

@@ -227,7 +227,9 @@ def test_the_page_knows_every_reason_for_which_a_node_ends():
         errors.MustRestart.reason,  # the same
         errors.FileUnusable.reason,  # of other commands
     }
-    of_archives = {reason for reason in ends if reason.startswith(("ARCHIVE_", "MOMENT_"))}
+    of_archives = {
+        reason for reason in ends if reason.startswith(("ARCHIVE_", "MOMENT_", "BACKUP_", "NO_BACKUP", "BANK_REPLACED"))
+    }
     assert all(f"`{reason}`" in (ROOT / "docs" / "backup-and-recovery.md").read_text() for reason in of_archives)
     ends -= of_archives
     assert {reason for cell in cells for reason in re.findall(r"`([A-Z_]+)`", cell)} == ends

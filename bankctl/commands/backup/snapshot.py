@@ -130,6 +130,8 @@ def save(
     source, (path, taken, found, kept) = saving.run(nodes)
     warnings = [missing_writes_warning(source, taken)] if stale else []
     if kept is not None:
+        from bankd.storage.replica.backup_replacing import kept_warning
+
         warnings.append(kept_warning(kept))
     if found is None:
         check = shell_command("bankctl snapshot show", path)
@@ -232,10 +234,6 @@ def make_folder(path: Path) -> None:
 def read_word(stale: bool) -> str:
     """As a read of that mode is called."""
     return read_name(Stale() if stale else LINEARIZABLE)
-
-
-def kept_warning(kept: Path) -> str:
-    return f"the backup that had this name may hold writes that the new one lacks: it is now {kept}"
 
 
 def entries_left_out(source: NodeView, taken: SnapshotTaken) -> int:

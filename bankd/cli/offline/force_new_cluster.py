@@ -22,6 +22,7 @@ from typing import ClassVar, Final
 
 import attrs
 
+from bankd.backup.new_cluster import base_index_after, create_with_state
 from bankd.base.config import Config
 from bankd.base.terminal.output import show, show_outcome, warn_ignored
 from bankd.base.terminal.terminal import confirm
@@ -29,7 +30,6 @@ from bankd.base.text.shell import shell_command
 from bankd.base.text.times import rfc3339
 from bankd.cli.offline.findings import holdings
 from bankd.cli.offline.replay import LedgerSummary
-from bankd.cli.offline.restore import base_index_after, create_with_state
 from bankd.cli.offline.start_forecast import Outcome
 from bankd.cli.offline.verify import examine, require_data_dir
 from bankd.client import SyncBankClient

@@ -2,12 +2,14 @@
 
 | module | its job |
 |---|---|
-| `core` | decides what to read and to store, and when |
-| `joining` | decides which timeline the bank continues, or begins a new one |
-| `buffer` | holds the entries between reading and storing them |
+| `core`, `bases` | decide what to read and to store, and when |
+| `standing`, `joining` | decide which timeline the bank continues, or begin a new one |
+| `shipment`, `buffer` | hold the state of a timeline, and the entries between reading and storing them |
+| `notes`, `folder_notes` | what a shipper remembers, and the files in which a bank's folder keeps that |
 | `source`, `nodes` | what a shipper needs from the bank, and how it gets that from the nodes |
-| `threads` | runs the core |
+| `threads`, `health` | run the core, and say what is wrong |
 | `metrics` | serves its figures to Prometheus |
 
-The first four are pure: each request and each look at a clock goes through an object that they are given.
+All but `folder_notes`, `nodes`, `threads` and `metrics` are pure: each request and each look at a clock goes through an
+object that they are given.
 """

@@ -1,48 +1,38 @@
-"""Decide which timeline of an archive a bank continues, or begin a new one.
+"""Accept an archive for a bank, and continue the bank's timeline in it or begin a new one.
 
 A bank continues a timeline only if its digest at the timeline's last index is the archive's, and a node still has the
-entries after that. Each digest is a hash of the whole history before it, so histories are never mixed.
+entries after that. So histories are never mixed.
+
+Invariant: a fork is in FORKS before a shipper that has seen it lets its timeline grow.
 """
 
-from enum import Enum, auto
+from collections.abc import Callable
 from functools import partial
 from typing import Final
 
 import attrs
 
-from bankd.core.ledger.queries import FirstAccount, LogPage
-from bankd.errors import ArchiveForeign, ArchiveUnusable
+from bankd.core.ledger.queries import FirstAccount
+from bankd.errors import ArchiveDamaged, ArchiveForeign, ArchiveUnusable, BankReplaced, NodeError
 from bankd.server.shipper.buffer import newest_point
-from bankd.server.shipper.source import NO_ENTRIES, Clocks, Source
+from bankd.server.shipper.notes import Notes, RestoreNote
+from bankd.server.shipper.source import NO_ENTRIES, Clocks, LogSource
+from bankd.server.shipper.standing import Relation, Standing, read_standing
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
-from bankd.storage.archive.objects import Bank, Earlier, Origin, Point
+from bankd.storage.archive.objects import UNKNOWN_DIGEST, Bank, Earlier, Forks, Origin
 from bankd.storage.archive.probe import probe
-from bankd.storage.archive.timelines import Timeline
+from bankd.storage.archive.timelines import Timeline, newest_of
+from bankd.storage.archive.together import together
 from bankd.storage.replica.jobs import Work, blocking
-from bankd.types import INDEX_STEP
 
 PATIENCE_S: Final = 3.0  # how long another shipper gets to store the entries that the nodes have dropped
 
-
-class Relation(Enum):
-    """What a bank shows about a state in the archive."""
-
-    CONTINUES = auto()  # It had this state, and has the entries after it.
-    COMPACTED = auto()  # It had this state, and has deleted the entries after it.
-    UNKNOWN = auto()  # It has forgotten its digest at that index.
-    DIFFERS = auto()  # It had another state at that index, or has not come so far.
-
-
-def relation_of(point: Point, page: LogPage) -> Relation:
-    """Judge a state by the page that the bank has given for its index."""
-    if page.applied_index < point.index:
-        return Relation.DIFFERS
-    if not page.digest_before or not point.digest:
-        return Relation.UNKNOWN
-    if page.digest_before != point.digest:
-        return Relation.DIFFERS
-    return Relation.COMPACTED if page.is_compacted else Relation.CONTINUES
+_CAUSES: Final = {
+    "gap": "the bank has dropped entries before they were shipped",
+    "damage": "objects of the previous timeline are missing or damaged",
+    "fork": "the previous timeline has another history",
+}
 
 
 def require_same_bank(location: str, archived: Bank | None, own: FirstAccount | None) -> None:
@@ -58,106 +48,212 @@ def require_same_bank(location: str, archived: Bank | None, own: FirstAccount | 
 
 @attrs.define(eq=False)
 class Joiner:
-    _source: Source
+    _source: LogSource
     _catalog: Catalog
     _clocks: Clocks
+    _notes: Notes
+    _warn: Callable[[str], None]
+    _must_repair: bool = False  # A person has asked for a new timeline, and it has not begun yet.
+    damaged: int = 0  # a timeline that must not be continued, although its ends are sound
     differing: set[int] = attrs.field(factory=set)  # timelines with another history; the nodes soon forget the proof
-    timelines_seen: int = 0
+    conflict: NodeError | None = None  # why a restore does not give this bank
+    _joined: Standing | None = None  # the archive as this shipper has last accepted it
     _is_probed: bool = False
-    _has_seen_archive: bool = False
-    _stalled: tuple[list[int], float] = ([], 0.0)  # the ends of the COMPACTED timelines, and since when they stand
+    _stalled: tuple[int, float] = (0, 0.0)  # the end of a COMPACTED timeline, and since when it stands there
 
-    def prepare(self) -> Work[bool]:
-        """Make sure that the archive is this bank's. Return False while the bank has no account.
+    # Accepting the archive
 
-        Nothing is shipped before the first account, because all new banks look alike.
+    def prepare(self) -> Work[Standing | None]:
+        """Make sure that the archive is this bank's. Nothing is written for a bank that has been replaced.
+
+        Return None while the bank has no account. Nothing is shipped until then, because all new banks look alike.
 
         Raises ArchiveForeign, ArchiveUnusable and ArchiveDamaged.
         """
-        location = self._catalog.store.location
-        if self._is_probed and not self._has_seen_archive and (yield from self._first_account()) is None:
-            return False
+        if self._is_probed and not self._notes.has_shipped and (yield from self._first_account()) is None:
+            return None
         # The archive is read first. Otherwise another shipper could begin it after this one saw an empty bank.
-        archived = yield from self._catalog.bank()
+        archived = yield from self._read_bank()
         own = yield from self._first_account()
-        require_same_bank(location, archived, own)
-        if archived is None and self._has_seen_archive:
-            raise ArchiveUnusable(f"the archive in {location} is gone (mount its disk, or restart to begin a new one)")
+        require_same_bank(self._catalog.store.location, archived, own)
+        if archived is None:
+            yield from self._begin_archive(own)
+        if own is None:
+            return None
+        standing = yield from self._read_standing()
+        self.conflict = standing.replacement() or standing.conflict()
+        if not isinstance(self.conflict, BankReplaced):
+            yield from self._probe_once()
+            yield from blocking(self._notes.note_archive)
+        return standing
+
+    def _read_bank(self) -> Work[Bank | None]:
+        try:
+            return (yield from self._catalog.bank())
+        except ArchiveDamaged:
+            if not self._must_repair:
+                raise
+        own, standing = (yield from self._first_account()), (yield from self._read_standing())
+        if own is None or (standing.timelines and standing.own is None and not self._notes.has_shipped):
+            raise ArchiveForeign(
+                f"{objects.BANK} in {self._catalog.store.location} is damaged, and no timeline there has the history "
+                "of this bank (repair the archive from its own bank, or give this bank another archive)"
+            )
+        yield from self._catalog.replace(objects.BANK, objects.encode(Bank(objects.FORMAT, own)))
+        return Bank(objects.FORMAT, own)
+
+    def _begin_archive(self, own: FirstAccount | None) -> Work[None]:
+        location = self._catalog.store.location
+        # A new archive below an empty mount point would pass every check, and be lost with the bank's own disk.
+        if not self._must_repair and (mount := (yield from blocking(self._notes.missing_mount))):
+            raise ArchiveUnusable(
+                f"the archive in {location} is gone, because nothing is mounted at {mount} "
+                "(mount its disk; `bankctl backup run --new-base` would begin a new archive without that disk)"
+            )
+        yield from probe(self._catalog)
+        self._is_probed = True
+        if own is None:
+            return
+        self.differing.clear()
+        if not (yield from self._catalog.create(objects.BANK, objects.encode(Bank(objects.FORMAT, own)))):
+            require_same_bank(location, (yield from self._catalog.bank()), own)
+        elif self._notes.has_shipped:
+            self._warn(f"the archive in {location} is gone, so a new one begins, without the earlier moments")
+
+    def _probe_once(self) -> Work[None]:
         if not self._is_probed:
             yield from probe(self._catalog)
             self._is_probed = True
-        if own is None:
-            return False
-        if archived is None and not (
-            yield from self._catalog.create(objects.BANK, objects.encode(Bank(objects.FORMAT, own)))
-        ):
-            require_same_bank(location, (yield from self._catalog.bank()), own)
-        self._has_seen_archive = True
-        return True
 
     def _first_account(self) -> Work[FirstAccount | None]:
         return (yield from blocking(partial(self._source.read_log, NO_ENTRIES))).first_account
 
-    def join(self) -> Work[Timeline | None]:
-        """Return the timeline to continue, which may be new, or None if it is too early to say."""
-        numbers = yield from self._catalog.numbers()
-        others: list[tuple[Timeline, Relation]] = []
-        for number in reversed(numbers):
-            timeline, relation = yield from self._judge(number)
-            if relation is Relation.CONTINUES and not timeline.damages:
-                self.timelines_seen = len(numbers)
-                return timeline
-            others.insert(0, (timeline, relation))
-        if self._waits_for([timeline.end.index for timeline, relation in others if relation is Relation.COMPACTED]):
-            return None
-        return (yield from self._begin(others))
+    def _read_standing(self) -> Work[Standing]:
+        return read_standing(self._source, self._catalog, self._notes.position(), self.differing)
 
-    def has_moved(self) -> Work[bool]:
-        """Return whether another shipper has begun a new timeline for this bank."""
-        while (yield from self._catalog.has(objects.origin_name(self.timelines_seen + 1))):
-            number = self.timelines_seen + 1
-            _, relation = yield from self._judge(number)
-            if relation in (Relation.CONTINUES, Relation.COMPACTED):
-                return True
-            self.timelines_seen = number
-        return False
+    # Choosing a timeline
 
-    def _judge(self, number: int) -> Work[tuple[Timeline, Relation]]:
-        timeline = yield from self._catalog.timeline(number)
-        relation = relation_of(timeline.end, (yield from blocking(partial(self._source.read_log, timeline.end.index))))
-        if relation is Relation.DIFFERS:
-            self.differing.add(number)
-        return timeline, Relation.DIFFERS if relation is Relation.UNKNOWN and number in self.differing else relation
+    def join(self, standing: Standing) -> Work[Timeline | None]:
+        """Return the timeline to continue, which may be new, or None if it is too early to say.
 
-    def _waits_for(self, ends: list[int]) -> bool:
-        """Whether these timelines of the bank may still grow. A new one beside them would look like a fork."""
+        Raises BankReplaced if a person has kept another timeline, and this bank cannot continue its own.
+        """
+        yield from self._probe_once()
+        own = standing.own
+        is_damaged = self._must_repair or standing.has_lost_objects or self._has_damage(standing)
+        if own is not None and not is_damaged:
+            if standing.relations[own.number] is Relation.CONTINUES:
+                yield from self._accept(standing)
+                return own
+            if standing.relations[own.number] is Relation.COMPACTED and self._may_still_grow(own):
+                return None
+        if isinstance(conflict := standing.conflict(), BankReplaced):  # A new timeline would reopen the choice.
+            raise conflict
+        standing = yield from self._accept(standing)
+        return (yield from self._begin(standing, _reason(standing, is_damaged)))
+
+    def _has_damage(self, standing: Standing) -> bool:
+        own = standing.own
+        has_lost_origin = any(one.origin is None and not one.is_replaced for one in standing.timelines[-1:])
+        return has_lost_origin or (own is not None and (bool(own.damages) or own.number == self.damaged))
+
+    def _may_still_grow(self, timeline: Timeline) -> bool:
+        """Whether another shipper may yet store the entries that the nodes have dropped, and so avoid a gap."""
         now_s = self._clocks.monotonic_s()
-        if ends != self._stalled[0]:
-            self._stalled = ends, now_s
-        return bool(ends) and now_s < self._stalled[1] + PATIENCE_S
+        if timeline.end.index != self._stalled[0]:
+            self._stalled = timeline.end.index, now_s
+        return now_s < self._stalled[1] + PATIENCE_S
 
-    def _begin(self, others: list[tuple[Timeline, Relation]]) -> Work[Timeline | None]:
+    def _begin(self, standing: Standing, reason: str) -> Work[Timeline | None]:
         """Create the next timeline. If another shipper is faster, the next try judges that one's timeline."""
-        asked_ns = self._clocks.wall_ns()
+        asked_ns, restore = self._clocks.wall_ns(), self._notes.restore
         page = yield from blocking(partial(self._source.read_log, NO_ENTRIES))
         require_same_bank(self._catalog.store.location, (yield from self._catalog.bank()), page.first_account)
-        start, number = newest_point(page, asked_ns), len(others) + 1
-        earlier = [Earlier(one.number, one.end.index, one.end.digest, how is Relation.DIFFERS) for one, how in others]
-        origin = Origin(_reason(start, others), start, tuple(earlier))
+        start, number = newest_point(page, asked_ns), standing.next_number
+        origin = Origin(reason, start, _earlier_ends(standing, restore), self._notes.site, restore is not None)
         if not (yield from self._catalog.create(objects.origin_name(number), objects.encode(origin))):
             return None
-        self.timelines_seen = number
-        return Timeline(number, origin, current=None, bases=(), start=None, end=start, last_object=0)
+        if reason in _CAUSES and not self._must_repair:
+            where = f"timeline {number} of {self._catalog.store.location}"
+            self._warn(f"{where} begins with the reason {reason!r}: {_CAUSES[reason]} (see bankctl backup list)")
+        self._must_repair, self.damaged = False, 0
+        self.differing.discard(number)
+        timeline = Timeline(number, origin, None, bases=(), start=None, end=start, last_object=0, marks=standing.marks)
+        timelines, relations = [*standing.timelines, timeline], {**standing.relations, number: Relation.CONTINUES}
+        yield from self._accept(attrs.evolve(standing, timelines=timelines, relations=relations))
+        return timeline
+
+    def _accept(self, standing: Standing) -> Work[Standing]:
+        """Add the forks that this shipper sees to FORKS, where the other bank's shipper finds them."""
+        # A lost ORIGIN only looks like a fork, and a repair ends that.
+        doubtful = {one.number for one in standing.timelines if one.origin is None}
+        pairs = standing.marks.forks | {pair for pair in standing.forks if pair.later not in doubtful}
+        if pairs != standing.marks.forks:
+            yield from self._catalog.replace(objects.FORKS, objects.encode(Forks(tuple(sorted(pairs)))))
+        self._joined, self.conflict = standing.with_forks(pairs), standing.conflict()
+        return self._joined
+
+    # Watching for other shippers
+
+    def has_news(self, timeline: int, *, is_thorough: bool) -> Work[bool]:
+        """Return whether the bank's standing may have changed. This takes one round trip.
+
+        A thorough look also finds what other banks and persons have done without beginning a timeline.
+        """
+        joined, catalog = self._joined, self._catalog
+        assert joined is not None, "a timeline is joined first"
+        if is_thorough and self.conflict is not None:
+            return True
+        # A get is cheaper than a listing, but misses a timeline whose ORIGIN is lost.
+        looks = [self._lists_newer(joined) if is_thorough else catalog.has(objects.origin_name(joined.next_number))]
+        if is_thorough or self.conflict is not None:
+            looks.append(self._have_marks_changed(joined))
+        if is_thorough:
+            others = [one for one in joined.timelines if one.number != timeline and one.may_be_the_bank]
+            looks += [catalog.has(objects.log_name(one.number, one.end.index + 1)) for one in others]
+        return any((yield from together(*looks)))
+
+    def _lists_newer(self, joined: Standing) -> Work[bool]:
+        listed = objects.numbers_in((yield from self._catalog.names(objects.TIMELINES)))
+        if max(listed, default=0) < joined.next_number:
+            return False
+        return joined.next_number in (yield from self._catalog.numbers())  # That ignores an empty folder.
+
+    def _have_marks_changed(self, joined: Standing) -> Work[bool]:
+        return (yield from self._catalog.marks()) != joined.marks
+
+    def review(self, timeline: int) -> Work[bool]:
+        """Read the bank's standing again, and return whether this timeline is still its own."""
+        standing = yield from self._read_standing()
+        if standing.own is None or standing.own.number != timeline or self._has_damage(standing):
+            return False
+        yield from self._accept(standing)
+        return True
 
 
-def _reason(start: Point, others: list[tuple[Timeline, Relation]]) -> str:
-    """Say for people why a timeline begins. No decision depends on it."""
-    counting = [(timeline, relation) for timeline, relation in others if timeline.counts]
-    if not counting:
+def _earlier_ends(standing: Standing, restore: RestoreNote | None) -> tuple[Earlier, ...]:
+    """Return how far each timeline has come, for the ORIGIN of the next one."""
+    previous = standing.timelines[-1].origin if standing.timelines else None
+    inherited = () if previous is None else previous.earlier
+    ends = {one.timeline: attrs.evolve(one, differs=False, is_inherited=True) for one in inherited}
+    at_restore = {} if restore is None else {one.timeline: one for one in restore.ends}
+    for timeline in standing.timelines:
+        number, end = timeline.number, timeline.end
+        if restore is not None and end.index < restore.index:
+            # The restored bank lacks what the old one has written since the restore, so that must show as growth.
+            ends[number] = at_restore.get(number, Earlier(number, 0, UNKNOWN_DIGEST, differs=False))
+        else:
+            ends[number] = Earlier(number, end.index, end.digest, standing.relations[number] is Relation.DIFFERS)
+    return tuple(ends[number] for number in sorted(ends))
+
+
+def _reason(standing: Standing, is_damaged: bool) -> str:
+    """Say why a timeline begins."""
+    last = standing.own or newest_of(standing.timelines)
+    if last is None or not (last.has_had_base or last.number > 1 or is_damaged):
         return "first"
-    last, relation = counting[-1]
-    if relation is Relation.DIFFERS:
+    if standing.relations[last.number] is Relation.DIFFERS:
         return "fork"
-    if start.index // INDEX_STEP > last.end.index // INDEX_STEP:
+    if standing.generation > last.generation:
         return "restore"
-    return "damage" if last.damages else "gap"
+    return "damage" if is_damaged else "gap"

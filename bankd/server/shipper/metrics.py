@@ -33,7 +33,7 @@ class ShipperMetrics(Collector):
         yield CounterMetricFamily("bank_backup_stored_bytes", "Bytes stored.", counters.stored_bytes)
         failures = CounterMetricFamily("bank_backup_failures", "Tries that failed.", labels=["work"])
         for job in ("read", "ship", "save_base"):
-            failures.add_metric([job], self._shipper.failure_counts[job])
+            failures.add_metric([job], self._shipper.health.failure_counts[job])
         yield failures
 
 

@@ -31,7 +31,7 @@ PART_S: Final = 10.0  # for one part of a file
 
 
 class Nodes:
-    """A `Source`. Threads may read the log side by side, and one at a time may fetch files.
+    """A `LogSource`. Threads may read the log side by side, and one at a time may fetch files.
 
     `endpoints` are the nodes to fetch from. By default they are all that the client knows. `at_most_s` may shorten the
     time for each call that fetches a file.

@@ -17,7 +17,7 @@ class State(NamedTuple):
     data: bytes
 
 
-class Source(Protocol):
+class LogSource(Protocol):
     """A bank. All methods block, and raise BankError."""
 
     def read_log(self, after: int) -> LogPage:

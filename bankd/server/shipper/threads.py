@@ -6,80 +6,109 @@ they do in the simulation. The threads are daemons: a store that hangs must not 
 
 import threading
 import time
-from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from math import inf
 from typing import Final
 
 from bankd.client import SyncBankClient
 from bankd.client.drivers.clocks import real_monotonic
-from bankd.errors import BankError, NodeError
 from bankd.server.shipper.core import Shipper
+from bankd.server.shipper.health import Health
 from bankd.server.shipper.nodes import Nodes
+from bankd.server.shipper.notes import Notes
 from bankd.server.shipper.source import Clocks
 from bankd.storage.archive.catalog import Catalog
+from bankd.storage.archive.fetching import take_step
 from bankd.storage.archive.store import Store
+from bankd.storage.archive.together import Together
 from bankd.storage.replica.jobs import Work, run_blocking
 
 POLL_S: Final = 0.1  # between two rounds of a job that had nothing more to do
 HURRIED_POLL_S: Final = 0.005  # the same during the first HURRY_S after `finish`, for which a program may be waiting
 HURRY_S: Final = 1.0
 FINISH_S: Final = 5.0  # how long a program that ends waits for the last writes to be shipped
+# A slow store that works gets the time for so many round trips, which the first base of a small bank needs.
+ROUND_TRIPS: Final = 30
+SLOW_STORE_S_MAX: Final = 30.0
 RETRY_S_MAX: Final = 2.0  # After failures the pause doubles up to this.
 BASE_RETRY_S_MAX: Final = 20.0  # Each try of a base may make a node write and send a whole snapshot.
-HANG_S: Final = 10.0  # A put that takes longer is reported. In a folder on a lost server it would never fail.
-WARN_AFTER_S: Final = 3.0  # An election is over by then, and is no reason for a warning.
-WARN_AGAIN_S: Final = 60.0
+NOTE_PROGRESS_S: Final = 0.5  # how often the other processes of a folder are told, if nothing changes
 
 
 class RunningShipper:
-    """A shipper at work. It uses `bank` and `store` until `stop`, and closes them when its last thread ends.
+    """A shipper at work. It uses `bank`, `store` and `notes` until `stop`, and closes them when its last thread ends.
 
-    `warn` and `inform` get sentences for the log. While `may_ship` returns False, it only checks the archive.
+    `warn` and `inform` get sentences for the log. While `has_turn` returns False, it only checks the archive, and ships
+    for the callers of `requesting`.
     """
 
     def __init__(
         self,
         bank: SyncBankClient,
         store: Store,
+        notes: Notes,
         interval_s: float,
         *,
         warn: Callable[[str], None],
         inform: Callable[[str], None],
-        may_ship: Callable[[], bool] = lambda: True,
+        has_turn: Callable[[], bool] = lambda: True,
+        repair: bool = False,
     ) -> None:
-        self._nodes = Nodes(bank)
-        self.core = Shipper(self._nodes, Catalog(store), Clocks(real_monotonic, time.time_ns), interval_s)
-        self.failures: dict[str, Exception] = {}  # of the jobs whose last round failed
-        self.failure_counts = Counter[str]()
-        self._bank, self._store = bank, store
-        self._warn, self._inform, self._may_ship = warn, inform, may_ship
-        self._turn = threading.Lock()  # Ctrl-C can leave a Condition locked in `with`, but not a plain lock.
-        self._pause = threading.Condition(self._turn)
-        self._round_began_s: dict[str, float] = {}  # of the jobs that are in a round
+        self._nodes, clocks = Nodes(bank), Clocks(real_monotonic, time.time_ns)
+        self.core = Shipper(self._nodes, Catalog(store), clocks, notes, warn, interval_s, repair=repair)
+        self.health = Health(self.core, store.location, interval_s, clocks, warn, inform)
+        self.is_stopped = False
+        self._bank, self._store, self._notes = bank, store, notes
+        self._has_turn = has_turn
+        self._lock = threading.Lock()  # Ctrl-C can leave a Condition locked in `with`, but not a plain lock.
+        self._pause = threading.Condition(self._lock)
+        self._tickets: set[int] = set()  # of the callers who still wait
         self._running = 0
-        self._is_stopped = False
         self._hurry_until_s = -inf
-        self._failing_since_s = inf
-        self._warned_at_s: float | None = None  # None: it has worked since the last warning
-        self._timeline = 0
+        self._round_trip_s = 0.0  # of the last requests that `ship` has sent together
+        self._noted: tuple[object, float] = None, -inf  # the last progress in the notes, and its time
 
     def start(self) -> None:
         for job in (self.core.read, self.core.ship, self.core.save_base):
             threading.Thread(target=self._repeat, args=(job,), name=f"backup-{job.__name__}", daemon=True).start()
 
+    @contextmanager
+    def requesting(self) -> Iterator[int]:
+        """Ship all that is acknowledged by now, and yield the ticket to look for in `core.answer`."""
+        with self._lock:
+            ticket = self.core.request()
+            self._tickets.add(ticket)
+            self._pause.notify_all()
+        try:
+            yield ticket
+        finally:
+            self._tickets.discard(ticket)
+
     def finish(self) -> None:
         """Begin to ship all that is acknowledged by now. `core.is_finished` says when that is done."""
-        with self._turn:
+        with self._lock:
             self.core.finish()
             self._hurry_until_s = real_monotonic() + HURRY_S
             self._pause.notify_all()
+
+    def wait_for_store(self, is_reached: Callable[[], object], timeout_s: float) -> bool:
+        """Wait as `wait_until` does, but longer for a store that is slow and works.
+
+        Otherwise a short program would end before its first put, at every run.
+        """
+        began_s = real_monotonic()
+        while not self.wait_until(is_reached, min(timeout_s, POLL_S)):
+            needed_s = 0 if self.health.failure else min(ROUND_TRIPS * self._round_trip_s, SLOW_STORE_S_MAX)
+            if real_monotonic() >= began_s + max(timeout_s, needed_s):
+                return False
+        return True
 
     def wait_until(self, is_reached: Callable[[], object], timeout_s: float) -> bool:
         """Return True as soon as the condition holds, or False after the timeout."""
         give_up_at = real_monotonic() + timeout_s
         while True:
-            with self._turn:
+            with self._lock:
                 if is_reached():
                     return True
             if real_monotonic() >= give_up_at:
@@ -88,88 +117,76 @@ class RunningShipper:
 
     def stop(self) -> None:
         """Let each thread end at its next step. A request that hangs is not waited for."""
-        with self._turn:
-            self._is_stopped = True
+        with self._lock:
+            self.is_stopped = True
             self._pause.notify_all()
         self.wait_until(lambda: not self._running, POLL_S)
 
-    @property
-    def failure(self) -> Exception | None:
-        """Why the shipper makes no progress at present, if it knows."""
-        return next(iter(self.failures.copy().values()), None)
-
     def _repeat(self, job: Callable[[], Work[bool]]) -> None:
-        with self._turn:
+        with self._lock:
             self._running += 1
             retry_s, retry_s_max = POLL_S, BASE_RETRY_S_MAX if job == self.core.save_base else RETRY_S_MAX
-            while not self._is_stopped:
-                self._round_began_s[job.__name__] = real_monotonic()
+            while not self.is_stopped:
                 try:
-                    has_more = self._run_round(job)
+                    has_more, failure = self._run_round(job), None
                 except Exception as error:  # Even a bug must not end the backup without a word.
-                    if self._is_stopped:
-                        break
-                    self._note_failure(job.__name__, error)
-                    self._pause.wait(retry_s)
-                    retry_s = min(2 * retry_s, retry_s_max)
-                    continue
-                retry_s = POLL_S
-                self._note_success(job.__name__)
-                if not has_more and not self._is_stopped:
+                    has_more, failure = False, error
+                if self.is_stopped:
+                    break
+                self.health.note_round(job.__name__, failure)
+                self._report()
+                if failure is not None:
+                    self._back_off(retry_s)
+                elif has_more:
+                    self._pause.notify_all()  # The other jobs may have been waiting for this round.
+                else:
                     self._pause.wait(HURRIED_POLL_S if real_monotonic() < self._hurry_until_s else POLL_S)
+                retry_s = POLL_S if failure is None else min(2 * retry_s, retry_s_max)
             self._running -= 1
             if not self._running:
-                for used in (self._nodes, self._bank, self._store):
+                for used in (self._nodes, self._bank, self._store, self._notes):
                     used.close()
 
+    def _back_off(self, pause_s: float) -> None:
+        """Only `finish` and `stop` end this pause. Otherwise many callers would flood a failing store."""
+        hurry_until_s = self._hurry_until_s
+        self._pause.wait_for(lambda: self.is_stopped or self._hurry_until_s != hurry_until_s, pause_s)
+
     def _run_round(self, job: Callable[[], Work[bool]]) -> bool:
-        if self._may_ship():
-            return run_blocking(job(), self._take_step)
+        step = self._take_timed_step if job == self.core.ship else self._take_step
+        if self._has_turn() or self._tickets:
+            return run_blocking(job(), step)
         if job == self.core.ship and not self.core.is_prepared:
-            return run_blocking(self.core.prepare(), self._take_step)
+            return run_blocking(self.core.prepare(), step)
         return False
 
-    def _take_step(self, step: Callable[[], None]) -> None:
-        if self._is_stopped:
-            raise InterruptedError
-        self._turn.release()
+    def _take_timed_step(self, step: Callable[[], None]) -> None:
+        self.health.asked_at_s = asked_at_s = real_monotonic()
         try:
-            step()
+            self._take_step(step)
         finally:
-            self._turn.acquire()
+            self.health.asked_at_s = inf
+        if isinstance(step, Together):
+            self._round_trip_s = real_monotonic() - asked_at_s
 
-    def _note_failure(self, job: str, error: Exception) -> None:
-        del self._round_began_s[job]
-        if not self.failures:
-            self._failing_since_s = real_monotonic()
-        self.failures[job] = error
-        self.failure_counts[job] += 1
-        if real_monotonic() >= self._failing_since_s + WARN_AFTER_S:
-            self._warn_behind(describe(error))
+    def _take_step(self, step: Callable[[], None]) -> None:
+        if self.is_stopped:
+            raise InterruptedError
+        self._lock.release()
+        try:
+            take_step(step)
+        finally:
+            self._lock.acquire()
 
-    def _warn_behind(self, why: str) -> None:
-        if self._warned_at_s is None or real_monotonic() >= self._warned_at_s + WARN_AGAIN_S:
-            self._warned_at_s = real_monotonic()
-            self._warn(f"the backup is falling behind, and keeps trying: {why}")
-
-    def _note_success(self, job: str) -> None:
-        del self._round_began_s[job]
-        self.failures.pop(job, None)
-        if not self.failures and real_monotonic() >= self._round_began_s.get("ship", inf) + HANG_S:
-            self._warn_behind(f"a request for {self._store.location} has had no answer for over {HANG_S:g} s")
-        elif not self.failures and self._warned_at_s is not None:
-            self._warned_at_s = None
-            self._inform(f"the backup to {self._store.location} works again")
-        if (shipment := self.core.shipment) is not None and shipment.timeline != self._timeline:
-            self._timeline = shipment.timeline
-            where = f"timeline {shipment.timeline} of {self._store.location}"
-            if shipment.reason in ("", "first", "restore"):
-                self._inform(f"shipping to {where}")
-            else:
-                self._warn(f"{where} begins with the reason {shipment.reason!r} (see bankctl backup list)")
-
-
-def describe(error: Exception) -> str:
-    if isinstance(error, BankError | NodeError):
-        return f"{error.reason}: {error}"
-    return f"{error!r} (this is a bug in bank-cluster; please report it)"
+    def _report(self) -> None:
+        """Write to the log and to the notes. Only the shipper that has the turn does so."""
+        if not self._has_turn():
+            return
+        now_s = real_monotonic()
+        self.health.working_since_s = min(self.health.working_since_s, now_s)
+        self.health.report()
+        progress = self.health.progress()
+        gist = progress.covered and progress.covered.index, progress.problem is None
+        if gist != self._noted[0] or now_s >= self._noted[1] + NOTE_PROGRESS_S:
+            self._noted = gist, now_s
+            self._notes.note_progress(progress)

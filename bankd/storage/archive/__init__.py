@@ -11,6 +11,7 @@ prove it. `bankd/server/shipper` writes an archive. This package has its format,
 | `catalog` | reads and writes the objects, and finds out how far each timeline reaches |
 | `timelines` | decides which timeline is the bank, and which moments can be restored |
 | `pruning` | decides what may be deleted |
-| `fetching`, `check` | read many objects at once, and find the damage that shows without a replay |
+| `together`, `fetching` | send several requests at once |
+| `completeness`, `check` | find the damage that shows without a replay |
 | `replay`, `extract`, `replay_check` | rebuild the bank from the objects; only these load numpy |
 """

@@ -4,24 +4,40 @@ Each method is `Work` (replica/jobs.py), and each request to the store is one of
 shippers, faults and a crash between any two requests. All methods raise as the `Store` does.
 """
 
+from bisect import bisect_right
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
 import attrs
 
+from bankd.core.ledger.filed import HistoryFile
 from bankd.errors import ArchiveDamaged, ArchiveUnusable
 from bankd.storage.archive import objects
-from bankd.storage.archive.objects import Bank, Current, Framed, LogSummary, ObjectMissing, Origin, Point
-from bankd.storage.archive.store import Store
-from bankd.storage.archive.timelines import Timeline
+from bankd.storage.archive.objects import (
+    UNKNOWN_DIGEST,
+    Bank,
+    Choice,
+    Current,
+    Forks,
+    Framed,
+    LogSummary,
+    ObjectMissing,
+    Origin,
+    Point,
+)
+from bankd.storage.archive.store import ObjectCold, Store
+from bankd.storage.archive.timelines import KEEP, Marks, Timeline
+from bankd.storage.archive.together import together
 from bankd.storage.files.damage import SnapshotDamaged
+from bankd.storage.history.format import content_hash
 from bankd.storage.replica.jobs import Work, blocking
 from bankd.storage.snapshots.format import HEADER_BYTES_MAX, SnapshotHeader, decode_header
 
 T = TypeVar("T")
 
-_OUR_NAMES: Final = (objects.BANK, objects.PROBE, objects.FILES, objects.TIMELINES)
+_OUR_NAMES: Final = (objects.BANK, objects.PROBE, objects.FORKS, objects.CHOICE, objects.FILES, objects.TIMELINES)
 _HARMLESS: Final = (".", "lost+found")  # how other names may begin in a place that counts as empty
 
 
@@ -36,10 +52,16 @@ class Catalog:
         return blocking(partial(self.store.replace, name, data))
 
     def has(self, name: str) -> Work[bool]:
-        return (yield from blocking(partial(self.store.get, name, 1))) is not None
+        try:
+            return (yield from blocking(partial(self.store.get, name, 1))) is not None
+        except ObjectCold:
+            return True
+
+    def listing(self, folder: str, after: str = "") -> Work[dict[str, bool]]:
+        return blocking(partial(self.store.listing, folder, after))
 
     def names(self, folder: str, after: str = "") -> Work[list[str]]:
-        return list((yield from blocking(partial(self.store.listing, folder, after))))
+        return list((yield from self.listing(folder, after)))
 
     # These raise ArchiveDamaged if the object is damaged, and its subclass ObjectMissing if there is none.
 
@@ -67,6 +89,14 @@ class Catalog:
             raise objects.damaged(name, f"the state of this name, not that after index {header.index}")
         return header
 
+    def history_file(self, file: HistoryFile) -> Work[bytes]:
+        name, found = objects.history_name(file), content_hash()
+        content = yield from self.get(name)
+        found.update(content)
+        if found.digest() != file.content_id:
+            raise objects.damaged(name, f"the hash in its name, not {found.hexdigest()}")
+        return content
+
     # The archive as a whole
 
     def bank(self) -> Work[Bank | None]:
@@ -78,7 +108,10 @@ class Catalog:
         """
         names = yield from self.names("")
         if objects.BANK in names or objects.TIMELINES in names:
-            bank = yield from self.read(Bank, objects.BANK)
+            try:
+                bank = yield from self.read(Bank, objects.BANK)
+            except ArchiveDamaged as damage:
+                raise ArchiveDamaged(f"{damage}; {objects.REPAIR}") from damage
             if bank.format != objects.FORMAT:
                 known = f"this program knows format {objects.FORMAT} (use a newer one)"
                 raise ArchiveUnusable(f"{self.store.location} has format {bank.format}, and {known}")
@@ -91,15 +124,25 @@ class Catalog:
         return None
 
     def survey(self) -> Work[tuple[list[Timeline], list[str]]]:
-        """Return all timelines, and the damage of BANK. Raises ArchiveUnusable if there is no archive."""
+        """Return all timelines, and the damage outside of them. Raises ArchiveUnusable if there is no archive."""
         damages: list[str] = []
         if (yield from _or_noted(self.bank(), damages)) is None and not damages:
             advice = "correct the name; an archive begins when a shipper finds the bank's first account"
             raise ArchiveUnusable(f"there is no archive in {self.store.location} ({advice})")
-        timelines = []
-        for number in (yield from self.numbers()):
-            timelines.append((yield from self.timeline(number)))
-        return timelines, damages
+        numbers = yield from self.numbers()
+        timelines = yield from together(*map(self.timeline, numbers))
+        # A shipper adds to FORKS before it lets a forked timeline grow. So the marks are read last.
+        marks = yield from self.marks()
+        return [attrs.evolve(one, marks=marks) for one in timelines], [*damages, *marks.damages]
+
+    def marks(self) -> Work[Marks]:
+        damages: list[str] = []
+        forks, choice = yield from together(
+            _or_noted(self._read_if_there(Forks, objects.FORKS), damages),
+            _or_noted(self._read_if_there(Choice, objects.CHOICE), damages),
+        )
+        pairs = frozenset(() if forks is None else forks.pairs)
+        return Marks(pairs, choice or Choice(), tuple(f"{damage} ({KEEP})" for damage in damages))
 
     # Timelines
 
@@ -117,27 +160,41 @@ class Catalog:
         """Return the first indexes of the log objects, if they are greater than `after`."""
         return objects.numbers_in((yield from self.names(f"{objects.folder_of(timeline)}/log", f"{after:020}")))
 
+    def log_from(self, timeline: int, base: int, bases: Sequence[int]) -> Work[dict[int, bool]]:
+        """List the log from the object that may have the entry after a base. Say of each first index if it is cold.
+
+        The listing begins at the previous base if it can, because the millions of objects of a month take minutes.
+        """
+        previous_base = max((index for index in bases if index < base), default=0)
+        for after in (previous_base, 0) if previous_base else (0,):
+            is_cold = yield from self.listing(f"{objects.folder_of(timeline)}/log", f"{after:020}")
+            firsts = [first for first in objects.numbers_in(is_cold) if f"{first:020}" in is_cold]
+            if firsts and firsts[0] <= base + 1:
+                break
+        return {first: is_cold[f"{first:020}"] for first in firsts[max(bisect_right(firsts, base + 1) - 1, 0) :]}
+
     def timeline(self, number: int) -> Work[Timeline]:
-        """Read both ends of a timeline, with a number of requests that does not grow with its length.
+        """Read both ends of a timeline, with a number of requests that does not grow with its length. It has no marks.
 
         A shipper writes the log, then a base, then CURRENT. This reads them in the opposite order, so that nothing
         seems to be missing while a shipper is at work.
         """
         damages: list[str] = []
-        origin = yield from _or_noted(self.read(Origin, objects.origin_name(number)), damages)
-        current = yield from _or_noted(self._current(number), damages)
+        origin, current = yield from together(
+            _or_noted(self.read(Origin, objects.origin_name(number)), damages),
+            _or_noted(self._read_if_there(Current, objects.current_name(number)), damages),
+        )
         bases = yield from self.bases(number)
-        start = yield from self._start(number, bases, origin, damages)
-        hint = 0 if current is None else max(current.last_object - 1, 0)
-        newest = (yield from self.log_objects(number, hint)) or (yield from self.log_objects(number))
-        last_object = max(newest, default=0)
-        last = (yield from _or_noted(self.summary(number, last_object), damages)) if last_object else None
+        start, (last_object, last) = yield from together(
+            self._start(number, bases, origin, damages), self._last_object(number, current, damages)
+        )
 
-        stored = [Point(last_object, b"") if last is None else last.end]
+        stored = [Point(last_object, UNKNOWN_DIGEST) if last is None else last.end]
         stored += [] if origin is None else [origin.start]
-        claimed = [Point(index, b"") for index in bases[-1:]] + ([] if current is None else [current.end])
+        claimed = [Point(index, UNKNOWN_DIGEST) for index in bases[-1:]] + ([] if current is None else [current.end])
         stored_end, end = max(stored, key=_progress), max(stored + claimed, key=_progress)
-        if not end.digest:  # Only a name proves this index. The times that sound objects prove can still be restored.
+        if end.digest == UNKNOWN_DIGEST:
+            # The index comes from the name of an object, which has no time. Use the last time in a readable object.
             known = stored + claimed + ([] if start is None else [start])
             end = attrs.evolve(end, time_ns=max(point.time_ns for point in known))
         if stored_end.index < end.index and (last is not None or not last_object):
@@ -146,13 +203,26 @@ class Catalog:
             )
         if current is not None and current.base > max(bases, default=0):
             damages.append(str(objects.missing(objects.base_name(number, current.base))))
-        return Timeline(number, origin, current, tuple(bases), start, end, last_object, tuple(damages))
+        serial = None if last is None else last.serial
+        return Timeline(number, origin, current, tuple(bases), start, end, last_object, tuple(damages), serial)
 
-    def _current(self, number: int) -> Work[Current | None]:
+    def _read_if_there(self, kind: type[Framed], name: str) -> Work[Framed | None]:
         try:
-            return (yield from self.read(Current, objects.current_name(number)))
+            return (yield from self.read(kind, name))
         except ObjectMissing:
             return None
+
+    def _last_object(
+        self, number: int, current: Current | None, damages: list[str]
+    ) -> Work[tuple[int, LogSummary | None]]:
+        """Return the first index of the last log object or 0, and its head if that is sound."""
+        hint = 0 if current is None else max(current.last_object - 1, 0)
+        firsts = yield from self.log_objects(number, hint)
+        if hint and not firsts:
+            firsts = yield from self.log_objects(number)
+        if not firsts:
+            return 0, None
+        return firsts[-1], (yield from _or_noted(self.summary(number, firsts[-1]), damages))
 
     def _start(self, number: int, bases: list[int], origin: Origin | None, damages: list[str]) -> Work[Point | None]:
         """Return the moment of the oldest sound base.

@@ -6,50 +6,61 @@ from functools import partial
 
 import attrs
 
-from bankd.core.ledger.filed import HistoryFile
 from bankd.errors import ArchiveDamaged
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
-from bankd.storage.archive.fetching import get_history_file, side_by_side
+from bankd.storage.archive.completeness import require_complete, require_files
+from bankd.storage.archive.fetching import get_history_file, parallel_map, run_requests
+from bankd.storage.archive.objects import REPAIR
 from bankd.storage.archive.pruning import Deletion
-from bankd.storage.archive.timelines import Timeline, forks, listed, passed_over
+from bankd.storage.archive.timelines import KEEP, Timeline, fork_error, forks, newest_of, passed_over
 from bankd.storage.files.damage import SnapshotDamaged
-from bankd.storage.history.format import file_name
 from bankd.storage.replica.jobs import run_blocking
 from bankd.storage.snapshots.reader import check_bytes
 
 
 @attrs.define
 class Findings:
-    timelines: Sequence[Timeline]  # those that count, the oldest first
-    faults: list[str]
+    timelines: Sequence[Timeline]  # those that have had a base, the oldest first
+    faults: list[str] = attrs.field(factory=list)
     warnings: list[str] = attrs.field(factory=list)
 
-    @property
-    def newest(self) -> Timeline | None:
-        return self.timelines[-1] if self.timelines else None
+    def add(self, damage: object, timeline: Timeline | None = None) -> None:
+        """Note damage once. After a repair it is only a warning, or the check would fail until the next prunes."""
+        is_repaired = timeline is not None and self._is_given_up(timeline)
+        found = self.warnings if is_repaired else self.faults
+        if not any(known.startswith(str(damage)) for known in found):
+            found.append(f"{damage}; the newest moment does not need it" if is_repaired else f"{damage}; {REPAIR}")
 
-    def add(self, fault: object) -> None:
-        if not any(known.startswith(str(fault)) for known in self.faults):
-            self.faults.append(str(fault))
+    def _is_given_up(self, timeline: Timeline) -> bool:
+        later = [one for one in self.timelines if one.number > timeline.number and not one.is_replaced]
+        has_repair = any(one.origin is not None and one.origin.reason == "damage" for one in later)
+        is_pruned = bool(later) and not timeline.has_had_base
+        return timeline.is_replaced or has_repair or is_pruned
 
 
 def check_archive(catalog: Catalog) -> Findings:
-    """Check the ends of the timelines. Raises ArchiveUnusable and ArchiveUnreachable."""
-    timelines, damages = run_blocking(catalog.survey())
-    counting = [one for one in timelines if one.counts]
-    findings = Findings(counting, damages)
-    if not counting:
-        findings.add("the archive has no base yet")
+    """Check the ends of the timelines, and list what the newest moment needs. Raises as the `Store` does."""
+    timelines, damages = run_requests(catalog.survey())
+    findings = Findings([one for one in timelines if one.has_had_base], damages)
     if forked := forks(timelines):
-        advice = "stop the wrong bank, and delete its timeline with bankctl backup prune --drop"
-        findings.add(f"the archive has several histories: {listed(forked)} ({advice})")
+        findings.faults.append(str(fork_error(forked)))
     for timeline in timelines:
-        findings.faults += timeline.damages
-    if findings.newest is not None:
-        _check_newest(catalog, findings.newest, findings)
-        # A timeline that was dropped has no log, and is no reason to warn again and again.
-        findings.warnings += passed_over([one for one in timelines if one.last_object], findings.newest)
+        for damage in timeline.damages:
+            findings.add(damage, timeline)
+    if (newest := newest_of(timelines)) is None:
+        findings.faults.append(
+            f"all timelines are replaced ({KEEP})" if findings.timelines else "the archive has no base yet"
+        )
+        return findings
+    _check_newest(catalog, newest, findings)
+    # A timeline that was dropped has no log, and is no reason to warn again and again.
+    findings.warnings += passed_over([one for one in timelines if one.last_object], newest)
+    findings.warnings += [
+        f"timeline {one.number} was replaced, but its bank has run since then (stop it: see bankctl backup list)"
+        for one in findings.timelines
+        if one.is_replaced and one.end.seen_ns > one.marks.choice.time_ns
+    ]
     return findings
 
 
@@ -58,7 +69,7 @@ def _check_newest(catalog: Catalog, timeline: Timeline, findings: Findings) -> N
         findings.add(objects.missing(objects.current_name(timeline.number)))
     try:
         if timeline.bases:
-            _require_files(catalog, run_blocking(catalog.base_header(timeline.number, timeline.bases[-1])).files)
+            run_requests(require_complete(catalog, timeline.number, timeline.bases))
     except ArchiveDamaged as damage:
         findings.add(damage)
 
@@ -74,16 +85,9 @@ def require_sound_base(catalog: Catalog, timeline: int, index: int, in_place_of:
         header = check_bytes(name, run_blocking(catalog.get(name)))
     except SnapshotDamaged as damage:
         raise objects.damaged(name, damage.expected) from damage
-    _require_files(catalog, header.files)
+    run_blocking(require_files(catalog, header.files))
     later_files = set(header.files)
     with suppress(ArchiveDamaged):
         later_files -= set(run_blocking(catalog.base_header(in_place_of.timeline, in_place_of.bases[0])).files)
-    for _ in side_by_side(partial(get_history_file, catalog), later_files):
+    for _ in parallel_map(partial(get_history_file, catalog), later_files):
         pass
-
-
-def _require_files(catalog: Catalog, files: Sequence[HistoryFile]) -> None:
-    stored = set(run_blocking(catalog.names(objects.FILES)))
-    for file in files:
-        if file_name(file) not in stored:
-            raise objects.missing(objects.history_name(file))

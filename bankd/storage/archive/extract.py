@@ -10,13 +10,14 @@ from bankd.base.text.times import rfc3339
 from bankd.errors import ArchiveDamaged
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
-from bankd.storage.archive.objects import Point
+from bankd.storage.archive.fetching import run_requests
+from bankd.storage.archive.objects import REPAIR, Earlier, Point
 from bankd.storage.archive.replay import Replay, Workplace, temporary_workplace
 from bankd.storage.archive.timelines import Target, Timeline, choose, listed, passed_over
 from bankd.storage.files.pending_file import PendingFile
 from bankd.storage.history.format import file_name
 from bankd.storage.replica.files import read_header
-from bankd.storage.replica.jobs import Work, run_blocking
+from bankd.storage.replica.jobs import run_blocking
 from bankd.types import INDEX_STEP, Report, no_report
 
 
@@ -26,9 +27,7 @@ class Extracted:
     timeline: int
     reached: Point  # with the time of the last write
     warnings: tuple[str, ...]
-
-    def __str__(self) -> str:
-        return f"timeline {self.timeline}, index {self.reached.index}, last write at {rfc3339(self.reached.time_ns)}"
+    ends: tuple[Earlier, ...]  # of all timelines, before the replay
 
     def copy_to(self, draft: PendingFile) -> None:
         """Write a backup in one file: the snapshot, and then its history files."""
@@ -47,7 +46,7 @@ def extracting(catalog: Catalog, target: Target, report: Report = no_report) -> 
       ArchiveDamaged: it cannot be reached. The message names the last moment that can.
       ArchiveUnusable, ArchiveUnreachable, DiskFailed.
     """
-    timelines, warnings = run_blocking(catalog.survey())
+    timelines, warnings = run_requests(catalog.survey())
     timeline = choose(timelines, target)
     warnings += _doubts(timelines, timeline, target)
     with temporary_workplace(catalog, report) as place:
@@ -55,17 +54,19 @@ def extracting(catalog: Catalog, target: Target, report: Report = no_report) -> 
         if replay is None:
             raise ArchiveDamaged(
                 f"timeline {timeline.number} has no sound base for that moment: {'; '.join(dict.fromkeys(warnings))}; "
-                f"{_other_moments(place, timelines, timeline, target)}"
+                f"{_other_moments(place, timelines, timeline, target)}; {REPAIR}"
             )
         try:
-            replay.run(run_blocking(_log_objects_from(catalog, timeline, replay.reached.index)), target)
+            log_objects = run_blocking(catalog.log_from(timeline.number, replay.reached.index, timeline.bases))
+            replay.run(list(log_objects), target)
             reached = replay.reached
             path = replay.write(max(reached.index, _highest_step(timelines)))
             replay.prove()
         except ArchiveDamaged as damage:
-            raise ArchiveDamaged(f"{damage}; {last_moment(timeline, replay.proven)}") from damage
+            raise ArchiveDamaged(f"{damage}; {last_moment(timeline, replay.proven)}; {REPAIR}") from damage
         del replay  # The caller reads the backup into a ledger of its own.
-        yield Extracted(path, timeline.number, reached, tuple(dict.fromkeys(warnings)))
+        ends = tuple(Earlier(one.number, one.end.index, one.end.digest, differs=False) for one in timelines)
+        yield Extracted(path, timeline.number, reached, tuple(dict.fromkeys(warnings)), ends)
 
 
 def last_moment(timeline: Timeline, point: Point) -> str:
@@ -78,6 +79,8 @@ def _moment(timeline: Timeline, point: Point) -> str:
 
 def _doubts(timelines: Sequence[Timeline], chosen: Timeline, target: Target) -> Iterator[str]:
     yield from chosen.damages
+    if chosen.is_replaced:
+        yield f"timeline {chosen.number} has been replaced by timeline {chosen.marks.choice.kept}"
     if target.until_ns is not None or target.index is not None:
         return
     if chosen.current is None:
@@ -110,13 +113,6 @@ def _other_moments(place: Workplace, timelines: Sequence[Timeline], chosen: Time
                 return f"the first moment that can be restored is {_moment(chosen, Replay(place, chosen, base).proven)}"
     others = [one for one in timelines if one.start is not None and one is not chosen]
     return f"try another --timeline: {listed(others)}" if others else "no other moment can be restored"
-
-
-def _log_objects_from(catalog: Catalog, timeline: Timeline, base: int) -> Work[list[int]]:
-    """List the log from the object with the entry after a base on. To list the millions of a month takes minutes."""
-    earlier_base = max((index for index in timeline.bases if index < base), default=0)
-    found = yield from catalog.log_objects(timeline.number, earlier_base)
-    return found if found and found[0] <= base + 1 else (yield from catalog.log_objects(timeline.number))
 
 
 def _highest_step(timelines: Sequence[Timeline]) -> int:

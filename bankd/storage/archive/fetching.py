@@ -3,13 +3,15 @@
 from collections import deque
 from collections.abc import Callable, Generator, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
+from threading import Thread
 from typing import Final, TypeVar
 
 from bankd.core.ledger.filed import HistoryFile
-from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
-from bankd.storage.history.format import content_hash
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.archive.together import Together
+from bankd.storage.replica.jobs import Work, run_blocking
+from bankd.types import Report
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -17,7 +19,41 @@ R = TypeVar("R")
 REQUESTS_AT_ONCE: Final = 8
 
 
-def side_by_side(call: Callable[[T], R], items: Iterable[T]) -> Generator[R, None, None]:
+def run_requests(work: Work[T]) -> T:
+    """Run work on an archive to its end, and return its result."""
+    return run_blocking(work, take_step)
+
+
+def take_step(step: Callable[[], None]) -> None:
+    """Make a call, or the calls of a `Together` at once.
+
+    A pool of threads would not do: it takes no work in `atexit`, and a request that hangs keeps its program alive.
+    """
+    waiting = deque(step.calls if isinstance(step, Together) else [step])
+
+    def make_calls() -> None:
+        while True:
+            try:
+                call = waiting.popleft()
+            except IndexError:
+                return
+            call()
+
+    helpers = []
+    with suppress(RuntimeError):  # If Python starts no more threads, this one makes the calls.
+        for _ in range(min(len(waiting), REQUESTS_AT_ONCE) - 1):
+            helper = Thread(target=make_calls, name="backup-request", daemon=True)
+            helper.start()
+            helpers.append(helper)
+    try:
+        make_calls()
+    finally:
+        waiting.clear()
+    for helper in helpers:
+        helper.join()
+
+
+def parallel_map(call: Callable[[T], R], items: Iterable[T]) -> Generator[R, None, None]:
     """Yield the result for each item in order, while threads work on the next few."""
     threads = ThreadPoolExecutor(REQUESTS_AT_ONCE)
     try:
@@ -34,10 +70,16 @@ def side_by_side(call: Callable[[T], R], items: Iterable[T]) -> Generator[R, Non
 
 def get_history_file(catalog: Catalog, file: HistoryFile) -> bytes:
     """Return the content of a history file. Raises ArchiveDamaged."""
-    name, found = objects.history_name(file), content_hash()
-    content = run_blocking(catalog.get(name))
-    found.update(content)
-    if found.digest() != file.content_id:
-        advice = "if the bank still runs, delete this object, and the next base stores it again"
-        raise objects.damaged(name, f"the hash in its name, not {found.hexdigest()} ({advice})")
-    return content
+    return run_blocking(catalog.history_file(file))
+
+
+def in_mebibytes(report: Report, stage: str) -> Callable[..., None]:
+    """Return a function that adds up the sizes of the parts that are done, and reports their sum."""
+    done_bytes = 0
+
+    def watch(size_bytes: int, total_bytes: int) -> None:
+        nonlocal done_bytes
+        done_bytes += size_bytes
+        report(stage, done_bytes >> 20, total_bytes >> 20)
+
+    return watch

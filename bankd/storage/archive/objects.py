@@ -2,6 +2,8 @@
 
     BANK                               the format, and which bank this is
     PROBE                              shows whether the store honours "create only"
+    FORKS                              the timelines that shippers have found to be different banks
+    CHOICE                             which timeline a person has kept, and which were dropped
     files/<number>-<hash>.rows         history files as nodes write them, shared by all timelines
     timelines/<n>/ORIGIN               why the timeline began, and how far the earlier ones had come
     timelines/<n>/base/<index>.state   a snapshot as nodes write it
@@ -10,8 +12,9 @@
 
 A *timeline* is one history of the bank without a gap. A *base* is a state from which its log can be replayed.
 
-BANK, ORIGIN, CURRENT and the head of a log object are framed with a length and a checksum, like a node's META
-(files/framed_file.py). Only CURRENT is ever overwritten.
+The small objects and the head of a log object are framed with a length and a checksum, like a node's META
+(files/framed_file.py). An ORIGIN, a base and a log object are never overwritten. BANK and history files are
+overwritten only by a repair.
 """
 
 import re
@@ -37,12 +40,17 @@ FORMAT: Final = 1
 
 BANK: Final = "BANK"
 PROBE: Final = "PROBE"
+FORKS: Final = "FORKS"
+CHOICE: Final = "CHOICE"
 FILES: Final = "files"
 TIMELINES: Final = "timelines"
 
 SUMMARY_BYTES_MAX: Final = 512  # the head of a log object has about 130
 ENTRIES_BYTES_MAX: Final = 64 << 20  # of a log object before compression; a shipper stays below a quarter of it
 ZSTD_LEVEL: Final = 1
+UNKNOWN_DIGEST: Final = b""
+
+REPAIR: Final = "if the bank still exists, repair the archive with `bankctl backup run --new-base`"
 
 _NUMBERED: Final = re.compile(r"([0-9]{6}|[0-9]{20})(\.state)?")
 
@@ -72,6 +80,18 @@ class Earlier:
     index: int
     digest: bytes
     differs: bool  # the bank was known to have another history
+    is_inherited: bool = False  # It was copied from the previous ORIGIN, so the timeline may have been further.
+
+
+@attrs.frozen
+class Site:
+    """Where a shipper runs."""
+
+    host: str
+    folder: str = ""  # of the bank; empty if the shipper reaches the bank over the network
+
+    def __str__(self) -> str:
+        return f"{self.host}:{self.folder}" if self.folder else self.host
 
 
 @attrs.frozen
@@ -79,6 +99,8 @@ class Origin:
     reason: str
     start: Point
     earlier: tuple[Earlier, ...]
+    site: Site | None = None  # None: version 0.4 wrote it
+    has_restore_note: bool = False
 
 
 @attrs.frozen
@@ -86,6 +108,7 @@ class Current:
     end: Point
     last_object: int
     base: int
+    site: Site | None = None
 
 
 @attrs.frozen
@@ -94,9 +117,34 @@ class LogSummary:
     end: Point
     base: int
     entries_crc: int = 0
+    serial: int = 0  # one more than that of the previous object; 0: version 0.4 wrote it
 
 
-Framed = TypeVar("Framed", Bank, Origin, Current, LogSummary)
+@attrs.frozen(order=True)
+class Fork:
+    """The numbers of two timelines that belong to different banks."""
+
+    earlier: int
+    later: int
+
+
+@attrs.frozen
+class Forks:
+    pairs: tuple[Fork, ...] = ()
+
+
+@attrs.frozen
+class Choice:
+    kept: int = 0
+    up_to: int = 0
+    time_ns: int = 0
+    dropped: tuple[int, ...] = ()
+
+    def replaces(self, timeline: int) -> bool:
+        return timeline <= self.up_to and timeline != self.kept
+
+
+Framed = TypeVar("Framed", bound=attrs.AttrsInstance)  # a class with a message of the same name
 
 # Names
 
@@ -133,7 +181,7 @@ def numbers_in(names: Iterable[str]) -> list[int]:
 # Bytes
 
 
-def encode(value: Framed) -> bytes:
+def encode(value: attrs.AttrsInstance) -> bytes:
     return framed(to_message(_message_class(type(value)), value).SerializeToString())
 
 
@@ -142,7 +190,7 @@ def decode(kind: type[Framed], name: str, data: bytes) -> Framed:
     message = _message_class(kind)()
     if (expected := read_framed(data, message)) is not None:
         raise damaged(name, expected)
-    if not message.ByteSize():  # A file of eight zeros has the right checksum.
+    if not message.ByteSize() and kind is not Forks:  # A file of eight zeros has the right checksum.
         raise damaged(name, "fields, not zeros")
     return to_value(kind, message)
 
@@ -192,3 +240,7 @@ class ObjectMissing(ArchiveDamaged):
 
 def missing(name: str) -> ObjectMissing:
     return ObjectMissing(f"{name} is missing")
+
+
+def missing_entry(timeline: int, index: int) -> ObjectMissing:
+    return ObjectMissing(f"the log object of timeline {timeline} with index {index} is missing")

@@ -16,7 +16,7 @@ import attrs
 from bankd.errors import ArchiveDamaged
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
-from bankd.storage.archive.timelines import Timeline, forks, supersedes
+from bankd.storage.archive.timelines import Timeline, forks, newest_of, supersedes
 from bankd.storage.replica.jobs import Work
 
 
@@ -43,10 +43,9 @@ def plan_prune(catalog: Catalog, timelines: Sequence[Timeline], keep_ns: int, no
     That time is counted back from the newest entry, if it is before now. Otherwise a daily job would in the end delete
     the past of a bank that has stopped.
     """
-    counting = [one for one in timelines if one.counts]
-    if not counting or counting[-1].start is None:
+    newest, spared = newest_of(timelines), forks(timelines)
+    if newest is None or newest.start is None:
         return []
-    newest, spared = counting[-1], forks(timelines)
     cutoff_ns = min(now_ns, (yield from _newest_entry_ns(catalog, newest))) - keep_ns
     deletions = []
     for timeline in timelines:
@@ -72,7 +71,7 @@ def plan_drop(catalog: Catalog, timeline: Timeline) -> Work[Deletion]:
 def _ended_by_ns(timeline: Timeline, newest: Timeline) -> int:
     """Return a time after which a superseded timeline has no moment. If its own end is damaged, that is not known."""
     assert newest.start is not None, "a timeline without a base supersedes nothing"
-    return newest.start.time_ns if timeline.damages else timeline.end.time_ns
+    return max(newest.start.time_ns, timeline.end.time_ns) if timeline.damages else timeline.end.time_ns
 
 
 def _newest_entry_ns(catalog: Catalog, timeline: Timeline) -> Work[int]:

@@ -23,7 +23,7 @@ from bankd.core.versions import HISTORY_SINCE
 from bankd.errors import ArchiveDamaged, DiskFull
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
-from bankd.storage.archive.fetching import get_history_file, side_by_side
+from bankd.storage.archive.fetching import get_history_file, parallel_map
 from bankd.storage.archive.objects import LogSummary, Point
 from bankd.storage.archive.timelines import Target, Timeline
 from bankd.storage.files.damage import SnapshotDamaged
@@ -73,7 +73,7 @@ class Workplace:
         for file in self._damaged.keys() & files:
             raise self._damaged[file]
         wanted = [file for file in files if file not in self._fetched]
-        with closing(side_by_side(partial(get_history_file, self.catalog), wanted)) as contents:
+        with closing(parallel_map(partial(get_history_file, self.catalog), wanted)) as contents:
             for done, file in enumerate(wanted, 1):
                 try:
                     self.history.copy(file, BytesFile(next(contents)))
@@ -144,7 +144,7 @@ class Replay:
             return self._timeline.end.digest
         with suppress(ArchiveDamaged):
             return run_blocking(self._place.catalog.summary(self._timeline.number, index + 1)).before.digest
-        return b""
+        return objects.UNKNOWN_DIGEST
 
     def run(self, log_objects: Sequence[int], target: Target) -> None:
         """Apply the entries up to the target. `log_objects` are the first indexes of the timeline's objects."""
@@ -152,7 +152,7 @@ class Replay:
         if self.proven.time_ns == target.until_ns:
             return
         names = log_names(self._timeline, log_objects, first, last)
-        with closing(side_by_side(self._place.get, names)) as contents:
+        with closing(parallel_map(self._place.get, names)) as contents:
             for name, content in zip(names, contents, strict=True):
                 summary, entries = objects.decode_log(name, content)
                 self.bases_named.add(summary.base)
@@ -220,9 +220,7 @@ class Replay:
         return attrs.evolve(point, time_ns=max(point.time_ns, start.time_ns))
 
     def _missing_next(self) -> ArchiveDamaged:
-        return ArchiveDamaged(
-            f"the log object of timeline {self._timeline.number} with index {self.reached.index + 1} is missing"
-        )
+        return objects.missing_entry(self._timeline.number, self.reached.index + 1)
 
     def write(self, index: int) -> Path:
         """Write the present state beside its history files, as a snapshot with this index. Return its path."""

@@ -9,7 +9,7 @@ from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.check import Findings, check_archive
 from bankd.storage.archive.extract import last_moment
-from bankd.storage.archive.fetching import side_by_side
+from bankd.storage.archive.fetching import in_mebibytes, parallel_map
 from bankd.storage.archive.objects import Point
 from bankd.storage.archive.replay import (
     Replay,
@@ -42,27 +42,27 @@ def _replay_timeline(place: Workplace, timeline: Timeline, findings: Findings) -
         try:
             replay = Replay(place, timeline, base)
         except ArchiveDamaged as damage:
-            findings.add(damage)
-            _check_sums(place, log_names(timeline, log_objects, base, last), findings)
+            findings.add(damage, timeline)
+            _check_sums(place, timeline, log_names(timeline, log_objects, base, last), findings)
             continue
         if expected is not None and expected.index == base and expected.digest != replay.reached.digest:
             name = objects.base_name(timeline.number, base)
-            findings.add(objects.damaged(name, f"the digest {expected.digest.hex()}, which the log leads to"))
+            findings.add(objects.damaged(name, f"the digest {expected.digest.hex()}, which the log leads to"), timeline)
         try:
             replay.run(log_objects, Target(index=last))
         except ArchiveDamaged as damage:
-            findings.add(f"{damage}; {last_moment(timeline, replay.proven)}")
-            _check_sums(place, log_names(timeline, log_objects, replay.proven.index, last), findings)
+            findings.add(f"{damage}; {last_moment(timeline, replay.proven)}", timeline)
+            _check_sums(place, timeline, log_names(timeline, log_objects, replay.proven.index, last), findings)
             continue
         expected = replay.reached
         named |= replay.bases_named
         if next_base is None:
-            _check_rows(place, replay, findings)
+            _check_rows(place, timeline, replay, findings)
         del replay  # Otherwise two ledgers are in memory while the next base is loaded.
     _check_bases_named(place.catalog, timeline, log_objects, named, findings)
 
 
-def _check_sums(place: Workplace, names: Sequence[str], findings: Findings) -> None:
+def _check_sums(place: Workplace, timeline: Timeline, names: Sequence[str], findings: Findings) -> None:
     """Read the log objects that no replay reaches, so that one fault does not hide the next."""
 
     def damage_of(name: str) -> ArchiveDamaged | None:
@@ -72,21 +72,15 @@ def _check_sums(place: Workplace, names: Sequence[str], findings: Findings) -> N
             return damage
         return None
 
-    with closing(side_by_side(damage_of, names)) as damages:
+    with closing(parallel_map(damage_of, names)) as damages:
         for damage in filter(None, damages):
-            findings.add(damage)
+            findings.add(damage, timeline)
 
 
-def _check_rows(place: Workplace, replay: Replay, findings: Findings) -> None:
-    done_bytes = 0
-
-    def watch(size_bytes: int, total_bytes: int) -> None:
-        nonlocal done_bytes
-        done_bytes += size_bytes
-        place.report("MiB of rows checked", done_bytes >> 20, total_bytes >> 20)
-
+def _check_rows(place: Workplace, timeline: Timeline, replay: Replay, findings: Findings) -> None:
+    watch = in_mebibytes(place.report, "MiB of rows checked")
     if (damage := verify(replay.write(replay.reached.index), watch).damage) is not None:
-        findings.add(f"the bank at index {replay.reached.index} is damaged: expected {damage.expected}")
+        findings.add(f"the bank at index {replay.reached.index} is damaged: expected {damage.expected}", timeline)
 
 
 def _check_bases_named(
@@ -98,7 +92,7 @@ def _check_bases_named(
     oldest, newest = timeline.bases[0], timeline.bases[-1]
     for base in sorted(named.difference(timeline.bases)):
         if oldest < base < newest:
-            findings.add(objects.missing(objects.base_name(timeline.number, base)))
+            findings.add(objects.missing(objects.base_name(timeline.number, base)), timeline)
     # A finished prune leaves one object that begins before the oldest base.
     before = [index for index in log_objects if index <= oldest]
     with suppress(ArchiveDamaged):  # The replay has reported it, if it matters.

@@ -1,23 +1,40 @@
 """Decide which timeline is the bank, and which one has the moment that a user asks for.
 
-Neither cluster ids nor indexes identify a history: two restores of one backup share both. So a timeline *supersedes* an
+Neither cluster ids nor indexes identify a history: two restores of one backup share both. So a timeline *follows* an
 earlier one only if all of this holds:
 
-- It began beyond the end that the earlier one had then.
-- The earlier one has not grown since. Otherwise its bank still runs.
-- The bank was not known to have another digest at that end.
+- It began beyond the end that the earlier one had then, and its bank was not known to have another digest there.
+- The earlier one's shipper has not reported since. A shipper looks for newer timelines before each put. If it finds
+  one of another bank, it adds the pair to FORKS before it goes on.
+- If a restore lies between the two, the earlier one has not grown since that restore.
 
-Any other pair is a *fork*, and only a person can say which of the two is the bank.
+Without a restore, growth alone proves nothing: a put that was on its way may arrive after its bank has begun the next
+timeline. Only for a shipper of version 0.4, which knows no FORKS, growth counts as a report.
+
+Any other pair is a *fork*, and only a person can say which of the two is the bank. CHOICE records the answer.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from itertools import combinations
+from typing import Final
 
 import attrs
 
 from bankd.base.text.times import rfc3339
 from bankd.errors import ArchiveForked, MomentNotFound
-from bankd.storage.archive.objects import Current, Origin, Point
+from bankd.storage.archive.objects import REPAIR, Choice, Current, Fork, Origin, Point, Site
+from bankd.types import INDEX_STEP
+
+KEEP: Final = "stop the wrong bank, and name the right timeline with `bankctl backup keep`"
+
+
+@attrs.frozen
+class Marks:
+    """What FORKS and CHOICE say."""
+
+    forks: frozenset[Fork] = frozenset()
+    choice: Choice = attrs.field(factory=Choice)
+    damages: tuple[str, ...] = ()
 
 
 @attrs.frozen
@@ -32,21 +49,47 @@ class Timeline:
     end: Point  # as far as any object proves that the timeline has come
     last_object: int  # the first index of its last log object, or 0
     damages: tuple[str, ...] = ()
+    last_serial: int | None = None  # of its last log object; None: there is no sound one
+    marks: Marks = attrs.field(factory=Marks, eq=False)
 
     @property
-    def counts(self) -> bool:
+    def has_had_base(self) -> bool:
         """Whether it has had its first base, and is not pruned.
 
-        CURRENT is written after the first base, and deleted before the last. So a timeline that lost its bases counts.
+        CURRENT is written after the first base, and deleted before the last. So this stays true if the bases are lost.
         """
         return bool(self.bases) or self.current is not None
+
+    @property
+    def is_replaced(self) -> bool:
+        """Whether a person has kept another timeline in its place."""
+        return self.marks.choice.replaces(self.number)
+
+    @property
+    def may_be_the_bank(self) -> bool:
+        """Whether it can be part of a fork. A bank takes payments even while its first base is on the way.
+
+        Version 0.4 left no mark when it dropped a timeline, so those that it began need a base.
+        """
+        has_begun = self.site is not None and self.number not in self.marks.choice.dropped
+        return (self.has_had_base or has_begun) and not self.is_replaced
+
+    @property
+    def generation(self) -> int:
+        return generation_of(self.end.index)
+
+    @property
+    def site(self) -> Site | None:
+        """Where its shipper ran last."""
+        return next((one.site for one in (self.current, self.origin) if one and one.site), None)
 
     def __str__(self) -> str:
         extent = "no sound base"
         if (start := self.start) is not None:
             times = f"{rfc3339(start.time_ns)} to {rfc3339(self.end.time_ns)}"
             extent = f"{times} (index {start.index} to {self.end.index})"
-        return ", and ".join([f"timeline {self.number} has {extent}", *self.damages])
+        shipped = "" if self.site is None else f", shipped from {self.site}"
+        return ", and ".join([f"timeline {self.number} has {extent}{shipped}", *self.damages])
 
 
 @attrs.frozen
@@ -71,25 +114,60 @@ class Target:
         return self.index is not None and self.index < index
 
 
-def supersedes(later: Timeline, earlier: Timeline) -> bool:
-    if later.origin is None:
+def generation_of(index: int) -> int:
+    """Return a number that only a restore raises: a restored bank begins its log at the next multiple of INDEX_STEP."""
+    return index // INDEX_STEP
+
+
+def follows(later: Timeline, earlier: Timeline) -> bool:
+    if later.origin is None or Fork(earlier.number, later.number) in later.marks.forks:
+        return False
+    then = next((one for one in later.origin.earlier if one.timeline == earlier.number), None)
+    if then is None or then.differs:
         return False
     start = later.origin.start
-    for then in later.origin.earlier:
-        if then.timeline == earlier.number:
-            is_beyond = start.index > then.index or (start.index, start.digest) == (then.index, then.digest)
-            has_grown = earlier.end.index > then.index
-            return is_beyond and not has_grown and not then.differs
-    return False
+    began_beyond = start.index > then.index or (start.index, start.digest) == (then.index, then.digest)
+    has_grown = earlier.end.index > then.index
+    has_restore_between = later.generation > earlier.generation and not then.is_inherited
+    has_old_shipper = earlier.last_serial == 0
+    return began_beyond and not (has_grown and (has_restore_between or has_old_shipper))
+
+
+def supersedes(newest: Timeline, other: Timeline) -> bool:
+    return not newest.is_replaced and (other.is_replaced or follows(newest, other))
+
+
+def forked_pairs(timelines: Sequence[Timeline]) -> set[Fork]:
+    """Return the forks that no person has decided. Here and below, `timelines` ascend by number."""
+    candidates = [one for one in timelines if one.may_be_the_bank]
+    # A lost ORIGIN leaves open what its timeline follows. A later ORIGIN settles that, because it names both timelines.
+    settled_up_to = max((one.number for one in candidates if one.origin is not None), default=0)
+    return {
+        Fork(earlier.number, later.number)
+        for earlier, later in combinations(candidates, 2)
+        if Fork(earlier.number, later.number) in later.marks.forks
+        or not (follows(later, earlier) or (later.origin is None and later.number < settled_up_to))
+    }
 
 
 def forks(timelines: Sequence[Timeline]) -> list[Timeline]:
-    """Return the timelines that are part of a fork. Here and below, `timelines` ascend by number."""
-    forked: set[int] = set()
-    for earlier, later in combinations([one for one in timelines if one.counts], 2):
-        if not supersedes(later, earlier):
-            forked |= {earlier.number, later.number}
-    return [one for one in timelines if one.number in forked]
+    """Return the timelines that are part of a fork."""
+    return members_of(forked_pairs(timelines), timelines)
+
+
+def members_of(pairs: Iterable[Fork], timelines: Sequence[Timeline]) -> list[Timeline]:
+    numbers = {number for pair in pairs for number in (pair.earlier, pair.later)}
+    return [one for one in timelines if one.number in numbers]
+
+
+def fork_error(forked: Sequence[Timeline], advice: str = KEEP) -> ArchiveForked:
+    repair = f"; {REPAIR}" if forked[-1].origin is None else ""
+    return ArchiveForked(f"the archive has several histories: {listed(forked)} ({advice}{repair})")
+
+
+def newest_of(timelines: Sequence[Timeline]) -> Timeline | None:
+    """Return the timeline with the bank's last moment, unless there is a fork."""
+    return next((one for one in reversed(timelines) if one.has_had_base and not one.is_replaced), None)
 
 
 def choose(timelines: Sequence[Timeline], target: Target) -> Timeline:
@@ -99,23 +177,32 @@ def choose(timelines: Sequence[Timeline], target: Target) -> Timeline:
       MomentNotFound: no timeline has the moment.
       ArchiveForked: several timelines could be meant.
     """
-    counting = [one for one in timelines if one.counts]
-    if not counting:
+    offered = [one for one in timelines if one.has_had_base]
+    if not offered:
         raise MomentNotFound("the archive has no base yet (let its shipper run: bankctl backup run)")
-    if target.timeline is None and forks(timelines):
-        raise ArchiveForked(f"the archive has several histories: {listed(counting)} (choose one with --timeline)")
-    allowed = [one for one in counting if target.timeline in (None, one.number)]
+    if target.timeline is not None:
+        allowed = [one for one in offered if one.number == target.timeline]
+    elif (newest := newest_of(offered)) is None or forks(offered):
+        raise fork_error(offered, "choose one with --timeline, or with `bankctl backup keep`")
+    else:
+        allowed = [one for one in offered if one.number <= newest.number]
     if not allowed:
-        raise MomentNotFound(f"there is no timeline {target.timeline} to restore: {listed(counting)}")
+        raise MomentNotFound(f"there is no timeline {target.timeline} to restore: {listed(offered)}")
     if target.until_ns is None and target.index is None:
         return allowed[-1]
+    return _with_moment(allowed, target)
+
+
+def _with_moment(timelines: Sequence[Timeline], target: Target) -> Timeline:
     moment = f"index {target.index}" if target.until_ns is None else rfc3339(target.until_ns)
-    fitting = [one for one in allowed if target.is_in(one)]
+    fitting = [one for one in timelines if target.is_in(one)]
     if not fitting:
-        raise MomentNotFound(f"{moment} cannot be restored: {listed(allowed)}")
-    if len(fitting) > 1:
+        raise MomentNotFound(f"{moment} cannot be restored: {listed(timelines)}")
+    *others, last = [one for one in fitting if not one.is_replaced] or fitting
+    # A repair begins a timeline before the previous one has ended. Both then have the same states.
+    if not all(one.generation == last.generation and follows(last, one) for one in others):
         raise ArchiveForked(f"{moment} is in several timelines: {listed(fitting)} (choose one with --timeline)")
-    return fitting[0]
+    return last
 
 
 def passed_over(timelines: Sequence[Timeline], chosen: Timeline) -> list[str]:
@@ -123,7 +210,8 @@ def passed_over(timelines: Sequence[Timeline], chosen: Timeline) -> list[str]:
     return [
         f"timeline {later.number} had reached index {later.end.index}, but has no base to restore it from"
         for later in timelines
-        if later.number > chosen.number and not later.counts and later.end.index > chosen.end.index
+        if later.number > chosen.number and later.end.index > chosen.end.index
+        if not later.has_had_base and not later.is_replaced
     ]
 
 

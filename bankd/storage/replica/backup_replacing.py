@@ -92,3 +92,7 @@ def _keep(path: Path) -> Path:
     except OSError:  # Some file systems have no links.
         path.rename(kept)
     return kept
+
+
+def kept_warning(kept: Path) -> str:
+    return f"the backup that had this name may hold writes that the new one lacks: it is now {kept}"

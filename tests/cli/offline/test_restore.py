@@ -11,9 +11,9 @@ from pathlib import Path
 import attrs
 import pytest
 
+from bankd.backup.new_cluster import restore
 from bankd.base.config import Role, load_config
 from bankd.cli.main import main
-from bankd.cli.offline.restore import restore
 from bankd.cli.offline.verify import verify
 from bankd.core.ledger.commands import SubmitTransfers
 from bankd.core.ledger.core import Ledger

@@ -6,7 +6,7 @@ from itertools import count
 import pytest
 import trio
 
-from bankd.cli.offline.restore import INDEX_STEP, restore
+from bankd.backup.new_cluster import INDEX_STEP, restore
 from bankd.storage.replica.files import open_snapshot
 from bankd.testing.in_process.world import ELECTION_TIMEOUT_S, Settings, address_of
 from bankd.types import EXPIRIES_MAX, HoldState, LegKind

@@ -30,6 +30,7 @@ from tests import ROOT
 LIST = Path(__file__).with_name("surface.txt")
 MODULES = (
     "bankd",
+    "bankd.backup",
     "bankd.books",
     "bankd.client",
     "bankd.client.legs",

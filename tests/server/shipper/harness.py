@@ -15,6 +15,8 @@ from bankd.storage.archive.location import open_catalog
 from bankd.storage.replica.jobs import run_blocking
 from tests.waiting import POLL_S, wait_until
 
+HOUR_S = 3600  # With this interval, only a wait or closing ships the last write.
+
 
 def open_accounts(bank):
     bank.create_account("ann", initial_balance=10**9)
@@ -84,3 +86,7 @@ def ends(archive):
 def wait_shipped(archive, index):
     with open_catalog(archive) as catalog:
         wait_until(f"{index} is shipped", lambda: any(one.end.index >= index for one in _timelines(catalog)))
+
+
+def wait_no_shipper():
+    wait_until("no shipper runs", lambda: not any(one.name.startswith("backup-") for one in threading.enumerate()))

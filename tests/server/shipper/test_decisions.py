@@ -3,8 +3,8 @@
 import pytest
 
 from bankd.core.ledger.queries import FirstAccount
-from bankd.errors import ArchiveForeign, ArchiveForked, ArchiveUnusable, MomentNotFound
-from bankd.server.shipper import buffer, core
+from bankd.errors import ArchiveForeign, ArchiveForked, MomentNotFound
+from bankd.server.shipper import bases, buffer, core
 from bankd.storage.archive import objects
 from bankd.storage.archive.timelines import Target, choose
 from tests.server.shipper.world import FILE_ENTRIES, KEEP_S, S, World
@@ -117,7 +117,7 @@ def test_a_copy_is_a_fork_however_far_it_has_come_and_prune_spares_both(world, w
 
 
 def test_a_copy_does_not_fill_the_names_that_a_prune_has_freed(world, monkeypatch):
-    monkeypatch.setattr(core, "BASE_OBJECTS", 2)
+    monkeypatch.setattr(bases, "BASE_OBJECTS", 2)
     monkeypatch.setattr(core, "RENEW_S", 1000)
     world.start_shipper(copy := world.bank.copy())
     world.run(2)
@@ -135,11 +135,13 @@ def test_a_copy_does_not_fill_the_names_that_a_prune_has_freed(world, monkeypatc
     ("limit", "value"), [("BASE_OBJECTS", 4), ("BASE_ROWS", 4 * FILE_ENTRIES), ("BASE_AGE_NS", 8 * S)]
 )
 def test_bases_fall_due_although_the_shipper_restarts_and_fetch_each_file_once(world, monkeypatch, limit, value):
-    monkeypatch.setattr(core, limit, value)
+    monkeypatch.setattr(bases, limit, value)
     for _ in range(12):
         world.kill(world.shipper)
         world.shipper = world.start_shipper()
         write(world, world.bank, FILE_ENTRIES, seconds=3)
+        while world.shipper.owes_base:  # A kill between a fetch and its put would repeat the fetch.
+            world.run(0.1)
     assert 3 <= len(world.check()[0].bases) <= 8
     assert len(world.bank.fetched_files) == len(set(world.bank.fetched_files)) > 8
 
@@ -148,7 +150,7 @@ def test_a_recent_snapshot_of_the_node_becomes_the_base(world, monkeypatch):
     write(world, world.bank, 10)
     world.bank.take_snapshot()
     write(world, world.bank, 2)
-    monkeypatch.setattr(core, "BASE_OBJECTS", 2)
+    monkeypatch.setattr(bases, "BASE_OBJECTS", 2)
     world.run(1)
     assert world.check()[0].bases[1] == world.bank.index - 2
 
@@ -182,11 +184,11 @@ def test_nothing_ships_before_the_first_account():
     assert world.store.objects.keys() == {objects.PROBE}
 
 
-def test_an_archive_that_has_vanished_is_not_begun_again(world):
+def test_an_archive_that_has_vanished_is_begun_again_with_a_warning(world):
     world.store.objects.clear()
-    with pytest.raises(ArchiveUnusable, match="is gone"):
-        write(world, world.bank)
-    assert world.store.objects == {}
+    write(world, world.bank)
+    assert world.has_newest_state(*world.check(), world.bank)
+    assert ["is gone" in warning for warning in world.warnings] == [True]
 
 
 def test_a_timeline_with_a_damaged_end_is_not_continued(world):
@@ -197,3 +199,63 @@ def test_a_timeline_with_a_damaged_end_is_not_continued(world):
     world.start_shipper()
     world.run(2)
     assert choose(world.timelines(), Target()).origin.reason == "damage"
+
+
+def test_a_shipper_does_not_write_past_the_hole_in_an_older_copy_of_the_archive(world):
+    older = dict(world.store.objects)
+    write(world, world.bank)
+    world.store.objects = older
+    write(world, world.bank)
+    assert (reasons(world), world.restore()[0]) == (["first", "damage"], world.bank.index)
+    assert "'damage'" in world.warnings[0]
+
+
+def test_a_shipper_that_starts_finds_a_hole_in_the_middle(world):
+    lost = objects.log_name(1, world.bank.index + 1)
+    for _ in range(3):
+        write(world, world.bank)
+    world.kill(world.shipper)
+    world.store.delete(lost)
+    world.start_shipper()
+    world.run(2)
+    assert (world.restore()[0], lost in world.warnings[0]) == (world.bank.index, True)
+
+
+def test_a_put_that_arrives_after_the_next_timeline_has_begun_is_no_fork(world):
+    name = objects.log_name(1, world.bank.index + 1)
+    write(world, world.bank)
+    world.kill(world.shipper)
+    late = world.store.objects.pop(name)
+    compact(world.bank)
+    world.start_shipper()
+    world.run(5)
+    world.store.create(name, late)
+    assert (reasons(world), world.forked()) == (["first", "gap"], [])
+
+
+def test_an_idle_bank_notices_a_copy_that_continues_its_timeline(world):
+    world.start_shipper(copy := world.bank.copy())
+    write(world, copy, seconds=core.RENEW_S + 2)
+    assert world.forked() == [1, 2]
+
+
+def test_callers_who_wait_at_the_same_time_share_a_put(world):
+    world.store.puts.clear()
+    for _ in range(3):
+        world.bank.append()
+        ticket = world.shipper.request()
+    world.run(0.5)
+    assert (world.shipper.answer.ticket, len(world.store.puts)) == (ticket, 1)
+
+
+def test_the_requests_of_a_start_do_not_grow_with_the_timelines(world, monkeypatch):
+    get, read = world.store.get, []
+    monkeypatch.setattr(world.store, "get", lambda name, *size: read.append(name) or get(name, *size))
+    for step in range(1, 9):
+        world.kill(world.shipper)
+        read.clear()
+        world.bank = world.bank.restored(world.bank.index, step)
+        world.shipper = world.start_shipper()
+        write(world, world.bank)
+    assert {int(name.split("/")[1]) for name in read if name.startswith(objects.TIMELINES)} <= {7, 8, 9, 10}
+    assert (len(world.check()), world.forked()) == (9, [])

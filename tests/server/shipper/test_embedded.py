@@ -1,8 +1,6 @@
 """`backup=`: when a bank opens, which process ships, and what closing waits for."""
 
 import asyncio
-import logging
-import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import anyio
@@ -10,16 +8,14 @@ import pytest
 
 from bankd.cli.main import main
 from bankd.embedded import backup, open_bank, open_bank_async
-from bankd.errors import ArchiveForeign, ArchiveUnreachable, ArchiveUnusable, Exit
-from bankd.server.shipper import threads
+from bankd.errors import ArchiveForeign, ArchiveUnreachable, Exit
+from bankd.server.shipper import health
 from bankd.storage.archive import s3_store
 from tests.embedded import test_gunicorn
-from tests.server.shipper.harness import ends, open_accounts, pay, python, wait_shipped
+from tests.server.shipper.harness import HOUR_S, ends, pay, python, wait_no_shipper, wait_shipped
 from tests.waiting import GIVE_UP_S, wait_for_line, wait_until, whole_log
 
-pytestmark = pytest.mark.tools
-
-HOUR_S = 3600  # With this interval, only closing ships the last write.
+pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("patience")]
 
 FORKING = """
 import os, sys
@@ -35,36 +31,6 @@ os.close(held_by_parent)
 os.read(parent_has_ended, 1)
 print("paid", bank.transfer("ann", "bob", 1).index, flush=True)
 """
-
-
-@pytest.fixture(autouse=True)
-def _patience(monkeypatch):
-    """A busy machine must not end these waits. No shipper may outlive its test."""
-    monkeypatch.setattr(backup, "OPEN_S", GIVE_UP_S)
-    monkeypatch.setattr(backup, "FINISH_S", GIVE_UP_S)
-    yield
-    wait_no_shipper()
-
-
-def wait_no_shipper():
-    wait_until("no shipper runs", lambda: not any(one.name.startswith("backup-") for one in threading.enumerate()))
-
-
-@pytest.fixture
-def folder(tmp_path):
-    with open_bank(tmp_path / "bank") as bank:
-        open_accounts(bank)
-    return tmp_path / "bank"
-
-
-@pytest.fixture
-def store(on_s3, proxy, use_store, monkeypatch, caplog):
-    """The proxy, with a shipper that reports each failure at once."""
-    use_store(proxy.environment)
-    monkeypatch.setattr(s3_store, "TRIES", 1)
-    monkeypatch.setattr(threads, "WARN_AFTER_S", 0)
-    caplog.set_level(logging.INFO, "bankd.backup")
-    return proxy
 
 
 @pytest.mark.parametrize("shared", [False, True])
@@ -117,12 +83,6 @@ def test_another_bank_is_refused_and_its_folder_is_released(folder, in_folder, t
             bank.create_account(words)
 
 
-def test_a_wrong_key_also_fails_the_opening_of_a_bank_with_accounts(folder, on_s3, monkeypatch):
-    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "wrong")
-    with pytest.raises(ArchiveUnusable, match="SignatureDoesNotMatch"):
-        open_bank(folder, backup=on_s3)
-
-
 def test_an_empty_bank_waits_for_a_slow_store_and_does_not_open_without_one(tmp_path, on_s3, store, monkeypatch):
     monkeypatch.setattr(backup, "OPEN_S", 0)
     open_bank(tmp_path / "empty", backup=on_s3).close()
@@ -159,7 +119,7 @@ def test_a_put_that_hangs_holds_up_no_write_and_is_reported(folder, on_s3, store
         wait_shipped(on_s3, pay(bank))
         store.next_puts.append("hangs")
         wait_until("a put hangs", lambda: pay(bank) and not store.next_puts)
-        monkeypatch.setattr(threads, "HANG_S", 0.1)
+        monkeypatch.setattr(health, "HANG_S", 0.1)
         wait_until("it warns", lambda: pay(bank) and "has had no answer" in caplog.text)
         store.released.set()
         index = pay(bank)

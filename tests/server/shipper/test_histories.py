@@ -1,24 +1,16 @@
 """Seeded histories of shippers under faults. `python -m tests.server.shipper.test_histories 0 20000` runs more."""
 
 import sys
-from collections import Counter
 
 import pytest
 
 from bankd.core.raft.messages import EntryType
-from bankd.server.shipper import buffer, core
 from tests.markers import marked
-from tests.server.shipper.world import HANG_S_MAX, KEEP_S, Address, S, World
+from tests.server.shipper.world import HANG_S_MAX, KEEP_S, Address, S, World, run_seeds, shrink_limits
 
 POLL_S = 1.0
 EVENTS = {"writes": 10, "snapshot": 1, "restart": 1, "members": 1, "kill": 2, "outage": 1, "prune": 3, "kill prune": 1}
 OTHER_HISTORIES = {"copy": 1, "restore": 1, "swap": 0.5}
-
-
-def shrink_limits(monkeypatch):
-    monkeypatch.setattr(core, "BASE_OBJECTS", 3)
-    monkeypatch.setattr(buffer, "BYTES_MAX", 2000)
-    monkeypatch.setattr(buffer, "OBJECT_BYTES", 1000)
 
 
 def run_history(seed):
@@ -47,7 +39,7 @@ def run_history(seed):
     for bank in [address.bank for address in addresses]:
         assert any(world.has_newest_state(timeline, bank) for timeline in offered)
     world.seen.update(timeline.origin.reason for timeline in offered)
-    world.seen["fork of one history"] += len(world.banks) == 1 and bool(world.forked())
+    assert len(world.banks) > 1 or not world.forked(), "a fork of one history"
     return world.seen
 
 
@@ -92,23 +84,12 @@ def check_nothing_recent_is_lost(world, offered_before):
     return [*offered.values()]
 
 
-def run_histories(seeds):
-    seen = Counter()
-    for seed in seeds:
-        try:
-            seen += run_history(seed)
-        except Exception as error:
-            error.add_note(f"seed {seed}")
-            raise
-    return seen
-
-
 @pytest.mark.parametrize("seeds", [range(40), *marked(pytest.mark.seeds, [range(40, 1100)])], ids=str)
 def test_every_moment_that_is_offered_is_one_that_the_bank_had(seeds, monkeypatch):
     shrink_limits(monkeypatch)
-    assert run_histories(seeds).keys() >= {"fails", "answer lost", "late", "deleted", "gap", "fork", "restore"}
+    assert run_seeds(run_history, seeds).keys() >= {"fails", "answer lost", "late", "deleted", "gap", "fork", "restore"}
 
 
 if __name__ == "__main__":
     shrink_limits(pytest.MonkeyPatch())
-    print(dict(run_histories(range(*map(int, sys.argv[1:])))))
+    print(dict(run_seeds(run_history, range(*map(int, sys.argv[1:])))))

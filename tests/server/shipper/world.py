@@ -10,16 +10,21 @@ from pathlib import Path
 from random import Random
 from typing import NamedTuple
 
+import attrs
+
 from bankd.core.ledger.filed import HistoryFile, RowKind
 from bankd.core.ledger.queries import FirstAccount, LogPage
 from bankd.core.raft.messages import EntryType
 from bankd.errors import ArchiveUnreachable, Code, Refusal, Unavailable
+from bankd.server.shipper import bases, buffer
 from bankd.server.shipper.core import Shipper
+from bankd.server.shipper.notes import Notes
 from bankd.server.shipper.source import Clocks, State
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.pruning import plan_prune
-from bankd.storage.archive.timelines import forks
+from bankd.storage.archive.timelines import Target, choose, forks
+from bankd.storage.archive.together import Together
 from bankd.storage.replica.jobs import blocking, next_step, run_blocking
 from bankd.storage.snapshots.format import SnapshotHeader, decode_header, encode_header
 from bankd.types import INDEX_STEP
@@ -46,7 +51,7 @@ class MemoryStore:
         return is_new
 
     def replace(self, name, data):
-        assert name.endswith(("/CURRENT", "PROBE"))
+        assert name.endswith(("/CURRENT", "PROBE", "FORKS", "CHOICE", "BANK")) or name.startswith("files/")
         self.puts.append(name)
         self.objects[name] = data
 
@@ -76,7 +81,7 @@ def after_entry(before, kind, body):
 
 
 class Bank:
-    """A `Source`. `log` has the state after each index that it ever had."""
+    """A `LogSource`. `log` has the state after each index that it ever had."""
 
     def __init__(self, world, log):
         self.world, self.log = world, log
@@ -138,6 +143,10 @@ class Address:
         return lambda *arguments: getattr(self.bank, method)(*arguments)
 
 
+def new_notes():
+    return Notes(objects.Site("the host"))
+
+
 class Job:
     def __init__(self, owner, begin, repeats=True):
         self.owner, self.begin, self.repeats = owner, begin, repeats
@@ -151,15 +160,19 @@ class World:
         self.now_ns = 1000 * S
         self.store = MemoryStore()
         self.catalog = Catalog(self.store)
-        self.banks, self.jobs = [], []
+        self.banks, self.jobs, self.warnings = [], [], []
+        self.expected_errors = ()  # besides those of faults
         self.fault_rate = 0.0
         self.seen = Counter()
         self.bank = Bank(self, {1: Applied(EntryType.CONFIG, b"", bytes(16), 0)})
         self.bank.append()
 
-    def start_shipper(self, source=None, interval_s=1.0):
+    def start_shipper(self, source=None, interval_s=1.0, *, notes=None, repair=False):
         clocks = Clocks(lambda: self.now_ns / S, lambda: self.now_ns)
-        shipper = Shipper(source or self.bank, self.catalog, clocks, interval_s)
+        notes = notes or new_notes()
+        shipper = Shipper(
+            source or self.bank, self.catalog, clocks, notes, self.warnings.append, interval_s, repair=repair
+        )
         self.jobs += [Job(shipper, job) for job in (shipper.read, shipper.ship, shipper.save_base)]
         return shipper
 
@@ -191,6 +204,9 @@ class World:
 
     def _advance(self, job, poll_s):
         """Let a request arrive, or its answer. Return the seconds until the job's next move."""
+        if isinstance(job.step, Together) and len(calls := job.step.calls) > 1:
+            calls.pop(self.random.randrange(len(calls)))()
+            return self._delay_s() / len(calls) / 4
         if job.step is not None:
             self._request(job)
             return self._delay_s()
@@ -198,7 +214,7 @@ class World:
         try:
             job.step = next_step(job.work, error)
             return self._delay_s()
-        except (StopIteration, ArchiveUnreachable, Unavailable) as ended:
+        except (StopIteration, ArchiveUnreachable, Unavailable, *self.expected_errors) as ended:
             job.work = None
             if not job.repeats:
                 self.jobs.remove(job)
@@ -244,6 +260,12 @@ class World:
         state = self._replay(timeline).get(bank.index)
         return state is not None and state.digest == bank.log[bank.index].digest
 
+    def restore(self):
+        """Return the index and the digest that a restore of the last moment gives, from the newest base."""
+        timeline = choose(run_blocking(self.catalog.survey())[0], Target())
+        index, state = self._replay(attrs.evolve(timeline, bases=timeline.bases[-1:])).popitem()
+        return index, state.digest
+
     def _replay(self, timeline):
         number, index = timeline.number, timeline.bases[0]
         headers = [
@@ -279,3 +301,20 @@ class World:
 def _at_once(step):
     step()
     yield from ()
+
+
+def shrink_limits(monkeypatch, base_objects=3):
+    monkeypatch.setattr(bases, "BASE_OBJECTS", base_objects)
+    monkeypatch.setattr(buffer, "BYTES_MAX", 2000)
+    monkeypatch.setattr(buffer, "OBJECT_BYTES", 1000)
+
+
+def run_seeds(run_history, seeds):
+    seen = Counter()
+    for seed in seeds:
+        try:
+            seen += run_history(seed)
+        except Exception as error:
+            error.add_note(f"seed {seed}")
+            raise
+    return seen

@@ -12,10 +12,10 @@ from random import Random
 import attrs
 import pytest
 
+from bankd.backup.new_cluster import restore
 from bankd.base.config.load import load_config
 from bankd.cli.offline.force_new_cluster import check_survivor, create_cluster
 from bankd.cli.offline.inspect import run_snapshots
-from bankd.cli.offline.restore import restore
 from bankd.cli.offline.verify import verify
 from bankd.core.ledger.filed import RowsWanted
 from bankd.core.ledger.queries import ChangePosition, GetTransfer, ListChanges, ListTransfers

@@ -17,7 +17,8 @@ from bankd.core.raft.messages import EntryType
 from bankd.embedded import make_node, run
 from bankd.embedded.environment import guest_environment
 from bankd.embedded.sync import SyncEmbeddedBank
-from bankd.server.shipper import core
+from bankd.server.shipper import bases, core
+from bankd.server.shipper.folder_notes import ProcessNotes
 from bankd.server.shipper.nodes import Nodes
 from bankd.server.shipper.source import NO_ENTRIES, Clocks
 from bankd.storage.archive.location import open_catalog
@@ -52,7 +53,7 @@ class ShippedBank:
         self.bank, self.clock, self.moments = bank, clock, []
         self._noted = self.newest().applied_index
         clocks = Clocks(lambda: time.monotonic() + (clock() - BEGIN_NS) / 1e9, clock)
-        self._shipper = core.Shipper(Nodes(bank), catalog, clocks)
+        self._shipper = core.Shipper(Nodes(bank), catalog, clocks, ProcessNotes(catalog.store.location), print)
 
     def newest(self):
         return read_log(self.bank, NO_ENTRIES, GIVE_UP_S)
@@ -77,10 +78,10 @@ class ShippedBank:
                 self.moments.append(Moment(self._noted, time_of_batch(body), digest.hex()))
         with pytest.MonkeyPatch.context() as patch:
             if base:
-                patch.setattr(core, "BASE_OBJECTS", 1)
+                patch.setattr(bases, "BASE_OBJECTS", 1)
             for _ in range(2):
                 self.clock.now_ns += MINUTE_NS // 2
-                for job in (self._shipper.read, self._shipper.ship, self._shipper.save_base) * 2:
+                for job in (self._shipper.read, self._shipper.ship, self._shipper.save_base) * 3:
                     while run_blocking(job()):
                         pass
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from bankctl.command_table import COMMANDS, REMOTE
-from bankctl.commands.backup import shipping
+from bankd.backup import shipping
 from bankd.base.text.times import rfc3339
 from bankd.errors import Exit
 from bankd.local import free_ports
@@ -32,6 +32,7 @@ EFFECTS = {
     "run --data old [--once|--timeout 300ms]": "complete up to",
     "run --data old --once [--interval 7s]": "intervals [7.0]",
     "run --data old --once [--metrics 127.0.0.1:{taken}]": "in use",
+    "run --data old --once [--new-base]": "timeline 2",
     "check [--max-age 2m]": "may be missing",
     "check [--max-age 36500d|--max-age 1d]": "may be missing",
     "check [--replay]": "every object was replayed",
@@ -45,7 +46,7 @@ EFFECTS = {
     "extract b.snap [--timeline 1|--timeline 2]": "verified",
     "extract taken.snap [--force]": "verified",
 }
-PLAIN = ["run --once", "list", "check", "prune --keep 30d", "extract b.snap --force"]
+PLAIN = ["run --once", "list", "check", "prune --keep 30d", "keep 1", "extract b.snap --force"]
 
 
 def test_every_command_and_every_flag_has_its_line():
@@ -59,9 +60,9 @@ def test_every_command_and_every_flag_has_its_line():
 def test_a_flag_has_its_effect(archive, old_bank, monkeypatch, line):
     intervals, running = [], shipping.RunningShipper
 
-    def noting_interval(bank, store, interval_s, **more):
+    def noting_interval(bank, store, notes, interval_s, **more):
         intervals.append(interval_s)
-        return running(bank, store, interval_s, **more)
+        return running(bank, store, notes, interval_s, **more)
 
     def observe(line):
         intervals.clear()
@@ -70,7 +71,10 @@ def test_a_flag_has_its_effect(archive, old_bank, monkeypatch, line):
             ran = archive.run(line.format(taken=taken.getsockname()[1]))
         seen = f"{ran.out}{ran.err}{len(archive.bases())} bases are left, intervals {intervals}"
         Path("b.snap").unlink(missing_ok=True)
-        shutil.copytree("unchanged", str(archive), dirs_exist_ok=True)
+        shutil.rmtree(str(archive))
+        shutil.copytree("unchanged", str(archive))
+        for note in Path("old").glob("SHIPPER-*"):
+            note.unlink()
         return seen
 
     monkeypatch.setattr(shipping, "RunningShipper", noting_interval)
@@ -155,6 +159,7 @@ def test_the_shapes_of_json(archive, old_bank, moments):
         "until": until,
         "first_index": "6",
         "last_index": "30",
+        "host": socket.gethostname(),
         "shipped_at": "2025-01-05T14:03:07.000000000Z",
     }
     assert json_of("list") == {"timelines": [timeline]}
@@ -209,8 +214,10 @@ def test_the_commands_of_the_manual_work_and_print_what_it_shows(archive, old_ba
     page = page.replace("s3://acme/bank", "archive")
     lines = re.findall(r"^(?:\$ )?(bank(?:ctl backup \w+|d restore) archive.*)", page, re.MULTILINE)
     assert len(lines) >= 9
-    for line in sorted(lines, key=lambda line: "prune" in line):  # It deletes the moment of the other examples.
-        program, *words = shlex.split(line.replace("run archive", "run archive --once --data old"), comments=True)
+    for line in sorted(lines, key=lambda line: "prune" in line or "--new-base" in line):  # These change the list.
+        program, *words = shlex.split(
+            re.sub("run archive( --once)?", "run archive --once --data old", line), comments=True
+        )
         ran = bankd(shlex.join(words)) if program == "bankd" else bankctl(*words)
         assert ran.exit is Exit.OK, ran
         for shown in outputs(page, line):

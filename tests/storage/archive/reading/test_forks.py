@@ -10,7 +10,7 @@ from bankd.errors import Exit
 from bankd.server.shipper.source import NO_ENTRIES
 from bankd.storage.archive import objects
 from bankd.types import INDEX_STEP
-from tests.storage.archive.reading.archives import in_both_stores
+from tests.storage.archive.reading.archives import bankd, in_both_stores
 from tests.storage.archive.reading.banks import SETTINGS
 from tests.waiting import GIVE_UP_S
 
@@ -54,8 +54,9 @@ def test_two_restores_from_one_archive_are_a_fork(archive):
 
 
 @in_both_stores
-def test_a_restore_is_the_bank_until_the_old_machine_comes_back(archive, old_bank):
-    archive.restore("new")
+def test_a_restore_from_a_file_is_the_bank_until_the_old_machine_comes_back(archive, old_bank):
+    archive.run("extract b.snap")
+    bankd("restore b.snap new --set storage.segment_size=1MiB")
     digest = pay("new", archive, "a")
     assert (archive.states(), archive.digest()) == ({1: "superseded", 2: "current"}, digest)
     assert_fork(archive, {1: pay(old_bank, archive, "b"), 2: digest}, wrong=1)

@@ -1,0 +1,14 @@
+"""Check, restore and prune the archive of a continuous backup. None of that needs a running bank.
+
+    archive = Archive("s3://acme/bank")
+    archive.check(max_age=timedelta(minutes=2)).ok
+    archive.restore("drill")
+
+`bankctl backup` and `bankd restore` call this package, and print. The format of an archive is in storage/archive, and
+server/shipper writes it.
+"""
+
+from bankd.backup.archive import Archive
+from bankd.backup.results import Checked, Contents, Pruned, Restored, TimelineInfo
+
+__all__ = ["Archive", "Checked", "Contents", "Pruned", "Restored", "TimelineInfo"]

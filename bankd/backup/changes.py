@@ -1,0 +1,123 @@
+"""Carry out what a person decides about an archive: prune it, drop a timeline, or keep one of a fork.
+
+Nothing else deletes from an archive. storage/archive/pruning.py plans the deletions, and this module guards them.
+"""
+
+import time
+from collections.abc import Callable, Sequence
+from contextlib import closing
+
+import attrs
+
+from bankd.backup.results import Pruned
+from bankd.errors import ArchiveDamaged
+from bankd.storage.archive import objects
+from bankd.storage.archive.catalog import Catalog
+from bankd.storage.archive.check import require_sound_base
+from bankd.storage.archive.fetching import parallel_map, run_requests
+from bankd.storage.archive.objects import Choice, Forks
+from bankd.storage.archive.pruning import Deletion, plan_drop, plan_prune
+from bankd.storage.archive.timelines import Timeline, forks, newest_of
+from bankd.types import Report
+
+
+def keep_timeline(catalog: Catalog, number: int, now_ns: int) -> None:
+    timelines, _ = run_requests(catalog.survey())
+    kept = _numbered(timelines, number)
+    if kept.start is None:
+        advice = "wait for its base, or give its bank another archive"
+        raise ValueError(f"timeline {number} has no base, so nothing could be restored ({advice})")
+    choice = Choice(number, timelines[-1].number, now_ns, kept.marks.choice.dropped)
+    catalog.store.replace(objects.CHOICE, objects.encode(choice))
+    # The choice settles all known forks. If a shipper has just added another one, it adds that again.
+    catalog.store.replace(objects.FORKS, objects.encode(Forks()))
+
+
+def prune_old(catalog: Catalog, keep_s: float, report: Report, *, dry_run: bool) -> Pruned:
+    timelines, _ = run_requests(catalog.survey())
+    try:
+        deletions = run_requests(plan_prune(catalog, timelines, int(keep_s * 1e9), time.time_ns()))
+        for deletion in deletions:
+            _require_other_base(catalog, timelines, deletion)
+    except ArchiveDamaged as damage:
+        raise _nothing_deleted(damage) from damage
+    for deletion in () if dry_run else deletions:
+        _delete(catalog, deletion, report)
+    warnings = []
+    if forked := ", ".join(str(one.number) for one in forks(timelines)):
+        until = "until `bankctl backup keep` names the right one, or you --drop the wrong ones"
+        warnings.append(f"the timelines {forked} are different histories, and stay {until}")
+    bases, log_objects = sum(len(one.bases) for one in deletions), sum(len(one.log_objects) for one in deletions)
+    return Pruned(bases, log_objects, tuple(warnings))
+
+
+def drop_timeline(
+    catalog: Catalog, number: int, confirm: Callable[[str], None] | None, report: Report, *, dry_run: bool
+) -> Pruned:
+    timelines, _ = run_requests(catalog.survey())
+    timeline = _numbered(timelines, number)
+    _require_droppable(timelines, timeline)
+    if confirm is not None:
+        confirm(str(timeline))
+    deletion = run_requests(plan_drop(catalog, timeline))
+    now = run_requests(catalog.timeline(number))
+    if (now.end.index, now.bases) != (timeline.end.index, timeline.bases):
+        raise ValueError(f"timeline {number} has grown meanwhile, so nothing was deleted (stop its bank first)")
+    try:
+        _require_other_base(catalog, timelines, deletion)
+    except ArchiveDamaged as damage:
+        raise _nothing_deleted(damage) from damage
+    if not dry_run:
+        _mark_dropped(catalog, timeline)
+        _delete(catalog, deletion, report)
+    return Pruned(len(deletion.bases), len(deletion.log_objects), ())
+
+
+def _numbered(timelines: Sequence[Timeline], number: int) -> Timeline:
+    timeline = next((one for one in timelines if one.number == number), None)
+    if timeline is None:
+        raise ValueError(f"the archive has no timeline {number} (see bankctl backup list)")
+    return timeline
+
+
+def _require_droppable(timelines: Sequence[Timeline], timeline: Timeline) -> None:
+    others = [one for one in timelines if one.start is not None and one is not timeline]
+    if timeline.has_had_base and not others:
+        raise ValueError(f"timeline {timeline.number} is the only backup in this archive (nothing was deleted)")
+    if timeline.has_had_base and newest_of(others) is None:
+        raise ValueError("all other timelines are replaced (first name the right one with bankctl backup keep)")
+
+
+def _mark_dropped(catalog: Catalog, timeline: Timeline) -> None:
+    """Only its ORIGIN stays. Without this mark it would look like a bank whose first base is on the way."""
+    choice = run_requests(catalog.marks()).choice
+    if timeline.site is not None and timeline.number not in choice.dropped:
+        marked = attrs.evolve(choice, dropped=(*choice.dropped, timeline.number))
+        catalog.store.replace(objects.CHOICE, objects.encode(marked))
+
+
+def _require_other_base(catalog: Catalog, timelines: Sequence[Timeline], deletion: Deletion) -> None:
+    """Raise ArchiveDamaged if the base that stays is damaged. The others may then be the only way to a restore."""
+    if not deletion.bases:
+        return
+    if deletion.kept_base is not None:
+        require_sound_base(catalog, deletion.timeline, deletion.kept_base, deletion)
+    else:
+        newest = newest_of([one for one in timelines if one.bases and one.number != deletion.timeline])
+        assert newest is not None, "the last timeline with a base is never deleted"
+        require_sound_base(catalog, newest.number, newest.bases[-1], deletion)
+
+
+def _nothing_deleted(damage: ArchiveDamaged) -> ArchiveDamaged:
+    return ArchiveDamaged(f"{damage}; nothing was deleted (see bankctl backup check --replay)")
+
+
+def _delete(catalog: Catalog, deletion: Deletion, report: Report) -> None:
+    total = len(deletion.first_names) + len(deletion.log_objects)
+    log_names = (objects.log_name(deletion.timeline, first) for first in deletion.log_objects)
+    report("deleted", 0, total)
+    for name in deletion.first_names:
+        catalog.store.delete(name)
+    with closing(parallel_map(catalog.store.delete, log_names)) as deleted:
+        for done, _ in enumerate(deleted, len(deletion.first_names) + 1):
+            report("deleted", done, total)

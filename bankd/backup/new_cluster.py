@@ -1,0 +1,177 @@
+"""Begin a new cluster from a backup: create the data directory of one of its nodes.
+
+Run on every node with that node's configuration, it gives all of them the same cluster: the cluster's id follows from
+its name, its first members and the backup (storage/replica/start.py), and so do the snapshot's bytes.
+So the nodes need not agree on it by a vote.
+
+Unchanged: currencies, accounts, balances, holds, every recorded outcome, term, time, digest and the cluster version. So
+a transfer that is sent again gets its recorded answer. Holds whose time has passed since are left to the first leader,
+so that they expire in the log. New: the cluster's id, so nodes of the old cluster and of this one refuse each other;
+and the members, which are those of `bootstrap`.
+
+The log begins after the snapshot, with the term of its last entry and no vote: no node of this cluster has voted yet.
+It also begins after all that the old cluster may have committed since the backup (`base_index_after`).
+
+Limits: two clusters that are restored from one backup, with the same name and members, have the same id. Give the
+second another name. The logs of both begin at the same index.
+"""
+
+import secrets
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import closing, suppress
+from functools import partial
+from itertools import chain
+from pathlib import Path
+
+import attrs
+
+from bankd.base.config import Config
+from bankd.core.raft.messages import Configuration
+from bankd.errors import ConfigInvalid, FileUnusable
+from bankd.storage.archive.fetching import in_mebibytes
+from bankd.storage.files.damage import SnapshotDamaged
+from bankd.storage.files.disk import Disk, OsDisk
+from bankd.storage.files.file_names import HISTORY, IDS_SUFFIX, INDEX_SEGMENT
+from bankd.storage.files.identity import Identity
+from bankd.storage.install_data_dir import create_data_dir
+from bankd.storage.log.wal import Wal, WalOptions
+from bankd.storage.peer_starts import PeerStarts
+from bankd.storage.replica.account_totals import AccountTotals, add_up_accounts
+from bankd.storage.replica.backup_history import BackupFile, BackupHistory
+from bankd.storage.replica.files import open_read_only, open_snapshot, read_state
+from bankd.storage.replica.history_reads import Readers
+from bankd.storage.replica.start import begin_log_after, cluster_id_of, wal_options
+from bankd.storage.snapshots.format import SnapshotHeader
+from bankd.storage.snapshots.reader import SnapshotReader
+from bankd.storage.snapshots.store import SnapshotStore
+from bankd.types import INDEX_STEP, ClusterId, DirectoryId, LogIndex, NodeId, Report, Start, no_report
+from bankd.wire.entries import encode_configuration
+from bankd.wire.snapshots.rows import with_index
+
+
+@attrs.frozen
+class NewNode:
+    """The new data directory and its state."""
+
+    identity: Identity
+    header: SnapshotHeader
+    backup_cluster_id: ClusterId
+    accounts: int
+    transfers: int
+    totals: AccountTotals
+
+
+def restore_file(file: Path, config: Config, report: Report = no_report) -> NewNode:
+    """Restore the backup in a file. Raises as `restore` does, and FileUnusable."""
+    try:
+        with closing(open_snapshot(file)) as backup:
+            watch = partial(in_mebibytes(report, "MiB checked"), total_bytes=backup.header.history_bytes)
+            return restore(backup, config, OsDisk(), lambda: secrets.randbits(64), watch)
+    except SnapshotDamaged as damage:
+        raise SnapshotDamaged(f"{damage} (nothing was made; restore from another backup)") from damage
+
+
+def restore(
+    backup: SnapshotReader,
+    config: Config,
+    disk: Disk,
+    new_u64: Callable[[], int],
+    watch: Callable[[int], object] = lambda size: None,
+) -> NewNode:
+    """Verify the whole backup, then make the data directory that `config` names. Blocks.
+
+    `watch` gets the size of each history file that was checked. After an interruption, call it again.
+
+    Raises:
+      ConfigInvalid: this node is not among the first members of the new cluster; nothing was made.
+      SnapshotDamaged, DataDirForeign: the backup is damaged, or a newer program wrote it; nothing was made.
+      DataDirLocked, DataDirUnusable: the directory is in use, not empty, or cannot be made.
+      DiskFailed, DiskFull: nothing that starts was made.
+    """
+    if config.node.id not in config.cluster.bootstrap:
+        problem = f"{config.node.id} is not in cluster.bootstrap, which names the members of the new cluster"
+        raise ConfigInvalid([f"{problem} (write the same list into the file of each node, before you restore any)"])
+    # Read all of it first: a damaged backup leaves no trace.
+    state = read_state(backup)
+    frozen = state.ledger.freeze()
+    with closing(BackupHistory(backup)) as history:
+        other_rows = history.check(frozen, watch)
+    accounts, transfers = state.ledger.account_count, state.ledger.transfer_count - other_rows.total()
+    identity = _identity(config, backup.ref.content_id, new_u64() or 1)  # 0 stands for "not known"
+    bootstrap = config.cluster.bootstrap
+    configuration = Configuration(voters=frozenset(bootstrap), version=state.configuration.version)
+    members = encode_configuration(configuration, bootstrap)
+    header = attrs.evolve(backup.header, cluster_id=identity.cluster_id, configuration=members)
+    path, options = Path(config.node.data_dir), wal_options(config, new_u64)
+    with closing(BackupHistory(backup)) as history:
+        beside = backup.path.parent
+        ids_from = beside, beside.parent / HISTORY  # the second one if the backup is a copy of a data directory
+        create_with_state(disk, path, identity, header, backup.chunks(), options, history, ids_from)
+    return NewNode(identity, header, backup.header.cluster_id, accounts, transfers, add_up_accounts(frozen))
+
+
+def _identity(config: Config, origin: bytes, directory_id: int) -> Identity:
+    cluster = config.cluster
+    cluster_id = cluster_id_of(cluster.name, list(cluster.bootstrap), origin)
+    return Identity(cluster.name, cluster_id, config.node.id, DirectoryId(directory_id), origin)
+
+
+def create_with_state(
+    disk: Disk,
+    path: Path,
+    identity: Identity,
+    header: SnapshotHeader,
+    chunks: Iterable[bytes],
+    options: WalOptions,
+    history: Readers,
+    ids_from: Iterable[Path],
+    peers: Mapping[NodeId, Start] | None = None,
+) -> None:
+    """Make a data directory for a new cluster from the snapshot of an old one.
+
+    Its log begins after the snapshot, and holds no vote.
+
+    `history` has the files that the header lists. `ids_from` are directories that may have the id index of these files.
+    Without an index, the first start takes some 20 s for 10 million transfers.
+
+    Raises as `create_data_dir`, and SnapshotDamaged.
+    """
+    base_index = base_index_after(header.index)
+
+    def fill(wal_dir: Path, snapshot_dir: Path) -> None:
+        store = SnapshotStore.open(disk, snapshot_dir, header.cluster_id)
+        for file in header.files:
+            store.history.copy(file, history.reader(file))
+        for segment in _segments_in(ids_from) if header.files else ():
+            with suppress(FileUnusable, SnapshotDamaged), closing(open_read_only(segment)) as source:
+                store.history.copy_segment(segment.name, BackupFile(segment, source))
+        writer = store.begin(attrs.evolve(header, index=base_index))
+        rows = iter(chunks)
+        for chunk in chain([with_index(next(rows), base_index)], rows):
+            writer.add(chunk)
+        snapshot = writer.seal()
+        disk.mkdir(wal_dir)
+        Wal.create(disk, wal_dir, identity, options)
+        wal, found = Wal.open(disk, wal_dir, identity, options)
+        with closing(wal):
+            begin_log_after(snapshot, wal, found)
+        PeerStarts(disk, path).note(peers or {})
+
+    create_data_dir(disk, path, identity, fill)
+
+
+def _segments_in(directories: Iterable[Path]) -> list[Path]:
+    """Return the segments of the id index that a node has made. A start uses those that fit its history files."""
+    found = [path for directory in directories for path in sorted(directory.glob(f"*{IDS_SUFFIX}"))]
+    return [path for path in found if INDEX_SEGMENT.fullmatch(path.name)]
+
+
+def base_index_after(index: LogIndex) -> LogIndex:
+    """Return where the log of a new cluster begins that has the state after this index of an old one.
+
+    The old cluster may have committed more entries, which are lost. A client may have the position of a change there,
+    or an index that it has seen. The entries of the new cluster come after all of these, so a watch that continues
+    there misses none. The ledger is as if the indexes between were entries without commands. (In etcd,
+    `--bump-revision` does this for watches.)
+    """
+    return LogIndex((index // INDEX_STEP + 1) * INDEX_STEP)

@@ -1,0 +1,69 @@
+"""Turn one moment of an archive into the folder of a bank, or into a backup in one file. This module loads numpy."""
+
+import os
+from collections.abc import Callable
+from pathlib import Path
+
+from bankd.backup.new_cluster import NewNode, base_index_after, restore_file
+from bankd.backup.results import Restored
+from bankd.base.config import Config
+from bankd.base.system.file_errors import unwritable
+from bankd.base.system.replaced_files import file_behind
+from bankd.errors import FileUnusable
+from bankd.server.shipper.folder_notes import FolderNotes
+from bankd.server.shipper.notes import RestoreNote
+from bankd.storage.archive.extract import Extracted, extracting
+from bankd.storage.archive.fetching import in_mebibytes
+from bankd.storage.archive.location import open_catalog
+from bankd.storage.archive.store import Patience
+from bankd.storage.archive.timelines import Target
+from bankd.storage.files.disk import OsDisk
+from bankd.storage.install_data_dir import require_unused
+from bankd.storage.replica import files
+from bankd.storage.replica.backup_replacing import kept_warning, publish_backup
+from bankd.types import Report
+
+
+def restore_node(
+    location: str, target: Target, config: Config, report: Report, warn: Callable[[str], None]
+) -> tuple[Restored, NewNode]:
+    """Do `Archive.restore` for the only node of a configuration."""
+    folder, warnings = Path(config.node.data_dir), []
+    if os.path.isdir(folder):  # The replay may take minutes.
+        require_unused(OsDisk(), folder)
+    with open_catalog(location, Patience(warn)) as catalog, extracting(catalog, target, report) as extracted:
+        node = restore_file(extracted.path, config, report)
+    note = RestoreNote(base_index_after(node.header.index), extracted.ends)
+    try:
+        FolderNotes(catalog.store.location, folder).note_restore(note)
+    except FileUnusable as error:
+        warnings.append(f"the bank is restored, but the old one will not be refused if it comes back: {error}")
+    return _reached(extracted, warnings), node
+
+
+def extract_file(
+    location: str, target: Target, file: Path, report: Report, warn: Callable[[str], None]
+) -> tuple[Restored, files.Found]:
+    """Do `Archive.extract`, and replace the file if it exists. Also return what the check of the new file has found."""
+    try:
+        path = file_behind(file)
+    except OSError as error:
+        raise unwritable(file, error) from error
+    draft = files.create(path)
+    try:
+        with open_catalog(location, Patience(warn)) as catalog, extracting(catalog, target, report) as extracted:
+            extracted.copy_to(draft)
+        found = files.verify(draft.path, in_mebibytes(report, "MiB checked"))
+        if found.damage is not None:
+            raise found.damage
+        kept = publish_backup(draft, path, found.header)
+    finally:
+        draft.abandon()  # This does nothing once it is published.
+    return _reached(extracted, [] if kept is None else [kept_warning(kept)]), found
+
+
+def _reached(extracted: Extracted, warnings: list[str]) -> Restored:
+    point = extracted.reached
+    return Restored(
+        extracted.timeline, point.index, point.time_ns, point.digest.hex(), (*extracted.warnings, *warnings)
+    )

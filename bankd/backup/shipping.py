@@ -1,0 +1,118 @@
+"""Run a shipper (server/shipper) in the foreground, until it is interrupted or has caught up."""
+
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Final
+
+import attrs
+
+from bankd.client import SyncBankClient
+from bankd.embedded.backup_locks import Turn
+from bankd.errors import (
+    ArchiveDamaged,
+    ArchiveForeign,
+    ArchiveUnreachable,
+    BankError,
+    BankReplaced,
+    NodeError,
+    NotAllowed,
+)
+from bankd.server.shipper.folder_notes import FolderNotes, ProcessNotes
+from bankd.server.shipper.metrics import serving_metrics
+from bankd.server.shipper.shipment import Counters
+from bankd.server.shipper.threads import FINISH_S, RunningShipper
+from bankd.storage.archive.location import open_store
+from bankd.storage.archive.objects import Point
+from bankd.types import Report
+
+WATCH_S: Final = 0.1
+GIVE_UP_S: Final = 30.0  # With `once`, failures for so long end the run.
+
+
+@attrs.frozen
+class Shipped:
+    location: str
+    end: Point | None  # None: the bank has no account
+    counters: Counters
+    has_conflict: bool  # A restore may give another bank.
+
+
+@attrs.frozen(kw_only=True)
+class ShippingRun:
+    once: bool
+    new_base: bool
+    interval_s: float
+    folder: Path | None  # of the bank, if it is on this machine
+    metrics: tuple[str, int] | None
+    has_time: Callable[[], bool]
+    warn: Callable[[str], None]
+    inform: Callable[[str], None]
+    report: Report
+
+    def ship(self, connect: Callable[[], SyncBankClient], location: str) -> Shipped:
+        """Ship until KeyboardInterrupt, and then ship what is left. With `once`, catch up and return.
+
+        Raises:
+          BankError, NodeError: a failure that waiting does not help, or that lasts until the time runs out.
+          TimeoutError: the time ran out without a failure.
+        """
+        store = open_store(location, outside_of=self.folder)
+        notes = ProcessNotes(store.location) if self.folder is None else FolderNotes(store.location, self.folder)
+        shipper = RunningShipper(
+            connect(), store, notes, self.interval_s, warn=self.warn, inform=self.inform, repair=self.new_base
+        )
+        core = shipper.core
+        with ExitStack() as stack:
+            if self.metrics is not None:
+                stack.enter_context(serving_metrics(shipper, *self.metrics))
+            stack.callback(shipper.stop)
+            if self.once:
+                shipper.finish()
+            shipper.start()
+            try:
+                self._watch(shipper, lambda: core.is_prepared)
+                if isinstance(notes, FolderNotes) and not self.once:
+                    stack.callback(_show_presence(notes).pass_on)
+                self._watch(shipper, lambda: core.is_finished and not core.owes_base)
+            except KeyboardInterrupt:
+                shipper.finish()
+                if self.once or not shipper.wait_for_store(lambda: core.is_finished, FINISH_S):
+                    raise
+        return Shipped(store.location, core.answer.end, core.counters, core.answer.conflict is not None)
+
+    def _watch(self, shipper: RunningShipper, is_reached: Callable[[], bool]) -> None:
+        """Report the progress of bases until the condition holds."""
+        bases, sound_at_s = shipper.core.bases, time.monotonic()
+        progress = bases.progress
+        while not shipper.wait_until(is_reached, timeout_s=0):
+            time.sleep(WATCH_S)
+            failure = shipper.health.failure
+            if bases.progress != progress:  # The second try of a base may take long.
+                progress, failure = bases.progress, None
+                self.report("history files stored", *progress)
+            if failure is None:
+                sound_at_s = time.monotonic()
+            elif self._is_final(failure, shipper) or (self.once and time.monotonic() > sound_at_s + GIVE_UP_S):
+                raise failure
+            if not self.has_time():
+                raise failure or TimeoutError
+
+    def _is_final(self, failure: Exception, shipper: RunningShipper) -> bool:
+        """Whether to end. A shipper that has worked waits for a key or a disk to come back, and keeps its buffer."""
+        has_worked = shipper.core.is_prepared
+        if isinstance(failure, BankError):
+            return failure.reason == "WRONG_CLUSTER" or (isinstance(failure, NotAllowed) and not has_worked)
+        if isinstance(failure, ArchiveForeign) or not isinstance(failure, NodeError):
+            return True
+        needs_person = isinstance(failure, ArchiveDamaged | BankReplaced)
+        return (self.once and needs_person) or not (has_worked or isinstance(failure, ArchiveUnreachable))
+
+
+def _show_presence(notes: FolderNotes) -> Turn:
+    """Let the folder's other processes see that it is shipped, without taking the turn from one of them."""
+    presence = Turn()
+    presence.queue(notes.lock_path.with_suffix(".run"))
+    presence.take()
+    return presence

@@ -1,0 +1,93 @@
+"""Offer `bank.backup`: wait until writes are in the continuous backup, and ask how the backup is doing."""
+
+import time
+from collections.abc import Generator
+from contextlib import closing
+from typing import Protocol
+
+import attrs
+
+from bankd.client.toolkit.options import ClientOptions
+from bankd.errors import NoBackup
+
+
+@attrs.frozen
+class BackupStatus:
+    """How the continuous backup of a folder is doing, as far as its shipper knows."""
+
+    ok: bool  # There is no problem.
+    stored_index: int  # the last log index that is known to be restorable, or 0
+    behind_s: float  # Writes that were acknowledged longer ago than this can be restored.
+    problem: str | None  # what is wrong, and what to do
+
+
+class LocalBackup(Protocol):
+    """The backup of an embedded bank (`bankd.embedded`)."""
+
+    def pauses_until_stored(self, timeout_s: float) -> Generator[float, None, None]:
+        """Do as `wait` does, but yield the seconds to sleep, so that a thread and a task can both wait."""
+
+    def status(self) -> BackupStatus: ...
+
+
+class _BackupCalls:
+    def __init__(self, options: ClientOptions, local: LocalBackup | None = None) -> None:
+        self._options = options
+        self._local = local
+
+    def _required(self) -> LocalBackup:
+        if self._local is None:
+            raise NoBackup(
+                "this bank was opened without backup= (give open_bank a folder and backup=; "
+                "the archive of a server is checked with bankd.backup.Archive)"
+            )
+        return self._local
+
+    def _pauses(self, timeout_s: float | None) -> closing[Generator[float, None, None]]:
+        return closing(self._required().pauses_until_stored(self._options.limit_s(timeout_s)))
+
+
+class SyncBackup(_BackupCalls):
+    """The continuous backup of a folder, which a client offers as its `backup` attribute.
+
+    Both methods raise `NoBackup` unless the bank was opened with `backup=`, and `Unavailable` if it is closed.
+    """
+
+    def wait(self, timeout_s: float | None = None) -> None:
+        """Return when all writes that the bank acknowledged before this call can be restored from the archive.
+
+        Call it before a step that cannot be taken back, such as a payout. It does not wait for `backup_interval_s`,
+        and concurrent calls share a put. It works in each process of a shared folder, and covers the writes of all of
+        them. An error undoes no write, and you may call it again.
+
+        Args:
+          timeout_s: how long to wait. The default is the client's `timeout_s`.
+
+        Raises:
+          BackupBehind: the time ran out. The message says why, if that is known.
+          ArchiveForked: another bank ships to the archive, so a restore may give that one.
+          BankReplaced: `bankctl backup keep` has named another bank.
+        """
+        with self._pauses(timeout_s) as pauses:
+            for pause_s in pauses:
+                time.sleep(pause_s)
+
+    def status(self) -> BackupStatus:
+        """Return how the backup is doing. This sends no request, so a health route can call it."""
+        return self._required().status()
+
+
+class Backup(_BackupCalls):
+    """The `backup` attribute of an async client. It has the methods of `SyncBackup`. A wait may be cancelled."""
+
+    async def wait(self, timeout_s: float | None = None) -> None:
+        import anyio  # A blocking program loads no anyio.
+
+        with self._pauses(timeout_s) as pauses:
+            for pause_s in pauses:
+                await anyio.sleep(pause_s)
+
+    async def status(self) -> BackupStatus:
+        return self._required().status()
+
+    wait.__doc__, status.__doc__ = SyncBackup.wait.__doc__, SyncBackup.status.__doc__

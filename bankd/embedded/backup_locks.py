@@ -1,0 +1,118 @@
+"""Let the processes of a folder agree on its backup: which one ships, and whether the bank runs already.
+
+They use locks on files (storage/files/shipper_files.py), which the kernel releases when a process ends.
+"""
+
+import logging
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from math import inf
+from pathlib import Path
+from typing import BinaryIO, Final
+
+from bankd.base.system.os_files import lock_file
+from bankd.base.text.shell import shell_word
+from bankd.client.drivers.clocks import real_monotonic
+from bankd.embedded import forks
+from bankd.embedded.folder_socket import dial
+from bankd.storage.files.shipper_files import has_archive, is_shipped, open_shipper_file
+
+log = logging.getLogger("bankd.backup")
+
+LOCK_TRIES: Final = 100  # Another opener holds the lock alone only for one `connect`.
+LOCK_PAUSE_S: Final = 0.01
+LOOK_AGAIN_S: Final = 1.0  # how often writes look for a shipper
+
+
+class Turn:
+    """The claim of a process to be the one that ships. It only saves requests: two shippers do no harm.
+
+    It is not the lock of the host, because the host may be a process without a backup, such as `bankctl --data`.
+    """
+
+    def __init__(self) -> None:
+        self.is_taken = False
+        self._file: BinaryIO | None = None
+
+    def queue(self, path: Path) -> None:
+        """From now on `take` may succeed. If the file cannot be made, this process ships beside the others."""
+        self._file = _open_lock(path)
+        self.is_taken = self._file is None
+
+    def take(self) -> bool:
+        if not self.is_taken and self._file is not None:
+            with suppress(ValueError):  # Another thread has just closed the file.
+                if _try_lock(self._file):
+                    self.is_taken = True
+        return self.is_taken
+
+    def pass_on(self) -> None:
+        if self._file is not None:
+            self._file.close()
+
+
+class Opening:
+    """Marks this process as one that opens a shared folder, and has not yet asked the archive whether it may.
+
+    A process that joins a running bank is not refused. But the workers of a server start together, and one of them
+    hosts the bank while it asks. Without this mark, the others would take a replaced bank for a running one.
+    """
+
+    def __init__(self, lock_path: Path) -> None:
+        self._file = file = _open_lock(lock_path.with_suffix(".opening"))
+        is_alone = file is None or _try_lock(file)
+        self.joins_running_bank = is_shipped(lock_path.parent) or (is_alone and _has_host(lock_path.parent))
+        for _ in range(LOCK_TRIES):
+            if file is None or _try_lock(file, shared=True):
+                break
+            time.sleep(LOCK_PAUSE_S)
+
+    def close(self) -> None:
+        if self._file is not None:
+            self._file.close()
+
+
+class UnshippedWrites:
+    """Warns once if a process without a backup writes to a folder that has an archive, while no process ships.
+
+    The process does not ship by itself, because the folder may be a copy.
+    """
+
+    def __init__(self, folder: Path, warn: Callable[[str], None] = log.warning) -> None:
+        self._folder = folder
+        self._warn = warn
+        self._look_at_s = -inf
+
+    def note_write(self) -> None:
+        if real_monotonic() < self._look_at_s:
+            return
+        self._look_at_s = real_monotonic() + LOOK_AGAIN_S
+        if has_archive(self._folder) and not is_shipped(self._folder):
+            self._look_at_s = inf
+            self._warn(
+                "the backup lacks this write, because no process ships the bank (unless this folder is a copy, open it "
+                f"with backup=, or run `bankctl --data {shell_word(str(self._folder))} backup run ARCHIVE --once`)"
+            )
+
+
+def _open_lock(path: Path) -> BinaryIO | None:
+    with forks.guard, suppress(OSError):
+        return forks.close_in_children(open_shipper_file(path))
+    return None
+
+
+def _try_lock(file: BinaryIO, *, shared: bool = False) -> bool:
+    try:
+        lock_file(file.fileno(), shared=shared)
+    except BlockingIOError:
+        return False
+    return True
+
+
+def _has_host(folder: Path) -> bool:
+    with suppress(OSError):  # The opening itself reports what is wrong with the socket.
+        if (connection := dial(folder)) is not None:
+            connection.close()
+            return True
+    return False

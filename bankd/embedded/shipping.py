@@ -1,0 +1,127 @@
+"""The shipper of one process of an embedded bank: its turn, the waits of its callers, and its status."""
+
+import os
+import time
+from collections.abc import Generator
+from copy import copy
+from pathlib import Path
+from typing import Final
+
+import attrs
+
+from bankd.base.text.units import rough_duration
+from bankd.client.backup import BackupStatus
+from bankd.client.drivers.clocks import real_monotonic
+from bankd.client.sync import SyncBankClient
+from bankd.embedded.backup_locks import Turn, log
+from bankd.embedded.run import CLOSED
+from bankd.errors import (
+    BackupBehind,
+    NodeError,
+    Unavailable,
+)
+from bankd.server.shipper.folder_notes import FolderNotes
+from bankd.server.shipper.health import BEHIND_S, describe
+from bankd.server.shipper.notes import Progress
+from bankd.server.shipper.threads import RunningShipper
+from bankd.storage.archive.location import open_store
+
+# A caller who waits sleeps for a twentieth of the time so far, within these bounds.
+WAIT_POLL_S_MIN: Final = 0.001
+WAIT_POLL_S_MAX: Final = 0.05
+
+
+class Shipping:
+    """Until `queue_for_turn`, the shipper only checks the archive."""
+
+    def __init__(self, bank: SyncBankClient, folder: Path, location: str, interval_s: float) -> None:
+        self.process = os.getpid()
+        self.was_awaited = False
+        self.notes = FolderNotes(location, folder)
+        self._location = location
+        self._turn = Turn()
+        self._began_ns = time.time_ns()
+        self.shipper = RunningShipper(
+            bank,
+            open_store(location),
+            self.notes,
+            interval_s,
+            warn=log.warning,
+            inform=log.info,
+            has_turn=self._turn.take,
+        )
+        if (earlier := self.notes.progress()) is not None:
+            self.shipper.core.restorable = earlier.covered
+
+    def wait_prepared(self, timeout_s: float) -> None:
+        """Wait until the archive is accepted or has failed. A read that a busy node lets time out says neither."""
+        shipper = self.shipper
+        shipper.wait_for_store(
+            lambda: shipper.core.is_prepared or shipper.is_stopped or isinstance(shipper.health.failure, NodeError),
+            timeout_s,
+        )
+
+    def queue_for_turn(self) -> None:
+        self.notes.note_opening()
+        self._turn.queue(self.notes.lock_path)
+        self._turn.take()
+        if self.shipper.is_stopped:  # A cancelled opening has closed the bank meanwhile.
+            self._turn.pass_on()
+
+    def pauses_until_stored(self, timeout_s: float) -> Generator[float, None, None]:
+        began_s, shipper = real_monotonic(), self.shipper
+        with shipper.requesting() as ticket:
+            while (answer := shipper.core.answer).ticket < ticket:
+                waited_s = real_monotonic() - began_s
+                if shipper.is_stopped:
+                    raise Unavailable(CLOSED)
+                if waited_s >= timeout_s:
+                    late = f"the newest writes are not in the backup after {timeout_s:g} s, and were not undone"
+                    raise copy(shipper.core.joiner.conflict) or BackupBehind(f"{late}: {self.why_late()}")
+                yield min(max(waited_s / 20, WAIT_POLL_S_MIN), WAIT_POLL_S_MAX)
+        if answer.conflict is not None:
+            raise copy(answer.conflict)  # Each caller needs a traceback of its own.
+
+    def why_late(self) -> str:
+        failure, shipment = self.shipper.health.failure, self.shipper.core.shipment
+        if failure is not None:
+            return describe(failure)
+        if shipment is not None and not shipment.base:
+            return f"the base of a new timeline is still on its way to {self._location}"
+        return f"{self._location} is slow, or does not answer"
+
+    def status(self) -> BackupStatus:
+        own = self.shipper.health.progress()
+        progress = own if self._turn.is_taken else self._progress_of_other(own)
+        covered, problem = progress.covered, progress.problem
+        if covered is None:
+            problem = problem or f"no base of this bank is known to be in {self._location} yet"
+        index, seen_ns = (0, self._began_ns) if covered is None else (covered.index, covered.seen_ns)
+        return BackupStatus(problem is None, index, max(own.noted_ns - seen_ns, 0) / 1e9, problem)
+
+    def _progress_of_other(self, own: Progress) -> Progress:
+        """Return what the process with the turn has noted, and what a wait in this process has stored since."""
+        other = self.notes.progress() or Progress(None, None, self._began_ns)
+        is_further = own.covered and (other.covered is None or own.covered.seen_ns > other.covered.seen_ns)
+        if is_further and other.problem is None:
+            other = attrs.evolve(other, covered=own.covered)
+        if (silent_s := (own.noted_ns - other.noted_ns) / 1e9) > BEHIND_S:
+            advice = "if that process is stopped, continue it or end it"
+            silence = f"the process that ships has not reported for {rough_duration(silent_s)} ({advice})"
+            return attrs.evolve(other, problem=silence)
+        return other
+
+    def finish(self, timeout_s: float) -> bool:
+        """Ship what is left, unless another process does. Return False if the time ran out."""
+        if not self._turn.take():
+            return True
+        # The lock goes before the last read. So if another process closes and finds it taken, its writes are shipped.
+        self._turn.pass_on()
+        self.shipper.finish()
+        core = self.shipper.core
+        self.shipper.wait_for_store(lambda: core.is_finished and not core.owes_base, timeout_s)
+        return core.is_finished
+
+    def stop(self) -> None:
+        self.shipper.stop()
+        self._turn.pass_on()

@@ -1,0 +1,66 @@
+"""What a shipper knows of its archive from earlier work. A folder keeps these notes in files (folder_notes.py)."""
+
+import attrs
+
+from bankd.storage.archive.objects import Earlier, Point, Site
+
+
+@attrs.frozen
+class RestoreNote:
+    """Where each timeline ended when the bank was restored. The restored bank's log begins after `index`."""
+
+    index: int
+    ends: tuple[Earlier, ...]
+
+
+@attrs.frozen
+class Position:
+    """The end of a timeline's log, as a shipper has left it."""
+
+    timeline: int
+    end: Point
+    last_object: int
+    serial: int
+    base: int
+
+
+@attrs.frozen
+class Progress:
+    covered: Point | None  # the newest state that a restore is known to give
+    problem: str | None
+    noted_ns: int
+
+
+class Notes:
+    """Notes that last as long as the shipper does. No method raises, or waits for the store."""
+
+    def __init__(self, site: Site) -> None:
+        self.site = site
+        self.has_shipped = False
+        self.restore: RestoreNote | None = None
+        self._position: Position | None = None
+
+    def position(self) -> Position | None:
+        """Return where the last shipper that shares these notes has left the archive."""
+        return self._position
+
+    def note_position(self, position: Position) -> None:
+        self._position = position
+
+    def note_archive(self) -> None:
+        """Note that the archive exists, and belongs to this bank. This may block."""
+        self.has_shipped = True
+
+    def missing_mount(self) -> str | None:
+        """Return the mount point that the archive was below, if nothing is mounted there now. This may block."""
+        return None
+
+    def progress(self) -> Progress | None:
+        """Return what the shipper that works has last reported."""
+        return None
+
+    def note_progress(self, progress: Progress) -> None:
+        """Report to the other processes that share these notes."""
+
+    def close(self) -> None:
+        """Release what the notes keep open."""

@@ -1,0 +1,181 @@
+"""Find out which timeline of an archive is a bank's own, and whether another bank competes with it or has replaced it.
+
+Each digest is a hash of the whole history before it. So a bank that had the digest at a timeline's end had all of that
+timeline. Nodes forget old digests, and then the shipper's notes and the order of the timelines decide.
+
+Only a few timelines are read, however many there are: the two newest, the bank's own, and those that the marks name.
+"""
+
+from enum import Enum, auto
+from functools import partial
+
+import attrs
+
+from bankd.base.text.times import rfc3339
+from bankd.core.ledger.queries import LogPage
+from bankd.errors import BankReplaced, NodeError
+from bankd.server.shipper.notes import Position
+from bankd.server.shipper.source import NO_ENTRIES, LogSource
+from bankd.storage.archive.catalog import Catalog
+from bankd.storage.archive.objects import UNKNOWN_DIGEST, Fork, Point
+from bankd.storage.archive.timelines import (
+    Marks,
+    Timeline,
+    follows,
+    fork_error,
+    forked_pairs,
+    forks,
+    generation_of,
+    members_of,
+)
+from bankd.storage.archive.together import together
+from bankd.storage.replica.jobs import Work, blocking
+
+
+class Relation(Enum):
+    """What a bank shows about a state in the archive."""
+
+    CONTINUES = auto()  # It had this state, and has the entries after it.
+    COMPACTED = auto()  # It had this state, and has deleted the entries after it.
+    UNKNOWN = auto()  # It has forgotten its digest at that index.
+    DIFFERS = auto()  # It had another state at that index, or has not come so far.
+
+
+def relation_of(point: Point, page: LogPage) -> Relation:
+    """Judge a state by the page that the bank has given for its index."""
+    if page.applied_index < point.index:
+        return Relation.DIFFERS
+    if UNKNOWN_DIGEST in (page.digest_before, point.digest):
+        return Relation.UNKNOWN
+    if page.digest_before != point.digest:
+        return Relation.DIFFERS
+    return Relation.COMPACTED if page.is_compacted else Relation.CONTINUES
+
+
+@attrs.frozen
+class Standing:
+    """How a bank stands to its archive at one moment."""
+
+    timelines: list[Timeline]  # those that were read, ascending; the last one is the archive's newest
+    relations: dict[int, Relation]  # of the bank to the end of each of them
+    marks: Marks
+    generation: int  # of the bank
+    left_at: Position | None  # from the notes, before the archive was read
+
+    @property
+    def next_number(self) -> int:
+        return self.timelines[-1].number + 1 if self.timelines else 1
+
+    @property
+    def own(self) -> Timeline | None:
+        """The newest timeline whose whole history is the bank's, as far as that is known."""
+        own = None
+        for timeline in self.timelines:
+            is_possible = (
+                timeline.generation == self.generation and self.relations[timeline.number] is not Relation.DIFFERS
+            )
+            if is_possible and (own is None or self._has_moved(own, timeline)):
+                own = timeline
+        return own
+
+    def _has_moved(self, earlier: Timeline, later: Timeline) -> bool:
+        """Whether the later of two possible timelines is the bank's own."""
+        if not self._is_certain(earlier):
+            return self._is_certain(later) or earlier.is_replaced or not later.is_replaced
+        if later.is_replaced and not earlier.is_replaced:
+            # The bank is the replaced one only if it has entries there that the kept timeline lacks.
+            return self._is_certain(later) and (self._is_noted(later) or later.end.index > earlier.end.index)
+        return self._is_certain(later) or later.origin is None or follows(later, earlier)
+
+    def _is_certain(self, timeline: Timeline) -> bool:
+        return self.relations[timeline.number] is not Relation.UNKNOWN or self._is_noted(timeline)
+
+    def _is_noted(self, timeline: Timeline) -> bool:
+        return self.left_at is not None and self.left_at.timeline == timeline.number
+
+    @property
+    def has_lost_objects(self) -> bool:
+        """Whether the archive ends before what this bank has stored in it, as an older copy of the archive does."""
+        if self.left_at is None or not self.timelines:
+            return False
+        own = self.own
+        return own is None or (own.number <= self.left_at.timeline and own.end.index < self.left_at.end.index)
+
+    @property
+    def forks(self) -> set[Fork]:
+        """The forks that the archive has once this bank continues its own timeline."""
+        pairs, own = forked_pairs(self.timelines), self.own
+        if own is not None and not own.is_replaced:
+            rivals = [one for one in self.timelines if one.number > own.number and one.may_be_the_bank]
+            pairs |= {Fork(own.number, rival.number) for rival in rivals}
+        return pairs
+
+    def with_forks(self, pairs: frozenset[Fork]) -> "Standing":
+        marks = attrs.evolve(self.marks, forks=pairs)
+        return attrs.evolve(self, marks=marks, timelines=[attrs.evolve(one, marks=marks) for one in self.timelines])
+
+    def conflict(self) -> NodeError | None:
+        """Return why a restore does not give this bank even if it ships everything, or None if it does."""
+        if (own := self.own) is not None and own.is_replaced:
+            return self.replacement()
+        return fork_error(members_of(pairs, self.timelines)) if (pairs := self.forks) else None
+
+    def replacement(self) -> BankReplaced | None:
+        """Return the error for a bank that a person's choice or a restore has replaced."""
+        # An older copy of the folder is behind its timeline, and is replaced with it.
+        own = self.own or next(filter(self._is_noted, self.timelines), None)
+        if own is None:
+            return None
+        if own.is_replaced:
+            choice = self.marks.choice
+            site = next((one.site for one in self.timelines if one.number == choice.kept), None)
+            kept = f"timeline {choice.kept} from {site or 'an unknown host'}"
+            return _replaced(own, f"{kept} was kept in its place at {rfc3339(choice.time_ns)}")
+        if own in forks(self.timelines):
+            return None
+        for later in self.timelines:
+            is_successor = later.generation > own.generation and later.may_be_the_bank and follows(later, own)
+            if is_successor and later.origin is not None and later.origin.has_restore_note:
+                began = f"began timeline {later.number} at {rfc3339(later.origin.start.seen_ns)}"
+                return _replaced(own, f"a restored bank on {later.site} {began}")
+        return None
+
+
+def _replaced(own: Timeline, why: str) -> BankReplaced:
+    return BankReplaced(
+        f"this bank has been replaced: {why} (use that bank, because both could pay the same money; "
+        f"if this bank is the right one, stop the other, and run `bankctl backup keep ARCHIVE {own.number}`)"
+    )
+
+
+def read_standing(source: LogSource, catalog: Catalog, left_at: Position | None, differing: set[int]) -> Work[Standing]:
+    """`differing` has the timelines that were once found to have another history. This adds to it."""
+    generation = generation_of((yield from blocking(partial(source.read_log, NO_ENTRIES))).applied_index)
+    numbers, marks = yield from together(catalog.numbers(), catalog.marks())
+    in_forks = {number for pair in marks.forks for number in (pair.earlier, pair.later)}
+    wanted = {*numbers[-2:], marks.choice.kept, *in_forks, 0 if left_at is None else left_at.timeline}
+    found: list[Timeline] = yield from together(*[catalog.timeline(one) for one in numbers if one in wanted])
+    further = _further_numbers(found, generation) - wanted
+    found += yield from together(*[catalog.timeline(one) for one in numbers if one in further])
+
+    timelines = [attrs.evolve(one, marks=marks) for one in sorted(found, key=lambda one: one.number)]
+    relations = {}
+    for timeline in timelines:
+        relation = relation_of(timeline.end, (yield from blocking(partial(source.read_log, timeline.end.index))))
+        if relation is Relation.DIFFERS:
+            differing.add(timeline.number)
+        elif relation is not Relation.UNKNOWN:
+            differing.discard(timeline.number)
+        relations[timeline.number] = Relation.DIFFERS if timeline.number in differing else relation
+    return Standing(timelines, relations, marks, generation, left_at)
+
+
+def _further_numbers(found: list[Timeline], generation: int) -> set[int]:
+    """Return what to read besides, if the newest ORIGIN is lost, or restores have left the bank far behind."""
+    if not found:
+        return set()
+    newest = found[-1]
+    if newest.origin is None:
+        return set(range(1, newest.number))
+    alike = [one.timeline for one in newest.origin.earlier if generation_of(one.index) == generation]
+    return set(alike[-1:])

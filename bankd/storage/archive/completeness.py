@@ -1,0 +1,81 @@
+"""Find out from listings whether a timeline has all objects that its newest moment needs.
+
+A name says only where a log object begins, so names cannot show a hole. But each log object also has a serial number.
+If the serials of two objects are as far apart as their places in the listing, no object between them is missing.
+Otherwise a bisection finds the hole.
+
+Version 0.4 wrote no serials, so the bisection reads the head of each of its objects.
+"""
+
+from collections.abc import Sequence
+
+from bankd.core.ledger.filed import HistoryFile
+from bankd.storage.archive import objects
+from bankd.storage.archive.catalog import Catalog
+from bankd.storage.archive.objects import LogSummary
+from bankd.storage.archive.store import cold
+from bankd.storage.archive.together import together
+from bankd.storage.history.format import file_name
+from bankd.storage.replica.jobs import Work
+
+
+def require_complete(
+    catalog: Catalog, timeline: int, bases: Sequence[int], *, trusts_old_log: bool = False
+) -> Work[None]:
+    """Raise ArchiveDamaged if the newest base, a history file of it, or a log object after it is missing or cold.
+
+    With `trusts_old_log`, holes between the objects of version 0.4 are not searched for.
+    """
+    yield from together(
+        _require_base(catalog, timeline, bases[-1]), _require_log(catalog, timeline, bases, trusts_old_log)
+    )
+
+
+def require_files(catalog: Catalog, files: Sequence[HistoryFile]) -> Work[None]:
+    """Raise ArchiveDamaged if one of these history files is missing or cold."""
+    is_cold = (yield from catalog.listing(objects.FILES)) if files else {}
+    for file in files:
+        if file_name(file) not in is_cold:
+            raise objects.missing(objects.history_name(file))
+        if is_cold[file_name(file)]:
+            raise cold(objects.history_name(file))
+
+
+def _require_base(catalog: Catalog, timeline: int, base: int) -> Work[None]:
+    header = yield from catalog.base_header(timeline, base)
+    yield from require_files(catalog, header.files)
+
+
+def _require_log(catalog: Catalog, timeline: int, bases: Sequence[int], trusts_old_log: bool) -> Work[None]:
+    is_cold = yield from catalog.log_from(timeline, bases[-1], bases)
+    firsts = list(is_cold)
+    if not firsts:
+        return
+    if firsts[0] > bases[-1] + 1:
+        raise objects.missing_entry(timeline, bases[-1] + 1)
+    for first in firsts:
+        if is_cold[first]:
+            raise cold(objects.log_name(timeline, first))
+    oldest, newest = yield from together(catalog.summary(timeline, firsts[0]), catalog.summary(timeline, firsts[-1]))
+    yield from _require_no_hole(catalog, timeline, oldest, firsts[1:-1], newest, trusts_old_log)
+
+
+def _require_no_hole(
+    catalog: Catalog, timeline: int, older: LogSummary, between: Sequence[int], newer: LogSummary, trusts_old_log: bool
+) -> Work[None]:
+    """`between` has the first indexes of the objects that are listed between the two."""
+    if not between:
+        # A listing may miss an object that is stored meanwhile, and yet show a later one.
+        while older.end.index < newer.before.index:
+            older = yield from catalog.summary(timeline, older.end.index + 1)
+        return
+    if older.serial and newer.serial == older.serial + len(between) + 1:
+        return
+    if trusts_old_log and not newer.serial:
+        return
+    half = len(between) // 2
+    middle = yield from catalog.summary(timeline, between[half])
+    yield from together(
+        _require_no_hole(catalog, timeline, older, between[:half], middle, trusts_old_log),
+        _require_no_hole(catalog, timeline, middle, between[half + 1 :], newer, trusts_old_log),
+    )

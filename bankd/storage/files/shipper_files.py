@@ -1,0 +1,54 @@
+"""The files that the shippers of a continuous backup keep in the folder of a bank.
+
+    SHIPPER-<hash>            locked by the process that ships to the archive with this hash of its name
+    SHIPPER-<hash>.archive    whether the bank has shipped there, the archive's mount, and the note of a restore
+    SHIPPER-<hash>.position   where the log in the archive ends
+    SHIPPER-<hash>.progress   what `bank.backup.status` reports in the other processes
+    SHIPPER-<hash>.run        locked by `bankctl --data FOLDER backup run`
+    SHIPPER-<hash>.opening    locked by the processes that are opening the bank (embedded/backup_locks.py)
+
+Version 0.4 knows only the first file, and ignores the others. No file has a secret.
+"""
+
+import os
+from contextlib import suppress
+from pathlib import Path
+from typing import BinaryIO
+
+from bankd.base.system.os_files import lock_file, open_file
+from bankd.base.system.replaced_files import inherit_access
+from bankd.storage.files.file_names import LOCK, SHIPPER
+
+
+def open_shipper_file(path: Path, flags: int = os.O_RDONLY) -> BinaryIO:
+    """Open or make one of these files. A new one belongs to the bank's user, also under sudo. Raises OSError."""
+    if path.is_symlink():
+        raise FileExistsError(f"{path} is a link")
+    is_new = not path.exists()
+    descriptor = open_file(path, flags | os.O_CREAT)
+    if is_new:
+        with suppress(OSError):
+            inherit_access(path, path.with_name(LOCK), is_secret=False)
+    return open(descriptor, "rb", buffering=0)
+
+
+def has_archive(folder: Path) -> bool:
+    return bool(_shipper_files(folder))
+
+
+def is_shipped(folder: Path) -> bool:
+    """Return whether some process ships the bank in this folder at present."""
+    for path in _shipper_files(folder):
+        if path.suffix in ("", ".run"):
+            with suppress(OSError), open(path, "rb") as file:
+                try:
+                    lock_file(file.fileno(), shared=True)
+                except BlockingIOError:
+                    return True
+    return False
+
+
+def _shipper_files(folder: Path) -> list[Path]:
+    with suppress(OSError):
+        return [path for path in folder.iterdir() if path.name.startswith(SHIPPER)]
+    return []
