@@ -147,10 +147,15 @@ def batches(folder: Path, store: str, seconds: float) -> Lines:
     sizes = [stored_bytes(archive, name) / done for name in (f"{first}/log", f"{first}/base", objects.FILES)]
     return [
         [f"batches at full speed for at least {seconds:g} s: transfers", f"{done:,}"],
-        ["gaps; bases", f"{len(timelines) - 1}; {sum(len(one.bases) for one in timelines)}"],
-        ["bytes for a transfer: log; bases; history files", "; ".join(map(number, sizes))],
-        ["the shipper's most memory (MB): halfway; at the end", "; ".join(map(number, memory_mb))],
-        ["its processor time for a transfer (µs): first half; second half", "; ".join(map(number, cpu_us))],
+        ["gaps in the archive", str(len(timelines) - 1)],
+        ["bases stored", str(sum(len(one.bases) for one in timelines))],
+        ["bytes of log for a transfer", number(sizes[0])],
+        ["bytes of bases for a transfer", number(sizes[1])],
+        ["bytes of history files for a transfer", number(sizes[2])],
+        ["the shipper's peak memory halfway (MB)", number(memory_mb[0])],
+        ["the shipper's peak memory at the end (MB)", number(memory_mb[1])],
+        ["its processor time for a transfer in the first half (µs)", number(cpu_us[0])],
+        ["its processor time for a transfer in the second half (µs)", number(cpu_us[1])],
         restore(archive, timelines[-1], folder / "restored"),
     ]
 
