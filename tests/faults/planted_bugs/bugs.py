@@ -21,7 +21,7 @@ TITLE = re.compile(r"([a-z-]+)( \(long\))?: (.+)")
 
 # The seeds that find a bug: of the simulator ("long": runs of a minute; "upgrade": of those that upgrade the cluster;
 # each of FEATURES: of those whose clients use it), of whole programs, or of gossip clusters.
-FEATURES = ("transactions", "holds", "periods", "spending", "waterfalls")
+FEATURES = ("transactions", "holds", "periods", "spending", "waterfalls", "cards")
 LEVELS = {str(level): level for level in (1, "long", "upgrade", *FEATURES, 2, "mesh")}
 LEVEL_OF_FILE = {
     "versions": "upgrade",

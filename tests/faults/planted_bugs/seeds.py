@@ -6,7 +6,7 @@ It imports the product, so a bug must be installed before.
 import re
 
 from bankd.simulator.campaign.run import CLUSTERS, GOSSIP, Seed
-from bankd.simulator.world.draw import holds, periods, spending, transactions, upgrade, waterfalls
+from bankd.simulator.world.draw import cards, holds, periods, spending, transactions, upgrade, waterfalls
 from bankd.simulator.world.gossip.plan import GossipPlan
 from tests.faults.planted_bugs.hunt import Finding
 
@@ -23,6 +23,7 @@ FEATURES = {
     "periods": (periods.FIRST_SEED, periods.has_periods),
     "spending": (spending.FIRST_SEED, spending.has_spending),
     "waterfalls": (waterfalls.FIRST_SEED, waterfalls.has_waterfalls),
+    "cards": (cards.FIRST_SEED, cards.has_cards),
 }
 
 
