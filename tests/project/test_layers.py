@@ -34,7 +34,7 @@ ROW_OF = {name: row for row, names in enumerate(LAYERS) for name in names.split(
 
 # The folders and modules of a package, from the top down. Each imports only those that come after it.
 FOLDERS = {
-    "bankd.cli": ("main", "commands", "offline", "provision", "demo"),
+    "bankd.cli": ("main", "commands", "demo", "offline", "provision"),
     "bankd.server": ("shipper", "node", "gateway", "grpc", "http2", "monitoring", "turns", "auth", "process"),
     "bankd.server.node": ("grpc", "serve", "folder", "monitor", "tasks", "replica_driver", "peers", "admission", "io"),
     "bankd.storage": ("archive", "replica", "snapshots", "history", "log", "files"),

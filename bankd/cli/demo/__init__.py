@@ -2,7 +2,7 @@
 
 `run` starts the cluster (`local_cluster`). Then `tour` shows a killed leader and ends by itself, or `play` keeps the
 cluster running until Ctrl-C. `expected_balances` holds the balances that the cluster must have. With `--web`,
-`marketplace` makes payments for the console to show.
+`marketplace` makes payments for the console to show, and `past` imports three months of them.
 """
 
 import tomllib
@@ -51,6 +51,10 @@ def run(*, nodes: int, gateway: bool, keep: str | None, tour: bool, web: bool = 
             )
             stack.enter_context(cluster)
             stack.callback(ignore_end_signals)  # pressed again: the processes are ending already
+            if web:
+                from bankd.cli.demo.past import install_past  # It loads a whole node, which no other demo needs.
+
+                install_past(cluster)
             cluster.start()
             if gateway:
                 cluster.start_gateway()

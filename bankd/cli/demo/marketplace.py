@@ -1,8 +1,9 @@
 """A little marketplace for `bankd demo --web`: customers top up and buy, shops are paid out, and some payments fail.
 
-Orders of the past weeks are recorded at the start, with their value dates.
+A new demo imports the orders of three months (past.py). A bank that exists already gets them only with value dates.
 """
 
+from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, date, datetime, timedelta
 from random import Random
@@ -28,10 +29,21 @@ GOODS: Final = {
     "shop:cycles": (("Helmet", 74_00), ("Spring service", 89_00), ("Lights and a bell", 27_80)),
     "shop:flowers": (("Tulips", 14_50), ("Wedding bouquet", 96_00), ("Olive tree", 45_00)),
 }
-PAST_DAYS: Final = 60
+PAST_DAYS: Final = 92
 ORDERS_A_DAY: Final = 2
+OPEN_S: Final = range(8 * 3600, 20 * 3600)  # the seconds of a day in which customers order
 FIRST_ORDER: Final = 1001
 TOP_UP: Final = 150_00
+
+
+def order_times() -> list[datetime]:
+    """Return the times of the past orders, up to yesterday."""
+    midnight = datetime.now(UTC).replace(hour=0, minute=0, second=0, microsecond=0)
+    return [
+        midnight + timedelta(days=-back, seconds=second)
+        for back in range(PAST_DAYS, 0, -1)
+        for second in sorted(Random(back).sample(OPEN_S, ORDERS_A_DAY))
+    ]
 
 
 class Marketplace:
@@ -42,16 +54,20 @@ class Marketplace:
         self._number = FIRST_ORDER
 
     def open(self) -> None:
-        """Open the accounts and record the past, or continue after the last order of an earlier run."""
+        """Record the past unless the bank has it, and continue after its last order."""
         if self._bank.get_transaction("marketplace") is not None:
             rows = self._bank.iter_transfers("fees", newest_first=True, text="INV-")
             self._number = next((int(row.labels["order"]) + 10 for row in rows if "order" in row.labels), FIRST_ORDER)
-            return
+        else:
+            self.record_past(set_clock=lambda time: None)
+        if self._bank.get_transaction("top-up-ann") is None:
+            self._special_cases()
+
+    def record_past(self, set_clock: Callable[[datetime], None]) -> None:
         self._open_accounts()
-        today = datetime.now(UTC).date()
-        for back in range(PAST_DAYS * ORDERS_A_DAY, 0, -1):
-            self.step(today - timedelta(days=back // ORDERS_A_DAY))
-        self._special_cases()
+        for time in order_times():
+            set_clock(time)
+            self.step(time.date())
 
     def step(self, day: date | None = None) -> None:
         """Play one order, and what comes with it."""

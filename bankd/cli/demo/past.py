@@ -1,0 +1,46 @@
+"""Give a new demo cluster the marketplace's past: import it into a folder, and restore each node from its snapshot."""
+
+import secrets
+import shutil
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+from bankd.base.config import Config
+from bankd.base.config.load import load_config
+from bankd.base.system.temporary import temporary_folder
+from bankd.cli.demo.local_cluster import LocalCluster
+from bankd.cli.demo.marketplace import Marketplace, order_times
+from bankd.cli.offline.restore import restore
+from bankd.client.toolkit.options import DEFAULT_ENDPOINT
+from bankd.embedded import import_history
+from bankd.storage.files.disk import OsDisk
+from bankd.storage.replica.files import open_snapshot
+
+
+def install_past(cluster: LocalCluster) -> None:
+    """Make the data directories of a cluster that has not started. Those of an earlier demo stay. Raises NodeError."""
+    configs = [load_config(str(node.config_path), environ={}).config for node in cluster.nodes.values()]
+    if any(Path(config.node.data_dir).exists() for config in configs):
+        return
+    with temporary_folder("past") as folder, ExitStack() as undo:
+        snapshot = _import_past(folder)
+        for config in configs:
+            # Restored nodes and new ones would refuse each other at the next start with --keep.
+            undo.callback(shutil.rmtree, config.node.data_dir, ignore_errors=True)
+            _restore(snapshot, config)
+        undo.pop_all()
+
+
+def _import_past(folder: Path) -> Path:
+    """Make the bank in this folder, and return a backup of it."""
+    path, start = folder / "past.snap", order_times()[0].date()
+    with import_history(folder / "bank", start=start, settings={"storage.min_free": "64MiB"}) as bank:
+        Marketplace(bank).record_past(bank.clock.set)
+        with path.open("wb") as file:  # The endpoint is only the name of an embedded node, and is not dialled.
+            bank.cluster.fetch_snapshot(bank.cluster.snapshot(), file.write, endpoint=DEFAULT_ENDPOINT)
+    return path
+
+
+def _restore(snapshot: Path, config: Config) -> None:
+    with closing(open_snapshot(snapshot)) as backup:
+        restore(backup, config, OsDisk(), lambda: secrets.randbits(64))
