@@ -33,7 +33,7 @@ NEED_PYTHON = @test -n "$(PYTHON)" || { echo "error: PYTHON_MISSING: no Python >
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup constraints proto proto-python proto-typescript typescript docs site format check lint test test-short test-long test-newest coverage e2e demo bench bench-peers performance campaign faults planted clean
+.PHONY: help setup constraints proto proto-python proto-typescript typescript docs site format check lint test test-short test-long test-windows test-newest coverage e2e demo bench bench-peers performance campaign faults planted clean
 
 help:  ## list the commands
 	@sed -n 's/^\([a-z0-9-]*\):.*##  *\(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 20
@@ -156,6 +156,11 @@ coverage: $(STAMP)  ## list the lines that the quick tests never run; TESTS=test
 	$(PY) -m coverage combine --quiet
 	$(PY) -m coverage report
 
+ON_WINDOWS := tests/windows tests/testing/test_banks.py tests/testing/test_faults.py tests/embedded/test_import_history.py
+
+test-windows: $(STAMP)  ## embedded banks and the fixtures with a Python for Windows, under wine; needs root, debootstrap and micromamba
+	tests/windows/wine.sh python -u -m pytest -p no:cacheprovider $(ON_WINDOWS)
+
 e2e: $(STAMP)  ## only the tests that start real processes
 	$(PY) -m pytest -m processes
 
@@ -188,6 +193,7 @@ performance: $(STAMP)  ## measure the figures of docs/performance.md and bench/R
 	$(PY) -m bench.features.bulk_loads $(FIGURES)
 	$(PY) -m bench.features.lookalikes $(FIGURES)
 	$(PY) -m bench.features.parquet_export $(FIGURES)
+	$(PY) -m bench.features.import_history $(FIGURES)
 	$(PY) -m bench.features.seals $(FIGURES)
 	$(PY) -m bench.features.backup $(FIGURES)
 	$(PY) -m bench.features.several_clusters $(FIGURES)
