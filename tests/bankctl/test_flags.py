@@ -264,6 +264,8 @@ EFFECTS = {
     "reverse first [--reference hello]": "reference hello",
     "reverse first [--label a=b]": "labels a=b",
     "reverse --label job=7 --yes [--dry-run]": "dry run",
+    "reverse --label job=7 --yes [--holds]": "only held",
+    "reverse --label job=7 --yes [--keep-dates]": "another month",
     "reverse --label job=7 [--yes]": "reversed: 1",
     "reverse --label job=7 [--caller eve]": "no payment",
     "reverse --label job=7 [--prefix eve]": "no payment",
@@ -406,6 +408,7 @@ def observe(slept, monkeypatch):
                 server.bank.apply(SubmitTransfers([tx_id], ["ann"], ["bob"], [100]))
             if "job=7" in line:
                 bankctl("transfer", "ann", "bob", "1", "--label", "job=7", "--endpoints", server.address)
+                bankctl("hold", "create", "ann", "bob", "1", "--label", "job=7", "--endpoints", server.address)
             if line.startswith("hold"):
                 holds = [Transaction(tx_id, [legs.hold("ann", "bob", 100)]) for tx_id in ("h1", "h2")]
                 server.bank.apply(SubmitTransactions(holds, caller="shop"))
