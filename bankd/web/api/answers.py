@@ -9,6 +9,7 @@ from typing import Annotated, Literal, NotRequired, Required
 from pydantic import Field
 from typing_extensions import TypedDict
 
+from bankd.client import PaymentState
 from bankd.types import AccountState, HoldState
 
 Money = Annotated[str, Field(pattern="^-?[0-9]+$", description="Minor units, as a text of digits.")]
@@ -190,6 +191,38 @@ class Transaction(_Outcome, total=False):
     tx_id: Required[str]
     legs: Required[list[Transfer]]
     leg: Annotated[int, Field(description="The leg that was refused, counted from 1.")]
+
+
+class Payment(_InCurrency, total=False):
+    """A transaction as one line.
+
+    With an `account`, `amount` is what that account got less what it paid. Otherwise it is the total. For an open hold
+    it is what is still held, and for a refusal or an ended hold what would have moved.
+    """
+
+    tx_id: Required[str]
+    state: Required[PaymentState]
+    amount: Required[Money]
+    moved: Required[Annotated[bool, Field(description="Money has moved.")]]
+    totals: Required[Annotated[dict[str, Money], Field(description="By the code of the currency, without a sign.")]]
+    refunded: Money
+    index: Required[Index]
+    time: Required[Time]
+    memo: str
+    reference: str
+    labels: dict[str, str]
+    value_date: Day
+    account: str
+    passed_on: Annotated[Money, Field(description="What the account both got and paid.")]
+    balance: Annotated[Money, Field(description="In the list of an account, its balance after this payment.")]
+    legs: Required[Annotated[list[Transfer], Field(description="The legs that count for the amount.")]]
+
+
+class PaymentsPage(_List, total=False):
+    payments: Required[list[Payment]]
+    next_page_token: Required[str]
+    index: Required[Index]
+    stopped_early: Annotated[bool, Field(description="The search has used its time, and goes on at `next`.")]
 
 
 class DryRun(TypedDict):

@@ -13,6 +13,7 @@ from typing_extensions import TypedDict  # pydantic refuses that of `typing` bef
 
 from bankd.client.legs import NEVER, Never
 from bankd.client.toolkit.arguments import moment
+from bankd.client.toolkit.payments import KINDS_BY_STATE
 from bankd.types import (
     EXPIRES_IN_MS_MAX,
     LEGS_MAX,
@@ -483,6 +484,26 @@ class TransfersQuery(NoQuery, total=False):
     value_date_min: ValueDay
     value_date_max: ValueDay
     newest_first: bool
+    page_token: Annotated[str, _about("The `next_page_token` of the page before. `next` does the same in every list.")]
+    limit: Limit
+
+
+class PaymentQuery(NoQuery, total=False):
+    account: Id
+
+
+class PaymentsQuery(PaymentQuery, total=False):
+    prefix: Annotated[str, _about("From or to an account whose id begins with this text.")]
+    since: Time
+    until: Time
+    until_index: Index
+    state: Annotated[str, Field(min_length=1), _about("The state that it has now.", enum=[*map(str, KINDS_BY_STATE)])]
+    amount: Annotated[int, *_number(_amount, "Minor units: the total, a leg, or what one account paid or got.")]
+    text: Annotated[str, _about("Words of its memos or references, in upper or lower case.")]
+    reference: Annotated[str, Field(min_length=1, description="Exactly this reference.")]
+    caller: Annotated[str, Field(min_length=1, description="The name of the caller that sent it, or placed its hold.")]
+    labels: LabelPairs
+    newest_first: Annotated[bool, _about("True by default.")]
     page_token: Annotated[str, _about("The `next_page_token` of the page before. `next` does the same in every list.")]
     limit: Limit
 

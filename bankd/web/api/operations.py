@@ -21,6 +21,7 @@ from bankd.web.charts import visible_chart
 from bankd.web.places import LONG_POLLS, REPORTS, STATEMENTS, Places
 
 HISTORY_S: Final = 60.0  # for a page of the history: the first may take some seconds for each million transfers
+SEARCH_S: Final = 2.0  # for a page of payments. This also bounds its size if each has a thousand legs
 STATEMENT_LINES_MAX: Final = 50_000  # about 20 MB of JSON
 TRIAL_BALANCE_ACCOUNTS_MAX: Final = 200_000  # about as much
 
@@ -224,6 +225,30 @@ async def get_transaction(bank: BankClient, given: inputs.NoQuery, id: str) -> o
     """
     if (found := await bank.get_transaction(id)) is None:
         raise TransferNotFound(Refusal(Code.NOT_FOUND, "TRANSFER_NOT_FOUND", f"no transaction has the id {id!r}"))
+    return found
+
+
+@_operation("GET /v1/payments", answers.PaymentsPage)
+async def list_payments(bank: BankClient, given: inputs.PaymentsQuery) -> object:
+    """List payments, as an activity screen shows them.
+
+    The newest come first. A transaction is one payment, and so is each capture. A hold is listed while it is open, or
+    if it ended without a capture. `text`, `reference` and `labels` match the transaction, any leg, or a captured hold.
+    A page that is not full after 2 seconds has `stopped_early`.
+    """
+    return await bank.list_payments(**given, search_s=SEARCH_S, timeout_s=HISTORY_S)
+
+
+@_operation("GET /v1/payments/{id}", answers.Payment)
+async def get_payment(bank: BankClient, given: inputs.PaymentQuery, id: str) -> object:
+    """Read a payment, with the state that it has now.
+
+    With `account`, the amount and the state are those of that account's legs.
+    404 proves nothing about a write that got no answer: send it again with the same key.
+    """
+    if (found := await bank.get_payment(id, **given)) is None:
+        whose = f" of {given['account']!r}" if "account" in given else ""
+        raise TransferNotFound(Refusal(Code.NOT_FOUND, "TRANSFER_NOT_FOUND", f"no payment{whose} has the id {id!r}"))
     return found
 
 

@@ -10,7 +10,7 @@ from typing import Final
 from urllib.parse import urlencode
 from zlib import crc32
 
-from bankd.client import AccountsPage, ChangesPage, HoldsPage, TransfersPage, Turnover
+from bankd.client import AccountsPage, ChangesPage, HoldsPage, PaymentsPage, TransfersPage, Turnover
 from bankd.web.api.reading import only_value, read_query
 from bankd.web.problems import invalid
 
@@ -54,7 +54,7 @@ def _position_after(page: object) -> dict[str, object] | None:
             return {"after": page.next_after, "at_index": page.index}  # All pages show the same moment.
         case HoldsPage() if page.next_after:
             return {"after": page.next_after}
-        case TransfersPage() if page.next_page_token:
+        case TransfersPage() | PaymentsPage() if page.next_page_token:
             return {"page_token": page.next_page_token}
         case ChangesPage() if page.more:
             return {"after": page.position}

@@ -32,7 +32,7 @@ from bankd.web.problems import invalid, problem, status_of
 _REPEATABLE: Final = frozenset({"labels", "statuses", "kinds"})  # parameters of a query
 # The fields of answers that lead to rows. Others, such as `labels`, have keys that users choose.
 _WITH_ROWS: Final = frozenset(
-    {"changes", "holds", "legs", "lines", "parts", "results", "rows", "transfer", "transfers"}
+    {"changes", "holds", "legs", "lines", "parts", "payments", "results", "rows", "transfer", "transfers"}
 )
 _encode: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
