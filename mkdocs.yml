@@ -44,6 +44,7 @@ nav:
       - Transactions: docs/transactions.md
       - Holds: docs/holds.md
       - Spending: docs/spending.md
+      - Show payments: docs/payments.md
       - Watch changes: docs/watch.md
       - Model your money: docs/books.md
       - Batches: docs/batch.md
@@ -66,6 +67,7 @@ nav:
       - Membership: docs/membership.md
       - Upgrade: docs/upgrade.md
       - Troubleshooting: docs/troubleshooting.md
+      - Undo a bad job: docs/undo.md
       - Backup and recovery: docs/backup-and-recovery.md
       - The bucket of a backup: docs/bucket.md
       - Lost disks: docs/lost-disks.md

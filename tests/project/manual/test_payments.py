@@ -1,0 +1,25 @@
+"""The examples of the pages about payments print what the pages show."""
+
+import shlex
+
+import pytest
+
+from bankd import open_bank
+from tests import ROOT
+from tests.bankctl.harness import bankctl
+from tests.project.manual.examples import commands_of, is_shown, python_of, run_checked
+
+
+@pytest.mark.parametrize("page", ["payments.md", "undo.md", "reconcile.md"])
+def test_python_prints_what_its_comments_say(page, capsys):
+    run_checked(python_of((ROOT / "docs" / page).read_text()), {}, capsys)
+
+
+def test_commands_undo_the_bad_job(tmp_path):
+    with open_bank(tmp_path / "bank") as bank:
+        bank.create_account("fees", initial_balance=2_00)
+        bank.create_account("ann")
+        bank.transfer("fees", "ann", 2_00, labels={"job": "7"})
+    dry_run, real = commands_of((ROOT / "docs" / "undo.md").read_text())
+    for command, shown in dry_run, real:
+        assert is_shown(bankctl(*shlex.split(command)[1:], "--data", str(tmp_path / "bank")).out, shown)
