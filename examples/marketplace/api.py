@@ -93,6 +93,13 @@ async def set_overdraft(bank: Bank, key: Key, user: Name, currency: Currency, bo
     await payments.set_overdraft(bank, key, user, currency, minor(body.limit, currency, at_least=0))
 
 
+@router.get("/users/{user}/{currency}/activity")
+async def get_activity(bank: Bank, user: Name, currency: Currency, page: str = "") -> schemas.Activity:
+    """One line for each payment, the newest first. `page` takes the `next` of the last answer."""
+    found = await bank.list_payments(payments.wallet(user, currency), limit=20, page_token=page)
+    return schemas.Activity.of(found, currency)
+
+
 @router.get("/users/{user}/{currency}/statements/{month}")
 async def get_statement(
     bank: Bank, user: Name, currency: Currency, month: Month, timezone: ZoneInfo | None = None

@@ -6,7 +6,7 @@ from typing import Annotated, Literal, Self
 
 from pydantic import BaseModel, StringConstraints
 
-from bankd.client import Account, Hold, Statement, Transaction
+from bankd.client import Account, Hold, PaymentsPage, Statement, Transaction
 from bankd.money import to_minor, to_text
 
 from .payments import DECIMALS
@@ -152,6 +152,27 @@ class WalletStatement(BaseModel):
         ]
         opening, closing = text(statement.opening_balance, currency), text(statement.closing_balance, currency)
         return cls(opening_balance=opening, lines=lines, closing_balance=closing)
+
+
+class ActivityLine(BaseModel):
+    time: datetime
+    id: str
+    memo: str
+    state: str
+    amount: str  # For a seller, fee and tax are already taken off.
+
+
+class Activity(BaseModel):
+    lines: list[ActivityLine]
+    next: str
+
+    @classmethod
+    def of(cls, page: PaymentsPage, currency: str) -> Self:
+        lines = [
+            ActivityLine(time=one.time, id=one.tx_id, memo=one.memo, state=one.state, amount=text(one.amount, currency))
+            for one in page.payments
+        ]
+        return cls(lines=lines, next=page.next_page_token)
 
 
 class Total(BaseModel):

@@ -19,7 +19,7 @@ from functools import cache
 from django.conf import settings
 
 from bankd import open_bank
-from bankd.client import NO_FLOOR, Account, Limit, Prefix, SyncBankClient, Transaction, TransfersPage, legs
+from bankd.client import NO_FLOOR, Account, Limit, PaymentsPage, Prefix, SyncBankClient, Transaction, legs
 from bankd.errors import CheckFailed
 
 WELCOME_GRANT = 5_00
@@ -86,8 +86,8 @@ def credit_of(customer: str) -> Iterator[Account]:
     return bank().iter_accounts(prefix=f"credit:{customer}:")
 
 
-def activity_of(customer: str, page_token: str) -> TransfersPage:
-    return bank().list_transfers(prefix=f"credit:{customer}:", newest_first=True, page_token=page_token)
+def activity_of(customer: str, page_token: str) -> PaymentsPage:
+    return bank().list_payments(prefix=f"credit:{customer}:", limit=20, page_token=page_token)
 
 
 def sweep_ended_grants() -> int:

@@ -44,12 +44,14 @@ def credit(request: HttpRequest, name: str) -> JsonResponse:
 
 @require_GET
 def activity(request: HttpRequest, name: str) -> JsonResponse:
-    """Show each change of the customer's credit, the newest first. `?page=` takes the `next` of the last answer."""
+    """Show each grant, purchase, job and refund, the newest first. `?page=` takes the `next` of the last answer."""
     get_object_or_404(Customer, name=name)
     page, rows = ledger.activity_of(name, request.GET.get("page", "")), []
-    for row in page.transfers:
-        account, sign = (row.source, -1) if row.source.startswith("credit:") else (row.target, 1)
-        rows.append({"time": row.time, "what": row.memo, "credit": _kind_of(account), "amount": sign * row.amount})
+    for payment in page.payments:  # A job is one payment, even if it took credit from several accounts.
+        sign = -1 if payment.legs[0].source.startswith("credit:") else 1
+        rows.append(
+            {"time": payment.time, "what": payment.memo, "state": payment.state, "amount": sign * payment.amount}
+        )
     return JsonResponse({"activity": rows, "next": page.next_page_token})
 
 

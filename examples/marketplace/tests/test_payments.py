@@ -128,3 +128,15 @@ def test_a_statement_has_one_month_of_a_time_zone(shop, bank):
     assert statement("2030-02?timezone=Asia/Tokyo") == ("200.00", [("sale", "-120.00")], "80.00")
     for zone in ("Tokyo", "Asia"):
         assert shop.http.get(f"/users/ann/EUR/statements/2030-01?timezone={zone}").status_code == 422
+
+
+def test_the_activity_has_one_line_for_each_order(shop):
+    shop.buy("120.00", "shoes")
+    shop.authorise("70.00", "stay")
+    shop.post("/authorisations/stay/capture", "night", amount="60.00")
+    shop.authorise("10.00", "bike")
+    assert [(line["id"], line["state"], line["amount"]) for line in shop.get("/users/bob/EUR/activity")["lines"]] == [
+        ("authorisation:bike", "held", "10.00"),
+        ("order:night", "paid", "47.50"),
+        ("order:shoes", "paid", "95.00"),
+    ]

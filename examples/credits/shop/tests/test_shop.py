@@ -127,16 +127,15 @@ class Jobs(ShopTest):
         self.assert_refused(self.refund("r2", "j1", 4_01), "INVALID_REVERSAL")
         self.assert_credit(welcome=1_00, paid=30_00)
 
-    def test_activity_has_each_change_of_the_credit(self):
+    def test_activity_has_one_line_for_a_job_that_two_accounts_paid(self):
         self.job("j1", words(7_00))
         rows = self.client.get("/customers/ann/activity").json()["activity"]
         self.assertEqual(
-            [(row["what"], row["credit"], row["amount"]) for row in rows],
+            [(row["what"], row["state"], row["amount"]) for row in rows],
             [
-                ("job", "paid", -2_00),
-                ("job", "welcome", -5_00),
+                ("job", "paid", -7_00),
                 ("purchase", "paid", 30_00),
-                ("welcome grant", "welcome", 5_00),
+                ("welcome grant", "paid", 5_00),
             ],
         )
 
