@@ -150,6 +150,7 @@ class CommandContext:
             raise usage(f"there is no folder {folder}", "correct --data; for a new bank, make an empty folder first")
         from bankd.client.toolkit.options import TIMEOUT_S
         from bankd.embedded import make_shared_node
+        from bankd.embedded.backup_locks import UnshippedWrites
         from bankd.embedded.environment import lacks_bank
 
         timeout_s = self.options.timeout or TIMEOUT_S
@@ -162,6 +163,7 @@ class CommandContext:
         if not self._may_create and lacks_bank(Path(folder)):
             advice = "correct --data, or mount its volume; `account create` or `currency add` begins a new bank"
             raise usage(f"there is no bank in {folder}", advice)
+        node.on_write = UnshippedWrites(Path(folder), self.printer.warn).note_write
         node.open()
         return node
 

@@ -97,8 +97,8 @@ def open_bank(
       create: whether a missing or empty folder becomes a new bank. Pass False in production, so that a wrong path or a
         volume that is not mounted is an error. A URL never makes a bank.
       backup: a folder on another disk, or a URL such as "s3://acme/bank". Each write is copied there about a second
-        after it was acknowledged, and `bankd restore` brings the bank back as of any moment. No write waits for this.
-        While the store cannot be reached, the logger "bankd.backup" warns.
+        after it was acknowledged, and `bankd restore` brings the bank back as of any moment. No write waits for this,
+        but `bank.backup.wait` does. While the backup has a problem, the logger "bankd.backup" warns.
       backup_interval_s: the seconds between two copies, from 0.1 to 3,600. The default is 1.
       options: the arguments of `SyncBankClient`, such as `timeout_s`. `cluster` also gives a new bank its name.
 
@@ -108,7 +108,9 @@ def open_bank(
         means that it was not shared with this process within `timeout_s`.
       DataDirUnusable: the folder cannot be used, or it holds no bank and `create` is False.
       ArchiveUnusable: `backup` names a wrong place, or the key is wrong. Its subclass `ArchiveForeign` means that the
-        archive holds another bank, which may be the one whose folder was lost.
+        archive holds another bank, which may be the one whose folder was lost. A bank that has shipped there before
+        opens, and warns.
+      BankReplaced: the archive shows that another bank has taken this one's place, for example after a restore.
       ArchiveUnreachable: the bank is empty, and the store does not say whether it holds one.
       NodeError: the bank cannot start for another reason, which the message explains.
     """
@@ -284,6 +286,10 @@ def _backup_for(
     node: "ManagedNode", where: FilePath, backup: FilePath | None, interval_s: float | None
 ) -> "FolderBackup | None":
     if backup is None:
+        if os.fspath(where) != MEMORY:
+            from bankd.embedded.backup_locks import UnshippedWrites
+
+            node.on_write = UnshippedWrites(folder_of(os.fspath(where))).note_write
         return None
     from bankd.embedded.backup import FolderBackup
 

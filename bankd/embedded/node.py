@@ -17,6 +17,7 @@ from bankd.errors import ConfigInvalid, Unavailable
 from bankd.server.node.folder import find_identity, folder_config
 from bankd.server.node.replica_driver.node import Node
 from bankd.storage.files.identity import Identity
+from bankd.wire.methods import WRITES, Method
 
 # The log has a first segment of 1 MiB and a spare one, so a server's 64 MiB would be most of a small bank's folder.
 SEGMENT_SIZE: Final = "2MiB"
@@ -35,6 +36,7 @@ class ManagedNode(Protocol):
 
     address: str
     clock_ns: Callable[[], int]
+    on_write: Callable[[], None] | None = None  # is called when a client of this process has the answer to a write
 
     def open(self) -> None:
         """Start the node unless it is open, and wait until it takes calls. Raises as `wait_ready`."""
@@ -64,6 +66,10 @@ class ManagedNode(Protocol):
 
     def connect(self) -> socket:
         """See `LocalNode`."""
+
+    def note_answer(self, method: Method, body: bytes) -> None:
+        if self.on_write is not None and method in WRITES:
+            self.on_write()
 
 
 class EmbeddedNode(ManagedNode):

@@ -250,6 +250,7 @@ class SharedNode(ManagedNode):
         bank = self._bank
         if method in WRITES and isinstance(bank, KnownBank):
             bank.acknowledged.note_write(index_of_write(method, body))
+        super().note_answer(method, body)
 
     def explain_silence(self) -> Refusal:
         host = self._host

@@ -79,6 +79,7 @@ class ClientCore:
         self._backoff = Backoff(options.retry, random_bytes)
         self._spans = _make_spans()
         self._connector = Connector(options, self._backoff, known, traced=self._spans is not None)
+        self._local_node = options.local_node
         self._shared_folder = options.shared_folder
         self._coalescer = Coalescer()
         self._queue: list[Request] = []
@@ -399,8 +400,8 @@ class ClientCore:
 
     def _answered(self, connection: Connection, call_id: int, body: bytes) -> None:
         request = connection.calls[call_id]
-        if self._shared_folder is not None:
-            self._shared_folder.note_answer(request.call.method, body)
+        if self._local_node is not None:
+            self._local_node.note_answer(request.call.method, body)
         try:
             results = request.decode(body)
         except BankError as error:

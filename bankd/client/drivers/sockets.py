@@ -110,8 +110,8 @@ class Sockets:
                 if lone.body is not None:
                     is_answered = True
                     try:
-                        if self._options.shared_folder is not None:
-                            self._options.shared_folder.note_answer(call.method, lone.body)
+                        if self._options.local_node is not None:
+                            self._options.local_node.note_answer(call.method, lone.body)
                         return call.decode(lone.body)
                     except ProtocolError as malformed:
                         is_answered = False

@@ -51,6 +51,9 @@ class LocalNode(Protocol):
     def connect(self) -> "socket":
         """Return a non-blocking socket that is connected to the node. Raises as `check`, or OSError. Never waits."""
 
+    def note_answer(self, method: "Method", body: bytes) -> None:
+        """Take note of what the bank has acknowledged. Raises ProtocolError if the body is malformed."""
+
 
 @runtime_checkable
 class SharedFolder(LocalNode, Protocol):
@@ -62,9 +65,6 @@ class SharedFolder(LocalNode, Protocol):
 
     def check_host(self, hello: "Hello") -> None:
         """Raise HandshakeRefused unless this node is the bank that the client has opened, with all its writes."""
-
-    def note_answer(self, method: "Method", body: bytes) -> None:
-        """Remember what the bank has acknowledged, for `check_host`. Raises ProtocolError if the body is malformed."""
 
     def explain_silence(self) -> Refusal:
         """Return why calls get no answer at present. The refusal is retryable."""

@@ -172,3 +172,18 @@ def test_a_short_program_reaches_a_store_that_is_slower_than_its_time_to_close(f
     monkeypatch.setattr(backup, "FINISH_S", 0.5)
     monkeypatch.setattr("bankd.server.shipper.threads.ROUND_TRIPS", 150)  # The machine may be busy.
     assert [run(folder, in_folder)] == ends(in_folder)
+
+
+def test_a_write_without_a_backup_warns_once_unless_a_process_ships(folder, in_folder, caplog):
+    def warnings_of(*words):
+        return bankctl("--data", str(folder), *words).err.count("the backup lacks this write")
+
+    assert warnings_of("transfer", "ann", "bob", "1.00") == 0
+    with opened(folder, in_folder, shared=True):
+        assert warnings_of("transfer", "ann", "bob", "1.00") == 0
+    shipped = ends(in_folder)
+    assert (warnings_of("account", "list"), warnings_of("transfer", "ann", "bob", "1.00")) == (0, 1)
+    with open_bank(folder) as bank:
+        pay(bank)
+        pay(bank)
+    assert (caplog.text.count("the backup lacks this write"), ends(in_folder)) == (1, shipped)
