@@ -59,6 +59,7 @@ class Joiner:
     conflict: NodeError | None = None  # why a restore does not give this bank
     _joined: Standing | None = None  # the archive as this shipper has last accepted it
     _is_probed: bool = False
+    _waits_for_account: bool = False  # The place is empty and usable, so it need not be asked again.
     _stalled: tuple[int, float] = (0, 0.0)  # the end of a COMPACTED timeline, and since when it stands there
 
     # Accepting the archive
@@ -70,7 +71,7 @@ class Joiner:
 
         Raises ArchiveForeign, ArchiveUnusable and ArchiveDamaged.
         """
-        if self._is_probed and not self._notes.has_shipped and (yield from self._first_account()) is None:
+        if self._waits_for_account and (yield from self._first_account()) is None:
             return None
         # The archive is read first. Otherwise another shipper could begin it after this one saw an empty bank.
         archived = yield from self._read_bank()
@@ -78,6 +79,7 @@ class Joiner:
         require_same_bank(self._catalog.store.location, archived, own)
         if archived is None:
             yield from self._begin_archive(own)
+        self._waits_for_account = own is None
         if own is None:
             return None
         standing = yield from self._read_standing()

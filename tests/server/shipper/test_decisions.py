@@ -7,7 +7,7 @@ from bankd.errors import ArchiveForeign, ArchiveForked, MomentNotFound
 from bankd.server.shipper import bases, buffer, core
 from bankd.storage.archive import objects
 from bankd.storage.archive.timelines import Target, choose
-from tests.server.shipper.world import FILE_ENTRIES, KEEP_S, S, World
+from tests.server.shipper.world import FILE_ENTRIES, KEEP_S, S, World, new_notes
 
 
 def write(world, bank, count=3, seconds=2):
@@ -179,9 +179,11 @@ def test_a_shipper_that_ends_after_the_nodes_stores_what_it_has_read():
 def test_nothing_ships_before_the_first_account():
     world = World()
     world.bank.first_account = None
-    world.start_shipper()
+    notes = new_notes()
+    notes.has_shipped = True  # Version 0.4 left its lock file in an empty bank, too.
+    world.start_shipper(notes=notes)
     world.run(5)
-    assert world.store.objects.keys() == {objects.PROBE}
+    assert world.store.puts == [objects.PROBE] * 3
 
 
 def test_an_archive_that_has_vanished_is_begun_again_with_a_warning(world):
