@@ -110,6 +110,7 @@ class FolderBackup:
                 self._judge_delay(shipping)
             self._refuse_if_replaced(shipping)
             shipping.queue_for_turn()
+            shipping.wait_announced(OPEN_S)
         except BaseException:
             if self._shipping is shipping:  # Otherwise a cancelled opening has closed the bank already.
                 self._take_shipping()

@@ -68,6 +68,14 @@ class Shipping:
         if self.shipper.is_stopped:  # A cancelled opening has closed the bank meanwhile.
             self._turn.pass_on()
 
+    def wait_announced(self, timeout_s: float) -> None:
+        """Let a restored bank begin its timeline before it takes payments. Until then the old bank would still open."""
+        shipper = self.shipper
+        if self.notes.restore is not None and shipper.core.is_prepared and self._turn.is_taken:
+            shipper.wait_for_store(
+                lambda: self.notes.position() or shipper.is_stopped or shipper.health.failure, timeout_s
+            )
+
     def pauses_until_stored(self, timeout_s: float) -> Generator[float, None, None]:
         began_s, shipper = real_monotonic(), self.shipper
         with shipper.requesting() as ticket:

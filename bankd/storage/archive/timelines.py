@@ -9,7 +9,8 @@ earlier one only if all of this holds:
 - If a restore lies between the two, the earlier one has not grown since that restore.
 
 Without a restore, growth alone proves nothing: a put that was on its way may arrive after its bank has begun the next
-timeline. Only for a shipper of version 0.4, which knows no FORKS, growth counts as a report.
+timeline. A shipper of version 0.4 knows no FORKS. So its growth counts as a report, and after a restore so does a
+CURRENT with a later time.
 
 Any other pair is a *fork*, and only a person can say which of the two is the bank. CHOICE records the answer.
 """
@@ -126,6 +127,9 @@ def follows(later: Timeline, earlier: Timeline) -> bool:
     if then is None or then.differs:
         return False
     start = later.origin.start
+    report = earlier.current
+    if later.origin.has_restore_note and report and report.site is None and report.end.seen_ns > start.seen_ns:
+        return False
     began_beyond = start.index > then.index or (start.index, start.digest) == (then.index, then.digest)
     has_grown = earlier.end.index > then.index
     has_restore_between = later.generation > earlier.generation and not then.is_inherited

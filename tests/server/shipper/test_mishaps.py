@@ -6,12 +6,14 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import attrs
 import pytest
 
 from bankd import open_bank
 from bankd.backup import Archive
 from bankd.embedded import backup
 from bankd.errors import ArchiveForked, ArchiveUnusable, BankReplaced, Exit
+from bankd.storage.archive import objects
 from bankd.storage.archive.folder_store import FolderStore
 from tests.bankctl.harness import bankctl
 from tests.faults.processes.harness.disks import small_disk
@@ -71,6 +73,22 @@ def test_workers_that_start_together_on_the_old_machine_are_all_refused(folder, 
     with ThreadPoolExecutor(4) as threads:
         workers = [threads.submit(opened, folder, in_folder, shared=True) for _ in range(4)]
     assert [type(worker.exception()) for worker in workers] == [BankReplaced] * 4
+
+
+def test_the_old_machine_is_refused_as_soon_as_the_restored_bank_has_opened(folder, in_folder, restored):
+    with opened(restored, in_folder):
+        assert Path(in_folder, objects.origin_name(2)).exists()
+        with pytest.raises(BankReplaced):
+            run(folder, in_folder)
+
+
+def test_a_report_of_version_0_4_after_the_restore_is_a_fork(in_folder, restored):
+    run(restored, in_folder)
+    path = Path(in_folder, objects.current_name(1))
+    current = objects.decode(objects.Current, path.name, path.read_bytes())
+    end = attrs.evolve(current.end, seen_ns=time.time_ns())
+    path.write_bytes(objects.encode(attrs.evolve(current, end=end, site=None)))
+    assert states(in_folder) == ["fork", "fork"]
 
 
 def test_a_process_that_joins_a_replaced_bank_only_warns(folder, in_folder, restored, caplog):
