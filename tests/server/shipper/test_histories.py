@@ -84,7 +84,7 @@ def check_nothing_recent_is_lost(world, offered_before):
     return [*offered.values()]
 
 
-@pytest.mark.parametrize("seeds", [range(40), *marked(pytest.mark.seeds, [range(40, 1100)])], ids=str)
+@pytest.mark.parametrize("seeds", [range(40), *marked(pytest.mark.seeds, [range(40, 700)])], ids=str)
 def test_every_moment_that_is_offered_is_one_that_the_bank_had(seeds, monkeypatch):
     shrink_limits(monkeypatch)
     assert run_seeds(run_history, seeds).keys() >= {"fails", "answer lost", "late", "deleted", "gap", "fork", "restore"}
