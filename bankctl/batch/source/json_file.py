@@ -111,7 +111,9 @@ def not_json(error: Exception) -> ValueError:
     if not isinstance(error, json.JSONDecodeError):
         return ValueError(f"this cannot be read as JSON: {error}")
     before, after = error.doc[max(error.pos - 9, 0) : error.pos].rstrip(), error.doc[error.pos : error.pos + 1]
-    message = "a comma too many" if before.endswith(",") and after in ("]", "}") else error.msg
+    # From 3.13 on, Python names this fault itself, and points at the comma instead of the bracket.
+    is_trailing_comma = "trailing comma" in error.msg or (before.endswith(",") and after in ("]", "}"))
+    message = "a comma too many" if is_trailing_comma else error.msg
     return ValueError(f"this is not JSON: {message}, at column {error.colno}")
 
 

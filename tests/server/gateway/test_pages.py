@@ -20,7 +20,8 @@ def get(secured, path, token="", **headers):
         with urlopen(request, timeout=DEADLINE_S, context=ssl.create_default_context(cafile=secured.ca)) as answer:
             return answer.status, answer.read().decode()
     except HTTPError as error:
-        return error.code, error.read().decode()
+        with error:
+            return error.code, error.read().decode()
 
 
 def test_everyone_sees_whether_the_gateway_is_ready(secured):

@@ -192,7 +192,8 @@ async def test_other_work_goes_on_while_many_connections_are_checked(client, mon
         while done.count("check") < 8:
             done.append("other work")
             await trio.lowlevel.checkpoint()
-    assert "check check check" not in " ".join(done)  # trio varies whose turn is first
+        # Assert before the connections close, because the checks go on meanwhile.
+        assert "check check check" not in " ".join(done)  # trio varies whose turn is first
 
 
 def test_client_that_never_greets_is_closed_however_often_it_sends_something():
