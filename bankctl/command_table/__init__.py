@@ -187,7 +187,8 @@ rows again if you edit it, or change one of these flags.** Only a file that was 
 Rows with the accounts and the amount of a payment of the last 40 days get a warning. A file that was plainly paid before is refused. This check reads
 about 3,000 payments, or three for every ten rows of a larger file. It may go on for a second with --confirm or with fewer than 5,000 rows.
 
-A dry run needs only the right to read, and warns if your token may not send the file. It asks in parts of 1,000 rows, and says if the bank changed
+A dry run needs only the right to read, and warns if your token may not send the file. A tenant needs the right to send it.
+The dry run asks in parts of 1,000 rows, and says if the bank changed
 between them. With --read stale, a row that was just paid may show as `would be committed`.
 
 In JSON and CSV results, `group` is the row's value in the column transaction, and `cause_row` is the row that got the transaction refused. In JSON,

@@ -68,7 +68,9 @@ class DryRunOperations(Client, Protocol):
 
         A node applies the ledger's own rules to a copy of the accounts and holds that the writes name. Each write sees
         the changes of all earlier writes. All writes are decided at the moment when the run begins, so no hold expires
-        and no velocity limit resets between them. Every caller that may read can make a dry run.
+        and no velocity limit resets between them.
+
+        A tenant needs the rights of the real calls. Any other caller needs only the right to read.
 
         `read` says how fresh the state must be. With `at_index`, the run begins with the state right after that log
         index, if the node can still go back to it. `timeout_s` is for the whole run. Without it, each request of 1,000
