@@ -91,7 +91,7 @@ async def tour(address: str, local: Mapping[str, LocalCluster]) -> None:
         await us.create_account("us:bob")
         clusters = Clusters({"eu": eu, "us": us}, PREFIXES)
         await clusters.open_settlement_accounts("EUR")
-        payments = Payments(await Client.connect(address), clusters)
+        payments = Payments(await Client.connect(address), clusters, grouped=True)
         worker = asyncio.create_task(payments.run_worker())
 
         async def pay(target: str, tx_id: str) -> None:

@@ -1,7 +1,8 @@
 """Pay between several clusters, with Temporal as the coordinator (docs/several-clusters.md). All of it needs asyncio.
 
 `clusters` maps accounts to clusters, `steps` has what a payment does in the ledgers, and `reconciliation` compares the
-ledgers. Only `payments` knows Temporal, and it is imported when `Payments` is first used.
+ledgers. `payments` runs the steps as workflows, and `groups` and `group_worker` let many payments share a workflow.
+Only these three know Temporal, and they are imported when `Payments` is first used.
 """
 
 from typing import TYPE_CHECKING

@@ -25,6 +25,14 @@ from bankd.client.toolkit.argument_types import IntLike, TextLike
 from bankd.client.toolkit.arguments import money, seconds, text
 from bankd.errors import BankError, Code, OutcomeUnknown, Refusal
 from bankd.temporal.clusters import Clusters, Payment
+from bankd.temporal.group_worker import (
+    GroupActivities,
+    GroupWorkflow,
+    RouteCheckWorkflow,
+    despite_cancellation,
+    route_of,
+)
+from bankd.temporal.groups import PAUSE_S, Route
 from bankd.temporal.steps import HOLD_CHANGED, Outcome, Step, run_step, settle
 from bankd.types import TransferStatus
 from bankd.wire.refusal_codec import to_error
@@ -34,7 +42,6 @@ ACTIVITY: Final = "bankd.step"
 STEP_TIMEOUT: Final = timedelta(seconds=10)  # After this time, another worker repeats a dead worker's step.
 # The number of attempts has no limit. They add no events to the workflow's history, so it stays small.
 RETRY: Final = RetryPolicy(initial_interval=timedelta(seconds=0.5), maximum_interval=timedelta(seconds=30))
-PAUSE_S: Final = 0.5  # before a caller asks Temporal again
 
 log = logging.getLogger(__name__)
 
@@ -56,11 +63,7 @@ class PaymentWorkflow:
             )
             return outcome
 
-        steps = asyncio.create_task(settle(run_activity))
-        while not steps.done():
-            with suppress(asyncio.CancelledError):  # A payment that stopped halfway would keep its hold forever.
-                await asyncio.shield(steps)
-        outcome = steps.result()
+        outcome = await despite_cancellation(settle(run_activity))
         if (error := outcome.get("error")) and error["reason"] == HOLD_CHANGED:
             raise ApplicationError(error["message"], outcome, type=HOLD_CHANGED, non_retryable=True)
         return outcome
@@ -70,12 +73,20 @@ class Payments:
     """Payments between the accounts of `clusters`. `temporal` is a connected `temporalio.client.Client`.
 
     All programs and workers that share a `task_queue` must mean the same clusters by the same names.
+
+    With `grouped`, concurrent payments share a workflow, which is many times faster. Keep one such object for all calls
+    of an event loop. Its workers must be of 0.5.0 or newer, and these take groups with or without `grouped`.
     """
 
-    def __init__(self, temporal: Client, clusters: Clusters, *, task_queue: str = "bankd-payments") -> None:
+    def __init__(
+        self, temporal: Client, clusters: Clusters, *, task_queue: str = "bankd-payments", grouped: bool = False
+    ) -> None:
         self._temporal = temporal
         self._clusters = clusters
         self._task_queue = task_queue
+        self._is_grouped = grouped
+        self._group_queue = f"{task_queue}/groups"  # Workers of 0.4.0 would take the tasks of groups, and fail them.
+        self._routes: dict[tuple[str, str, str], Route] = {}
 
     async def pay(
         self,
@@ -100,6 +111,7 @@ class Payments:
           IdConflict: the source's cluster has recorded the id with other fields. That first outcome stands.
           InvalidArgument: an argument is invalid, or the clusters are not set up for it. The id stays unused.
           OutcomeUnknown: it has not ended within `timeout_s`, and may go on. Call again with the same arguments.
+          Overloaded: 20,000 grouped payments of this direction and currency wait already. Call again later.
           BankError: another caller has captured or released its hold against the credit (reason "HOLD_CHANGED").
         """
         source, target, timeout_s = text("source", source), text("target", target), seconds("timeout_s", timeout_s)
@@ -147,14 +159,23 @@ class Payments:
 
         At its start and then every `resume_every_s` seconds, the worker restarts the workflow of each open hold, unless
         that workflow is running. So a payment finishes even if its caller is gone and its workflow was terminated or
-        lost. `options` are passed to `temporalio.worker.Worker`.
+        lost. `options` are passed to two instances of `temporalio.worker.Worker`: one for single payments, and one for
+        groups. So a limit among the options counts for each.
         """
         if seconds("resume_every_s", resume_every_s) <= 0:
             raise ValueError(f"resume_every_s must be more than 0, not {resume_every_s}")
         worker = Worker(
             self._temporal, task_queue=self._task_queue, workflows=[PaymentWorkflow], activities=[self._step], **options
         )
-        async with worker:
+        groups = GroupActivities(self._clusters, self._start)
+        group_worker = Worker(
+            self._temporal,
+            task_queue=self._group_queue,
+            workflows=[GroupWorkflow, RouteCheckWorkflow],
+            activities=[groups.try_group, groups.check_route],
+            **options,
+        )
+        async with worker, group_worker:
             while True:
                 await asyncio.gather(*map(self._resume, self._clusters.banks))
                 await asyncio.sleep(resume_every_s)
@@ -196,11 +217,17 @@ class Payments:
         )
 
     async def _wait_outcome(self, payment: Payment, timeout_s: float) -> Outcome:
-        """Start the workflow or join it, and start it again whenever it ends without an outcome."""
-        workflow_id, is_first = self._workflow_id(payment), True
-        advice = f"is a worker running? See: temporal workflow describe -w {workflow_id!r}"
+        """Pay in a group, or else start or join the payment's own workflow until a run of it has an outcome."""
+        route = self._route(payment) if self._is_grouped else None
+        advice, is_first = "", True
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
+                if route is not None:
+                    if await route.is_set_up():
+                        return await route.pay(payment)
+                    # Only the payment's own workflow, which all calls join, can say that its id stays unused.
+                    self._routes.pop(route_of(payment), None)
+                    route = None
                 while True:
                     try:
                         outcome = await (await self._start(payment)).result()
@@ -212,11 +239,18 @@ class Payments:
                         advice = f"Temporal's last error was: {error}"
                     is_first = False
                     await asyncio.sleep(PAUSE_S)
+        workflow_id, advice = (self._workflow_id(payment), advice) if route is None else route.explain(payment)
+        advice = advice or f"is a worker running? See: temporal workflow describe -w {workflow_id!r}"
         message = (
             f"payment {payment.tx_id} has not ended within {timeout_s:g} s; send it again with the same id ({advice})"
         )
         ids = {"client_tx_id": payment.tx_id, "workflow_id": workflow_id}
         raise OutcomeUnknown(Refusal(Code.UNKNOWN, "OUTCOME_UNKNOWN", message, retryable=True, metadata=ids))
+
+    def _route(self, payment: Payment) -> Route:
+        if (names := route_of(payment)) not in self._routes:
+            self._routes[names] = Route(self._temporal, self._group_queue, self._clusters, names)
+        return self._routes[names]
 
     def _workflow_id(self, payment: Payment) -> str:
         """Return the id of a payment's workflow. It ends with a hash of all fields and of the task queue.

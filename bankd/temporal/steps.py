@@ -58,10 +58,7 @@ async def settle(run: Callable[[Step], Awaitable[Outcome]]) -> Outcome:
 
 async def run_step(clusters: Clusters, step: Step, payment: Payment) -> Outcome:
     """Try a step once. Raises BankError if it must be repeated."""
-    for name in (payment.source_cluster, payment.target_cluster):
-        if name not in clusters.banks:  # Another worker may have a newer map.
-            message = f"this worker has no client of the cluster {name!r} (add it to the worker's Clusters)"
-            raise BankError(Refusal(Code.FAILED_PRECONDITION, "NO_CLUSTER", message))
+    _require_clients(clusters, payment.source_cluster, payment.target_cluster)
     match step:
         case "hold":
             return await _hold(clusters, payment)
@@ -69,6 +66,23 @@ async def run_step(clusters: Clusters, step: Step, payment: Payment) -> Outcome:
             return await _credit(clusters, payment)
         case _:
             return await _end_hold(clusters.banks[payment.source_cluster], step, payment)
+
+
+async def is_set_up(clusters: Clusters, source_cluster: str, target_cluster: str, currency: str) -> bool:
+    """Return whether two clusters have matching settlement accounts. Raises BankError if that cannot be read."""
+    _require_clients(clusters, source_cluster, target_cluster)
+    try:
+        await clusters.shared_exponent(source_cluster, target_cluster, currency)
+    except InvalidArgument:
+        return False
+    return True
+
+
+def _require_clients(clusters: Clusters, *names: str) -> None:
+    for name in names:
+        if name not in clusters.banks:  # Another worker may have a newer map.
+            message = f"this worker has no client of the cluster {name!r} (add it to the worker's Clusters)"
+            raise BankError(Refusal(Code.FAILED_PRECONDITION, "NO_CLUSTER", message))
 
 
 async def _hold(clusters: Clusters, payment: Payment) -> Outcome:

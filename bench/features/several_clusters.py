@@ -12,6 +12,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -27,16 +28,19 @@ from bench.harness.table import Table
 from examples.several_clusters import PREFIXES, TemporalServer, servers
 
 CALLERS: Final = 64
+ONE_BY_ONE_MAX: Final = 100
 TIMEOUT_S: Final = 600.0
 WITHIN: Final = "within a cluster"
+UNGROUPED: Final = "without groups"
+OUTAGE_RATE: Final = 100  # payments a second
 
 Pay = Callable[[], Awaitable[object]]
 
 
 async def measure(pay: Pay, count: int, pids: Mapping[str, Sequence[int]]) -> dict[tuple[str, str], float]:
-    """Make a quarter of `count` payments one by one, and then `count` from many callers. Keys are names and units."""
+    """Make some payments one by one, and then `count` from many callers. Keys are names and units."""
     latencies_ms = []
-    for _ in range(count // 4):
+    for _ in range(min(count // 4, ONE_BY_ONE_MAX)):
         began = time.perf_counter()
         await pay()
         latencies_ms.append((time.perf_counter() - began) * 1e3)
@@ -59,7 +63,38 @@ async def measure(pay: Pay, count: int, pids: Mapping[str, Sequence[int]]) -> di
     }
 
 
-async def compare(server: TemporalServer, local: Mapping[str, LocalCluster], rounds: int, count: int) -> str:
+async def measure_outage(cluster: LocalCluster, outage_s: int, new_caller: Callable[[], Pay]) -> float:
+    """Return how long after the restart of a cluster all payments of its outage were paid.
+
+    Halfway through the outage, a second caller starts and takes half of the load. The load goes on until the end.
+    """
+    callers, calls = [new_caller()], list[asyncio.Future[object]]()
+    await callers[0]()
+
+    async def keep_paying() -> None:
+        began = time.monotonic()
+        while True:
+            calls.append(asyncio.ensure_future(callers[len(calls) % len(callers)]()))
+            await asyncio.sleep(began + len(calls) / OUTAGE_RATE - time.monotonic())
+
+    load = asyncio.create_task(keep_paying())
+    for node in cluster.nodes.values():
+        node.kill()
+    await asyncio.sleep(outage_s / 2)
+    callers.append(new_caller())
+    await asyncio.sleep(outage_s / 2)
+    restarted = time.monotonic()
+    await asyncio.to_thread(cluster.start)
+    await asyncio.gather(*calls)
+    caught_up_s = time.monotonic() - restarted
+    load.cancel()
+    await asyncio.gather(*calls)
+    return caught_up_s
+
+
+async def compare(
+    server: TemporalServer, local: Mapping[str, LocalCluster], rounds: int, count: int, outage_s: int
+) -> str:
     eu, us = (BankClient(cluster.endpoints, timeout_s=TIMEOUT_S) for cluster in local.values())
     async with eu, us:
         for bank in (eu, us):
@@ -71,51 +106,67 @@ async def compare(server: TemporalServer, local: Mapping[str, LocalCluster], rou
         await clusters.open_settlement_accounts("EUR")
         temporal = await Client.connect(server.address)
         payments = Payments(temporal, clusters)
-        worker = asyncio.create_task(payments.run_worker(resume_every_s=float("inf")))
+        worker = asyncio.create_task(payments.run_worker())
 
-        async def pay(target: str, tx_id: str = "") -> None:
-            await payments.pay("eu:ann", target, 1, tx_id=tx_id or eu.make_tx_id(), currency="EUR", timeout_s=TIMEOUT_S)
+        crossed = 0
+
+        async def pay(caller: Payments, target: str = "us:bob") -> None:
+            nonlocal crossed
+            crossed += target == "us:bob"
+            await caller.pay("eu:ann", target, 1, tx_id=eu.make_tx_id(), currency="EUR", timeout_s=TIMEOUT_S)
 
         async def steps_alone() -> None:
+            nonlocal crossed
+            crossed += 1
             payment = Payment(eu.make_tx_id(), "eu:ann", "us:bob", 1, "EUR", "eu", "us")
             assert "error" not in await settle(lambda step: run_step(clusters, step, payment))
 
-        await pay("us:bob", "first")
-        first_id = payments._workflow_id(Payment("first", "eu:ann", "us:bob", 1, "EUR", "eu", "us"))
-        first = temporal.get_workflow_handle(first_id)
-        events = (await first.describe()).history_length
+        def new_grouped_caller() -> Pay:
+            """It has its own `Clusters`, so it knows as little as a new program."""
+            return partial(pay, Payments(temporal, Clusters(clusters.banks, PREFIXES), grouped=True))
+
+        await pay(payments)
         nodes = {"all nodes": [node.pid for cluster in local.values() for node in cluster.nodes.values()]}
         others = {"Temporal": [server.process.pid], "callers and worker": [os.getpid()]}
         table = Table()
         for _ in range(rounds):
-            within = await measure(lambda: pay("eu:eve"), 40 * count, nodes)
-            alone = await measure(steps_alone, 8 * count, nodes)
-            between = await measure(lambda: pay("us:bob"), count, others)
-            for side, figures in ((WITHIN, within), ("between two", between), ("the steps alone", alone)):
+            sides = {
+                WITHIN: await measure(partial(pay, payments, "eu:eve"), 40 * count, nodes),
+                "the steps alone": await measure(steps_alone, 8 * count, nodes),
+                "in groups": await measure(new_grouped_caller(), 16 * count, others),
+                UNGROUPED: await measure(partial(pay, payments), count, others),
+            }
+            for side, figures in sides.items():
+                versus = UNGROUPED if side == "in groups" else WITHIN
                 for (name, unit), value in figures.items():
-                    baseline = None if side == WITHIN else within.get((name, unit))
-                    table.add(f"{side}: {name}", unit, value, WITHIN, baseline)
+                    baseline = None if side == WITHIN else sides[versus].get((name, unit))
+                    table.add(f"{side}: {name}", unit, value, versus, baseline)
+        if outage_s:
+            caught_up_s = await measure_outage(local["us"], outage_s, new_grouped_caller)
+            table.add(f"in groups: all paid after an outage of {outage_s} s", "s", caught_up_s)
         report = await reconcile(clusters)
-        paid = 1 + rounds * (10 * count + count + count // 4)
-        assert [settlement.balances for settlement in report.settlements] == [(paid, -paid)]
+        assert [settlement.balances for settlement in report.settlements] == [(crossed, -crossed)]
         worker.cancel()
         await asyncio.wait([worker])
-    return f"{table.text()}\n\nProcessor times are for one payment. Its workflow has {events} events."
+    return f"{table.text()}\n\nProcessor times are for one payment."
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m bench.features.several_clusters")
     parser.add_argument("--rounds", type=int, default=3, help="how often each is measured (3)")
-    parser.add_argument("--payments", type=int, default=200, help="between the clusters in a round, at least 4 (200)")
+    parser.add_argument("--payments", type=int, default=200, help="without groups in a round, at least 4 (200)")
+    parser.add_argument("--outage", type=int, default=60, help="seconds that a cluster is down, 0 to 120 (60)")
     page.add_option(parser)
     options = parser.parse_args(argv)
     if options.rounds < 1 or options.payments < 4:
         parser.error("--rounds must be at least 1, and --payments at least 4")
+    if not 0 <= options.outage <= 120:
+        parser.error("--outage must be 0 to 120")
     with (
         tempfile.TemporaryDirectory(prefix="bank-bench-", dir=os.environ.get("BENCH_DIR")) as name,
         servers(Path(name)) as (server, local),
     ):
-        figures = asyncio.run(compare(server, local, options.rounds, options.payments))
+        figures = asyncio.run(compare(server, local, options.rounds, options.payments, options.outage))
     page.publish(options.page, "python -m bench.features.several_clusters", figures)
     return 0
 

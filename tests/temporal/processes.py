@@ -13,11 +13,11 @@ def needs_temporal():
         lacks("temporal is not installed (conda-forge has it as temporalio-cli; see .ci/run)")
 
 
-async def wait_for(condition):
+async def wait_for(condition, pause_s=0.05):
     """Return the first true result of an async function."""
     async with asyncio.timeout(GIVE_UP_S):
         while not (result := await condition()):  # noqa: ASYNC110 - other processes have no event to wait for
-            await asyncio.sleep(0.05)
+            await asyncio.sleep(pause_s)
     return result
 
 

@@ -45,9 +45,9 @@ token = "{hash_token(TOKEN)}"
 
 
 class Episode:
-    def __init__(self, stack, server, local, temporal, clusters):
+    def __init__(self, stack, server, local, temporal, clusters, grouped):
         self.stack, self.server, self.local, self.temporal, self.clusters = stack, server, local, temporal, clusters
-        self.payments = Payments(temporal, clusters)
+        self.payments = Payments(temporal, clusters, grouped=grouped)
         self.draw = random.Random(SEED)
         self.workers = []
         self.sent = {}  # the task of each payment
@@ -104,7 +104,7 @@ class Episode:
                     return one.payment
             self.continue_workers()
 
-        payment = await wait_for(catch)
+        payment = await wait_for(catch, pause_s=0)  # The steps of a group follow each other within milliseconds.
         fault()
         self.hit.append((payment, time.time_ns()))
         self.continue_workers()
@@ -180,7 +180,8 @@ async def check(episode, outcomes):
         assert placed.time_ns < fault_ns < ended.time_ns
 
 
-def test_every_payment_ends_once_and_all_money_is_accounted_for(tmp_path):
+@pytest.mark.parametrize("grouped", [False, True])
+def test_every_payment_ends_once_and_all_money_is_accounted_for(tmp_path, grouped):
     async def run():
         eu, us = (BankClient(cluster.endpoints, timeout_s=GIVE_UP_S) for cluster in local.values())
         async with eu, us:
@@ -190,7 +191,7 @@ def test_every_payment_ends_once_and_all_money_is_accounted_for(tmp_path):
             for account in ACCOUNTS:
                 await clusters.banks[account[:2]].create_account(account, initial_balance=OPENING)
             await clusters.open_settlement_accounts("EUR")
-            episode = Episode(stack, server, local, await Client.connect(server.address), clusters)
+            episode = Episode(stack, server, local, await Client.connect(server.address), clusters, grouped)
             await check(episode, await episode.run())
 
     needs_temporal()

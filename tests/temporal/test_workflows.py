@@ -25,15 +25,6 @@ PAGE = (ROOT / "docs" / "several-clusters.md").read_text()
 PAID = (70, 0, 130)
 
 
-@pytest.fixture(scope="module")
-def server(tmp_path_factory):
-    needs_temporal()
-    server = TemporalServer(tmp_path_factory.mktemp("temporal"))
-    server.start()
-    yield server
-    server.kill()
-
-
 class World:
     """Two banks in memory, one payment between them, and a switch that makes the writes of one step fail."""
 
@@ -260,7 +251,8 @@ def test_example_prints_what_the_page_shows():
     command = [sys.executable, "-m", "examples.several_clusters"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=2 * GIVE_UP_S)
     assert done.returncode == 0, done.stderr
-    assert f"```text\n{done.stdout}```" in PAGE
+    ours = [line for line in done.stdout.splitlines(True) if "TMPRL1104" not in line]  # The SDK warns of slow machines.
+    assert f"```text\n{''.join(ours)}```" in PAGE
 
 
 def test_signal_during_the_start_of_temporal_ends_it(tmp_path, monkeypatch):

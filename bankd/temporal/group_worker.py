@@ -1,0 +1,204 @@
+"""Make many payments of one route in one workflow, a group. A route is two clusters, in order, and a currency.
+
+The steps are those of a single payment, and every run of a payment comes to the same end (steps.py). So a payment needs
+no lock if it is in two groups, or also has its own workflow.
+
+A group is tried until at least one of its payments ends. It then completes, so that no outcome waits for a stuck
+payment, and leaves the rest to a new group. The rest stays together: after an outage, a workflow for each payment would
+keep Temporal busy for much longer than the outage took.
+"""
+
+import asyncio
+import logging
+import random
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
+from datetime import timedelta
+from typing import Any, Final, TypeVar
+
+import attrs
+from temporalio import activity, workflow
+from temporalio.common import RetryPolicy
+from temporalio.exceptions import ApplicationError, ApplicationErrorCategory, FailureError
+
+from bankd.errors import BankError, Code
+from bankd.temporal.clusters import Clusters, Payment
+from bankd.temporal.steps import HOLD_CHANGED, Outcome, is_set_up, run_step, settle
+
+T = TypeVar("T")
+Outcomes = list[Outcome | None]  # None: the payment goes on in the group `rest_id`
+
+# Each is the name of a workflow, and of its activity.
+GROUP: Final = "bankd.group"
+ROUTE_CHECK: Final = "bankd.route-check"
+
+# The first try is part of a workflow task. Temporal warns if that takes 5 s, and adds events to the history after 8 s.
+FIRST_TRY_S: Final = 3.0
+LATER_TRY_S: Final = 15.0
+MARGIN_S: Final = 2.0  # If a try is this much overdue, Temporal takes its worker for dead.
+RETRY: Final = RetryPolicy(initial_interval=timedelta(seconds=2), maximum_interval=timedelta(seconds=15))
+FIRST_TASK_EVENTS: Final = 3  # A longer history means that the first try may have run twice.
+GROUPS_AT_ONCE: Final = 2  # for a worker and a route. In a burst, more groups would all run out of time together.
+OUTAGE_PAUSE_S: Final = 1.0  # between two payments that test whether a cluster is back
+
+log = logging.getLogger(__name__)
+
+
+async def despite_cancellation(work: Coroutine[Any, Any, T]) -> T:
+    """Finish the work of a workflow. A payment that stopped halfway would keep its hold forever."""
+    task = asyncio.create_task(work)
+    while not task.done():
+        with suppress(asyncio.CancelledError):
+            await asyncio.shield(task)
+    return task.result()
+
+
+def rest_id(group_id: str, count: int) -> str:
+    """Return the id of the group that takes over `count` payments. Each such group is smaller than the last."""
+    return f"{group_id.partition('+')[0]}+{count}"
+
+
+@workflow.defn(name=GROUP, sandboxed=False)
+class GroupWorkflow:
+    @workflow.run
+    async def run(self, payments: list[dict[str, str]]) -> Outcomes:
+        return await despite_cancellation(self._pay(payments))
+
+    async def _pay(self, payments: list[dict[str, str]]) -> Outcomes:
+        outcomes: Outcomes
+        try:  # A local activity needs no round trip through Temporal, but each of its retries would add events.
+            outcomes = await workflow.execute_local_activity(
+                GROUP,
+                args=[payments, FIRST_TRY_S],
+                schedule_to_close_timeout=timedelta(seconds=FIRST_TRY_S + MARGIN_S),
+                retry_policy=RetryPolicy(maximum_attempts=1),
+            )
+        except FailureError:
+            outcomes = await _repeat(GROUP, payments, LATER_TRY_S)
+        info = workflow.info()
+        if info.get_current_history_length() > FIRST_TASK_EVENTS or info.parent:
+            # An earlier try of the same call may have paid, which is no repetition to the caller.
+            outcomes = [outcome and outcome | {"repeated": False} for outcome in outcomes]
+        if rest := [payment for payment, outcome in zip(payments, outcomes, strict=True) if outcome is None]:
+            await workflow.start_child_workflow(
+                GROUP,
+                rest,
+                id=rest_id(info.workflow_id, len(rest)),
+                parent_close_policy=workflow.ParentClosePolicy.ABANDON,
+            )
+        return outcomes
+
+
+@workflow.defn(name=ROUTE_CHECK, sandboxed=False)
+class RouteCheckWorkflow:
+    """Whether the clusters are set up for a route, for a caller that cannot read that itself."""
+
+    @workflow.run
+    async def run(self, route: list[str]) -> bool:
+        return bool(await _repeat(ROUTE_CHECK, *route))
+
+
+async def _repeat(name: str, *arguments: object) -> Any:
+    """Run an activity until it succeeds. Its attempts add no events to the history."""
+    timeout = timedelta(seconds=LATER_TRY_S + MARGIN_S)
+    return await workflow.execute_activity(name, args=arguments, start_to_close_timeout=timeout, retry_policy=RETRY)
+
+
+@attrs.define
+class _RouteState:
+    turns: asyncio.Semaphore = attrs.field(factory=lambda: asyncio.Semaphore(GROUPS_AT_ONCE))
+    outage: str = ""  # why a cluster has failed, until a payment is paid again
+
+
+class GroupActivities:
+    """What a worker does for groups. `start_alone` starts a payment's own workflow."""
+
+    def __init__(self, clusters: Clusters, start_alone: Callable[[Payment], Awaitable[object]]) -> None:
+        self._clusters = clusters
+        self._start_alone = start_alone
+        self._routes = defaultdict[tuple[str, str, str], _RouteState](_RouteState)
+
+    @activity.defn(name=ROUTE_CHECK)
+    async def check_route(self, source_cluster: str, target_cluster: str, currency: str) -> bool:
+        try:
+            async with asyncio.timeout(LATER_TRY_S):
+                return await is_set_up(self._clusters, source_cluster, target_cluster, currency)
+        except (BankError, TimeoutError) as error:
+            log.warning("payments from %s to %s wait: %s", source_cluster, target_cluster, _describe(error))
+            raise _try_later(_describe(error)) from None
+
+    @activity.defn(name=GROUP)
+    async def try_group(self, group: list[dict[str, str]], timeout_s: float) -> Outcomes:
+        """Try the payments once. Raises ApplicationError if none of them has ended."""
+        payments = [Payment.from_dict(fields) for fields in group]
+        route = self._routes[route_of(payments[0])]
+        deadline = asyncio.get_running_loop().time() + timeout_s
+        try:  # Groups wait in Temporal and not here, so that the worker has room for other routes.
+            async with asyncio.timeout(0 if route.outage else timeout_s / 4):
+                await route.turns.acquire()
+        except TimeoutError:
+            raise _try_later(route.outage or "the worker is busy with earlier groups") from None
+        try:
+            tried = await self._try_all(payments, route, deadline)
+        finally:
+            route.turns.release()
+
+        ended = {payment: outcome for payment, outcome in tried.items() if isinstance(outcome, dict)}
+        if failures := [f"{one.tx_id}: {_describe(why)}" for one, why in tried.items() if isinstance(why, Exception)]:
+            message = (
+                f"{len(payments) - len(ended)} of {len(payments)} payments will be repeated, such as {failures[0]}"
+            )
+            log.warning("group %s: %s", activity.info().workflow_id, message)
+            if not ended:
+                raise _try_later(message)
+        for payment, outcome in ended.items():
+            if outcome.get("error", {}).get("reason") == HOLD_CHANGED:
+                await self._start_alone(payment)  # The caller may be gone, so an operator must see a failed workflow.
+        return [ended.get(payment) for payment in payments]
+
+    async def _try_all(
+        self, payments: list[Payment], route: _RouteState, deadline: float
+    ) -> dict[Payment, Outcome | Exception]:
+        """During an outage, try one payment at a time. Each hold that stays open would soon get its own workflow."""
+        tried, rest = {}, list(payments)
+        while rest and route.outage:
+            payment = rest.pop(random.randrange(len(rest)))  # The first payment may be stuck for a reason of its own.
+            tried[payment] = result = await self._try(payment, route, deadline)
+            if _is_outage(result):
+                await asyncio.sleep(OUTAGE_PAUSE_S)
+                return tried
+        results = await asyncio.gather(*(self._try(payment, route, deadline) for payment in rest))
+        return tried | dict(zip(rest, results, strict=True))
+
+    async def _try(self, payment: Payment, route: _RouteState, deadline: float) -> Outcome | Exception:
+        try:
+            async with asyncio.timeout_at(deadline):
+                outcome = await settle(lambda step: run_step(self._clusters, step, payment))
+        except (BankError, TimeoutError) as error:
+            if _is_outage(error):
+                route.outage = _describe(error)
+            return error
+        if "error" not in outcome:
+            route.outage = ""
+        elif outcome["error"]["code"] == Code.INVALID_ARGUMENT.name:
+            # That outcome calls the id unused, but another group may still pay it. Only a restore or a worker with the
+            # wrong clusters leads here, because callers check a route before its first group.
+            return ValueError(outcome["error"]["message"])
+        return outcome
+
+
+def route_of(payment: Payment) -> tuple[str, str, str]:
+    return payment.source_cluster, payment.target_cluster, payment.currency
+
+
+def _is_outage(result: Outcome | Exception) -> bool:
+    return isinstance(result, TimeoutError) or (isinstance(result, BankError) and result.retryable)
+
+
+def _describe(error: Exception) -> str:
+    return str(error) or "a cluster did not answer in time"
+
+
+def _try_later(message: str) -> ApplicationError:
+    return ApplicationError(message, category=ApplicationErrorCategory.BENIGN)  # Otherwise Temporal logs a traceback.

@@ -1,0 +1,185 @@
+"""Collect a program's concurrent payments of one route into groups (group_worker.py), and wait for their outcomes.
+
+No payment enters a group before its route is known to be set up. Until then a call may get InvalidArgument, which
+promises that its id stays unused. A group that waited somewhere with the same payment would break that promise as soon
+as the settlement accounts were opened.
+"""
+
+import asyncio
+import uuid
+from collections import deque
+from collections.abc import Coroutine
+from contextlib import suppress
+from typing import Any, Final
+
+import attrs
+from temporalio.api.taskqueue.v1 import TaskQueue
+from temporalio.api.workflowservice.v1 import DescribeTaskQueueRequest
+from temporalio.client import Client, WorkflowFailureError
+from temporalio.common import WorkflowIDReusePolicy
+from temporalio.exceptions import WorkflowAlreadyStartedError
+from temporalio.service import RPCError
+
+from bankd.errors import BankError, Code, Overloaded, Refusal
+from bankd.temporal.clusters import Clusters, Payment
+from bankd.temporal.group_worker import GROUP, ROUTE_CHECK, rest_id
+from bankd.temporal.steps import Outcome, is_set_up
+
+GROUP_PAYMENTS_MAX: Final = 100  # A payment has less than 5 KB of JSON, and Temporal refuses a payload above 2 MB.
+WAITING_MAX: Final = 20_000  # payments of a route that have not ended: three minutes at 100 a second
+# A group starts when the last one has ended, or after a time. That time doubles while groups are late, so an outage
+# leaves few and full groups.
+GATHER_S_MIN: Final = 0.25
+GATHER_S_MAX: Final = 4.0
+OWN_CHECK_S: Final = 1.0  # how long a caller tries to read the settlement accounts before it asks a worker
+WATCH_S: Final = 3.0  # between two looks for workers
+PAUSE_S: Final = 0.5  # before a caller asks Temporal again
+
+
+@attrs.define
+class _Waiting:
+    """A payment that has not ended. All calls with its fields share it, and it stays when they give up."""
+
+    ended: asyncio.Event = attrs.field(factory=asyncio.Event)
+    group_id: str = ""
+    result: Outcome | Exception | None = None  # None: its group was terminated
+
+
+class Route:
+    """The grouped payments from one cluster to another, in one currency."""
+
+    def __init__(self, temporal: Client, task_queue: str, clusters: Clusters, names: tuple[str, str, str]) -> None:
+        self._temporal = temporal
+        self._task_queue = task_queue
+        self._clusters = clusters
+        self._names = names
+        self._check_id = self._new_id(ROUTE_CHECK)
+        self._check: asyncio.Task[bool] | None = None
+        self._waiting: dict[Payment, _Waiting] = {}
+        self._unsent: deque[Payment] = deque()
+        self._gather_s = GATHER_S_MIN
+        self._sender: asyncio.Task[None] | None = None
+        self._watcher: asyncio.Task[None] | None = None
+        self._tasks: set[asyncio.Task[Any]] = set()
+        self._temporal_error = ""
+        self._lacks_workers = False
+
+    async def is_set_up(self) -> bool:
+        """Return whether payments may go in groups. All calls get the answer of the first one."""
+        if self._check is None or self._check.cancelled() or (self._check.done() and self._check.exception()):
+            self._check = self._spawn(self._check_set_up())
+        return await asyncio.shield(self._check)
+
+    async def pay(self, payment: Payment) -> Outcome:
+        """Send a payment with the next group, or join the group that has it. Cancelling this does not stop it."""
+        is_first = True
+        while True:
+            waiting = self._waiting.get(payment) or self._add(payment, is_first)
+            if self._sender is None or self._sender.done():
+                self._sender = self._spawn(self._send_all())
+            await waiting.ended.wait()
+            if isinstance(waiting.result, Exception):
+                raise waiting.result
+            if waiting.result is not None:
+                return waiting.result if is_first else waiting.result | {"repeated": False}
+            is_first = False
+
+    def explain(self, payment: Payment) -> tuple[str, str]:
+        """Return the id of the workflow that a payment waits for, if there is one, and advice."""
+        waiting = self._waiting.get(payment)
+        workflow_id = self._check_id if waiting is None else waiting.group_id
+        advice = [self._temporal_error]
+        if self._lacks_workers:
+            advice.append(f"no worker takes groups from {self._task_queue!r}: run a worker of 0.5.0 or newer")
+        if waiting is None:
+            advice.append("this call has not sent it, because the settlement accounts could not be read yet")
+        if workflow_id:
+            advice.append(f"is a worker running? See: temporal workflow describe -w {workflow_id!r}")
+        else:
+            advice.append("it waits in this program for the next group")
+        return workflow_id, "; ".join(filter(None, advice))
+
+    async def _check_set_up(self) -> bool:
+        with suppress(BankError, TimeoutError):
+            async with asyncio.timeout(OWN_CHECK_S):
+                return await is_set_up(self._clusters, *self._names)
+        # A worker has the right to read the accounts, and remembers them while a cluster is down.
+        while True:
+            with suppress(WorkflowFailureError):
+                return bool(await self._execute(ROUTE_CHECK, self._check_id, list(self._names)))
+            self._check_id = self._new_id(ROUTE_CHECK)
+
+    def _add(self, payment: Payment, is_first: bool) -> _Waiting:
+        if is_first and len(self._waiting) >= WAITING_MAX:  # Later, a refusal could not say that the call did nothing.
+            message = (
+                f"{WAITING_MAX:,} payments from {payment.source_cluster} to {payment.target_cluster} wait already, "
+                "which is the limit (send this one again later, with the same id)"
+            )
+            refusal = Refusal(Code.RESOURCE_EXHAUSTED, "OVERLOADED", message, retryable=True, retry_after_ms=1000)
+            raise Overloaded(attrs.evolve(refusal, metadata={"client_tx_id": payment.tx_id}))
+        waiting = self._waiting[payment] = _Waiting()
+        self._unsent.append(payment)
+        return waiting
+
+    async def _send_all(self) -> None:
+        while self._unsent:
+            group = [self._unsent.popleft() for _ in range(min(len(self._unsent), GROUP_PAYMENTS_MAX))]
+            running = self._spawn(self._run_group(self._new_id(GROUP), group))
+            if not self._unsent:
+                await asyncio.wait([running], timeout=self._gather_s)
+                self._gather_s = GATHER_S_MIN if running.done() else min(2 * self._gather_s, GATHER_S_MAX)
+
+    async def _run_group(self, group_id: str, group: list[Payment]) -> None:
+        for payment in group:
+            self._waiting[payment].group_id = group_id
+        results: dict[Payment, Outcome | Exception | None] = dict.fromkeys(group)
+        try:
+            outcomes = await self._execute(GROUP, group_id, [payment.to_dict() for payment in group])
+            results = {payment: outcome for payment, outcome in zip(group, outcomes, strict=True) if outcome}
+            if rest := [payment for payment in group if payment not in results]:
+                self._spawn(self._run_group(rest_id(group_id, len(rest)), rest))
+        except WorkflowFailureError:  # The calls that still wait send their payments again.
+            await asyncio.sleep(PAUSE_S)
+        except Exception as error:  # It comes from the application's codec or interceptor, so its calls must get it.
+            results = dict.fromkeys(group, error)
+        finally:
+            for payment, result in results.items():
+                waiting = self._waiting.pop(payment)
+                waiting.result = result
+                waiting.ended.set()
+
+    async def _execute(self, name: str, workflow_id: str, argument: object) -> Any:
+        """Start a workflow unless Temporal knows its id, and return its result. Raises WorkflowFailureError."""
+        once = WorkflowIDReusePolicy.REJECT_DUPLICATE
+        while True:
+            try:
+                with suppress(WorkflowAlreadyStartedError):
+                    await self._temporal.start_workflow(
+                        name, argument, id=workflow_id, task_queue=self._task_queue, id_reuse_policy=once
+                    )
+                self._temporal_error = ""
+                return await self._temporal.get_workflow_handle(workflow_id).result()
+            except RPCError as error:
+                self._temporal_error = f"Temporal's last error was: {error}"
+                await asyncio.sleep(PAUSE_S)
+
+    async def _watch_workers(self) -> None:
+        """Keep asking whether there are workers, because a call that times out has no time left to ask."""
+        ask = DescribeTaskQueueRequest(namespace=self._temporal.namespace, task_queue=TaskQueue(name=self._task_queue))
+        await asyncio.sleep(PAUSE_S)
+        while self._tasks:
+            with suppress(RPCError):
+                self._lacks_workers = not (await self._temporal.workflow_service.describe_task_queue(ask)).pollers
+            await asyncio.sleep(WATCH_S)
+        self._lacks_workers = False
+
+    def _spawn(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
+        task = asyncio.create_task(work)
+        self._tasks.add(task)  # The event loop keeps only a weak reference.
+        task.add_done_callback(self._tasks.discard)
+        if self._watcher is None or self._watcher.done():
+            self._watcher = asyncio.create_task(self._watch_workers())
+        return task
+
+    def _new_id(self, workflow: str) -> str:
+        return f"{workflow}/{self._names[0]}/{self._names[1]}/{uuid.uuid4().hex}"
