@@ -3,6 +3,8 @@
 import pytest
 from hypothesis import strategies as st
 
+from bankd import open_bank
+from bankd.backup import Archive
 from tests.markers import for_all
 from tests.project.recipes.page import copied, deliveries, event, money_in, several
 
@@ -85,6 +87,20 @@ def test_nothing_is_sent_while_the_backup_fails(payouts):
     with pytest.raises(TimeoutError):
         payouts.finish_all(provider.send, wait)
     assert (provider.asked, money_in(payouts.bank)["ann"]) == ([], (100_00, 1_00))
+
+
+@pytest.mark.faults
+def test_bank_that_is_restored_as_of_the_send_has_the_money_reserved(tmp_path):
+    archive = str(tmp_path / "archive")
+
+    def send(_key, _user, _amount):
+        Archive(archive).restore(tmp_path / "restored")
+        return True
+
+    with open_bank(tmp_path / "bank", backup=archive) as bank, copied(TITLE, bank) as payouts:
+        payouts.pay_out(3, "ann", 60_00, send, lambda: bank.backup.wait(timeout_s=60))
+    with open_bank(tmp_path / "restored") as restored:
+        assert money_in(restored)["ann"] == (100_00, 60_00)
 
 
 def test_other_hold_of_the_account_is_not_paid_out(payouts):
