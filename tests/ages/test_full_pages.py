@@ -8,7 +8,9 @@ from bankd import open_bank
 from bankd.client import NO_FLOOR, legs
 from bankd.core.ledger.reads import history, plan
 from bankd.core.ledger.state import accounts
+from bankd.pb.ledger_pb2 import ListTransfersResponse
 from bankd.storage.replica import history_reads
+from bankd.wire import client_codec
 from tests.ages import aged
 from tests.bankctl.harness import bankctl
 
@@ -64,6 +66,14 @@ def test_a_scan_stops_at_its_bound_and_says_so(bank, account):
     assert ([row.tx_id for row in last.transfers], last.stopped_early) == (["new"], False)
 
 
+def test_the_response_says_so_to_callers_of_grpc(bank, monkeypatch):
+    bodies, decode = [], client_codec.decode_list_transfers
+    monkeypatch.setattr(client_codec, "decode_list_transfers", lambda body: bodies.append(body) or decode(body))
+    for conditions in ({"text": "tea"}, {"limit": 5}, {"reference": "INV-1"}):
+        bank.list_transfers(**conditions)
+    assert [ListTransfersResponse.FromString(body).stopped_early for body in bodies] == [True, False, False]
+
+
 @pytest.mark.usefixtures("bank")
 def test_bankctl_has_the_columns_of_a_row_behind_an_empty_page(folder):
     command = ["--data", str(folder), "-o", "csv", "history"]
@@ -84,5 +94,7 @@ def test_a_page_of_changes_goes_on_where_the_files_end(bank):
 
 
 def test_a_balance_by_value_date_reads_no_row_without_a_value_date(bank, monkeypatch):
-    monkeypatch.setattr(history_reads.HistoryFiles, "block_of", lambda *_: pytest.fail("a block was read"))
+    read = []
+    monkeypatch.setattr(history_reads._FiledPart, "_read_row", lambda part, row, balance: read.append(row))
     assert bank.get_balance_at("fees", time=date(2200, 1, 1), by="value-date").balance == 105
+    assert read == []

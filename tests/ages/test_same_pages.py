@@ -67,6 +67,7 @@ def _small_limits(monkeypatch):
     monkeypatch.setattr(history, "ROWS_READ_MAX", 30)
     monkeypatch.setattr(history, "VALUES_READ_MAX", 7)
     monkeypatch.setattr(history_reads, "BLOCKS_MAX", 6)
+    monkeypatch.setattr(history_reads, "NEAR_ROWS", 2)
     monkeypatch.setattr(accounts, "IDS_READ_MAX", 2)
     monkeypatch.setattr(accounts, "FEW_ACCOUNTS", 3)
     monkeypatch.setattr(key_index, "CHUNK", 4)

@@ -18,7 +18,7 @@ its block.
 `ColumnReader` trusts no length in the data. It raises ValueError for invalid columns. The checksums were verified
 before, so such an error means that the program that wrote the file has a bug.
 
-Most blocks are read for a single transfer, and have about twenty columns. So a column is decoded lazily, and these
+Most blocks are read for a few transfers, and have about twenty columns. So a column is decoded lazily, and these
 classes are not frozen, because that would double the time to create one.
 """
 
@@ -35,11 +35,11 @@ from zlib import adler32
 
 import attrs
 
-_NUMBERS: Final = Struct("<IBQ")
-_BYTES: Final = Struct("<I")
-_NEGATIVE: Final = 128
+NUMBERS: Final = Struct("<IBQ")
+BYTES: Final = Struct("<I")
+NEGATIVE: Final = 128
 _TOO_SHORT: Final = "the end of the bytes within a column"
-_CODES: Final[dict[int, Literal["B", "H", "I", "Q"]]] = {
+CODES: Final[dict[int, Literal["B", "H", "I", "Q"]]] = {
     1: "B",
     2: "H",
     4: "I",
@@ -48,7 +48,7 @@ _CODES: Final[dict[int, Literal["B", "H", "I", "Q"]]] = {
 _UUID: Final = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 _UUID_SHAPE: Final = b"00000000-0000-0000-0000-000000000000 "
 _DIGITS_TO_ZEROS: Final = bytes.maketrans(b"0123456789abcdef", b"0" * 16)
-_UUID_BYTES: Final = 16
+UUID_BYTES: Final = 16
 _UUID_LETTERS: Final = 36
 _DASHES: Final = (8, 13, 18, 23)
 _DIGITS: Final = tuple(place for place in range(_UUID_LETTERS) if place not in _DASHES)
@@ -89,10 +89,10 @@ class Numbers:
 
     def total(self, end: int) -> int:
         """Return the sum of the values before place `end`."""
-        return self.least * end + (0 if self.steps is None else _sum(self.steps[:end]))
+        return self.least * end + (0 if self.steps is None else sum_of(self.steps[:end]))
 
 
-def _sum(steps: "memoryview[int]") -> int:
+def sum_of(steps: "memoryview[int]") -> int:
     """The low half of an Adler-32 is the sum of the bytes modulo 65,521 (RFC 1950), which 256 bytes cannot reach."""
     if steps.itemsize > 1 or len(steps) > 512:
         return sum(steps)
@@ -123,15 +123,13 @@ class Ids:
     uuids: bytes
 
     def __len__(self) -> int:
-        return self.texts.sizes.count + len(self.uuids) // _UUID_BYTES
+        return self.texts.sizes.count + len(self.uuids) // UUID_BYTES
 
     def __getitem__(self, place: int) -> str:
         before = self.text_places.count_below(place)
         if before < len(self.text_places) and self.text_places[before] == place:
             return self.texts[before]
-        at = (place - before) * _UUID_BYTES
-        digits = self.uuids[at : at + _UUID_BYTES].hex()
-        return "-".join((digits[:8], digits[8:12], digits[12:16], digits[16:20], digits[20:]))
+        return uuid_text(self.uuids, (place - before) * UUID_BYTES)
 
     def values(self) -> list[str]:
         uuids = _uuids(self.uuids)
@@ -195,12 +193,12 @@ class Bitmap:
 def encode_numbers(values: Sequence[int]) -> bytes:
     """Encode numbers. If one is negative, they must be read as signed ones."""
     if not values:
-        return _NUMBERS.pack(0, 0, 0)
+        return NUMBERS.pack(0, 0, 0)
     least, most = min(values), max(values)
     head, width = pack_numbers_head(len(values), least, most)
     if not width:
         return head
-    steps = array(_CODES[width], [value - least for value in values] if least else values)
+    steps = array(CODES[width], [value - least for value in values] if least else values)
     if sys.byteorder == "big":
         steps.byteswap()
     return head + steps.tobytes()
@@ -209,14 +207,14 @@ def encode_numbers(values: Sequence[int]) -> bytes:
 def pack_numbers_head(count: int, least: int, most: int) -> tuple[bytes, int]:
     """Return the head of a column of numbers, and the size of each difference that follows it."""
     span = most - least
-    width = 0 if not span else next(width for width in _CODES if not span >> 8 * width)
-    return _NUMBERS.pack(count, width + _NEGATIVE * (least < 0), abs(least)), width
+    width = 0 if not span else next(width for width in CODES if not span >> 8 * width)
+    return NUMBERS.pack(count, width + NEGATIVE * (least < 0), abs(least)), width
 
 
 def encode_texts(texts: Sequence[str]) -> bytes:
     encoded = [text.encode() for text in texts]
     data = b"".join(encoded)
-    return encode_numbers(list(map(len, encoded))) + _BYTES.pack(len(data)) + data
+    return encode_numbers(list(map(len, encoded))) + BYTES.pack(len(data)) + data
 
 
 def encode_repeated(texts: Sequence[str]) -> bytes:
@@ -227,17 +225,17 @@ def encode_repeated(texts: Sequence[str]) -> bytes:
 def encode_bitmap(rows: Iterable[int]) -> bytes:
     bits = sum([1 << row for row in rows])
     data = bits.to_bytes((bits.bit_length() + 7) // 8, "little")
-    return _BYTES.pack(len(data)) + data
+    return BYTES.pack(len(data)) + data
 
 
 def encode_ids(ids: Sequence[str]) -> bytes:
     uuids = _uuid_bytes(ids) if ids else b""
     if uuids is not None:
-        return encode_numbers(()) + encode_texts(()) + _BYTES.pack(len(uuids)) + uuids
+        return encode_numbers(()) + encode_texts(()) + BYTES.pack(len(uuids)) + uuids
     places = [place for place, id_ in enumerate(ids) if not _UUID.fullmatch(id_)]
     texts = set(places)
     uuids = bytes.fromhex("".join([id_ for place, id_ in enumerate(ids) if place not in texts]).replace("-", ""))
-    return encode_numbers(places) + encode_texts([ids[place] for place in places]) + _BYTES.pack(len(uuids)) + uuids
+    return encode_numbers(places) + encode_texts([ids[place] for place in places]) + BYTES.pack(len(uuids)) + uuids
 
 
 def _uuid_bytes(ids: Sequence[str]) -> bytes | None:
@@ -251,8 +249,13 @@ def _uuid_bytes(ids: Sequence[str]) -> bytes | None:
     return unhexlify(letters.translate(None, b"- "))
 
 
+def uuid_text(data: bytes, at: int) -> str:
+    digits = data[at : at + UUID_BYTES].hex()
+    return f"{digits[:8]}-{digits[8:12]}-{digits[12:16]}-{digits[16:20]}-{digits[20:]}"
+
+
 def _uuids(data: bytes) -> list[str]:
-    digits, count = data.hex().encode(), len(data) // _UUID_BYTES
+    digits, count = data.hex().encode(), len(data) // UUID_BYTES
     letters = bytearray(b"-" * (count * _UUID_LETTERS))
     for place, at in enumerate(_DIGITS):
         letters[at::_UUID_LETTERS] = digits[place :: len(_DIGITS)]
@@ -282,23 +285,23 @@ class ColumnReader:
         self._count_max = count_max
 
     def numbers(self, *, signed: bool = False) -> Numbers:
-        begin = self._at + _NUMBERS.size
+        begin = self._at + NUMBERS.size
         if begin > self._size:
             raise ValueError(_TOO_SHORT)
-        count, width, least = _NUMBERS.unpack_from(self._data, self._at)
+        count, width, least = NUMBERS.unpack_from(self._data, self._at)
         if count > self._count_max:  # equal values take no bytes, so the data does not limit their count
             raise ValueError(f"a column of {count} numbers")
-        if signed and width >= _NEGATIVE:
-            width, least = width - _NEGATIVE, -least
+        if signed and width >= NEGATIVE:
+            width, least = width - NEGATIVE, -least
         if not width:
             self._at = begin
             return Numbers(count, least, None) if count else _NO_NUMBERS
-        if width not in _CODES:
+        if width not in CODES:
             raise ValueError(f"numbers of {width} bytes")
         self._at = end = begin + count * width
         if end > self._size:
             raise ValueError(_TOO_SHORT)
-        steps = self._view[begin:end].cast(_CODES[width])
+        steps = self._view[begin:end].cast(CODES[width])
         return Numbers(count, least, steps if sys.byteorder == "little" else _swapped(steps))
 
     def small_numbers(self) -> bytes:
@@ -325,7 +328,7 @@ class ColumnReader:
 
     def ids(self) -> Ids:
         places, texts, uuids = self.numbers(), self.texts(), self._bytes()
-        if places.count != texts.sizes.count or len(uuids) % _UUID_BYTES:
+        if places.count != texts.sizes.count or len(uuids) % UUID_BYTES:
             raise ValueError("ids that do not fit their places")
         return Ids(places, texts, uuids)
 
@@ -345,7 +348,7 @@ class ColumnReader:
             raise ValueError(f"{self._size - self._at} bytes after the last column")
 
     def _bytes(self) -> bytes:
-        begin = self._at + _BYTES.size
+        begin = self._at + BYTES.size
         self._at = end = begin + int.from_bytes(self._data[self._at : begin], "little")
         if end > self._size:
             raise ValueError(_TOO_SHORT)

@@ -183,6 +183,9 @@ class HistoryBlock:
     def __len__(self) -> int:
         return len(self.statuses)
 
+    def __contains__(self, row: int) -> bool:
+        return 0 <= row - self.first_row < len(self.statuses)
+
     def entries(self) -> EntryRows:
         return EntryRows(*[array("Q", column.values()) for column in (self.first_rows, self.indexes, self.times)])
 

@@ -13,7 +13,7 @@ from typing import Final, Protocol, TypeVar
 from fastcrc.crc32 import iscsi as crc32c
 
 from bankd.core.days import day_number
-from bankd.core.ledger.filed import RowKind
+from bankd.core.ledger.filed import FiledTransfer, RowKind
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.errors import DiskFailed
 from bankd.storage.files.damage import damaged
@@ -27,6 +27,7 @@ from bankd.storage.history.format import (
     decode_page,
     decode_requests,
 )
+from bankd.storage.history.one_row import decode_row
 
 T = TypeVar("T")
 
@@ -91,6 +92,14 @@ class HistoryReader:
     def block(self, row: int) -> HistoryBlock:
         """Return the block of transfers that has this row."""
         return self._blocks(row, 1, decode_block)[0]
+
+    def transfer(self, row: int) -> FiledTransfer:
+        """Return one transfer. For several of one block, `block` is quicker."""
+
+        def decode(data: bytes, first_row: int) -> FiledTransfer:
+            return decode_row(row, data, first_row) or decode_block(data, first_row).transfer(row)
+
+        return self._blocks(row, 1, decode)[0]
 
     def block_rows(self, row: int) -> range:
         """Return the rows of the block that has this one. This reads nothing."""

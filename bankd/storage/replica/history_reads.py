@@ -5,6 +5,7 @@ interpreter's lock.
 """
 
 from bisect import bisect_left, bisect_right
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import groupby, islice
@@ -35,7 +36,7 @@ from bankd.core.ledger.filed import (
     of_kind,
 )
 from bankd.core.ledger.queries import Moment
-from bankd.core.ledger.reads.conditions import matching_payments, row_matches, tests_payments
+from bankd.core.ledger.reads.conditions import Payment, ValueOf, matching_payments, row_matches, tests_payments
 from bankd.core.ledger.reads.plan import Part, PartEnd, in_page_order
 from bankd.core.ledger.reads.within import LOWERING_FLAGS, sees_row
 from bankd.core.ledger.state.blocks import ROWS_MAX
@@ -55,6 +56,7 @@ IDS_STEP: Final = 256  # looked up in the id index
 STORED_BYTES_MAX: Final = 256 << 10  # the limit for the undecoded blocks in one answer
 PAGE_BLOCKS_STEP: Final = 48  # Most pages then need one step. A scan takes BLOCKS_STEP, because other reads wait.
 BLOCKS_MAX: Final = 1_000  # for one part of a page: an account's transfers may each be in another block
+NEAR_ROWS: Final = 128  # For rows that are this close, decoding their whole block is quicker.
 ROWS_PER_BLOCK: Final = 10  # looking at this many rows takes as long as reading one block
 
 
@@ -79,9 +81,10 @@ class HistoryFiles:
     files: tuple[HistoryFile, ...] = attrs.field(  # of transfers
         init=False, default=attrs.Factory(lambda own: of_kind(own.listed, RowKind.TRANSFERS), takes_self=True)
     )
-    blocks_read: int = 0
+    blocks_read: float = 0  # or other work that takes as long
     _block: HistoryBlock | None = None  # the last one that was read
     _readers: dict[int, HistoryReader] = attrs.field(init=False, factory=dict)
+    _last_row: int = attrs.field(init=False, default=-NEAR_ROWS)
     _file_rows: int = attrs.field(init=False, default=0)
 
     @property
@@ -105,8 +108,18 @@ class HistoryFiles:
     def transfer(self, row: int) -> FiledTransfer:
         return self.block_of(row).transfer(row)
 
+    def alone(self, row: int) -> FiledTransfer | None:
+        """Read a row without the rest of its block. Return None if that is at hand, or if the last row was near."""
+        is_near, self._last_row = abs(row - self._last_row) < NEAR_ROWS, row
+        if is_near or (self._block is not None and row in self._block):
+            return None
+        self.blocks_read += 1
+        return self.reader_of(row).transfer(row)
+
     def transfers(self, rows: Sequence[int]) -> dict[int, FiledTransfer]:
-        return {row: self.transfer(row) for row in rows}
+        of_block = Counter(row // ROWS_MAX for row in rows)
+        alone = {row: self.alone(row) for row in rows if of_block[row // ROWS_MAX] == 1}
+        return {row: alone.get(row) or self.transfer(row) for row in rows}
 
     def requests(self, rows: Sequence[int]) -> list[tuple[str, RecordedRequest]]:
         """Return requests with their ids. The rows ascend."""
@@ -120,7 +133,7 @@ class HistoryFiles:
 
     def block_of(self, row: int) -> HistoryBlock:
         block = self._block
-        if block is None or not block.first_row <= row < block.first_row + len(block):
+        if block is None or row not in block:
             block = self._block = self.reader_of(row).block(row)
             self.blocks_read += 1
         return block
@@ -280,31 +293,40 @@ class _FiledPart:
         return PageRead(tuple(self._transfers), balances, self._balance, self._part.end())
 
     @property
-    def _work(self) -> int:
+    def _work(self) -> float:
         return self._files.blocks_read + self._rows_read // ROWS_PER_BLOCK
 
     def _read_row(self, row: int, balance: int) -> None:
-        block = self._files.block_of(row)
         self._rows_read += 1
-        if not self._plan.selects(partial(block.value, row)):
+        alone = self._files.alone(row)
+        payment, reason, value_of = _tested_of(self._files.block_of(row) if alone is None else alone, row)
+        if not self._plan.selects(value_of):
             self._part.pass_over(row)
-        elif self._part.offer(row, matches=self._matches(block, row)):
-            self._transfers.append(block.transfer(row))
+            return
+        query, filed = self._plan.query, None
+        has_payment = not tests_payments(query) or row in matching_payments(query, self._ids, [payment])
+        if has_payment and row_matches(query, reason, value_of):
+            filed = alone or self._files.block_of(row).transfer(row)
+        if filed is None or self._is_hidden(filed):
+            self._part.offer(row, matches=False)
+        elif self._part.offer(row, matches=True):
+            self._transfers.append(filed)
             self.found[row] = balance
 
-    def _matches(self, block: HistoryBlock, row: int) -> bool:
-        query, place = self._plan.query, row - block.first_row
-        if tests_payments(query):
-            payment = row, block.sources[place], block.targets[place], block.amounts[place]
-            if row not in matching_payments(query, self._ids, [payment]):
-                return False
-        # A short page would show that a hidden row matches.
-        if query.within and any(block.value(row, flag) for flag in LOWERING_FLAGS):
-            filed = block.transfer(row)
-            record = attrs.evolve(filed.record, source=self._ids[filed.source], target=self._ids[filed.target])
-            if not sees_row(query.within, record):
-                return False
-        return row_matches(query, block.statuses[place], partial(block.value, row))
+    def _is_hidden(self, filed: FiledTransfer) -> bool:
+        """Whether a tenant must not see this row. If it were removed later, the short page would show it."""
+        within, ids = self._plan.query.within, self._ids
+        if not within or LOWERING_FLAGS.isdisjoint(filed.record.optional):
+            return False
+        return not sees_row(within, attrs.evolve(filed.record, source=ids[filed.source], target=ids[filed.target]))
+
+
+def _tested_of(read: HistoryBlock | FiledTransfer, row: int) -> tuple[Payment, int, ValueOf]:
+    """Return what the conditions need of a row. Of a block, they decode only the values that they ask for."""
+    if isinstance(read, FiledTransfer):
+        return (row, read.source, read.target, read.record.amount), read.record.reason, read.record.optional.get
+    at = row - read.first_row
+    return (row, read.sources[at], read.targets[at], read.amounts[at]), read.statuses[at], partial(read.value, row)
 
 
 def _read_page(files: HistoryFiles, wanted: PageWanted) -> Work[PageRead]:

@@ -31,12 +31,13 @@ from bankd.storage.history.reference_index import blocks_with
 from bankd.types import AccountId, LegKind
 
 LOOKUPS_PER_BLOCK: Final = 4  # this many lookups in a file's account table take as long as reading one block
+UNDECODED_COST: Final = 0.25  # what it costs to look for bytes in a block, as a share of reading and decoding it
 
 
 class Files(Protocol):
     """What a search needs of `history_reads.HistoryFiles`."""
 
-    blocks_read: int
+    blocks_read: float
 
     @property
     def file_rows(self) -> int: ...
@@ -143,7 +144,7 @@ class Search:
                 yield of_block
 
     def _has_texts(self, row: int, texts: Collection[str]) -> bool:
-        self._files.blocks_read += 1
+        self._files.blocks_read += UNDECODED_COST
         return self._files.reader_of(row).has_texts(row, texts)
 
     def _of_block(self, rows: range) -> list[tuple[int, int]]:
@@ -180,8 +181,10 @@ def _likely_places(query: ListTransfers, block: HistoryBlock, ids: Sequence[Acco
     if query.text and not query.within:
         return sorted({place for name in SEARCHED for place in block.places_with(name, query.text.casefold())})
     if tests_payments(query):
-        payments = zip(places, block.sources.values(), block.targets.values(), block.amounts.values(), strict=True)
-        return matching_payments(query, ids, payments)
+        sources, targets = (
+            one.values() if query.prefix else bytes(len(block)) for one in (block.sources, block.targets)
+        )
+        return matching_payments(query, ids, zip(places, sources, targets, block.amounts.values(), strict=True))
     if query.statuses and set(block.statuses).isdisjoint(reasons_of(query.statuses)):
         return ()
     kinds, wanted, usual = block.values("kind"), kinds_of(query), LegKind.TRANSFER

@@ -14,6 +14,7 @@ from bankd.storage.history.account_table import encode_array
 from bankd.storage.history.columns import ColumnReader, encode_bitmap, encode_numbers, encode_repeated
 from bankd.storage.history.directory import BLOCK_BYTES_MAX
 from bankd.storage.history.format import decode_block, encode_block
+from bankd.storage.history.one_row import decode_row
 from bankd.storage.history.reader import HistoryReader
 from bankd.storage.history.store import HistoryStore
 from bankd.types import BALANCE_MAX, BALANCE_MIN, Reason
@@ -118,6 +119,9 @@ def test_rows_read_back_together_and_alone(block):
     found = written(block).block(0)
     assert (found.entries(), found.rows()) == block
     assert [found.transfer(row) for row in range(len(found))] == list(transfers(*block))
+    data = encode_block(*block)
+    for row, transfer in enumerate(transfers(*block)):
+        assert decode_row(row, data, 0) == (transfer if transfer.record.reason is Reason.OK else None)
 
 
 def test_the_largest_block_stays_below_its_bound():
@@ -130,6 +134,8 @@ def test_one_value_in_a_new_column_needs_format_2_and_reads_back_even_if_it_is_z
     reader = written(plain(1, 1, optional={column.name: {1: value}}), opening=2)
     found = [reader.block(0).transfer(row).record.optional for row in (0, 1)]
     assert (reader.format, repr(found)) == (2, repr([{}, {column.name: value}]))
+    [data] = reader.stored_blocks(0, 1)
+    assert repr([decode_row(row, data, 0).record.optional for row in (0, 1)]) == repr(found)
 
 
 @pytest.mark.parametrize(
@@ -197,9 +203,18 @@ def test_the_directory_knows_the_range_of_value_dates_of_each_block(date_min, da
     assert [reader.may_have_value_date(block * ROWS_MAX + 1, date_min, date_max) for block in range(3)] == expected
 
 
+def test_the_fast_path_reads_each_row_that_took_effect_of_a_full_block():
+    [block] = drawn(ROWS_MAX)
+    data, expected = encode_block(*block), transfers(*block)
+    found = [decode_row(row, data, 0) for row in range(ROWS_MAX)]
+    assert found == [one if one.record.reason is Reason.OK else None for one in expected]
+
+
 def test_a_column_of_a_later_program_is_refused():
+    data = encode_block(*plain(1)) + encode_numbers([99]) + encode_bitmap([0])
+    assert decode_row(0, data, 0) is None
     with pytest.raises(ValueError, match="the column 99, which this program does not know"):
-        decode_block(encode_block(*plain(1)) + encode_numbers([99]) + encode_bitmap([0]), 0)
+        decode_block(data, 0)
 
 
 @pytest.mark.seeds

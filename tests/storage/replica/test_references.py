@@ -15,7 +15,7 @@ from bankd.storage.history import id_segment, reference_index
 from bankd.storage.history.id_segment import SegmentUnusable
 from bankd.storage.history.reader import HistoryReader
 from bankd.storage.history.store import HistoryStore
-from bankd.storage.replica import history_reads, reference_indexing
+from bankd.storage.replica import history_reads, history_search, reference_indexing
 from bankd.storage.replica.history_reads import HistoryFiles, read_history
 from bankd.storage.replica.jobs import run_blocking
 from bankd.storage.replica.reference_indexing import ReferenceIndexer
@@ -195,6 +195,7 @@ def test_an_index_without_labels_serves_references_until_it_is_replaced(bank, mo
         older.setattr(id_segment, "FORMAT_WITH_LABELS", id_segment.FORMAT)
         older.setattr(reference_index, "PAIR_END", "\0")  # So no record is that of a label.
         node.update()
+    monkeypatch.setattr(history_search, "UNDECODED_COST", 1)
     node = node.restarted()
     for step in filter(None, node.indexer.update(node.files)):
         assert node.found(labels=labels_of("inv-1500")) == [("t1500", None)]
