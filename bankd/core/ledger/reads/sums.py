@@ -85,7 +85,7 @@ class Summation:
             if balances[number] > 0:
                 self._positive_sums[currencies[number]] += balances[number]
         for column, totals in ((self._held, self._held_sums), (self._incoming, self._incoming_sums)):
-            for number in filter(column.__getitem__, numbers) if column else ():
+            for number in numbers if column and (self._few or any(column[begin:end])) else ():
                 totals[currencies[number]] += column[number]
         if self._time_ns is not None:
             self._add_unavailable(numbers, self._time_ns)
