@@ -52,8 +52,13 @@ def open_url(tmp_path_factory):
 
 @pytest.fixture(scope="session")
 def secured_url(tmp_path_factory):
+    with secured_node(tmp_path_factory.mktemp("secured")) as url:
+        yield url
+
+
+@contextmanager
+def secured_node(folder):
     """A node that needs one of TOKENS."""
-    folder = tmp_path_factory.mktemp("secured")
     callers = [f'[{name}]\n{rights}\ntoken = "{hash_token(TOKENS[name])}"\n' for name, rights in CALLERS.items()]
     (folder / "tokens.toml").write_text("".join(callers))
     files = Certificates(folder).issue(node("n1"))

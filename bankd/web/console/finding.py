@@ -1,6 +1,6 @@
 """Fill one page of a list, within a time limit.
 
-A node ends a page when it has read many rows, even if none of them matched. So a list asks again until it is full or
+A node ends a scan when it has read many rows, even if none of them matched. So a list asks again until it is full or
 its time is up, and then says where it can go on.
 """
 

@@ -14,7 +14,10 @@ from bankd.cli.demo.local_cluster import answers
 from tests import ROOT
 
 EXAMPLES = ROOT / "examples"
-ENVIRON = {**os.environ, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "no_proxy": "*"}
+
+
+def environ():
+    return {**os.environ, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "no_proxy": "*"}
 
 
 def commands_of(example):
@@ -26,7 +29,7 @@ def copy_to(folder, example):
 
 
 def shell(script):
-    ran = subprocess.run(["bash", "-ec", script], env=ENVIRON, capture_output=True, text=True, timeout=300)
+    ran = subprocess.run(["bash", "-ec", script], env=environ(), capture_output=True, text=True, timeout=300)
     assert ran.returncode == 0, ran.stdout + ran.stderr
     return ran.stdout
 
@@ -35,7 +38,7 @@ def shell(script):
 def running(command, port, stop=signal.SIGINT):
     while answers(f"127.0.0.1:{port}"):  # A child of a command that was just killed may hold the port a moment longer.
         time.sleep(0.05)
-    with subprocess.Popen(["bash", "-c", f"exec env {command}"], env=ENVIRON, start_new_session=True) as server:
+    with subprocess.Popen(["bash", "-c", f"exec env {command}"], env=environ(), start_new_session=True) as server:
         try:
             while not answers(f"127.0.0.1:{port}"):
                 assert server.poll() is None

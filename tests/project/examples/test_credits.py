@@ -21,6 +21,7 @@ def copy(tmp_path, monkeypatch):
     monkeypatch.chdir(copy_to(tmp_path, "credits"))
 
 
+@pytest.mark.usefixtures("age")
 def test_its_own_tests_pass_and_its_migrations_are_complete():
     assert int(re.search(r"Ran (\d+) tests", shell(f"{TEST} 2>&1"))[1]) > 15
     shell("mkdir data; python manage.py makemigrations --check")

@@ -100,9 +100,12 @@ def save_files():
     payroll.save("payroll.xlsx")
 
 
-def follow(page, monkeypatch):
+def follow(page, monkeypatch, age="young"):
     save_files()
-    with Books().nodes() as [server]:
+    books = Books(filed=age == "old")
+    books.ledger.files.file_rows = 2
+    books.ledger.before_read = lambda query: books.add()  # The rows so far go to files.
+    with books.nodes() as [server]:
         reader = Reader(server)
         monkeypatch.setattr(time, "time_ns", lambda: reader.now_ns)
         for line in map(str.strip, BANKS[page.name].strip().splitlines()):
@@ -118,8 +121,8 @@ def follow(page, monkeypatch):
 
 
 @pytest.mark.parametrize("name", BANKS)
-def test_page_shows_what_its_commands_print(name, tmp_path, monkeypatch):
+def test_page_shows_what_its_commands_print(name, age, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     page = ROOT / "docs" / name
     assert "```console\n$ bankctl" in page.read_text()
-    assert follow(page, monkeypatch) == page.read_text()
+    assert follow(page, monkeypatch, age) == page.read_text()

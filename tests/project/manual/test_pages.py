@@ -26,6 +26,7 @@ def _empty_folder(tmp_path, monkeypatch):
     monkeypatch.delenv("BANK", raising=False)
 
 
+@pytest.mark.usefixtures("age")
 def test_ten_lines_of_the_readme_pay_once_if_they_run_twice(capsys):
     code = python_of((ROOT / "README.md").read_text())
     assert len(code.splitlines()) == 10
@@ -41,6 +42,7 @@ def tutorial_files(monkeypatch):
 
 
 @pytest.mark.parametrize("program", ["first.py", "main.py"])
+@pytest.mark.usefixtures("age")
 def test_program_of_the_tutorial_pays_once_if_it_runs_twice(program, tutorial_files, capsys):
     for _ in range(2):
         run_checked(tutorial_files[program], {}, capsys)
@@ -48,6 +50,7 @@ def test_program_of_the_tutorial_pays_once_if_it_runs_twice(program, tutorial_fi
 
 @pytest.mark.parametrize(("name", "fixture"), re.findall(r"^def (test_\w+)\((\w+)\)", TUTORIAL, re.MULTILINE))
 @pytest.mark.usefixtures("tutorial_files")
+@pytest.mark.usefixtures("age")
 def test_test_of_the_tutorial_passes(name, fixture, request):
     runpy.run_path("test_wallet.py")[name](request.getfixturevalue(fixture))
 
@@ -59,6 +62,7 @@ def test_last_test_of_the_tutorial_fails_for_a_payment_without_an_id(tutorial_fi
     assert faulty_bank.get_balance("wallet:ben").balance == 40_00
 
 
+@pytest.mark.usefixtures("age")
 def test_guide_prints_what_its_comments_say_and_its_application_answers(capsys):
     names = {}
     run_checked(python_of(GUIDE), names, capsys)
@@ -67,6 +71,7 @@ def test_guide_prints_what_its_comments_say_and_its_application_answers(capsys):
 
 
 @pytest.mark.parametrize("page", ["transactions.md", "holds.md", "spending.md"])
+@pytest.mark.usefixtures("age")
 def test_python_of_a_page_prints_what_its_comments_say(page, capsys):
     run_checked(python_of((ROOT / "docs" / page).read_text()), {}, capsys)
 

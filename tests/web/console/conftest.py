@@ -1,6 +1,7 @@
 """A bank with tokens that has the demo's marketplace, a tenant, and names and memos that hold HTML."""
 
 import tomllib
+from contextlib import ExitStack
 from datetime import date
 
 import pytest
@@ -9,7 +10,8 @@ from bankd.books import Chart
 from bankd.cli.demo import marketplace
 from bankd.client import NEVER, NO_FLOOR, AtMost, SyncBankClient, legs
 from bankd.web.console import finding, page
-from tests.web.conftest import TOKENS, secured_url  # noqa: F401 - so these tests get a node of their own
+from tests.ages import AGES, aged
+from tests.web.conftest import TOKENS, secured_node
 
 HTML = "\"'><img src=x onerror=alert(1)>"
 EVIL = f"acme:{HTML}"
@@ -23,8 +25,16 @@ def patient(monkeypatch):
     monkeypatch.setattr(finding, "SEARCH_S", 600)
 
 
+@pytest.fixture(scope="session", params=AGES)
+def secured_url(request, tmp_path_factory):
+    with ExitStack() as stack:
+        with aged(request.param, file_rows=16):
+            url = stack.enter_context(secured_node(tmp_path_factory.mktemp("console")))
+        yield url
+
+
 @pytest.fixture(scope="session")
-def bank_url(secured_url):  # noqa: F811
+def bank_url(secured_url):
     with SyncBankClient.from_url(secured_url, token=TOKENS["admin"]) as bank, pytest.MonkeyPatch.context() as patch:
         patch.setattr(marketplace, "PAST_DAYS", 16)
         marketplace.Marketplace(bank).open()

@@ -16,6 +16,7 @@ from bankd.types import Currency
 from bankd.web.console import finding, notation, transaction
 from bankd.web.console.amounts import Amount
 from bankd.web.console.days import split_day
+from tests.ages import AGES, aged
 from tests.waiting import wait_until
 from tests.web.console.browsing import console, follow, lines, read, text_of
 
@@ -42,9 +43,10 @@ LINES = {
 }
 
 
-@pytest.fixture(scope="module")
-def folder(tmp_path_factory):
-    return tmp_path_factory.mktemp("payments") / "bank"
+@pytest.fixture(scope="module", params=AGES)
+def folder(request, tmp_path_factory):
+    with aged(request.param, file_rows=8):
+        yield tmp_path_factory.mktemp("payments") / "bank"
 
 
 @pytest.fixture(scope="module")
