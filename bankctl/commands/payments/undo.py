@@ -97,7 +97,7 @@ def reverse_selected(
         raise usage(
             error.refusal.message, "divide it with --since and --until, and begin with the latest part"
         ) from None
-    for warning in _warnings(plan, keep_dates=keep_dates):
+    for warning in _warnings(plan, holds=holds, keep_dates=keep_dates):
         printer.warn(warning)
     if plan.denied and dry_run:
         printer.warn("this caller may not send some of these reversals")
@@ -133,14 +133,15 @@ def _send(context: CommandContext, plan: UndoPlan) -> UndoResult:
         return context.bank.undo(plan, timeout_s=context.left_s(), on_progress=note_progress)
 
 
-def _warnings(plan: UndoPlan, *, keep_dates: bool) -> Iterator[str]:
+def _warnings(plan: UndoPlan, *, holds: bool, keep_dates: bool) -> Iterator[str]:
     if refunded := {leg.reverses for refund in plan.refunds for leg in refund.legs if leg.reverses}:
         yield f"refunds of {_payments(len(refunded))} match, too, but a refund cannot be reversed"
     if others := sorted({leg.kind for one in plan.payments for leg in one.transaction.legs} - _UNDONE_OR_HARMLESS):
         yield f"legs that moved no money are not undone: {', '.join(others)}"
     if count := len(plan.left_out):
         ids = ", ".join(one.tx_id for one in plan.left_out[:NAMED_MAX]) + (", ..." if count > NAMED_MAX else "")
-        yield f"{_payments(count)} with a matching hold left out: {ids} (--holds releases or refunds them)"
+        hint = "their captures are after the period" if holds else "--holds releases or refunds them"
+        yield f"{_payments(count)} with a matching hold left out: {ids} ({hint})"
     if plan.other_months:
         hint = "their days are closed" if keep_dates else "--keep-dates gives each the value date of its payment"
         yield f"some payments count in {', '.join(plan.other_months)}, but their reversals in another month ({hint})"

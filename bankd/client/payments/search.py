@@ -24,7 +24,7 @@ from bankd.client.core import calls
 from bankd.client.core.arguments import read_mode
 from bankd.client.history_operations import history_call
 from bankd.client.operations import Client, run
-from bankd.client.payments.reader import PaymentReader
+from bankd.client.payments.reader import PaymentReader, in_batches
 from bankd.client.payments.results import Payment, PaymentConditions, PaymentsPage
 from bankd.client.payments.selection import Selection, is_replaced_by_captures
 from bankd.client.results import Transfer, TransfersPage
@@ -34,10 +34,12 @@ from bankd.client.toolkit.payments import captures_of
 from bankd.client.toolkit.rows import transaction_id
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, GetRows
 from bankd.errors import Code, InvalidArgument, Refusal
-from bankd.types import LINEARIZABLE, AtLeast, LegKind, LogIndex, ReadMode
+from bankd.types import LEGS_MAX, LINEARIZABLE, AtLeast, LegKind, LogIndex, ReadMode
 
 KINDS_WITH_TEXTS: Final = sorted(set(LegKind) - {LegKind.EXPIRE})
 STEP_PAYMENTS: Final = 100  # A filtered list reads so many together, and then looks at the clock.
+STEP_PAYMENTS_MIN: Final = 4  # Some candidates are captured holds, and a further call costs more than a few rows.
+STEP_LEGS_MAX: Final = 2 * LEGS_MAX  # A thousand payments of a thousand legs each would take minutes.
 
 # The numbers of a cursor, the token of the node, the last id in hexadecimal, and a checksum.
 _TOKEN: Final = re.compile(r"(p_([0-2](?:_[0-9]{1,19}){5})_([0-9a-z.-]{0,99})_((?:[0-9a-f]{2}){0,999}))_([0-9a-f]{8})")
@@ -97,6 +99,7 @@ class Search:
     mode: ReadMode
     left_s: Callable[[], float | None]  # returns the timeout of the next call
     cursor: Cursor
+    lists_captured_holds: bool = False  # An undo must name those whose captures are outside the period.
     is_done: bool = False
     _index: int = 0  # Payments that were recorded after this log index are not listed.
     _reached_ns: int = 0
@@ -204,8 +207,7 @@ class Search:
             if len(found) == limit or (0 < number == read_end and self.client._driver.now() >= deadline_s):
                 return False
             if number == read_end:
-                read_end += max(limit - len(found), STEP_PAYMENTS if self.selection.is_filtered else number // 4)
-                await self._read(reader, [one.row for one in candidates[number:read_end]])
+                read_end += await self._read_some(reader, candidates[number:], limit - len(found))
             for payment in self._payments_of(reader, row, balances[place])[cursor.payments_done :]:
                 if len(found) == limit:
                     return False
@@ -224,10 +226,14 @@ class Search:
             if tx_id != cursor.last_id and tx_id not in captured and self.selection.may_fit(rows[place]):
                 yield Candidate(rows[place], place)
 
-    async def _read(self, reader: PaymentReader, rows: Sequence[Transfer]) -> None:
+    async def _read_some(self, reader: PaymentReader, candidates: Sequence[Candidate], missing: int) -> int:
+        """Read the first candidates together, about enough for the `missing` payments. Return how many."""
+        count = max(missing, STEP_PAYMENTS if self.selection.is_filtered else STEP_PAYMENTS_MIN)
+        rows = next(in_batches([one.row for one in candidates[:count]], lambda row: row.legs, STEP_LEGS_MAX))
         await reader.read(rows, with_headers_of_holds=bool(self.selection.texts))
         if self.cursor.stage != Stage.SCAN:
             await reader.read(reader.captures(), with_headers_of_holds=True)
+        return len(rows)
 
     def _payments_of(self, reader: PaymentReader, row: Transfer, balance: int | None) -> list[Payment]:
         """Return the payment of a row. In a search by text, add the captures that no other row leads to."""
@@ -246,7 +252,8 @@ class Search:
         texts = self.selection.texts
         if texts and not texts.are_in(reader.searched_rows(payment)):
             return False
-        return not is_replaced_by_captures(payment, self._index) and self.selection.fits(payment)
+        is_listed = self.lists_captured_holds or not is_replaced_by_captures(payment, self._index)
+        return is_listed and self.selection.fits(payment)
 
 
 def _take_balances(page: TransfersPage) -> list[int | None]:

@@ -10,7 +10,8 @@ next run needs the next number. Two runs at the same time make the same ids, and
 The newest payment is reversed first, because it may have passed on the money of an earlier one.
 """
 
-from collections.abc import Callable, Sequence
+from collections import Counter
+from collections.abc import Callable, Container, Sequence
 from datetime import date, tzinfo
 from hashlib import sha256
 from typing import Final
@@ -21,11 +22,12 @@ from bankd.client import legs
 from bankd.client.dry_run_operations import DryRunOperations
 from bankd.client.operations import Client, wall_ns
 from bankd.client.payments.reader import in_batches
-from bankd.client.payments.results import Payment
+from bankd.client.payments.results import Payment, PaymentState
 from bankd.client.payments.search import Search
 from bankd.client.payments.selection import Texts
 from bankd.client.payments.undo_results import Reversal, UndoOutcome, UndoPlan, UndoResult, with_outcome
 from bankd.client.results import Transfer
+from bankd.client.toolkit.payments import captures_of
 from bankd.client.toolkit.totals import has_moved, is_charge
 from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.transaction_results import Transaction, TransactionRequest
@@ -62,22 +64,23 @@ class Planner:
         selected = {leg.tx_id for payment in found for leg in payment.legs}
         # The reversals of an earlier run match, too. They are no news.
         refunds = [one for one in found if any(leg.reverses and leg.reverses not in selected for leg in one.legs)]
-        left_out = [] if self.holds else [payment for payment in found if _needs_holds(payment, texts)]
+        left_out = [
+            one for one in found if _has_other_captures(one, selected) or (not self.holds and _needs_holds(one, texts))
+        ]
         return UndoPlan(tuple(reversals), tuple(left_out), tuple(refunds), self._other_months(reversals), denied)
 
     async def _select(self, search: Search) -> list[Payment]:
         """Return the matching payments that took effect, the newest first."""
         found: list[Payment] = []
-        original_legs = refund_legs = 0
+        sizes = Counter[str]()  # Refunds and holds count apart, so that they do not push a job over the limit.
+        search.lists_captured_holds = True
         while not search.is_done:
             page = await search.next_page(PAGE_RECORDS_MAX, PROGRESS_S)
             for payment in [one for one in page.payments if one.transaction.ok]:
                 found.append(payment)
-                if any(leg.reverses for leg in payment.legs):  # They count apart, so that a rerun fits the limit.
-                    refund_legs += len(payment.transaction.legs)
-                else:
-                    original_legs += len(payment.transaction.legs)
-            if max(original_legs, refund_legs) > LEGS_SELECTED_MAX:
+                kind = "charges" if any(map(is_charge, payment.legs)) else "refunds" if payment.moved else "holds"
+                sizes[kind] += len(payment.transaction.legs)
+            if max(sizes.values(), default=0) > LEGS_SELECTED_MAX:
                 message = f"the selection has more than {LEGS_SELECTED_MAX:,} legs, which is the limit for one run"
                 raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "SELECTION_TOO_LARGE", message))
             self.on_progress("search", page.index - found[-1].index if found else 0, page.index)
@@ -86,7 +89,8 @@ class Planner:
     def _is_chosen(self, payment: Payment, texts: Texts) -> bool:
         has_paid = any(map(is_charge, payment.legs))
         if self.holds:
-            return has_paid or bool(payment.holds)
+            has_ended_unpaid = bool(payment.holds) and not captures_of(payment.holds)
+            return has_paid or has_ended_unpaid or payment.state is PaymentState.HELD
         return has_paid and _matches_by_itself(payment, texts)
 
     def _reversal(self, payment: Payment) -> Reversal:
@@ -182,10 +186,15 @@ def _matches_by_itself(payment: Payment, texts: Texts) -> bool:
 
 def _needs_holds(payment: Payment, texts: Texts) -> bool:
     """Whether something is left of a payment that only `holds=True` undoes."""
-    if any(hold.state is HoldState.OPEN for hold in payment.holds.values()):
+    if payment.state is PaymentState.HELD:
         return True
     is_unrefunded = any(is_charge(leg) and leg.reversed < leg.amount for leg in payment.legs)
     return is_unrefunded and not _matches_by_itself(payment, texts)
+
+
+def _has_other_captures(payment: Payment, selected: Container[str]) -> bool:
+    """Whether one of its holds was captured after the period, or during the search, and that is not refunded."""
+    return any(row.reversed < row.amount and row.tx_id not in selected for row in captures_of(payment.holds))
 
 
 def _left_of(payment: Payment, leg: Transfer) -> int:

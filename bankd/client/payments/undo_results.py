@@ -44,10 +44,14 @@ class Reversal:
 
 @attrs.frozen
 class UndoPlan:
-    """What `undo` would do. `reversals` has one item for each selected payment, the newest first."""
+    """What `undo` would do. `reversals` has one item for each selected payment, the newest first.
+
+    `left_out` has the open holds that match, and the captures that match only through their holds, unless the plan was
+    made with `holds=True`. It always has the matching holds that were captured after `until`.
+    """
 
     reversals: tuple[Reversal, ...]
-    left_out: tuple[Payment, ...]  # open holds, and captures that match only through their holds; see `holds=True`
+    left_out: tuple[Payment, ...]
     refunds: tuple[Payment, ...]  # matching refunds of other payments; a refund cannot be reversed
     other_months: tuple[str, ...]  # such as "2026-11": some payments count in these, and their reversals would not
     denied: bool  # the caller lacks the rights for some reversals, so `undo` would raise NotAllowed

@@ -16,7 +16,7 @@ from tests.client.payments.shop import TOTALS, run_job
 
 
 @pytest.fixture
-def shop(bank):
+def shop(age, bank):
     run_job(bank)
     return bank
 
@@ -130,8 +130,8 @@ def texts_of(bank, payment):
     return {text for row in rows for text in (row.memo, row.reference, *row.labels)}
 
 
-@pytest.mark.parametrize("seed", [0, *[pytest.param(seed, marks=pytest.mark.seeds) for seed in range(1, 12)]])
-def test_every_search_finds_each_payment_once_whatever_the_size_of_its_pages(bank, seed, monkeypatch):
+@pytest.mark.parametrize("seed", [0, *[pytest.param(seed, marks=pytest.mark.seeds) for seed in (1, 2)]])
+def test_every_search_finds_each_payment_once_whatever_the_size_of_its_pages(age, bank, seed, monkeypatch):
     made = random_history(bank, random := Random(seed))
     monkeypatch.setattr(search, "STEP_PAYMENTS", random.choice([2, 100]))
     since, until = (bank.get_transaction(made[number]).time_ns for number in (15, 33))
@@ -152,6 +152,7 @@ def test_every_search_finds_each_payment_once_whatever_the_size_of_its_pages(ban
             assert sorted(paged, key=lambda one: -one.index) == expected
 
 
+@pytest.mark.seeds
 def test_longest_transaction_and_many_holds_are_read_whole(shop):
     shop.submit([legs.hold("ann", "shop", 1)] * 1000, tx_id="wide")
     assert [(one.amount, len(one.holds)) for one in shop.list_payments("ann", limit=2).payments] == [

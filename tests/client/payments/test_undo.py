@@ -13,7 +13,7 @@ def ids(payments):
 
 
 @pytest.mark.parametrize("selection", [{"reference": "run-7"}, {"labels": {"job": "7"}}])
-def test_holds_are_named_and_left_out_until_they_are_asked_for(bank, selection):
+def test_holds_are_named_and_left_out_until_they_are_asked_for(age, bank, selection):
     run_job(bank)
     plan = bank.plan_undo(**selection)
     assert (ids(plan.payments), plan.totals) == (["order", "split", "lone"], {"": 125_00})
@@ -36,6 +36,12 @@ def test_hold_that_is_captured_after_the_plan_is_refused_and_the_next_plan_refun
     bank.capture("open", tx_id="late")
     assert [(one.payment.tx_id, one.error.reason) for one in bank.undo(plan).refused] == [("open", "HOLD_NOT_OPEN")]
     assert ids(bank.plan_undo(reference="run-7", holds=True).payments) == ["late"]
+
+
+def test_hold_that_was_captured_after_the_period_is_named(bank):
+    run_job(bank)
+    plan = bank.plan_undo(reference="run-7", until=bank.get_payment("bill").time_ns, holds=True)
+    assert (ids(plan.payments), ids(plan.left_out)) == (["open", "order", "split", "lone"], ["stay"])
 
 
 @pytest.mark.bank(start=datetime(2030, 3, 15, tzinfo=UTC))

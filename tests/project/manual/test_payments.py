@@ -12,7 +12,9 @@ from tests.project.manual.examples import commands_of, is_shown, python_of, run_
 
 @pytest.mark.parametrize("page", ["payments.md", "undo.md", "reconcile.md"])
 def test_python_prints_what_its_comments_say(page, capsys):
-    run_checked(python_of((ROOT / "docs" / page).read_text()), {}, capsys)
+    names = {}
+    run_checked(python_of((ROOT / "docs" / page).read_text()), names, capsys)
+    names["bank"].close()
 
 
 def test_commands_undo_the_bad_job(tmp_path):
