@@ -61,6 +61,7 @@ class FolderBackup:
         self._location = open_store(archive, outside_of=folder).location
         self._node = node
         self._folder = folder
+        self._is_dropped = False
         self._opening: Opening | None = None
         self._shipping: Shipping | None = None  # In a forked child it is the parent's, until the first call.
         if isinstance(node, SharedNode):
@@ -119,6 +120,7 @@ class FolderBackup:
             raise
         finally:
             self._end_opening()
+        self._relieve_dropped()
 
     def _judge_delay(self, shipping: Shipping) -> None:
         """Raise what keeps the shipper from its work, unless the bank may open without its backup."""
@@ -201,6 +203,21 @@ class FolderBackup:
                 )
         finally:
             shipping.stop()
+
+    def note_dropped(self) -> None:
+        """Note that the client was collected. The collector may run under any lock, so this must not take one."""
+        self._is_dropped = True
+
+    def _relieve_dropped(self) -> None:
+        """Stop the waiting shippers of clients that were dropped without `close`. This one now waits in their place.
+
+        Otherwise a view that opens the bank for each request would use up the files and threads of its process.
+        """
+        for other in _open_backups.copy():
+            is_same = (other._folder, other._location) == (self._folder, self._location)
+            is_waiting = (shipping := other._shipping) is not None and not shipping.has_turn
+            if other._is_dropped and is_same and is_waiting and (shipping := other._take_shipping()) is not None:
+                shipping.stop()
 
     def _take_shipping(self) -> Shipping | None:
         with forks.guard:

@@ -53,6 +53,10 @@ class Shipping:
         if (earlier := self.notes.progress()) is not None:
             self.shipper.core.restorable = earlier.covered
 
+    @property
+    def has_turn(self) -> bool:
+        return self._turn.is_taken
+
     def wait_prepared(self, timeout_s: float) -> None:
         """Wait until the archive is accepted or has failed. A read that a busy node lets time out says neither."""
         shipper = self.shipper

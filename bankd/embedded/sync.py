@@ -1,5 +1,6 @@
 """The blocking client of an embedded node. Opening the client starts the node, and closing the client stops it."""
 
+import weakref
 from typing import TYPE_CHECKING, Any, Self
 
 from bankd.client.backup import SyncBackup
@@ -18,6 +19,8 @@ class SyncEmbeddedBank(SyncBankClient):
         self._node = node
         self._backup = backup
         self.backup = SyncBackup(self._options, backup)
+        if backup is not None:
+            weakref.finalize(self.backup, backup.note_dropped)
 
     def __enter__(self) -> Self:
         try:

@@ -357,13 +357,17 @@ def test_memory_cannot_be_shared_and_a_url_always_is(folder):
 
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
-def test_client_that_is_dropped_without_close_keeps_no_file_open(folder):
+@pytest.mark.parametrize("archive", [None, "archive"])
+def test_client_that_is_dropped_without_close_keeps_no_file_open(folder, archive):
+    backup = archive and folder.with_name(archive)
+
     def open_files():
         gc.collect()
         return len(os.listdir("/dev/fd"))
 
-    with share(folder):
+    with share(folder, backup=backup):
         before = open_files()
         for _ in range(20):
-            share(folder).transfer("ann", "bob", 1)
+            share(folder, backup=backup).transfer("ann", "bob", 1)
+        share(folder, backup=backup).close()
         wait_until(lambda: open_files() < before + 10)
