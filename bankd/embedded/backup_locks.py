@@ -15,7 +15,7 @@ from bankd.base.system.os_files import lock_file
 from bankd.base.text.shell import shell_word
 from bankd.client.drivers.clocks import real_monotonic
 from bankd.embedded import forks
-from bankd.embedded.folder_socket import dial
+from bankd.embedded.run import dial_host
 from bankd.storage.files.shipper_files import has_archive, is_shipped, open_shipper_file
 
 log = logging.getLogger("bankd.backup")
@@ -112,7 +112,7 @@ def _try_lock(file: BinaryIO, *, shared: bool = False) -> bool:
 
 def _has_host(folder: Path) -> bool:
     with suppress(OSError):  # The opening itself reports what is wrong with the socket.
-        if (connection := dial(folder)) is not None:
+        if (connection := dial_host(folder)) is not None:
             connection.close()
             return True
     return False

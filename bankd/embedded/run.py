@@ -30,7 +30,7 @@ from bankd.client.drivers.clocks import real_monotonic
 from bankd.core.replica.events import SnapshotCall
 from bankd.embedded import forks, uwsgi
 from bankd.embedded.environment import FolderDisk, PairListener, RealClock, guest_environment
-from bankd.embedded.folder_socket import FolderListener, also_listening
+from bankd.embedded.folder_socket import FolderListener, also_listening, dial
 from bankd.embedded.hosting import HostDisk, is_claimed
 from bankd.embedded.memory_disk import MemoryDisk
 from bankd.errors import Code, NodeError, OutOfMemory, Refusal, Unavailable
@@ -312,8 +312,10 @@ def _forked(folder: Path | None, parent: int) -> Refusal:
 _runs: Final[set[Run]] = set()  # the runs whose threads are still alive
 
 
-def dial_within_process(folder: Path) -> socket | None:
-    """Return a connection to the host of a shared folder if it runs in this process, and otherwise None."""
+def dial_host(folder: Path) -> socket | None:
+    """Connect to the host of a shared folder as `dial` does. Without Unix sockets, it must run in this process."""
+    if HAS_UNIX_SOCKETS:
+        return dial(folder)
     with forks.guard:
         return next((run.listener.connect() for run in _runs if run.hosts(folder)), None)
 

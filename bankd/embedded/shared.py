@@ -24,11 +24,9 @@ import attrs
 
 from bankd.base.system.file_errors import explain
 from bankd.base.system.os_process import user_id
-from bankd.base.system.os_sockets import HAS_UNIX_SOCKETS
 from bankd.client.drivers.clocks import real_monotonic, time_of_day_ns
 from bankd.embedded import forks
 from bankd.embedded.environment import lacks_bank
-from bankd.embedded.folder_socket import dial
 from bankd.embedded.hosting import (
     ROOT,
     HostDisk,
@@ -41,7 +39,7 @@ from bankd.embedded.hosting import (
     require_owner,
 )
 from bankd.embedded.node import ManagedNode, configure, identity_if_any
-from bankd.embedded.run import CLOSED, Run, dial_within_process
+from bankd.embedded.run import CLOSED, Run, dial_host
 from bankd.errors import (
     CannotEmbed,
     Code,
@@ -185,7 +183,7 @@ class SharedNode(ManagedNode):
     def _has_host(self) -> bool:
         """Return whether a process listens in the folder. Raises NodeError if its socket takes no connection."""
         try:
-            connection = _dial_host(self._folder)
+            connection = dial_host(self._folder)
         except BlockingIOError:
             raise DataDirLocked(_other_host(self._folder).silence.message) from None
         except OSError as error:
@@ -286,7 +284,7 @@ class SharedNode(ManagedNode):
           Unavailable: the socket takes no connection.
         """
         try:
-            connection = _dial_host(self._folder)
+            connection = dial_host(self._folder)
         except BlockingIOError:  # The host is alive and holds the lock, so a takeover would fail.
             self._host = _other_host(self._folder)
             raise Unavailable(self._host.silence) from None
@@ -331,10 +329,6 @@ class SharedNode(ManagedNode):
             run.stop()
             raise
         return run
-
-
-def _dial_host(folder: Path) -> socket | None:
-    return dial(folder) if HAS_UNIX_SOCKETS else dial_within_process(folder)
 
 
 def _require_in_place(bank: KnownBank) -> None:

@@ -11,6 +11,7 @@ import anyio
 import pytest
 
 from bankd import open_bank, open_bank_async
+from bankd.base.system.os_files import lock_file
 from bankd.cli.demo.local_cluster import free_ports
 from bankd.cli.main import main
 from bankd.client import NO_FLOOR, legs
@@ -58,6 +59,25 @@ def test_clients_of_one_process_share_a_folder_and_take_it_over():
         host.close()
         other.transfer("cards", "ann", 1)
         assert other.get_balance("ann").balance == 2
+
+
+def test_settings_of_production_work_again_and_again():
+    opened().close()
+    production = {"shared": True, "create": False, "backup": "archive"}
+    for _ in range(2):
+        with opened(**production) as host, opened(**production) as other:
+            paid = other.transfer("cards", "ann", 1)
+            host.backup.wait(timeout_s=120)
+            assert host.backup.status().stored_index >= paid.index
+
+
+def test_lock_can_become_a_shared_one_as_on_linux():
+    with open("lock", "wb") as first, open("lock", "rb") as second:
+        lock_file(first.fileno())
+        with pytest.raises(BlockingIOError):
+            lock_file(second.fileno(), shared=True)
+        lock_file(first.fileno(), shared=True)
+        lock_file(second.fileno(), shared=True)
 
 
 def test_killed_process_frees_the_folder_and_loses_nothing():

@@ -73,4 +73,5 @@ def test_printed_advice_can_be_pasted():
         bank.create_account("bob")
         bank.transfer("ann", "bob", 30_00, tx_id="invoice #17")
     said = cmd('bankctl --data bank transfer ann bob 1.00 --tx-id "invoice #17"', ok=False)
-    assert "30.00" in cmd(re.search(r"see: (bankctl [^;]*)", said)[1] + " --data bank")
+    assert "ID_CONFLICT" in said
+    assert "30.00" in cmd(re.search(r"see: (bankctl [^;)]*)", said)[1] + " --data bank")

@@ -104,13 +104,13 @@ pwrite: Final[Callable[[int, bytes | bytearray, int], int]] = getattr(os, "pwrit
 
 
 def lock_file(descriptor: int, *, shared: bool = False) -> None:
-    """Lock a file until it is closed or the process ends. On Windows a lock is never shared.
+    """Lock a file until it is closed or the process ends.
 
     Raises:
       BlockingIOError: another process holds the lock.
     """
     if sys.platform == "win32":
-        windows_files.lock_file(descriptor)
+        windows_files.lock_file(descriptor, shared=shared)
     elif fcntl is not None:
         fcntl.flock(descriptor, (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | fcntl.LOCK_NB)
 

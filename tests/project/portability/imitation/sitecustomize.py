@@ -18,7 +18,7 @@ from types import SimpleNamespace
 
 SYSTEM = os.environ["IMITATED_SYSTEM"]
 F_FULLFSYNC = 51
-GENERIC_WRITE, OPEN_ALWAYS = 0x4000_0000, 4
+GENERIC_WRITE, OPEN_ALWAYS, LOCKFILE_EXCLUSIVE_LOCK, ERROR_LOCK_VIOLATION = 0x4000_0000, 4, 2, 33
 
 
 def is_called_by_us():
@@ -94,22 +94,24 @@ def imitate_windows():
         found = statvfs(path)
         return SimpleNamespace(total=found.f_blocks * found.f_frsize, free=found.f_bavail * found.f_frsize)
 
-    def locking(descriptor, mode, _size):
+    def lock(handle, flags, *_):
         try:
-            flock(descriptor, mode)
+            fcntl.flock(handle, (fcntl.LOCK_EX if flags & LOCKFILE_EXCLUSIVE_LOCK else fcntl.LOCK_SH) | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise PermissionError(errno.EACCES, os.strerror(errno.EACCES)) from None
+            return False
+        return True
+
+    def unlock(handle, *_):
+        fcntl.flock(handle, fcntl.LOCK_UN)
 
     def add_reader(*arguments):
         raise NotImplementedError("the proactor loop watches no sockets")
 
     real_select, select.select = select.select, select_of_winsock
-    flock, exclusive = fcntl.flock, fcntl.LOCK_EX | fcntl.LOCK_NB
     sys.addaudithook(refuse_open_file)
-    sys.modules["msvcrt"] = SimpleNamespace(
-        locking=locking, LK_NBLCK=exclusive, LK_UNLCK=fcntl.LOCK_UN, open_osfhandle=lambda handle, _flags: handle
-    )
-    ctypes.WinDLL = lambda *_, **__: SimpleNamespace(CreateFileW=create_file)
+    sys.modules["msvcrt"] = SimpleNamespace(get_osfhandle=int, open_osfhandle=lambda handle, _flags: handle)
+    ctypes.WinDLL = lambda *_, **__: SimpleNamespace(CreateFileW=create_file, LockFileEx=lock, UnlockFileEx=unlock)
+    ctypes.get_last_error = lambda: ERROR_LOCK_VIOLATION
     statvfs, shutil.disk_usage, os.O_NOINHERIT = os.statvfs, disk_usage, 0
     sys.modules.update(dict.fromkeys(["fcntl", "termios", "tty", "resource", "pwd", "grp"]))
     asyncio.SelectorEventLoop.add_reader = add_reader
