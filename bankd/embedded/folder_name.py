@@ -25,7 +25,7 @@ _SLIPS_IN_NAME: Final = {
     rf"(?i)^{SCHEME}\W?(//|\\\\)": f"is not the {SCHEME}:// of a URL",
     r"(^|//)[^/]+:[0-9]{4,5}(?=[/?]|$)": f"is an address without {SCHEME}:// before it",
     r"^[A-Z_]+=": "is the start of an assignment",
-    r"(?i)^\w*:?:memory:|[?&]mode=memory\b": f"means memory to other databases, but here only {MEMORY!r} alone does",
+    r"(?i)^\w*:?:memory:\w*|[?&]mode=memory\b": f"means memory to other databases, but here only {MEMORY!r} alone does",
 }
 # The same for each folder that would be made.
 _SLIPS_IN_PART: Final = {
