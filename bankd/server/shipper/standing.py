@@ -76,7 +76,19 @@ class Standing:
             )
             if is_possible and (own is None or self._has_moved(own, timeline)):
                 own = timeline
-        return own
+        return None if own is not None and own.is_replaced and self._may_be_kept(own) else own
+
+    def _may_be_kept(self, replaced: Timeline) -> bool:
+        """Whether this may be the kept bank, although only a replaced timeline fits it.
+
+        A choice also replaces the kept bank's earlier timelines. If a copy then continues the kept timeline, only these
+        still fit the original. That is a new fork, and must not keep the original from opening.
+        """
+        if self._is_noted(replaced):
+            return False
+        kept = [one for one in self.timelines if not one.is_replaced and one.generation == self.generation]
+        is_guess = not self._is_certain(replaced)
+        return any(is_guess or self._is_noted(one) or follows(one, replaced) for one in kept)
 
     def _has_moved(self, earlier: Timeline, later: Timeline) -> bool:
         """Whether the later of two possible timelines is the bank's own."""

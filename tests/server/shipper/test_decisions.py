@@ -2,6 +2,7 @@
 
 import pytest
 
+from bankd.backup.changes import keep_timeline
 from bankd.core.ledger.queries import FirstAccount
 from bankd.errors import ArchiveForeign, ArchiveForked, MomentNotFound
 from bankd.server.shipper import bases, buffer, core
@@ -261,3 +262,15 @@ def test_the_requests_of_a_start_do_not_grow_with_the_timelines(world, monkeypat
         write(world, world.bank)
     assert {int(name.split("/")[1]) for name in read if name.startswith(objects.TIMELINES)} <= {7, 8, 9, 10}
     assert (len(world.check()), world.forked()) == (9, [])
+
+
+def test_a_copy_that_continues_the_kept_timeline_does_not_make_the_original_a_replaced_bank(world):
+    repair = world.start_shipper(repair=True)
+    world.run(2)
+    write(world, world.bank, seconds=5)
+    keep_timeline(world.catalog, 2, world.now_ns)
+    world.kill(repair)
+    world.start_shipper(copy := world.bank.copy())
+    write(world, copy)
+    write(world, world.bank, seconds=5)
+    assert world.forked() == [2, 3]

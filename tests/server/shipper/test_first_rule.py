@@ -14,7 +14,7 @@ import pytest
 
 from bankd.backup.changes import keep_timeline
 from bankd.backup.inspection import verdict_of
-from bankd.errors import ArchiveDamaged, BankReplaced
+from bankd.errors import ArchiveDamaged, ArchiveUnusable, BankReplaced
 from bankd.storage.archive import fetching
 from bankd.storage.archive.check import check_archive
 from tests.markers import marked
@@ -27,7 +27,7 @@ MISHAPS = ["nothing", "remove an object", "remove an object", "put an older copy
 class History:
     def __init__(self, seed):
         self.world = world = World(seed)
-        world.expected_errors = ArchiveDamaged, BankReplaced
+        world.expected_errors = ArchiveDamaged, ArchiveUnusable, BankReplaced
         self.random, self.bank = world.random, world.bank
         self.notes = self.random.choice([None, new_notes()])  # The shippers of a folder share theirs.
         self.shippers = [world.start_shipper(notes=self.notes) for _ in range(self.random.choice([1, 2]))]
@@ -68,7 +68,10 @@ class History:
     def ship_again(self, shipper):
         """Write without faults, and wait as `bank.backup.wait` does. Return the answer, or None if none comes."""
         self.bank.append()
-        self.written_ns, ticket = self.world.now_ns, shipper.request()
+        self.written_ns = self.world.now_ns
+        self.world.run(0.1, POLL_S)  # A read that is on its way may have the first write, under an earlier time.
+        self.bank.append()
+        ticket = shipper.request()
         for _ in range(30):
             self.world.run(1, POLL_S)
             if shipper.answer.ticket >= ticket:
@@ -76,7 +79,7 @@ class History:
         return None
 
     def check(self):
-        """Check with the age of the last write."""
+        """Check with the age of the last writes."""
         now_ns = self.world.now_ns
         return verdict_of(check_archive(self.world.catalog), now_ns, (now_ns - self.written_ns) / S)
 
