@@ -6,6 +6,7 @@ they do in the simulation. The threads are daemons: a store that hangs must not 
 
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from math import inf
@@ -21,7 +22,6 @@ from bankd.server.shipper.source import Clocks
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.fetching import take_step
 from bankd.storage.archive.store import Store
-from bankd.storage.archive.together import Together
 from bankd.storage.replica.jobs import Work, run_blocking
 
 POLL_S: Final = 0.1  # between two rounds of a job that had nothing more to do
@@ -30,6 +30,7 @@ HURRY_S: Final = 1.0
 FINISH_S: Final = 5.0  # how long a program that ends waits for the last writes to be shipped
 # A slow store that works gets the time for so many round trips, which the first base of a small bank needs.
 ROUND_TRIPS: Final = 30
+STEPS_TIMED: Final = 8  # The slowest of the last steps of `ship` counts as a round trip. Many steps only ask the bank.
 SLOW_STORE_S_MAX: Final = 30.0
 RETRY_S_MAX: Final = 2.0  # After failures the pause doubles up to this.
 BASE_RETRY_S_MAX: Final = 20.0  # Each try of a base may make a node write and send a whole snapshot.
@@ -66,7 +67,7 @@ class RunningShipper:
         self._tickets: set[int] = set()  # of the callers who still wait
         self._running = 0
         self._hurry_until_s = -inf
-        self._round_trip_s = 0.0  # of the last requests that `ship` has sent together
+        self._steps_s = deque([0.0], maxlen=STEPS_TIMED)
         self._noted: tuple[object, float] = None, -inf  # the last progress in the notes, and its time
 
     def start(self) -> None:
@@ -99,7 +100,8 @@ class RunningShipper:
         """
         began_s = real_monotonic()
         while not self.wait_until(is_reached, min(timeout_s, POLL_S)):
-            needed_s = 0 if self.health.failure else min(ROUND_TRIPS * self._round_trip_s, SLOW_STORE_S_MAX)
+            round_trip_s = max(self._steps_s.copy())
+            needed_s = 0 if self.health.failure else min(ROUND_TRIPS * round_trip_s, SLOW_STORE_S_MAX)
             if real_monotonic() >= began_s + max(timeout_s, needed_s):
                 return False
         return True
@@ -166,8 +168,7 @@ class RunningShipper:
             self._take_step(step)
         finally:
             self.health.asked_at_s = inf
-        if isinstance(step, Together):
-            self._round_trip_s = real_monotonic() - asked_at_s
+        self._steps_s.append(real_monotonic() - asked_at_s)
 
     def _take_step(self, step: Callable[[], None]) -> None:
         if self.is_stopped:

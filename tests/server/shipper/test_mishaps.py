@@ -18,7 +18,7 @@ from bankd.storage.archive.folder_store import FolderStore
 from tests.bankctl.harness import bankctl
 from tests.faults.processes.harness.disks import small_disk
 from tests.requirements import needs_root
-from tests.server.shipper.harness import ends, pay
+from tests.server.shipper.harness import ends, open_accounts, pay
 from tests.storage.archive.reading.archives import objects_in
 from tests.waiting import GIVE_UP_S
 
@@ -184,12 +184,15 @@ def test_a_bank_opens_beside_a_damaged_archive_and_ships_after_the_repair(folder
     assert (checked.faults, checked.timeline, checked.index) == ((), 2, index)
 
 
-def test_a_short_program_reaches_a_store_that_is_slower_than_its_time_to_close(folder, in_folder, monkeypatch):
+def test_a_short_program_reaches_a_store_that_is_slower_than_its_time_to_close(tmp_path, in_folder, monkeypatch):
     using = FolderStore._using
     monkeypatch.setattr(FolderStore, "_using", lambda store: time.sleep(0.2) or using(store))
     monkeypatch.setattr(backup, "FINISH_S", 0.5)
     monkeypatch.setattr("bankd.server.shipper.threads.ROUND_TRIPS", 150)  # The machine may be busy.
-    assert [run(folder, in_folder)] == ends(in_folder)
+    with opened(tmp_path / "new", in_folder) as bank:
+        open_accounts(bank)
+        index = pay(bank)
+    assert ends(in_folder) == [index]
 
 
 def test_a_write_without_a_backup_warns_once_unless_a_process_ships(folder, in_folder, caplog):
