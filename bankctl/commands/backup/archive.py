@@ -82,7 +82,7 @@ def _lines(row: Row) -> str:
 def check(context: CommandContext, *, archive: str, max_age: float | None, replay: bool) -> Exit:
     with context.printer.progress() as progress:
         opened = Archive(archive, report=progress.report, warn=context.printer.warn)
-        checked = opened.check(max_age=None if max_age is None else timedelta(seconds=max_age), replay=replay)
+        checked = opened.check(max_age=None if max_age is None else to_timedelta(max_age), replay=replay)
     for warning in checked.warnings:
         context.printer.warn(warning)
     lines, faults = [f"archive  {opened.location}"], checked.faults
@@ -99,6 +99,13 @@ def check(context: CommandContext, *, archive: str, max_age: float | None, repla
     row = {**row, "ok": not faults, "faults": "\n".join(faults) or None}
     context.printer.record(Record(CHECKED, row, "\n".join([*map(one_line, lines), verdict])))
     return Exit.UNHEALTHY if faults else Exit.OK
+
+
+def to_timedelta(seconds: float) -> timedelta:
+    """A flag may name a time that is shorter or longer than any timedelta. The nearest one has the same effect."""
+    if seconds >= timedelta.max.total_seconds():
+        return timedelta.max
+    return max(timedelta(seconds=seconds), timedelta.resolution)
 
 
 def extract(

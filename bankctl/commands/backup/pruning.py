@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from datetime import timedelta
 from typing import Final
 
+from bankctl.commands.backup.archive import to_timedelta
 from bankctl.errors import Reached, usage
 from bankctl.printing.columns import INT, TEXT, YES_NO, Column, Row
 from bankctl.printing.output import Record
@@ -35,7 +35,8 @@ def prune(
     opened = Archive(archive, report=report)
     with context.printer.progress() as progress, _as_usage():
         if drop is None:
-            pruned = opened.prune(keep=timedelta(seconds=keep or 0), dry_run=dry_run)
+            assert keep is not None, "one of the two flags is given"
+            pruned = opened.prune(keep=to_timedelta(keep), dry_run=dry_run)
         else:
             pruned = opened.drop(drop, dry_run=dry_run, confirm=None if yes or dry_run else confirm)
     for warning in pruned.warnings:

@@ -34,7 +34,7 @@ EFFECTS = {
     "run --data old --once [--metrics 127.0.0.1:{taken}]": "in use",
     "run --data old --once [--new-base]": "timeline 2",
     "check [--max-age 2m]": "may be missing",
-    "check [--max-age 36500d|--max-age 1d]": "may be missing",
+    "check [--max-age 99999999999d|--max-age 0.0000001s]": "may be missing",
     "check [--replay]": "every object was replayed",
     "prune [--keep 1m|--keep 30d]": "deleted 2 bases and 5 log objects",
     "prune --keep 1m [--dry-run]": "3 bases are left",
