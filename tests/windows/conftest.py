@@ -13,3 +13,4 @@ def in_a_users_folder(tmp_path, monkeypatch):
     (folder := tmp_path / "Zoë 李").mkdir()
     monkeypatch.chdir(folder)
     monkeypatch.setenv("PYTHONIOENCODING", "utf-8")
+    monkeypatch.setenv("BANKCTL_TIMEOUT", "120s")  # Under wine, its imports alone can take the usual 5 s.
