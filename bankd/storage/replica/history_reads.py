@@ -54,7 +54,7 @@ from bankd.types import LogIndex, TimeNs
 BLOCKS_STEP: Final = 8
 IDS_STEP: Final = 256  # looked up in the id index
 STORED_BYTES_MAX: Final = 256 << 10  # the limit for the undecoded blocks in one answer
-PAGE_BLOCKS_STEP: Final = 48  # Most pages then need one step. A scan takes BLOCKS_STEP, because other reads wait.
+PAGE_BLOCKS_STEP: Final = 32  # Most pages then need one step. A scan takes BLOCKS_STEP, because other reads wait.
 BLOCKS_MAX: Final = 1_000  # for one part of a page: an account's transfers may each be in another block
 NEAR_ROWS: Final = 128  # For rows that are this close, decoding their whole block is quicker.
 ROWS_PER_BLOCK: Final = 10  # looking at this many rows takes as long as reading one block

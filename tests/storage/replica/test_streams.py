@@ -254,10 +254,11 @@ def test_a_merge_of_the_index_that_cannot_open_a_file_is_left_for_later(tmp_path
     assert node.logged == [SnapshotEvent.INDEX_NOT_TIDIED]
 
 
-def test_rows_for_an_entry_are_read_before_the_pages_that_clients_asked_for_earlier(tmp_path, bank):
+def test_rows_for_an_entry_are_read_before_the_pages_that_clients_asked_for_earlier(tmp_path, bank, monkeypatch):
+    monkeypatch.setattr(history_reads, "PAGE_BLOCKS_STEP", 1)
     node = Node(tmp_path / "n1")
     node.take(bank.ledger)
-    pages = [bank.ledger.read(ListTransfers("a", limit=limit)) for limit in (1, 2, 3)]
+    pages = [bank.ledger.read(ListTransfers("a", limit=limit)) for limit in (10, 20, 30)]
     node.manager.handle_effects(Effects(wanted=(*pages, bank.ledger.read(GetTransfer("t1")))))
     works = [work for queue in node.manager.job_queues if (work := queue.next_work()) is not None]
     while not node.posted:
@@ -267,9 +268,21 @@ def test_rows_for_an_entry_are_read_before_the_pages_that_clients_asked_for_earl
     assert isinstance(node.posted[0].wanted, RowsWanted)
 
 
+def test_a_short_page_does_not_wait_for_the_end_of_a_scan(tmp_path, bank, monkeypatch):
+    monkeypatch.setattr(history_reads, "BLOCKS_STEP", 1)
+    node = Node(tmp_path / "n1")
+    node.take(bank.ledger)
+    scan, page = map(bank.ledger.read, (ListTransfers(text="tulips"), ListTransfers("a", limit=1)))
+    node.manager.handle_effects(Effects(wanted=(scan, page)))
+    while (work := node.manager.history.reading_pages.next_work()) is not None:
+        run_blocking(work)
+    assert [read.wanted for read in node.posted] == [page, scan]
+
+
 def test_a_page_of_changes_is_read_a_few_blocks_at_a_time(tmp_path, bank, monkeypatch):
     """Entries that need old transfers wait for each such step."""
     monkeypatch.setattr(history_reads, "BLOCKS_STEP", 1)
+    monkeypatch.setattr(history_reads, "PAGE_BLOCKS_STEP", 1)
     monkeypatch.setattr(history_reads, "ROWS_MAX", FILE_ROWS)  # each of these files is one block
     node = Node(tmp_path / "n1")
     node.take(bank.ledger)

@@ -175,7 +175,8 @@ def test_a_list_by_value_date_reads_only_the_blocks_that_may_match(account, newe
     history = HistoryFiles(files.store, files.written.files)
     read = run_blocking(read_history(history, bank.ledger.ledger.read(query)))
     assert sorted(one.record.tx_id for one in read.transfers) == checkout(2).row_ids[1:]
-    assert (history.blocks_read, read.next_row) == (1, None)
+    lookups_of_account = 0 if account is None else 1
+    assert (history.blocks_read, read.end.next_row) == (1 + lookups_of_account, None)
 
 
 @pytest.mark.seeds
