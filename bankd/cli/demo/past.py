@@ -1,20 +1,16 @@
 """Give a new demo cluster the marketplace's past: import it into a folder, and restore each node from its snapshot."""
 
-import secrets
 import shutil
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from pathlib import Path
 
-from bankd.base.config import Config
+from bankd.backup.new_cluster import restore_file
 from bankd.base.config.load import load_config
 from bankd.base.system.temporary import temporary_folder
 from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.cli.demo.marketplace import Marketplace, order_times
-from bankd.cli.offline.restore import restore
 from bankd.client.toolkit.options import DEFAULT_ENDPOINT
 from bankd.embedded import import_history
-from bankd.storage.files.disk import OsDisk
-from bankd.storage.replica.files import open_snapshot
 
 
 def install_past(cluster: LocalCluster) -> None:
@@ -27,7 +23,7 @@ def install_past(cluster: LocalCluster) -> None:
         for config in configs:
             # Restored nodes and new ones would refuse each other at the next start with --keep.
             undo.callback(shutil.rmtree, config.node.data_dir, ignore_errors=True)
-            _restore(snapshot, config)
+            restore_file(snapshot, config)
         undo.pop_all()
 
 
@@ -39,8 +35,3 @@ def _import_past(folder: Path) -> Path:
         with path.open("wb") as file:  # The endpoint is only the name of an embedded node, and is not dialled.
             bank.cluster.fetch_snapshot(bank.cluster.snapshot(), file.write, endpoint=DEFAULT_ENDPOINT)
     return path
-
-
-def _restore(snapshot: Path, config: Config) -> None:
-    with closing(open_snapshot(snapshot)) as backup:
-        restore(backup, config, OsDisk(), lambda: secrets.randbits(64))
