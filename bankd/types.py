@@ -239,7 +239,7 @@ class Starts:
 
     @property
     def nonce(self) -> int:
-        """That of the present start."""
+        """The nonce of the present start."""
         return self.nonces[0]
 
 

@@ -14,7 +14,7 @@ from bankd.core.ledger.validation import ids_well_formed
 from bankd.errors import AccountNotFound, BankError, NotATransfer
 from bankd.types import DEFAULT_CURRENCY, AtLeast, Currency, LegKind, LogIndex, TransferStatus
 
-ONE_BY_ONE_MAX: Final = 16  # more are asked for side by side, which takes trio and its 0.1 s to load
+ONE_BY_ONE_MAX: Final = 16  # more are asked for concurrently, which takes trio and its 0.1 s to load
 LISTED_IN_TIME_OF_ONE: Final = 20  # so many accounts are listed in the time that it takes to ask for one balance
 SHOWN_EVERY: Final = 1000  # answers: on a terminal the progress is shown
 
@@ -157,14 +157,14 @@ class Lookups:
         if len(ids) > ONE_BY_ONE_MAX:
             from bankctl.session.tasks import run_in_time
 
-            return run_in_time(self._context, lambda: self._side_by_side(call, ids, options))
+            return run_in_time(self._context, lambda: self._ask_concurrently(call, ids, options))
         found = {}
         for id_ in ids:
             with if_known():
                 found[id_] = getattr(self._context.bank, call)(id_, timeout_s=self._left_s(), **options)
         return {id_: answer for id_, answer in found.items() if answer is not None}
 
-    async def _side_by_side(self, call: str, ids: Sequence[str], options: Mapping[str, object]) -> dict[str, Any]:
+    async def _ask_concurrently(self, call: str, ids: Sequence[str], options: Mapping[str, object]) -> dict[str, Any]:
         from bankctl.session.tasks import for_each
         from bankd.client import BankClient
 

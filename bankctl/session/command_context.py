@@ -306,7 +306,7 @@ class Explainer:
         self._printer = printer
         self._lock = Lock()  # a thread that prints while the interpreter ends would abort it
         self._is_over = False
-        self._timer = Timer(EXPLAIN_AFTER_S, self._tell)
+        self._timer = Timer(EXPLAIN_AFTER_S, self._explain_wait)
         self._timer.daemon = True
         self._timer.start()
 
@@ -316,7 +316,7 @@ class Explainer:
         with self._lock:
             self._is_over = True
 
-    def _tell(self) -> None:
+    def _explain_wait(self) -> None:
         trouble = self._find_trouble()
         limit = "" if self._limit_s is None else f", for {self._limit_s:g} s at most"
         with self._lock:

@@ -79,7 +79,7 @@ class Books:
                 read=mode,
                 timeout_s=self.timeout_s,
             )
-        except AccountNotFound:  # It was opened after these days.
+        except AccountNotFound:  # The account was opened after these days.
             return []
         paid = [
             (line, line.transfer)

@@ -166,7 +166,7 @@ def also_listening(environment: Environment, listener: FolderListener, beside: s
 
     async def listen(address: str) -> Listeners:
         others = await environment.listen(address)
-        if address != beside:  # It is that of the HTTP pages.
+        if address != beside:  # This is the address of the HTTP pages.
             return others
         listener.listen()
         return [*others, listener]

@@ -180,7 +180,7 @@ class PastMoment:
 
     @property
     def is_far_end(self) -> bool:
-        """Whether --at is a day such as 9999-12-31. `before` is then the last possible time, which nobody has typed."""
+        """Whether --at is a day such as 9999-12-31. `before` is then the last possible time, and not the typed one."""
         return self.before == TIME_NS_MAX
 
     def future_warning(self, consequence: str) -> str:

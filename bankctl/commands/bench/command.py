@@ -83,7 +83,7 @@ async def measure(context: CommandContext, plan: "Plan", verify: bool) -> Exit:
 
 
 class Report:
-    """Lines as they come where lines are the form; one table, CSV or JSON document at the end elsewhere."""
+    """Prints each interval at once as text or JSON lines. A table, CSV or JSON document is printed at the end."""
 
     def __init__(self, printer: Printer) -> None:
         self._printer = printer

@@ -126,20 +126,20 @@ class Load:
 
         await for_each(self._accounts, open_one)
 
-    async def run(self, tell: Callable[[Interval], None]) -> Interval:
+    async def run(self, report: Callable[[Interval], None]) -> Interval:
         """Send until the time is up, or until SIGINT (`interrupted`); report every second, and return the whole."""
         started_at = trio.current_time()
-        told = Latencies()
+        reported = Latencies()
         async with trio.open_nursery() as nursery:
             await nursery.start(self._stop_on_interrupt, nursery.cancel_scope)  # before the first call
-            nursery.start_soon(self._tell_every_second, started_at, told, tell)
+            nursery.start_soon(self._report_every_second, started_at, reported, report)
             async with trio.open_nursery() as callers:
                 for _ in range(self._plan.concurrency):
                     callers.start_soon(self._call, perf_counter() + self._plan.duration_s)
             nursery.cancel_scope.cancel()
-        told.merge(self._latencies)
+        reported.merge(self._latencies)
         elapsed_s = trio.current_time() - started_at
-        return Interval(elapsed_s, elapsed_s, self._errors, self._ops, self._ops, told)
+        return Interval(elapsed_s, elapsed_s, self._errors, self._ops, self._ops, reported)
 
     async def _stop_on_interrupt(self, scope: trio.CancelScope, *, task_status: trio.TaskStatus[None]) -> None:
         with trio.open_signal_receiver(signal.SIGINT) as signals:
@@ -148,15 +148,21 @@ class Load:
                 self.interrupted = True
                 scope.cancel()
 
-    async def _tell_every_second(self, started_at: float, told: Latencies, tell: Callable[[Interval], None]) -> None:
-        ops_told, told_at = 0, started_at
+    async def _report_every_second(
+        self, started_at: float, reported: Latencies, report: Callable[[Interval], None]
+    ) -> None:
+        ops_reported, reported_at = 0, started_at
         for second in count(1):
             await trio.sleep_until(started_at + second)
             latencies, self._latencies = self._latencies, Latencies()
             now = trio.current_time()
-            tell(Interval(now - started_at, now - told_at, self._errors, self._ops - ops_told, self._ops, latencies))
-            told.merge(latencies)
-            ops_told, told_at = self._ops, now
+            report(
+                Interval(
+                    now - started_at, now - reported_at, self._errors, self._ops - ops_reported, self._ops, latencies
+                )
+            )
+            reported.merge(latencies)
+            ops_reported, reported_at = self._ops, now
 
     async def _call(self, until: float) -> None:
         """One caller."""

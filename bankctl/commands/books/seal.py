@@ -14,7 +14,7 @@ from bankctl.session.command_context import CommandContext
 from bankd.base.cluster_view import NodeView
 from bankd.base.system.file_errors import unwritable
 from bankd.base.system.temporary import temporary_path, write_new_files
-from bankd.books.export.sources import BackupSource, Source
+from bankd.books.export.sources import BackupSource, BankSource
 from bankd.books.seal.chains import Stretch, end_of
 from bankd.books.seal.seal_file import read_seal, seal_text
 from bankd.books.seal.seals import Comparison, ReportProgress, Seal, check_seal, make_seal
@@ -82,7 +82,7 @@ def _check_nodes(context: CommandContext, seal: Seal, name: str | None) -> list[
     return findings
 
 
-def _check_source(context: CommandContext, seal: Seal, name: str, source: Source) -> list[Row]:
+def _check_source(context: CommandContext, seal: Seal, name: str, source: BankSource) -> list[Row]:
     with closing(source), _progress(context) as report_progress:
         verdict = check_seal(seal, source, report_progress)
     if verdict.matches:
@@ -132,7 +132,7 @@ def _count(count: int, noun: str) -> str:
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
 
 
-def _open_nodes(context: CommandContext, nodes: list[NodeView]) -> Source:
+def _open_nodes(context: CommandContext, nodes: list[NodeView]) -> BankSource:
     return open_nodes(context, nodes, LINEARIZABLE, "a seal", "use a token without --read-prefix")
 
 

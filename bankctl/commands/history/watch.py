@@ -103,20 +103,20 @@ def pages(
     context: CommandContext, account: str | None, after: str | None, kinds: tuple[LegKind, ...], read: ReadMode
 ) -> Iterator[ChangesPage]:
     """Yield page after page, and say once why none comes. Raises CommandFailed: the time of the command is over."""
-    told = ""
+    last_warning = ""
 
-    def tell(error: BankError) -> None:
-        nonlocal told
-        if str(error) != told:
+    def warn_once(error: BankError) -> None:
+        nonlocal last_warning
+        if str(error) != last_warning:
             context.printer.note(f"no node answers: {error} (trying again)")
-        told = str(error)
+        last_warning = str(error)
 
     bank, left_s = context.bank, context.left_s()
     timeout_s = min(left_s or HISTORY_S, HISTORY_S)
     for page in bank.watch_pages(
-        account, after=after, kinds=kinds, read=read, timeout_s=timeout_s, duration_s=left_s, on_error=tell
+        account, after=after, kinds=kinds, read=read, timeout_s=timeout_s, duration_s=left_s, on_error=warn_once
     ):
-        told = ""
+        last_warning = ""
         if page.rollback is not None:
             context.printer.warn_now(str(page.rollback), {"rollback": page.rollback.to_dict()})
         yield page

@@ -59,7 +59,7 @@ class Fault:
 
 
 @attrs.frozen
-class Source:
+class ParsedFile:
     """The file: what it gives, and where in it each key stands."""
 
     path: str
@@ -67,7 +67,7 @@ class Source:
     lines: Mapping[str, int]
 
     @classmethod
-    def read(cls, path: str) -> "Source":
+    def read(cls, path: str) -> "ParsedFile":
         text = read_text(path)
         try:
             return cls(path, tomllib.loads(text), key_lines(text))
@@ -101,12 +101,12 @@ def load_config(
     Raises:
       ConfigInvalid: with every fault found, those of the file first, in the order of its lines.
     """
-    source = Source.read(path)
+    source = ParsedFile.read(path)
     faults: list[Fault] = []
     return merge(source, [*from_environ(environ), *from_overrides(overrides, faults)], faults, role)
 
 
-def merge(source: Source, others: Sequence[GivenValue], faults: list[Fault], role: Role | None) -> LoadedConfig:
+def merge(source: ParsedFile, others: Sequence[GivenValue], faults: list[Fault], role: Role | None) -> LoadedConfig:
     """Merge the values of `source` with `others`, which take precedence, and check them. Raises as `load_config`.
 
     `faults` are the faults that were found so far.
@@ -204,7 +204,7 @@ def missing(place: GivenValue, key: str) -> Fault:
     return fault(attrs.evolve(place, key=key), f"is missing (in [{section}]: {name} = {SETTINGS[key].sample})")
 
 
-def conflict_fault(conflict: Conflict, given: Mapping[str, GivenValue], source: Source) -> Fault:
+def conflict_fault(conflict: Conflict, given: Mapping[str, GivenValue], source: ParsedFile) -> Fault:
     """Show a conflict at the first of its keys that was given; its message is about the first one."""
     place = next((given[key] for key in conflict.keys if key in given), source.place(conflict.keys[0]))
     return fault(attrs.evolve(place, key=conflict.keys[0]), conflict.message)

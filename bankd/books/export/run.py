@@ -10,7 +10,7 @@ import pyarrow as pa
 from bankd.books.export.accounts import Accounts, currencies_table
 from bankd.books.export.folder import OTHER_FOLDER, ExportFolder
 from bankd.books.export.history import OPENING, History
-from bankd.books.export.sources import Source
+from bankd.books.export.sources import BankSource
 from bankd.errors import FileUnusable
 from bankd.storage.history.format import HistoryBlock
 
@@ -28,7 +28,7 @@ class Exported:
     index: int  # the last log entry that the accounts and the rows include
 
 
-def export(source: Source, folder: ExportFolder, watch: Watch) -> Exported:
+def export(source: BankSource, folder: ExportFolder, watch: Watch) -> Exported:
     """Bring the folder up to the state of the source. Raises as these two do.
 
     Raises:
@@ -60,7 +60,7 @@ def _check_accounts(folder: ExportFolder, accounts: Accounts) -> None:
         raise _later(folder, "accounts")
 
 
-def _new_tables(source: Source, folder: ExportFolder, accounts: Accounts, history: History) -> Iterator[pa.Table]:
+def _new_tables(source: BankSource, folder: ExportFolder, accounts: Accounts, history: History) -> Iterator[pa.Table]:
     """Return the rows that the folder lacks.
 
     Its last row is read from the source, too, and compared before this returns. A row has the time of its log entry, so
@@ -84,7 +84,7 @@ def _new_tables(source: Source, folder: ExportFolder, accounts: Accounts, histor
     return chain([first[1:]], tables)
 
 
-def _blocks(source: Source, accounts: Accounts, row: int) -> Iterator[HistoryBlock]:
+def _blocks(source: BankSource, accounts: Accounts, row: int) -> Iterator[HistoryBlock]:
     """Yield the blocks from this row on. The accounts need earlier ones, too, if a node was behind the folder."""
     begin, end = min(row, accounts.first_new_row), accounts.head.transfers
     for block in source.blocks(begin, end) if begin < end else ():

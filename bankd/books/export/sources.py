@@ -29,7 +29,7 @@ T = TypeVar("T")
 TakeAccounts = Callable[[AccountRows, int], None]  # gets accounts as they were when the history had so many rows
 
 
-class Source(Protocol):
+class BankSource(Protocol):
     """A bank to export."""
 
     def read_accounts(self, take: TakeAccounts) -> StateHead:

@@ -9,7 +9,7 @@ from itertools import islice
 
 import attrs
 
-from bankd.books.export.sources import Source
+from bankd.books.export.sources import BankSource
 from bankd.books.seal.chains import Chain, Stretch, differing_stretches, end_of, make_chain
 from bankd.books.seal.records import Accounts, Record, row_records
 from bankd.core.ledger.state.blocks import StateHead
@@ -51,7 +51,7 @@ class Verdict:
         return self.accounts.matches and self.rows.matches
 
 
-def make_seal(source: Source, report_progress: ReportProgress) -> Seal:
+def make_seal(source: BankSource, report_progress: ReportProgress) -> Seal:
     """Seal all that the source has now. Raises as the source does."""
     accounts, head = _read_accounts(source)
     account_chain = make_chain(accounts.records(head.currencies), head.accounts)
@@ -59,7 +59,7 @@ def make_seal(source: Source, report_progress: ReportProgress) -> Seal:
     return Seal(head.applied_index, head.last_time_ns, account_chain, row_chain)
 
 
-def check_seal(seal: Seal, source: Source, report_progress: ReportProgress) -> Verdict:
+def check_seal(seal: Seal, source: BankSource, report_progress: ReportProgress) -> Verdict:
     """Compare the source with a seal. What was recorded after the seal is ignored. Raises as the source does."""
     accounts, head = _read_accounts(source)
     rows = _rows(source, accounts, min(end_of(seal.rows).count + 1, head.transfers), report_progress)
@@ -77,12 +77,12 @@ def _compare(chain: Chain, sealed_ns: int, records: Iterator[Record], present: i
     return Comparison(end_of(chain).count, present, differing, is_added_to)
 
 
-def _read_accounts(source: Source) -> tuple[Accounts, StateHead]:
+def _read_accounts(source: BankSource) -> tuple[Accounts, StateHead]:
     accounts = Accounts()
     return accounts, source.read_accounts(lambda rows, _known_rows: accounts.add(rows))
 
 
-def _rows(source: Source, accounts: Accounts, count: int, report_progress: ReportProgress) -> Iterator[Record]:
+def _rows(source: BankSource, accounts: Accounts, count: int, report_progress: ReportProgress) -> Iterator[Record]:
     """Yield the records of the first `count` rows."""
     for block in source.blocks(0, count):
         if block.first_row >= count:

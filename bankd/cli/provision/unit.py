@@ -76,7 +76,7 @@ WatchdogSec=60
 TimeoutStartSec=infinity
 TimeoutStopSec={stop_s}
 LimitNOFILE=65536
-# It would have keys and balances.
+# A core dump would contain keys and balances.
 LimitCORE=0
 UMask=0077
 

@@ -30,7 +30,7 @@ T = TypeVar("T")
 
 
 class SyncDriver:
-    """The calls of threads run side by side, each on a connection of the pool.
+    """The calls of threads run concurrently, each on a connection of the pool.
 
     A forked child makes its own sockets and locks at its first call. Those of the parent may be in use by threads that
     the child does not have.

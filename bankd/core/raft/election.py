@@ -133,7 +133,7 @@ class Election:
         match message:
             case VoteRequest():
                 if self._hears_leader() and not message.leadership_transfer:
-                    self._tell_if_removed(message)
+                    self._notify_if_removed(message)
                     return False
                 if not message.pre_vote:
                     self._become(Role.FOLLOWER, message.term, None, "newer_term")
@@ -257,7 +257,7 @@ class Election:
         for peer in state.other_voters:
             state.send(self._vote_request(peer, Term(state.term + 1), pre_vote=True))
 
-    def _tell_if_removed(self, message: VoteRequest) -> None:
+    def _notify_if_removed(self, message: VoteRequest) -> None:
         """Answer a node that a committed configuration excludes. Other requests get no answer."""
         state, newest = self._state, self._state.configurations.newest
         if message.sender not in newest.configuration.members and 0 < newest.index <= state.log.commit_index:

@@ -195,8 +195,8 @@ class SnapshotFailed:
 class ChunkRead:
     """The data read for a follower.
 
-    None: the snapshot cannot be read any more. `lacks_history`: the snapshot is sound, but not a history file that it
-    lists. Others would list it, too.
+    `data` is None if the snapshot cannot be read any more. With `lacks_history`, only a history file that it lists
+    cannot be read. The node then keeps the snapshot, because a new one would list the same file.
     """
 
     wanted: ChunkWanted

@@ -64,14 +64,14 @@ class HealthService:
         status = known.SERVING if serving else known.NOT_SERVING
         if status != self._status:
             self._status = status
-            await self._tell_watchers()
+            await self._notify_watchers()
 
     async def close(self) -> None:
         """Turn NOT_SERVING permanently and end the watches. A second call does nothing."""
         self._log_change(False, "")
         self._status = health_pb2.HealthCheckResponse.NOT_SERVING
         self._closed = True
-        await self._tell_watchers()
+        await self._notify_watchers()
 
     def _log_change(self, serving: bool, why: str) -> None:
         if serving is self._logged:
@@ -82,17 +82,17 @@ class HealthService:
         else:
             _log.info("health_changed serving=%s", str(serving).lower())
 
-    async def _tell_watchers(self) -> None:
+    async def _notify_watchers(self) -> None:
         """Send the state to each watcher that does not have it yet. The state may change again meanwhile."""
         watchers = list(self._watchers)
         for start in range(0, len(watchers), TOLD_AT_ONCE):
             for call in watchers[start : start + TOLD_AT_ONCE]:
-                self._tell(call)
+                self._notify(call)
             await trio.lowlevel.checkpoint()
 
-    def _tell(self, call: Call) -> None:
-        told = self._watchers.get(call, _UNKNOWN)
-        if told not in (_UNKNOWN, self._status):
+    def _notify(self, call: Call) -> None:
+        last_sent = self._watchers.get(call, _UNKNOWN)
+        if last_sent not in (_UNKNOWN, self._status):
             self._watchers[call] = self._status
             call.send(_response(self._status))
         if self._closed:

@@ -224,7 +224,7 @@ class Http2Connection:
         self.write(encode_frame(HEADERS, flags, stream.number, block))
 
     def send_last_fields(self, stream: Stream, block: bytes) -> None:
-        """They end the stream."""
+        """Send the header block that ends a stream, such as its trailers."""
         self.send_fields(stream, block, END_HEADERS | END_STREAM)
         self._close(stream)
 
@@ -384,7 +384,7 @@ class Http2Connection:
             self._take_data(END_STREAM, number, b"")
 
     def _take_later_fields(self, flags: int, number: int, fields: Fields | None) -> None:
-        """Those that open no stream."""
+        """Handle a header block that opens no stream, such as the trailers of a request."""
         stream = self.streams.get(number)
         if stream is not None and stream.client_ended:
             self.reset(stream, ErrorCode.STREAM_CLOSED)

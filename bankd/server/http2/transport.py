@@ -30,7 +30,7 @@ LINGER_CHECKS_MAX: Final = 5  # for a client to read the last answers, and close
 
 _log = logging.getLogger("bankd.grpc_server.transport")
 
-Work = Callable[[], None]
+Callback = Callable[[], None]
 
 
 class Turns(Protocol):
@@ -39,8 +39,8 @@ class Turns(Protocol):
     receive_bytes: int  # of one read
 
     def begin(self) -> None: ...  # some clients have sent something
-    def do_now(self, work: Work) -> bool: ...  # False: it is not done, because others wait, or there is no time
-    def post(self, caller: str, work: Work) -> None: ...  # have it done when it is the caller's turn
+    def do_now(self, work: Callback) -> bool: ...  # False: it is not done, because others wait, or there is no time
+    def post(self, caller: str, work: Callback) -> None: ...  # have it done when it is the caller's turn
 
 
 class NoTurns:
@@ -51,11 +51,11 @@ class NoTurns:
     def begin(self) -> None:
         pass
 
-    def do_now(self, work: Work) -> bool:
+    def do_now(self, work: Callback) -> bool:
         work()
         return True
 
-    def post(self, caller: str, work: Work) -> None:
+    def post(self, caller: str, work: Callback) -> None:
         raise AssertionError("nothing waits")
 
 

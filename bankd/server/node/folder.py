@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from bankd.base.config import Config, Role
-from bankd.base.config.load import Fault, GivenValue, Source, from_environ, from_overrides, merge
+from bankd.base.config.load import Fault, GivenValue, ParsedFile, from_environ, from_overrides, merge
 from bankd.base.config.settings import ListenSection
 from bankd.errors import ConfigInvalid, DataDirForeign, DataDirUnusable, DiskFailed
 from bankd.storage.files.disk import Disk, OsDisk
@@ -79,7 +79,7 @@ def folder_config(path: Path, identity: Identity | None, given: Sequence[GivenVa
         _require_known_beginning(path, identity)
         address = values.get("listen.advertise") or values.get("listen.address", ListenSection().address)
         cluster["bootstrap"] = [f"{node_id}={address}"]
-    source = Source(str(path), {"node": {"id": node_id, "data_dir": str(path)}, "cluster": cluster}, {})
+    source = ParsedFile(str(path), {"node": {"id": node_id, "data_dir": str(path)}, "cluster": cluster}, {})
     try:
         return merge(source, given, [], Role.NODE).config
     except ConfigInvalid as invalid:  # A wrong name or address would be reported again, for a key that was not given.

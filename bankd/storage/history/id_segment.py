@@ -113,7 +113,7 @@ def is_indexed(file: HistoryFile, names: Iterable[str]) -> bool:
     return any(int(found[1]) <= file.number <= int(found[2]) for found in filter(None, map(name.fullmatch, names)))
 
 
-class Source(Protocol):
+class MergeInput(Protocol):
     """An input of a merge: a `Table` or a `Segment`."""
 
     def part(self, number: int, parts: int) -> Table: ...
@@ -128,7 +128,7 @@ def _buckets_of(records: int) -> int:
     return 1 << max(1, records // BUCKET_RECORDS_MIN).bit_length() - 1
 
 
-def encode_segment(contents: Contents, sources: Sequence[Source], filter_bits: int) -> Iterator[bytes]:
+def encode_segment(contents: Contents, sources: Sequence[MergeInput], filter_bits: int) -> Iterator[bytes]:
     """Merge the sources into the bytes of a segment, and yield them part by part.
 
     `filter_bits` are the bits per record, or 0 for no filter. Raises SegmentUnusable if a source cannot be read.

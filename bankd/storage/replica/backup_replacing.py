@@ -49,7 +49,7 @@ def _would_be_lost(path: Path, draft: Path, new: SnapshotHeader | None) -> bool:
     try:
         old = read_header(path)
         if old is None:
-            return False  # It is no backup.
+            return False  # The file is not a backup.
         return new is None or not _continues(old, new) or not _has_accounts_of(path, draft)
     except DataDirForeign:
         return new is not None  # If both are too new to compare, keeping each night's file would fill the disk.

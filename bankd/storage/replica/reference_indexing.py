@@ -21,7 +21,7 @@ from bankd.core.ledger.filed import HistoryFile
 from bankd.core.ledger.reads.conditions import KEY_COLUMNS
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.storage.history.format import HistoryBlock
-from bankd.storage.history.id_segment import Contents, Segment, SegmentUnusable, Source, segment_name
+from bankd.storage.history.id_segment import Contents, MergeInput, Segment, SegmentUnusable, segment_name
 from bankd.storage.history.id_table import ID, Records
 from bankd.storage.history.reference_index import ReferenceIndex, records_of, table_of
 from bankd.storage.history.store import HistoryStore
@@ -117,6 +117,6 @@ class ReferenceIndexer:
             self.index.add((yield from draft.finish()))
             yield from blocking(partial(self._store.delete_segments, [segment.contents.name for segment in segments]))
 
-    def _begin(self, contents: Contents, sources: Sequence[Source]) -> Work[SegmentDraft]:
+    def _begin(self, contents: Contents, sources: Sequence[MergeInput]) -> Work[SegmentDraft]:
         yield from blocking(partial(self._store.require_room_for, contents.records * ID.itemsize))
         return (yield from SegmentDraft.begin(self._store, contents, sources, _DRAFT))

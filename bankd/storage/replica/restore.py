@@ -116,7 +116,7 @@ class Restored:
     state: State
 
 
-class Source(Protocol):
+class SnapshotSource(Protocol):
     """A snapshot to read, verified once all its chunks were given."""
 
     @property
@@ -125,7 +125,7 @@ class Source(Protocol):
 
 
 def restore(
-    snapshot: SnapshotRef, source: Source, report: Report = no_report, filed: Filed | None = None
+    snapshot: SnapshotRef, source: SnapshotSource, report: Report = no_report, filed: Filed | None = None
 ) -> Work[State]:
     """Build the state, a block a slice.
 

@@ -9,7 +9,7 @@ import attrs
 from bankd.errors import DiskFailed
 from bankd.storage.files.pending_file import PendingFile
 from bankd.storage.history.id_index import filter_bits
-from bankd.storage.history.id_segment import Contents, Segment, SegmentUnusable, Source, encode_segment, parts_of
+from bankd.storage.history.id_segment import Contents, MergeInput, Segment, SegmentUnusable, encode_segment, parts_of
 from bankd.storage.history.store import HistoryStore
 from bankd.storage.replica.jobs import Work, blocking, rest
 
@@ -28,7 +28,7 @@ class SegmentDraft:
 
     @classmethod
     def begin(
-        cls, store: HistoryStore, contents: Contents, sources: Sequence[Source], name: str
+        cls, store: HistoryStore, contents: Contents, sources: Sequence[MergeInput], name: str
     ) -> Work["SegmentDraft"]:
         """`name` is the temporary one."""
         file = yield from blocking(lambda: store.create(name))

@@ -47,9 +47,9 @@ def make_tracer() -> Tracer:
 
 
 def name_of(method: int) -> str:
-    """Such as "SubmitTransfers".
+    """Return the name of a method, such as "SubmitTransfers".
 
-    For a method that this node does not know, as a newer client may call, the name of the system.
+    A newer client may call a method that this node does not know. That method gets the name of the system.
     """
     return Method(method).name.title().replace("_", "") if method in METHODS else SYSTEM
 

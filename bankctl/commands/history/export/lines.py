@@ -63,7 +63,7 @@ def export_lines(
         raise usage("an export needs a file, which later runs continue", "name a .csv or .jsonl file")
     if context.options.excel and form_of(file, format) != "csv":
         raise usage("--excel is for CSV", "name a .csv file, or leave out --excel")
-    source = Source(context, account, read)
+    source = ChangeFeed(context, account, read)
     full = Lines(CHANGES, form_of(file, format) == "csv", context.options.excel)
     go_on = f"run the same command again{' without --force' if force else ''}: it continues after the last whole line"
     try:
@@ -110,7 +110,7 @@ class Run:
     """Writes the changes after `position`, and moves `position` to the last line written."""
 
     _context: CommandContext
-    _source: "Source"
+    _source: "ChangeFeed"
     _file: ExportFile
     position: str
     _until_ns: int | None
@@ -180,7 +180,7 @@ def start_of_transaction(changes: Sequence[Change], place: int) -> int:
     return place
 
 
-class Source:
+class ChangeFeed:
     """The changes of one account, or of all, as of the beginning of the command."""
 
     def __init__(self, context: CommandContext, account: str | None, read: ReadMode) -> None:

@@ -13,7 +13,7 @@ from bankd.errors import BankError, Code, Exit
 from bankd.types import ReadMode
 
 if TYPE_CHECKING:
-    from bankd.books.export.sources import Source
+    from bankd.books.export.sources import BankSource
 
 NODE_S: Final = 10.0  # the wait for one answer before the next node is asked; long enough for a restart
 
@@ -39,7 +39,7 @@ def nodes_to_read(context: CommandContext, name: str | None) -> list[NodeView]:
 
 def open_nodes(
     context: CommandContext, nodes: Sequence[NodeView], read: ReadMode, what: str, hint_for_tenant: str
-) -> "Source":
+) -> "BankSource":
     """Return a source that reads from the first of these nodes that works, and is as new as `read` demands.
 
     `what` names the result in errors, such as "a seal".

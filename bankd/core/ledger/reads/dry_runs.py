@@ -35,7 +35,7 @@ UNDONE_ROWS_MAX: Final = 50_000
 
 T = TypeVar("T")
 # After a step it yields nothing, or what it wants from history files. Then it is sent their rows.
-Work = Generator[RowsWanted | None, ReadBack | None, T]
+Steps = Generator[RowsWanted | None, ReadBack | None, T]
 
 
 @attrs.define(eq=False)
@@ -43,7 +43,7 @@ class _Run:
     """How far one dry run has come."""
 
     owner: "DryRuns"
-    steps: Work[DryRunDone]
+    steps: Steps[DryRunDone]
     result: DryRunDone | RowsWanted | None = None
 
 
@@ -86,7 +86,7 @@ class DryRuns:
                 run.result = end.value
         return None if run.result == supplied else run.result
 
-    def _steps(self, query: DryRun, clock_ns: int) -> Work[DryRunDone]:
+    def _steps(self, query: DryRun, clock_ns: int) -> Steps[DryRunDone]:
         names = Names()
         for command in query.commands:
             names.add(command)
@@ -108,7 +108,7 @@ class DryRuns:
         steps = decide(self._make_ledger, excerpt, index, query.commands, query.keep)
         return DryRunDone(index, *(yield from steps))
 
-    def _copy(self, query: DryRun, names: Names, clock_ns: int) -> Work[_Copy | None]:
+    def _copy(self, query: DryRun, names: Names, clock_ns: int) -> Steps[_Copy | None]:
         """Return the copy, or None if a new history file was written meanwhile."""
         state = self._state
         filed = state.transfers.filed
@@ -176,7 +176,7 @@ class DryRuns:
         return is_counted or not numbers.isdisjoint(chain.from_iterable(map(pairs.__getitem__, of_holds)))
 
 
-def _read_files(filed: Filed, names: Names) -> Work[ReadBack]:
+def _read_files(filed: Filed, names: Names) -> Steps[ReadBack]:
     """Return what history files have under these names."""
     ids: list[str] = []
     for some in cut(sorted(names.rows), STEP_ACCOUNTS):

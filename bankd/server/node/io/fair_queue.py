@@ -17,7 +17,7 @@ from bankd.server.node.io.sender import AutoResetEvent
 
 SLICE_S: Final = 0.005  # a twentieth of a heartbeat
 
-Work = Callable[[], None]
+QueuedCall = Callable[[], None]
 
 
 class FairQueue:
@@ -29,14 +29,14 @@ class FairQueue:
         self._ends_s = 0.0
         self._is_new = False  # nothing was done in this pass yet
         self._clock = trio.lowlevel.current_clock().current_time
-        self._waiting: dict[str, deque[Work]] = {}  # by caller; the first one has the next turn
+        self._waiting: dict[str, deque[QueuedCall]] = {}  # by caller; the first one has the next turn
         self._wake = AutoResetEvent()
 
     def begin(self) -> None:
         """Mark the start of a pass of the receiver. The first piece of work in it begins a new slice."""
         self._is_new = True
 
-    def do_now(self, work: Work) -> bool:
+    def do_now(self, work: QueuedCall) -> bool:
         """Do `work` if nothing else waits and there is time left. Returns whether it is done."""
         if self._waiting:
             return False
@@ -51,12 +51,12 @@ class FairQueue:
         self.now_s = self._clock()
         self._ends_s, self._is_new = self.now_s + self._slice_s, False
 
-    def post(self, caller: str, work: Work) -> None:
+    def post(self, caller: str, work: QueuedCall) -> None:
         """Queue `work` for the caller's turn. If it raises an error, `run` raises it."""
         self._waiting.setdefault(caller, deque()).append(work)
         self._wake.set()
 
-    async def do(self, caller: str, work: Work) -> None:
+    async def do(self, caller: str, work: QueuedCall) -> None:
         """Do `work` at the caller's turn, and raise what it raises.
 
         Cancellation: the work may still be done.

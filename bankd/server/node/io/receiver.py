@@ -18,7 +18,7 @@ import trio
 
 from bankd.core.replica.events import Event, ReplicaCall
 from bankd.errors import ProtocolError, TlsFailed
-from bankd.server.node.io.fair_queue import FairQueue, Work
+from bankd.server.node.io.fair_queue import FairQueue, QueuedCall
 from bankd.server.node.io.sender import FrameSender
 from bankd.server.node.io.transport import Poller
 from bankd.wire.frames import HEADER_BYTES, Frame, FrameDecoder
@@ -121,7 +121,7 @@ class Reader:
             self._receiver.poller.add(self._sender.transport, receive)
             self.paused = False
 
-    def post(self, work: Work) -> None:
+    def post(self, work: QueuedCall) -> None:
         """Queue `work` for the caller's turn. It is dropped if the connection ends first. `run` raises its errors."""
         self._receiver.turns.post(self._sender.caller, partial(self._attempt, work))
 
@@ -138,7 +138,7 @@ class Reader:
         self._waits = False
         self._receive()
 
-    def _attempt(self, work: Work) -> None:
+    def _attempt(self, work: QueuedCall) -> None:
         if self._sender.closed:
             return
         try:

@@ -18,7 +18,7 @@ from bankd.server.node.admission.audit import AuditTrail
 from bankd.server.node.admission.supplies import MEMORY_LEFT_SHARE, clients_shortage
 from bankd.server.node.io.encryption import AcceptedStream
 from bankd.server.node.io.error_text import describe_error, peer_host
-from bankd.server.node.io.fair_queue import Work
+from bankd.server.node.io.fair_queue import QueuedCall
 from bankd.server.node.io.handshake import receive_first_frames
 from bankd.server.node.io.pool import CHECK_INTERVAL_S, own_time, send_goaway
 from bankd.server.node.io.sender import FrameSender
@@ -150,7 +150,7 @@ class Acceptor:
         finally:
             self._connections.remove(connection)
 
-    async def _do_in_turn(self, place: trio.CancelScope, host: str, work: Work) -> None:
+    async def _do_in_turn(self, place: trio.CancelScope, host: str, work: QueuedCall) -> None:
         """Do the work of a TLS handshake at the host's turn. The wait does not count towards its timeout."""
         with own_time(place):
             await self._node.receiver.turns.do(host, work)
