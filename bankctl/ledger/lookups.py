@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from typing import Any, Final
 
 from bankctl.session.command_context import LOOK_UP_S, PAGE_ROWS, CommandContext
-from bankd.client import Account, Change, Hold, Transaction, Transfer
+from bankd.client import Account, Change, Hold, Transfer
 from bankd.core.ledger.validation import ids_well_formed
 from bankd.errors import AccountNotFound, BankError, NotATransfer
 from bankd.types import DEFAULT_CURRENCY, AtLeast, Currency, LegKind, LogIndex, TransferStatus
@@ -132,10 +132,6 @@ class Lookups:
         """Those of the ids that are on record. `at_least`: as of this index or later."""
         return self._ask_each("get_transfer_status", tx_ids, at_least=at_least)
 
-    def transactions(self, tx_ids: Collection[str], *, at_least: int) -> Mapping[str, Transaction]:
-        """The transactions that are recorded under these ids, as of this index or later."""
-        return self._ask_each("get_transaction", tx_ids, at_least=at_least)
-
     def payment(self, tx_id: str) -> Transfer | None:
         """The transfer or the capture with this id. None also if the id is that of a row of another kind."""
         with suppress(NotATransfer):
@@ -145,10 +141,6 @@ class Lookups:
     def hold(self, hold_id: str, *, at_least: int) -> Hold | None:
         """The hold with this id, as of this index or later."""
         return self._context.bank.get_hold(hold_id, at_least=at_least, timeout_s=self._left_s())
-
-    def holds(self, hold_ids: Collection[str], *, at_least: int) -> Mapping[str, Hold]:
-        """Those of the ids that are holds, as of this index or later."""
-        return self._ask_each("get_hold", hold_ids, at_least=at_least)
 
     def _ask_each(self, call: str, ids: Collection[str], *, at_least: int | None) -> dict[str, Any]:
         """What a call of the client answers for each id. An id that the ledger does not know is left out."""
