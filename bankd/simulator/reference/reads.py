@@ -157,16 +157,14 @@ class BankAt:
         return [record for hold_id in placed if (record := self._hold(hold_id).record).held]
 
     def _mistake_in_holds(self, query: ListHolds, page: Answer) -> str | None:
-        """A page may end anywhere, as long as it has every hold up to where the next one begins."""
+        """A page is full, or it is the last one (K47)."""
         if not isinstance(page, HoldsPage):
             return f"{page}, where the log makes it a page of holds"
         holds = [one for one in self.open_holds() if query.account in (None, one.source, one.target)]
         holds = [one for one in holds if one.hold_id.encode() > query.after.encode()]
-        if page.next_after:
-            holds = [one for one in holds if one.hold_id.encode() <= page.next_after.encode()]
-        if len(page.records) > query.limit or (page.next_after and page.next_after.encode() <= query.after.encode()):
+        if page.next_after != (holds[query.limit - 1].hold_id if len(holds) > query.limit else ""):
             return f"{len(page.records)} holds, and a next page after {page.next_after!r}"
-        return first_difference(page.records, holds)
+        return first_difference(page.records, holds[: query.limit])
 
     def _hold(self, hold_id: TxId) -> HoldFound:
         """Return a hold as its rows describe it."""
