@@ -108,10 +108,10 @@ def _median_s(search: Search, expected: int, repeats: int = REPEATS, **condition
 
 
 def _scans(client: SyncBankClient) -> Rows:
-    """Time searches without an index. One by text tests every row, as a naive search by reference would."""
+    """Time searches without an index. The pages by text cover 800,000 rows."""
     search, began = partial(_with_client, client), time.perf_counter()
     token = ""
-    for _ in range(20):
+    for _ in range(8):
         token = client.list_transfers(text="unknown", page_token=token).next_page_token
     by_text = int(token.split(".")[2]) / (time.perf_counter() - began)
     return [
