@@ -17,7 +17,7 @@ from bankd.client.hold_results import Hold
 from bankd.client.operations import Client, run
 from bankd.client.payments.results import Payment
 from bankd.client.results import Transfer
-from bankd.client.toolkit.payments import captures_of, counted_legs, make_payment
+from bankd.client.toolkit.payments import captures_of, counted_legs, make_payment, rows_with_merchant
 from bankd.client.toolkit.rows import transaction_id
 from bankd.client.toolkit.totals import has_moved
 from bankd.core.ledger.commands import row_ids
@@ -89,9 +89,12 @@ class PaymentReader:
         return own + holds + self._at_hand([transaction_id(row) for row in holds if row.leg])
 
     def reference_of(self, leg: Transfer) -> str:
-        """Return the reference of a leg, or else that of its hold, or else of one that its transaction captured."""
-        holds = self.captured_by([leg] if leg.hold else self.rows_of(leg))
-        return next((row.reference for row in (leg, *holds) if row.reference), "")
+        """Return the reference of a leg, or else that of the hold whose texts its payment shows."""
+        if leg.reference:
+            return leg.reference
+        legs = [leg] if leg.hold else self.rows_of(leg)
+        inherited = rows_with_merchant([leg], legs, self.captured_by(legs))
+        return next((row.reference for row in inherited if row.kind is LegKind.HOLD), "")
 
     def _at_hand(self, ids: Iterable[str]) -> list[Transfer]:
         return [self.rows[id_] for id_ in ids if id_ in self.rows]

@@ -49,8 +49,8 @@ def make_payment(
     totals, moved = totals_of(sums), any(map(has_moved, legs))
     refunded = [row for row in charges_of(legs, placed) if row.reversed and row.currency == first.currency]
     # The memo of a fee must not hide the merchant's name, which is on the capture or on its hold.
-    captures = [leg for leg in transaction.legs if leg.kind is LegKind.CAPTURE]
-    texts: list[Transaction | Transfer] = [transaction, *captures, *captured, *legs, *transaction.legs]
+    inherited = rows_with_merchant(legs, transaction.legs, captured)
+    texts: list[Transaction | Transfer] = [transaction, *inherited, *(legs or transaction.legs)]
     return Payment(
         tx_id=transaction.tx_id,
         state=_state(legs, placed) if transaction.ok else PaymentState.REFUSED,
@@ -66,13 +66,29 @@ def make_payment(
         exponent=first.exponent,
         memo=next((one.memo for one in texts if one.memo), ""),
         reference=next((one.reference for one in texts if one.reference), ""),
-        labels=transaction.labels or next((one.labels for one in captured if one.labels), NO_FIELDS),
+        labels=transaction.labels or next((one.labels for one in inherited if one.labels), NO_FIELDS),
         value_date=transaction.value_date,
         refunded=add_up(refunded, lambda row: row.reversed)[0].total if refunded else 0,
         account=account,
         passed_on=first.passed_on(account) if moved else 0,
         balance=balance,
     )
+
+
+def rows_with_merchant(
+    legs: Sequence[Transfer], all_legs: Sequence[Transfer], captured: Sequence[Transfer]
+) -> list[Transfer]:
+    """Return the captures whose texts these legs show, and then the rows of their holds.
+
+    One transaction may settle the purchases of many people, and none of them may see another's merchant. So a leg that
+    only passes money on has texts only if all captures agree.
+    """
+    if own := [leg for leg in legs if leg.kind is LegKind.CAPTURE]:
+        hold_ids = {leg.hold for leg in own}
+        return [*own, *[row for row in captured if row.tx_id in hold_ids]]
+    captures = [leg for leg in all_legs if leg.kind is LegKind.CAPTURE]
+    is_one_purchase = all(len({(row.memo, row.reference) for row in rows}) <= 1 for rows in (captures, captured))
+    return [*captures, *captured] if is_one_purchase else []
 
 
 def sums_of(legs: Sequence[Transfer], holds: Mapping[str, Hold]) -> list[Sum]:

@@ -62,6 +62,13 @@ def test_capture_that_only_names_a_hold_has_none_of_its_texts(shop):
     assert ids(shop.iter_payments("ann", text="spring")) == [*TOTALS]
 
 
+def test_settlement_of_several_purchases_shows_each_payer_only_its_own_merchant(shop):
+    holds = [shop.hold(payer, "card", 1, memo=memo) for payer, memo in (("ann", "Pharmacy"), ("fees", "Cafe"))]
+    shop.submit([*map(legs.capture, holds), legs.transfer("card", "shop", 2)], tx_id="day")
+    assert [shop.get_payment("day", name).memo for name in ("ann", "fees", "shop")] == ["Pharmacy", "Cafe", ""]
+    assert shop.get_payment("bill", "shop").memo == "Spring sale"
+
+
 def test_state_follows_refunds_and_the_end_of_a_hold(shop):
     shop.reverse("order#1", amount=10_00, tx_id="back")
     shop.reverse_transaction("room")
