@@ -2,14 +2,14 @@
 
 import time
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final
 
 import attrs
 
+from bankd.base.system.os_files import lock_file
 from bankd.client import SyncBankClient
-from bankd.embedded.backup_locks import Turn
 from bankd.errors import (
     ArchiveDamaged,
     ArchiveForeign,
@@ -25,6 +25,7 @@ from bankd.server.shipper.shipment import Counters
 from bankd.server.shipper.threads import FINISH_S, RunningShipper
 from bankd.storage.archive.location import open_store
 from bankd.storage.archive.objects import Point
+from bankd.storage.files.shipper_files import open_shipper_file
 from bankd.types import Report
 
 WATCH_S: Final = 0.1
@@ -74,7 +75,7 @@ class ShippingRun:
             try:
                 self._watch(shipper, lambda: core.is_prepared)
                 if isinstance(notes, FolderNotes) and not self.once:
-                    stack.callback(_show_presence(notes).pass_on)
+                    _show_presence(notes, stack)
                 self._watch(shipper, lambda: core.is_finished and not core.owes_base)
             except KeyboardInterrupt:
                 shipper.finish()
@@ -110,9 +111,7 @@ class ShippingRun:
         return (self.once and needs_person) or not (has_worked or isinstance(failure, ArchiveUnreachable))
 
 
-def _show_presence(notes: FolderNotes) -> Turn:
+def _show_presence(notes: FolderNotes, stack: ExitStack) -> None:
     """Let the folder's other processes see that it is shipped, without taking the turn from one of them."""
-    presence = Turn()
-    presence.queue(notes.lock_path.with_suffix(".run"))
-    presence.take()
-    return presence
+    with suppress(OSError):  # Another run has the lock, or the disk is full.
+        lock_file(stack.enter_context(open_shipper_file(notes.lock_path.with_suffix(".run"))).fileno())

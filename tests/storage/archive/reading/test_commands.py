@@ -32,7 +32,7 @@ EFFECTS = {
     "run --data old [--once|--timeout 300ms]": "complete up to",
     "run --data old --once [--interval 7s]": "intervals [7.0]",
     "run --data old --once [--metrics 127.0.0.1:{taken}]": "in use",
-    "run --data old --once [--new-base]": "timeline 2",
+    "run --data old --once [--new-base]": "damage",
     "check [--max-age 2m]": "may be missing",
     "check [--max-age 99999999999d|--max-age 0.0000001s]": "may be missing",
     "check [--replay]": "every object was replayed",
@@ -70,6 +70,7 @@ def test_a_flag_has_its_effect(archive, old_bank, monkeypatch, line):
         with socket.create_server(("127.0.0.1", 0)) as taken:
             ran = archive.run(line.format(taken=taken.getsockname()[1]))
         seen = f"{ran.out}{ran.err}{len(archive.bases())} bases are left, intervals {intervals}"
+        seen += str([timeline["reason"] for timeline in archive.timelines()])
         Path("b.snap").unlink(missing_ok=True)
         shutil.rmtree(str(archive))
         shutil.copytree("unchanged", str(archive))
