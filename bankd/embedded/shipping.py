@@ -20,6 +20,7 @@ from bankd.errors import (
     NodeError,
     Unavailable,
 )
+from bankd.server.shipper.core import RENEW_S
 from bankd.server.shipper.folder_notes import FolderNotes
 from bankd.server.shipper.health import BEHIND_S, describe
 from bankd.server.shipper.notes import Progress
@@ -112,11 +113,14 @@ class Shipping:
         return BackupStatus(problem is None, index, max(own.noted_ns - seen_ns, 0) / 1e9, problem)
 
     def _progress_of_other(self, own: Progress) -> Progress:
-        """Return what the process with the turn has noted, and what a wait in this process has stored since."""
+        """Return what the process with the turn has noted, and what a wait in this process has found since."""
         other = self.notes.progress() or Progress(None, None, self._began_ns)
         is_further = own.covered and (other.covered is None or own.covered.seen_ns > other.covered.seen_ns)
         if is_further and other.problem is None:
             other = attrs.evolve(other, covered=own.covered)
+        answer = self.shipper.core.answer
+        if answer.conflict and answer.end and own.noted_ns - answer.end.seen_ns < RENEW_S * 1e9:
+            return attrs.evolve(other, problem=describe(answer.conflict))  # The other process looks only so often.
         if (silent_s := (own.noted_ns - other.noted_ns) / 1e9) > BEHIND_S:
             advice = "if that process is stopped, continue it or end it"
             silence = f"the process that ships has not reported for {rough_duration(silent_s)} ({advice})"

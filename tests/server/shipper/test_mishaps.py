@@ -119,6 +119,16 @@ def test_a_staging_copy_beside_an_idle_bank_is_a_fork_until_one_is_kept(folder, 
     assert archive.check()
 
 
+def test_a_fork_that_a_wait_has_found_is_in_the_status_of_its_process(folder, in_folder, tmp_path):
+    with opened(folder, in_folder, shared=True) as first, opened(folder, in_folder, shared=True) as second:
+        first.backup.wait()
+        Archive(in_folder).restore(tmp_path / "staging")
+        run(tmp_path / "staging", in_folder)
+        with pytest.raises(ArchiveForked):
+            second.backup.wait()
+        assert not second.backup.status().ok
+
+
 def test_a_restore_does_not_supersede_a_bank_that_has_paid_since(folder, in_folder, restored, caplog):
     run(folder, in_folder)
     for either in restored, folder:
