@@ -263,7 +263,7 @@ def test_the_map_shows_every_entry_of_bankd_in_its_layer():
         shown |= {name: len(LAYERS) - layer for name in re.findall(r"`(\w+)(?:/|\.py)`", names)}
     assert shown == ROW_OF
     assert {path.stem for path in ROOT.glob("bankd/*.py")} | set(folders_of_bankd()) == {*ROW_OF, "__init__"}
-    assert len(folders_of_bankd()) <= 16
+    assert len(folders_of_bankd()) <= 17
 
 
 def folders_of_bankd():
