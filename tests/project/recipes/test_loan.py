@@ -62,10 +62,11 @@ def debt_after(payments, end):
 
 
 @st.composite
-def histories(draw, amount_max, *others):
-    """Draw repayments, the bounces of some of them, daily runs, and closings of the books."""
+def histories(draw, amount_max):
+    """Draw repayments, the bounces of some of them, daily runs, closings of the books, and freezes of the customer."""
     repayments = event("repay", DAYS, st.integers(1, amount_max))
-    events = draw(several(repayments, event("accrue", DAYS), event("close", DAYS), *others))
+    states = event("state", st.sampled_from(["frozen", "open"]))
+    events = draw(several(repayments, event("accrue", DAYS), event("close", DAYS), states))
     return events + [("bounce", id_) for id_, one in enumerate(events) if one[0] == "repay" and draw(st.booleans())]
 
 
@@ -83,6 +84,8 @@ def deliver(loans, delivered):
                 assert loans.attempt(lost, getattr(loans, kind), "8", "ben", day(when)) != REFUSED
             case "close", when:
                 loans.bank.close_period(day(when))
+            case "state", state:
+                loans.bank.update_account("ben", state=state)
             case "bounce", debit_id:
                 with suppress(TransferNotFound):
                     loans.attempt(lost, loans.bounce, "8", debit_id)
@@ -96,7 +99,7 @@ def test_debt_does_not_depend_on_when_the_events_are_booked(events, data):
     with lender() as loans:
         deliver(loans, data.draw(deliveries(st.just(events), writes_max=4)))
         loans.accrue("8", "ben", day(END))
-        assert (owed(loans), loans.balances("ben")) == (debt_after(honoured(events), END), [LENT])
+        assert (owed(loans), loans.balances("ben", "unclaimed")) == (debt_after(honoured(events), END), [LENT, 0])
 
 
 @for_all(histories(80_00), DAYS, st.data())
@@ -125,13 +128,13 @@ def test_overpayments_reach_the_customer_and_only_the_rest_stops_interest(events
         loans.accrue("8", "ben", day(END))
         passed_on = {
             int(row.tx_id.split(":")[1]): row.amount
-            for row in loans.bank.iter_transfers("ben")
-            if row.ok and row.source == "cards"
+            for row in loans.bank.iter_transfers("cards")
+            if row.ok and row.target in ("ben", "unclaimed")
         }
         kept = [(*one[:2], one[2] - passed_on[id_]) if id_ in passed_on else one for id_, one in enumerate(events)]
         interest, paid = interest_of(honoured(kept), END), sum(amount for _, amount in honoured(events))
         assert loans.balances("loan:8:earned", "cards") == [interest, -100_00 - paid]
-        assert loans.balances("ben") == [paid - FEE - interest + owed(loans)]
+        assert sum(loans.balances("ben", "unclaimed")) == paid - FEE - interest + owed(loans)
 
 
 def test_payment_in_full_that_is_booked_ten_days_late_leaves_no_cent(loans):
@@ -140,6 +143,59 @@ def test_payment_in_full_that_is_booked_ten_days_late_leaves_no_cent(loans):
     for number in 42, 365:
         loans.accrue("8", "ben", day(number))
         assert loans.balances(*loans.debts("8"), "ben") == [0, 0, 0, LENT]
+
+
+@pytest.mark.parametrize("paid_on", [45, 50])
+def test_payment_in_full_just_after_a_bounce_leaves_no_cent(loans, paid_on):
+    loans.repay("8", "ben", "first", 500_00, day(0))
+    loans.accrue("8", "ben", day(50))
+    loans.bounce("8", "first")
+    loans.repay("8", "ben", "last", debt_after([], paid_on), day(paid_on))
+    loans.accrue("8", "ben", day(365))
+    assert loans.balances(*loans.debts("8"), "ben") == [0, 0, 0, LENT]
+
+
+@pytest.mark.parametrize("last_closed_day", [5, 40])
+@pytest.mark.parametrize("settings", [{"state": "frozen"}, {"state": "closed"}, {"ceiling": 0}])
+def test_overpayment_that_the_customer_cannot_take_pays_the_loan_and_can_bounce(loans, settings, last_closed_day):
+    loans.bank.transfer("ben", "cards", LENT)
+    loans.bank.update_account("ben", **settings)
+    loans.bank.close_period(day(last_closed_day))
+    for lost in *range(12), None:
+        loans.attempt(lost, loans.repay, "8", "ben", "d1", 1100_00, day(30))
+    assert (owed(loans), loans.balances("unclaimed")) == (0, [1100_00 - 1029_86])
+    loans.bounce("8", "d1")
+    assert (owed(loans), loans.balances("unclaimed")) == (1029_86, [0])
+
+
+def test_money_that_pays_a_later_fee_does_not_lower_the_interest(loans):
+    for _ in range(2):
+        loans.charge_fee("8", "reminder", 30_00, day(10))
+    loans.bank.transfer("loan:8:fees", "fees", 50_00)  # by hand, without a value date
+    loans.repay("8", "ben", "d1", FEE + 80_00 + interest_of([], END), day(END))
+    loans.accrue("8", "ben", day(365))
+    assert loans.balances("loan:8:principal", "loan:8:earned") == [-LENT, 120_00]
+
+
+def test_repayment_that_comes_or_is_dated_before_the_loan_counts_from_its_first_day(loans):
+    with pytest.raises(LookupError):
+        loans.repay("9", "ben", "d1", LENT, day(4))
+    loans.lend("9", "ben", LENT, 0, day(5))
+    loans.repay("9", "ben", "d1", LENT, day(4))
+    loans.accrue("9", "ben", day(365))
+    assert loans.balances(*loans.debts("9")) == [0, 0, 0]
+
+
+@pytest.mark.parametrize("other_day", [10, 20, 30])
+def test_interest_is_charged_once_if_another_worker_accrues_between_read_and_write(loans, other_day):
+    def submit_after_the_other(*arguments, **options):
+        del loans.lossy.submit
+        loans.accrue("8", "ben", day(other_day))
+        return loans.bank.submit(*arguments, **options)
+
+    loans.lossy.submit = submit_after_the_other
+    loans.accrue("8", "ben", day(20))
+    assert owed(loans) == debt_after([], max(20, other_day))
 
 
 def test_repayments_and_bounces_of_a_closed_month_are_booked_once(loans):
