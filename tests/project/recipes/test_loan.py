@@ -221,6 +221,13 @@ def test_interest_runs_again_after_a_write_off_is_reversed(loans, recovered):
     assert owed(loans) == debt_after(recovered, 365)
 
 
+def test_recipe_starts_in_a_bank_that_has_an_account_for_fees_already():
+    with open_bank(":memory:") as bank:
+        bank.create_account("fees")
+        with lender(bank) as loans:
+            assert loans.balances("fees") == [FEE]
+
+
 def test_twenty_concurrent_repayments_leave_no_refused_row():
     together = Barrier(20, timeout=60)
 

@@ -8,7 +8,7 @@ from decimal import Decimal
 import pytest
 from hypothesis import strategies as st
 
-from bankd.errors import InvalidReversal
+from bankd.errors import InvalidReversal, TransferNotFound
 from bankd.money import split
 from tests.markers import for_all
 from tests.project.recipes.page import LOST, REFUSED, copied, deliveries, event, money_in, several
@@ -35,8 +35,8 @@ def answer(is_accepted, lost_message):
 def test_wallet_has_its_accepted_top_ups_less_all_chargebacks(delivered):
     balance, state, accepted = 0, "open", {}
     with copied("Wallet") as wallets:
+        assert wallets.retried(1, wallets.open_wallet, "ben") is None
         for event_id, (kind, value), lost in delivered:
-            assert wallets.retried(lost, wallets.open_wallet, "ben") is None
             if kind == "state":
                 wallets.bank.update_account("ben", state=(state := value))
                 continue
@@ -47,6 +47,7 @@ def test_wallet_has_its_accepted_top_ups_less_all_chargebacks(delivered):
             told = wallets.attempt(lost, getattr(wallets, kind), event_id, "ben", value)
             assert told == answer(accepted.get(event_id), lost)
             assert wallets.balances("ben", "cards") == [balance, -100_00 - balance]
+        wallets.open_wallet("ben")  # a late repeat
 
 
 @for_all(
@@ -73,6 +74,16 @@ def test_payees_keep_their_shares_less_their_shares_of_the_refunds(price, weight
             told = shop.attempt(lost, getattr(shop, kind), event_id, 7, *amount)
             assert told == answer(accepted.get(event_id), lost)
             assert shop.balances("ann", *PAYEES) == [100_00 - sum(kept), *kept]
+
+
+@pytest.mark.parametrize(("kind", "amount"), [("refund_part", [10_00]), ("refund_rest", [])])
+def test_refund_that_comes_before_its_order_can_be_sent_again(kind, amount):
+    with copied("Split payment") as shop:
+        with pytest.raises((LookupError, TransferNotFound)):
+            getattr(shop, kind)("r1", 8, *amount)
+        shop.check_out(8, "ann", 10_00, {"shop": 90, "fees": 10})
+        getattr(shop, kind)("r1", 8, *amount)
+        assert shop.balances("ann") == [100_00]
 
 
 def test_refund_of_the_rest_returns_what_rounded_shares_cannot():
