@@ -247,9 +247,10 @@ class InsufficientFunds(TransferRefused):
     def shortfall(self) -> int:
         """How much more money would have been enough, or 0 if that is not known.
 
-        It is `needed` less `available`, plus how far a lone source was below its floor. With `to_ceiling`, `needed` is
-        what the targets would have taken. The client reads the floor and the targets after the refusal of a single
-        call. If it has not read the targets, `needed` is the amount offered, and `metadata` has "needed_is_max".
+        It is `needed` less `available`, plus how far the source was below its floor. Of several sources, that is the
+        last one that could give the rest. With `to_ceiling`, `needed` is what the targets would have taken. The client
+        reads the floor and the targets after the refusal of a single call. If it has not read the targets, `needed` is
+        the amount offered, and `metadata` has "needed_is_max".
         """
         return int(self.metadata.get("shortfall", 0))
 

@@ -24,7 +24,7 @@ from bankd.client.core.refusals import (
     repeat_note,
 )
 from bankd.client.operations import Client, countdown
-from bankd.client.results import Transfer
+from bankd.client.results import Account, Transfer
 from bankd.client.sending.past_accounts import ACCOUNTS_READ_MAX, PastAccounts
 from bankd.client.transaction_results import Transaction
 from bankd.core.velocity import LimitUse, period_end_ns
@@ -63,6 +63,7 @@ async def explain(
                 await _correct_use(reader, done, chain)
         elif leg.continues and not is_waterfall:
             await _name_limit(reader, done, chain, limited)
+            await _add_overdraft_of_last(reader, done, chain)
         else:
             if chain[-1].to_ceiling:
                 await _correct_needed(reader, done, chain)
@@ -93,16 +94,13 @@ async def _name_limit(
     That may be the last source: the ledger tests its funds before its limits, so a lack of money hides its limit. The
     balance and the use of the limit may have changed since the refusal, so the note does not call it the cause.
     """
-    leg, caps = reader.leg, Counter[str]()
-    for one in chain:
-        if limited is None or one.source in limited:
-            caps[one.source] += _cap(one)
-    for name in list(caps)[:ACCOUNTS_READ_MAX]:
+    leg, caps = reader.leg, _caps_by_source(chain)
+    suspects = [name for name in caps if limited is None or name in limited]
+    for name in suspects[:ACCOUNTS_READ_MAX]:
         account = await reader.unchanged(name)
         if account is None:
             continue
-        of_that_period = [use for use in account.velocity if use.resets_ns == period_end_ns(use.limit, leg.time_ns)]
-        use = min(of_that_period, key=allowance, default=None)
+        use = _tightest_limit(account, leg.time_ns)
         funds = BALANCE_MAX if account.available is None else account.available
         if use is not None and allowance(use) < min(funds, caps[name]):
             payment = as_plain_payment(attrs.evolve(leg, source=name), leg.asked)
@@ -137,18 +135,53 @@ async def _correct_use(reader: PastAccounts, done: Transfer | Transaction, water
 
 async def _add_overdraft(reader: PastAccounts, done: Transfer | Transaction) -> None:
     """Add to the shortfall how far the source was below its floor. The row says only that nothing was available."""
-    assert isinstance(done.error, InsufficientFunds), f"{done.error!r} has no shortfall"
-    source = await reader.unchanged(reader.leg.source) if done.error.shortfall else None
+    source = await reader.unchanged(reader.leg.source) if _shortfall(done) else None
     if source is None:
         return
+    funds = await _funds(reader, source, may_have_changed=done.repeated or source.available != 0)
+    if funds is not None:
+        _note_overdraft(done, source, funds)
+
+
+async def _add_overdraft_of_last(reader: PastAccounts, done: Transfer | Transaction, chain: Sequence[Transfer]) -> None:
+    """Like `_add_overdraft`, for the last of several sources that would give the missing money if it had it."""
+    if not (missing := _shortfall(done)):
+        return
+    time_ns, caps = reader.leg.time_ns, _caps_by_source(chain)
+    for name in list(reversed(caps))[:ACCOUNTS_READ_MAX]:
+        if (source := await reader.unchanged(name)) is None:
+            return
+        has_ended = source.spend_until_ns is not None and source.spend_until_ns <= time_ns
+        if has_ended or source.state is AccountState.CLOSED:
+            continue
+        if (funds := await _funds(reader, source, may_have_changed=done.repeated)) is None:
+            return
+        use = _tightest_limit(source, time_ns)
+        allowed = caps[name] if use is None else min(caps[name], allowance(use))
+        if max(funds, 0) + missing <= allowed:
+            _note_overdraft(done, source, funds)
+            return
+
+
+async def _funds(reader: PastAccounts, source: Account, *, may_have_changed: bool) -> int | None:
+    """Return what a source had above its floor and its holds, which may be negative, or None if that is not known."""
     balance_min = source.floor + source.held
-    if source.balance == balance_min and not done.repeated:
-        return  # The account is simply empty. That is the usual case, and not worth a second read.
+    if source.balance >= balance_min and not may_have_changed:
+        return source.balance - balance_min  # That is the usual case, and not worth a second read.
     balance = await reader.balance_then(source)
-    if balance is not None and balance < balance_min:
-        overdraft = balance_min - balance
-        facts = {"below_floor": str(overdraft), "shortfall": str(done.error.shortfall + overdraft)}
-        add_note(done, f"it was {overdraft} below its floor, so {facts['shortfall']} was missing", facts)
+    return None if balance is None else balance - balance_min
+
+
+def _note_overdraft(done: Transfer | Transaction, source: Account, funds: int) -> None:
+    if funds < 0:
+        name, shortfall = source.account, _shortfall(done) - funds
+        facts = {"overdrawn": name, "below_floor": str(-funds), "shortfall": str(shortfall)}
+        add_note(done, f"{name} was {-funds} below its floor, so it needed {shortfall} more", facts)
+
+
+def _shortfall(done: Transfer | Transaction) -> int:
+    assert isinstance(done.error, InsufficientFunds), f"{done.error!r} has no shortfall"
+    return done.error.shortfall
 
 
 async def _parts(reader: PastAccounts, waterfall: Sequence[Transfer]) -> list[int] | None:
@@ -184,6 +217,19 @@ async def _room(reader: PastAccounts, name: str) -> int | None:
 
 def _cap(leg: Transfer) -> int:
     return leg.asked if leg.at_most is None else min(leg.at_most, leg.asked)
+
+
+def _caps_by_source(chain: Sequence[Transfer]) -> Counter[str]:
+    caps = Counter[str]()
+    for leg in chain:
+        caps[leg.source] += _cap(leg)
+    return caps
+
+
+def _tightest_limit(account: Account, time_ns: int) -> LimitUse | None:
+    """Return the limit that allows the least, of those that still count the period of this time."""
+    of_that_period = [use for use in account.velocity if use.resets_ns == period_end_ns(use.limit, time_ns)]
+    return min(of_that_period, key=allowance, default=None)
 
 
 def allowance(use: LimitUse) -> int:

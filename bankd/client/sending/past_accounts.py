@@ -27,20 +27,22 @@ class PastAccounts:
 
     _client: Client
     leg: Transfer
-    _earlier: Sequence[
-        Transfer
-    ]  # the legs before its chain; the refusal has undone them, so no read shows their effect
+    _earlier: Sequence[Transfer]  # the legs before its chain; no read shows their effect, which the refusal undid
     _applied: int
     _left_s: Callable[[], float]
+    _found: dict[str, Account] = attrs.field(factory=dict, init=False)
 
     async def unchanged(self, name: str) -> Account | None:
         """Return the account as it is now, if the caller may read it and its settings are those of the refusal."""
         if any(one.source == name and one.settings and not one.target for one in self._earlier):
             return None
-        try:
-            found = await run(self._client, calls.get_account(name, AtLeast(LogIndex(self._applied))), self._left_s())
-        except NotAllowed:
-            return None
+        if name not in self._found:
+            call = calls.get_account(name, AtLeast(LogIndex(self._applied)))
+            try:
+                self._found[name] = await run(self._client, call, self._left_s())
+            except NotAllowed:
+                return None
+        found = self._found[name]
         return found if found.updated_index < self.leg.index else None
 
     async def balance_then(self, account: Account) -> int | None:

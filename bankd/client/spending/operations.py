@@ -118,7 +118,7 @@ class SpendingOperations(Client, Protocol):
         Raises:
           CeilingExceeded: the targets could take too little in all, and nothing moved. The error's `left_over` says how
             much was too much. This error and the next two use up the id.
-          InsufficientFunds: the source had too little. The error's `shortfall` says what the whole amount lacked.
+          InsufficientFunds: the source had too little. The error's `shortfall` says how much was missing.
           TransferRefused: another rule of `transfer` refused a leg, such as the freeze of a target that was to be paid.
           InvalidArgument: the list is empty, or has the source in it. The id stays unused.
           IdConflict: the id is recorded with other fields. That first outcome stands.

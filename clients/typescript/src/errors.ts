@@ -85,8 +85,9 @@ export class InsufficientFundsError extends TransferRefusedError {
   }
 
   /**
-   * How much more money would have been enough, or 0 if that is not known. It is `needed` less `available`, plus how far a lone source was
+   * How much more money would have been enough, or 0 if that is not known. It is `needed` less `available`, plus how far the source was
    * below its floor. The client reads that floor, and what targets with `toCeiling` would have taken, after the refusal of a single call.
+   * Of several sources, the last one counts that could give the rest.
    */
   get shortfall(): bigint {
     return BigInt(this.metadata['shortfall'] ?? 0);

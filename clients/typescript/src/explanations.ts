@@ -9,7 +9,7 @@ import type { Caller } from './calls.js';
 import type { BankError } from './errors.js';
 import type { AccountState } from './legs.js';
 import type { CallOptions } from './options.js';
-import { ACCOUNTS_READ_MAX, PastAccounts } from './past_accounts.js';
+import { ACCOUNTS_READ_MAX, PastAccounts, type ReadAccount } from './past_accounts.js';
 import { asPlainPayment, chainOf, limitCause, limitMetadata, place, refusalOf, refusedRows, restated } from './refusals.js';
 import { NO_CEILING, type Transfer } from './results.js';
 import { sum } from './transactions.js';
@@ -33,7 +33,10 @@ async function improved(error: BankError, past: PastAccounts, chain: readonly Tr
   const isWaterfall = chain[0]!.toCeiling;
   if (reason === 'VELOCITY_EXCEEDED') return isWaterfall && !upTo ? withUseBefore(error, past, chain) : error;
   if (reason !== 'INSUFFICIENT_FUNDS') return withAccount(error, past);
-  if (continues && !isWaterfall) return withLimit(error, past, chain.filter(({ from }) => limited?.has(from) ?? true));
+  if (continues && !isWaterfall) {
+    const named = await withLimit(error, past, chain.filter(({ from }) => limited?.has(from) ?? true));
+    return withOverdraftOfLast(named, past, chain).catch(() => named);
+  }
   const exact = chain.at(-1)!.toCeiling ? await withNeeded(error, past, chain) : error;
   return available === 0n ? withOverdraft(exact, past) : exact;
 }
@@ -60,9 +63,7 @@ async function withAccount(error: BankError, past: PastAccounts): Promise<BankEr
  * hides its limit. The balance and the use of the limit may have changed since the refusal, so the note does not call it the cause.
  */
 async function withLimit(error: BankError, past: PastAccounts, legs: readonly Transfer[]): Promise<BankError> {
-  const caps = new Map<string, bigint>();
-  for (const leg of legs) caps.set(leg.from, (caps.get(leg.from) ?? 0n) + least(leg.asked, leg.atMost));
-  for (const [from, cap] of [...caps].slice(0, ACCOUNTS_READ_MAX)) {
+  for (const [from, cap] of capsBySource(legs).slice(0, ACCOUNTS_READ_MAX)) {
     const found = await past.unchanged(from);
     const use = found && canGive(least(cap, found.available), found.velocity.filter((one) => hadBegun(one, past.row.time))).limitedBy;
     if (use !== undefined) {
@@ -94,16 +95,50 @@ async function withUseBefore(error: BankError, past: PastAccounts, waterfall: re
 
 /** Add to the shortfall how far the source was below its floor. The row says only that nothing was available. */
 async function withOverdraft(error: BankError, past: PastAccounts): Promise<BankError> {
-  const shortfall = BigInt(error.metadata['shortfall'] ?? 0);
-  const source = shortfall > 0n ? await past.unchanged(past.row.from) : undefined;
-  if (source === undefined) return error;
+  const source = shortfallOf(error) > 0n ? await past.unchanged(past.row.from) : undefined;
+  const funds = source && (await fundsOf(past, source));
+  return funds === undefined ? error : withFunds(error, past.row.from, funds);
+}
+
+/** Like `withOverdraft`, for the last of several sources that would give the missing money if it had it. */
+async function withOverdraftOfLast(error: BankError, past: PastAccounts, chain: readonly Transfer[]): Promise<BankError> {
+  const missing = shortfallOf(error);
+  if (missing === 0n) return error;
+  const { time } = past.row;
+  for (const [from, cap] of capsBySource(chain).reverse().slice(0, ACCOUNTS_READ_MAX)) {
+    const source = await past.unchanged(from);
+    if (source === undefined) return error;
+    if (source.state === 'closed' || (source.spendUntil && source.spendUntil <= time)) continue;
+    const funds = await fundsOf(past, source);
+    if (funds === undefined) return error;
+    const allowed = canGive(cap, source.velocity.filter((one) => hadBegun(one, time))).amount ?? cap;
+    if ((funds > 0n ? funds : 0n) + missing <= allowed) return withFunds(error, from, funds);
+  }
+  return error;
+}
+
+/** What a source had above its floor and its holds, which may be negative, or `undefined` if that is not known. */
+async function fundsOf(past: PastAccounts, source: ReadAccount): Promise<bigint | undefined> {
   const balanceMin = source.floor + source.held;
   // An account that is simply empty is the usual case, and not worth a second read.
   const balance = source.balance === balanceMin ? balanceMin : await past.balanceThen(source);
-  if (balance === undefined || balance >= balanceMin) return error;
-  const overdraft = balanceMin - balance;
-  const facts = { below_floor: String(overdraft), shortfall: String(shortfall + overdraft) };
-  return restated(error, `${error.message}; it was ${overdraft} below its floor, so ${facts.shortfall} was missing`, facts);
+  return balance === undefined ? undefined : balance - balanceMin;
+}
+
+function withFunds(error: BankError, from: string, funds: bigint): BankError {
+  if (funds >= 0n) return error;
+  const facts = { overdrawn: from, below_floor: String(-funds), shortfall: String(shortfallOf(error) - funds) };
+  return restated(error, `${error.message}; ${from} was ${-funds} below its floor, so it needed ${facts.shortfall} more`, facts);
+}
+
+function shortfallOf(error: BankError): bigint {
+  return BigInt(error.metadata['shortfall'] ?? 0);
+}
+
+function capsBySource(legs: readonly Transfer[]): [from: string, cap: bigint][] {
+  const caps = new Map<string, bigint>();
+  for (const leg of legs) caps.set(leg.from, (caps.get(leg.from) ?? 0n) + least(leg.asked, leg.atMost));
+  return [...caps];
 }
 
 /** The legs with the amounts that they would have paid from a source without bounds, or `undefined` if those are not known. */

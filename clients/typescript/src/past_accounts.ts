@@ -20,10 +20,11 @@ export const ACCOUNTS_READ_MAX = 20; // for one refusal; each is read by itself
 const ROWS_UNDONE_MAX = 100; // of one account, so that the retry of an old refusal stays cheap
 const LOOK_MS_MAX = 1000; // for all reads together: the caller waits for a refusal that is certain already
 
-type ReadAccount = Account & { readonly index: bigint };
+export type ReadAccount = Account & { readonly index: bigint };
 
 export class PastAccounts {
   readonly #end: number;
+  readonly #found = new Map<string, ReadAccount | undefined>();
 
   /** `earlier` are the legs before the chain of `row`. The refusal has undone them, so no read shows their effect. */
   constructor(
@@ -37,6 +38,11 @@ export class PastAccounts {
 
   /** The account as it is now, if the caller may read it and its settings are those of the refusal. */
   async unchanged(id: string): Promise<ReadAccount | undefined> {
+    if (!this.#found.has(id)) this.#found.set(id, await this.#read(id));
+    return this.#found.get(id);
+  }
+
+  async #read(id: string): Promise<ReadAccount | undefined> {
     if (this.earlier.some(({ kind, from }) => (kind === 'open' || kind === 'update') && from === id) || performance.now() >= this.#end) return undefined;
     const request = create(GetAccountRequestSchema, { account: { id }, read: check.readOptions({ atLeast: this.row.index }) });
     const found = await this.caller.call(LedgerService.method.getAccount, request, this.#limits()).catch((failure: unknown) => {

@@ -245,4 +245,6 @@ test('the figures of a refusal are true', async () => {
 
   await bank.transfer({ from: 't:empty', to, amount: 30n, force: true });
   await assert.rejects(bank.transfer({ from: 't:empty', to, amount: 10n }), { available: 0n, shortfall: 40n });
+  const sources = [{ account: from, atMost: 6n }, 't:empty'];
+  for (const order of [sources, [...sources].reverse()]) await assert.rejects(bank.spend({ from: order, to, amount: 10n }), { shortfall: 34n });
 });

@@ -1,6 +1,7 @@
 """The figures of a refusal are true (K65): a program can act on them."""
 
 from datetime import date
+from functools import partial
 
 import pytest
 from hypothesis import strategies as st
@@ -14,6 +15,7 @@ from tests.markers import for_all
 SMALL = st.integers(0, 9)
 CAPS = st.none() | SMALL
 DEBTS = ("debt:0", "debt:1", "debt:2")
+FROZEN, EXPIRED = {"state": "frozen"}, {"spend_until": date(2020, 1, 1)}
 
 
 @pytest.fixture
@@ -78,12 +80,33 @@ def test_shortfall_is_just_enough_for_one_source(payment, balance, held, floor, 
         check_shortfall(bank, payment)
 
 
-@for_all(st.sampled_from([legs.spend, legs.reserve]), CAPS, st.booleans(), st.integers(1, 30), SMALL)
-def test_shortfall_is_just_enough_for_several_sources(make, cap, is_ann_first, amount, balance):
-    sources = ["ann", capped("promo", cap)]
+@for_all(st.sampled_from([legs.spend, legs.reserve]), CAPS, st.integers(1, 30), st.integers(-9, 9), SMALL)
+def test_shortfall_is_just_enough_in_the_last_of_several_sources(make, cap, amount, balance, held):
     with open_memory_bank() as bank:
-        set_up(bank, balance)
-        check_shortfall(bank, make(sources if is_ann_first else sources[::-1], "shop", amount))
+        set_up(bank, balance, held)
+        check_shortfall(bank, make([capped("promo", cap), "ann"], "shop", amount))
+
+
+@pytest.mark.parametrize(("cap", "settings"), [(9, {"state": "open"}), (None, EXPIRED)])
+def test_shortfall_is_for_an_earlier_source_if_the_last_could_not_give_it(bank, cap, settings):
+    bank.transfer("ann", "ext", 120, force=True)
+    bank.update_account("promo", **settings)
+    check_shortfall(bank, legs.spend(["ann", capped("promo", cap)], "shop", 20))
+
+
+def test_overdraft_of_an_earlier_source_counts_only_if_the_last_could_not_give_the_rest(bank):
+    bank.transfer("ann", "ext", 120, force=True)
+    for limit, shortfall in (20, 13), (19, 43):
+        bank.update_account("promo", velocity=[Limit("out", "day", limit)])
+        assert bank.try_spend(["ann", "promo"], "shop", 20).error.shortfall == shortfall
+
+
+@pytest.mark.parametrize("taken", [1, 120])
+@pytest.mark.parametrize("make", [legs.extend, partial(legs.capture, beyond_hold=True)])
+def test_shortfall_is_just_enough_to_add_to_an_open_hold(bank, make, taken):
+    bank.hold("ann", "shop", 50, tx_id="h")
+    bank.transfer("ann", "ext", taken, force=True)
+    check_shortfall(bank, [make("h", 100, source="ann", target="shop")])
 
 
 @for_all(CAPS, SMALL)
@@ -135,7 +158,7 @@ def test_waterfall_that_needs_its_whole_amount_has_a_shortfall_without_any_read(
 def test_source_below_its_floor_lacks_that_much_more(bank):
     bank.transfer("ann", "ext", 120, force=True)
     for _ in range(2):
-        with pytest.raises(InsufficientFunds, match="it was 30 below its floor, so 40 was missing"):
+        with pytest.raises(InsufficientFunds, match="ann was 30 below its floor, so it needed 40 more"):
             bank.transfer("ann", "shop", 10, tx_id="t")
         bank.transfer("ext", "ann", 30)
 
@@ -163,9 +186,6 @@ def test_waterfall_does_not_call_its_own_first_leg_used(bank, limit, of_call, of
 def test_up_to_does_not_say_that_all_the_rest_of_its_amount_was_too_much(bank):
     error = bank.try_transfer("ann", "debt:0", 5000, up_to=True).error
     assert (error.room, error.left_over) == (8, None)
-
-
-FROZEN, EXPIRED = {"state": "frozen"}, {"spend_until": date(2020, 1, 1)}
 
 
 @pytest.mark.parametrize(
