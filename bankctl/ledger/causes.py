@@ -29,6 +29,7 @@ _WORDING: Final = Wording(
 )
 cause: Final = _WORDING.cause
 hold_fate: Final = _WORDING.hold_fate
+overdraft: Final = _WORDING.overdraft
 
 
 def find_missing(context: CommandContext, answers: Iterable[Transfer]) -> Mapping[str, tuple[str, ...]]:

@@ -13,7 +13,7 @@ import attrs
 from bankctl.commands.payments import transactions
 from bankctl.commands.payments.sending import before_sending, begin, id_conflict, refused_before, send_again, was_sent
 from bankctl.errors import CommandFailed, Failure, failure_of, usage
-from bankctl.ledger.causes import LOOK_S, cause, find_background, find_missing, hold_fate
+from bankctl.ledger.causes import LOOK_S, cause, find_background, find_missing, hold_fate, overdraft
 from bankctl.ledger.currencies import Currencies, read_amount
 from bankctl.ledger.lookups import Lookups
 from bankctl.ledger.outcomes import STATUS, action, named_values, optional_columns, outcome, row_of
@@ -30,7 +30,16 @@ from bankd.client.toolkit.causes import NOTHING_KNOWN, Background, beside_balanc
 from bankd.client.toolkit.rows import hidden_waterfall_note, is_one_waterfall
 from bankd.core.columns import BY_NAME
 from bankd.core.ledger.validation import validate_account_id, validate_tx_id, validate_value
-from bankd.errors import BankError, Code, Exit, IdConflict, InvalidReversal, NotATransfer, TransferRefused
+from bankd.errors import (
+    BankError,
+    Code,
+    Exit,
+    IdConflict,
+    InsufficientFunds,
+    InvalidReversal,
+    NotATransfer,
+    TransferRefused,
+)
 from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, PAYMENT_KINDS, Currency, HoldState, LegKind, ReadMode, Reason
 
 COLUMNS: Final = (
@@ -272,11 +281,15 @@ def refusal(context: CommandContext, done: Transfer, error: BankError, *, is_rep
 
 
 def lack_of_funds(done: Transfer, known: Background) -> str:
-    has, needed = money_of(done, done.available or 0), money_of(done, done.beyond or done.amount or done.asked)
+    assert isinstance(done.error, InsufficientFunds), f"{done.error!r} is no lack of funds"
+    has, needed = money_of(done, done.error.available), money_of(done, done.error.needed)
+    up_to = "up to " if "needed_is_max" in done.error.metadata else ""
     source = known.account(done.source)
     held = f"; {money_of(source, source.held)} is held" if source and source.held else ""
     beyond = " beyond the hold" if done.beyond else ""
-    return f"{done.source} has {has}{beside_balance(done, known)}, {needed} needed{beyond}{held}"
+    return (
+        f"{done.source} has {has}{beside_balance(done, known)}, {up_to}{needed} needed{beyond}{held}{overdraft(done)}"
+    )
 
 
 def status(context: CommandContext, *, tx_id: str, read: ReadMode) -> Exit:

@@ -95,15 +95,16 @@ class Wording:
             return f"the targets could take {found} in all, so {self.money(done, done.left_over)} was left over"
         may_have_several = (done.continues or done.at_most is not None) and not done.to_ceiling
         if done.reason is Reason.INSUFFICIENT_FUNDS and may_have_several:
-            return self._too_little_in_all(done)
+            return self._too_little_in_all(done) + self.overdraft(done)
         if isinstance(done.error, VelocityExceeded) and (use := done.error.exceeded):
             return self.limit_reached(done, done.error.account, use)
         if done.available is None and done.reason in WITHOUT_FIGURES:
             return WITHOUT_FIGURES[done.reason].format(source=source, target=done.target)
         if done.reason is Reason.INSUFFICIENT_FUNDS and done.beyond:
-            return f"{source} had {found} available for the {self.money(done, done.beyond)} beyond the hold"
+            beyond = self.money(done, done.beyond)
+            return f"{source} had {found} available for the {beyond} beyond the hold{self.overdraft(done)}"
         if done.reason is Reason.INSUFFICIENT_FUNDS:
-            return f"{source} had {found}{beside_balance(done, known)}"
+            return f"{source} had {found}{beside_balance(done, known)}{self.overdraft(done)}"
         if done.reason is Reason.INVALID_REVERSAL and done.available:
             return f"{found} of {done.reverses} was left to reverse"
         causes: Mapping[Reason | None, str] = {
@@ -137,6 +138,14 @@ class Wording:
         needed = "" if use.limit.amount is None else f", {'up to ' if is_of_one_leg else ''}{amount} needed"
         who = f"with the earlier legs, {account} would have" if is_of_one_leg and done.continues else f"{account} had"
         return f"{who} used {used} of its limit {limit}{needed}; it starts again on {self.time(use.resets_ns)}"
+
+    def overdraft(self, done: Transfer) -> str:
+        """Return a note to end a message with, if the client has found that a source was below its floor (K65)."""
+        facts = {} if done.error is None else done.error.metadata
+        if "overdrawn" not in facts:
+            return ""
+        below, shortfall = (self.money(done, int(facts[name])) for name in ("below_floor", "shortfall"))
+        return f"; {facts['overdrawn']} was {below} below its floor, so it needed {shortfall} more"
 
     def expiry(self, name: str, account: Account | None) -> str:
         """Say that the credit of an account had ended, and when, if that is known."""

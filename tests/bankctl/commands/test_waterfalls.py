@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from bankd.client.sending import explanations
 from bankd.errors import Exit
 from tests.bankctl.commands.test_holds import asker, records
 from tests.bankctl.commands.test_spending import legs_of, state
@@ -40,6 +41,21 @@ def test_debts_are_paid_in_order_and_refunded_from_the_last(ask):
     assert ask(f"{same} --tx-id pay -o json").json["repeated"]
     assert "--at-most" in ask("waterfall cards 30 --to fees --to loan --tx-id pay").err
     assert [leg["amount"] for leg in ask("reverse pay --amount 27 -o json").json["legs"]] == ["2600", "100"]
+
+
+def test_refusals_say_what_was_owed_and_how_far_a_source_was_overdrawn(ask, monkeypatch):
+    monkeypatch.setattr(explanations, "LOOK_S_MAX", 30.0)  # on a busy machine, too
+    ask(submit("transfer ann cards 10", "open bob", "transfer bob cards 30 --force"))
+    overdrawn = "; bob was 30.00 below its floor, so it needed 40.00 more"
+    for line, said in {
+        "transfer ann loan 5000 --to-ceiling": "ann has 90.00, 100.00 needed",
+        "transfer bob loan 10": overdrawn,
+        "waterfall bob 10 --to fees --to loan": overdrawn,
+        "spend --from ann --from bob cards 100": overdrawn,
+    }.items():
+        assert said in ask(line).err
+    monkeypatch.setattr(explanations, "ACCOUNTS_READ_MAX", 0)
+    assert "ann has 90.00, up to 5000.00 needed" in ask("transfer ann loan 5000 --to-ceiling").err
 
 
 def test_wrong_caps_and_missing_targets_are_errors_of_usage(ask):
