@@ -37,6 +37,7 @@ nav:
       - Tutorial: docs/tutorial.md
       - Python guide: docs/python.md
       - Recipes: docs/recipes.md
+      - Issue cards: docs/cards.md
       - Embedded: docs/embedded.md
       - Test your code: docs/test-your-code.md
       - A marketplace: examples/marketplace/README.md

@@ -1,4 +1,4 @@
-"""Take the recipes from their page, and deliver events to them as the outside world does."""
+"""Take the recipes from their pages, and deliver events to them as the outside world does."""
 
 import re
 import sqlite3
@@ -22,6 +22,7 @@ REFUSED = "refused"
 _TOP, *_PARTS = re.split(r"^## (.*)\n", (ROOT / "docs" / "recipes.md").read_text(), flags=re.MULTILINE)
 BEGINNING = python_of(_TOP)
 SECTIONS = dict(zip(_PARTS[::2], _PARTS[1::2], strict=True))
+SECTIONS["Card"] = (ROOT / "docs" / "cards.md").read_text()
 
 
 def code_to_copy(title):
