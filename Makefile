@@ -82,7 +82,7 @@ $(MODULES): $(TYPESCRIPT)/package-lock.json
 
 docs: $(STAMP)  ## generate docs/configuration.md from the config classes, docs/bankctl.md and docs/bankd.md from the commands, docs/python-api.md from the docstrings, and the routes in docs/web.md
 	$(PY) -c 'from pathlib import Path; from bankd.base.config.render import reference_page; Path("docs/configuration.md").write_text(reference_page())'
-	$(PY) -c 'from pathlib import Path; from bankctl.parsing.help import reference_page; from bankctl.command_table import GRAMMAR; Path("docs/bankctl.md").write_text(reference_page(GRAMMAR))'
+	$(PY) -m tests.project.bankctl_page > docs/bankctl.md
 	$(PY) -m tests.project.bankd_page > docs/bankd.md
 	$(PY) -m tests.project.python_page
 	$(PY) -m tests.web.routes_table

@@ -12,13 +12,13 @@ from urllib.parse import urlsplit
 import pytest
 
 from bankctl.command_table import GRAMMAR
-from bankctl.parsing.help import reference_page
 from bankctl.parsing.parser import Invocation, parse
 from bankd.base.terminal.parser import Parser
 from bankd.cli.main import COMMANDS
 from bankd.errors import Exit
 from bankd.server.auth.roles import PAGES as PAGES_SERVED
 from tests import ROOT
+from tests.project.bankctl_page import bankctl_page
 from tests.project.bankd_page import bankd_page
 from tests.project.python_page import python_page
 
@@ -109,7 +109,7 @@ def understand(line):
 
 
 def test_reference_of_bankctl_is_what_its_table_says():
-    assert (ROOT / "docs" / "bankctl.md").read_text() == reference_page(GRAMMAR), "run `make docs`"
+    assert (ROOT / "docs" / "bankctl.md").read_text() == bankctl_page(), "run `make docs`"
 
 
 def test_reference_of_bankd_is_what_its_commands_say():
@@ -122,7 +122,7 @@ def test_reference_of_python_is_what_the_docstrings_say():
 
 
 def test_every_exit_code_is_in_the_reference():
-    assert [int(code) for code in re.findall(r"^\| (\d+) \|", reference_page(GRAMMAR), re.MULTILINE)] == sorted(Exit)
+    assert [int(code) for code in re.findall(r"^\| (\d+) \|", bankctl_page(), re.MULTILINE)] == sorted(Exit)
 
 
 def test_the_index_and_the_site_list_every_page():
