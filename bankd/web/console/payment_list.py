@@ -1,6 +1,8 @@
 """Ask the client for one page of a list of payments, within the time limit of the console."""
 
 import re
+from contextlib import suppress
+from functools import partial
 from typing import Final
 
 import attrs
@@ -8,7 +10,7 @@ import attrs
 from bankd.client import BankClient, Payment, PaymentState
 from bankd.client.toolkit.argument_types import Conditions
 from bankd.client.toolkit.payments import KINDS_BY_STATE, LISTED_KINDS, REFUSALS, PaymentConditions
-from bankd.errors import NotAllowed
+from bankd.errors import InvalidArgument, NotAllowed
 from bankd.types import LegKind
 from bankd.web.console import finding
 from bankd.web.console.finding import ROWS, SIFTED, Found
@@ -18,6 +20,7 @@ from bankd.web.console.page import HISTORY_S
 _SAVED_PAGE: Final = re.compile(
     r"(?P<lone_token>[0-9a-z.-]+)|(?P<index>[0-9]{1,18})~(?P<token>[^~]*)~(?P<skipped>[0-9]{1,4})~.*", re.DOTALL
 )
+_FEW_ROWS: Final = 300  # as in 0.4.0
 
 
 async def find_payments(
@@ -37,10 +40,8 @@ async def find_payments(
     async def read(conditions: PaymentConditions) -> Found[Payment]:
         token, search_s = start, finding.SEARCH_S * share
         if saved := _SAVED_PAGE.fullmatch(start):
-            token, conditions = (
-                "",
-                conditions | {"until_index": await _index_of_saved(bank, account, conditions, saved)},
-            )
+            until_index = await _index_of_saved(bank, account, conditions, saved)
+            token, conditions = "", conditions | {"until_index": until_index}
         page = await bank.list_payments(
             account, limit=limit, page_token=token, search_s=search_s, timeout_s=HISTORY_S, **conditions
         )
@@ -67,12 +68,22 @@ async def _index_of_saved(
         return until_index
     conditions = _saved_conditions(account, wanted, is_of_rows=bool(saved["lone_token"])) | {"until_index": until_index}
     token = saved["lone_token"] or saved["token"]
-    if account and conditions["text"] and not saved["lone_token"]:  # Its conditions depended on the account's size.
-        return until_index
-    page = await bank.list_transfers(
-        account, limit=min(skipped + 1, SIFTED), page_token=token, timeout_s=HISTORY_S, **conditions
-    )
+    read = partial(bank.list_transfers, account, limit=min(skipped + 1, SIFTED), page_token=token, timeout_s=HISTORY_S)
+    page = None
+    # In an account with few rows, 0.4.0 listed all of them, and compared the words itself.
+    may_lack_words = conditions["text"] and not saved["lone_token"]
+    if account and may_lack_words and (token or await _has_few_rows(bank, account, conditions)):
+        with suppress(InvalidArgument):  # The node refuses a token that was made with the words.
+            page = await read(**conditions | {"text": ""})
+    if page is None:
+        page = await read(**conditions)
     return page.transfers[-1].index if page.transfers else until_index
+
+
+async def _has_few_rows(bank: BankClient, account: str, conditions: Conditions) -> bool:
+    period = Conditions(since=conditions["since"], until=conditions["until"], until_index=conditions["until_index"])
+    page = await bank.list_transfers(account, limit=_FEW_ROWS, timeout_s=HISTORY_S, **period)
+    return not page.next_page_token
 
 
 def _saved_conditions(account: str | None, wanted: PaymentConditions, *, is_of_rows: bool) -> Conditions:

@@ -13,7 +13,7 @@ from bankd.client.payments import search
 from bankd.embedded import open_bank
 from bankd.errors import TransferRefused
 from bankd.types import Currency
-from bankd.web.console import finding, notation, transaction
+from bankd.web.console import finding, notation, payment_list, transaction
 from bankd.web.console.amounts import Amount
 from bankd.web.console.days import split_day
 from tests.ages import AGES, aged
@@ -181,6 +181,16 @@ def test_saved_address_of_a_later_page_of_rows_opens_at_the_same_payment(web, ba
     own = bank.list_transfers("ann", kinds=kinds, newest_first=True, limit=2, until_index=index)
     assert lines(web.get(f"/account?id=ann&at_index={index}&page={own.next_page_token}"))[0][0] == "returned"
     assert lines(web.get(f"/payments?prefix=ann&page=0~{of_bank.next_page_token}~1~sorry"))[0][0] == "wrong-bill"
+
+
+@pytest.mark.parametrize(("few_rows", "text"), [(300, ""), (3, "shoes")])
+def test_saved_address_with_an_account_and_words_opens_at_the_same_payment(web, bank, monkeypatch, few_rows, text):
+    monkeypatch.setattr(payment_list, "_FEW_ROWS", few_rows)
+    listed = {"kinds": ["transfer", "capture", "hold", "transaction"], "text": text, "newest_first": True}
+    done = [row.tx_id for row in bank.list_transfers("ann", **listed).transfers].index("paid#2")
+    token = bank.list_transfers("ann", limit=1, **listed).next_page_token
+    for page in f"{bank.get_account('ann').index}~~{done}~partly", f"0~{token}~{done - 1}~partly":
+        assert ids(lines(web.get(f"/account?id=ann&words=shoes&page={page}"))) == "paid"
 
 
 def test_captured_hold_has_no_line_but_is_found_by_its_id(web):
