@@ -110,6 +110,19 @@ def test_tenant_finds_and_undoes_nothing_by_what_it_does_not_see(url):
         assert refused.error.reason == "PERMISSION_DENIED"
 
 
+def test_undo_of_a_tenant_is_whole_even_if_each_step_of_its_scan_runs_out_of_time(url, monkeypatch):
+    monkeypatch.setattr("bankd.client.payments.undo.PROGRESS_S", 0)
+    monkeypatch.setattr("bankd.client.payments.search.STEP_LEGS_MAX", 2)
+    monkeypatch.setattr("bankd.client.payments.search.PAGE_RECORDS_MAX", 5)
+    steps = []
+    with client(url, "acme") as bank:
+        plan = bank.plan_undo(
+            reference="run-7", prefix="acme:", holds=True, on_progress=lambda step, *_: steps.append(step)
+        )
+    assert totals(plan.payments) == [*TOTALS.items()]
+    assert steps.count("search") > 3
+
+
 def test_reader_may_plan_but_not_undo(url):
     with client(url, "reader") as bank:
         plan = bank.plan_undo(caller="admin", since=date(2020, 1, 1), prefix="other:")
