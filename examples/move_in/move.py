@@ -20,19 +20,22 @@ from typing import NamedTuple
 
 from bankd import import_history, open_bank
 from bankd.client import NEVER, NO_FLOOR, SyncBankClient, legs
-from bankd.errors import HoldNotOpen
+from bankd.errors import HoldNotOpen, InvalidReversal
 
 MEMO_BYTES_MAX = 256
+HOLD_LIFETIME_MAX = timedelta(days=3660)
 
-# At one time, an account comes before its entries, and a hold before its release.
 EVENTS = """
     SELECT created_at, kind, id FROM (
         SELECT created_at, 'account' AS kind, id FROM accounts
         UNION ALL SELECT created_at, 'entry', id FROM entries
-        UNION ALL SELECT created_at, 'hold', id FROM holds WHERE cents > 0
-        UNION ALL SELECT ended_at, 'release', id FROM holds WHERE cents > 0
-    ) AS events WHERE created_at >= ? ORDER BY created_at, kind, id
+        UNION ALL SELECT created_at, 'hold', id FROM holds WHERE cents > 0 AND payer <> payee
+        UNION ALL SELECT ended_at, 'release', id FROM holds WHERE cents > 0 AND payer <> payee
+    ) AS events
 """
+# At one time, an account comes before its entries, and a hold before its release.
+EVENTS_SINCE = EVENTS + "WHERE created_at >= ? ORDER BY created_at, kind, id"
+EVENTS_BEFORE = EVENTS + "WHERE created_at < ? ORDER BY created_at DESC"
 PAID_BETWEEN = """
     SELECT payer, payee, sum(cents) FROM legs JOIN entries ON entries.id = legs.entry
     WHERE created_at >= ? AND created_at < ? GROUP BY payer, payee
@@ -47,9 +50,13 @@ class Event(NamedTuple):
     kind: str
     key: int
 
+    @property
+    def tx_id(self) -> str:
+        return f"{self.kind}:{self.key}"
+
 
 def events(old: Connection, since: date = date.min) -> Iterator[Event]:
-    for time, kind, key in old.execute(EVENTS, [str(since)]):
+    for time, kind, key in old.execute(EVENTS_SINCE, [str(since)]):
         yield Event(utc(time), kind, key)
 
 
@@ -82,42 +89,55 @@ def copy(old: Connection, bank: SyncBankClient, event: Event) -> None:
 def copy_account(old: Connection, bank: SyncBankClient, event: Event) -> None:
     account = account_id(old, event.key)
     floor = NO_FLOOR if account.startswith("outside:") else 0
-    bank.submit([legs.open(account, floor=floor)], tx_id=f"account:{event.key}")
+    bank.submit([legs.open(account, floor=floor)], tx_id=event.tx_id)
 
 
 def copy_entry(old: Connection, bank: SyncBankClient, event: Event) -> None:
     """The legs are forced: the old system has decided already. The value date keeps a late copy in its month."""
     memo, refund_of = old.execute("SELECT memo, refund_of FROM entries WHERE id = ?", [event.key]).fetchone()
+    if not (amounts := movements(old, event.key)):
+        return
+
+    def submit(tx_id: str, links: dict[tuple[str, str], str]) -> None:
+        steps = [
+            legs.transfer(source, target, cents, force=True, reverses=links.get((source, target), ""))
+            for (source, target), cents in amounts.items()
+        ]
+        bank.submit(steps, tx_id=tx_id, memo=one_line(memo), value_date=event.time.date())
+
     original = None if refund_of is None else bank.get_transaction(f"entry:{refund_of}")
-    paid_back = {(leg.target, leg.source): leg.tx_id for leg in original.legs} if original is not None else {}
-    steps = [
-        legs.transfer(source, target, cents, force=True, reverses=paid_back.get((source, target), ""))
-        for source, target, cents in movements(old, event.key)
-    ]
-    if steps:
-        bank.submit(steps, tx_id=f"entry:{event.key}", memo=one_line(memo), value_date=event.time.date())
+    links = {} if original is None else {(leg.target, leg.source): leg.tx_id for leg in original.legs}
+    try:
+        submit(event.tx_id, links)
+    except InvalidReversal as refusal:
+        # The refusal has used up the id. A second copy gets the same refusal, so the money still moves once.
+        submit(f"{event.tx_id}:unlinked", {})
+        print(f"warning: {event.tx_id} is copied without its link to entry:{refund_of}: {refusal}", file=sys.stderr)
 
 
-def movements(old: Connection, entry: int) -> Iterator[tuple[str, str, int]]:
-    """Yield the legs of an entry that move money, each with an amount above 0."""
+def movements(old: Connection, entry: int) -> Counter[tuple[str, str]]:
+    """Return what an entry moves, by source and target. With one sum for each pair, a refund has one leg to link to."""
     query = "SELECT payer, payee, cents FROM legs WHERE entry = ? AND cents <> 0 AND payer <> payee ORDER BY place"
+    amounts = Counter[tuple[str, str]]()
     for payer, payee, cents in old.execute(query, [entry]):
         source, target = (payer, payee) if cents > 0 else (payee, payer)
-        yield account_id(old, source), account_id(old, target), abs(cents)
+        amounts[account_id(old, source), account_id(old, target)] += abs(cents)
+    return amounts
 
 
 def copy_hold(old: Connection, bank: SyncBankClient, event: Event) -> None:
     query = "SELECT payer, payee, cents, expires_at FROM holds WHERE id = ?"
     payer, payee, cents, expires_at = old.execute(query, [event.key]).fetchone()
     source, target = account_id(old, payer), account_id(old, payee)
-    expires_in = NEVER if expires_at is None else utc(expires_at) - event.time
-    bank.hold(source, target, cents, tx_id=f"hold:{event.key}", expires_in=expires_in, force=True)
+    lifetime = timedelta.max if expires_at is None else utc(expires_at) - event.time
+    expires_in = NEVER if lifetime > HOLD_LIFETIME_MAX else lifetime
+    bank.hold(source, target, cents, tx_id=event.tx_id, expires_in=expires_in, force=True)
 
 
 def copy_release(old: Connection, bank: SyncBankClient, event: Event) -> None:
     """If the hold was captured, the old system has an entry for the money."""
     with suppress(HoldNotOpen):  # It has expired.
-        bank.release(f"hold:{event.key}", tx_id=f"release:{event.key}")
+        bank.release(f"hold:{event.key}", tx_id=event.tx_id)
 
 
 def import_all(old: Connection, folder: str) -> None:
@@ -129,8 +149,18 @@ def import_all(old: Connection, folder: str) -> None:
 
 
 def catch_up(old: Connection, bank: SyncBankClient, since: date) -> None:
-    for event in events(old, since):
+    for event in events(old, start_without_gap(old, bank, since)):
         copy(old, bank, event)
+
+
+def start_without_gap(old: Connection, bank: SyncBankClient, since: date) -> date:
+    """Go back to an event that the bank has. An entry whose account is missing would be refused, and lose its id."""
+    for time, kind, key in old.execute(EVENTS_BEFORE, [str(since)]):
+        event = Event(utc(time), kind, key)
+        since = event.time.date()
+        if bank.get_transaction(event.tx_id) is not None:
+            break
+    return since
 
 
 def differences(old: Connection, bank: SyncBankClient) -> Iterator[str]:

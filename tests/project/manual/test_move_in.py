@@ -80,3 +80,46 @@ def test_entry_that_was_moved_to_another_month_is_found_although_todays_balances
     assert capsys.readouterr().out == "2024-05 outside:1: old -10000, new 0\n2024-05 wallet:4: old 4000, new -6000\n"
     with pytest.raises(IdConflict, match="while copying entry 5"):
         move("catch-up", "2024-01-01")
+
+
+def test_refund_of_two_legs_between_the_same_accounts_leaves_only_the_rest_to_refund():
+    change_old("""
+        INSERT INTO entries VALUES (7, '2025-03-01 08:00:00', NULL, NULL), (8, '2025-03-02 08:00:00', NULL, 7);
+        INSERT INTO legs VALUES (7, 1, 4, 3, 700), (7, 2, 4, 3, 100), (8, 1, 3, 4, 650), (8, 2, 3, 4, 100);
+    """)
+    move("import")
+    with open_bank("my-bank") as bank:
+        assert bank.reverse("entry:7").amount == 50
+
+
+def test_refund_that_the_bank_cannot_link_is_copied_once_with_a_warning(capsys):
+    move("import")
+    change_old("""
+        INSERT INTO entries VALUES (7, '2025-03-01 08:00:00', 'Too much', 2), (8, '2025-03-02 08:00:00', 'Undone', 7),
+            (9, '2025-03-03 08:00:00', 'Undone', 3);
+        INSERT INTO legs VALUES (7, 1, 3, 4, 7000), (8, 1, 4, 3, 1300), (9, 1, 4, 3, 2000);
+    """)
+    for _ in range(2):
+        move("catch-up", "2025-02-01")
+    assert "entry:7 is copied without its link to entry:2" in capsys.readouterr().err
+    assert move("compare") == 0
+
+
+def test_catching_up_after_a_long_pause_leaves_no_gap():
+    move("import")
+    change_old("""
+        INSERT INTO accounts VALUES (5, '2025-03-01 08:00:00', 'wallet', 'Ben');
+        INSERT INTO entries VALUES (7, '2025-03-09 08:00:00', NULL, NULL);
+        INSERT INTO legs VALUES (7, 1, 4, 5, 700);
+    """)
+    move("catch-up", "2025-03-08")
+    assert move("compare") == 0
+
+
+def test_hold_for_its_own_payer_is_left_out_and_a_far_expiry_is_none():
+    change_old("""
+        INSERT INTO holds VALUES (4, '2025-03-01 08:00:00', 4, 4, 5, NULL, '2025-03-02 08:00:00'),
+            (5, '2025-03-01 08:00:00', 4, 3, 5, '9999-12-31 00:00:00', NULL);
+    """)
+    move("import")
+    assert move("compare") == 0
