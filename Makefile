@@ -196,6 +196,7 @@ performance: $(STAMP)  ## measure the figures of docs/performance.md and bench/R
 	$(PY) -m bench.features.import_history $(FIGURES)
 	$(PY) -m bench.features.seals $(FIGURES)
 	$(PY) -m bench.features.backup $(FIGURES)
+	$(PY) -m bench.features.backup_wait $(FIGURES)
 	$(PY) -m bench.features.several_clusters $(FIGURES)
 	$(PY) -m bench.compare.web $(FIGURES)
 	$(PY) -m bench.time_shares $(FIGURES)
