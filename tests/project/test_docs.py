@@ -67,7 +67,9 @@ def anchors(page):
 
 
 @pytest.mark.parametrize(
-    "page", [*PAGES, *ROOT.glob("examples/*/README.md")], ids=lambda page: str(page.relative_to(ROOT))
+    "page",
+    sorted({*PAGES, *ROOT.glob("*.md"), *ROOT.glob("examples/*/README.md")}),
+    ids=lambda page: str(page.relative_to(ROOT)),
 )
 def test_links_and_named_files_exist(page):
     text = page.read_text()
