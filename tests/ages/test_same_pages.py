@@ -30,6 +30,7 @@ ENTRIES = 40
 NAMES = [f"{owner}:{number}" for number in range(8) for owner in "ab"]
 LABELS = [{"job": "7"}, {"job": "70"}, {"subjob": "7"}, {"job": "7", "team": "zürich"}]  # Their bytes overlap.
 DAYS = ["2026-10-01", "2026-11-01", "2026-12-01"]
+CALLERS = ["app", "app2", "tea"]
 VALUES = {
     "labels": list(map(pack_labels, LABELS)),
     "reference": ["inv-1", "inv-10", "inv-2"],
@@ -41,6 +42,7 @@ CONDITIONS = {
     "prefix": ["a:", "a:1", "a:7", "b:"],
     "labels": VALUES["labels"],
     "reference": VALUES["reference"],
+    "caller": CALLERS,
     "text": ["STRASS", "v-1"],
     "value_date_min": DAYS,
     "value_date_max": DAYS,
@@ -55,7 +57,7 @@ CONDITIONS = {
 pytestmark = [
     pytest.mark.parametrize("within", [(), ("a:",)], ids=["admin", "tenant"]),
     pytest.mark.parametrize(
-        "sizes", [(3, 16), pytest.param((28, 600), marks=pytest.mark.seeds)], ids=["small files", "two blocks"]
+        "sizes", [(3, 16), pytest.param((32, 600), marks=pytest.mark.seeds)], ids=["small files", "two blocks"]
     ),
 ]
 
@@ -97,7 +99,7 @@ def ledgers(transactions_of_entry, file_rows):
         names = NAMES[: 2 + entry // 2]
         drawn = [draw_transaction(random, f"t{entry}-{one}", names) for one in range(transactions_of_entry)]
         entries.append([Transaction(f"open{entry}", [open_(names[-1])]), *drawn])
-    entries = [[SubmitTransactions(one)] for one in entries]
+    entries = [[SubmitTransactions(one, caller=random.choice(CALLERS))] for one in entries]
     young, old = Books(entries), Books(filed=True)
     stored = old.ledger.files
     stored.file_rows = file_rows
@@ -144,6 +146,7 @@ def is_wanted(query, row):
         and (row.source.startswith(query.prefix) or row.target.startswith(query.prefix))
         and unpack_labels(query.labels).items() <= unpack_labels(values.get("labels", "")).items()
         and query.reference in ("", values.get("reference"))
+        and query.caller in ("", values.get("caller"))
         and query.text.casefold() in f"{values.get('memo')} {values.get('reference')}".casefold()
         and (not has_dates or (day != "" and query.value_date_min <= day <= (query.value_date_max or day)))
         and row.amount >= (query.amount_min or 0)
@@ -169,7 +172,8 @@ def test_pages_of_rows_are_the_same_and_right_and_only_a_scan_has_a_short_one(si
         expected = [row.tx_id for row in rows if is_wanted(query, row)][:: -1 if query.newest_first else 1]
         assert [row.tx_id for page in pages for row in page.records] == expected, query
         sizes_of_pages = [len(page.records) for page in pages[:-1]]
-        may_scan = {"text", "amount_min", "prefix", "statuses", "kinds", *(("reference", "labels") if within else ())}
+        may_scan = {"text", "caller", "amount_min", "prefix", "statuses", "kinds"}
+        may_scan |= {"reference", "labels"} if within else set()
         if may_scan.isdisjoint(asked):
             assert sizes_of_pages == [query.limit] * ((len(expected) - 1) // query.limit), query
         seen.update(size == query.limit for size in sizes_of_pages)

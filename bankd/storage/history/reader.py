@@ -143,9 +143,10 @@ class HistoryReader:
         fitting = bisect_right(parts.begins, parts.begins[first] + bytes_max) - 1 - first
         return self._blocks(row, max(fitting, 1), lambda data, _: data)
 
-    def has_texts(self, row: int, texts: Collection[str]) -> bool:
-        """Whether the block with this row has the bytes of all these texts, in whichever column. Nothing is decoded."""
-        return self._blocks(row, 1, lambda data, _: all(text.encode() in data for text in texts))[0]
+    def have_texts(self, row: int, count: int, texts: Collection[str]) -> list[bool]:
+        """Whether each of `count` blocks from this row on has the bytes of all these texts. Nothing is decoded."""
+        wanted = [text.encode() for text in texts]
+        return self._blocks(row, count, lambda data, _: all(map(data.__contains__, wanted)))
 
     def _blocks(self, row: int, count: int, decode: Callable[[bytes, int], T]) -> list[T]:
         parts, first = self._directory.blocks, (row - self.first_row) // ROWS_MAX

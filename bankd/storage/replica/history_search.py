@@ -5,7 +5,7 @@
 | accounts | their entries in the table by account of each file |
 | a reference or labels | the blocks that the index names. Where it lacks a file, the blocks that have these bytes |
 | value dates | the blocks whose range of dates fits, which the directory of a file has |
-| accounts and values | only the blocks that have both, so it is as fast as the rarer of the two allows |
+| accounts and values, or a caller | only the blocks that have both, so it is as fast as the rarer of the two allows |
 | nothing | all blocks, of which it tests whole columns |
 """
 
@@ -13,7 +13,7 @@ from bisect import bisect_left
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from heapq import merge
-from itertools import groupby
+from itertools import compress, groupby, islice
 from operator import itemgetter
 from typing import Final, NamedTuple, Protocol
 
@@ -31,7 +31,8 @@ from bankd.storage.history.reference_index import blocks_with
 from bankd.types import AccountId, LegKind
 
 LOOKUPS_PER_BLOCK: Final = 4  # this many lookups in a file's account table take as long as reading one block
-UNDECODED_COST: Final = 0.25  # what it costs to look for bytes in a block, as a share of reading and decoding it
+UNDECODED_BLOCKS: Final = 16  # are read at once, to look for bytes in them
+UNDECODED_COST: Final = 0.125  # what it costs to look for bytes in a block, as a share of reading and decoding it
 
 
 class Files(Protocol):
@@ -103,10 +104,12 @@ class Search:
         if blocks and plan.by_value_date:
             blocks = self._files.reader_of(first).with_value_dates(blocks, query.value_date_min, query.value_date_max)
         texts = _stored_texts(plan) if indexed is None else ()
-        for of_block in self._with_accounts(rows, blocks[:: rows.step]):
-            if not texts or self._has_texts(of_block[0], texts):
+        of_blocks = self._with_accounts(rows, blocks[:: rows.step])
+        are_adjacent = plan.accounts is None and not plan.by_value_date
+        while group := list(islice(of_blocks, UNDECODED_BLOCKS if texts and are_adjacent else 1)):
+            for of_block in self._with_texts(group, texts) if texts else group:
                 yield from self._of_block(of_block)
-            yield Passed(of_block[-1])
+            yield Passed(group[-1][-1])
 
     def _look_up(self, row: int) -> Sequence[int] | None:
         """Return the blocks around this row that may have all keys, or None if the index cannot tell."""
@@ -143,9 +146,12 @@ class Search:
             if any(row in of_block for row in next_rows.values()):
                 yield of_block
 
-    def _has_texts(self, row: int, texts: Collection[str]) -> bool:
-        self._files.blocks_read += UNDECODED_COST
-        return self._files.reader_of(row).has_texts(row, texts)
+    def _with_texts(self, of_blocks: Sequence[range], texts: Collection[str]) -> Iterable[range]:
+        """Return the rows of those of these adjacent blocks that have the bytes of all texts. It takes one read."""
+        self._files.blocks_read += UNDECODED_COST * len(of_blocks)
+        first = min(of_blocks[0][0], of_blocks[-1][0])
+        have_texts = self._files.reader_of(first).have_texts(first, len(of_blocks), texts)
+        return compress(of_blocks, have_texts[:: of_blocks[0].step])
 
     def _of_block(self, rows: range) -> list[tuple[int, int]]:
         plan, block = self._plan, self._files.block_of(rows[0])
@@ -159,15 +165,16 @@ class Search:
 
 def _stored_texts(plan: Plan) -> list[str]:
     """Return texts without which a block need not be decoded."""
-    if plan.uses_index or plan.query.within:
-        return [key for _, key in plan.keys]
-    return [plan.query.caller] if plan.query.caller else []
+    caller = plan.caller if plan.uses_index or plan.query.within else plan.query.caller
+    return [key for _, key in plan.keys] + ([caller] if caller else [])
 
 
 def _selected_places(plan: Plan, block: HistoryBlock) -> list[int]:
     """Return the places of the rows of a block that have the plan's accounts, and may have its values."""
-    keys = plan.keys or [("value_date", "")]
+    keys = [*plan.keys, ("value_date", "")] if plan.by_value_date else plan.keys
     of_each = [{place for place, value in block.values(name).items() if key in value} for name, key in keys]
+    if plan.caller:
+        of_each.append(set(_places_of_caller(block, plan.caller)))
     places = sorted(set.intersection(*of_each))
     if plan.accounts is None:
         return places
@@ -175,11 +182,17 @@ def _selected_places(plan: Plan, block: HistoryBlock) -> list[int]:
     return [place for place in places if block.sources[place] in accounts or block.targets[place] in accounts]
 
 
+def _places_of_caller(block: HistoryBlock, caller: str) -> list[int]:
+    return [place for place, own in block.values("caller").items() if own == caller]
+
+
 def _likely_places(query: ListTransfers, block: HistoryBlock, ids: Sequence[AccountId]) -> Iterable[int]:
     """Return the places of the rows of a block that pass one condition, which is tested on a whole column."""
     places = range(len(block))
     if query.text and not query.within:
         return sorted({place for name in SEARCHED for place in block.places_with(name, query.text.casefold())})
+    if query.caller and not query.within:
+        return _places_of_caller(block, query.caller)
     if tests_payments(query):
         sources, targets = (
             one.values() if query.prefix else bytes(len(block)) for one in (block.sources, block.targets)

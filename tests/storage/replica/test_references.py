@@ -206,9 +206,16 @@ def test_an_index_without_labels_serves_references_until_it_is_replaced(bank, mo
     assert (len(node.segments()), node.restarted().update()) == (3, 0)
 
 
-def test_blocks_without_the_bytes_of_a_caller_are_not_decoded(bank, monkeypatch):
+@pytest.mark.parametrize("account", [None, "ann"])
+def test_blocks_without_the_bytes_of_a_caller_are_not_decoded(bank, monkeypatch, account):
     monkeypatch.setattr("bankd.storage.history.reader.decode_block", None)
-    assert Node(bank).found(caller="unknown") == []
+    assert Node(bank).found(caller="unknown", account=account) == []
+
+
+@pytest.mark.parametrize("account", [None, "ann"])
+def test_rows_of_other_callers_are_not_tested_one_by_one(bank, monkeypatch, account):
+    monkeypatch.setattr("bankd.storage.replica.history_reads._FiledPart._read_row", None)
+    assert Node(bank).found(caller="thie", account=account) == []  # Each block has these bytes.
 
 
 def test_a_search_in_memory_takes_a_page_for_many_more_rows_than_a_test_of_each_row(bank):

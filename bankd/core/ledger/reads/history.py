@@ -232,11 +232,11 @@ class History:
         if plan.by_value_date:
             day, test = (query.value_date_max, le) if query.value_date_max else (query.value_date_min, ge)
             return rows_with("value_date", day, test, rows)
+        if query.caller and not query.within:
+            return rows_with("caller", query.caller, eq, rows)
         if query.text and not query.within:
             of_each = [rows_with(name, query.text.casefold(), has_text, rows) for name in SEARCHED]
             return _merge_rows(of_each, newest_first=query.newest_first)
-        if query.caller and not query.within:
-            return rows_with("caller", query.caller, eq, rows)
         if tests_payments(query):
             return self._matching_payments(query, rows)
         return self._transfers.with_status(rows, reasons_of(query.statuses)) if query.statuses else None

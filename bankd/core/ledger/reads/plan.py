@@ -26,6 +26,7 @@ class Plan:
     accounts: tuple[int, ...] | None  # A selected row names one of these. None: it may name any account.
     keys: tuple[tuple[str, str], ...]  # It has all of these (`indexed_keys`).
     by_value_date: bool  # It has a value date within the bounds of the query.
+    caller: str = ""  # It has this caller. To search that column is quicker than to test each row of a busy account.
 
     @classmethod
     def of(cls, query: ListTransfers, accounts: tuple[int, ...] | None) -> "Plan":
@@ -33,11 +34,11 @@ class Plan:
         has_dates = bool(query.value_date_min or query.value_date_max)
         if query.within:
             return cls(query, accounts, (), has_dates and accounts is not None)
-        return cls(query, accounts, indexed_keys(query), has_dates)
+        return cls(query, accounts, indexed_keys(query), has_dates, query.caller if accounts else "")
 
     @property
     def selects_values(self) -> bool:
-        return bool(self.keys) or self.by_value_date
+        return bool(self.keys or self.caller) or self.by_value_date
 
     @property
     def uses_index(self) -> bool:
@@ -60,6 +61,8 @@ class Plan:
     def selects(self, value_of: ValueOf) -> bool:
         """Whether a row has the selected values. An index may also name rows that lack them."""
         if self.keys and not keys_match(self.query, value_of):
+            return False
+        if self.caller and value_of("caller") != self.caller:
             return False
         return not self.by_value_date or has_value_date(self.query, value_of)
 
