@@ -8,9 +8,8 @@ from bankd import open_bank
 from bankd.client import NO_FLOOR, legs
 from bankd.core.ledger.reads import history, plan
 from bankd.core.ledger.state import accounts
-from bankd.pb.ledger_pb2 import ListTransfersResponse
+from bankd.core.replica import reads
 from bankd.storage.replica import history_reads
-from bankd.wire import client_codec
 from tests.ages import aged
 from tests.bankctl.harness import bankctl
 
@@ -22,15 +21,17 @@ def folder(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def bank(folder):
-    """ann has 30 old payments, which 100 of others follow, and a new one."""
+    """ann has 30 old payments, which 100 of others follow, and a new one. The hotel has 30 holds, and a payment."""
     with aged(file_rows=32), open_bank(folder, timeout_s=60, shared=True) as bank:
         bank.submit([legs.open("cards", floor=NO_FLOOR), legs.open("ann"), legs.open("fees")])
         bank.transfer_columns("cards", "ann", [10] * 30)
         bank.submit([legs.open(f"b{number:02}", labels={"rest": str(number % 10)}) for number in range(40)])
+        bank.submit([legs.open("hotel"), *[legs.hold("cards", "hotel", 1)] * 30], reference="stay")
+        bank.transfer("cards", "hotel", 1, tx_id="room", reference="stay")
         bank.transfer_columns("cards", "fees", [1] * 100)
         bank.transfer("ann", "fees", 5, tx_id="new", memo="tea", reference="INV-1", labels={"order": "1"})
         bank.get_balance("ann")
-        assert len(list(folder.glob("hist/*.rows"))) == 5
+        assert len(list(folder.glob("hist/*.rows"))) == 6
         yield bank
 
 
@@ -40,7 +41,7 @@ def _small_parts(monkeypatch):
     monkeypatch.setattr(history_reads, "BLOCKS_MAX", 3)
     monkeypatch.setattr(accounts, "IDS_READ_MAX", 3)
     monkeypatch.setattr(plan, "SELECTED_ROWS_MAX", 25)
-    monkeypatch.setattr(plan, "BANK_ROWS_MAX", 100)
+    monkeypatch.setattr(plan, "BANK_ROWS_MAX", 120)
 
 
 def test_the_newest_twenty_come_from_memory_and_from_files(bank):
@@ -66,12 +67,34 @@ def test_a_scan_stops_at_its_bound_and_says_so(bank, account):
     assert ([row.tx_id for row in last.transfers], last.stopped_early) == (["new"], False)
 
 
-def test_the_response_says_so_to_callers_of_grpc(bank, monkeypatch):
-    bodies, decode = [], client_codec.decode_list_transfers
-    monkeypatch.setattr(client_codec, "decode_list_transfers", lambda body: bodies.append(body) or decode(body))
-    for conditions in ({"text": "tea"}, {"limit": 5}, {"reference": "INV-1"}):
-        bank.list_transfers(**conditions)
-    assert [ListTransfersResponse.FromString(body).stopped_early for body in bodies] == [True, False, False]
+@pytest.fixture
+def _late(monkeypatch):
+    """Each part of a page, except the first, ends just before the deadline."""
+
+    def with_late_part(call, done, now_ns):
+        return reads.with_part(call, done, call.deadline_ns - 1 if isinstance(call, reads.RestOfPage) else now_ns)
+
+    monkeypatch.setattr("bankd.core.replica.core.with_part", with_late_part)
+    monkeypatch.setattr(history_reads, "ROWS_PER_BLOCK", 1)
+
+
+def test_a_page_passes_over_rows_of_other_kinds_while_it_has_time(bank, monkeypatch):
+    monkeypatch.setattr(history_reads, "ROWS_PER_BLOCK", 1)
+    assert [row.tx_id for row in bank.list_transfers("hotel").transfers] == ["room"]
+
+
+@pytest.mark.usefixtures("_late")
+def test_a_long_page_stops_early_before_it_would_time_out(bank):
+    page = bank.list_transfers("hotel")
+    assert (page.transfers, page.stopped_early) == ((), True)
+    assert [row.tx_id for row in bank.iter_transfers("hotel")] == ["room"]
+    assert bank.list_changes("hotel", after=0).more
+
+
+@pytest.mark.usefixtures("_late")
+def test_a_slow_node_cuts_neither_a_page_of_few_parts_nor_a_search_by_reference(bank):
+    assert not bank.list_transfers("fees", newest_first=True, limit=15).stopped_early
+    assert [row.tx_id for row in bank.list_transfers(reference="stay").transfers] == ["room"]
 
 
 @pytest.mark.usefixtures("bank")

@@ -121,7 +121,7 @@ def answer(ledger, query, within):
     call = ReadCall(None, query, LINEARIZABLE, 0)
     while isinstance(call, ReadCall):
         if ledger.prepare(call.query):
-            call = with_part(call, ReadDone(ledger.read(call.query), ledger.applied_index))
+            call = with_part(call, ReadDone(ledger.read(call.query), ledger.applied_index), now_ns=0)
     return answer_as_seen(within, query, call.answer) if within else call.answer
 
 

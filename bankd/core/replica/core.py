@@ -570,7 +570,7 @@ class Replica:
             return None
         self._answer_ns_left -= costs.answering_ns(result, self.ledger.account_count)
         if isinstance(result, ReadDone) and not isinstance(call, DigestCall):
-            whole = with_part(call.call if isinstance(call, FiledRead) else call, result)
+            whole = with_part(call.call if isinstance(call, FiledRead) else call, result, self._now_ns)
             if isinstance(whole, ReadCall):
                 return whole
             result = whole

@@ -28,7 +28,7 @@ import attrs
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import BlocksWanted, HistoryResult, PageRead, PageWanted, Wanted
 from bankd.core.ledger.queries import BalanceFound, ChangesPage
-from bankd.core.ledger.reads.full_pages import joined, rest_of
+from bankd.core.ledger.reads.full_pages import joined, may_stop_early, rest_of
 from bankd.core.replica import refusals
 from bankd.core.replica.effects import AnswerCall, ReadDone
 from bankd.core.replica.events import DigestCall, ReadCall, ReplyTo
@@ -63,6 +63,8 @@ class RestOfPage(ReadCall):
     """A read whose `query` asks for the rest of a page."""
 
     begun: ReadDone
+    parts: int  # that `begun` has
+    half_time_ns: int  # halfway from the first part to the deadline
 
 
 Waiter = ReadCall | DigestCall | FiledRead
@@ -301,12 +303,16 @@ class Reads:
         heapq.heappush(self.waiting, IndexWait(index, self._order, list(calls), started_ns))
 
 
-def with_part(call: ReadCall, done: ReadDone) -> ReadDone | RestOfPage:
+def with_part(call: ReadCall, done: ReadDone, now_ns: int) -> ReadDone | RestOfPage:
     """Return the whole answer to a call, or the call for the rest if `done` is a part that does not end its page."""
     if isinstance(done.answer, BalanceFound):  # the most frequent answer
         return done
     rest = rest_of(call.query, done.answer, done.index)
+    parts, half_time_ns = 1, (now_ns + call.deadline_ns) // 2
     if isinstance(call, RestOfPage):
+        parts, half_time_ns = call.parts + 1, call.half_time_ns
         index = done.index if isinstance(done.answer, ChangesPage) else call.begun.index
         done = ReadDone(joined(call.begun.answer, done.answer), index, call.begun.age_ms)
-    return done if rest is None else RestOfPage(call.reply_to, rest, call.mode, call.deadline_ns, done)
+    if rest is None or (now_ns > half_time_ns and may_stop_early(rest, parts)):
+        return done
+    return RestOfPage(call.reply_to, rest, call.mode, call.deadline_ns, done, parts, half_time_ns)

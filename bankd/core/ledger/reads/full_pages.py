@@ -7,6 +7,8 @@ had their turns, and the client gets the joined parts.
 All parts show the log index of the first one, as all pages of a list do. Only a page of changes reaches further.
 """
 
+from typing import Final
+
 import attrs
 
 from bankd.core.ledger.queries import (
@@ -23,6 +25,8 @@ from bankd.core.ledger.queries import (
     page_limit,
 )
 from bankd.types import LogIndex
+
+MANY_PARTS: Final = 8  # Only a page that passes over tens of thousands of rows needs so many.
 
 
 def rest_of(query: Query, part: Answer, index: LogIndex) -> Query | None:
@@ -42,6 +46,17 @@ def rest_of(query: Query, part: Answer, index: LogIndex) -> Query | None:
             return attrs.evolve(query, after=part.next_after, limit=room, at_index=part.index) if room else None
         case _:
             return None
+
+
+def may_stop_early(query: Query, parts: int) -> bool:
+    """Whether a page may end after so many parts, if half of the caller's time is gone.
+
+    Millions of holds may lie between two payments. If that page timed out, no reader would ever get past them. A
+    search by reference or label does time out, because its caller would take an empty page for "not paid".
+    """
+    if isinstance(query, ListTransfers):
+        return parts >= MANY_PARTS and not (query.reference or query.labels)
+    return parts >= MANY_PARTS and isinstance(query, ListChanges)
 
 
 def joined(begun: Answer, part: Answer) -> Answer:

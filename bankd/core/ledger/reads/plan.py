@@ -4,7 +4,8 @@ Indexes *select* the rows of an account, of a few accounts, of a reference, of l
 conditions are tested on the selected rows. A query whose tests may fail for nearly all of them is a *scan*, and its
 page stops early after a fixed number of rows. Every other page is full, or is the last one.
 
-So the end of a page depends on the history alone: not on which rows are in memory, nor on the state of an index.
+So the end of a page depends on the history alone: not on which rows are in memory, nor on the state of an index. The
+one exception is a page that would time out (`full_pages.may_stop_early`).
 """
 
 from typing import Final
