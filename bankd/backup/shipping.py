@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import Final
 
@@ -61,11 +61,14 @@ class ShippingRun:
         """
         store = open_store(location, outside_of=self.folder)
         notes = ProcessNotes(store.location) if self.folder is None else FolderNotes(store.location, self.folder)
-        shipper = RunningShipper(
-            connect(), store, notes, self.interval_s, warn=self.warn, inform=self.inform, repair=self.new_base
-        )
-        core = shipper.core
-        with ExitStack() as stack:
+        with ExitStack() as opening, ExitStack() as stack:
+            starts_bank = isinstance(notes, FolderNotes) and notes.has_shipped and _mark_opening(notes, opening)
+            shipper = RunningShipper(
+                connect(), store, notes, self.interval_s, warn=self.warn, inform=self.inform, repair=self.new_base
+            )
+            core = shipper.core
+            # Shipping a replaced bank makes a fork. That would let it open again, and fail the waits of its successor.
+            core.joiner.refuses_replaced = starts_bank
             if self.metrics is not None:
                 stack.enter_context(serving_metrics(shipper, *self.metrics))
             stack.callback(shipper.stop)
@@ -74,6 +77,7 @@ class ShippingRun:
             shipper.start()
             try:
                 self._watch(shipper, lambda: core.is_prepared)
+                opening.close()
                 if isinstance(notes, FolderNotes) and not self.once:
                     _show_presence(notes, stack)
                 self._watch(shipper, lambda: core.is_finished and not core.owes_base)
@@ -109,6 +113,13 @@ class ShippingRun:
             return True
         needs_person = isinstance(failure, ArchiveDamaged | BankReplaced)
         return (self.once and needs_person) or not (has_worked or isinstance(failure, ArchiveUnreachable))
+
+
+def _mark_opening(notes: FolderNotes, stack: ExitStack) -> bool:
+    """Mark this process as one that opens the folder, as `open_bank` does. Return whether the bank does not run yet."""
+    from bankd.embedded.backup_locks import Opening  # It loads a node, which the shipper of a cluster does not need.
+
+    return not stack.enter_context(closing(Opening(notes.lock_path))).joins_running_bank
 
 
 def _show_presence(notes: FolderNotes, stack: ExitStack) -> None:

@@ -54,6 +54,7 @@ class Joiner:
     _notes: Notes
     _warn: Callable[[str], None]
     _must_repair: bool = False  # A person has asked for a new timeline, and it has not begun yet.
+    refuses_replaced: bool = False  # The bank runs only for this shipper, so its first `prepare` may turn it away.
     damaged: int = 0  # a timeline that must not be continued, although its ends are sound
     differing: set[int] = attrs.field(factory=set)  # timelines with another history; the nodes soon forget the proof
     conflict: NodeError | None = None  # why a restore does not give this bank
@@ -69,7 +70,7 @@ class Joiner:
 
         Return None while the bank has no account. Nothing is shipped until then, because all new banks look alike.
 
-        Raises ArchiveForeign, ArchiveUnusable and ArchiveDamaged.
+        Raises ArchiveForeign, ArchiveUnusable and ArchiveDamaged. With `refuses_replaced`, it raises BankReplaced, too.
         """
         if self._waits_for_account and (yield from self._first_account()) is None:
             return None
@@ -83,7 +84,10 @@ class Joiner:
         if own is None:
             return None
         standing = yield from self._read_standing()
-        self.conflict = standing.replacement() or standing.conflict()
+        replacement = standing.replacement()
+        if replacement is not None and self.refuses_replaced:
+            raise replacement
+        self.conflict, self.refuses_replaced = replacement or standing.conflict(), False
         if not isinstance(self.conflict, BankReplaced):
             yield from self._probe_once()
             yield from blocking(self._notes.note_archive)

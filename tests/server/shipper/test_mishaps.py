@@ -82,6 +82,22 @@ def test_the_old_machine_is_refused_as_soon_as_the_restored_bank_has_opened(fold
             run(folder, in_folder)
 
 
+@pytest.mark.parametrize("flags", [["--once"], ["--once", "--new-base"], []], ids=str)
+def test_a_scheduled_run_on_the_old_machine_is_refused_too(folder, in_folder, restored, flags):
+    run(restored, in_folder)
+    before = objects_in(Path(in_folder))
+    result = bankctl("--data", str(folder), "backup", "run", in_folder, "--timeout", f"{GIVE_UP_S}s", *flags)
+    assert "error: BANK_REPLACED" in result.err
+    assert objects_in(Path(in_folder)) == before
+
+
+def test_a_run_beside_a_replaced_bank_that_runs_shows_the_fork(folder, in_folder, restored):
+    run(restored, in_folder)
+    with open_bank(folder, shared=True):
+        assert bankctl("--data", str(folder), "backup", "run", in_folder, "--once").exit is Exit.OK
+    assert states(in_folder) == ["fork", "fork"]
+
+
 def test_a_report_of_version_0_4_after_the_restore_is_a_fork(in_folder, restored):
     run(restored, in_folder)
     path = Path(in_folder, objects.current_name(1))
