@@ -145,7 +145,7 @@ class Standing:
             return _replaced(own, f"{kept} was kept in its place at {rfc3339(choice.time_ns)}")
         if own in forks(self.timelines):
             return None
-        for later in self.timelines:
+        for later in reversed(self.timelines):  # The first successor may have been replaced, too.
             is_successor = later.generation > own.generation and later.may_be_the_bank and follows(later, own)
             if is_successor and later.origin is not None and later.origin.has_restore_note:
                 began = f"began timeline {later.number} at {rfc3339(later.origin.start.seen_ns)}"

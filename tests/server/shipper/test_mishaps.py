@@ -98,6 +98,14 @@ def test_a_run_beside_a_replaced_bank_that_runs_shows_the_fork(folder, in_folder
     assert states(in_folder) == ["fork", "fork"]
 
 
+def test_the_old_machine_is_sent_to_the_newest_of_several_restored_banks(folder, in_folder, restored):
+    run(restored, in_folder)
+    Archive(in_folder).restore(third := folder.with_name("third"))
+    run(third, in_folder)
+    with pytest.raises(BankReplaced, match=f"{third} began timeline 3"):
+        run(folder, in_folder)
+
+
 def test_a_report_of_version_0_4_after_the_restore_is_a_fork(in_folder, restored):
     run(restored, in_folder)
     path = Path(in_folder, objects.current_name(1))
