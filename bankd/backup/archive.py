@@ -30,8 +30,8 @@ class Archive:
     Args:
       location: a folder, or a URL such as "s3://acme/bank".
       report: is called during long work with the name of a stage, how much of it is done, and its total.
-      warn: is called, from any thread, when a replay waits for a store that is down. By default the logger
-        "bankd.backup" warns. All other warnings are in the results.
+      warn: is called, from any thread, when a replay waits for a store that is down, or `keep` gets a timeline that
+        its bank has left. By default the logger "bankd.backup" warns. All other warnings are in the results.
     """
 
     def __init__(
@@ -144,7 +144,8 @@ class Archive:
         """
         number = whole("timeline", timeline)
         with open_catalog(self.location) as catalog:
-            keep_timeline(catalog, number, time.time_ns())
+            for warning in keep_timeline(catalog, number, time.time_ns()):
+                self._warn(warning)
 
     def drop(self, timeline: int, *, dry_run: bool = False, confirm: Callable[[str], None] | None = None) -> Pruned:
         """Delete a timeline, with all writes that only it has.

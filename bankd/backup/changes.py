@@ -17,11 +17,12 @@ from bankd.storage.archive.check import require_sound_base
 from bankd.storage.archive.fetching import parallel_map, run_requests
 from bankd.storage.archive.objects import Choice, Forks
 from bankd.storage.archive.pruning import Deletion, plan_drop, plan_prune
-from bankd.storage.archive.timelines import Timeline, forks, newest_of
+from bankd.storage.archive.timelines import Timeline, follows, forks, newest_of
 from bankd.types import Report
 
 
-def keep_timeline(catalog: Catalog, number: int, now_ns: int) -> None:
+def keep_timeline(catalog: Catalog, number: int, now_ns: int) -> list[str]:
+    """Record the choice, and return warnings."""
     timelines, _ = run_requests(catalog.survey())
     kept = _numbered(timelines, number)
     if kept.start is None:
@@ -31,6 +32,20 @@ def keep_timeline(catalog: Catalog, number: int, now_ns: int) -> None:
     catalog.store.replace(objects.CHOICE, objects.encode(choice))
     # The choice settles all known forks. If a shipper has just added another one, it adds that again.
     catalog.store.replace(objects.FORKS, objects.encode(Forks()))
+    continuations = [one.number for one in timelines if _continues(one, kept)]
+    if not continuations:
+        return []
+    newest = continuations[-1]
+    return [
+        f"the bank on {kept.site} has moved on from timeline {number} to timeline {newest}, so it now counts as "
+        f"replaced, and a restore lacks its newest writes (if you meant that bank, keep timeline {newest})"
+    ]
+
+
+def _continues(later: Timeline, earlier: Timeline) -> bool:
+    """Whether one bank has shipped both timelines, as it does after a gap or a repair."""
+    is_same_bank = later.site is not None and (later.site, later.generation) == (earlier.site, earlier.generation)
+    return is_same_bank and later.number not in later.marks.choice.dropped and follows(later, earlier)
 
 
 def prune_old(catalog: Catalog, keep_s: float, report: Report, *, dry_run: bool) -> Pruned:

@@ -49,7 +49,7 @@ def prune(
 
 
 def keep_timeline(context: CommandContext, *, archive: str, timeline: int) -> Exit:
-    opened = Archive(archive)
+    opened = Archive(archive, warn=context.printer.warn)
     with _as_usage():
         opened.keep(timeline)
     text = f"{opened.location}  timeline {timeline} is the bank; all others are replaced, and nothing was deleted"

@@ -106,6 +106,14 @@ def test_the_old_machine_is_sent_to_the_newest_of_several_restored_banks(folder,
         run(folder, in_folder)
 
 
+def test_keeping_an_earlier_timeline_of_the_right_bank_warns_and_can_be_undone(folder, in_folder):
+    run(folder, in_folder)
+    bankctl("--data", str(folder), "backup", "run", in_folder, "--once", "--new-base")
+    assert "keep timeline 2" in bankctl("backup", "keep", in_folder, "1").err
+    assert bankctl("backup", "keep", in_folder, "2").err == ""
+    assert run(folder, in_folder) == Archive(in_folder).check().index
+
+
 def test_a_report_of_version_0_4_after_the_restore_is_a_fork(in_folder, restored):
     run(restored, in_folder)
     path = Path(in_folder, objects.current_name(1))
