@@ -270,6 +270,24 @@ def test_a_fee_follows_its_own_direction():
     assert faults(FEES.format("?"), fees=("fee",), way="fee_direction").startswith("3: fee_direction: '?'")
 
 
+@pytest.mark.parametrize(
+    ("charged", "returned", "warning"),
+    [
+        ("DR,-3.20", "CR,-1.10", ""),
+        ("DR,-3.20", "CR,1.10", ""),
+        (",3.20", "CR,1.10", ""),
+        ("DR,3.20", "DR,-1.10", "the sign of the fee in line 3 contradicts its direction, and the signs are used"),
+    ],
+)
+def test_fees_with_directions_may_have_signs_or_mark_only_credits(charged, returned, warning):
+    text = f"reference,amount,way,fee\na1,125.00,{charged}\nb2,-30.00,{returned}\n"
+    assert read(text, fees=("fee",), way="fee_direction") == ([*BOTH, ("fees", -320), ("fees", 110)], warning)
+
+
+def test_total_of_a_single_booked_payment_is_pointed_out():
+    assert "line 3, 'Razem', equals the sum" in read(f"{HEAD}a1,125.00\nRazem,125.00\n", booked=["a1"])[1]
+
+
 def test_an_unread_direction_of_the_fees_is_pointed_out():
     assert "HEADING=fee_direction" in read(FEES.format("CR"), fees=("fee",))[1]
     assert read(FEES.format("card"), fees=("fee",))[1] == ""

@@ -247,7 +247,7 @@ class FileReader:
         """The word for a total may be in any language. Such a row stays open, because it could be a payment."""
         whole = sum(row.amount for row in payments)
         sums = [row for row in payments if row.amount * 2 == whole != 0 and row.reference not in self.booked]
-        if sums and len(payments) > 2:
+        if sums and len(sums) < len(payments):
             row = sums[-1]
             advice = "if it is their total, delete it"
             self.warnings.append(f"line {row.line}, {row.reference!r:.60}, equals the sum of the other rows ({advice})")

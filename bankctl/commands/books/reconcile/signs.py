@@ -150,11 +150,17 @@ def _sign_of(column: str, figures: Sequence[int], warn: Warn) -> int:
 def signed_fees(entries: Sequence[Entry], columns: Sequence[str], warn: Warn) -> list[tuple[int, int]]:
     """Return the line and the sum of the fees of each entry that has any, below 0 if charged. Raises BatchInvalid."""
     paying = [entry for entry in entries if any(entry.fees)]
-    if has_unsigned_fees(paying) and any(entry.fee_direction for entry in paying):
-        _require_sides("fee_direction", [(entry.line, entry.fee_direction) for entry in paying])
-        return [(entry.line, sum(entry.fees) * (side_of(entry.fee_direction) or DEBIT)) for entry in paying]
+    sides = {side_of(entry.fee_direction) for entry in paying if entry.fee_direction}
+    has_one_sign = len({fee > 0 for entry in paying for fee in entry.fees if fee}) == 1
+    if sides and has_one_sign:
+        if sides != {CREDIT}:  # Where only credits are marked, the other fees are charged.
+            _require_sides("fee_direction", [(entry.line, entry.fee_direction) for entry in paying])
+        return [(entry.line, abs(sum(entry.fees)) * (side_of(entry.fee_direction) or DEBIT)) for entry in paying]
     signs = [_fee_sign(entries, place, name, warn) for place, name in enumerate(columns)]
-    return [(entry.line, sum(fee * sign for fee, sign in zip(entry.fees, signs, strict=True))) for entry in paying]
+    sums = [(entry, sum(fee * sign for fee, sign in zip(entry.fees, signs, strict=True))) for entry in paying]
+    if against := [entry for entry, amount in sums if amount * (side_of(entry.fee_direction) or 0) < 0]:
+        warn(f"the sign of the fee in line {against[0].line} contradicts its direction, and the signs are used")
+    return [(entry.line, amount) for entry, amount in sums]
 
 
 def has_unsigned_fees(entries: Sequence[Entry]) -> bool:
