@@ -28,7 +28,7 @@ from bankctl.session.command_context import CommandContext
 from bankctl.session.confirmation import ask_user
 from bankd.base.terminal.terminal import Progress
 from bankd.base.text.units import format_money
-from bankd.client import Reversal, UndoOutcome, UndoPlan, UndoResult
+from bankd.client import Payment, Reversal, UndoOutcome, UndoPlan, UndoResult
 from bankd.errors import Exit, InvalidArgument
 from bankd.types import PAYMENT_KINDS, LegKind
 
@@ -139,12 +139,22 @@ def _warnings(plan: UndoPlan, *, holds: bool, keep_dates: bool) -> Iterator[str]
     if others := sorted({leg.kind for one in plan.payments for leg in one.transaction.legs} - _UNDONE_OR_HARMLESS):
         yield f"legs that moved no money are not undone: {', '.join(others)}"
     if count := len(plan.left_out):
-        ids = ", ".join(one.tx_id for one in plan.left_out[:NAMED_MAX]) + (", ..." if count > NAMED_MAX else "")
         hint = "their captures are after the period" if holds else "--holds releases or refunds them"
-        yield f"{_payments(count)} with a matching hold left out: {ids} ({hint})"
+        yield f"{_payments(count)} with a matching hold left out: {_ids(plan.left_out)} ({hint})"
+    if holds and (joint := [*filter(_is_joint_settlement, plan.payments)]):
+        hint = "to refund only one capture, reverse its leg by id"
+        yield f"payments that captured holds of several accounts are paid back whole: {_ids(joint)} ({hint})"
     if plan.other_months:
         hint = "their days are closed" if keep_dates else "--keep-dates gives each the value date of its payment"
         yield f"some payments count in {', '.join(plan.other_months)}, but their reversals in another month ({hint})"
+
+
+def _is_joint_settlement(payment: Payment) -> bool:
+    return len({leg.source for leg in payment.legs if leg.kind is LegKind.CAPTURE}) > 1
+
+
+def _ids(payments: Sequence[Payment]) -> str:
+    return ", ".join(one.tx_id for one in payments[:NAMED_MAX]) + (", ..." if len(payments) > NAMED_MAX else "")
 
 
 def _payments(count: int) -> str:

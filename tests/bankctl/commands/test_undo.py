@@ -6,6 +6,7 @@ import shlex
 import pytest
 
 from bankctl.commands.payments import undo
+from bankd.client import SyncBankClient, legs
 from bankd.client.payments import undo as library
 from bankd.client.transaction_operations import TransactionOperations
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
@@ -63,6 +64,15 @@ def test_one_leg_selects_what_is_left_of_its_whole_transaction(ask):
     rows = ask("reverse --reference r --yes --id-prefix my- -o json").json["reversals"]
     assert [(row["reverses"], row["amount"]) for row in rows] == [("two#2", "50"), ("two#1", "170")]
     assert (rows[0]["tx_id"], balances(ask)) == ("my-undo-3fc4ccfe745870e2c0d99f71-1", [500, 0])
+
+
+def test_it_warns_that_a_joint_settlement_is_paid_back_to_all_its_payers(ask, server):
+    with SyncBankClient(server.address) as bank:
+        holds = [bank.hold(payer, "fees", 10, reference=payer) for payer in ("acct1", "acct2")]
+        bank.submit([*map(legs.capture, holds)], tx_id="day")
+    ran = ask("reverse --reference acct1 --holds --dry-run")
+    assert ran.lines[-1] == "to reverse: 1 payment, total 0.20"
+    assert "holds of several accounts" in ran.err
 
 
 def test_money_that_the_job_passed_on_comes_back_first(ask):
