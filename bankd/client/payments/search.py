@@ -163,7 +163,8 @@ class Search:
             return
         reader = probe._reader_of(page)
         await reader.read([row for row in page.transfers if row.kind in (LegKind.HOLD, LegKind.TRANSACTION)])
-        times = [row.time_ns for row in reader.rows.values()] or [0]  # These include the captures of the holds.
+        rows = reader.rows.values()  # These include the captures of the holds.
+        times = [row.time_ns for row in rows if self.selection.is_in_period(row.time_ns)] or [0]
         cursor.until_index, cursor.since_ns, cursor.until_ns = probe._index, min(times), max(times) + 1
 
     async def _list_rows(self, count: int) -> TransfersPage:

@@ -130,6 +130,9 @@ class Selection:
             newest_first=self.newest_first,
         )
 
+    def is_in_period(self, time_ns: int) -> bool:
+        return time_ns >= self.since_ns and (self.until_ns is None or time_ns < self.until_ns)
+
     def may_fit(self, row: Transfer) -> bool:
         """Whether a row is worth looking up. A lone transfer can be judged without that."""
         if row.legs or row.kind is not LegKind.TRANSFER:
@@ -140,7 +143,7 @@ class Selection:
 
     def fits(self, payment: Payment) -> bool:
         """Whether a payment meets all conditions other than `texts`."""
-        if payment.time_ns < self.since_ns or (self.until_ns is not None and payment.time_ns >= self.until_ns):
+        if not self.is_in_period(payment.time_ns):
             return False
         # A captured hold is listed as its captures, which are paid.
         state = PaymentState.PAID if self.state == PaymentState.CAPTURED else self.state

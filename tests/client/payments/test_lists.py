@@ -102,6 +102,12 @@ def test_hold_that_is_captured_between_two_pages_stays_in_the_list(shop, conditi
     assert [id_ for id_ in ids(first.payments + rest.payments) if id_ != "other"] == [*TOTALS]
 
 
+def test_search_of_an_account_by_reference_reads_no_rows_outside_its_period(shop):
+    order = shop.get_payment("order")
+    page = shop.list_payments("ann", reference="run-7", since=order.time_ns, until=order.time_ns + 1)
+    assert (ids(page.payments), page.reached_ns) == (["order"], order.time_ns)
+
+
 def random_history(bank, random):
     """Return the ids of all transactions."""
     accounts, holds, made = ["a:1", "a:2", "b:1"], [], []
