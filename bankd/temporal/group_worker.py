@@ -27,6 +27,7 @@ from bankd.temporal.clusters import Clusters, Payment
 from bankd.temporal.steps import HOLD_CHANGED, Outcome, is_set_up, run_step, settle
 
 T = TypeVar("T")
+Group = list[Any]  # of `Payment.to_dict`. The SDK would check each field against an exact type, for 4 ms a group.
 Outcomes = list[Outcome | None]  # None: the payment goes on in the group `rest_id`
 
 # Each is the name of a workflow, and of its activity.
@@ -35,9 +36,11 @@ ROUTE_CHECK: Final = "bankd.route-check"
 
 # The first try is part of a workflow task. Temporal warns if that takes 5 s, and adds events to the history after 8 s.
 FIRST_TRY_S: Final = 3.0
-LATER_TRY_S: Final = 15.0
-MARGIN_S: Final = 2.0  # If a try is this much overdue, Temporal takes its worker for dead.
-RETRY: Final = RetryPolicy(initial_interval=timedelta(seconds=2), maximum_interval=timedelta(seconds=15))
+LATER_TRY_S: Final = 30.0
+# After this many times the length of a try, Temporal takes its worker for dead. A busy worker begins tries late, and
+# would only get busier if their results no longer counted.
+TIMEOUT_FACTOR: Final = 2
+RETRY: Final = RetryPolicy(initial_interval=timedelta(seconds=4), maximum_interval=timedelta(seconds=15))
 FIRST_TASK_EVENTS: Final = 3  # A longer history means that the first try may have run twice.
 GROUPS_AT_ONCE: Final = 2  # for a worker and a route. In a burst, more groups would all run out of time together.
 OUTAGE_PAUSE_S: Final = 1.0  # between two payments that test whether a cluster is back
@@ -62,16 +65,16 @@ def rest_id(group_id: str, count: int) -> str:
 @workflow.defn(name=GROUP, sandboxed=False)
 class GroupWorkflow:
     @workflow.run
-    async def run(self, payments: list[dict[str, str]]) -> Outcomes:
+    async def run(self, payments: Group) -> Outcomes:
         return await despite_cancellation(self._pay(payments))
 
-    async def _pay(self, payments: list[dict[str, str]]) -> Outcomes:
+    async def _pay(self, payments: Group) -> Outcomes:
         outcomes: Outcomes
         try:  # A local activity needs no round trip through Temporal, but each of its retries would add events.
             outcomes = await workflow.execute_local_activity(
                 GROUP,
                 args=[payments, FIRST_TRY_S],
-                schedule_to_close_timeout=timedelta(seconds=FIRST_TRY_S + MARGIN_S),
+                schedule_to_close_timeout=timedelta(seconds=FIRST_TRY_S * TIMEOUT_FACTOR),
                 retry_policy=RetryPolicy(maximum_attempts=1),
             )
         except FailureError:
@@ -101,7 +104,7 @@ class RouteCheckWorkflow:
 
 async def _repeat(name: str, *arguments: object) -> Any:
     """Run an activity until it succeeds. Its attempts add no events to the history."""
-    timeout = timedelta(seconds=LATER_TRY_S + MARGIN_S)
+    timeout = timedelta(seconds=LATER_TRY_S * TIMEOUT_FACTOR)
     return await workflow.execute_activity(name, args=arguments, start_to_close_timeout=timeout, retry_policy=RETRY)
 
 
@@ -129,13 +132,13 @@ class GroupActivities:
             raise _try_later(_describe(error)) from None
 
     @activity.defn(name=GROUP)
-    async def try_group(self, group: list[dict[str, str]], timeout_s: float) -> Outcomes:
+    async def try_group(self, group: Group, timeout_s: float) -> Outcomes:
         """Try the payments once. Raises ApplicationError if none of them has ended."""
         payments = [Payment.from_dict(fields) for fields in group]
         route = self._routes[route_of(payments[0])]
         deadline = asyncio.get_running_loop().time() + timeout_s
-        try:  # Groups wait in Temporal and not here, so that the worker has room for other routes.
-            async with asyncio.timeout(0 if route.outage else timeout_s / 4):
+        try:  # Each retry is work for Temporal, but a group that waited here forever would take room from other routes.
+            async with asyncio.timeout(timeout_s / 2):
                 await route.turns.acquire()
         except TimeoutError:
             raise _try_later(route.outage or "the worker is busy with earlier groups") from None
