@@ -24,7 +24,7 @@ from bankd.temporal import Clusters, Payment, Payments, reconcile
 from bankd.temporal.steps import run_step, settle
 from bench.harness import page
 from bench.harness.cpu import process_cpu_s
-from bench.harness.table import Table
+from bench.harness.table import Table, markdown, number
 from examples.several_clusters import PREFIXES, TemporalServer, servers
 
 CALLERS: Final = 64
@@ -74,8 +74,9 @@ async def measure_outage(cluster: LocalCluster, outage_s: int, new_caller: Calla
     async def keep_paying() -> None:
         began = time.monotonic()
         while True:
-            calls.append(asyncio.ensure_future(callers[len(calls) % len(callers)]()))
-            await asyncio.sleep(began + len(calls) / OUTAGE_RATE - time.monotonic())
+            while len(calls) < (time.monotonic() - began) * OUTAGE_RATE:  # A busy event loop must not lower the load.
+                calls.append(asyncio.ensure_future(callers[len(calls) % len(callers)]()))
+            await asyncio.sleep(1 / OUTAGE_RATE)
 
     load = asyncio.create_task(keep_paying())
     for node in cluster.nodes.values():
@@ -90,6 +91,15 @@ async def measure_outage(cluster: LocalCluster, outage_s: int, new_caller: Calla
     load.cancel()
     await asyncio.gather(*calls)
     return caught_up_s
+
+
+def summary(table: Table) -> str:
+    """Return the medians that the guide shows."""
+    lines = []
+    for side in WITHIN, "in groups", UNGROUPED:
+        rows = table.rows[f"{side}: {CALLERS} callers"], table.rows[f"{side}: one caller, p50"]
+        lines.append([side, *(number(statistics.median(row.values)) for row in rows)])
+    return markdown(["payments", f"a second, with {CALLERS} callers", "ms, for one caller"], lines)
 
 
 async def compare(
@@ -148,7 +158,7 @@ async def compare(
         assert [settlement.balances for settlement in report.settlements] == [(crossed, -crossed)]
         worker.cancel()
         await asyncio.wait([worker])
-    return f"{table.text()}\n\nProcessor times are for one payment."
+    return f"{table.text()}\n\n{summary(table)}"
 
 
 def main(argv: Sequence[str] | None = None) -> int:
