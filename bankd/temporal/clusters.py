@@ -54,7 +54,8 @@ class Payment:
         row = hold.rows[0]
         peer, currency = parse_settlement_account(hold.target)
         target = row.labels.get("to", "")
-        payment = cls(hold.id, hold.source, target, hold.amount, currency, cluster, peer, row.memo, row.reference)
+        placed = row.held or 0  # The hold's `amount` also has what another caller added with an extension.
+        payment = cls(hold.id, hold.source, target, placed, currency, cluster, peer, row.memo, row.reference)
         try:
             payment.validate()
         except InvalidArgument:

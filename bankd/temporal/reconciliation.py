@@ -162,5 +162,6 @@ async def _look_up(
             captures = [row for row in hold.rows if row.kind is LegKind.CAPTURE and row.index <= indexes[source]]
             credited = payment.amount if credit.index <= indexes[target] else 0
             # What another caller has released will never arrive, so it is not in transit.
-            in_transit = credited - sum(row.amount for row in captures) - hold.released
+            lost = max(payment.amount - hold.held - hold.captured, 0)
+            in_transit = credited - sum(row.amount for row in captures) - lost
     return in_transit, UnderWay(payment, step, hold.created_at) if hold.held else None

@@ -20,6 +20,7 @@ payment ends with HoldNotOpen.
 """
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Any, Final, Literal
 
 from bankd.client import BankClient, Hold, Leg, Transaction, Transfer, legs
@@ -137,18 +138,22 @@ async def _block(bank: BankClient, settlement: str, tx_id: str) -> bool:
 
 async def _end_hold(bank: BankClient, step: Step, payment: Payment) -> Outcome:
     """Capture or release the hold, and make sure that it has ended as the credit demands."""
-    try:
-        # The first attempt names the amount, so its success proves that the hold was whole.
-        return _ended(await _attempt(bank, step, payment, 1, payment.amount))
-    except (TransferRefused, IdConflict):
-        hold = await _get_hold(bank, payment)
+    with suppress(TransferRefused, IdConflict):
+        # The first attempt names the amount, so it is refused if the hold has less.
+        first = await _attempt(bank, step, payment, 1, payment.amount)
+        if step == "capture":  # It has ended the hold. A release leaves what an extension has added.
+            return _ended(first)
+    hold = await _get_hold(bank, payment)
     if hold.held:
         # A hold ends once, so attempts under different ids cannot both take effect.
         await _attempt(bank, step, payment, await _unused_attempt(bank, step, payment), None)
         hold = await _get_hold(bank, payment)
-    if step == "capture" and hold.released:
-        what = f"its target was paid, but {hold.released} of its hold was released"
+    if step == "capture" and hold.captured < payment.amount:
+        what = f"its target was paid, but {payment.amount - hold.captured} of its hold was released"
         repair = f"from {hold.source} to {hold.target}"
+    elif step == "capture" and hold.captured > payment.amount:
+        what = f"its hold was extended, and {hold.captured - payment.amount} more was captured"
+        repair = f"from {hold.target} to {hold.source}"
     elif step == "release" and hold.captured:
         what = f"its target was not paid, but {hold.captured} of its hold was captured"
         repair = f"from {hold.target} to {hold.source}"

@@ -228,6 +228,30 @@ async def test_hold_that_is_changed_against_the_credit_is_reported_with_its_repa
         assert await banks.money() == (PAID if change == "release" else UNPAID)
 
 
+@pytest.mark.parametrize(("target", "money"), [("us:bob", PAID), ("us:typo", UNPAID)])
+@on_asyncio
+async def test_extension_of_the_hold_is_no_part_of_the_payment_and_goes_back(target, money):
+    async with two_banks() as banks:
+        payment = attrs.evolve(PAYMENT, target=target)
+        await banks.steps("hold", "credit", payment=payment)
+        await banks.eu.extend_hold("p", 7)
+        await banks.eu.release("p", 2)
+        found = await reconcile(banks.clusters)
+        assert (found.ok, [one.payment for one in found.under_way]) == (True, [payment])
+        await banks.pay(payment)
+        assert await banks.money() == money
+
+
+@on_asyncio
+async def test_extension_that_was_captured_is_reported_with_its_repair():
+    async with two_banks() as banks:
+        await banks.steps("hold", "credit")
+        await banks.eu.extend_hold("p", 7)
+        await banks.eu.capture("p")
+        [outcome] = await banks.steps("capture")
+        assert f"7 more was captured (minor units; transfer that much from {OF_US} to" in outcome["error"]["message"]
+
+
 @on_asyncio
 async def test_currency_crosses_only_with_settlement_accounts_and_one_exponent():
     async with two_banks() as banks:
