@@ -1,4 +1,4 @@
-"""Release 0.4.0, from git, beside extended holds and captures beyond a hold (K64)."""
+"""The releases that have holds, from git, beside extended holds and captures beyond a hold (K64)."""
 
 import json
 import subprocess
@@ -11,6 +11,8 @@ from bankd.errors import BankError, Exit
 from bankd.types import LegKind
 from tests.contract.node_js import PACKAGE, make
 from tests.project.compatibility.program import TODAY
+from tests.project.compatibility.program import latest as latest
+from tests.project.compatibility.program import release_0_3_0 as release_0_3_0
 from tests.project.compatibility.program import release_0_4_0 as release_0_4_0
 from tests.project.compatibility.test_old_programs_and_transactions import bankctl
 
@@ -63,25 +65,27 @@ def place_holds(bank):
     bank.hold("ann", "card", 450, tx_id="stay")
 
 
-def test_0_4_0_reads_captures_watches_and_exports_and_its_audit_refuses_what_it_cannot_judge(cluster, release_0_4_0):
+@pytest.mark.parametrize("release", ["latest", "release_0_3_0", "release_0_4_0"])
+def test_old_client_reads_captures_watches_and_exports_and_its_audit_refuses_to_judge(cluster, release, request):
+    old = request.getfixturevalue(release)
     cluster.start()
     with cluster.client(timeout_s=30.0) as bank:
         place_holds(bank)
         assert not bank.try_submit([legs.extend("stay", 999, **H)]).ok
-        assert bankctl(release_0_4_0, cluster, "audit --ended-holds").returncode == Exit.OK
+        assert bankctl(old, cluster, "audit --ended-holds").returncode == Exit.OK
         bank.extend_hold("stay", 60, expires_in=NEVER, tx_id="more")
         bank.submit([legs.transfer("ann", "card", 1), legs.extend("stay", 5, **H)], tx_id="both")
         bank.capture("lunch", 23, beyond_hold=True, tx_id="tip")
         bank.capture("lunch", 7, beyond_hold=True, tx_id="late")
     for command in ("export all.jsonl", "export all.csv", "audit", "hold show stay", "history ann --kind all"):
-        ran = bankctl(release_0_4_0, cluster, command)
+        ran = bankctl(old, cluster, command)
         assert ran.returncode == Exit.OK, f"{command}: {ran.stderr}"
     rows = map(json.loads, (cluster.directory / "all.jsonl").read_text().splitlines())
     assert [row["amount"] for row in rows if row["change"] in ("transfer", "capture")] == ["1", "23", "7"]
-    ran = bankctl(release_0_4_0, cluster, "audit --ended-holds")
+    ran = bankctl(old, cluster, "audit --ended-holds")
     assert (ran.returncode, ran.stdout, "bankctl of 0.5.0 or later" in ran.stderr) == (Exit.NOT_ALLOWED, "", True)
 
-    ran = release_0_4_0.run("-c", CLIENT, cluster.endpoints[0])
+    ran = old.run("-c", CLIENT, cluster.endpoints[0])
     expected = ["515 None ['stay'] [515]", "['both#1']", "EXTENSIONS_NOT_REQUESTED", "515 23 7", "tip late last "]
     assert ran.stdout.splitlines() == expected, ran.stderr
     for file in ("all.jsonl", "all.csv"):
