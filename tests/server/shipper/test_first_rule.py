@@ -138,6 +138,11 @@ def test_a_check_that_passes_means_that_a_restore_gives_the_newest_state(seeds, 
     }
 
 
+def test_a_lost_object_that_a_second_shipper_refills_with_other_bounds_is_no_hole(monkeypatch):
+    prepare(monkeypatch)
+    assert run_history(1228)["remove an object", "passes"]
+
+
 if __name__ == "__main__":
     prepare(pytest.MonkeyPatch())
     print(dict(run_seeds(run_history, range(*map(int, sys.argv[1:])))))

@@ -263,10 +263,11 @@ class World:
     def restore(self):
         """Return the index and the digest that a restore of the last moment gives, from the newest base."""
         timeline = choose(run_blocking(self.catalog.survey())[0], Target())
-        index, state = self._replay(attrs.evolve(timeline, bases=timeline.bases[-1:])).popitem()
+        index, state = self._replay(attrs.evolve(timeline, bases=timeline.bases[-1:]), may_overlap=True).popitem()
         return index, state.digest
 
-    def _replay(self, timeline):
+    def _replay(self, timeline, *, may_overlap=False):
+        """Objects overlap if a second shipper refills a lost one with other bounds. A real replay accepts that."""
         number, index = timeline.number, timeline.bases[0]
         headers = [
             decode_header(self.store.objects[objects.base_name(number, base)], Path(), None)[0]
@@ -279,7 +280,10 @@ class World:
         ]:
             name = objects.log_name(number, first)
             summary, entries = objects.decode_log(name, self.store.objects[name])
-            assert first == index + 1 or len(states) == 1, f"{name} does not follow {index}"
+            if may_overlap and summary.end.index < index:
+                continue
+            is_next = first <= index + 1 if may_overlap else first == index + 1
+            assert is_next or len(states) == 1, f"{name} does not follow {index}"
             for entry in [entry for entry in entries if entry.index > index]:
                 states[entry.index], index = after_entry(states[entry.index - 1], entry.type, entry.body), entry.index
             assert summary.end.digest == states[index].digest
