@@ -15,7 +15,7 @@ from bankctl.printing.output import Host
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Code, Exit, Refusal
 from bankd.status import MembershipReport
-from tests.bankctl.test_process import start
+from tests.bankctl.helpers import start
 from tests.client.fake_server import Answer, NeverAnswer, Refuse
 
 PAYMENTS = b"from,to,amount\n" + b"acct1,acct2,0.01\n" * 5

@@ -22,6 +22,7 @@ from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 from bankd.status import MembershipReport, MeshMember
 from tests.bankctl.harness import bankctl, read_modes
+from tests.bankctl.helpers import with_and_without
 from tests.client.fake_server import FakeServer
 
 FILES = {
@@ -427,10 +428,6 @@ def observe(slept, monkeypatch):
             return ran, "\n".join([ran.out, ran.err, *files, sent])
 
     return observe
-
-
-def with_and_without(line):
-    return [re.sub(r"\[([^|]*)\|?(.*)\]", group, line) for group in (r"\1", r"\2")]
 
 
 def path_of(line):

@@ -9,6 +9,7 @@ import sys
 
 import pytest
 
+from tests.bankctl.helpers import start
 from tests.client.fake_server import Answer, NeverAnswer
 
 HEAVY = {
@@ -25,13 +26,6 @@ HEAVY = {
     "traceback",
     "zstandard",
 }
-
-
-def start(server, *argv):
-    environ = {**os.environ, "BANKCTL_ENDPOINTS": server.address}
-    return subprocess.Popen(
-        [sys.executable, "-m", "bankctl", *argv], stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environ
-    )
 
 
 def test_a_process_gives_output_and_exit_code(server):

@@ -6,7 +6,7 @@ from bankd.errors import Exit
 from tests.bankctl.harness import bankctl
 from tests.client.fake_server import FakeServer
 from tests.wire.tls.certificates import Certificates, client, node
-from tests.wire.tls.test_session import context
+from tests.wire.tls.sessions import context
 
 
 @pytest.fixture

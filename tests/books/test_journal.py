@@ -13,7 +13,7 @@ from bankd.books import Chart, journal
 from bankd.client import NO_FLOOR, legs
 from bankd.errors import Exit
 from tests.books.export.banks import Books
-from tests.books.test_reports import totals_of_beancount
+from tests.books.journals import totals_of_beancount
 from tests.core.ledger.bank import create
 
 CLASSES = {"Assets:Bank": ["ext*"], "Income:Fees": ["fees*"], "Expenses:Rent": ["rent"]}

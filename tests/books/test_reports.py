@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 from beancount import loader
-from beancount.core import data
 
 from bankd.books import Chart, ChartInvalid, UnmappedWarning, balance_sheet, income_statement, journal
 from bankd.books.beancount import account_names, journal_text
@@ -21,7 +20,8 @@ from bankd.client import NO_FLOOR, legs
 from bankd.errors import Exit
 from bankd.types import DEFAULT_CURRENCY
 from tests.bankctl.harness import bankctl
-from tests.books.export.test_turnover import RandomBooks, day, questions, served
+from tests.books.export.random_books import RandomBooks, day, questions, served
+from tests.books.journals import totals_of_beancount
 
 AWKWARD = 'Assets:bank "Zürich" \\ 7%'
 CLASSES = {
@@ -104,17 +104,6 @@ def test_reports_and_beancount_agree_with_duckdb(seed, file_rows, tmp_path):
                         balances["Equity:Earnings"] += before[name]
                     turned = {name: Decimal(-amount).scaleb(-exponent) for name, amount in balances.items() if amount}
                     assert found.get(code or "NO-CODE", {}) == turned
-
-
-def totals_of_beancount(text):
-    """By currency and by our name of the class. Loading checks the assertions."""
-    entries, errors, _ = loader.load_string(text)
-    assert errors == []
-    classes = {entry.account: entry.meta["class"] for entry in entries if isinstance(entry, data.Open)}
-    totals = {}
-    for posting in (one for entry in entries if isinstance(entry, data.Transaction) for one in entry.postings):
-        totals.setdefault(posting.units.currency, Counter())[classes[posting.account]] += posting.units.number
-    return {code: {name: one for name, one in amounts.items() if one} for code, amounts in totals.items()}
 
 
 @pytest.mark.tools

@@ -11,7 +11,7 @@ from bankd.types import Reason
 from bankd.wire.methods import Method
 from tests.client.every_client import every_client
 from tests.client.fake_server import Answer, DropAfter
-from tests.client.test_transactions import server as server
+from tests.client.helpers import server as server
 
 
 @every_client

@@ -15,7 +15,8 @@ from bankd.wire.methods import Method
 from bankd.wire.operator_calls import ChangeMembers
 from bankd.wire.refusal_codec import to_error
 from bankd.wire.requests import decode_request
-from tests.bankctl.commands.test_cluster import MEMBERS, node
+from tests.bankctl.commands.asking import node
+from tests.bankctl.statuses import MEMBERS
 
 N3 = NodeId("n3")
 REMOVE, ADD = (

@@ -25,21 +25,12 @@ from bankd.types import AccountState, LegKind, Reason, TransferStatus
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import to_error
 from tests.client.every_client import async_client, every_client
-from tests.client.fake_server import DropAfter, FakeServer
+from tests.client.fake_server import DropAfter
+from tests.client.helpers import server as server
 
 DAY = date(2026, 11, 30)
 JPY = Currency("JPY", 0)
 CHECKOUT = [legs.transfer("a", "b", 97), legs.transfer("a", "fees", 3)]
-
-
-@pytest.fixture
-def server():
-    """Account a has 1000, and b and fees nothing."""
-    with FakeServer() as server:
-        server.reads = TRANSACTIONS_SINCE
-        for account, balance in {"a": 1000, "b": 0, "fees": 0}.items():
-            server.bank.open_account(account, balance)
-        yield server
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from bankd.types import BALANCE_MAX, BATCH_TRANSFERS_MAX, NO_END, SPEND_UNTIL_MI
 from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.schemas import CLUSTER_VERSION_TOO_LOW
 from tests.client.fake_server import DropAfter, NeverAnswer, Refuse
-from tests.server.gateway.test_faults import NO_LEADER, OVERLOADED
+from tests.server.gateway.helpers import NO_LEADER, OVERLOADED
 
 
 @attrs.frozen

@@ -1,10 +1,8 @@
 """The client for Node.js in clients/typescript: its own tests, and a run against real processes that are killed."""
 
 import json
-import os
 import re
 import shutil
-import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from graphlib import TopologicalSorter
 from pathlib import Path
@@ -15,6 +13,7 @@ from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.client import Prefix
 from bankd.server.auth.roles import Role
 from tests import ROOT
+from tests.contract.helpers import run
 from tests.contract.node_js import PACKAGE, make
 from tests.server.gateway.harness.calls import Bank
 from tests.server.gateway.harness.process import GatewayProcess
@@ -22,7 +21,6 @@ from tests.server.gateway.harness.secured import TOKENS
 from tests.wire.tls.chains import Chain
 
 GENERATED = Path("clients/typescript/src/pb")
-RUN_SECONDS_MAX = 300
 
 # Prints the result of each transfer; the second one is invalid.
 PAY_MANY = """
@@ -101,20 +99,6 @@ const tls = ServerCredentials.createSsl(null, [{ cert_chain: read('n1.pem'), pri
 """
 
 pytestmark = pytest.mark.tools
-
-
-def run(*command, cwd=PACKAGE, **environment):
-    done = subprocess.run(
-        command,
-        cwd=cwd,
-        env={**os.environ, **environment},
-        capture_output=True,
-        text=True,
-        timeout=RUN_SECONDS_MAX,
-        check=False,
-    )
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
 
 
 def run_example(name, folder, address, **environment):

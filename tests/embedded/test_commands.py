@@ -7,11 +7,9 @@ import pytest
 from bankd.cli.demo.local_cluster import free_ports
 from bankd.embedded import open_bank
 from bankd.errors import CannotEmbed, ConfigInvalid, DataDirForeign, DataDirUnusable, Exit
-from bankd.server.node.folder import load_folder
-from bankd.server.node.io.environment import random_u64
-from bankd.storage.files.disk import OsDisk
-from bankd.storage.replica.start import Admission, open_disk
+from bankd.storage.replica.start import Admission
 from tests.bankctl.harness import bankctl
+from tests.embedded.helpers import config_of, start
 
 # bankctl
 
@@ -62,14 +60,6 @@ def test_bankctl_refuses_wrong_use_of_data_and_makes_nothing(words, said, tmp_pa
 
 
 # bankd
-
-
-def config_of(path, *overrides, **environ):
-    return load_folder(path, overrides=overrides, environ=environ)
-
-
-def start(config, **arguments):
-    open_disk(config, OsDisk(), random_u64, **arguments).close()
 
 
 def test_folder_says_who_it_is_and_flags_and_variables_say_the_rest(tmp_path):

@@ -14,7 +14,7 @@ from bankd.embedded import environment, open_bank, open_bank_async
 from bankd.errors import DataDirUnusable, Exit
 from bankd.web import create_app, serve
 from tests.bankctl.harness import bankctl
-from tests.embedded.test_open_bank import free_address
+from tests.embedded.helpers import free_address
 
 shared_or_not = pytest.mark.parametrize("shared", [False, True])
 

@@ -13,8 +13,7 @@ from bankd.errors import OutcomeUnknown, Unavailable
 from bankd.storage.files.lock import OsLock
 from bankd.storage.log.wal import Wal
 from bankd.wire.hello import Hello, PeerRole
-from tests.embedded.test_open_bank import balances
-from tests.embedded.test_shared import share
+from tests.embedded.helpers import balances, share
 
 LOST = "came back with less than it had acknowledged"
 

@@ -1,7 +1,6 @@
 """A bank in the process of the test: what it keeps, refuses and shares, and how it fails."""
 
 import asyncio
-import errno
 import gc
 import logging
 import os
@@ -17,7 +16,6 @@ import anyio
 import attrs
 import pytest
 
-from bankd.cli.demo.local_cluster import free_ports
 from bankd.client import BankClient, RetryPolicy, SyncBankClient, TransferRequest, legs
 from bankd.core.ledger.core import Ledger
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
@@ -37,22 +35,14 @@ from bankd.errors import (
 from bankd.server.node.io.environment import system_environment
 from bankd.storage.files import disk
 from bankd.types import HoldState
-from tests.cli.offline.test_verify import flip
+from tests.cli.offline.damage import flip
+from tests.embedded.helpers import balances, fail_syncs, free_address, on_both_loops
 
-on_both_loops = pytest.mark.parametrize("backend", ["asyncio", "trio"])
 DAY_NS = 86_400 * 10**9
-
-
-def balances(bank):
-    return {account.account: account.balance for account in bank.iter_accounts()}
 
 
 def in_two_days():
     return time.time_ns() + 2 * DAY_NS
-
-
-def free_address():
-    return f"127.0.0.1:{free_ports(1)[0]}"
 
 
 # What it keeps
@@ -251,13 +241,6 @@ def test_relative_folder_stays_the_same_when_the_program_changes_its_directory(f
 
 
 # Failures
-
-
-def fail_syncs(monkeypatch):
-    def sync(descriptor):
-        raise OSError(errno.EIO, os.strerror(errno.EIO))
-
-    monkeypatch.setattr(disk, "sync_data", sync)
 
 
 def test_failed_disk_closes_the_bank_whose_calls_raise_the_cause(folder, monkeypatch, caplog):

@@ -7,7 +7,7 @@ import pytest
 from bankd.client.aio import BankClient
 from bankd.client.sync import SyncBankClient
 from bankd.embedded import AsyncOptions, Options
-from tests.project.portability.test_systems import python
+from tests.project.portability.systems import python
 
 OPENS_A_URL = """
 import sys

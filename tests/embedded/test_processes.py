@@ -9,7 +9,7 @@ from bankd.cli.demo.local_cluster import free_ports
 from bankd.embedded import open_bank
 from bankd.errors import DataDirLocked
 from bankd.storage.files.lock import OsLock
-from tests.project.portability.test_systems import imitating, python
+from tests.project.portability.systems import imitating, python
 
 pytestmark = pytest.mark.processes
 

@@ -20,7 +20,7 @@ from bankd.errors import BankError, DataDirLocked, OutcomeUnknown, Unavailable
 from bankd.server.node.io.sender import FrameSender
 from bankd.storage.files.lock import OsLock
 from bankd.storage.log.wal import Wal
-from tests.embedded.test_open_bank import balances, fail_syncs, free_address, on_both_loops
+from tests.embedded.helpers import balances, fail_syncs, free_address, on_both_loops, share
 from tests.embedded.waiting import ONE_ATTEMPT_S, time_runs_out, time_runs_out_on, wait_until
 
 
@@ -28,10 +28,6 @@ def delete(folder):
     """A running host may add a file meanwhile, or notice the loss and remove its socket itself."""
     while folder.exists():
         shutil.rmtree(folder, ignore_errors=True)
-
-
-def share(folder, **options):
-    return open_bank(folder, shared=True, **{"timeout_s": 30, **options})
 
 
 @contextmanager

@@ -21,12 +21,10 @@ from bankd.embedded.folder_socket import dial
 from bankd.errors import BankError, DataDirLocked, Exit, OutcomeUnknown, Unavailable
 from bankd.storage.replica.start import Admission
 from tests.bankctl.harness import bankctl
-from tests.embedded.test_commands import config_of, start
-from tests.embedded.test_open_bank import balances, free_address
-from tests.embedded.test_shared import share
+from tests.embedded.helpers import balances, config_of, free_address, host_of, share, start
 from tests.embedded.waiting import ONE_ATTEMPT_S, time_runs_out, time_runs_out_on, wait_until
 from tests.project.compatibility.program import COMMIT_0_2_0, unpack
-from tests.project.portability.test_systems import python
+from tests.project.portability.systems import python
 from tests.requirements import needs_root
 
 pytestmark = pytest.mark.processes
@@ -56,10 +54,6 @@ def hosted(folder, prelude=""):
     with running("-c", prelude + HOSTS, folder) as host:
         assert host.stdout.readline() == "open\n"
         yield host
-
-
-def host_of(folder):
-    return int((folder / "LOCK").read_text() or 0)
 
 
 @pytest.mark.faults

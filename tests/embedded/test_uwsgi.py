@@ -10,8 +10,7 @@ from http.client import HTTPConnection
 
 import pytest
 
-from tests.embedded.test_shared import share
-from tests.embedded.test_shared_processes import host_of
+from tests.embedded.helpers import host_of, share
 from tests.embedded.waiting import wait_until
 from tests.requirements import lacks, needs
 

@@ -10,8 +10,7 @@ from bankd.cli.main import main
 from bankd.embedded import folder_socket
 from bankd.errors import DataDirLocked, Exit
 from bankd.web import serve
-from tests.embedded.test_open_bank import free_address
-from tests.embedded.test_shared import share
+from tests.embedded.helpers import free_address, share
 from tests.embedded.waiting import ONE_ATTEMPT_S
 
 

@@ -3,23 +3,17 @@ are cited.
 """
 
 import re
-import shlex
 from functools import cache
 from itertools import groupby
 from pathlib import Path
-from urllib.parse import urlsplit
 
 import pytest
 
-from bankctl.command_table import GRAMMAR
-from bankctl.parsing.parser import Invocation, parse
-from bankd.base.terminal.parser import Parser
-from bankd.cli.main import COMMANDS
 from bankd.errors import Exit
-from bankd.server.auth.roles import PAGES as PAGES_SERVED
 from tests import ROOT
 from tests.project.bankctl_page import bankctl_page
 from tests.project.bankd_page import bankd_page
+from tests.project.pages import shell_lines, understand
 from tests.project.python_page import python_page
 
 FAULTS_PAGE = ROOT / "tests" / "FAULTS.md"
@@ -40,21 +34,6 @@ TEXTS = {path: path.read_text() for path in SOURCES if path.suffix in (".py", ".
 FAULT = re.compile(r"(?<![\w@])([DPNRCGX](?:0[1-9]|1\d|2\d))(?![\w@])")
 PROMISE = re.compile(r"(?<![\w@])(K[1-9]\d?|[MSRBDV][1-9])(?![\w@])")
 MODULE_PATH = re.compile(r"(?<![\w/])(?:\w+/)+\w+\.py\b")
-
-
-def blocks(page, language):
-    return re.findall(rf"^```{language}\n(.*?)^```", page.read_text(), re.DOTALL | re.MULTILINE)
-
-
-def shell_lines(pages):
-    lines = {
-        line
-        for page in pages
-        for block in blocks(page, "sh")
-        for line in block.replace("\\\n", "").splitlines()
-        if line
-    }
-    return sorted({re.sub(r"( > \S+|( 2>>? \S+)? &( n\d=\$!)?)$", "", line) for line in lines})
 
 
 SHELL_LINES = shell_lines(PAGES)
@@ -89,25 +68,6 @@ def test_links_and_named_files_exist(page):
 @pytest.mark.parametrize("line", SHELL_LINES)
 def test_command_in_a_page_is_understood(line):
     understand(line)
-
-
-def understand(line):
-    program, *words = shlex.split(line, comments=True)
-    match program:
-        case "bankctl":
-            assert isinstance(parse(GRAMMAR, words, {}), Invocation)
-        case "bankd":
-            parser = Parser(COMMANDS[words[0]])
-            COMMANDS[words[0]].declare(parser)
-            parser.parse(words[1:])
-        case "make":
-            assert re.search(rf"^{words[0]}:", (ROOT / "Makefile").read_text(), re.MULTILINE)
-        case "curl":
-            assert urlsplit(words[-1]).path in PAGES_SERVED
-        case "pip" | "pytest" | "python" | "python3":
-            pass  # These are the tutorial's and the README's, which tests/project/manual runs.
-        case _:
-            assert program in {".", "cd", "export", "kill", "mkdir"}, "say here how this is checked"
 
 
 def test_reference_of_bankctl_is_what_its_table_says():

@@ -369,3 +369,9 @@ PERMITTED = [
 @pytest.mark.parametrize(("package", "source"), PERMITTED)
 def test_permitted_import_passes(package, source):
     assert violations(planted(package, source)) == []
+
+
+def test_no_test_file_is_imported():
+    """What several tests use belongs in a module of helpers."""
+    of_a_test = re.compile(r"^ *(?:from|import) tests\b.*[. ]test_", re.MULTILINE)
+    assert [path.name for path in (ROOT / "tests").rglob("*.py") if of_a_test.search(path.read_text())] == []

@@ -29,7 +29,7 @@ from bankd.storage.log.wal import Wal, WalOptions
 from bankd.storage.replica.start import begin_log_after
 from bankd.storage.snapshots.store import SNAPSHOTS_KEPT, SnapshotStore
 from tests.storage.histories import IDENTITY, State, append, entry, open_data_dir
-from tests.storage.snapshots.test_files import header_of, save, stored
+from tests.storage.snapshots.samples import header_of, save, stored
 
 DATA_DIR = Path("n1")
 TORN = tuple(part for at in (1, 20, 57, 300, 511) for part in (slice(at), slice(at, None)))

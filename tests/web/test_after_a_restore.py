@@ -13,7 +13,7 @@ from bankd.errors import Exit
 from bankd.web import create_app
 from tests.bankctl.harness import bankctl
 from tests.client.fake_server import FakeServer
-from tests.web.test_api import PAYMENT, api_of
+from tests.web.checked_api import PAYMENT, api_of
 
 
 @pytest.fixture(scope="module")

@@ -11,8 +11,8 @@ from bankd.client import BankClient
 from bankd.errors import Code, Refusal, Unavailable
 from bankd.web import create_app
 from bankd.web.api.openapi import document
+from tests.web.checked_api import CHART, JSON, OPERATIONS, PAYMENT, api_of
 from tests.web.conftest import TOKENS
-from tests.web.test_api import CHART, JSON, OPERATIONS, PAYMENT, api_of
 
 
 @pytest.fixture(scope="module")

@@ -3,16 +3,13 @@
 import json
 import re
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from functools import cache
 from urllib.parse import quote
 
 import anyio
-import jsonschema_rs
 import pytest
 from fastapi import FastAPI
 from fastapi.testclient import TestClient
 
-from bankd.books import Chart
 from bankd.client import BankClient
 from bankd.core.columns import STORED
 from bankd.embedded import open_bank
@@ -20,50 +17,8 @@ from bankd.types import REVERSALS_MAX
 from bankd.web import create_app, places
 from bankd.web.api import operations
 from bankd.web.api.openapi import EXAMPLES, document
+from tests.web.checked_api import CHART, JSON, OPERATIONS, PAYMENT, api_of, without_moments
 from tests.web.conftest import TOKENS
-
-OPERATIONS = {one.function.__name__: one for one in operations.OPERATIONS}
-PAYMENT = {"source": "ann", "target": "shop", "amount": 100}
-CHART = Chart({"Liabilities:Customers": ["ann", "gift:*"], "Income:Sales": ["shop"], "Assets:Cash": ["@opening"]})
-JSON = {"content-type": "application/json"}
-
-
-@cache
-def validator(path, method, status):
-    """It is stricter than the document: it knows no further fields."""
-    schemas = {
-        name: {**one, "additionalProperties": False} for name, one in document()["components"]["schemas"].items()
-    }
-    answer = document()["paths"][path][method]["responses"][str(status)]
-    [content] = document()["components"]["responses"].get(str(status), answer)["content"].values()
-    return jsonschema_rs.validator_for({**content["schema"], "components": {"schemas": schemas}}, validate_formats=True)
-
-
-class Api:
-    def __init__(self, http):
-        self.http = http
-
-    def call(self, method, path, key=None, *, token=None, headers=(), **arguments):
-        given = {"idempotency-key": key, "authorization": token and f"Bearer {token}", **dict(headers)}
-        headers = {name: value for name, value in given.items() if value is not None}
-        answer = self.http.request(method, f"/v1/{path}", headers=headers, **arguments)
-        route = re.sub("/.*", "/{id}", path.partition("?")[0])
-        validator(f"/v1/{route}", method.lower(), answer.status_code).validate(answer.json())
-        assert answer.headers["content-type"] == f"application/{'' if answer.is_success else 'problem+'}json"
-        return answer.status_code, answer.json()
-
-    def post(self, path, key, body, **arguments):
-        return self.call("POST", path, key, json=body, **arguments)
-
-    def get(self, path, token=None, **query):
-        status, answer = self.call("GET", path, token=token, params=query or None)
-        assert status == 200, answer
-        return answer
-
-
-def api_of(app):
-    with TestClient(app, "http://localhost") as http:
-        yield Api(http)
 
 
 @pytest.fixture
@@ -88,10 +43,6 @@ def unchanged():
     for api in api_of(create_app(":memory:", anonymous="write", timeout_s=60)):
         yield with_accounts(api)
         assert len(api.get("changes", after=0)["changes"]) == 2
-
-
-def without_moments(answer):
-    return re.sub(r'"(\d{4}-\d\d-\d\d[^"]*|\d+_\d[^"]*)"|index": "\d+"|next": "[^"]+"', "", json.dumps(answer))
 
 
 def test_the_examples_of_the_document_are_real(empty):

@@ -13,7 +13,7 @@ from bankd.wire.snapshots import block_reads
 from bankd.wire.snapshots.block_reads import decode_blocks_found, encode_blocks_found
 from tests.core.ledger.bank import Bank, batch, create
 from tests.core.ledger.history_files import FiledLedger
-from tests.storage.replica.test_history import StoredFiles
+from tests.storage.replica.stored_files import StoredFiles
 
 IDS = [f"t{number}" for number in range(4200)]
 

@@ -73,7 +73,7 @@ from bankd.wire.responses import encode_response
 from bankd.wire.snapshots.block_reads import decode_blocks_found, encode_blocks_found
 from bankd.wire.transactions import transactions_request
 from tests.storage.replica.shop import shop
-from tests.wire.test_transactions import EVERY_FIELD, OF_HOLDS
+from tests.wire.samples import EVERY_FIELD, OF_HOLDS
 
 SEED = 1
 STREAMS = 20_000

@@ -10,8 +10,9 @@ from bankd.server.node.admission.supplies import history_shortage
 from bankd.status import MeshMember, NodeStatus, SecurityStatus, Shortage
 from bankd.types import DirectoryId, LogIndex, NodeId, Term
 from bankd.wire.methods import Method
+from tests.bankctl.commands.asking import node
 from tests.bankctl.harness import ask, bankctl
-from tests.bankctl.statuses import MEMBERS, node_status
+from tests.bankctl.statuses import MEMBERS
 from tests.client.fake_server import FakeBank
 
 
@@ -349,10 +350,6 @@ def test_an_audit_finds_the_node_whose_state_differs(cluster):
 # What health concludes, by table
 
 GONE = Unavailable(Refusal(Code.UNAVAILABLE, "NO_ENDPOINT", "refused", retryable=True))
-
-
-def node(number, **changes):
-    return f"h{number}:1", node_status(f"n{number}", **changes)
 
 
 HEALTHY = [node(1), node(2), node(3)]

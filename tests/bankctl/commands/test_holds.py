@@ -1,8 +1,6 @@
 """The commands for holds and velocity limits, and what the reports show of them."""
 
-import csv
 import json
-import shlex
 
 import attrs
 import pytest
@@ -10,33 +8,17 @@ import pytest
 from bankctl.commands import holds
 from bankctl.commands.accounts import account_list
 from bankctl.commands.history.export import lines as export
-from bankctl.commands.payments import transactions
-from bankctl.ledger import causes
 from bankd.client import SyncBankClient
 from bankd.core.ledger.queries import AccountsPage
-from bankd.core.versions import CLUSTER_VERSION_NEWEST, TRANSACTIONS_SINCE
+from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.errors import Exit
-from tests.bankctl.harness import bankctl
+from tests.bankctl.commands.asking import ask as ask
+from tests.bankctl.commands.asking import asker, records
 from tests.client.fake_server import FIRST_TIME_NS, WAITED_OUT_S, Answer, DropAfter, FakeServer, NeverAnswer
 
 DAY_NS = 86_400 * 10**9
 STAY = "hold create ann hotel 300.00 --expires-in 72h --tx-id stay"
 NIGHT = "hold capture stay 120.00 --keep-open --tx-id night"
-
-
-def asker(server):
-    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
-    return lambda line, **process: bankctl(*shlex.split(line), environ={"BANKCTL_ENDPOINTS": server.address}, **process)
-
-
-@pytest.fixture
-def ask(server, monkeypatch):
-    """The time is that of the fake bank: 14 November 2023, a Tuesday, shortly after 22:13."""
-    for module in (causes, transactions):
-        monkeypatch.setattr(module, "LOOK_S", 30.0)  # on a busy machine, too
-    server.bank.open_account("ann", 500_00)
-    server.bank.open_account("hotel", 0)
-    return asker(server)
 
 
 @pytest.fixture
@@ -46,10 +28,6 @@ def past(ask, server):
         assert ask(line).exit is Exit.OK
     server.bank.clock_ns += 4 * DAY_NS
     ask("hold create ann hotel 9 --tx-id kept --expires-in never")
-
-
-def records(text):
-    return list(csv.DictReader(text.splitlines()))
 
 
 def words(ran):

@@ -7,8 +7,8 @@ from bankd.client import SyncBankClient
 from bankd.core.ledger.commands import SubmitTransactions
 from bankd.errors import Exit
 from bankd.types import BALANCE_MAX
-from tests.bankctl.commands.test_holds import ask as ask
-from tests.bankctl.commands.test_holds import records
+from tests.bankctl.commands.asking import ask as ask
+from tests.bankctl.commands.asking import records
 from tests.bankctl.harness import Keyboard
 from tests.core.ledger import legs
 

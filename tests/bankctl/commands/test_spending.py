@@ -10,7 +10,7 @@ from bankctl.ledger import causes
 from bankd.core.versions import SPENDING_SINCE
 from bankd.errors import Exit, Refusal
 from bankd.server.auth.tenants import narrow
-from tests.bankctl.commands.test_holds import asker, records
+from tests.bankctl.commands.asking import asker, legs_of, state
 from tests.client.fake_server import WAITED_OUT_S, Answer, FakeServer, NeverAnswer
 
 # The clock of the fake bank shows November 2023.
@@ -36,10 +36,6 @@ def ask(server, monkeypatch, tmp_path):
     ask = asker(server)
     assert {ask(line).exit for line in BANK} == {Exit.OK}
     return ask
-
-
-def legs_of(ran):
-    return [line.strip() for line in ran.lines[1:]]
 
 
 def test_sources_pay_in_order_and_a_retry_moves_nothing(ask):
@@ -101,8 +97,8 @@ def test_refusal_names_the_limit_that_held_money_back(ask):
 def test_closed_source_that_a_payment_skips_is_not_named_as_the_cause(ask):
     ask("account create gone --state closed")
     ask("account create cafe")
-    for state, words in [("closed", "): cafe was closed"), ("open", "): gone or cafe was closed")]:
-        ask(f"account update cafe --state {state}")
+    for new_state, words in [("closed", "): cafe was closed"), ("open", "): gone or cafe was closed")]:
+        ask(f"account update cafe --state {new_state}")
         assert words in ask("spend --from gone --from ann:paid cafe 1 --tx-id t").err
 
 
@@ -153,11 +149,6 @@ def test_legs_of_submit_continue_and_set_an_end(ask):
         "2  ann:paid -> shop  2.00 (the rest of 12.00)",
         "3  open eve  spend until 2127-01-01T08:00:00.000Z",
     ]
-
-
-def state(ask):
-    rows = records(ask("account list -o csv").out)
-    return {row["account"]: (row["balance"], row["spend_until"], row["expired"]) for row in rows}
 
 
 @pytest.mark.parametrize("form", ["csv", "jsonl"])

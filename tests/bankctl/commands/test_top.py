@@ -22,7 +22,7 @@ from bankd.base.cluster_view import view_of
 from bankd.errors import Code, Exit, Refusal, Unavailable
 from bankd.status import MemberStatus, Shortage
 from bankd.types import NodeId, Term
-from tests.bankctl.commands.test_cluster import node
+from tests.bankctl.commands.asking import node
 from tests.bankctl.harness import Terminal, bankctl
 from tests.client.fake_server import FakeBank, FakeServer
 

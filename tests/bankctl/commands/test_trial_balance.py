@@ -11,7 +11,10 @@ from bankd.core.ledger.reads.past_balances import PastBalances
 from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.errors import Exit
 from bankd.server.auth.tenants import narrow
-from tests.bankctl.commands.test_history import paid, server  # noqa: F401
+from tests.bankctl.commands.paid_bank import (
+    paid,  # noqa: F401
+    server,  # noqa: F401
+)
 
 pytestmark = pytest.mark.usefixtures("paid")
 

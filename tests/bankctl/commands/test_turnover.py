@@ -5,7 +5,10 @@ import pytest
 from bankctl.commands.books import turnover
 from bankd.core.versions import PERIODS_SINCE
 from bankd.errors import Exit
-from tests.bankctl.commands.test_history import paid, server  # noqa: F401
+from tests.bankctl.commands.paid_bank import (
+    paid,  # noqa: F401
+    server,  # noqa: F401
+)
 
 
 @pytest.fixture(autouse=True)

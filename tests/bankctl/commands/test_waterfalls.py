@@ -7,8 +7,7 @@ import pytest
 
 from bankd.client.sending import explanations
 from bankd.errors import Exit
-from tests.bankctl.commands.test_holds import asker, records
-from tests.bankctl.commands.test_spending import legs_of, state
+from tests.bankctl.commands.asking import asker, legs_of, records, state
 from tests.client.fake_server import FakeServer
 
 BANK = (

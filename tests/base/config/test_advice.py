@@ -7,7 +7,7 @@ import pytest
 from bankd.base.config import Role, load_config
 from bankd.base.config.settings import SETTINGS
 from bankd.errors import ConfigInvalid
-from tests.base.config.test_faults import GOOD
+from tests.base.config.samples import GOOD
 
 
 @pytest.fixture

@@ -8,17 +8,7 @@ from hypothesis import strategies as st
 
 from bankd.base.config import Role, load_config
 from bankd.errors import ConfigInvalid
-
-GOOD = """\
-[node]
-id = "n1"
-data_dir = "data/n1"
-[cluster]
-name = "main"
-bootstrap = ["n1=127.0.0.1:7401", "n2=127.0.0.1:7411", "n3=127.0.0.1:7421"]
-[gateway]
-endpoints = ["127.0.0.1:7401"]
-"""
+from tests.base.config.samples import GOOD
 
 
 def faults_of(

@@ -7,7 +7,7 @@ from bankd.base.config.load import key_lines
 from bankd.base.config.render import annotated_file, reference_page, shown
 from bankd.base.config.settings import SETTINGS
 from tests import ROOT
-from tests.base.config.test_faults import GOOD
+from tests.base.config.samples import GOOD
 
 
 def load(

@@ -19,7 +19,7 @@ from bankd.types import NO_CEILING, NO_END, NO_FLOOR, PAYMENT_KINDS, LegKind, Re
 from tests.bankctl.harness import bankctl
 from tests.client.fake_server import FakeBank, FakeServer
 from tests.core.ledger.history_files import FiledLedger
-from tests.storage.replica.test_history import StoredFiles
+from tests.storage.replica.stored_files import StoredFiles
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 DAY_NS = 86_400 * 10**9

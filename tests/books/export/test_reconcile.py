@@ -8,7 +8,7 @@ import pytest
 from bankd.core.ledger.commands import Transaction
 from bankd.errors import Exit
 from tests.bankctl.harness import bankctl
-from tests.books.export.test_turnover import HISTORIES, RandomBooks, day, questions, served
+from tests.books.export.random_books import HISTORIES, RandomBooks, day, questions, served
 from tests.storage.replica.shop import pay
 
 # The payments of the account, each under the reference of its original, unless the file has its own.

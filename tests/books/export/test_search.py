@@ -13,7 +13,7 @@ from bankd.server.auth.tenants import answer_as_seen, narrow
 from bankd.storage.replica import history_reads
 from bankd.types import BALANCE_MAX, LegKind, TransferStatus
 from tests.books.export.banks import Books
-from tests.books.export.test_turnover import RandomBooks, day, served
+from tests.books.export.random_books import RandomBooks, day, served
 from tests.core.ledger.bank import create
 from tests.storage.replica.shop import pay, submit
 

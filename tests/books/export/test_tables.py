@@ -18,36 +18,18 @@ from bankd.core.ledger.reads import blocks
 from bankd.embedded import open_bank
 from bankd.errors import Exit
 from bankd.storage.replica.files import open_snapshot, read_state
-from bankd.types import BALANCE_MAX, NO_FLOOR
+from bankd.types import NO_FLOOR
 from tests import ROOT
 from tests.books.export.banks import Books, accounts_in, assert_exported, export, files_in, history_in
+from tests.books.export.logs import LOGS
 from tests.core.ledger.bank import batch, create
 from tests.markers import marked
-from tests.storage.replica import hotel, shop
+from tests.storage.replica import shop
 from tests.storage.replica.shop import leg, pay, submit
 
 PAGE = (ROOT / "docs" / "parquet.md").read_text()
 STORED = ROOT / "tests/project/compatibility"
-UUID = "0193a7c2-5e4f-7abc-8def-0123456789a"
 
-ODD = [
-    [create("007", 5), create(f"{UUID}0"), create("Zürich ☃", BALANCE_MAX - 1000)],
-    [batch((f"{UUID}1", "007", f"{UUID}0", 1), (f"{UUID}2".upper(), "007", "nobody", 1), ("=1+1", "no", "007", 1))],
-    [batch((f"{UUID}3", "007", "Zürich ☃", 9)), create("late", 7), batch(("a#1", "late", "007", 7))],
-    [
-        submit(
-            Transaction("a#b", [pay("007", "late", 1, labels=pack_labels({"a=b": "ü,", "c": "d"}))] * 2),
-            Transaction("one#1", [pay("007", "late", 1, value_date="0001-01-01", reverses="a#1")]),
-            Transaction("back", [pay(f"{UUID}0", "007", 1, value_date="9999-12-31", reverses=f"{UUID}1")]),
-            Transaction("unknown", [pay("007", "late", 1, currency="XXX")]),
-            Transaction("check", [leg("check", "nobody", balance_min=-5)]),
-            Transaction("free", [leg("update", "late", floor=NO_FLOOR, velocity="none")]),
-            Transaction("close", [leg("close_period", last_day="2026-09-30")]),
-        )
-    ],
-    [create(f"m{number}", number) for number in range(20)],
-]
-LOGS = {"shop": shop.ENTRIES, "hotel": hotel.ENTRIES, "odd": ODD}
 
 BALANCES = """
     WITH paid AS (FROM '{0}/history/*/*.parquet' WHERE ok AND amount > 0)

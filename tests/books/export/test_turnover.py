@@ -1,26 +1,17 @@
 """The turnover of random histories agrees with DuckDB on their export, and with each account's statement."""
 
-from contextlib import contextmanager
-from datetime import UTC, date, datetime, time, timedelta
-from random import Random
-from zoneinfo import ZoneInfo
+from datetime import datetime, time
 
-import duckdb
 import pytest
 
 from bankd.client import SyncBankClient
-from bankd.core.ledger.commands import Leg, Transaction
 from bankd.core.ledger.queries import GetTurnover
 from bankd.core.ledger.reads import past_balances, turnover, turnover_columns
 from bankd.errors import AccountNotFound
 from bankd.storage.replica import filed_payments
-from bankd.types import BALANCE_MAX, NO_FLOOR, LegKind
-from tests.books.export.banks import NOVEMBER_NS, Books, export
-from tests.core.ledger.bank import create
-from tests.storage.replica.shop import leg, pay, submit
+from tests.books.export.random_books import HISTORIES, RandomBooks, day, questions, served
+from tests.storage.replica.shop import submit
 
-HOUR_NS = 3600 * 10**9
-ZONES = [UTC, ZoneInfo("Pacific/Kiritimati"), ZoneInfo("America/Los_Angeles"), ZoneInfo("Asia/Kathmandu")]
 GROUPS = {"wallets": ["w:*", "@opening"], "ones": ["w:1*", "yen:a"], "one": ["w:1"], "none": ["z*"], "big": ["big:*"]}
 GROUP_OF = """CASE WHEN account = 'w:1' THEN 'one' WHEN account LIKE 'w:1%' OR account = 'yen:a' THEN 'ones'
     WHEN account LIKE 'w:%' OR account = '@opening' THEN 'wallets' WHEN account LIKE 'big:%' THEN 'big' ELSE '' END"""
@@ -53,62 +44,6 @@ DAYS = f"""{SIDES}
     GROUP BY ALL HAVING sum(change) <> 0 ORDER BY ALL"""
 
 
-def day(number):
-    return date(2026, 11, 1) + timedelta(days=number)
-
-
-class RandomBooks(Books):
-    """About 30 days with openings, refusals, holds, two currencies, huge amounts, and dates in both directions."""
-
-    def __init__(self, seed, *, file_rows, rows_of_entry):
-        super().__init__(filed=bool(file_rows))
-        self.ledger.files.file_rows = file_rows
-        self.random, self.names, self.made, self.now_ns = Random(seed), ["ext"], 0, NOVEMBER_NS
-        free = [leg("open", name, floor=NO_FLOOR) for name in ("ext", "big:a", "big:b")]
-        yen = [leg("open", name, currency="JPY", floor=NO_FLOOR) for name in ("yen:a", "yen:b")]
-        self.enter([submit(Transaction("setup", [leg("currency", currency="JPY", exponent=0), *free, *yen]))])
-        for entry in range(60):
-            self.now_ns += self.random.choice([0, 1, 5, 13, 24, 29]) * HOUR_NS  # often exactly at a midnight
-            self.names.append(f"w:{entry}") if entry % 4 == 1 else None
-            opened = [create(f"w:{entry}", self.random.choice([0, 500]))] if entry % 4 == 1 else []
-            is_dated = self.random.random() < 0.5
-            self.enter([*opened, submit(*[self.transaction(is_dated) for _ in range(rows_of_entry)])])
-            if entry == 45:
-                self.add()  # the rows so far go to files
-
-    def enter(self, commands):
-        self.ledger.apply(self.ledger.applied_index + 1, self.now_ns, commands)
-
-    def transaction(self, is_dated):
-        random, self.made = self.random, self.made + 1
-        today = (self.now_ns - NOVEMBER_NS) // (24 * HOUR_NS)
-        dated = day(today + random.choice([-40, -9, -1, 0, 1, 9]))
-        values = {"value_date": dated.isoformat()} if is_dated and random.random() < 0.6 else {}
-        source, target = random.sample([*self.names, "nobody"], 2)
-        amount, big = random.randint(1, 300), random.sample(["big:a", "big:b"], 2)
-        hold = Leg(LegKind.HOLD, source, target, amount, {"never_expires": True})
-        capture = Leg(LegKind.CAPTURE, source, target, amount // 2 + 1, {"hold": f"t{self.made}#1"})
-        legs = random.choice(
-            [
-                *[[pay(source, target, amount)]] * 3,
-                [pay("ext", target, amount), pay(target, source, amount + 40)] if target != "ext" else [hold],
-                [pay(*random.sample(["yen:a", "yen:b"], 2), amount, currency="JPY")],
-                [pay(*big, BALANCE_MAX - amount)],
-                [hold, capture],
-            ]
-        )
-        return Transaction(f"t{self.made}", legs, values)
-
-
-@contextmanager
-def served(books, folder):
-    with books.nodes() as [server], SyncBankClient(server.address) as bank, duckdb.connect() as sql:
-        assert export(folder, "--endpoints", server.address).exit == 0
-        sql.execute(f"CREATE TABLE history AS FROM '{folder}/history/*/*.parquet'")
-        sql.execute(f"CREATE TABLE accounts AS FROM '{folder}/accounts.parquet'")
-        yield bank, sql
-
-
 @pytest.fixture(autouse=True)
 def small_steps(monkeypatch):
     monkeypatch.setattr(turnover, "STEP_ACCOUNTS", 7)
@@ -123,25 +58,6 @@ def small_steps(monkeypatch):
 def figures(lines):
     rest = ("opening_balance", "debits", "credits", "count", "closing_balance", "accounts")
     return sorted((line.name, line.currency, *[getattr(line, name) for name in rest]) for line in lines)
-
-
-def questions(books, count):
-    random = books.random
-    for number in range(count):
-        since, zone, by = (
-            random.randint(-12, 30),
-            random.choice(ZONES),
-            ("time", "value-date", "value-date")[number % 3],
-        )
-        period = {"since": day(since), "until": day(since + random.choice([0, 1, 6, 25])), "timezone": zone, "by": by}
-        yield period, random.choice([None, random.randint(2, books.ledger.applied_index)])
-
-
-HISTORIES = pytest.mark.parametrize(
-    ("seed", "file_rows", "rows_of_entry"),
-    [(1, 0, 4), (2, 8, 4), (3, 2048, 70)],
-    ids=["in memory", "small files", "files of several blocks"],
-)
 
 
 @pytest.mark.tools

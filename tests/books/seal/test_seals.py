@@ -31,8 +31,7 @@ from bankd.wire.methods import Method
 from tests import ROOT
 from tests.bankctl.harness import bankctl
 from tests.books.export.banks import Books
-from tests.books.export.test_spending import spending
-from tests.books.export.test_tables import LOGS
+from tests.books.export.logs import LOGS, spending
 from tests.books.seal import auditor
 from tests.client.fake_server import Answer, Refuse
 from tests.core.ledger.bank import batch, create

@@ -16,7 +16,7 @@ from bankd.cli.main import COMMANDS, main
 from bankd.errors import DiskFull
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.replica.start import open_disk
-from tests.base.config.test_faults import GOOD
+from tests.base.config.samples import GOOD
 from tests.wire.tls.certificates import Certificates, client
 
 

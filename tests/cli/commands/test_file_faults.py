@@ -20,9 +20,9 @@ from bankd.server.shipper.nodes import fetch_history_file
 from bankd.storage.replica.backup_folder import BackupFolder
 from tests.bankctl.harness import bankctl
 from tests.client.fake_server import FakeServer
-from tests.core.ledger.test_history_files import Traffic
-from tests.project.compatibility.test_archive import unpack_archive
-from tests.storage.replica.test_streams import Node, bank_after
+from tests.core.ledger.traffic import Traffic
+from tests.project.compatibility.archives import unpack_archive
+from tests.storage.replica.nodes import Node, bank_after
 
 CONFIG = """
 node = { id = "n1", data_dir = "data" }

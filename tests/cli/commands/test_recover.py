@@ -25,10 +25,10 @@ from bankd.storage.files.identity import Identity, MetaDamaged
 from bankd.storage.install_data_dir import set_aside_damaged
 from bankd.storage.replica.start import as_joining
 from bankd.types import ClusterId, DirectoryId, NodeId
+from tests.cli.offline.configs import MEMBERS, config_of
 from tests.cli.offline.directories import compacted, small_history
 from tests.cli.offline.directories import make as fill
-from tests.cli.offline.test_restore import MEMBERS, config_of
-from tests.project.test_troubleshooting import cluster
+from tests.project.troubled_cluster import cluster
 
 N3 = NodeId("n3")
 LEADER = cluster(wiped=False)[0]

@@ -24,6 +24,8 @@ from bankd.storage.replica.start import open_disk
 from bankd.storage.snapshots.store import SnapshotStore
 from bankd.types import Start
 from bankd.wire.entries import decode_configuration, encode_configuration
+from tests.cli.offline.configs import BASE_INDEX, config_of
+from tests.cli.offline.damage import flip
 from tests.cli.offline.directories import (
     CLUSTER_ID,
     compacted,
@@ -36,8 +38,6 @@ from tests.cli.offline.directories import (
     small_history,
     tiny,
 )
-from tests.cli.offline.test_restore import BASE_INDEX, config_of
-from tests.cli.offline.test_verify import flip
 from tests.client.fake_server import FakeBank, FakeServer
 from tests.storage.crashes import every_failure, every_interruption, every_power_loss
 from tests.storage.histories import new_disk, open_data_dir

@@ -25,12 +25,12 @@ from bankd.storage.replica.row_check import rows_in_memory
 from bankd.wire.entries import encode_batch_head, wrap_command
 from bankd.wire.methods import Method
 from bankd.wire.transactions import transactions_request
+from tests.cli.offline.damage import said
 from tests.cli.offline.directories import TIME_NS, configuration, make, opening, vote
-from tests.cli.offline.test_transactions import said
-from tests.core.ledger.test_history_files import restored
+from tests.core.ledger.traffic import restored
 from tests.storage.replica.hotel import SECOND_NS, TRANSACTIONS, alone, apply_next, change, hold, hotel
+from tests.storage.replica.nodes import config_of
 from tests.storage.replica.shop import backup_of, submit
-from tests.storage.replica.test_streams import config_of
 
 HOLDS = "4 open, 19 ended; 1.44 and 5000 JPY is held"
 

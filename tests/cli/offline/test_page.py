@@ -5,8 +5,8 @@ from pathlib import Path
 from bankd.cli.main import main
 from bankd.storage.log.records import SECTOR_BYTES
 from tests import ROOT
+from tests.cli.offline.damage import NAMES, flip, zeroed
 from tests.cli.offline.directories import compacted, make, small_history
-from tests.cli.offline.test_verify import NAMES, flip, zeroed
 from tests.faults.processes.harness.pages import fits, typed
 
 PAGE = ROOT / "docs" / "lost-disks.md"

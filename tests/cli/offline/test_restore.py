@@ -12,7 +12,6 @@ import attrs
 import pytest
 
 from bankd.backup.new_cluster import restore
-from bankd.base.config import Role, load_config
 from bankd.cli.main import main
 from bankd.cli.offline.verify import verify
 from bankd.core.ledger.commands import SubmitTransfers
@@ -32,6 +31,8 @@ from bankd.storage.snapshots.format import SnapshotHeader
 from bankd.storage.snapshots.store import SnapshotStore
 from bankd.types import NodeId, Starts
 from bankd.wire.entries import decode_configuration
+from tests.cli.offline.configs import BASE_INDEX, MEMBERS, config_file, config_of
+from tests.cli.offline.damage import NEWER, content, flip
 from tests.cli.offline.directories import (
     compacted,
     final_entries,
@@ -43,26 +44,10 @@ from tests.cli.offline.directories import (
     take_snapshot,
     tiny,
 )
-from tests.cli.offline.test_snapshots import NEWER
-from tests.cli.offline.test_verify import content, flip
 from tests.storage.crashes import every_failure, every_interruption, every_power_loss
 from tests.storage.histories import new_disk, open_data_dir
 
-MEMBERS = {"n1": "127.0.0.1:7401", "n2": "127.0.0.1:7411", "n3": "127.0.0.1:7421"}
-BASE_INDEX = 10**12
 NEW = f"{BASE_INDEX:020}-{3:020}.snap"  # the snapshot that a restored node has
-FILE = """\
-[node]
-id = "{node}"
-data_dir = "{directory}"
-[cluster]
-name = "{name}"
-bootstrap = [{members}]
-[listen]
-address = "{address}"
-[storage]
-segment_size = "64KiB"
-"""
 
 
 @pytest.fixture(scope="module")
@@ -70,18 +55,6 @@ def backup(tmp_path_factory):
     """What a node with the history of these tests wrote after the entry at index 6."""
     directory = tmp_path_factory.mktemp("backup")
     return Path(shutil.copy(compacted(directory / "n1") / "snap" / NEWER, directory / "backup"))
-
-
-def config_file(directory, node="n1", *, name="main", data="data"):
-    members = ", ".join(f'"{one}={address}"' for one, address in MEMBERS.items())
-    file = directory / f"{node}.toml"
-    data_dir = directory / data / node
-    file.write_text(FILE.format(node=node, directory=data_dir, name=name, members=members, address=MEMBERS[node]))
-    return file
-
-
-def config_of(directory, node="n1", **changes):
-    return load_config(str(config_file(directory, node, **changes)), overrides=[], environ={}, role=Role.NODE).config
 
 
 def restored_on(disk, backup, config):

@@ -30,6 +30,7 @@ from bankd.storage.snapshots.format import SnapshotHeader
 from bankd.types import NodeId
 from bankd.wire.entries import encode_configuration
 from tests import ROOT
+from tests.cli.offline.damage import LOG, NEWER, OLDER, REFILLING, flip
 from tests.cli.offline.directories import (
     CLUSTER_ID,
     compacted,
@@ -45,16 +46,6 @@ from tests.cli.offline.directories import (
     take_snapshot,
     vote,
 )
-from tests.cli.offline.test_verify import flip
-
-OLDER = "00000000000000000004-00000000000000000001.snap"
-NEWER = "00000000000000000006-00000000000000000003.snap"
-LOG = (
-    "0000000002-00000000000000000004.wal",
-    "0000000003-00000000000000000007.wal",
-    "0000000004-00000000000000000007.wal",
-)
-REFILLING = "as a refilling node: it does not vote until a leader has sent it all data again"
 
 
 @pytest.fixture

@@ -23,6 +23,8 @@ from bankd.storage.replica.start import cluster_id_of, open_disk
 from bankd.types import Start, Starts
 from bankd.wire.entries import encode_configuration
 from tests.cli.offline import directories
+from tests.cli.offline.configs import MEMBERS, config_of
+from tests.cli.offline.damage import LOG, NAMES, NEWER, OLDER, REFILLING, flip
 from tests.cli.offline.directories import (
     compacted,
     final_entries,
@@ -35,9 +37,6 @@ from tests.cli.offline.directories import (
     small_history,
     tiny,
 )
-from tests.cli.offline.test_restore import MEMBERS, config_of
-from tests.cli.offline.test_snapshots import LOG, NEWER, OLDER, REFILLING
-from tests.cli.offline.test_verify import NAMES, flip
 from tests.markers import BITS_APART
 
 OURS = cluster_id_of("main", list(MEMBERS))

@@ -7,7 +7,6 @@ from itertools import count
 import attrs
 import pytest
 
-from bankd.cli.main import main
 from bankd.cli.offline.force_new_cluster import check_survivor, create_cluster
 from bankd.cli.offline.replay import Replay
 from bankd.cli.offline.verify import examine
@@ -16,8 +15,8 @@ from bankd.core.ledger.commands import Transaction
 from bankd.core.ledger.queries import ListAccounts, ListCurrencies
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.core.raft.messages import Entry, EntryType
+from bankd.core.versions import CLUSTER_VERSION_NEWEST as NEWEST
 from bankd.core.versions import TRANSACTIONS_SINCE
-from bankd.errors import Exit
 from bankd.pb import entry_pb2
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.replica import files
@@ -26,12 +25,13 @@ from bankd.types import Reason
 from bankd.wire.entries import encode_batch_head, wrap_command
 from bankd.wire.methods import Method
 from bankd.wire.transactions import transactions_request
+from tests.cli.offline.damage import said
 from tests.cli.offline.directories import TIME_NS, configuration, make, opening, vote
 from tests.core.ledger.bank import Bank
 from tests.core.ledger.legs import chain, hold
-from tests.core.ledger.test_spending import wallet
+from tests.core.ledger.wallet import wallet
+from tests.storage.replica.nodes import Node, config_of
 from tests.storage.replica.shop import SETUP, TRANSACTIONS, backup_of, checkout, leg, pay, shop, submit
-from tests.storage.replica.test_streams import NEWEST, Node, config_of
 
 LONG_ROW = 40  # the header of the transaction "long". Its legs lie in this file of 8 rows, the next, and the snapshot
 
@@ -45,11 +45,6 @@ def logged(tmp_path):
     openings = [opening(account, 10) for account in ("ann", "shop", "fees", "tax")]
     entry = Entry(2, 1, EntryType.COMMANDS, b"".join([encode_batch_head(TIME_NS, 7), *openings, wrapped]))
     return make(tmp_path / "n1", [[(vote(1, "n1"), [configuration(1, version=7), entry])]])
-
-
-def said(capsys, *words):
-    assert main([*map(str, words)]) == Exit.OK
-    return capsys.readouterr().out
 
 
 def test_verify_shows_each_currency_with_its_decimals_and_allows_balances_below_0(logged, capsys):

@@ -22,6 +22,7 @@ from bankd.storage.log.records import SECTOR_BYTES
 from bankd.storage.log.state_file import inspect_state
 from bankd.storage.log.wal import WalOptions
 from bankd.wire.entries import decode_batch
+from tests.cli.offline.damage import NAMES, content, flip, zeroed
 from tests.cli.offline.directories import (
     commands,
     configuration,
@@ -36,31 +37,10 @@ from tests.cli.offline.directories import (
 from tests.markers import BITS_APART
 from tests.storage.histories import open_data_dir
 
-NAMES = (
-    "0000000001-00000000000000000001.wal",
-    "0000000002-00000000000000000004.wal",
-    "0000000003-00000000000000000007.wal",
-)
-
 
 @pytest.fixture
 def bank(tmp_path):
     return make(tmp_path / "n1", small_history())
-
-
-def flip(path, bit):
-    """A second call restores the file."""
-    with open(path, "r+b", buffering=0) as file:
-        (byte,) = os.pread(file.fileno(), 1, bit // 8)
-        os.pwrite(file.fileno(), bytes([byte ^ 1 << bit % 8]), bit // 8)
-
-
-def content(root):
-    """Every file with its bytes, the time of its last change and its mode; directories too."""
-    return {
-        path: (path.read_bytes() if path.is_file() else b"", path.stat().st_mtime_ns, path.stat().st_mode)
-        for path in [root, *sorted(root.rglob("*"))]
-    }
 
 
 def damages(path):
@@ -197,11 +177,6 @@ def test_every_damage_is_found_and_not_only_the_first(bank):
         (NAMES[1], 1024),
         (NAMES[2], 1024),
     ]
-
-
-def zeroed(path, start, end):
-    data = path.read_bytes()
-    path.write_bytes(data[:start] + bytes(end - start) + data[end:])
 
 
 def of_another_node(wal):

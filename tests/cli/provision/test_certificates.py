@@ -11,7 +11,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from bankd.cli.main import main
 from bankd.cli.provision.certificates import make_ca, make_certificate
 from bankd.wire.tls.names import CertificateName, Holder, find_name
-from tests.base.config.test_faults import GOOD
+from tests.base.config.samples import GOOD
 
 NOW = datetime(2026, 3, 1, tzinfo=UTC)
 

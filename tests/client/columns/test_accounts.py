@@ -5,7 +5,7 @@ import pytest
 from bankd.client import AccountRequest
 from bankd.client.core.openings import PACE
 from bankd.errors import AccountExists, InvalidArgument
-from tests.client.columns.test_sending import DENIED
+from tests.client.columns.helpers import DENIED
 from tests.client.every_client import every_client
 from tests.client.fake_server import DropAfter, Refuse
 

@@ -16,11 +16,10 @@ from bankd.client import TransferRequest
 from bankd.client.core.batches import BATCHES_AHEAD_MAX
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.embedded import open_bank
-from bankd.errors import Code, InvalidArgument, OutcomeUnknown, Refusal
+from bankd.errors import InvalidArgument, OutcomeUnknown
+from tests.client.columns.helpers import DENIED
 from tests.client.every_client import every_client
 from tests.client.fake_server import Answer, DropAfter, Refuse
-
-DENIED = Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", "not this account")
 
 
 @every_client

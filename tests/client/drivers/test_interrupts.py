@@ -3,7 +3,6 @@
 It ends that call, and the client goes on working, in other threads, too.
 """
 
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 
@@ -12,38 +11,13 @@ import pytest
 from bankd.client import SyncBankClient, TransferRequest
 from bankd.client.core import connection
 from bankd.client.core.client import ClientCore
+from tests.client.drivers.interrupts import call_interrupted
 from tests.client.fake_server import FakeBank, FakeServer
 
 CALLS = {
     "balance": lambda client: client.get_balance("a"),
     "transfers": lambda client: client.transfer_many([TransferRequest("a", "b", 1)] * 2),
 }
-
-
-def call_interrupted(call, client, moment):
-    """Make a call, and interrupt it. False if it ended before.
-
-    Python raises KeyboardInterrupt where a function begins, and after a function written in C.
-    """
-    left = moment
-
-    def interrupt(frame, event, _function):
-        nonlocal left
-        code = frame.f_code
-        if event in ("call", "c_return") and "/bankd/client/" in code.co_filename and code.co_name != "<genexpr>":
-            left -= 1
-            if left == 0:
-                sys.setprofile(None)
-                raise KeyboardInterrupt
-
-    sys.setprofile(interrupt)
-    try:
-        call(client)
-    except KeyboardInterrupt:
-        return True
-    finally:
-        sys.setprofile(None)
-    return False
 
 
 @pytest.mark.seeds

@@ -30,7 +30,7 @@ from tests.client.fake_server import (
 )
 from tests.markers import marked
 from tests.wire.tls.certificates import Certificates, node
-from tests.wire.tls.test_session import context
+from tests.wire.tls.sessions import context
 
 BUSY = Refusal(Code.RESOURCE_EXHAUSTED, "TOO_MANY_CALLS", "busy", retryable=True, retry_after_ms=1)
 BROKEN = Refusal(Code.INTERNAL, "BROKEN", "a bug")

@@ -12,7 +12,7 @@ import pytest
 from bankd.client import SyncBankClient, TransferRequest
 from bankd.client.drivers import pool
 from bankd.errors import BankError, Unavailable
-from tests.client.drivers.test_interrupts import call_interrupted
+from tests.client.drivers.interrupts import call_interrupted
 from tests.client.fake_server import FakeServer, Hold
 
 

@@ -15,7 +15,7 @@ from bankd.client import BankClient, RetryPolicy, SyncBankClient, TransferReques
 from bankd.errors import BankError, Code, Refusal, TlsFailed
 from bankd.wire.tls.session import TlsSession
 from tests.wire.tls.certificates import Certificates, client, node
-from tests.wire.tls.test_session import context
+from tests.wire.tls.sessions import context
 
 WAYS = ["blocking", "trio", "asyncio"]
 

@@ -9,7 +9,7 @@ from bankd.client import NO_FLOOR, Limit, Prefix, legs
 from bankd.client.spending import operations
 from bankd.client.toolkit.answers import is_repeated
 from bankd.testing import open_memory_bank
-from tests.client.spending.test_spending import grant
+from tests.client.spending.helpers import grant
 
 DAILY = Limit("out", "day", amount=50)
 

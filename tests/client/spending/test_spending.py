@@ -9,13 +9,10 @@ import pytest
 from bankd import errors
 from bankd.client import NEVER, NO_FLOOR, Prefix, TransactionRequest, legs
 from bankd.testing import open_memory_bank
+from tests.client.spending.helpers import grant
 
 ANN = Prefix("ann:")
 FEBRUARY, MARCH = datetime(2026, 2, 1, tzinfo=UTC), datetime(2026, 3, 1, tzinfo=UTC)
-
-
-def grant(bank, account, amount, **settings):
-    bank.submit([legs.open(account, **settings), legs.transfer("ext", account, amount)])
 
 
 @pytest.fixture

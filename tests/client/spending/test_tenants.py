@@ -11,9 +11,9 @@ from bankd.testing.in_process.client import client_environment
 from bankd.testing.in_process.scheduler import Process
 from bankd.testing.in_process.world import AT_ONCE, Settings, address_of
 from tests.faults.in_process.harness.world import World, run
-from tests.server.node.admission.test_access import TOKENS, protect, wait_version
-from tests.server.node.admission.test_access import certificates as certificates
-from tests.server.node.admission.test_access import tokens as tokens
+from tests.server.node.admission.protected import TOKENS, protect, wait_version
+from tests.server.node.admission.protected import certificates as certificates
+from tests.server.node.admission.protected import tokens as tokens
 
 TENANTS = {name: make_token(name[0].encode() * TOKEN_BYTES) for name in ("credit:ann:", "shop")}
 ANN = Prefix("credit:ann:")

@@ -33,8 +33,8 @@ from bankd.types import ROW_ID_CONFLICT, ROW_MALFORMED, LegKind, Reason, Transfe
 from tests.core.ledger.aimed_calls import Aimed, AimedWithHolds
 from tests.core.ledger.bank import said
 from tests.core.ledger.history_files import FiledLedger, Files
-from tests.core.ledger.reads.test_changes import changes
-from tests.core.ledger.test_history_files import restored, statement
+from tests.core.ledger.reads.change_pages import changes
+from tests.core.ledger.traffic import restored, statement
 
 LIMITS = {
     "CURRENCIES_MAX": 5, "REVERSALS_MAX": 3, "HOLDS_MAX": 9, "HOLDS_RESERVED": 3, "CALLER_HOLDS_FEW": 3,

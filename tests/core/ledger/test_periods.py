@@ -14,6 +14,7 @@ from bankd.core.velocity import Limit, pack_limits
 from bankd.types import LegKind, Reason
 from bankd.wire.transactions import decode_transactions_done
 from tests.core.ledger.bank import restored
+from tests.core.ledger.dry_runs import dry_run
 from tests.core.ledger.legs import (
     capture,
     check,
@@ -27,7 +28,6 @@ from tests.core.ledger.legs import (
     transaction,
     update,
 )
-from tests.core.ledger.test_partial_ledger import dry_run
 from tests.core.ledger.timed_bank import TimedBank, moment, town
 
 OCTOBER = "2026-10-31"

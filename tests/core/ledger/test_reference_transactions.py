@@ -20,7 +20,7 @@ from tests.core.ledger.aimed_calls import (
 )
 from tests.core.ledger.both_banks import compare, make_small
 from tests.core.ledger.history_files import Files
-from tests.storage.replica.test_history import StoredFiles
+from tests.storage.replica.stored_files import StoredFiles
 
 ANSWERS = [reason for reason in Reason if reason not in (Reason.OTHER_LEG_REFUSED, Reason.TOO_MANY_HOLD_EXTENSIONS)]
 OF_HOLDS = [answer for answer in ANSWERS if "HOLD" in answer.name or "VELOCITY" in answer.name]

@@ -14,7 +14,7 @@ from bankd.core.ledger.restore import LedgerBuilder
 from bankd.core.ledger.state.blocks import AccountRows, SettingsRows, StateInvalid
 from bankd.types import DEFAULT_CURRENCY, Currency
 from tests.core.ledger.bank import HISTORY, INT64_MAX, Bank, eventful_bank, restored
-from tests.core.ledger.test_reference_transfers import ACCOUNTS, OPENED, TX_IDS, entries
+from tests.core.ledger.strategies import ACCOUNTS, OPENED, TX_IDS, entries
 
 HEAD, ACCOUNT_ROWS, REQUESTS, ENTRIES, TRANSFERS = range(5)
 ASKED_ACCOUNTS = [*ACCOUNTS, "c", "rich", "late", "nobody"]

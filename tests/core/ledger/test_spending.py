@@ -8,18 +8,17 @@ from bankd.core.ledger.leg_validation import transactions_well_formed, validate_
 from bankd.core.ledger.queries import GetAccount, GetBalance, GetTransaction, ListAccounts
 from bankd.core.ledger.state import holds
 from bankd.core.ledger.state.blocks import StateInvalid
-from bankd.core.velocity import Limit, pack_limits
 from bankd.types import DRY_RUN_CALLS_MAX, NO_END, NO_FLOOR, SPEND_UNTIL_MIN, TIME_NS_MAX, LegKind, Reason
 from bankd.wire.client_codec import decode_submit_transfers
 from bankd.wire.snapshots.rows import decode_blocks, encode_block
 from bankd.wire.transactions import decode_transactions_done
 from tests.core.ledger.bank import batch, create, restored
+from tests.core.ledger.dry_runs import dry_run
 from tests.core.ledger.legs import (
     capture,
     chain,
     check,
     close_period,
-    currency,
     hold,
     open_,
     pay,
@@ -28,33 +27,8 @@ from tests.core.ledger.legs import (
     transaction,
     update,
 )
-from tests.core.ledger.test_partial_ledger import dry_run
-from tests.core.ledger.timed_bank import DAY, TimedBank, moment
-
-END = moment("2026-11-26T12:00")
-ACCOUNTS = ("promo", "paid", "ended", "frozen", "both", "limited", "gone", "empty", "credit", "shop", "capped")
-
-
-def wallet():
-    """`promo` has 10 until END, and `paid` 100. `ended`, `frozen`, `both` and `limited` have 50 each."""
-    bank = TimedBank()
-    bank.apply(create("promo", 10), create("paid", 100), *[create(name, 50) for name in ACCOUNTS[2:6]])
-    legs = [
-        update("promo", spend_until=END),
-        update("ended", spend_until=SPEND_UNTIL_MIN),
-        update("frozen", state="frozen"),
-        update("both", state="frozen", spend_until=SPEND_UNTIL_MIN),
-        update("limited", velocity=pack_limits([Limit("out", "day", 5)])),
-        open_("gone", state="closed"),
-        open_("empty"),
-        open_("credit", floor=-20),
-        open_("shop"),
-        open_("capped", ceiling=15),
-        currency("JPY", 0),
-        open_("yen", currency="JPY", state="closed"),
-    ]
-    assert bank.run(*legs) == "OK"
-    return bank
+from tests.core.ledger.timed_bank import DAY, TimedBank
+from tests.core.ledger.wallet import ACCOUNTS, END, wallet
 
 
 def rows(bank, tx_id):

@@ -8,9 +8,8 @@ from bankd.core.ledger.commands import CreateAccount, Malformed, SubmitTransfers
 from bankd.core.ledger.core import Ledger
 from bankd.types import BATCH_TRANSFERS_MAX, AccountId, TxId
 from tests.core.ledger.bank import Bank, batch, create, said
+from tests.core.ledger.strategies import any_int, any_text
 
-any_text = st.text(st.characters(), max_size=140) | st.sampled_from(["a", "b", "\ud800", "@", "a" * 10_000])
-any_int = st.integers() | st.integers(-2, 2).map(lambda n: n * 2**63)
 garbage = st.one_of(
     st.just(Unreadable()),
     st.builds(CreateAccount, any_text.map(AccountId), any_int, st.none() | any_text.map(TxId)),

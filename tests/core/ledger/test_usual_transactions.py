@@ -17,7 +17,7 @@ from tests.core.ledger.both_banks import make_small
 from tests.core.ledger.history_files import FiledLedger
 from tests.core.ledger.legs import capture, close_period, currency, hold, open_, pay, release, transaction, update
 from tests.core.ledger.timed_bank import DAY, MS, TimedBank, moment, town
-from tests.storage.replica.test_history import StoredFiles
+from tests.storage.replica.stored_files import StoredFiles
 
 START_NS = moment("2026-11-25T12:00")
 OUT, IN = [velocity.pack_limits([velocity.Limit(direction, "day", 400, None, 0)]) for direction in ("out", "in")]

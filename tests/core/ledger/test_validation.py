@@ -17,7 +17,7 @@ from bankd.simulator.reference.rules import INT64_MAX
 from bankd.simulator.reference.validity import is_customer, is_id
 from bankd.types import BATCH_TRANSFERS_MAX
 from tests.core.ledger.bank import batch, create
-from tests.core.ledger.test_state import any_int, any_text
+from tests.core.ledger.strategies import any_int, any_text
 
 BAD_IDS = {
     "empty": "",

@@ -8,15 +8,14 @@ from bankd.errors import BankError, DiskFailed, IdConflict
 from bankd.server.node.replica_driver.view import node_status
 from bankd.server.node.tasks import history_repair
 from bankd.server.node.tasks import run as tasks
-from bankd.simulator.history.records import BalanceFound, Moved
+from bankd.simulator.history.records import BalanceFound
 from bankd.storage.files.file_names import REFERENCES_SUFFIX
 from bankd.storage.replica import manager
 from bankd.types import NodeId
 from tests.faults.in_process.harness.client import open_two
-from tests.faults.in_process.test_upgrades import install
+from tests.faults.in_process.steps import FILE_ROWS, filed_rows, install, pay, wait_filed
 
 N1, N2, N3 = map(NodeId, ("n1", "n2", "n3"))
-FILE_ROWS = 8
 
 pytestmark = pytest.mark.world(snapshot_every=6, history_file_rows=FILE_ROWS)
 
@@ -24,22 +23,6 @@ pytestmark = pytest.mark.world(snapshot_every=6, history_file_rows=FILE_ROWS)
 def files_of(cluster, name=N1, suffix=".rows"):
     return sorted(
         path for path in cluster.hosts[name].disk.copy() if path.suffix == suffix and path.parent.name == "hist"
-    )
-
-
-def filed_rows(node):
-    filed = node.replica.ledger._transfers.filed
-    return 0 if filed is None else filed.rows
-
-
-async def pay(client, count, first=0):
-    for number in range(first, first + count):
-        assert isinstance(await client.move("a", "b", 1, tx_id=f"t{number}"), Moved)
-
-
-async def wait_filed(cluster, rows):
-    await cluster.wait_until(
-        lambda: all(filed_rows(node) >= rows and not node.replica.snapshots.can_forget for node in cluster.running())
     )
 
 

@@ -13,6 +13,7 @@ from bankd.server.node.replica_driver.view import mesh_status, node_status
 from bankd.simulator.history.records import Opened
 from bankd.testing.in_process.world import ELECTION_TIMEOUT_S
 from bankd.types import NodeId, Stale
+from tests.faults.in_process.steps import works
 
 pytestmark = pytest.mark.faults
 
@@ -26,10 +27,6 @@ async def ended(host):
     with trio.fail_after(CHANGE_S):
         await host.stopped.wait()
     return host.failure
-
-
-async def works(client, account):
-    return isinstance(await client.open(account, 100, timeout_s=10.0), Opened)
 
 
 async def grow_to_three(cluster, client):

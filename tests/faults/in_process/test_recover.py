@@ -8,7 +8,7 @@ import trio
 from bankd.cli.offline.recover import serve_until_member
 from bankd.storage.replica.start import as_joining
 from bankd.testing.in_process.world import ELECTION_TIMEOUT_S
-from tests.faults.in_process.test_members import works
+from tests.faults.in_process.steps import works
 
 
 async def recover(cluster, host, file, *, was_started):

@@ -26,7 +26,7 @@ from bankd.testing.in_process.host import EPOCH_NS
 from bankd.testing.in_process.world import ELECTION_TIMEOUT_S, Settings, address_of
 from bankd.types import LegKind
 from tests.faults.in_process.harness.world import World, run
-from tests.faults.in_process.test_upgrades import N1, N2, N3, install
+from tests.faults.in_process.steps import N1, N2, N3, install
 
 S = 10**9
 ANN = Prefix("ann:")

@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from tests.faults.in_process.harness.client import open_two
-from tests.faults.in_process.test_history import FILE_ROWS, pay, wait_filed
+from tests.faults.in_process.steps import FILE_ROWS, pay, wait_filed
 
 pytestmark = pytest.mark.world(snapshot_every=6, history_file_rows=FILE_ROWS)
 

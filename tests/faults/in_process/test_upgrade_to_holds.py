@@ -10,7 +10,7 @@ from bankd.errors import BankError, VelocityExceeded
 from bankd.testing.in_process.world import Settings, address_of
 from bankd.types import HoldState
 from tests.faults.in_process.harness.world import World, run
-from tests.faults.in_process.test_upgrades import N1, N2, N3, install
+from tests.faults.in_process.steps import N1, N2, N3, install
 
 OLD = 6  # the last released program without holds
 WRITES = {

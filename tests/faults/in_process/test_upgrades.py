@@ -8,24 +8,13 @@ from bankd.errors import BankError, JoinRefused
 from bankd.server.node.replica_driver.view import node_status
 from bankd.simulator.history.records import Moved, Opened, Refused
 from bankd.testing.in_process.world import ELECTION_TIMEOUT_S, address_of
-from bankd.types import NodeId
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
+from tests.faults.in_process.steps import N1, N2, N3, N4, install
 
-N1, N2, N3, N4 = map(NodeId, ("n1", "n2", "n3", "n4"))
 OLD, NEW = 1, CLUSTER_VERSION_NEWEST  # the cluster versions that a program reads
 
 pytestmark = [pytest.mark.world(reads=OLD), pytest.mark.faults]
-
-
-async def install(cluster, reads, *names):
-    """Stop one node after the other, and start it with another program."""
-    for name in names or cluster.node_ids:
-        host = cluster.hosts[name]
-        await host.shut_down()
-        host.reads = reads
-        await cluster.start(name)
-        await trio.sleep(ELECTION_TIMEOUT_S)
 
 
 async def open_accounts(client):

@@ -1,66 +1,20 @@
 """The dashboard in a browser, as an operator sees it."""
 
 import pytest
-from selenium import webdriver
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
-from selenium.webdriver.support.wait import WebDriverWait
 
 from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.client import legs
 from bankd.server.auth.callers import TOKEN_BYTES, hash_token, make_token
+from tests.faults.processes.browser import PHONE
+from tests.faults.processes.browser import page as page
 from tests.faults.processes.harness.clusters import SETTINGS
-from tests.requirements import needs
 from tests.server.gateway.harness.secured import tls_section
 from tests.waiting import GIVE_UP_S, wait_until
 from tests.wire.tls.certificates import Certificates, node
 
 pytestmark = pytest.mark.processes
-
-PHONE = {"width": 360, "height": 700, "deviceScaleFactor": 2, "mobile": True}
-
-
-class Page:
-    """What a page shows. Texts are read in one step, because the page changes all the time."""
-
-    def __init__(self, browser):
-        self.browser = browser
-
-    def open(self, address, scheme="http"):
-        self.browser.get(f"{scheme}://{address}/")
-
-    def text(self, selector):
-        text = self.browser.execute_script("return document.querySelector(arguments[0]).innerText", selector)
-        return " ".join(text.split())
-
-    def wait(self, selector, *texts):
-        """Wait until an element shows all of these texts."""
-        seen = WebDriverWait(self.browser, GIVE_UP_S, poll_frequency=0.1)
-        seen.until(
-            lambda _: all(text in self.text(selector) for text in texts), f"{selector} does not show {', '.join(texts)}"
-        )
-
-    def press(self, *keys):
-        """Press keys, and return the id of the element that has the focus."""
-        webdriver.ActionChains(self.browser).send_keys(*keys).perform()
-        return self.browser.switch_to.active_element.get_attribute("id")
-
-    def errors(self):
-        """What the browser complains about, besides lost connections."""
-        return [entry for entry in self.browser.get_log("browser") if "Failed to load" not in entry["message"]]
-
-
-@pytest.fixture
-def page():
-    options = webdriver.ChromeOptions()
-    options.binary_location = needs("chromium")
-    for argument in ("--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage"):
-        options.add_argument(argument)
-    options.accept_insecure_certs = True  # the CA of the tests
-    options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
-    service = webdriver.ChromeService(needs("chromedriver", package="chromium-driver"))
-    with webdriver.Chrome(options, service) as browser:
-        yield Page(browser)
 
 
 def knows_all(client, address):

@@ -20,8 +20,12 @@ from tests.faults.processes.harness.clusters import NODES
 from tests.faults.processes.harness.machines import Machines
 from tests.faults.processes.harness.namespaces import namespaces
 from tests.faults.processes.harness.pages import missing, section_of, typed
-from tests.project.deploy.test_files import DEPLOY, expressions
-from tests.project.packaging.test_install import install, uv, wheel  # noqa: F401
+from tests.project.deploy.files import DEPLOY, expressions
+from tests.project.packaging.installing import (
+    install,
+    uv,
+    wheel,  # noqa: F401
+)
 from tests.requirements import needs, needs_root
 from tests.waiting import wait_until
 

@@ -34,6 +34,7 @@ from tests.faults.processes.harness.clusters import (
 from tests.faults.processes.harness.load import WATCHERS
 from tests.faults.processes.harness.pages import missing, typed
 from tests.faults.processes.harness.verdict import check_digests
+from tests.faults.processes.installing import install
 from tests.project.compatibility.program import TODAY
 from tests.project.compatibility.program import early as early
 from tests.project.compatibility.program import latest as latest
@@ -150,16 +151,6 @@ class Operator:
         for group in self._groups:
             with suppress(ProcessLookupError):
                 os.killpg(group, signal.SIGKILL)
-
-
-def install(version, directory):
-    """Make `bankd` and `bankctl` of a version commands."""
-    directory.mkdir(parents=True)
-    for program in ("bankd", "bankctl"):
-        path = directory / program
-        path.write_text(f'#!/bin/sh\nexec {" ".join(version.prefix)} {sys.executable} -m {program} "$@"\n')
-        path.chmod(0o755)
-    return directory
 
 
 @pytest.fixture

@@ -3,28 +3,13 @@
 `write_archive` in tests/storage/archive/reading/banks.py made it. `.moments.json` in it has what that returned.
 """
 
-import json
-import tarfile
-from pathlib import Path
-
 import pytest
 
 from bankd.errors import Exit
 from bankd.storage.archive.location import open_store
+from tests.project.compatibility.archives import unpack_archive
 from tests.storage.archive.reading.archives import Archive
-from tests.storage.archive.reading.banks import Moment, shipped_bank
-
-PACKED = Path(__file__).with_name("archive-1.tar.xz")
-
-
-def unpack_archive(folder):
-    """Return the moments that the archive has."""
-    with tarfile.open(PACKED) as packed:
-        for file in packed:
-            path = Path(folder, file.name)
-            path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_bytes(packed.extractfile(file).read())
-    return [Moment(*one) for one in json.loads(Path(folder, ".moments.json").read_text())]
+from tests.storage.archive.reading.banks import shipped_bank
 
 
 @pytest.mark.seeds

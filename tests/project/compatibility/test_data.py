@@ -42,7 +42,7 @@ from tests.project.compatibility.write_data import (
     transactions_with_spending,
     transactions_with_waterfalls,
 )
-from tests.storage.replica.test_history import StoredFiles
+from tests.storage.replica.stored_files import StoredFiles
 
 N1, N2, N3 = NODES = ("n1", "n2", "n3")
 N3_ENDS_BEFORE = 60  # entries of the log

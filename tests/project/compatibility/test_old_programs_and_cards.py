@@ -10,11 +10,11 @@ from bankd.client import NEVER, legs
 from bankd.errors import BankError, Exit
 from bankd.types import LegKind
 from tests.contract.node_js import PACKAGE, make
+from tests.project.compatibility.old_clients import bankctl
 from tests.project.compatibility.program import TODAY
 from tests.project.compatibility.program import latest as latest
 from tests.project.compatibility.program import release_0_3_0 as release_0_3_0
 from tests.project.compatibility.program import release_0_4_0 as release_0_4_0
-from tests.project.compatibility.test_old_programs_and_transactions import bankctl
 
 pytestmark = [pytest.mark.processes, pytest.mark.tools]
 

@@ -13,10 +13,10 @@ import pytest
 from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.client import Limit, legs
 from bankd.errors import Exit
+from tests.project.compatibility.old_clients import CLIENT, WATCH, balances, bankctl
+from tests.project.compatibility.old_clients import old as old
 from tests.project.compatibility.program import early as early
 from tests.project.compatibility.program import released as released
-from tests.project.compatibility.test_old_programs_and_transactions import CLIENT, balances, bankctl
-from tests.project.compatibility.test_old_programs_and_transactions import old as old
 from tests.project.compatibility.write_data import DATA
 from tests.waiting import wait_until
 
@@ -24,18 +24,6 @@ pytestmark = [pytest.mark.processes, pytest.mark.tools]
 
 PAID = ["night", "checkout#1", "checkout#2"]
 NOT_PAID = ["stay", "card", "brief", "less", "all of eve", "checkout"]
-
-WATCH = """
-import sys
-from bankd.client import SyncBankClient
-
-with SyncBankClient(sys.argv[1], timeout_s=10.0) as bank:
-    for change in bank.watch(after="0"):
-        if change.transfer is not None:
-            print(change.transfer.tx_id)
-            if change.transfer.tx_id == "last":
-                break
-"""
 
 
 @pytest.fixture

@@ -6,8 +6,8 @@ import pytest
 from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.errors import BankError
 from bankd.pb import ledger_pb2, ledger_pb2_grpc
+from tests.contract.helpers import run
 from tests.contract.node_js import make
-from tests.contract.test_typescript import run
 from tests.project.compatibility.program import unpack
 
 pytestmark = [pytest.mark.processes, pytest.mark.tools]

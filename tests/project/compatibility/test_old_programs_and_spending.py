@@ -12,11 +12,10 @@ from bankd.embedded import open_bank
 from bankd.errors import BankError, Exit
 from bankd.types import NO_END, SPEND_UNTIL_MIN
 from tests.core.ledger.legs import chain, hold, update
+from tests.project.compatibility.old_clients import CLIENT, WATCH, balances, bankctl
 from tests.project.compatibility.program import early as early
 from tests.project.compatibility.program import latest as latest
 from tests.project.compatibility.program import released as released
-from tests.project.compatibility.test_old_programs_and_holds import WATCH
-from tests.project.compatibility.test_old_programs_and_transactions import CLIENT, balances, bankctl
 
 pytestmark = [pytest.mark.processes, pytest.mark.tools]
 

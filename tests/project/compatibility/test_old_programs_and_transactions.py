@@ -5,8 +5,6 @@ They keep working, and never take a refusal or another kind of row for a payment
 
 import csv
 import json
-import os
-import shlex
 from datetime import date
 
 import grpc
@@ -16,6 +14,8 @@ from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.client import NO_FLOOR, legs
 from bankd.errors import Exit
 from bankd.types import TransferStatus
+from tests.project.compatibility.old_clients import CLIENT, balances, bankctl
+from tests.project.compatibility.old_clients import old as old
 from tests.project.compatibility.program import early as early
 from tests.project.compatibility.program import released as released
 from tests.server.gateway.harness.calls import Bank, transfer_request
@@ -32,30 +32,6 @@ REFUSED = [
     ("ann:yen", "ext:yen"),
     ("ann:yen", "ann"),
 ]
-
-CLIENT = """
-import json, sys
-from bankd.client import SyncBankClient, TransferRequest
-from bankd.errors import BankError
-
-def said(call, *arguments, **named):
-    try:
-        found = call(*arguments, **named)
-    except BankError as error:
-        return type(error).__name__
-    return found and found.status.name
-
-ids, pairs = json.loads(sys.argv[2])
-with SyncBankClient(sys.argv[1], timeout_s=10.0) as bank:
-    rows = [TransferRequest(*pair, 100) for pair in [*pairs, ("ann", "shop")]]
-    print(json.dumps({
-        "status": {tx_id: said(bank.get_transfer_status, tx_id) for tx_id in ids},
-        "again": {tx_id: said(bank.transfer, "ann", "shop", 970, tx_id=tx_id) for tx_id in ids},
-        "alone": [said(bank.transfer, *pair, 100) for pair in pairs],
-        "batch": [(one.status.name, one.error is None) for one in bank.transfer_many(rows)],
-        "balances": {one.account: one.balance for one in bank.list_accounts().accounts},
-    }))
-"""
 
 
 @pytest.fixture
@@ -87,21 +63,6 @@ def use_everything(bank):
     bank.submit([legs.transfer("capped", "ann", 5, up_to=True)], tx_id="nothing")
     bank.transfer("eve", "shop", 20_00, tx_id="overdraft")
     bank.update_account("eve", state="frozen", tx_id="freeze")
-
-
-def balances(cluster):
-    with cluster.client() as bank:
-        return {account.account: account.balance for account in bank.iter_accounts()}
-
-
-@pytest.fixture(params=["released", "early"])
-def old(request):
-    return request.getfixturevalue(request.param)
-
-
-def bankctl(program, cluster, command):
-    environ = {**os.environ, "BANKCTL_ENDPOINTS": cluster.endpoints[0], "HOME": str(cluster.directory)}
-    return program.run("-m", "bankctl", *shlex.split(command), env=environ, cwd=cluster.directory)
 
 
 def test_old_client_takes_only_payments_for_payments(cluster, old):

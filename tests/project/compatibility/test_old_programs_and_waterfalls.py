@@ -5,9 +5,9 @@ import pytest
 from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.client import NO_FLOOR, AtMost, legs
 from bankd.errors import Exit
+from tests.project.compatibility.old_clients import bankctl
 from tests.project.compatibility.program import TODAY
 from tests.project.compatibility.program import release_0_3_0 as release_0_3_0
-from tests.project.compatibility.test_old_programs_and_transactions import bankctl
 
 pytestmark = [pytest.mark.processes, pytest.mark.tools]
 

@@ -9,7 +9,7 @@ from bankd.core.versions import REVERSALS_SINCE
 from tests.client.fake_server import FakeServer
 from tests.project.compatibility.program import TODAY
 from tests.project.compatibility.program import released as released
-from tests.project.test_docs import blocks, shell_lines, understand
+from tests.project.pages import blocks, shell_lines, understand
 
 # Runs each line of its input as a command of bankctl, and prints exit code, stdout and stderr.
 RUN_COMMANDS = """

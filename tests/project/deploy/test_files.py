@@ -27,25 +27,17 @@ from bankd.server.monitoring.metrics import metrics_page
 from bankd.server.monitoring.pages import Request
 from bankd.server.node.monitor.metrics import node_metrics
 from bankd.server.shipper.metrics import ShipperMetrics
-from tests import ROOT
+from tests.project.deploy.files import DEPLOY, expressions
 from tests.requirements import needs
 from tests.server.node.scenarios import in_world
 
-DEPLOY = ROOT / "deploy"
 PROGRAMS = Path(sys.executable).parent
-DASHBOARD = json.loads((DEPLOY / "grafana" / "bank-cluster.json").read_text())
 COMPOSE = yaml.safe_load((DEPLOY / "compose.yaml").read_text())
 KUBERNETES = {
     (part["kind"], part["metadata"]["name"]): part
     for part in yaml.safe_load_all((DEPLOY / "kubernetes" / "bank-cluster.yaml").read_text())
 }
 OF_PROMETHEUS = {"ALERTS"}
-
-
-def expressions():
-    """The queries of the dashboard, as Grafana sends them for the cluster `bank`."""
-    written = [target["expr"] for panel in DASHBOARD["panels"] for target in panel.get("targets", ())]
-    return [text.replace("$cluster", "bank").replace("$__rate_interval", "1m") for text in written]
 
 
 def names_on(page):

@@ -8,7 +8,7 @@ import pytest
 from bankd.cli.demo.local_cluster import free_ports
 from tests import ROOT
 from tests.project.manual.examples import TUTORIAL, save_files
-from tests.project.packaging.test_install import ENVIRONMENT, install
+from tests.project.packaging.installing import ENVIRONMENT, install
 
 pytestmark = [pytest.mark.processes, pytest.mark.tools]
 

@@ -12,7 +12,7 @@ import pytest
 
 from tests import ROOT
 from tests.client.fake_server import FakeServer
-from tests.project.compatibility.test_archive import unpack_archive
+from tests.project.compatibility.archives import unpack_archive
 from tests.server.gateway.harness.calls import DEADLINE_S, Bank, transfer_request
 from tests.server.gateway.harness.process import GatewayProcess, free_address
 

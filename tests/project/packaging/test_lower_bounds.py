@@ -9,8 +9,8 @@ import tomllib
 import pytest
 
 from tests import ROOT
-from tests.project.packaging.test_install import install, run, uv
-from tests.project.packaging.test_install import wheel as wheel
+from tests.project.packaging.installing import install, run, uv
+from tests.project.packaging.installing import wheel as wheel
 from tests.requirements import needs
 from tests.temporal.processes import needs_temporal
 

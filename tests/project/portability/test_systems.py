@@ -3,14 +3,12 @@
 import json
 import os
 import socket
-import subprocess
-import sys
-from pathlib import Path
 
 import pytest
 
 from bankd.cli.demo.local_cluster import LocalCluster
-from tests.project.compatibility.test_archive import unpack_archive
+from tests.project.compatibility.archives import unpack_archive
+from tests.project.portability.systems import imitating, python
 from tests.waiting import whole_log
 
 pytestmark = [pytest.mark.processes, pytest.mark.tools]
@@ -34,16 +32,6 @@ try:
 except BankError as error:
     print(error)
 """
-
-
-def imitating(system, *, with_trio=False):
-    imitation = {"IMITATED_SYSTEM": system, "PYTHONPATH": str(Path(__file__).with_name("imitation"))}
-    return imitation | ({"IMITATION_WITH_TRIO": "1"} if with_trio else {})
-
-
-def python(environ, *words):
-    inherited = {name: value for name, value in os.environ.items() if name not in ("HOME", "XDG_CONFIG_HOME")}
-    return subprocess.run([sys.executable, *map(str, words)], env=inherited | environ, capture_output=True, text=True)
 
 
 def on_windows(*words, **environ):

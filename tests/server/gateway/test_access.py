@@ -9,12 +9,12 @@ import pytest
 
 from bankd.client import SyncBankClient
 from bankd.errors import NotAllowed
-from bankd.pb import ledger_pb2
 from bankd.server.auth.roles import ALLOWED, PERMISSION_DENIED, Role
 from bankd.server.grpc.errors import TOKEN_NEEDED
 from bankd.server.grpc.rpc_handlers import SERVICES
 from tests.server.gateway.harness.calls import DEADLINE_S, Bank, refused
 from tests.server.gateway.harness.secured import TOKENS, UNKNOWN_TOKEN, run_secured
+from tests.server.gateway.helpers import ask
 from tests.waiting import wait_for_line, wait_until, whole_log
 
 pytestmark = pytest.mark.processes
@@ -40,10 +40,6 @@ CALLS = {
     "ListClosedPeriods": lambda bank, name: ask(bank, "ListClosedPeriods"),
     "GetTurnover": lambda bank, name: ask(bank, "GetTurnover"),
 }
-
-
-def ask(bank, method, **fields):
-    return getattr(bank.ledger, method)(getattr(ledger_pb2, f"{method}Request")(**fields), timeout=DEADLINE_S)
 
 
 def check(name):

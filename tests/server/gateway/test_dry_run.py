@@ -1,8 +1,8 @@
 """A dry run in two requests through a gateway, with the published messages."""
 
 from bankd.pb import ledger_pb2, ledger_pb2_grpc
-from tests.server.gateway.test_transactions import channel as channel
-from tests.server.gateway.test_transactions import gateway as gateway
+from tests.server.gateway.helpers import channel as channel
+from tests.server.gateway.helpers import gateway as gateway
 
 
 def test_the_second_request_sees_what_the_first_has_changed(node, channel):

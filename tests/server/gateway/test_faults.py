@@ -5,7 +5,6 @@ from threading import Event
 import grpc
 import pytest
 
-from bankd.errors import Code, Refusal
 from bankd.pb import bank_pb2
 from bankd.server.grpc import rpc_handlers
 from bankd.server.grpc.errors import OUTCOME_UNKNOWN_MESSAGE
@@ -13,13 +12,11 @@ from bankd.wire.methods import Method
 from tests.client.fake_server import WAITED_OUT_S, DropAfter, Hold, NeverAnswer, Refuse
 from tests.server.gateway.harness.calls import DEADLINE_S, Bank, refused, transfer_request
 from tests.server.gateway.harness.threaded import GatewayThread
+from tests.server.gateway.helpers import NO_LEADER, OVERLOADED
 
 # For calls that get no answer of the bank. The gateway gives them up by itself: with a deadline of the caller's, a busy
 # machine could let that one come first.
 NO_DEADLINE = None
-
-OVERLOADED = Refusal(Code.RESOURCE_EXHAUSTED, "OVERLOADED", "no room", retryable=True, retry_after_ms=60_000)
-NO_LEADER = Refusal(Code.UNAVAILABLE, "NO_LEADER", "no leader is known", retryable=True, retry_after_ms=60_000)
 
 
 @pytest.fixture

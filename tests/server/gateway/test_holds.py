@@ -17,13 +17,10 @@ from tests.server.gateway.harness.calls import DEADLINE_S, Bank, refused
 from tests.server.gateway.harness.node_thread import NodeThread
 from tests.server.gateway.harness.process import free_address
 from tests.server.gateway.harness.threaded import GatewayThread
-from tests.server.gateway.test_access import ask
-from tests.server.gateway.test_transactions import PATH
-from tests.server.gateway.test_transactions import channel as channel
-from tests.server.gateway.test_transactions import gateway as gateway
-from tests.server.node.grpc.test_bundles import outcome, pay
-from tests.server.node.grpc.test_holds import LIMITED, OUT_A_DAY, step
-from tests.server.node.grpc.test_transactions import move, outcomes, submit
+from tests.server.gateway.helpers import PATH, ask
+from tests.server.gateway.helpers import channel as channel
+from tests.server.gateway.helpers import gateway as gateway
+from tests.server.node.grpc.bundles import LIMITED, OUT_A_DAY, move, outcome, outcomes, pay, step, submit
 
 NEW_LEGS = {
     "hold": step("hold", amount=30),

@@ -19,10 +19,10 @@ from tests.requirements import needs
 from tests.server.gateway.harness.calls import DEADLINE_S, Bank
 from tests.server.gateway.harness.process import GatewayProcess, free_address
 from tests.server.gateway.harness.secured import tls_section
-from tests.server.grpc.test_health import SERVING, watch
+from tests.server.grpc.helpers import SERVING, watch
 from tests.waiting import wait_until
 from tests.wire.tls.certificates import Certificates, client, node
-from tests.wire.tls.test_session import context
+from tests.wire.tls.sessions import context
 
 CONFIGURATION = ROOT / "deploy" / "haproxy" / "haproxy.cfg"
 CALLERS = 8

@@ -1,27 +1,12 @@
 """What a gateway shows at `gateway.http`, with a real node behind it that requires TLS and tokens."""
 
-import ssl
-from urllib.error import HTTPError
-from urllib.request import Request, urlopen
-
 import pytest
 
 from bankd.server.auth.roles import Role
-from tests.server.gateway.harness.calls import DEADLINE_S
 from tests.server.gateway.harness.secured import TOKENS, UNKNOWN_TOKEN
+from tests.server.gateway.helpers import get
 
 pytestmark = pytest.mark.processes
-
-
-def get(secured, path, token="", **headers):
-    """The status and the text of a page."""
-    request = Request(f"https://{secured.http_address}{path}", headers={"authorization": f"Bearer {token}", **headers})
-    try:
-        with urlopen(request, timeout=DEADLINE_S, context=ssl.create_default_context(cafile=secured.ca)) as answer:
-            return answer.status, answer.read().decode()
-    except HTTPError as error:
-        with error:
-            return error.code, error.read().decode()
 
 
 def test_everyone_sees_whether_the_gateway_is_ready(secured):

@@ -15,11 +15,11 @@ from tests.client.fake_server import FakeServer, Hold, NeverAnswer
 from tests.server.gateway.harness.calls import DEADLINE_S, Bank, transfer_request, unpack
 from tests.server.gateway.harness.process import GatewayProcess
 from tests.server.gateway.harness.secured import tls_section
-from tests.server.grpc.test_health import NOT_SERVING, watch
+from tests.server.grpc.helpers import NOT_SERVING, watch
 from tests.waiting import whole_log
 from tests.wire.tls.certificates import Certificates, client
 from tests.wire.tls.certificates import node as named_node
-from tests.wire.tls.test_session import context
+from tests.wire.tls.sessions import context
 
 # More steps than requests come: health probes take some of them, so every request gets the same treatment.
 PLENTY = 1000

@@ -14,7 +14,7 @@ from bankd.types import Reason
 from tests.bankctl.harness import bankctl
 from tests.server.gateway.harness.calls import DEADLINE_S, Bank, refused
 from tests.server.gateway.harness.secured import TENANT, TOKENS, run_secured
-from tests.server.gateway.test_pages import get
+from tests.server.gateway.helpers import get
 
 pytestmark = [pytest.mark.processes, pytest.mark.tools]
 

@@ -2,35 +2,21 @@
 
 from threading import Event
 
-import grpc
 import pytest
 
 from bankd.core.ledger.commands import SubmitTransactions, Transaction
-from bankd.core.versions import CLUSTER_VERSION_NEWEST, TRANSACTIONS_SINCE
+from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.pb import bank_pb2, ledger_pb2, ledger_pb2_grpc
 from bankd.server.grpc import rpc_handlers
 from bankd.server.grpc.errors import OUTCOME_UNKNOWN_MESSAGE
 from bankd.wire.methods import Method
 from tests.client.fake_server import DropAfter, Hold, NeverAnswer
 from tests.server.gateway.harness.calls import DEADLINE_S, Bank, refused, transfer_request
-from tests.server.gateway.harness.threaded import GatewayThread
-from tests.server.node.grpc.test_transactions import YEN, move, outcomes, recorded, submit
+from tests.server.gateway.helpers import PATH
+from tests.server.gateway.helpers import channel as channel
+from tests.server.gateway.helpers import gateway as gateway
+from tests.server.node.grpc.bundles import YEN, move, outcomes, recorded, submit
 from tests.storage.replica.shop import pay
-
-PATH = "/bank.v1.LedgerService/"
-
-
-@pytest.fixture
-def gateway(node):
-    node.reads = node.bank.version = CLUSTER_VERSION_NEWEST
-    with GatewayThread((node.address,)) as gateway:
-        yield gateway
-
-
-@pytest.fixture
-def channel(gateway):
-    with grpc.insecure_channel(gateway.address) as channel:
-        yield channel
 
 
 def test_transactions_of_many_calls_travel_together_and_get_the_answers_that_they_get_alone(node, gateway, channel):

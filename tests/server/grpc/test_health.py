@@ -17,20 +17,11 @@ from bankd.server.grpc.health import SERVICE_NAME, TOLD_AT_ONCE, HealthService
 from tests.client.fake_server import FakeServer, Refuse
 from tests.server.gateway.harness.calls import DEADLINE_S
 from tests.server.gateway.harness.process import GatewayProcess
+from tests.server.grpc.helpers import NOT_SERVING, SERVING, watch
 from tests.server.http2.http2_client import Client
 from tests.waiting import wait_for_line
 
-SERVING = health_pb2.HealthCheckResponse.SERVING
-NOT_SERVING = health_pb2.HealthCheckResponse.NOT_SERVING
 SERVICE_UNKNOWN = health_pb2.HealthCheckResponse.SERVICE_UNKNOWN
-WATCH_SECONDS_MAX = 60  # a probe a second, and a busy machine
-
-
-def watch(channel, service=""):
-    """The states as they come."""
-    stub = health_pb2_grpc.HealthStub(channel)
-    for answer in stub.Watch(health_pb2.HealthCheckRequest(service=service), timeout=WATCH_SECONDS_MAX):
-        yield answer.status
 
 
 @pytest.mark.parametrize("service", ["", "bank.v1.BankService", "bank.v1.LedgerService"])

@@ -25,17 +25,13 @@ from bankd.server.http2.frames import (
 )
 from bankd.server.http2.request_head import HEADS_KEPT, read_head
 from bankd.server.http2.stream import REQUEST_S_MAX
+from tests.server.http2.helpers import status_of
 from tests.server.http2.http2_client import ECHO, LATER, MANY, REQUEST_BYTES_MAX, Client, message
 
 
 @pytest.fixture
 def client():
     return Client()
-
-
-def status_of(client, number=1):
-    fields = client.answers[number].fields
-    return Code(int(fields["grpc-status"])), fields.get("grpc-message", "")
 
 
 def test_request_in_several_frames_is_whole_when_the_last_has_come(client):

@@ -3,7 +3,6 @@
 import socket
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, closing, suppress
 from functools import partial
-from math import inf
 
 import pytest
 import trio
@@ -18,43 +17,20 @@ from bankd.server.http2.frames import (
     PING,
     PREFACE,
     RST_STREAM,
-    SETTINGS,
     encode_frame,
     encode_window_update,
 )
 from bankd.server.http2.server import GrpcServer
 from bankd.server.http2.transport import HANDSHAKE_S_MAX, QUIET_CHECKS_MAX, SILENT_CHECKS_MAX, Transport
 from bankd.server.process.selector import READ, make_selector
+from tests.server.http2.helpers import GREETING, HOST, read_until, serving
 from tests.server.http2.http2_client import ECHO, LATER, Client, message
-
-HOST = "127.0.0.1"
-GREETING = PREFACE + encode_frame(SETTINGS, 0, 0)
 
 
 @pytest.fixture
 def client():
     """For its service, and to write and read frames."""
     return Client()
-
-
-@asynccontextmanager
-async def serving(client, *, age_s_max=inf, connections_max=10, **options):
-    """A server, and a connection to it."""
-    made = GrpcServer(client.service, connections_max=connections_max, age_s_max=age_s_max, **options)
-    made.port = made.listen(f"{HOST}:0", "gateway.listen")
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(made.run)
-        async with await trio.open_tcp_stream(HOST, made.port) as stream:
-            yield made, stream
-        nursery.cancel_scope.cancel()
-
-
-async def read_until(stream, client, condition):
-    """Let the client take in what comes."""
-    while not condition():
-        data = await stream.receive_some()
-        assert data, f"the server has closed the connection: {client.frames}"
-        client.receive(data)
 
 
 async def test_drain_takes_what_was_sent_answers_it_and_accepts_no_more(client):

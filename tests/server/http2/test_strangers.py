@@ -25,9 +25,8 @@ from bankd.server.http2.rights import STRANGER_REQUEST_BYTES_MAX, STRANGER_S_MAX
 from bankd.server.http2.transport import BASE_BYTES, HANDSHAKE_S_MAX, STRANGER_CHECKS_MAX, Transport
 from bankd.server.process.selector import READ, make_selector
 from bankd.wire.tls.session import SESSION_BYTES_MAX, TlsSession
+from tests.server.http2.helpers import GREETING, HOST, read_until, serving, status_of
 from tests.server.http2.http2_client import ECHO, LATER, MANY, Client, message
-from tests.server.http2.test_calls import status_of
-from tests.server.http2.test_server import GREETING, HOST, read_until, serving
 from tests.wire.tls.certificates import Certificates, node
 
 LARGE = bytes(100_000)

@@ -11,7 +11,7 @@ from bankd.embedded import backup, open_bank, open_bank_async
 from bankd.errors import ArchiveForeign, ArchiveUnreachable, Exit
 from bankd.server.shipper import health
 from bankd.storage.archive import s3_store
-from tests.embedded import test_gunicorn
+from tests.embedded import workers
 from tests.server.shipper.harness import HOUR_S, ends, pay, python, wait_no_shipper, wait_shipped
 from tests.waiting import GIVE_UP_S, wait_for_line, wait_until, whole_log
 
@@ -143,13 +143,13 @@ def test_a_forked_child_ships_after_its_parent_has_died_although_it_never_closes
 
 @pytest.mark.parametrize(("flags", "archive"), [(["--preload"], "on_s3"), ([], "in_folder")], indirect=["archive"])
 def test_gunicorn_ships_every_payment_of_its_recycled_workers(flags, archive, folder, tmp_path, monkeypatch):
-    application = test_gunicorn.APPLICATION.replace("shared=True", f"shared=True, backup={archive!r}")
-    monkeypatch.setattr(test_gunicorn, "APPLICATION", application.replace('"rich"', '"ann"'))
+    application = workers.APPLICATION.replace("shared=True", f"shared=True, backup={archive!r}")
+    monkeypatch.setattr(workers, "APPLICATION", application.replace('"rich"', '"ann"'))
     with (
-        test_gunicorn.gunicorn(tmp_path, "--workers=2", "--max-requests=15", *flags) as (_, port),
+        workers.gunicorn(tmp_path, "--workers=2", "--max-requests=15", *flags) as (_, port),
         ThreadPoolExecutor(1) as thread,
     ):
-        customers = test_gunicorn.Customers(port)
+        customers = workers.Customers(port)
         buying = thread.submit(customers.buy)
         try:
             customers.wait_for_payments(70)

@@ -7,7 +7,7 @@ import pytest
 from bankd.simulator.history.linearizability import Verdict, search
 from bankd.simulator.history.witness import examine
 from tests.core.ledger.aimed_calls import AimedWithCards
-from tests.simulator.history.test_holds import NOT_OPEN, TRAFFIC, Inn, capture, held, hold, judge_right, limit
+from tests.simulator.history.inn import NOT_OPEN, TRAFFIC, Inn, capture, held, hold, judge_right, limit
 from tests.simulator.history.with_legs import leg, pay, wide_history
 
 PAY = pay("ann", "inn", 1)

@@ -8,7 +8,7 @@ from bankd.simulator.history.linearizability import Verdict, search
 from bankd.simulator.history.witness import examine
 from bankd.types import Reason
 from tests.core.ledger.aimed_calls import AimedWithPeriods
-from tests.simulator.history.test_holds import TRAFFIC, Inn, judge_right
+from tests.simulator.history.inn import TRAFFIC, Inn, judge_right
 from tests.simulator.history.with_legs import leg, pay, wide_history
 
 DAY, NEXT_DAY = "2027-12-26", "2027-12-27"  # The log of `Inn` begins at midnight UTC between them.

@@ -8,7 +8,7 @@ from bankd.simulator.history.linearizability import Verdict, search
 from bankd.simulator.history.witness import examine
 from bankd.types import Reason
 from tests.core.ledger.aimed_calls import START_NS, AimedWithSpending, AimedWithWaterfalls
-from tests.simulator.history.test_holds import MS, TRAFFIC, Inn, capture, hold, judge_right
+from tests.simulator.history.inn import MS, TRAFFIC, Inn, capture, hold, judge_right
 from tests.simulator.history.with_legs import leg, pay, wide_history
 
 EXPIRED, TOO_LITTLE = Reason.ACCOUNT_EXPIRED, Reason.INSUFFICIENT_FUNDS

@@ -11,10 +11,9 @@ from bankd.core.replica import clocks
 from bankd.core.velocity import Limit
 from bankd.simulator.reference.limits import period_end_ns
 from bankd.simulator.world.clocks import EPOCH_NS
-from bankd.simulator.world.cluster import run
 from bankd.simulator.world.draw.holds import FIRST_SEED, HoldTeller, has_holds, with_holds
 from bankd.simulator.world.draw.plan import draw
-from bankd.simulator.world.judges import Judges, Violation
+from bankd.simulator.world.judges import Violation
 from bankd.simulator.world.judges.records import ClusterRecord
 from bankd.simulator.world.judges.state.invariants import check_invariants
 from bankd.simulator.world.plans.plan import NodeTraits, Submit
@@ -22,20 +21,8 @@ from bankd.simulator.world.plans.shrink import Shrinking
 from bankd.simulator.world.plans.text import dumps, loads
 from bankd.types import LegKind, Reason
 from tests.simulator.world.clusters import MS, N1, S
-from tests.simulator.world.test_transactions import alone, row
+from tests.simulator.world.helpers import THREE, alone, history_of, row, violation_in
 
-THREE = """
-seed 7
-nodes n1 n2 n3
-upgraded n1 n2 n3
-clients 1
-safety 6s
-product heartbeat=50ms election_timeout=200ms snapshot_every=3
-limits history_file_rows=3
-at 0.5s for 1s hand-over n1
-at 1s client 0 open ann 1000 r1
-at 1s client 0 open shop 0 r2
-"""
 UPGRADE = (
     THREE.replace("upgraded n1 n2 n3", "old-version 7")
     + """
@@ -50,17 +37,6 @@ at 5.8s client 0 ask hold linearizable hold=stay
 """
 )
 HOLD = "at 2s client 0 submit tx stay hold ann shop 9 expires_in_ms={}\n"
-
-
-def history_of(plan):
-    """The rows that a run leaves, which must break no invariant. The judges have compared them with every node's."""
-    judges = Judges(plan)
-    assert run(plan, judges=judges).violation is None
-    return [one.record for one in judges._bank.history]
-
-
-def violation_in(text):
-    return run(loads(text), judges=Judges(loads(text))).violation
 
 
 def test_holds_are_refused_before_an_upgrade_and_expire_after_it():

@@ -10,7 +10,7 @@ from bankd.simulator.world.draw.plan import draw
 from bankd.simulator.world.plans.text import dumps, loads
 from bankd.types import LegKind, Reason
 from tests.simulator.world.clusters import S
-from tests.simulator.world.test_holds import THREE, history_of, violation_in
+from tests.simulator.world.helpers import THREE, history_of, violation_in
 
 # The wall clocks begin late on 14 November 2023.
 UPGRADE = (

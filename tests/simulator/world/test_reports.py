@@ -13,7 +13,7 @@ from bankd.simulator.world.judges.state.history_files import HistoryFiles
 from bankd.simulator.world.plans.text import loads
 from bankd.storage.replica import filed_payments, history_reads
 from bankd.types import OPENING_ACCOUNT, Reason
-from tests.simulator.world.test_transactions import row
+from tests.simulator.world.helpers import row
 
 ACCOUNTS = [
     AccountRecord(OPENING_ACCOUNT, 0, 0, 0, 0),

@@ -10,7 +10,7 @@ from bankd.simulator.world.cluster import Cluster
 from bankd.simulator.world.plans.plan import Fault, Partition, Rot
 from bankd.simulator.world.random import Stream
 from tests.simulator.world.clusters import N2, NODES, S
-from tests.simulator.world.test_snapshots import Snapshots, busy, watched
+from tests.simulator.world.snapshots import Snapshots, busy, watched
 
 pytestmark = pytest.mark.seeds
 

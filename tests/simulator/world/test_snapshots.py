@@ -1,78 +1,20 @@
 """Whole simulated clusters whose logs lose their beginnings: nodes come back by snapshot, whatever meets them there."""
 
-from collections.abc import Callable, Sequence
-
-import attrs
 import pytest
 
-from bankd.core.raft.messages import SnapshotRequest
-from bankd.core.replica.core import Replica
-from bankd.core.replica.effects import Effects
-from bankd.core.replica.events import Event, SnapshotFailed, SnapshotReceived, SnapshotSealed
 from bankd.simulator.world.cluster import Cluster
 from bankd.simulator.world.disk import SimDisk
-from bankd.simulator.world.judges import Judges
-from bankd.simulator.world.plans.plan import Crash, Fault, Limits, Partition, Plan, Rot
+from bankd.simulator.world.plans.plan import Crash, Fault, Partition, Rot
 from bankd.storage.files.file_names import SNAPSHOT_SUFFIX
 from bankd.storage.snapshots.format import file_name
-from bankd.types import LogIndex, NodeId
-from tests.simulator.world.clusters import MS, N1, N3, NODES, Notes, S, plan
+from tests.simulator.world.clusters import MS, N1, N3, NODES, S
+from tests.simulator.world.snapshots import EVERY, busy, watched
 
 pytestmark = pytest.mark.seeds
 
-EVERY = 10
 AWAY = Crash(4 * S, 12 * S, N3, power=False)
 TO_AND_FROM = tuple((a, b) for a in NODES for b in NODES if a != b and N3 in (a, b))
 CUT_OFF = Partition(4 * S, 12 * S, TO_AND_FROM)
-
-
-def busy(*faults: Fault, chunk_bytes: int = 512 << 10, every: int = EVERY, calls: int = 300) -> Plan:
-    """A client that moves money all the time, a snapshot every few entries, and n3 among three."""
-    base = plan(*faults, calls=calls)
-    product = attrs.evolve(base.product, snapshot_every=every, segment_bytes=4096)
-    return attrs.evolve(base, product=product, limits=Limits(snapshot_chunk_bytes=chunk_bytes))
-
-
-class Snapshots(Notes):
-    """Notes, and when what happened to snapshots: (time in ns, node, what, index)."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.happened: list[tuple[int, NodeId, str, LogIndex]] = []
-        # Each part: its sender, its receiver, the snapshot, its offset.
-        self.sent: list[tuple[NodeId, NodeId, LogIndex, int]] = []
-
-    def turned(self, now_ns: int, node: NodeId, replica: Replica, events: Sequence[Event], effects: Effects) -> None:
-        super().turned(now_ns, node, replica, events, effects)
-        for event in events:
-            if isinstance(event, SnapshotSealed | SnapshotReceived):
-                self.happened.append((now_ns, node, type(event).__name__, event.snapshot.index))
-            elif isinstance(event, SnapshotFailed):
-                self.happened.append((now_ns, node, "failed", LogIndex(0)))
-        for message in effects.send_now:
-            if isinstance(message, SnapshotRequest) and message.data:
-                self.happened.append((now_ns, node, "chunk", message.snapshot.index))
-                self.sent.append((node, message.to, message.snapshot.index, message.offset))
-        for persist in effects.persists:
-            if persist.base is not None:
-                self.happened.append((now_ns, node, "installed", persist.base.index))
-        if effects.snapshot_due is not None:
-            self.happened.append((now_ns, node, "begun", effects.snapshot_due.index))
-
-    def times(self, what: str, node: NodeId | None = None) -> list[int]:
-        return [at_ns for at_ns, who, noted, _ in self.happened if noted == what and node in (None, who)]
-
-
-def watched(
-    plan: Plan, spoil: Callable[[Cluster], None] = lambda world: None, *, judged_as: Plan | None = None
-) -> Snapshots:
-    """Run a plan before the judges, who have nothing to say."""
-    world, notes, judges = Cluster(plan, None, None), Snapshots(), Judges(judged_as or plan)
-    world.context.watchers = (notes, judges)
-    spoil(world)
-    world.run()
-    judges.finish(world.context.queue.now_ns, world.recorder.history)
-    return notes
 
 
 @pytest.mark.parametrize("away", [AWAY, CUT_OFF], ids=["down", "cut off"])

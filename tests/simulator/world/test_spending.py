@@ -13,8 +13,7 @@ from bankd.simulator.world.judges.state.invariants import check_invariants
 from bankd.simulator.world.plans.text import dumps, loads
 from bankd.types import LegKind, Reason
 from tests.simulator.world.clusters import N1, S
-from tests.simulator.world.test_holds import THREE, history_of
-from tests.simulator.world.test_transactions import alone, row
+from tests.simulator.world.helpers import THREE, alone, history_of, row
 
 CHAIN = "transfer ann shop 7 up_to transfer bob shop 7 continues"
 UPGRADE = (

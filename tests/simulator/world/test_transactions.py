@@ -3,20 +3,21 @@
 import attrs
 import pytest
 
-from bankd.core.ledger.commands import AccountRecord, TransferRecord
+from bankd.core.ledger.commands import AccountRecord
 from bankd.simulator.history.records import Conflict, Refused, Transact, Transacted
 from bankd.simulator.world.cluster import run
 from bankd.simulator.world.draw.transactions import draw_transactions
 from bankd.simulator.world.judges import Judges, Violation
 from bankd.simulator.world.judges.records import ClusterRecord
 from bankd.simulator.world.judges.state.invariants import check_invariants
-from bankd.simulator.world.plans.plan import Operation, Plan, Submit
+from bankd.simulator.world.plans.plan import Operation, Submit
 from bankd.simulator.world.plans.shrink import Shrinking
 from bankd.simulator.world.plans.text import loads
 from bankd.simulator.world.random import Stream
 from bankd.types import CURRENCIES_MAX, Currency, Reason
 from tests.core.ledger.legs import check, currency, pay, transaction
 from tests.simulator.world.clusters import N1, S, judged, noted
+from tests.simulator.world.helpers import alone, row
 
 CHECKOUT = "tx order transfer ann shop 7 transfer ann fees 1 transfer ann tax 2"
 UPGRADE = f"""
@@ -43,10 +44,6 @@ at 5s for 100ms crash n2 power
 at 5.5s client 0 submit {CHECKOUT} tx order transfer ann shop 7
 at 5.5s client 0 ask transaction linearizable tx_id=order
 """
-
-
-def alone(*operations, clients=1):
-    return Plan(7, (N1,), clients, 5 * S, operations=operations, upgraded=frozenset({N1}))
 
 
 def results(history):
@@ -108,10 +105,6 @@ def test_shrinking_leaves_the_one_leg_that_matters():
     search = Shrinking(alone(Operation(0, 0, Submit(transactions, "ann", frozenset({"a"})))), is_forced)
     search.run()
     assert search.best.operations[0].request == Submit((transaction("t2", pay("a", "b", 1, force=True)),))
-
-
-def row(tx_id, source="", target="", amount=0, reason=Reason.OK, index=2, **values):
-    return TransferRecord(tx_id, source, target, amount, reason.status, index, 0, optional=values, reason=reason)
 
 
 HEADER = row("t", kind="transaction", legs=2)

@@ -3,7 +3,6 @@
 import random
 from array import array
 from contextlib import suppress
-from pathlib import Path
 
 import attrs
 import numpy as np
@@ -12,30 +11,19 @@ import pytest
 from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.filed import FiledTransfer, RecordedRequest, RowKind
 from bankd.core.ledger.state.blocks import ROWS_MAX, EntryRows, RequestRows, TransferRows
-from bankd.core.ledger.state.transfers import WITH_AVAILABLE
 from bankd.errors import DiskFailed, DiskFull
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.files.disk import BytesFile
-from bankd.storage.history.account_table import AccountColumns, encode_array
+from bankd.storage.history.account_table import encode_array
 from bankd.storage.history.columns import ColumnReader, encode_ids, encode_numbers, encode_texts
 from bankd.storage.history.format import file_name
 from bankd.storage.history.reader import HistoryReader, HistoryUnreadable
 from bankd.storage.history.store import HistoryStore
 from bankd.storage.history.writer import HistoryWriter
-from bankd.types import Reason, TransferStatus
 from tests.storage.crashes import every_interruption, every_power_loss
 from tests.storage.histories import flips, new_disk
+from tests.storage.history.samples import HIST, OK, UUID7, drawn, read_all, status, transfers, write
 
-HIST = Path("hist")  # on a SimDisk
-
-UUID7 = "01890a5d-ac96-774b-bcce-b302099a8057"
-
-
-def status(name):
-    return int(getattr(TransferStatus, name))
-
-
-OK = status("COMMITTED_OK")
 NO_FUNDS = status("COMMITTED_INSUFFICIENT_FUNDS")
 NO_ACCOUNT = status("COMMITTED_INVALID_ACCOUNT")
 NO_REVERSAL = status("COMMITTED_INVALID_REVERSAL")
@@ -57,32 +45,6 @@ def eventful(first_row=0):
         array("Q", [first_row, first_row + 3]), array("Q", [12, 14]), array("Q", [1_766_000_000_000_000_000, 2**63])
     )
     return entries, rows
-
-
-def drawn(count, first_row=0, accounts=9, seed=1):
-    """Blocks of ordinary transfers."""
-    draw = random.Random(seed)
-    for begin in range(0, count, ROWS_MAX):
-        size = min(ROWS_MAX, count - begin)
-        pairs = [draw.sample(range(1, accounts + 1), 2) for _ in range(size)]
-        rows = TransferRows(
-            ids=[f"{draw.getrandbits(128):032x}" if draw.random() < 0.2 else str(uuid_of(draw)) for _ in range(size)],
-            sources=array("I", [source for source, _ in pairs]),
-            targets=array("I", [target for _, target in pairs]),
-            amounts=array("q", [draw.randint(1, 999) for _ in range(size)]),
-            statuses=bytes([OK] * size),
-            available=array("q"),
-            unknown_pairs=[],
-        )
-        numbers = range(first_row + begin, first_row + begin + size)
-        yield (
-            EntryRows(
-                array("Q", numbers),
-                array("Q", [10 + row for row in numbers]),
-                array("Q", [1000 * row for row in numbers]),
-            ),
-            rows,
-        )
 
 
 def crowded(first_row):
@@ -109,29 +71,6 @@ def crowded(first_row):
     firsts = [first_row, *sorted(draw.sample(range(first_row + 1, first_row + ROWS_MAX), 40))]
     moments = sorted(draw.sample(range(10**6), len(firsts)))
     return EntryRows(array("Q", firsts), array("Q", moments), array("Q", [10**18 + at for at in moments])), rows
-
-
-def uuid_of(draw):
-    digits = f"{draw.getrandbits(128):032x}"
-    return "-".join([digits[:8], digits[8:12], digits[12:16], digits[16:20], digits[20:]])
-
-
-def write(store, blocks, number=0, first_row=0, opening=10**6, accounts=9):
-    """Write a history file, and return what a snapshot would list."""
-    blocks, columns = list(blocks), AccountColumns()
-    for _, rows in blocks:
-        columns.add(rows)
-    table = columns.table(first_row, np.full(accounts + 1, opening, np.int64))
-    writer = HistoryWriter(store, RowKind.TRANSFERS, first_row, sum(len(rows.ids) for _, rows in blocks), table.format)
-    try:
-        for entries, rows in blocks:
-            writer.encode(entries, rows)
-        for page in table.pages:
-            writer.add_page(page)
-        return writer.seal(number)
-    except DiskFailed:
-        writer.abandon()
-        raise
 
 
 def test_bytes_of_a_history_file_are_those_of_every_version():
@@ -181,27 +120,6 @@ def test_row_that_is_read_alone_is_that_of_the_decoded_block(blocks):
     assert row == reader.end_row
 
 
-def transfers(entries, rows):
-    """The transfers of a block, one after the other: each takes the next value of a column that only some have."""
-    available, unknown, moment = iter(rows.available), iter(rows.unknown_pairs), ()
-    moments = zip(entries.indexes, entries.times, strict=True)
-    runs = dict(zip(entries.first_rows, moments, strict=True))
-    for place, status in enumerate(rows.statuses):
-        moment = runs.get(entries.first_rows[0] + place, moment)
-        numbers = rows.sources[place], rows.targets[place]
-        record = TransferRecord(
-            rows.ids[place],
-            *(next(unknown) if status != OK and 0 in numbers else ("", "")),
-            rows.amounts[place],
-            Reason(status).status,
-            *moment,
-            available=next(available) if status in WITH_AVAILABLE else None,
-            optional={name: values[place] for name, values in rows.optional.items() if place in values},
-            reason=Reason(status),
-        )
-        yield FiledTransfer(*numbers, record)
-
-
 def test_transfers_and_balances_of_an_account_are_found_in_both_directions():
     store, first_row, opening = HistoryStore(new_disk(), HIST), 5000, 10**6
     blocks = list(drawn(3000, first_row))
@@ -248,15 +166,6 @@ def test_any_flipped_bit_is_found_when_it_is_read():
     for flipped in flips(data):
         with pytest.raises(SnapshotDamaged):
             read_all(HistoryReader(HIST, BytesFile(flipped)), file)
-
-
-def read_all(reader, file):
-    for _ in reader.blocks():
-        pass
-    for account in range(9):
-        list(reader.balances_of(account, 0, 1000, newest_first=False))
-    if list(reader.content_id())[-1] != file.content_id:
-        raise SnapshotDamaged("another file")
 
 
 def test_columns_of_another_program_are_refused_without_allocating_what_they_claim():

@@ -19,7 +19,7 @@ from bankd.storage.history.reader import HistoryReader
 from bankd.storage.history.store import HistoryStore
 from bankd.types import BALANCE_MAX, BALANCE_MIN, Reason
 from tests.storage.histories import flips, new_disk
-from tests.storage.history.test_files import HIST, UUID7, drawn, read_all, transfers, write
+from tests.storage.history.samples import HIST, UUID7, drawn, read_all, transfers, write
 from tests.storage.rows import largest_rows
 
 NEW_COLUMNS = [column for column in STORED.values() if column.since >= 7]

@@ -4,7 +4,7 @@ from bankd.core.labels import pack_labels
 from bankd.core.ledger.commands import Leg, SubmitTransactions, Transaction
 from bankd.types import BALANCE_MAX, NO_FLOOR, LegKind
 from tests.core.ledger.bank import Bank, batch, create
-from tests.storage.replica.test_streams import Node
+from tests.storage.replica.nodes import Node
 
 
 def pay(source, target, amount, **values):

@@ -1,50 +1,17 @@
 """A ledger whose oldest transfers are in real history files answers as one that has them all in memory."""
 
-import attrs
 import pytest
 
-from bankd.core.ledger.filed import RowsRead
-from bankd.storage.history.reference_index import ReferenceIndex
-from bankd.storage.history.store import HistoryStore
 from bankd.storage.replica import history_reads
-from bankd.storage.replica.history import extend_history
-from bankd.storage.replica.history_reads import HistoryFiles, read_history
-from bankd.storage.replica.indexing import Indexer
-from bankd.storage.replica.jobs import run_blocking
 from tests.core.ledger.bank import Bank, create, said
 from tests.core.ledger.history_files import FiledLedger
-from tests.core.ledger.test_history_files import ACCOUNTS, Traffic, compare, small  # noqa: F401
-from tests.storage.histories import new_disk
-from tests.storage.history.test_files import HIST
-
-
-@attrs.define(eq=False)
-class StoredFiles:
-    """History files on a simulated disk, for a `FiledLedger`."""
-
-    file_rows: int = 8
-    disk: object = attrs.field(factory=new_disk)
-    store: HistoryStore = attrs.field(default=attrs.Factory(lambda own: HistoryStore(own.disk, HIST), takes_self=True))
-    indexer: Indexer = attrs.field(default=attrs.Factory(lambda own: Indexer(own.store), takes_self=True))
-    written: object = None
-    read: int = 0
-    rows_wanted: int = 0
-    references: ReferenceIndex = attrs.field(factory=ReferenceIndex)
-
-    def take(self, state):
-        self.written = run_blocking(extend_history(self.store, self.indexer, state, self.file_rows))
-        run_blocking(self.indexer.tidy(self.written.files if self.written else ()))
-        return self.written
-
-    def filed(self, *_):
-        """What a start finds."""
-        return self.written and run_blocking(Indexer(HistoryStore(self.disk, HIST)).add(self.written.files))
-
-    def answer(self, wanted):
-        self.read += 1
-        read = run_blocking(read_history(HistoryFiles(self.store, self.written.files, self.references), wanted))
-        self.rows_wanted += len(read.transfers) if isinstance(read, RowsRead) else 0
-        return read
+from tests.core.ledger.traffic import (
+    ACCOUNTS,  # noqa: F401
+    Traffic,  # noqa: F401
+    compare,
+    small,  # noqa: F401
+)
+from tests.storage.replica.stored_files import StoredFiles
 
 
 @pytest.fixture(autouse=True)

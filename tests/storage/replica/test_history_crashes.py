@@ -7,29 +7,15 @@ from random import Random
 
 import pytest
 
-from bankd.core.replica.effects import Effects, SnapshotDue
 from bankd.core.versions import HISTORY_SINCE
-from bankd.storage.replica.jobs import run_blocking
-from bankd.storage.replica.manager import SnapshotManager
 from bankd.storage.snapshots.store import SnapshotStore
 from tests.core.ledger.bank import Bank, create
-from tests.core.ledger.test_history_files import ACCOUNTS, Traffic
+from tests.core.ledger.traffic import ACCOUNTS, Traffic
 from tests.storage.crashes import every_interruption
 from tests.storage.histories import new_disk
-from tests.storage.replica.test_streams import FILE_ROWS, MEMBERS, newest
-from tests.storage.snapshots.test_files import CLUSTER, SNAP
-
-
-def take(disk, ledger, version):
-    posted = []
-    store = SnapshotStore.open(disk, SNAP, CLUSTER)
-    manager = SnapshotManager(store, CLUSTER, lambda _: 0, posted.append, lambda *_: None, file_rows=FILE_ROWS)
-    due = SnapshotDue(ledger.applied_index, 1, ledger.last_time_ns, 0, MEMBERS, ledger.freeze(), version)
-    manager.handle_effects(Effects(snapshot_due=due))
-    run_blocking(manager.taking.next_work())
-    if (tidy := manager.history.tidying.next_work()) is not None:
-        run_blocking(tidy)
-    return posted[-1]
+from tests.storage.replica.helpers import take
+from tests.storage.replica.nodes import FILE_ROWS, newest
+from tests.storage.snapshots.samples import CLUSTER, SNAP
 
 
 @pytest.mark.seeds

@@ -13,12 +13,12 @@ from bankd.types import HOLD_PARTS_MAX, HoldState, LegKind
 from bankd.wire.snapshots.rows import decode_blocks, encode_block
 from tests.core.ledger.bank import batch, create
 from tests.core.ledger.history_files import FiledLedger
-from tests.core.ledger.reads.test_changes import changes
-from tests.core.ledger.reads.test_history import listed
-from tests.core.ledger.test_history_files import restored, statement
+from tests.core.ledger.reads.change_pages import changes
+from tests.core.ledger.reads.history_pages import listed
+from tests.core.ledger.traffic import restored, statement
 from tests.storage.replica.hotel import ENTRIES, HOLD_IDS, TRANSACTIONS, alone, apply_next, change, hold, hotel
 from tests.storage.replica.shop import submit
-from tests.storage.replica.test_history import StoredFiles
+from tests.storage.replica.stored_files import StoredFiles
 
 
 def filed_hotel(file_rows=8):

@@ -22,7 +22,7 @@ from bankd.storage.replica.jobs import next_step, rest, run_blocking
 from bankd.types import Reason
 from tests.storage.crashes import every_interruption
 from tests.storage.histories import flips, new_disk
-from tests.storage.history.test_files import HIST, OK, UUID7, uuid_of, write
+from tests.storage.history.samples import HIST, OK, UUID7, uuid_of, write
 
 ROWS = 40
 

@@ -16,7 +16,7 @@ from tests.client.snapshots import snapshot_of
 from tests.core.ledger.bank import eventful_bank
 from tests.storage.histories import new_disk
 from tests.storage.replica.hotel import hotel
-from tests.storage.snapshots.test_files import CLUSTER, SNAP
+from tests.storage.snapshots.samples import CLUSTER, SNAP
 
 
 class Kept:

@@ -22,11 +22,11 @@ from bankd.storage.replica.reference_indexing import ReferenceIndexer
 from bankd.types import TransferStatus
 from tests.core.ledger.bank import Bank, batch, create
 from tests.core.ledger.history_files import FiledLedger
-from tests.core.ledger.reads.test_history import pages
+from tests.core.ledger.reads.history_pages import pages
 from tests.storage.crashes import every_interruption
 from tests.storage.histories import new_disk
-from tests.storage.history.test_files import HIST
-from tests.storage.replica.test_history import StoredFiles
+from tests.storage.history.samples import HIST
+from tests.storage.replica.stored_files import StoredFiles
 
 FILE_ROWS = 2 * ROWS_MAX + 76  # The last block of each file is short.
 FILES = 5

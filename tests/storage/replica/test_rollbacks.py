@@ -12,7 +12,7 @@ from bankd.storage.replica.history_reads import HistoryFiles, read_history
 from bankd.storage.replica.jobs import run_blocking
 from bankd.types import INDEX_STEP
 from tests.core.ledger.bank import batch, create, restored, stamp
-from tests.storage.replica.test_streams import Node
+from tests.storage.replica.nodes import Node
 
 START = ChangePosition(1, 0)
 

@@ -6,23 +6,19 @@ Who has some of the files gets only the others.
 from contextlib import suppress
 from functools import partial
 from itertools import pairwise
-from pathlib import Path
 from random import Random
 
-import attrs
 import pytest
 
 from bankd.backup.new_cluster import restore
-from bankd.base.config.load import load_config
 from bankd.cli.offline.force_new_cluster import check_survivor, create_cluster
 from bankd.cli.offline.inspect import run_snapshots
 from bankd.cli.offline.verify import verify
 from bankd.core.ledger.filed import RowsWanted
 from bankd.core.ledger.queries import ChangePosition, GetTransfer, ListChanges, ListTransfers
-from bankd.core.raft.messages import Configuration
-from bankd.core.raft.ready import ChunkReceived, ChunkWanted
+from bankd.core.raft.ready import ChunkWanted
 from bankd.core.replica.effects import Effects, SnapshotDue
-from bankd.core.replica.events import ChunkRead, ChunkWritten, HistoryRead, SnapshotReceived, SnapshotSealed
+from bankd.core.replica.events import ChunkRead, HistoryRead, SnapshotReceived
 from bankd.core.versions import CLUSTER_VERSION_NEWEST as NEWEST
 from bankd.errors import DataDirForeign, DiskFailed, Exit
 from bankd.server.shipper.nodes import fetch_history_file
@@ -30,97 +26,14 @@ from bankd.storage.files.disk import OsDisk
 from bankd.storage.history.reader import HistoryUnreadable
 from bankd.storage.replica import files, history_reads
 from bankd.storage.replica.backup_folder import BackupFolder
-from bankd.storage.replica.history import restore_newest
 from bankd.storage.replica.history_reads import HistoryFiles, read_history
-from bankd.storage.replica.indexing import Indexer
 from bankd.storage.replica.jobs import SnapshotEvent, next_step, run_blocking
-from bankd.storage.replica.manager import SnapshotManager
 from bankd.storage.snapshots.store import SnapshotStore
-from bankd.wire.entries import encode_configuration
 from tests.core.ledger.bank import Bank, create
-from tests.core.ledger.test_history_files import ACCOUNTS, Traffic
+from tests.core.ledger.traffic import Traffic
 from tests.storage.histories import open_data_dir
-from tests.storage.snapshots.test_files import CLUSTER
-
-FILE_ROWS = 8
-MEMBERS = encode_configuration(Configuration(frozenset({"n1"}), version=NEWEST), {"n1": "127.0.0.1:7401"})
-
-
-@attrs.define(eq=False)
-class Node:
-    """A manager on a real disk, and what it posted."""
-
-    directory: Path
-    posted: list = attrs.field(factory=list)
-    logged: list = attrs.field(factory=list)
-    store: SnapshotStore = attrs.field(init=False)
-    manager: SnapshotManager = attrs.field(init=False)
-
-    def __attrs_post_init__(self):
-        self.directory.mkdir(exist_ok=True)
-        self.store = SnapshotStore.open(OsDisk(), self.directory / "snap", CLUSTER)
-        self.manager = SnapshotManager(
-            self.store, CLUSTER, lambda _: 0, self.posted.append, self._log, file_rows=FILE_ROWS
-        )
-
-    def _log(self, happening, _index, _words):
-        if happening not in (SnapshotEvent.TAKEN, SnapshotEvent.RECEIVED):
-            self.logged.append(happening)
-
-    def check_history(self):
-        """Read the next file, and those that were unusable."""
-        self.manager.history.check_later()
-        run_blocking(self.manager.history.checking.next_work())
-
-    def take(self, ledger):
-        """Take a snapshot, and let the ledger forget what is in files."""
-        due = SnapshotDue(ledger.applied_index, 1, ledger.last_time_ns, 0, MEMBERS, ledger.freeze(), NEWEST)
-        self.manager.handle_effects(Effects(snapshot_due=due))
-        run_blocking(self.manager.taking.next_work())
-        sealed = self.posted.pop()
-        assert isinstance(sealed, SnapshotSealed)
-        ledger.file(sealed.filed)
-        while ledger.can_forget:
-            ledger.forget()
-        return sealed.snapshot
-
-    def read(self, snapshot, size, offset):
-        return run_blocking(self.manager._read_part(snapshot, size, offset))
-
-    def fetch(self, asked):
-        """Read the newest snapshot as a client does. `asked` collects how many bytes were sent."""
-        snapshot = self.store.snapshots[0]
-
-        def fetch(begin, end, write):
-            while begin < end:
-                data = self.read(snapshot, 4096, begin)
-                asked.append(len(data))
-                write(data)
-                begin += len(data)
-
-        return fetch
-
-    def send(self, other):
-        """Send the newest snapshot to another node, which says where to continue. Return how many bytes were sent."""
-        snapshot, sent = self.store.snapshots[0], 0
-        incoming = other.store.receive(snapshot)
-        while not incoming.is_complete:
-            data = self.read(snapshot, 1000, incoming.received_bytes)
-            sent += len(data)
-            incoming.write(data, incoming.received_bytes)
-        run_blocking(other.manager._install(incoming))
-        return sent
-
-    def deliver(self, other):
-        """Send the newest snapshot once, as Raft does. Return whether the other node has it then."""
-        snapshot, received = self.store.snapshots[0], 0
-        while received < snapshot.size_bytes:
-            chunk = ChunkReceived(snapshot, received, self.read(snapshot, 1000, received))
-            other.manager.handle_effects(Effects(chunks_received=(chunk,)))
-            run_blocking(other.manager.receiving.next_work())
-            received = max(event.received_bytes for event in other.posted if isinstance(event, ChunkWritten))
-        [*_, last], other.posted[:] = other.posted, []
-        return isinstance(last, SnapshotReceived)
+from tests.storage.replica.nodes import FILE_ROWS, MEMBERS, Node, bank_after, config_of, newest
+from tests.storage.snapshots.samples import CLUSTER
 
 
 @pytest.fixture
@@ -131,18 +44,6 @@ def traffic():
 @pytest.fixture
 def bank(traffic):
     return bank_after(traffic)
-
-
-def bank_after(traffic):
-    bank = Bank()
-    bank.apply(*[create(account, 200, f"open {account}") for account in ACCOUNTS])
-    for _ in range(12):
-        bank.apply(*traffic.commands())
-    return bank
-
-
-def newest(store):
-    return restore_newest(store, Indexer(store.history))
 
 
 def delete_index(directory):
@@ -377,15 +278,6 @@ def test_new_cluster_of_a_survivor_keeps_its_history_files(tmp_path, bank):
     assert names(tmp_path / "new" / "hist") == names(tmp_path / "n1" / "hist")
     ids = [{path.name: path.read_bytes() for path in (tmp_path / at / "hist").glob("*.ids")} for at in ("n1", "new")]
     assert ids[0] == ids[1] != {}, "to make them again takes minutes"
-
-
-def config_of(directory):
-    (directory / "n1.toml").write_text(
-        f'[node]\nid = "n1"\ndata_dir = "{directory}/new"\n[cluster]\nname = "main"\n'
-        'bootstrap = ["n1=127.0.0.1:7401"]\n'
-        '[listen]\naddress = "127.0.0.1:7401"\n'
-    )
-    return load_config(str(directory / "n1.toml"), environ={}).config
 
 
 @pytest.mark.parametrize(("kind", "again", "words"), [

@@ -17,16 +17,16 @@ from bankd.types import BALANCE_MAX, BALANCE_MIN, LegKind, Reason, TransferStatu
 from bankd.wire.snapshots.rows import decode_blocks, encode_block
 from tests.core.ledger.bank import Bank, batch, create
 from tests.core.ledger.history_files import FiledLedger
-from tests.core.ledger.reads.test_changes import changes
-from tests.core.ledger.reads.test_history import listed
-from tests.core.ledger.test_history_files import restored, statement
+from tests.core.ledger.reads.change_pages import changes
+from tests.core.ledger.reads.history_pages import listed
+from tests.core.ledger.traffic import restored, statement
 from tests.storage.crashes import every_interruption
 from tests.storage.histories import new_disk
+from tests.storage.replica.helpers import take
+from tests.storage.replica.nodes import newest
 from tests.storage.replica.shop import ENTRIES, LONG, TRANSACTIONS, checkout, pay, shop, submit
-from tests.storage.replica.test_history import StoredFiles
-from tests.storage.replica.test_history_crashes import take
-from tests.storage.replica.test_streams import newest
-from tests.storage.snapshots.test_files import CLUSTER, SNAP
+from tests.storage.replica.stored_files import StoredFiles
+from tests.storage.snapshots.samples import CLUSTER, SNAP
 
 ALL_KINDS = tuple(LegKind)
 

@@ -3,8 +3,6 @@
 The damage tests know no exception: every byte of the file is covered by a checksum and by the content id.
 """
 
-from pathlib import Path
-
 import attrs
 import pytest
 import zstandard
@@ -22,53 +20,13 @@ from bankd.storage.snapshots.format import (
     FOOTER_BYTES,
     ChunkCodec,
     Footer,
-    SnapshotHeader,
     encode_footer,
     encode_header,
-    file_name,
 )
 from bankd.storage.snapshots.reader import SnapshotReader
 from bankd.storage.snapshots.store import SnapshotStore
 from tests.storage.histories import flip, flips_and_cuts, new_disk
-
-CLUSTER = 7
-SNAP = Path("snap")  # on a SimDisk
-CONTENT = [b"accounts " * 20, b"x", bytes(range(256)), b"transfers " * 30]
-
-
-def header_of(index, *, cluster_id=CLUSTER, configuration=b"n1 n2 n3"):
-    digest = index.to_bytes(16, "little")
-    return SnapshotHeader(cluster_id, index, 2, (index * 1000), index * 100, digest, configuration)
-
-
-def content_of(index):
-    return [*CONTENT, b"state %d" % index]
-
-
-def name_of(index):
-    return file_name(index, 2)
-
-
-def save(store, index, content=None):
-    writer = store.begin(header_of(index))
-    for chunk in content_of(index) if content is None else content:
-        writer.add(chunk)
-    return writer.seal()
-
-
-def read_file(disk, path):
-    reader = SnapshotReader.open(disk, path, CLUSTER)
-    try:
-        return list(reader.chunks())
-    finally:
-        reader.close()
-
-
-def stored(content, index=5):
-    """Return the bytes of a snapshot file with that content."""
-    disk = new_disk()
-    save(SnapshotStore.open(disk, SNAP, CLUSTER), index, content)
-    return disk.copy()[SNAP / name_of(index)]
+from tests.storage.snapshots.samples import CLUSTER, SNAP, content_of, header_of, name_of, read_file, save, stored
 
 
 def reading(data):

@@ -8,8 +8,18 @@ from hypothesis import strategies as st
 from bankd.errors import DiskFull
 from bankd.storage.files.damage import SnapshotDamaged
 from tests.storage.histories import new_disk
-from tests.storage.snapshots.test_files import SNAP, content_of, name_of, read_file, save
-from tests.storage.snapshots.test_store import disk_with, indexes, names, newest_index, open_store
+from tests.storage.snapshots.samples import (
+    SNAP,
+    content_of,
+    disk_with,
+    indexes,
+    name_of,
+    names,
+    newest_index,
+    open_store,
+    read_file,
+    save,
+)
 
 
 class Sent:

@@ -13,55 +13,26 @@ from bankd.storage.files.pending_file import SYNC_BYTES
 from bankd.storage.snapshots.format import CHUNK_BYTES_MAX
 from bankd.storage.snapshots.store import SnapshotGone, SnapshotStore
 from tests.storage.histories import LoggedDisk, flip, new_disk
-from tests.storage.snapshots.test_files import CLUSTER, SNAP, content_of, header_of, name_of, save, stored
-
-
-def open_store(disk):
-    return SnapshotStore.open(disk, SNAP, CLUSTER)
-
-
-def disk_with(*indexes):
-    """Return a disk with these snapshots, all of them kept."""
-    disk = new_disk()
-    disk.restore({SNAP / name_of(index): stored(content_of(index), index) for index in indexes})
-    return disk
+from tests.storage.snapshots.samples import (
+    CLUSTER,
+    SNAP,
+    content_of,
+    disk_with,
+    header_of,
+    indexes,
+    name_of,
+    names,
+    newest_index,
+    open_store,
+    save,
+    stored,
+)
 
 
 def flip_middle(disk, index):
     path = SNAP / name_of(index)
     data = disk.copy()[path]
     disk.restore(disk.copy() | {path: flip(data, len(data) // 2 * 8)})
-
-
-def names(disk):
-    return disk.listdir(SNAP)
-
-
-def indexes(store):
-    return [snapshot.index for snapshot in store.snapshots]
-
-
-def open_newest(store):
-    """Open the newest snapshot that verifies as a whole, and mark those before it that do not."""
-    for snapshot in store.snapshots:
-        try:
-            reader = store.open_snapshot(snapshot)
-            for _ in reader.chunks():
-                pass
-        except SnapshotDamaged as error:
-            store.mark_damaged(snapshot, str(error))
-        else:
-            return reader
-    return None
-
-
-def newest_index(store):
-    reader = open_newest(store)
-    if reader is None:
-        return None
-    assert list(reader.chunks()) == content_of(reader.header.index)
-    reader.close()
-    return reader.header.index
 
 
 def test_log_may_be_deleted_only_as_far_as_two_snapshots_cover_it():

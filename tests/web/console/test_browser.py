@@ -9,7 +9,10 @@ from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
 
 from bankd.cli.demo import marketplace
-from tests.faults.processes.test_dashboard import PHONE, page  # noqa: F401
+from tests.faults.processes.browser import (
+    PHONE,
+    page,  # noqa: F401
+)
 from tests.requirements import needs
 from tests.web.conftest import TOKENS
 from tests.web.console.conftest import EVIL, HTML

@@ -1,9 +1,7 @@
 """Warnings, metrics, messages and readiness go by the certificate that expires first in a chain, and name it."""
 
 import ssl
-import time
 from pathlib import Path
-from types import SimpleNamespace
 
 import attrs
 import pytest
@@ -19,12 +17,11 @@ from bankd.server.grpc.health import HealthService
 from bankd.server.grpc.rpc_handlers import RpcHandlers
 from bankd.server.monitoring.pages import Request
 from bankd.server.node.io.encryption import Encryption
-from bankd.wire.tls import chain as chain_module
-from bankd.wire.tls.chain import SECONDS_PER_DAY, begin_handshake
+from bankd.wire.tls.chain import begin_handshake
 from bankd.wire.tls.credentials import CertificateFiles, Credentials
 from tests.wire.tls.certificates import Certificates, client, node
 from tests.wire.tls.chains import LAYOUTS, Chain
-from tests.wire.tls.test_session import Pair, context
+from tests.wire.tls.sessions import Pair, context, let_days_pass
 
 MID_HAS_EXPIRED = "depends on the CA 'CN=mid,O=Acme', which has expired (renew or replace that CA)"
 
@@ -35,11 +32,6 @@ def of_node(files):
 
 def of_gateway(files):
     return ServerCertificate(files.certificate, files.key, files.ca, protocols=GRPC)
-
-
-def let_days_pass(monkeypatch, days):
-    """OpenSSL keeps the real time."""
-    monkeypatch.setattr(chain_module, "time", SimpleNamespace(time=lambda: time.time() + days * SECONDS_PER_DAY))
 
 
 @pytest.mark.seeds

@@ -8,50 +8,14 @@ import pytest
 from bankd.errors import TlsFailed
 from bankd.wire.frames import HELLO_BYTES_MAX
 from bankd.wire.hello import Hello, PeerRole, encode_hello
-from bankd.wire.tls.session import RECORD_BYTES_MAX, TlsSession, is_tls, require_node
-from tests.wire.tls.certificates import CLUSTER, Certificates, client, node
+from bankd.wire.tls.session import RECORD_BYTES_MAX, TlsSession, is_tls
+from tests.wire.tls.certificates import Certificates, client, node
+from tests.wire.tls.sessions import Pair, context
 
 
 @pytest.fixture(scope="module")
 def certificates(tmp_path_factory):
     return Certificates(tmp_path_factory.mktemp("certs"))
-
-
-def context(files, *, dials, required=False):
-    """Without the check of one's own files, so that they may be wrong."""
-    made = SSLContext(ssl.PROTOCOL_TLS_CLIENT if dials else ssl.PROTOCOL_TLS_SERVER)
-    made.minimum_version, made.check_hostname = TLSVersion.TLSv1_3, False
-    made.verify_mode = ssl.CERT_REQUIRED if dials or required else ssl.CERT_OPTIONAL
-    made.load_verify_locations(files.ca)
-    if files.certificate:
-        made.load_cert_chain(files.certificate, files.key)
-    return made
-
-
-class Pair:
-    """A dialer and an acceptor, and what each has received."""
-
-    def __init__(self, dialing, accepting, *, cluster=CLUSTER):
-        self.dialer = TlsSession(dialing, dials=True, check_peer=require_node(cluster))
-        self.acceptor = TlsSession(accepting, dials=False)
-        self.received = {self.dialer: b"", self.acceptor: b""}
-        self.failures = {self.dialer: None, self.acceptor: None}
-
-    def run(self, piece=1 << 20):
-        """Move bytes, in pieces, until neither side has more to say."""
-        while self.dialer.has_output or self.acceptor.has_output:
-            self._move(self.dialer, self.acceptor, piece)
-            self._move(self.acceptor, self.dialer, piece)
-        return self
-
-    def _move(self, source, target, piece):
-        data = source.send()
-        for start in range(0, len(data), piece):
-            if self.failures[target] is None:
-                try:
-                    self.received[target] += target.receive(data[start : start + piece])
-                except TlsFailed as failed:
-                    self.failures[target] = str(failed)
 
 
 def pair_of(certificates):

@@ -8,9 +8,9 @@ from bankd.core.ledger.commands import AccountRecord
 from bankd.core.ledger.queries import ChangePosition, ChangesPage, ListAccounts, ListChanges, ListTransfers, NotFound
 from bankd.core.ledger.state import account_index
 from tests.core.ledger.bank import Bank, batch, create, restored
+from tests.core.ledger.reads.change_pages import START, changes, pages
 
 ACCOUNTS = ("a", "b", "c", "d")
-START = ChangePosition(0, 0)
 
 pairs = st.permutations(ACCOUNTS).map(lambda drawn: drawn[:2])
 openings = st.builds(create, st.sampled_from(ACCOUNTS), st.integers(0, 50))
@@ -42,21 +42,6 @@ def drawn_bank(drawn):
             ]
         )
     return bank
-
-
-def pages(ledger, after, **conditions):
-    """Every page until there are no more changes."""
-    while True:
-        page = ledger.read(ListChanges(after, **conditions))
-        assert isinstance(page, ChangesPage)
-        yield page
-        after = page.position
-        if not page.more:
-            return
-
-
-def changes(ledger, after=START, **conditions):
-    return [change for page in pages(ledger, after, **conditions) for change in page.changes]
 
 
 @pytest.mark.seeds

@@ -18,9 +18,9 @@ from bankd.types import BALANCE_MAX, LINEARIZABLE
 from bankd.wire.methods import Method
 from bankd.wire.requests import decode_request
 from tests.core.ledger.bank import Bank, batch, create
+from tests.core.ledger.dry_runs import answer, banks_after, dry_run, real_answers, request_of, step_of
+from tests.core.ledger.dry_runs import small as small
 from tests.core.ledger.legs import capture, check, hold, pay, release, submit, transaction, update
-from tests.core.ledger.test_partial_ledger import answer, banks_after, dry_run, real_answers, request_of, step_of
-from tests.core.ledger.test_partial_ledger import small as small
 
 ACCOUNTS = ("a", "b", "c", "d")
 HOUR_MS = 3_600_000

@@ -7,29 +7,15 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from bankd.core.ledger.queries import GetAccount, ListTransfers, NotFound, Position, TransfersPage
+from bankd.core.ledger.queries import GetAccount, ListTransfers, NotFound, Position
 from bankd.core.ledger.reads import history
 from bankd.core.ledger.state import account_index
 from bankd.types import TransferStatus
 from tests.core.ledger.bank import Bank, create, restored
+from tests.core.ledger.reads.history_pages import listed, pages
 
 ACCOUNTS = ("a", "b", "c", "late")
 OK = TransferStatus.COMMITTED_OK
-
-
-def pages(ledger, **conditions):
-    """Every page, until no other follows."""
-    position = None
-    while True:
-        page = ledger.read(ListTransfers(position=position, **conditions))
-        assert isinstance(page, TransfersPage)
-        yield page
-        if (position := page.next) is None:
-            return
-
-
-def listed(ledger, **conditions):
-    return [record for page in pages(ledger, **conditions) for record in page.records]
 
 
 def drawn_bank(entries):

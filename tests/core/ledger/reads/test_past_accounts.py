@@ -9,8 +9,12 @@ from bankd.core.ledger.reads import past_balances
 from bankd.core.ledger.state import accounts
 from tests.core.ledger.bank import Bank, create
 from tests.core.ledger.history_files import FiledLedger
-from tests.core.ledger.test_history_files import ACCOUNTS, Traffic, small  # noqa: F401
-from tests.storage.replica.test_history import StoredFiles
+from tests.core.ledger.traffic import (
+    ACCOUNTS,
+    Traffic,
+    small,  # noqa: F401
+)
+from tests.storage.replica.stored_files import StoredFiles
 
 
 @pytest.fixture(autouse=True)

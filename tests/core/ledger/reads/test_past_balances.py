@@ -14,8 +14,13 @@ from bankd.types import BALANCE_MAX, NO_FLOOR, TransferStatus
 from tests.core.ledger.bank import Bank, create, stamp
 from tests.core.ledger.history_files import FiledLedger
 from tests.core.ledger.legs import currency, hold, open_, pay, submit
-from tests.core.ledger.test_history_files import ACCOUNTS, Traffic, restored, small  # noqa: F401
-from tests.storage.replica.test_history import StoredFiles
+from tests.core.ledger.traffic import (
+    ACCOUNTS,
+    Traffic,
+    restored,
+    small,  # noqa: F401
+)
+from tests.storage.replica.stored_files import StoredFiles
 
 
 @pytest.fixture(autouse=True)

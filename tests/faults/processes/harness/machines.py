@@ -11,7 +11,7 @@ from contextlib import suppress
 from tempfile import TemporaryFile
 
 from tests.faults.processes.harness.clusters import NODES
-from tests.faults.processes.test_upgrades import install
+from tests.faults.processes.installing import install
 from tests.project.compatibility.program import TODAY
 from tests.waiting import GIVE_UP_S
 

@@ -11,7 +11,7 @@ from bankd.cli.demo.local_cluster import LocalCluster, Process
 from bankd.server.auth.callers import TOKEN_BYTES, hash_token, make_token
 from bankd.server.auth.roles import Role
 from tests.server.gateway.harness.process import GatewayProcess, free_address
-from tests.server.grpc.test_health import SERVING, watch
+from tests.server.grpc.helpers import SERVING, watch
 from tests.waiting import whole_log
 from tests.wire.tls.certificates import Certificates, client, node
 

@@ -10,7 +10,6 @@ import trio
 
 from bankd.base.config import Config
 from bankd.base.config.settings import AuthSection, ClusterSection, NodeSection
-from bankd.core.ledger.commands import SubmitTransfers
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import ConfigInvalid
 from bankd.server.auth.callers import TOKEN_BYTES, hash_token, make_token
@@ -21,59 +20,19 @@ from bankd.server.node.tasks.watched_files import CHECK_INTERVAL_S
 from bankd.testing.in_process.world import CLUSTER, LIMITS
 from bankd.types import LINEARIZABLE
 from bankd.wire import client_codec as codec
-from bankd.wire.frames import FLAG_HOPPED, FrameKind
+from bankd.wire.frames import FLAG_HOPPED
 from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import Method
 from bankd.wire.operator_calls import GetDigest
 from bankd.wire.refusal_codec import decode_refusal
 from tests.faults.in_process.harness.world import NODES, run_world
-from tests.server.node.io.test_encryption import dial_tls, greet, secure
-from tests.wire.tls.certificates import Certificates, client, node
+from tests.server.node.admission.protected import CREATE, TOKENS, connect, install, pay, protect, reason, wait_version
+from tests.server.node.admission.protected import certificates as certificates
+from tests.server.node.admission.protected import tokens as tokens
+from tests.server.node.io.encryption import dial_tls, greet
+from tests.wire.tls.certificates import client, node
 
-TOKENS = {role: make_token(bytes([number]) * TOKEN_BYTES) for number, role in enumerate(Role)}
 DENIED = {"UNAUTHENTICATED", "PERMISSION_DENIED"}
-
-
-@pytest.fixture
-def certificates(tmp_path):
-    return Certificates(tmp_path)
-
-
-@pytest.fixture
-def tokens(tmp_path):
-    """A caller for each role. The teller may pay from `mine`, and has a certificate, too.
-
-    The manager has the accounts that begin with `shop-`.
-    """
-    lines = [f'[{role.value}]\nrole = "{role.value}"\ntoken = "{hash_token(TOKENS[role])}"\n' for role in Role]
-    file = tmp_path / "tokens.toml"
-    text = "".join(lines).replace('role = "teller"\n', 'role = "teller"\naccounts = ["mine"]\n')
-    file.write_text(text.replace('role = "manager"\n', 'role = "manager"\nprefixes = ["shop-"]\n'))
-    return file
-
-
-def protect(world, certificates, tokens, *, required=True):
-    secure(world, certificates, "require")
-    for host in world.hosts.values():
-        host.config = attrs.evolve(host.config, auth=AuthSection(str(tokens), required))
-
-
-async def connect(world, certificates, node_id, token="", name="nobody"):
-    caller = await dial_tls(world, certificates.credentials(client(name, CLUSTER)), node_id)
-    assert await greet(caller, Hello(PeerRole.CLIENT, CLUSTER, credentials=token.encode())) == ""
-    return caller
-
-
-async def reason(caller, method, body=b"", flags=0):
-    """Why a call was refused; empty if it was not."""
-    frame = await caller.call(method, body, flags=flags)
-    return decode_refusal(frame.body).reason if frame.kind is FrameKind.ERROR else ""
-
-
-def pay(*sources):
-    rows = len(sources)
-    tx_ids = [f"{'-'.join(sources)}-{row}" for row in range(rows)]
-    return codec.encode_submit_transfers(*SubmitTransfers(tx_ids, sources, ["b"] * rows, [1] * rows).columns)
 
 
 def test_every_role_may_make_its_calls_through_every_node(certificates, tokens):
@@ -179,24 +138,6 @@ def test_tokens_are_required_only_once_every_node_checks_calls(certificates, tok
         assert await reason(late, Method.GET_MEMBERS) == "UNAUTHENTICATED"
 
     run_world(scenario)
-
-
-CREATE = Method.CREATE_ACCOUNT, codec.encode_create_account("a", 9, None)
-
-
-async def install(world, reads):
-    """Start all nodes with a program that reads this cluster version."""
-    for host in world.hosts.values():
-        if host.running:
-            await host.shut_down()
-        host.reads = reads
-    await world.start()
-    await world.wait_leader()
-    await wait_version(world, 2)
-
-
-async def wait_version(world, version):
-    await world.wait_until(lambda: all(world.node(node_id).members.cluster_version >= version for node_id in NODES))
 
 
 @pytest.mark.clusters

@@ -16,17 +16,17 @@ from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import Method
 from bankd.wire.operator_calls import GetDigest
 from tests.faults.in_process.harness.world import NODES, run_world
-from tests.server.node.admission.test_access import (  # noqa: F401
+from tests.server.node.admission.protected import (
     TOKENS,
-    certificates,
+    certificates,  # noqa: F401
     connect,
     pay,
     protect,
     reason,
-    tokens,
+    tokens,  # noqa: F401
     wait_version,
 )
-from tests.server.node.io.test_encryption import dial_tls, greet
+from tests.server.node.io.encryption import dial_tls, greet
 from tests.wire.tls.certificates import client
 
 

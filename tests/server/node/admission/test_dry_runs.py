@@ -14,10 +14,9 @@ from bankd.wire.methods import Method
 from bankd.wire.transactions import transactions_request
 from tests.core.ledger.legs import pay, transaction
 from tests.faults.in_process.harness.world import NODES
-from tests.server.node.admission.test_access import TOKENS, connect, protect, reason
-from tests.server.node.admission.test_access import certificates as certificates
-from tests.server.node.admission.test_access import tokens as tokens
-from tests.server.node.admission.test_origins import forced, opening, submit
+from tests.server.node.admission.protected import TOKENS, connect, forced, opening, protect, reason, submit
+from tests.server.node.admission.protected import certificates as certificates
+from tests.server.node.admission.protected import tokens as tokens
 from tests.server.node.scenarios import in_world
 
 

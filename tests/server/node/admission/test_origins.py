@@ -3,8 +3,7 @@
 import pytest
 import trio
 
-from bankd.core.ledger.commands import Leg, Transaction
-from bankd.core.ledger.queries import GetTransaction
+from bankd.core.ledger.commands import Leg
 from bankd.core.versions import CLUSTER_VERSION_NEWEST, HOLDS_SINCE, NEWEST_VERSIONS, TRANSACTIONS_SINCE
 from bankd.errors import ProtocolError, Unavailable
 from bankd.server.auth.roles import Rights, Role
@@ -15,35 +14,28 @@ from bankd.wire import client_codec as codec
 from bankd.wire.frames import CHECKED, FRAME_BYTES_MAX, HEADER_BYTES, encode_frame
 from bankd.wire.methods import Method
 from bankd.wire.peers.origins import join_checked, origin_of, split_checked
-from bankd.wire.transactions import decode_transactions_done, transactions_request
+from bankd.wire.transactions import decode_transactions_done
 from tests.faults.in_process.harness.world import NODES
-from tests.server.node.admission.test_access import CREATE, TOKENS, connect, install, protect, reason, wait_version
-from tests.server.node.admission.test_access import certificates as certificates
-from tests.server.node.admission.test_access import tokens as tokens
+from tests.server.node.admission.protected import (
+    CREATE,
+    TOKENS,
+    callers_of,
+    connect,
+    forced,
+    install,
+    opening,
+    protect,
+    reason,
+    submit,
+    wait_version,
+)
+from tests.server.node.admission.protected import certificates as certificates
+from tests.server.node.admission.protected import tokens as tokens
 from tests.server.node.scenarios import in_world
-
-
-def submit(tx_id, *legs):
-    return Method.SUBMIT_TRANSACTIONS, transactions_request([Transaction(tx_id, legs)]).SerializeToString()
 
 
 def pay(tx_id):
     return Method.SUBMIT_TRANSFERS, codec.encode_submit_transfers([tx_id], ["mine"], ["b"], [1])
-
-
-def opening(account, **settings):
-    return Leg(LegKind.OPEN, account, values=settings)
-
-
-def forced(source, target, **texts):
-    return Leg(LegKind.TRANSFER, source, target, 5, {"force": True, **texts})
-
-
-def callers_of(world, tx_id):
-    """The caller on each row of a transaction, which must be the same on all nodes."""
-    found = [node.replica.ledger.read(GetTransaction(tx_id)).rows for node in world.running()]
-    [callers] = {tuple(row.optional.get("caller", "") for row in rows) for rows in found}
-    return callers
 
 
 @pytest.mark.clusters

@@ -15,8 +15,8 @@ from bankd.types import LINEARIZABLE, Stale
 from bankd.wire import client_codec as codec
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
-from tests.server.node.admission.test_access import reason
-from tests.server.node.replica_driver.test_node import create
+from tests.server.node.admission.protected import reason
+from tests.server.node.replica_driver.helpers import create
 from tests.server.node.scenarios import in_world
 
 RESOURCES = pytest.mark.parametrize(("resource", "why"), [("disk", "DISK_FULL"), ("memory", "OUT_OF_MEMORY")])

@@ -28,12 +28,12 @@ from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
 from tests.faults.in_process.harness.world import World, run
 from tests.server.node.admission import tenant_calls as calls
+from tests.server.node.admission.protected import TOKENS, connect, protect, wait_version
+from tests.server.node.admission.protected import certificates as certificates
+from tests.server.node.admission.protected import tokens as tokens
 from tests.server.node.admission.tenant_calls import DENIED
-from tests.server.node.admission.test_access import TOKENS, connect, protect, wait_version
-from tests.server.node.admission.test_access import certificates as certificates
-from tests.server.node.admission.test_access import tokens as tokens
 from tests.server.node.grpc.callers import Callers
-from tests.server.node.monitor.test_pages import show_pages, visit
+from tests.server.node.monitor.visiting import show_pages, visit
 from tests.server.node.scenarios import in_world
 from tests.wire.tls.certificates import client
 

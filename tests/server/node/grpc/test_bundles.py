@@ -16,43 +16,11 @@ from bankd.types import LINEARIZABLE, AtLeast, Stale
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind
 from bankd.wire.methods import Method
-from tests.server.gateway.harness.calls import transfer_request
+from tests.server.node.grpc.bundles import UNKNOWN_FIELD, answers_to, begin_together, outcome, pay
 from tests.server.node.grpc.callers import OPEN, balance_of, callers_of, callers_that_lose_their_leader
 from tests.server.node.scenarios import in_world
 
-UNKNOWN_FIELD = b"\xf8\x01\x07"
 UNKNOWN_GROUP = b"\xfb\x01\xfc\x01"
-
-
-def pay(tx_id, amount=1, source="a", target="b", **texts):
-    request = transfer_request(source, target, amount, tx_id)
-    request.MergeFrom(bank_pb2.TransferRequest(**texts))
-    return request.SerializeToString()
-
-
-def begin_together(callers, method, bodies, timeout_s=60.0, **caller):
-    """Return where the answer of each will be."""
-    all_answers = [[] for _ in bodies]
-    for body, answers in zip(bodies, all_answers, strict=True):
-        callers.calls.begin(method, body, timeout_s, answers.append, **caller)
-    callers.calls.flush()
-    return all_answers
-
-
-async def answers_to(world, all_answers):
-    await world.wait_until(lambda: all(all_answers))
-    return [answer for [answer] in all_answers]
-
-
-def outcome(answer):
-    """Without its place in the log."""
-    if isinstance(answer, Refusal):
-        return answer.reason, answer.message, dict(answer.metadata)
-    response = bank_pb2.TransferResponse.FromString(answer)
-    assert response.index
-    assert response.time_ns
-    response.index = response.time_ns = 0
-    return response
 
 
 @pytest.mark.seeds

@@ -3,24 +3,24 @@
 import pytest
 
 from bankd.pb import bank_pb2
-from bankd.types import LINEARIZABLE, NO_FLOOR
+from bankd.types import LINEARIZABLE
 from bankd.wire import client_codec as codec
 from bankd.wire.methods import Method
-from tests.server.node.grpc.callers import callers_of
-from tests.server.node.grpc.test_bundles import answers_to, begin_together, outcome, pay
-from tests.server.node.grpc.test_transactions import SUBMIT, YEN, move, outcomes, submit
-from tests.server.node.scenarios import in_world
-
-OUT_A_DAY = {"direction": "out", "period": "day", "amount": 5}
-LIMITED = submit(
-    "limited",
-    {"open": {"account": "out", "floor": NO_FLOOR, "velocity": {"limits": [OUT_A_DAY]}}},
-    {"open": {"account": "in", "velocity": {"limits": [{"direction": "in", "period": "week", "count": 0}]}}},
+from tests.server.node.grpc.bundles import (
+    LIMITED,
+    SUBMIT,
+    YEN,
+    answers_to,
+    begin_together,
+    move,
+    outcome,
+    outcomes,
+    pay,
+    step,
+    submit,
 )
-
-
-def step(kind, source="a", target="b", **fields):
-    return {kind: {"source": source, "target": target, **fields}}
+from tests.server.node.grpc.callers import callers_of
+from tests.server.node.scenarios import in_world
 
 
 def with_holds(name):

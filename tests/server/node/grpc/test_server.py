@@ -13,7 +13,7 @@ from bankd.errors import Exit
 from bankd.pb import bank_pb2
 from bankd.server.http2.frames import GOAWAY, PREFACE, SETTINGS, encode_frame
 from tests.server.gateway.harness.calls import Bank
-from tests.server.grpc.test_health import NOT_SERVING, SERVING, watch
+from tests.server.grpc.helpers import NOT_SERVING, SERVING, watch
 from tests.server.http2.http2_client import Client
 
 LARGE = "x" * 3700  # as metadata it is one byte from the second call on

@@ -8,9 +8,8 @@ from bankd.testing.in_process.host import EPOCH_NS
 from bankd.types import LINEARIZABLE
 from bankd.wire import client_codec as codec
 from bankd.wire.methods import Method
+from tests.server.node.grpc.bundles import SUBMIT, answers_to, begin_together, outcome, pay, submit
 from tests.server.node.grpc.callers import callers_of
-from tests.server.node.grpc.test_bundles import answers_to, begin_together, outcome, pay
-from tests.server.node.grpc.test_transactions import SUBMIT, submit
 from tests.server.node.scenarios import in_world
 
 S = 10**9

@@ -4,61 +4,29 @@ import pytest
 import trio
 
 from bankd.errors import Refusal
-from bankd.pb import bank_pb2, ledger_pb2
+from bankd.pb import bank_pb2
 from bankd.server.auth.callers import Caller, hash_token, make_token
 from bankd.server.auth.callers import Callers as KnownCallers
 from bankd.server.auth.roles import Rights, Role
-from bankd.types import LINEARIZABLE, NO_FLOOR
+from bankd.types import LINEARIZABLE
 from bankd.wire import client_codec as codec
 from bankd.wire.methods import Method
-from tests.server.node.admission.test_origins import callers_of as recorded_callers
-from tests.server.node.grpc.callers import balance_of, callers_of, callers_that_lose_their_leader
-from tests.server.node.grpc.test_bundles import UNKNOWN_FIELD, answers_to, begin_together, outcome, pay
-from tests.server.node.scenarios import in_world
-
-SUBMIT = Method.SUBMIT_TRANSACTIONS
-
-
-def submit(tx_id, *legs):
-    return ledger_pb2.SubmitTransactionsRequest(transactions=[{"tx_id": tx_id, "legs": legs}]).SerializeToString()
-
-
-def move(source="a", target="b", amount=1, **fields):
-    return {"transfer": {"source": source, "target": target, "amount": amount, **fields}}
-
-
-YEN = submit(
-    "yen",
-    {"currency": {"currency": "JPY", "exponent": 0}},
-    {"open": {"account": "ext", "currency": "JPY", "floor": NO_FLOOR}},
-    {"open": {"account": "yen", "currency": "JPY"}},
-    {"open": {"account": "ice", "state": "frozen"}},
+from tests.server.node.admission.protected import callers_of as recorded_callers
+from tests.server.node.grpc.bundles import (
+    SUBMIT,
+    UNKNOWN_FIELD,
+    YEN,
+    answers_to,
+    begin_together,
+    move,
+    outcome,
+    outcomes,
+    pay,
+    recorded,
+    submit,
 )
-
-
-def outcomes(answer):
-    """Without their places in the log."""
-    if isinstance(answer, Refusal):
-        return answer.reason, answer.message
-    response = ledger_pb2.SubmitTransactionsResponse.FromString(answer)
-    for one in response.outcomes:
-        one.index = one.time_ns = 0
-    return response
-
-
-def recorded(name):
-    """Calls of which none makes its bundle fail."""
-    return [
-        submit(f"{name} plain", move(), move("b", "a")),
-        submit(f"{name} yen", move("ext", "yen", currency="JPY"), move("ext", "yen", currency="JPY")),
-        submit(f"{name} unknown currency", move(currency="XXX")),
-        submit(f"{name} frozen", move(), move(target="ice")),
-        submit(f"{name} up to", move("b", "a", 5, up_to=True)),
-        submit("yen", move()),
-        YEN,
-        submit(f"{name} first", move(), move("b", "a")) + submit(f"{name} second", move(target="nobody")),
-    ]
-
+from tests.server.node.grpc.callers import balance_of, callers_of, callers_that_lose_their_leader
+from tests.server.node.scenarios import in_world
 
 REFUSED = [submit("zero", move(amount=0)), submit("new", move()) + UNKNOWN_FIELD, submit("cut", move())[:-3], b""]
 

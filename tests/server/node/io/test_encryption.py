@@ -15,7 +15,7 @@ from bankd.core.gossip.messages import Ack, GossipMessage
 from bankd.core.raft.messages import HeartbeatRequest
 from bankd.errors import ProtocolError, TlsFailed
 from bankd.server.node.io.encryption import Encryption
-from bankd.server.node.io.tls_stream import LINGER_S, TlsStream, do_now
+from bankd.server.node.io.tls_stream import LINGER_S, TlsStream
 from bankd.server.node.tasks.acceptor import HANDSHAKE_S
 from bankd.server.node.tasks.watched_files import CHECK_INTERVAL_S
 from bankd.testing.in_process.client import client_environment
@@ -26,14 +26,13 @@ from bankd.testing.in_process.world import CLUSTER, ELECTION_TIMEOUT_S, address_
 from bankd.types import LogIndex
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import HEADER_BYTES, FrameKind, encode_frame
-from bankd.wire.hello import Hello, PeerRole, decode_hello, encode_hello
+from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import Method
 from bankd.wire.peers.gossip_codec import encode_gossip_message
 from bankd.wire.peers.raft_codec import encode_message
-from bankd.wire.refusal_codec import decode_refusal
 from bankd.wire.tls.session import TlsSession, is_tls
-from tests.faults.in_process.harness.caller import Caller
 from tests.faults.in_process.harness.world import NODES, run_world
+from tests.server.node.io.encryption import dial_tls, greet, secure
 from tests.wire.tls.certificates import Certificates, client, node
 
 N1, N2, N3 = NODES
@@ -42,33 +41,6 @@ N1, N2, N3 = NODES
 @pytest.fixture
 def certificates(tmp_path):
     return Certificates(tmp_path)
-
-
-def secure(world, certificates, mode, *node_ids):
-    """From its next start on, a node has this mode."""
-    for node_id in node_ids or NODES:
-        files = certificates.issue(node(node_id, CLUSTER))
-        host, tls = world.hosts[node_id], TlsSection(files.certificate, files.key, files.ca, mode)
-        host.config = attrs.evolve(host.config, tls=tls)
-
-
-async def dial_tls(world, credentials, node_id):
-    """Connect with TLS, and say nothing."""
-    stream = (await world.connect(node_id)).stream
-    session = TlsSession(credentials.dialing, dials=True)
-    encrypted = TlsStream(stream, session)
-    await encrypted.do_handshake(do_now)
-    return Caller(encrypted)
-
-
-async def greet(caller, hello):
-    """The reason why a node refuses this Hello; empty if it accepts it."""
-    await caller.stream.send_all(encode_hello(hello))
-    frame = await caller.receive()
-    if frame.kind is FrameKind.ERROR:
-        return decode_refusal(frame.body).reason
-    caller.hello = decode_hello(frame)
-    return ""
 
 
 async def create(caller, account):

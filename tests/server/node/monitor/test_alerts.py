@@ -25,13 +25,12 @@ from bankd.server.node.monitor.metrics import node_metrics
 from bankd.server.process.memory import Memory
 from bankd.testing.in_process.world import CLUSTER
 from bankd.types import HOLDS_MAX, HOLDS_RESERVED
-from tests import ROOT
 from tests.faults.in_process.harness.world import run_world
 from tests.requirements import needs
+from tests.server.node.monitor.visiting import RULES
 from tests.wire.tls.certificates import Certificates
 from tests.wire.tls.certificates import node as name_of_node
 
-RULES = ROOT / "deploy" / "prometheus" / "alerts.yml"
 NAMED = set(re.findall(r"\b(?:bank|process)_\w+", RULES.read_text()))
 INTERVAL_S = 15
 

@@ -14,7 +14,7 @@ from bankd.server.node.monitor.dashboard import FILES, LAG_ENTRIES_MAX, SAMPLE_S
 from bankd.server.node.monitor.health import Health
 from bankd.server.node.replica_driver.timeline import EventKind
 from bankd.server.node.replica_driver.view import mesh_status, node_status
-from tests.server.node.monitor.test_pages import show_pages, visit
+from tests.server.node.monitor.visiting import show_pages, visit
 from tests.server.node.scenarios import in_world
 
 

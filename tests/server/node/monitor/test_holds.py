@@ -12,8 +12,7 @@ from bankd.server.node.replica_driver.view import node_status
 from bankd.status import HoldsStatus
 from bankd.types import HOLDS_MAX, HOLDS_RESERVED
 from tests.faults.in_process.harness.client import open_two
-from tests.server.node.monitor.test_alerts import RULES
-from tests.server.node.monitor.test_pages import figures, show_pages, visit
+from tests.server.node.monitor.visiting import RULES, figures, show_pages, visit
 from tests.server.node.scenarios import in_world
 
 METRICS = ("holds_open", "holds_overdue", "holds_placed_total", "transfers_total")

@@ -3,11 +3,8 @@
 import json
 import subprocess
 
-import attrs
 import pytest
 import trio
-from anyio.streams.tls import TLSStream
-from prometheus_client.parser import text_string_to_metric_families
 
 from bankctl.commands.cluster.status import CLUSTER, NODES, node_row, summary
 from bankctl.printing.columns import to_json
@@ -19,37 +16,23 @@ from bankd.server.auth.roles import Role
 from bankd.server.monitoring.pages import Request
 from bankd.server.node.monitor.dashboard import Dashboard
 from bankd.server.node.monitor.health import WRITE_S_MAX, Health
-from bankd.server.node.monitor.pages import TrioStream, node_pages
+from bankd.server.node.monitor.pages import node_pages
 from bankd.server.node.replica_driver.view import node_status
 from bankd.testing.in_process.world import CLUSTER as CLUSTER_NAME
 from bankd.testing.in_process.world import address_of
 from tests.requirements import needs
-from tests.server.monitoring.asking import Asker
-from tests.server.node.admission.test_access import TOKENS, certificates, protect, tokens  # noqa: F401
+from tests.server.node.admission.protected import (
+    TOKENS,
+    certificates,  # noqa: F401
+    protect,
+    tokens,  # noqa: F401
+)
+from tests.server.node.monitor.visiting import figures, show_pages, visit
 from tests.server.node.scenarios import in_world
 from tests.wire.tls.certificates import client
-from tests.wire.tls.test_chain import let_days_pass
+from tests.wire.tls.sessions import let_days_pass
 
 POOR = legs.transfer("yen", "ext", 1000, currency="JPY")
-
-
-async def visit(world, node_id, context=None):
-    """Connect to the pages of a node, with TLS if there is a context."""
-    stream = TrioStream(await world.network.connect(f"{node_id}:2", process=world._outsider))
-    if context is not None:
-        stream = await TLSStream.wrap(stream, server_side=False, ssl_context=context, standard_compatible=False)
-    return Asker(stream)
-
-
-def show_pages(world):
-    for host in world.hosts.values():
-        host.config = attrs.evolve(host.config, listen=attrs.evolve(host.config.listen, http=f"{host.name}:2"))
-
-
-def figures(text):
-    """The samples by name and labels."""
-    families = text_string_to_metric_families(text)
-    return {(one.name, *one.labels.values()): one.value for family in families for one in family.samples}
 
 
 @pytest.mark.clusters

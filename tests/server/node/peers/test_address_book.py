@@ -3,7 +3,7 @@
 from bankd.server.node.peers.address_book import AddressBook
 from bankd.types import Start
 from bankd.wire.hello import Hello, PeerRole
-from tests.server.node.peers.test_data_loss import A, B, new_known_peers
+from tests.server.node.peers.helpers import A, B, new_known_peers
 
 N2, N9 = "n2", "n9"
 

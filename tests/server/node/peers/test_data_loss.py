@@ -1,36 +1,19 @@
 """A node records the starts of its peers, and learns from their refusals that it lost data."""
 
-from pathlib import Path
-
 import attrs
 import pytest
 
 from bankd.core.replica.events import RefillMarkerRemoved
 from bankd.errors import Code, DiskFailed, MustRefill, NodeRemoved, Refusal
-from bankd.server.node.peers.data_loss import PEERS_MAX, KnownPeers, end_refill
-from bankd.simulator.world.disk import SimDisk
-from bankd.simulator.world.random import Stream
+from bankd.server.node.peers.data_loss import PEERS_MAX, end_refill
 from bankd.storage.peer_starts import PeerStarts
 from bankd.storage.replica.jobs import run_blocking
 from bankd.types import Start
 from bankd.wire.hello import Hello, PeerRole
+from tests.server.node.peers.helpers import DATA, A, B, a_disk, new_known_peers
 
-DATA = Path("n1")
 N2, N3 = "n2", "n3"
-A, B = 0xA, 0xB
 OURS = Hello(PeerRole.PEER, node_id="n1", boots=4)
-
-
-def a_disk():
-    disk = SimDisk(Stream(1, "disk"))
-    disk.mkdir(DATA)
-    disk.fsync_dir(Path())
-    return disk
-
-
-def new_known_peers(disk=None, believed=None, told=None, ended=lambda peer: None):
-    words = [] if told is None else told
-    return KnownPeers(PeerStarts(disk or a_disk(), DATA), {} if believed is None else believed, words.append, ended)
 
 
 def write(known):

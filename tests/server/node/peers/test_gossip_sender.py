@@ -27,7 +27,7 @@ from bankd.wire.hello import Hello, PeerRole, encode_hello
 from bankd.wire.methods import Method
 from bankd.wire.peers.gossip_codec import decode_gossip_message
 from bankd.wire.peers.raft_codec import COUNTER_MAX
-from tests.server.node.peers.test_data_loss import new_known_peers
+from tests.server.node.peers.helpers import new_known_peers
 
 CLUSTER_ID = 1
 LINES_MAX = 2

@@ -22,7 +22,7 @@ from bankd.wire.frames import FLAG_HOPPED, FRAME_BYTES_MAX, Frame, FrameDecoder,
 from bankd.wire.hello import Hello, PeerRole, encode_hello
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
-from tests.server.node.peers.test_data_loss import new_known_peers
+from tests.server.node.peers.helpers import new_known_peers
 
 PEER = "n2"
 PING_INTERVAL_TICKS = 3

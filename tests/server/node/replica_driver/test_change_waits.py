@@ -20,10 +20,9 @@ from bankd.wire.operator_calls import GetDigest, TriggerSnapshot
 from bankd.wire.refusal_codec import decode_refusal
 from tests.faults.in_process.harness.client import open_two
 from tests.faults.in_process.harness.world import NODES
-from tests.server.node.admission.test_access import CREATE, TOKENS, connect, protect, reason
-from tests.server.node.admission.test_access import certificates as certificates
-from tests.server.node.admission.test_access import tokens as tokens
-from tests.server.node.admission.test_origins import submit
+from tests.server.node.admission.protected import CREATE, TOKENS, connect, protect, reason, submit
+from tests.server.node.admission.protected import certificates as certificates
+from tests.server.node.admission.protected import tokens as tokens
 from tests.server.node.scenarios import in_world
 
 WAIT_S = 5

@@ -20,11 +20,8 @@ from bankd.wire.frames import FLAG_HOPPED, FrameKind, encode_frame
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal, encode_refusal
 from tests.faults.in_process.harness.world import run_world
+from tests.server.node.replica_driver.helpers import create
 from tests.server.node.scenarios import in_world
-
-
-def create(account, balance=0):
-    return codec.encode_create_account(account, balance, None)
 
 
 @in_world()

@@ -20,6 +20,7 @@ from bankd.wire.methods import Method
 from bankd.wire.operator_calls import GetDigest
 from tests.faults.in_process.harness.world import NODES, run_world
 from tests.server.node.scenarios import in_world
+from tests.server.node.tasks.helpers import ended, served
 
 OPEN_FILES_MAX = 128
 ROOM = connection_limits(OPEN_FILES_MAX, peers=len(NODES) - 1)
@@ -30,21 +31,6 @@ FAR = codec.encode_request(GetDigest(LogIndex(10**6)))  # a digest at this index
 
 async def connect_silently(world, node_id, count):
     return [await world.connect(node_id) for _ in range(count)]
-
-
-async def ended(caller):
-    """Whether the node has closed this connection; what it said before is passed over."""
-    with trio.move_on_after(0.001):
-        while True:
-            try:
-                await caller.receive()
-            except (trio.EndOfChannel, trio.BrokenResourceError):
-                return True
-    return False
-
-
-async def served(caller):
-    return (await caller.call(Method.GET_NODE_STATUS, b"")).kind is FrameKind.RESPONSE
 
 
 def peer_hello(world, node_id):

@@ -16,8 +16,16 @@ from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
 from bankd.wire.tls.session import SESSION_BYTES_MAX
 from tests.faults.in_process.harness.world import run_world
-from tests.server.node.admission.test_access import TOKENS, certificates, connect, pay, protect, reason, tokens  # noqa: F401
-from tests.server.node.tasks.test_acceptor import ended, served
+from tests.server.node.admission.protected import (
+    TOKENS,
+    certificates,  # noqa: F401
+    connect,
+    pay,  # noqa: F401
+    protect,
+    reason,
+    tokens,  # noqa: F401
+)
+from tests.server.node.tasks.helpers import ended, served
 
 SMALL_MEMORY = Memory(used_bytes=50 << 20, left_bytes=200 << 20)  # it has the smallest shares
 STRANGERS_MAX = SHARE_BYTES_MIN // SESSION_BYTES_MAX

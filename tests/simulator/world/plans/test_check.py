@@ -6,7 +6,7 @@ from bankd.simulator.world.draw.plan import draw
 from bankd.simulator.world.plans.check import checked
 from bankd.simulator.world.plans.text import PlanInvalid, dumps, loads
 from tests.markers import marked
-from tests.simulator.world.plans.test_text import EVERY_LINE
+from tests.simulator.world.plans.samples import EVERY_LINE
 
 
 @pytest.mark.parametrize(("line", "changed", "said"), [

@@ -19,7 +19,7 @@ from bankd.storage.archive.replay import Replay
 from bankd.storage.files import disk
 from tests import ROOT
 from tests.bankctl.harness import bankctl
-from tests.bankctl.test_flags import with_and_without
+from tests.bankctl.helpers import with_and_without
 from tests.faults.processes.harness.pages import fits, outputs
 from tests.storage.archive.reading.archives import bankd, objects_in
 from tests.storage.archive.reading.banks import shipped_bank

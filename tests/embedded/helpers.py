@@ -1,0 +1,48 @@
+"""Helpers that several test files use."""
+
+import errno
+import os
+
+import pytest
+
+from bankd.cli.demo.local_cluster import free_ports
+from bankd.embedded import open_bank
+from bankd.server.node.folder import load_folder
+from bankd.server.node.io.environment import random_u64
+from bankd.storage.files import disk
+from bankd.storage.files.disk import OsDisk
+from bankd.storage.replica.start import open_disk
+
+
+def config_of(path, *overrides, **environ):
+    return load_folder(path, overrides=overrides, environ=environ)
+
+
+def start(config, **arguments):
+    open_disk(config, OsDisk(), random_u64, **arguments).close()
+
+
+on_both_loops = pytest.mark.parametrize("backend", ["asyncio", "trio"])
+
+
+def balances(bank):
+    return {account.account: account.balance for account in bank.iter_accounts()}
+
+
+def free_address():
+    return f"127.0.0.1:{free_ports(1)[0]}"
+
+
+def fail_syncs(monkeypatch):
+    def sync(descriptor):
+        raise OSError(errno.EIO, os.strerror(errno.EIO))
+
+    monkeypatch.setattr(disk, "sync_data", sync)
+
+
+def share(folder, **options):
+    return open_bank(folder, shared=True, **{"timeout_s": 30, **options})
+
+
+def host_of(folder):
+    return int((folder / "LOCK").read_text() or 0)

@@ -1,0 +1,46 @@
+"""Find the code in a page, and parse its commands."""
+
+import re
+import shlex
+from urllib.parse import urlsplit
+
+from bankctl.command_table import GRAMMAR
+from bankctl.parsing.parser import Invocation, parse
+from bankd.base.terminal.parser import Parser
+from bankd.cli.main import COMMANDS
+from bankd.server.auth.roles import PAGES as PAGES_SERVED
+from tests import ROOT
+
+
+def blocks(page, language):
+    return re.findall(rf"^```{language}\n(.*?)^```", page.read_text(), re.DOTALL | re.MULTILINE)
+
+
+def shell_lines(pages):
+    lines = {
+        line
+        for page in pages
+        for block in blocks(page, "sh")
+        for line in block.replace("\\\n", "").splitlines()
+        if line
+    }
+    return sorted({re.sub(r"( > \S+|( 2>>? \S+)? &( n\d=\$!)?)$", "", line) for line in lines})
+
+
+def understand(line):
+    program, *words = shlex.split(line, comments=True)
+    match program:
+        case "bankctl":
+            assert isinstance(parse(GRAMMAR, words, {}), Invocation)
+        case "bankd":
+            parser = Parser(COMMANDS[words[0]])
+            COMMANDS[words[0]].declare(parser)
+            parser.parse(words[1:])
+        case "make":
+            assert re.search(rf"^{words[0]}:", (ROOT / "Makefile").read_text(), re.MULTILINE)
+        case "curl":
+            assert urlsplit(words[-1]).path in PAGES_SERVED
+        case "pip" | "pytest" | "python" | "python3":
+            pass  # These are the tutorial's and the README's, which tests/project/manual runs.
+        case _:
+            assert program in {".", "cd", "export", "kill", "mkdir"}, "say here how this is checked"

@@ -1,0 +1,23 @@
+"""Helpers that several test files use."""
+
+from pathlib import Path
+
+from bankd.server.node.peers.data_loss import KnownPeers
+from bankd.simulator.world.disk import SimDisk
+from bankd.simulator.world.random import Stream
+from bankd.storage.peer_starts import PeerStarts
+
+DATA = Path("n1")
+A, B = 0xA, 0xB
+
+
+def a_disk():
+    disk = SimDisk(Stream(1, "disk"))
+    disk.mkdir(DATA)
+    disk.fsync_dir(Path())
+    return disk
+
+
+def new_known_peers(disk=None, believed=None, told=None, ended=lambda peer: None):
+    words = [] if told is None else told
+    return KnownPeers(PeerStarts(disk or a_disk(), DATA), {} if believed is None else believed, words.append, ended)
