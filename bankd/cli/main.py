@@ -147,7 +147,7 @@ SIM: Final = Command(
 VERSION: Final = Command(
     "version",
     "Show the version of bankd.",
-    ("bankd version", "bankd --version"),
+    ("bankd version", "bankd version > version.txt"),
     lambda parser: None,
     version,
 )

@@ -3,6 +3,7 @@
 import errno
 import os
 import socket
+from types import SimpleNamespace
 
 import pytest
 
@@ -20,7 +21,7 @@ def no_sockets(monkeypatch):
         def bind(self, address):
             raise OSError(errno.EOPNOTSUPP, os.strerror(errno.EOPNOTSUPP))
 
-    monkeypatch.setattr(folder_socket, "socket", Unbindable)
+    monkeypatch.setattr(folder_socket, "socket", SimpleNamespace(**{**vars(socket), "socket": Unbindable}))
 
 
 def test_second_process_is_told_why_it_cannot_reach_the_host(folder, no_sockets):

@@ -89,12 +89,12 @@ def test_a_source_gives_no_more_than_its_cap(api, path, field):
 
 
 def test_a_hold_grows_and_captures_say_what_was_beyond_it(api):
-    api.post("holds", "ride", PAYMENT)
-    api.post("transactions", "more", {"legs": [{"kind": "extend", "hold": "ride", **PAYMENT, "never_expires": True}]})
-    assert api.post("extensions", "empty", {"hold": "ride"})[0] == 422
-    tip, late = [api.post("captures", key, {"hold": "ride", "amount": 205, "beyond_hold": True})[1] for key in "ab"]
-    assert (tip["beyond"], tip["hold"], late["beyond"], late["named_hold"]) == ("5", "ride", "205", "ride")
-    assert [row["kind"] for row in api.get("holds/ride")["rows"]] == ["hold", "extend", "capture"]
+    api.post("holds", "stay", PAYMENT)
+    api.post("transactions", "more", {"legs": [{"kind": "extend", "hold": "stay", **PAYMENT, "never_expires": True}]})
+    assert api.post("extensions", "empty", {"hold": "stay"})[0] == 422
+    tip, late = [api.post("captures", key, {"hold": "stay", "amount": 205, "beyond_hold": True})[1] for key in "ab"]
+    assert (tip["beyond"], tip["hold"], late["beyond"], late["named_hold"]) == ("5", "stay", "205", "stay")
+    assert [row["kind"] for row in api.get("holds/stay")["rows"]] == ["hold", "extend", "capture"]
 
 
 def test_a_capture_says_what_it_released_and_succeeds_if_that_cannot_be_read(api, monkeypatch):

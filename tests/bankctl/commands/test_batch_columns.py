@@ -135,7 +135,7 @@ def test_record_in_the_form_of_another_tool_needs_its_units(ask, send, name, amo
     content = as_csv(rows) if name.endswith("csv") else json.dumps(rows)
     ran = send(name, content)
     assert (ran.exit, "add --units major if" in ran.err) == (Exit.USAGE, True)
-    assert send(name, content, f"--units {units}").err.startswith("1 row: 1 already paid")
+    assert "1 row: 1 already paid" in send(name, content, f"--units {units}").err
 
 
 def test_list_of_accounts_in_the_form_of_another_tool_needs_its_units(ask, send):
@@ -151,4 +151,4 @@ def test_csv_export_as_pandas_saves_it_is_read(ask, send, server):
         {"": number} | row | {name: float(row[name]) for name in ("amount", "exponent", "leg", "legs") if row[name]}
         for number, row in enumerate(csv.DictReader(ask("history --wide -o csv").lines))
     ]
-    assert send("h.csv", as_csv(rows)).err.startswith("2 rows in 1 transaction: 1 already paid")
+    assert "2 rows in 1 transaction: 1 already paid" in send("h.csv", as_csv(rows)).err

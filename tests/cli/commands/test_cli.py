@@ -64,7 +64,7 @@ def test_every_help_ends_in_two_examples(capsys, words):
 def test_examples_in_every_help_can_be_typed():
     for command in COMMANDS.values():
         for example in command.examples:
-            name, *words = example.split(" | ")[0].split()[1:]
+            name, *words = re.split(" [|>] ", example)[0].split()[1:]
             parser = Parser(COMMANDS[name])
             COMMANDS[name].declare(parser)
             parser.parse(words)

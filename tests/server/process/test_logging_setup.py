@@ -230,6 +230,7 @@ def test_table_of_loggers_has_those_of_the_program():
         "bankd.backup",
         "bankd.client",
         "bankd.embedded",
+        "bankd.temporal.group_worker",
         "bankd.temporal.payments",
         "bankd.temporal.reconciliation",
     }

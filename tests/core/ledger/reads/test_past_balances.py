@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from bankd.core.ledger.filed import BalancesWanted
-from bankd.core.ledger.queries import ListAccounts, ListTransfers, SumBalances
+from bankd.core.ledger.queries import ListAccounts, SumBalances
 from bankd.core.ledger.reads import past_balances, sums
 from bankd.core.ledger.state import accounts
 from bankd.storage.replica import filed_balances
@@ -14,6 +14,7 @@ from bankd.types import BALANCE_MAX, NO_FLOOR, TransferStatus
 from tests.core.ledger.bank import Bank, create, stamp
 from tests.core.ledger.history_files import FiledLedger
 from tests.core.ledger.legs import currency, hold, open_, pay, submit
+from tests.core.ledger.reads import history_pages
 from tests.core.ledger.traffic import (
     ACCOUNTS,
     Traffic,
@@ -36,7 +37,7 @@ def replayed(plain, time_ns):
     opened = [one for one in plain.read(ListAccounts(limit=1000)).records if one.created_ns < time_ns]
     balances = Counter({one.account: one.initial_balance for one in opened})
     balances["@opening"] = -balances.total()
-    for row in plain.read(ListTransfers(limit=1000)).records:
+    for row in history_pages.listed(plain):
         if row.time_ns < time_ns and row.status is TransferStatus.COMMITTED_OK:
             balances[row.source] -= row.amount
             balances[row.target] += row.amount
@@ -184,7 +185,8 @@ def test_a_list_from_before_the_first_account_has_one_page(monkeypatch):
     assert not bank.ledger.read(ListAccounts(at_ns=stamp(1))).records
 
 
-def test_a_sum_stays_provisional_if_its_time_comes_between_its_steps():
+def test_a_sum_stays_provisional_if_its_time_comes_between_its_steps(monkeypatch):
+    monkeypatch.setattr(accounts, "FEW_ACCOUNTS", 0)
     bank = Bank()
     bank.apply(create("a", 9), *map(create, "bcdef"))
     query = SumBalances("b", at_ns=stamp(3))
