@@ -11,6 +11,7 @@ keep Temporal busy for much longer than the outage took.
 import asyncio
 import logging
 import random
+import time
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
@@ -44,6 +45,7 @@ RETRY: Final = RetryPolicy(initial_interval=timedelta(seconds=4), maximum_interv
 FIRST_TASK_EVENTS: Final = 3  # A longer history means that the first try may have run twice.
 GROUPS_AT_ONCE: Final = 2  # for a worker and a route. In a burst, more groups would all run out of time together.
 OUTAGE_PAUSE_S: Final = 1.0  # between two payments that test whether a cluster is back
+BACKLOG_S: Final = 60.0  # A group that was put off is tried again within this time.
 
 log = logging.getLogger(__name__)
 
@@ -112,6 +114,7 @@ async def _repeat(name: str, *arguments: object) -> Any:
 class _RouteState:
     turns: asyncio.Semaphore = attrs.field(factory=lambda: asyncio.Semaphore(GROUPS_AT_ONCE))
     outage: str = ""  # why a cluster has failed, until a payment is paid again
+    backlog_until_s: float = 0.0  # on the monotonic clock
 
 
 class GroupActivities:
@@ -121,6 +124,10 @@ class GroupActivities:
         self._clusters = clusters
         self._start_alone = start_alone
         self._routes = defaultdict[tuple[str, str, str], _RouteState](_RouteState)
+
+    def has_backlog(self, route: tuple[str, str, str]) -> bool:
+        """Return whether groups have lately waited for a cluster or for their turn. A stuck payment does not count."""
+        return route in self._routes and time.monotonic() < self._routes[route].backlog_until_s
 
     @activity.defn(name=ROUTE_CHECK)
     async def check_route(self, source_cluster: str, target_cluster: str, currency: str) -> bool:
@@ -141,6 +148,7 @@ class GroupActivities:
             async with asyncio.timeout(timeout_s / 2):
                 await route.turns.acquire()
         except TimeoutError:
+            route.backlog_until_s = time.monotonic() + BACKLOG_S
             raise _try_later(route.outage or "the worker is busy with earlier groups") from None
         try:
             tried = await self._try_all(payments, route, deadline)
@@ -163,7 +171,7 @@ class GroupActivities:
     async def _try_all(
         self, payments: list[Payment], route: _RouteState, deadline: float
     ) -> dict[Payment, Outcome | Exception]:
-        """During an outage, try one payment at a time. Each hold that stays open would soon get its own workflow."""
+        """During an outage, try one payment at a time, so that the others do not put money on hold in vain."""
         tried, rest = {}, list(payments)
         while rest and route.outage:
             payment = rest.pop(random.randrange(len(rest)))  # The first payment may be stuck for a reason of its own.
@@ -181,6 +189,7 @@ class GroupActivities:
         except (BankError, TimeoutError) as error:
             if _is_outage(error):
                 route.outage = _describe(error)
+                route.backlog_until_s = time.monotonic() + BACKLOG_S
             return error
         if "error" not in outcome:
             route.outage = ""

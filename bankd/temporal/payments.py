@@ -9,6 +9,7 @@ import asyncio
 import hashlib
 import json
 import logging
+import random
 from contextlib import suppress
 from datetime import timedelta
 from typing import Any, Final
@@ -24,7 +25,7 @@ from bankd.client import LINEARIZABLE, Transfer
 from bankd.client.toolkit.argument_types import IntLike, TextLike
 from bankd.client.toolkit.arguments import money, seconds, text
 from bankd.errors import BankError, Code, OutcomeUnknown, Refusal
-from bankd.temporal.clusters import Clusters, Payment
+from bankd.temporal.clusters import Clusters, Payment, parse_settlement_account
 from bankd.temporal.group_worker import (
     GroupActivities,
     GroupWorkflow,
@@ -42,6 +43,9 @@ ACTIVITY: Final = "bankd.step"
 STEP_TIMEOUT: Final = timedelta(seconds=10)  # After this time, another worker repeats a dead worker's step.
 # The number of attempts has no limit. They add no events to the workflow's history, so it stays small.
 RETRY: Final = RetryPolicy(initial_interval=timedelta(seconds=0.5), maximum_interval=timedelta(seconds=30))
+# While groups wait, nearly all open holds are theirs, and a workflow for each would take the time that they need to
+# catch up. So a worker resumes only this many holds of the route. It draws them, so that no hold is left out forever.
+RESUMED_IN_BACKLOG_MAX: Final = 5
 
 log = logging.getLogger(__name__)
 
@@ -159,7 +163,9 @@ class Payments:
 
         At its start and then every `resume_every_s` seconds, the worker restarts the workflow of each open hold, unless
         that workflow is running. So a payment finishes even if its caller is gone and its workflow was terminated or
-        lost. `options` are passed to two instances of `temporalio.worker.Worker`: one for single payments, and one for
+        lost. While groups of a direction and currency wait, it restarts only five of those holds each time.
+
+        `options` are passed to two instances of `temporalio.worker.Worker`: one for single payments, and one for
         groups. So a limit among the options counts for each.
         """
         if seconds("resume_every_s", resume_every_s) <= 0:
@@ -177,7 +183,7 @@ class Payments:
         )
         async with worker, group_worker:
             while True:
-                await asyncio.gather(*map(self._resume, self._clusters.banks))
+                await asyncio.gather(*(self._resume(name, groups) for name in self._clusters.banks))
                 await asyncio.sleep(resume_every_s)
 
     @activity.defn(name=ACTIVITY)
@@ -190,12 +196,15 @@ class Payments:
             category = ApplicationErrorCategory.BENIGN if error.retryable else ApplicationErrorCategory.UNSPECIFIED
             raise ApplicationError(str(error), type=error.reason, category=category) from None
 
-    async def _resume(self, name: str) -> None:
+    async def _resume(self, name: str, groups: GroupActivities) -> None:
         bank = self._clusters.banks[name]
         try:
             for account in [one async for one in self._clusters.iter_settlements(name) if one.incoming]:
-                async for listed in bank.iter_holds(account.account, read=LINEARIZABLE):
-                    hold = await bank.get_hold(listed.id)
+                hold_ids = [listed.id async for listed in bank.iter_holds(account.account, read=LINEARIZABLE)]
+                if groups.has_backlog((name, *parse_settlement_account(account.account))):
+                    hold_ids = random.sample(hold_ids, min(len(hold_ids), RESUMED_IN_BACKLOG_MAX))
+                for hold_id in hold_ids:
+                    hold = await bank.get_hold(hold_id)
                     if (
                         hold
                         and hold.held

@@ -214,6 +214,32 @@ async def test_outage_adds_no_events_and_few_holds_and_spares_other_clusters(wor
         assert len(world.started) < 30
 
 
+@on_asyncio
+async def test_few_holds_of_a_waiting_group_get_their_own_workflow(world, monkeypatch):
+    may_resume, has_resumed, resume = asyncio.Event(), asyncio.Event(), Payments._resume
+
+    async def resume_late(self, name, activities):
+        if name == "eu":
+            await may_resume.wait()
+            await resume(self, name, activities)
+            has_resumed.set()
+
+    monkeypatch.setattr(Payments, "_resume", resume_late)
+    async with world() as world:
+        for number in range(20):
+            await run_step(world.clusters, "hold", Payment(str(number), "eu:a", "us:a", 1, "EUR", "eu", "us"))
+        world.start_worker()
+        await world.cut_off_us()
+        calls = list(map(world.pay, range(20)))
+        await world.wait_stuck(0)
+        may_resume.set()
+        await has_resumed.wait()
+        assert sum(name.startswith("eu/") for name in world.started) == 5
+        world.down.clear()
+        await asyncio.gather(*calls)
+        assert await world.gains() == [-21, 21, 0]
+
+
 @pytest.mark.parametrize("ending", ["cancel", "terminate"])
 @on_asyncio
 async def test_group_that_is_ended_halfway_is_paid_for_its_callers(world, ending):
