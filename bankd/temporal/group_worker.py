@@ -15,7 +15,7 @@ import time
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any, Final, TypeVar
 
 import attrs
@@ -110,9 +110,36 @@ async def _repeat(name: str, *arguments: object) -> Any:
     return await workflow.execute_activity(name, args=arguments, start_to_close_timeout=timeout, retry_policy=RETRY)
 
 
+class _Turns:
+    """A semaphore that serves the oldest group first. In a plain queue, a group would lose its place at each retry."""
+
+    def __init__(self) -> None:
+        self._free = GROUPS_AT_ONCE
+        self._waiting_since: list[datetime] = []
+        self._changed = asyncio.Event()
+
+    async def acquire(self, since: datetime) -> None:
+        self._waiting_since.append(since)
+        try:
+            while not self._free or since > min(self._waiting_since):
+                await self._changed.wait()
+            self._free -= 1
+        finally:
+            self._waiting_since.remove(since)
+            self._wake_all()
+
+    def release(self) -> None:
+        self._free += 1
+        self._wake_all()
+
+    def _wake_all(self) -> None:
+        self._changed.set()
+        self._changed.clear()
+
+
 @attrs.define
 class _RouteState:
-    turns: asyncio.Semaphore = attrs.field(factory=lambda: asyncio.Semaphore(GROUPS_AT_ONCE))
+    turns: _Turns = attrs.field(factory=_Turns)
     outage: str = ""  # why a cluster has failed, until a payment is paid again
     backlog_until_s: float = 0.0  # on the monotonic clock
 
@@ -146,7 +173,7 @@ class GroupActivities:
         deadline = asyncio.get_running_loop().time() + timeout_s
         try:  # Each retry is work for Temporal, but a group that waited here forever would take room from other routes.
             async with asyncio.timeout(timeout_s / 2):
-                await route.turns.acquire()
+                await route.turns.acquire(since=activity.info().scheduled_time)
         except TimeoutError:
             route.backlog_until_s = time.monotonic() + BACKLOG_S
             raise _try_later(route.outage or "the worker is busy with earlier groups") from None

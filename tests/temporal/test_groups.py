@@ -1,6 +1,7 @@
 """Grouped payments between three banks in memory, through a real Temporal server."""
 
 import asyncio
+import dataclasses
 import itertools
 from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import timedelta
@@ -9,6 +10,8 @@ from functools import partial
 import pytest
 from temporalio.client import Client, Interceptor, OutboundInterceptor, WorkflowFailureError
 from temporalio.common import RetryPolicy
+from temporalio.exceptions import ApplicationError
+from temporalio.testing import ActivityEnvironment
 
 from bankd.embedded import open_bank_async
 from bankd.errors import (
@@ -23,8 +26,9 @@ from bankd.errors import (
     Unavailable,
 )
 from bankd.temporal import Clusters, Payment, Payments, group_worker, groups, reconcile
+from bankd.temporal.group_worker import GroupActivities
 from bankd.temporal.steps import run_step
-from tests.temporal.banks import Watched, on_asyncio
+from tests.temporal.banks import PAYMENT, Watched, on_asyncio, two_banks
 from tests.temporal.processes import GIVE_UP_S, failed_steps, wait_for
 
 pytestmark = [pytest.mark.tools, pytest.mark.processes, pytest.mark.xdist_group("temporal")]
@@ -238,6 +242,28 @@ async def test_few_holds_of_a_waiting_group_get_their_own_workflow(world, monkey
         world.down.clear()
         await asyncio.gather(*calls)
         assert await world.gains() == [-21, 21, 0]
+
+
+@on_asyncio
+async def test_oldest_group_has_the_next_turn_unless_it_has_given_up(monkeypatch):
+    monkeypatch.setattr(group_worker, "GROUPS_AT_ONCE", 1)
+    is_up = asyncio.Event()
+    async with two_banks() as banks:
+        activities = GroupActivities(banks.through(us=Watched(banks.us, lambda *_: is_up.wait())).clusters, None)
+
+        async def try_group(age_s, timeout_s=GIVE_UP_S):
+            temporal = ActivityEnvironment()
+            scheduled = temporal.info.scheduled_time - timedelta(seconds=age_s)
+            temporal.info = dataclasses.replace(temporal.info, scheduled_time=scheduled)
+            group = [PAYMENT.to_dict() | {"tx_id": str(age_s), "amount": "1"}]
+            [outcome] = await temporal.run(activities.try_group, group, timeout_s)
+            return int(outcome["index"]), age_s
+
+        tries = asyncio.gather(*map(try_group, [0, 1, 3, 2]))
+        with pytest.raises(ApplicationError, match="busy"):
+            await asyncio.create_task(try_group(4, timeout_s=0.01))
+        is_up.set()
+        assert [age_s for _, age_s in sorted(await tries)] == [0, 3, 2, 1]
 
 
 @pytest.mark.parametrize("ending", ["cancel", "terminate"])
