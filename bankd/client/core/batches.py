@@ -34,14 +34,18 @@ USUAL_PACE: Final = Pace()
 class Batch(Protocol[T]):
     """Writes of one kind that travel as one request."""
 
-    def validate(self) -> Refusal | None:
-        """Return why it cannot be sent, or None."""
-
     def call(self) -> ClientCall[list[T]]:
         """Return the call for this batch. Its result is a list, usually with one result for each write."""
 
     def failed(self, error: BankError) -> list[T]:
         """Return the results of writes that all failed with `error`. Each OutcomeUnknown names its own write's id."""
+
+
+class JoinedRows(Batch[T], Protocol[T]):
+    """A batch of single writes. Unlike other batches, it may be invalid."""
+
+    def validate(self) -> Refusal | None:
+        """Return why it cannot be sent, or None."""
 
 
 @attrs.define(eq=False)
@@ -52,7 +56,7 @@ class BatchRow(Pending[T]):
     since: int = CLUSTER_VERSION_FIRST  # the cluster version that its fields need
 
     @classmethod
-    def batch(cls, rows: Sequence[Self]) -> Batch[T]:
+    def batch(cls, rows: Sequence[Self]) -> JoinedRows[T]:
         """Return the rows of many callers as one batch."""
         raise NotImplementedError
 

@@ -19,7 +19,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final, cast
 
-from bankd.client.core.batches import AnyRow, Batch
+from bankd.client.core.batches import AnyRow, JoinedRows
 from bankd.client.core.pending import ClientCall, Request
 from bankd.errors import Refusal
 from bankd.types import BATCH_TRANSFERS_MAX
@@ -126,7 +126,7 @@ def rows_after(refusal: Refusal, request: Request) -> int | None:
     return (rows + 1) // 2 if is_too_large else None
 
 
-def _batch_of(rows: Sequence[AnyRow]) -> Batch[Any]:
+def _batch_of(rows: Sequence[AnyRow]) -> JoinedRows[Any]:
     return rows[0].batch(rows)
 
 

@@ -42,9 +42,6 @@ class Opening:
     command: CreateAccount
     _lone: ClientCall[Account]
 
-    def validate(self) -> None:
-        return None
-
     def call(self) -> ClientCall[list[Account | BankError]]:
         lone = self._lone
         return ClientCall(lone.method, lone.body, self._decode, lone.idempotency_key, write=True)

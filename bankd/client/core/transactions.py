@@ -120,9 +120,6 @@ class LegBatch:
     def command(self) -> commands.SubmitTransactions:
         return self._sent.command
 
-    def validate(self) -> None:
-        return None
-
     def call(self) -> ClientCall[list[Transfer]]:
         sent = self._sent.call()
         return ClientCall(sent.method, sent.body, self._decode, write=True, features=sent.features)

@@ -37,10 +37,10 @@ async def send_row(
 
 
 async def _send_if_recorded(client: Client, row: BatchRow[T], limit_s: float) -> T:
-    left_s, batch = countdown(client, limit_s), cast("Writes[T]", row.batch([row]))
+    left_s, batch = countdown(client, limit_s), row.batch([row])
     if (refusal := batch.validate()) is not None:
         raise InvalidArgument(refusal)
-    if (failure := await _check(client, batch, limit_s)) is not None:
+    if (failure := await _check(client, cast("Writes[T]", batch), limit_s)) is not None:
         return batch.failed(failure)[0]
     return await client._driver.run_row(row, left_s())
 

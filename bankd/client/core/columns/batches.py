@@ -42,9 +42,6 @@ class DatedBatch:
     def command(self) -> SubmitTransactions:
         return self._sent.command
 
-    def validate(self) -> None:
-        return None
-
     def call(self) -> ClientCall[list[TransfersDone | BankError]]:
         sent = self._sent.call()
         return ClientCall(sent.method, sent.body, self._decode, write=True, features=sent.features)
@@ -94,9 +91,6 @@ class ColumnBatch:
     @property
     def command(self) -> SubmitTransfers:
         return self.transfers.command
-
-    def validate(self) -> None:
-        return None
 
     def call(self) -> ClientCall[list[Answer]]:
         return self.transfers.call_with(lambda done: [done])
