@@ -370,16 +370,16 @@ class GetRowsRequest(_message.Message):
     def __init__(self, ids: _Optional[_Iterable[str]] = ..., listed: _Optional[_Iterable[str]] = ..., hold_ids: _Optional[_Iterable[str]] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ...) -> None: ...
 
 class GetRowsResponse(_message.Message):
-    __slots__ = ("rows", "holds", "sees_all", "index")
+    __slots__ = ("rows", "holds", "read_prefixes", "index")
     ROWS_FIELD_NUMBER: _ClassVar[int]
     HOLDS_FIELD_NUMBER: _ClassVar[int]
-    SEES_ALL_FIELD_NUMBER: _ClassVar[int]
+    READ_PREFIXES_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     rows: _containers.RepeatedCompositeFieldContainer[_ledger_pb2.Transfer]
     holds: _containers.RepeatedCompositeFieldContainer[HoldWithRows]
-    sees_all: bool
+    read_prefixes: _containers.RepeatedScalarFieldContainer[str]
     index: int
-    def __init__(self, rows: _Optional[_Iterable[_Union[_ledger_pb2.Transfer, _Mapping]]] = ..., holds: _Optional[_Iterable[_Union[HoldWithRows, _Mapping]]] = ..., sees_all: bool = ..., index: _Optional[int] = ...) -> None: ...
+    def __init__(self, rows: _Optional[_Iterable[_Union[_ledger_pb2.Transfer, _Mapping]]] = ..., holds: _Optional[_Iterable[_Union[HoldWithRows, _Mapping]]] = ..., read_prefixes: _Optional[_Iterable[str]] = ..., index: _Optional[int] = ...) -> None: ...
 
 class HoldWithRows(_message.Message):
     __slots__ = ("record", "rows")

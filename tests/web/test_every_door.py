@@ -9,6 +9,7 @@ import trio
 
 from bankd.books import reconcile
 from bankd.client import NO_FLOOR, BankClient, SyncBankClient, legs
+from bankd.client.payments.reader import PaymentReader
 from bankd.errors import NotAllowed
 from tests.bankctl.harness import bankctl
 from tests.client.payments.shop import TOTALS, run_job
@@ -121,6 +122,31 @@ def test_undo_of_a_tenant_is_whole_even_if_each_step_of_its_scan_runs_out_of_tim
         )
     assert totals(plan.payments) == [*TOTALS.items()]
     assert steps.count("search") > 3
+
+
+def test_undo_of_a_tenant_by_label_reads_only_the_matches(url, monkeypatch):
+    looked_up, read_rows = set(), PaymentReader.read
+
+    async def noting(reader, rows, **options):
+        looked_up.update(reader.rows)
+        await read_rows(reader, rows, **options)
+
+    monkeypatch.setattr(PaymentReader, "read", noting)
+    with client(url, "acme") as bank:
+        plan = bank.plan_undo(labels={"job": "7"}, prefix="acme:")
+        assert looked_up & {"lone", "other"} == {"lone"}
+        scanned = bank.plan_undo(labels={"job": "7"}, prefix="acme:", since=date(2020, 1, 1))
+        assert "other" in looked_up
+    assert (totals(plan.payments), totals(plan.left_out)) == (totals(scanned.payments), totals(scanned.left_out))
+
+
+@pytest.mark.parametrize("prefix", ["ac", "acme:", "acme:shop"])  # The hold of "bill" does not name the shop.
+def test_pages_of_a_tenant_by_label_have_each_payment_once(url, prefix):
+    with client(url, "acme") as bank:
+        pages = [bank.list_payments(labels={"job": "7"}, prefix=prefix, limit=1)]
+        while token := pages[-1].next_page_token:
+            pages.append(bank.list_payments(labels={"job": "7"}, prefix=prefix, limit=1, page_token=token))
+    assert sorted(totals(one for page in pages for one in page.payments)) == sorted(TOTALS.items())
 
 
 def test_reader_may_plan_but_not_undo(url):

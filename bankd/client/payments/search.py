@@ -7,7 +7,10 @@ that, because the text may be on a header, on the leg of another account, or on 
 
 A *search by text* asks the node for the rows of the whole bank that have the text, whatever their kind. A matching hold
 leads to its captures. A capture in the period may have a hold before the period, so those holds are listed last.
-This way is much faster, but it has no balances, and tenants may not take it (K49).
+This way is much faster, but it has no balances.
+
+A tenant may search only the rows of a prefix (K49), and no header is among them. That is enough for labels, which each
+leg inherits. But the prefix must cover all accounts of the tenant, or a matching hold could be outside it.
 """
 
 import re
@@ -42,13 +45,14 @@ STEP_PAYMENTS_MIN: Final = 4  # Some candidates are captured holds, and a furthe
 STEP_LEGS_MAX: Final = 2 * LEGS_MAX  # A thousand payments of a thousand legs each would take minutes.
 
 # The numbers of a cursor, the token of the node, the last id in hexadecimal, and a checksum.
-_TOKEN: Final = re.compile(r"(p_([0-2](?:_[0-9]{1,19}){5})_([0-9a-z.-]{0,99})_((?:[0-9a-f]{2}){0,999}))_([0-9a-f]{8})")
+_TOKEN: Final = re.compile(r"(p_([0-3](?:_[0-9]{1,19}){5})_([0-9a-z.-]{0,99})_((?:[0-9a-f]{2}){0,999}))_([0-9a-f]{8})")
 
 
 class Stage(IntEnum):
     SCAN = 0
     BY_TEXT = 1
     EARLIER_HOLDS = 2
+    BY_LABELS_IN_PREFIX = 3
 
 
 @attrs.define
@@ -120,10 +124,10 @@ class Search:
         cursor = Cursor(until_index=whole("until_index", conditions.get("until_index", 0)))
         search = cls(client, selection, mode, left_s, cursor)
         if selection.account:
-            if (selection.texts.reference or selection.texts.labels) and await search._sees_all_accounts():
+            if (selection.texts.reference or selection.texts.labels) and await search._read_prefixes() == ():
                 await search._narrow_period()
-        elif selection.texts and (not selection.prefix or await search._sees_all_accounts()):
-            cursor.stage = Stage.BY_TEXT
+        elif selection.texts:
+            cursor.stage = await search._first_stage()
         return search
 
     async def next_page(self, limit: int, search_s: float = inf) -> PaymentsPage:
@@ -149,10 +153,22 @@ class Search:
         token = "" if self.is_done else self.cursor.encode(self.selection)
         return PaymentsPage(tuple(found), token, self._index, bool(token) and len(found) < limit, self._reached_ns)
 
-    async def _sees_all_accounts(self) -> bool:
-        """Ask first, because a node logs each call that it denies to a tenant."""
+    async def _first_stage(self) -> Stage:
+        """Choose how to find texts in the bank or in a prefix."""
+        selection = self.selection
+        own = await self._read_prefixes() if selection.prefix else ()
+        if own == ():
+            return Stage.BY_TEXT
+        covers_tenant = own is not None and all(one.startswith(selection.prefix) for one in own)
+        # With `since`, the node would have to scan all of the earlier history for holds, however short the period.
+        if covers_tenant and selection.texts.rarest.labels and not selection.since_ns:
+            return Stage.BY_LABELS_IN_PREFIX
+        return Stage.SCAN
+
+    async def _read_prefixes(self) -> tuple[str, ...] | None:
+        """Ask first, because a node logs each call that it denies to a tenant. Return None if the node is too old."""
         found, _ = await run(self.client, calls.get_rows(GetRows(), self.mode), self.left_s())
-        return found is not None and found.sees_all
+        return None if found is None else found.read_prefixes
 
     async def _narrow_period(self) -> None:
         """If few payments of the bank have the reference or the labels, scan the account only at their times."""
@@ -173,7 +189,8 @@ class Search:
         if cursor.until_ns:
             conditions |= Conditions(since=cursor.since_ns or None, until=cursor.until_ns)
         if cursor.stage != Stage.SCAN:
-            conditions |= Conditions(kinds=KINDS_WITH_TEXTS, prefix="", amount_min=None, amount_max=None)
+            prefix = selection.prefix if cursor.stage == Stage.BY_LABELS_IN_PREFIX else ""
+            conditions |= Conditions(kinds=KINDS_WITH_TEXTS, prefix=prefix, amount_min=None, amount_max=None)
             conditions |= selection.texts.rarest.conditions
         if cursor.stage == Stage.EARLIER_HOLDS:
             headers = [] if conditions["labels"] else [LegKind.TRANSACTION]  # Each leg has the labels of its header.

@@ -488,7 +488,7 @@ class Ledger:
             query.progress["holds"] = find_holds(self._transfers, query, self._time_at(clock_ns))
         if (wanted := self._unread_by_read(query.ids, AS_FOR_ENTRY)) is not None:
             return wanted
-        return RowsFound(find_rows(self._transfers, query), query.progress.pop("holds"), sees_all=not query.within)
+        return RowsFound(find_rows(self._transfers, query), query.progress.pop("holds"), query.within)
 
     def _read_page(self, query: ListTransfers | ListChanges) -> Answer | PageWanted:
         if not self._marks.fits(query):

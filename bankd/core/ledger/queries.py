@@ -317,7 +317,7 @@ class HoldFound:
 class RowsFound:
     rows: tuple[TransferRecord, ...]  # without `reversals`
     holds: tuple[HoldFound, ...]
-    sees_all: bool  # the reader is no tenant
+    read_prefixes: tuple[str, ...]  # of the reader, if it is a tenant
 
 
 @attrs.frozen
