@@ -89,6 +89,7 @@ def test_expiry_counts_from_the_extension_and_never_comes_earlier(client, server
         ([legs.update("card", ceiling=455), beyond("h", 456)], errors.CeilingExceeded, "room for 5 .* 6 needed"),
         ([legs.extend("never", 1, **H)], errors.HoldNotOpen, "hold never was not open"),
         ([legs.extend("h", 1, **H)] * 101, errors.TooManyHoldExtensions, "leg 101 of 101: hold h had 100 extensions"),
+        ([legs.extend("h", 1, source="ann", target="nobody")], errors.InvalidAccount, "nobody"),
         ([legs.extend("h", **H)], errors.InvalidArgument, "an amount, an expiry, or both"),
         ([legs.extend("h", -1, expires_in=NEVER, **H)], errors.InvalidArgument, "amount"),
     ],
@@ -149,3 +150,11 @@ def test_lists_have_extensions_only_on_request(client):
     client.extend_hold("h", 1, tx_id="more")
     assert [row.tx_id for row in client.iter_transfers("ann", kinds=["hold", "capture"])] == ["h"]
     assert [row.tx_id for row in client.iter_transfers("ann", kinds=list(LegKind))] == ["h", "more"]
+
+
+def test_later_page_of_accounts_leaves_out_an_extension_that_came_after_the_first(client, monkeypatch):
+    monkeypatch.setattr("bankd.client.account_operations.PAGE_RECORDS_MAX", 1)
+    accounts = client.iter_accounts()
+    assert next(accounts).held == 450
+    client.extend_hold("h", 60)
+    assert next(accounts).incoming == 450

@@ -1,9 +1,11 @@
 """Calls of operators: which node gets them, what is known of members, and snapshots."""
 
+import attrs
 import pytest
 
+from bankd.client.core.cluster_calls import check_members, check_programs
 from bankd.errors import BankError, DeadlineExceeded, SnapshotNotFound, Unavailable
-from bankd.status import NodeStatus
+from bankd.status import MemberStatus, NodeStatus
 from bankd.types import LINEARIZABLE, LogIndex, TimeNs
 from bankd.wire.methods import Method
 from bankd.wire.operator_calls import ReadSnapshot, TriggerSnapshot
@@ -35,6 +37,24 @@ async def test_call_reaches_the_node_that_it_names(connect):
             assert (await client.cluster.transfer_leader("n2")).leader_id == "n2"
             with pytest.raises(BankError, match="n1 runs bankd"):
                 await client.cluster.upgrade()
+
+
+@pytest.mark.parametrize(
+    ("programs", "second", "reason"),
+    [
+        ({"n1": 3, "n2": 2}, {"connected": True}, "PROGRAM_TOO_OLD"),
+        ({"n1": 2}, {"connected": True}, "MEMBER_NOT_CONNECTED"),
+        ({"n1": 3, "n2": 3}, {"connected": False}, "MEMBER_NOT_CONNECTED"),
+        ({"n1": 3, "n2": 3}, {"connected": True, "change": "leaving"}, "CHANGE_IN_PROGRESS"),
+    ],
+)
+def test_check_before_an_upgrade_names_the_member_that_is_in_the_way(client, programs, second, reason):
+    members = MemberStatus("n1", "", voter=True), MemberStatus("n2", "", voter=True, **second)
+    status = attrs.evolve(client.cluster.node_status(), members=members, cluster_version=2)
+    statuses = [attrs.evolve(status, node_id=node, cluster_version_max=reads) for node, reads in programs.items()]
+    with pytest.raises(BankError) as refused:
+        check_members(statuses, check_programs(statuses))
+    assert (refused.value.reason, refused.value.metadata["nodes"]) == (reason, "n2")
 
 
 # Statuses

@@ -23,7 +23,7 @@ from bankd.client import (
     Transfer,
     TransfersPage,
 )
-from bankd.client.results import new_transfer
+from bankd.client.results import Rollback, new_transfer
 from bankd.errors import Code, InsufficientFunds, Refusal
 from bankd.status import ClockStatus, DigestReport
 from bankd.types import LINEARIZABLE, LogIndex, TransferStatus
@@ -185,3 +185,11 @@ def test_repr_has_only_the_fields_that_say_something(bank):
     assert repr(bank.get_account("ann")).startswith("Account(account='ann', balance=0, initial_balance=100, ")
     assert repr(bank.list_currencies()[0]) == "Currency(code='', exponent=2, is_default=True)"
     assert "floor" not in repr(bank.get_account("ann")) + repr(bank.trial_balance())
+
+
+@pytest.mark.parametrize(("may_have_missed", "advice"), [(False, "undo what was done"), (True, "read again")])
+def test_rollback_says_what_is_lost_and_what_to_do(may_have_missed, advice):
+    rollback = Rollback("7.0", may_have_missed)
+    assert "after 7.0 are lost" in str(rollback)
+    assert advice in str(rollback)
+    assert rollback.to_dict() == {"last_position": "7.0", "may_have_missed": may_have_missed}

@@ -157,3 +157,16 @@ def test_an_older_node_is_not_asked(version, groups):
         with pytest.raises(BankError) as raised:
             bank.turnover("2036-11", groups=groups)
         assert (raised.value.reason, server.requests) == ("PROGRAM_TOO_OLD", [])
+
+
+def test_balances_by_value_date_are_whole_if_they_need_several_pages(bank, monkeypatch):
+    def balances():
+        return [
+            (one.account, one.balance) for one in bank.trial_balance(at=date(2036, 12, 1), by="value-date").accounts
+        ]
+
+    whole = balances()
+    assert ("wallet:bob", 70) in whole
+    monkeypatch.setattr("bankd.client.turnover.PAGE_RECORDS_MAX", 2)
+    monkeypatch.setattr("bankd.client.account_operations.PAGE_RECORDS_MAX", 2)
+    assert balances() == whole

@@ -97,6 +97,23 @@ def test_undecided_rows_are_sent_again_with_the_ids_of_the_result(bank, faulty_b
     assert bank.get_balance("bob").balance == 20
 
 
+@pytest.mark.bank(seed=1)
+@pytest.mark.parametrize("as_columns", [True, False])
+def test_dated_rows_whose_answer_is_lost_name_their_ids_and_are_paid_once(bank, faulty_bank, as_columns):
+    def send():
+        if as_columns:
+            return faulty_bank.transfer_columns("ann", "bob", [5, 5], tx_ids=ids, value_dates=[day, day]).transfers()
+        return faulty_bank.transfer_many([TransferRequest("ann", "bob", 5, id_, value_date=day) for id_ in ids])
+
+    ids, day = ["one", "two"], date(2020, 2, 3)
+    bank.create_account("ann", initial_balance=100)
+    bank.create_account("bob")
+    faulty_bank.faults.lose_answer()
+    assert [(type(one.error), one.error.tx_id) for one in send()] == [(OutcomeUnknown, id_) for id_ in ids]
+    assert [(one.ok, one.repeated, one.value_date) for one in send()] == [(True, True, day)] * 2
+    assert bank.get_balance("bob").balance == 10
+
+
 async def test_async_fixture_takes_columns(async_bank):
     tx_ids = async_bank.make_tx_ids(2)
     done = await async_bank.transfer_columns("ann", "bob", [1, 2], tx_ids=tx_ids)

@@ -5,6 +5,7 @@ from datetime import UTC, date, datetime
 import pytest
 
 from bankd.client import NO_FLOOR, legs
+from bankd.errors import OutcomeUnknown
 from tests.client.payments.shop import THROUGH_HOLDS, TOTALS, run_job
 
 
@@ -62,3 +63,16 @@ def test_selection_that_is_empty_or_too_wide_is_refused(bank):
     for selection in {}, {"caller": "job"}, {"prefix": "a"}, {"labels": {}}, {"reference": "", "labels": {"job": "7"}}:
         with pytest.raises(ValueError, match=r"needs a selection|is empty"):
             bank.plan_undo(**selection)
+
+
+@pytest.mark.bank(seed=1)
+def test_undo_stops_at_a_lost_answer_and_the_same_plan_pays_back_the_rest(bank, faulty_bank, monkeypatch):
+    monkeypatch.setattr("bankd.client.payments.undo.LEGS_MAX", 2)
+    run_job(bank)
+    plan, before = bank.plan_undo(reference="run-7"), bank.get_balance("ann").balance
+    faulty_bank.faults.lose_answer()
+    with pytest.raises(OutcomeUnknown):
+        faulty_bank.undo(plan)
+    assert bank.get_balance("ann").balance == before + TOTALS["order"]
+    assert ids(one.payment for one in bank.undo(plan).reversed) == ["split", "lone"]
+    assert bank.get_balance("ann").balance == before + plan.totals[""]

@@ -118,6 +118,34 @@ def test_the_next_base_stores_a_deleted_history_file_again(archive, old_bank):
     assert archive.run("check --replay").exit is Exit.OK
 
 
+@pytest.mark.parametrize("part", [-2, -1])
+def test_a_restore_skips_no_missing_log_object(archive, part):
+    name = archive.log()[part]
+    archive.spoil(name, "missing")
+    assert int(LAST_MOMENT.search(refusal_of(archive))[3]) == index_in(name) - 1
+
+
+def test_without_a_sound_base_the_refusal_says_what_is_left(archive, moments):
+    first, second, third = archive.bases()
+    archive.spoil(first, "changed")
+    archive.spoil(second, "changed")
+    assert int(LAST_MOMENT.search(refusal_of(archive, f"--index {moments[1].log_index}"))[3]) == index_in(third)
+    archive.spoil(third, "changed")
+    assert "no other moment can be restored" in refusal_of(archive)
+
+
+def test_a_sound_object_under_the_name_of_another_is_damage(archive, moments):
+    for first, second, *_ in (archive.bases(), archive.log()):
+        archive.store.replace(second, archive.store.get(first))
+        assert re.search(rf"{second} is damaged: expected the \w+ of this name", faults_of(archive))
+    assert archive.digest() == moments[-1].digest
+
+
+def test_an_object_of_zeros_is_damage_although_its_checksum_fits(archive, moments):
+    archive.store.replace(CURRENT, bytes(8))
+    assert "not zeros" in warnings_of(archive, moments[-1])
+
+
 def test_a_bad_base_hides_no_damage_of_the_log_after_it(archive):
     names = archive.bases()[1], archive.log()[4], archive.log()[5]
     for name in names:
