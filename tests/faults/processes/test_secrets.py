@@ -72,6 +72,7 @@ backup list {folder}/archive
 backup check {folder}/archive
 backup extract {folder}/archive {folder}/moment.snap --force
 backup prune {folder}/archive --keep 30d
+backup keep {folder}/archive 1
 report turnover --month 2026-01
 report balance-sheet --month 2026-01 --chart chart.toml
 report income --month 2026-01 --chart chart.toml
