@@ -23,6 +23,7 @@ TOOLS = (
     "jsonschema-rs",
     "pandas",
     "pytest",
+    "pytest-timeout",
     "pytest-trio",
     "pytest-xdist",
     "xlsxwriter",
