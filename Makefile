@@ -203,6 +203,7 @@ performance: $(STAMP)  ## measure the figures of docs/performance.md and bench/R
 	$(PY) -m bench.compare.grpc_load $(FIGURES)
 	$(PY) -m bench --rounds 2 $(FIGURES)
 	$(PY) -m bench --tls --rounds 2 $(FIGURES)
+	$(PY) -m bench.readme
 
 # Seeds are drawn unless FROM says where to begin; SEEDS and HOURS both end it, whichever comes first. IN_PROCESS ignores HOURS.
 # A seed that fails becomes a test: docs/testing.md, "Keep a regression".

@@ -6,6 +6,7 @@ import pytest
 
 from bench.harness.page import END, publish, start, with_figures
 from bench.harness.table import markdown, number
+from bench.readme import renewed
 from tests import ROOT
 
 PAGE = """\
@@ -59,6 +60,12 @@ def test_no_page_changes_if_a_place_or_a_column_is_missing(tmp_path, command, se
     with pytest.raises(ValueError, match=error):
         publish(list(pages), command, MEASURED)
     assert {page: page.read_text() for page in pages} == pages
+
+
+def test_the_readme_has_the_figures_that_were_measured():
+    readme = (ROOT / "README.md").read_text()
+    performance = (ROOT / "docs" / "performance.md").read_text()
+    assert readme == renewed(readme, performance), "run `python -m bench.readme`"
 
 
 def test_every_command_of_make_performance_has_a_place_in_the_pages_that_it_is_given():
