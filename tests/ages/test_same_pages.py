@@ -162,7 +162,7 @@ def test_pages_of_rows_are_the_same_and_right_and_only_a_scan_has_a_short_one(si
     everything = queries.ListTransfers(kinds=tuple(LegKind), limit=1000)
     rows = [row for page in pages_of(sizes, everything, ()) for row in page.records]
     rows = [row for row in rows if not within or sees_row(within, row)]
-    for _ in range(200):
+    for _ in range(200 if len(rows) < 500 else 60):  # A scan of the long history has dozens of pages.
         monkeypatch.setattr(history, "MERGED_ACCOUNTS_MAX", random.choice([2, 100]))
         account, asked = random.choice([None, None, "a:0", "a:3", "a:7"]), some_of(random, CONDITIONS, 0.15)
         asked |= {"prefix": "a:"} if within and account is None else {}
