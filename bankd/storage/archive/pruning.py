@@ -82,8 +82,9 @@ def _newest_entry_ns(catalog: Catalog, timeline: Timeline) -> Work[int]:
 
 
 def _plan_cut(catalog: Catalog, timeline: Timeline, cutoff_ns: int) -> Work[Deletion]:
-    kept = timeline.bases[0]
-    for index in timeline.bases[1:]:
+    """Cut only at a base from before the cutoff. Beside a newer one, a second shipper may yet store an earlier base."""
+    kept = None
+    for index in timeline.bases:
         try:
             header = yield from catalog.base_header(timeline.number, index)
         except ArchiveDamaged:
@@ -91,6 +92,8 @@ def _plan_cut(catalog: Catalog, timeline: Timeline, cutoff_ns: int) -> Work[Dele
         if header.time_ns > cutoff_ns:
             break
         kept = index
+    if kept is None:
+        return Deletion(timeline.number, timeline.bases[0], (), ())
     log_objects = yield from catalog.log_objects(timeline.number)
     # The object with the base's own entry stays, because it may also have the entries after it.
     needless = log_objects[: max(bisect_right(log_objects, kept) - 1, 0)]

@@ -90,6 +90,11 @@ def test_every_moment_that_is_offered_is_one_that_the_bank_had(seeds, monkeypatc
     assert run_seeds(run_history, seeds).keys() >= {"fails", "answer lost", "late", "deleted", "gap", "fork", "restore"}
 
 
+def test_a_prune_spares_the_log_of_an_earlier_base_that_is_still_on_its_way(monkeypatch):
+    shrink_limits(monkeypatch)
+    assert run_history(2064)["first"]
+
+
 if __name__ == "__main__":
     shrink_limits(pytest.MonkeyPatch())
     print(dict(run_seeds(run_history, range(*map(int, sys.argv[1:])))))
