@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 import attrs
 
+from bankd.backup.new_cluster import base_index_after
 from bankd.core.ledger.filed import HistoryFile, RowKind
 from bankd.core.ledger.queries import FirstAccount, LogPage
 from bankd.core.raft.messages import EntryType
@@ -107,7 +108,7 @@ class Bank:
         return Bank(self.world, dict(self.log))
 
     def restored(self, index, step):
-        return Bank(self.world, {step * INDEX_STEP: self.log[index]})
+        return Bank(self.world, {max(step * INDEX_STEP, base_index_after(index)): self.log[index]})
 
     def read_log(self, after):
         head = self.index, self.log[self.index].digest, self.world.now_ns, self.index % INDEX_STEP, self.first_account
