@@ -3,7 +3,7 @@
 PYTEST_DONT_REWRITE: without this word, pytest warns if the package was imported before its plugin is loaded.
 """
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"
 __all__ = ["import_history", "open_bank", "open_bank_async"]
 
 TYPE_CHECKING = False  # Type checkers take this name as true. Importing `typing` would slow down every command.

@@ -17,6 +17,7 @@ from tests import ROOT
 
 COMMIT = "2fe6bbd61fb317f265a97517ddd456a112c4a3b6"
 EARLY_COMMIT = "526aefc54bddb7788a860d2400ebcae3ed382ea3"
+COMMIT_0_5_0 = "b0886cb3a52c1ae439fcfbc70f0743a4cf41c4f9"
 COMMIT_0_4_0 = "d8e54c15e3e2bfef5c1c6aeb69af4d14e8b478b1"
 COMMIT_0_3_0 = "3e8902f714542512617225566d969b77b9003ed3"
 COMMIT_0_2_0 = "0dc212e365eaca1d34d486517b7d0c69f191703a"
@@ -85,6 +86,12 @@ def release_0_3_0(tmp_path_factory):
 def release_0_4_0(tmp_path_factory):
     """Release 0.4.0, which writes cluster version 11."""
     return unpack(tmp_path_factory.mktemp("release-0.4.0"), COMMIT_0_4_0)
+
+
+@pytest.fixture(scope="session")
+def release_0_5_0(tmp_path_factory):
+    """Release 0.5.0, which writes cluster version 12."""
+    return unpack(tmp_path_factory.mktemp("release-0.5.0"), COMMIT_0_5_0)
 
 
 def unpack(directory, commit=COMMIT):
