@@ -80,10 +80,10 @@ $(MODULES): $(TYPESCRIPT)/package-lock.json
 	cd $(TYPESCRIPT) && { $(NPM_CI) --prefer-offline --silent || $(NPM_CI); }
 	@touch $@
 
-docs: $(STAMP)  ## generate docs/configuration.md from the config classes, docs/bankctl.md and docs/bankd.md from the commands, docs/python-api.md from the docstrings, and the routes in docs/web.md
-	$(PY) -c 'from pathlib import Path; from bankd.base.config.render import reference_page; Path("docs/configuration.md").write_text(reference_page())'
-	$(PY) -m tests.project.bankctl_page > docs/bankctl.md
-	$(PY) -m tests.project.bankd_page > docs/bankd.md
+docs: $(STAMP)  ## generate docs/reference/configuration.md from the config classes, docs/reference/bankctl.md and docs/reference/bankd.md from the commands, docs/reference/python-api.md from the docstrings, and the routes in docs/guide/http.md
+	$(PY) -c 'from pathlib import Path; from bankd.base.config.render import reference_page; Path("docs/reference/configuration.md").write_text(reference_page())'
+	$(PY) -m tests.project.bankctl_page > docs/reference/bankctl.md
+	$(PY) -m tests.project.bankd_page > docs/reference/bankd.md
 	$(PY) -m tests.project.python_page
 	$(PY) -m tests.web.routes_table
 
@@ -176,9 +176,9 @@ bench: $(STAMP)  ## the figures, as tables: the cluster, TLS, stalls of the even
 bench-peers: $(STAMP)  ## the same work on PostgreSQL, etcd and this project; ROWS=one-caller,reads ROUNDS=5 SECONDS=2 choose
 	$(PY) -m bench.compare.peers $(if $(ROWS),--rows $(ROWS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SECONDS),--seconds $(SECONDS))
 
-FIGURES := --page docs/performance.md bench/README.md
+FIGURES := --page docs/reference/performance.md bench/README.md
 
-performance: $(STAMP)  ## measure the figures of docs/performance.md and bench/README.md again, and write them there (about an hour, on a quiet machine)
+performance: $(STAMP)  ## measure the figures of docs/reference/performance.md and bench/README.md again, and write them there (about an hour, on a quiet machine)
 	$(PY) -m bench.compare.peers --rounds 3 --history 2 $(FIGURES)
 	$(PY) -m bench.compare.old_bank $(FIGURES)
 	$(PY) -m bench.compare.embedded $(FIGURES)
@@ -206,7 +206,7 @@ performance: $(STAMP)  ## measure the figures of docs/performance.md and bench/R
 	$(PY) -m bench.readme
 
 # Seeds are drawn unless FROM says where to begin; SEEDS and HOURS both end it, whichever comes first. IN_PROCESS ignores HOURS.
-# A seed that fails becomes a test: docs/testing.md, "Keep a regression".
+# A seed that fails becomes a test: docs/internals/testing.md, "Keep a regression".
 campaign: $(STAMP)  ## run fresh seeds until SEEDS=1000 or HOURS=2 are over; FROM=seed; MESH=1: meshes; IN_PROCESS=1: nodes and clients in one process
 	$(if $(IN_PROCESS),$(PY) -m tests.faults.in_process $(or $(FROM),$$(date +%s)) $(or $(SEEDS),100),.venv/bin/bankd sim \
 		$(if $(MESH),--mesh) $(if $(FROM),--from $(FROM)) $(if $(SEEDS),--count $(SEEDS)) $(if $(HOURS),--hours $(HOURS)))

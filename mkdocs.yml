@@ -35,60 +35,60 @@ nav:
   - Contents: docs/index.md
   - Use:
       - Tutorial: docs/tutorial.md
-      - Python guide: docs/python.md
-      - Recipes: docs/recipes.md
-      - Issue cards: docs/cards.md
-      - Embedded: docs/embedded.md
-      - Test your code: docs/test-your-code.md
+      - Python guide: docs/guide/python.md
+      - Recipes: docs/recipes/payments.md
+      - Issue cards: docs/recipes/cards.md
+      - Embedded: docs/guide/embedded.md
+      - Test your code: docs/guide/testing.md
       - A marketplace: examples/marketplace/README.md
       - Usage credits: examples/credits/README.md
-      - Transactions: docs/transactions.md
-      - Holds: docs/holds.md
-      - Spending: docs/spending.md
-      - Show payments: docs/payments.md
-      - Watch changes: docs/watch.md
-      - Model your money: docs/books.md
-      - Batches: docs/batch.md
-      - Bulk loads: docs/bulk-loads.md
-      - Move an existing ledger: docs/move-in.md
-      - Answer a customer: docs/support.md
-      - Statements and reports: docs/reports.md
-      - Parquet: docs/parquet.md
-      - Reconcile: docs/reconcile.md
-      - Seals: docs/seals.md
-      - The web server: docs/web.md
-      - The console: docs/console.md
-      - gRPC: docs/grpc.md
-      - Several clusters: docs/several-clusters.md
+      - Transactions: docs/guide/transactions.md
+      - Holds: docs/guide/holds.md
+      - Spending: docs/guide/spending.md
+      - Show payments: docs/guide/history.md
+      - Watch changes: docs/guide/watch.md
+      - Model your money: docs/finance/books.md
+      - Batches: docs/finance/batch.md
+      - Bulk loads: docs/recipes/bulk-loads.md
+      - Move an existing ledger: docs/recipes/migrate.md
+      - Answer a customer: docs/finance/support.md
+      - Statements and reports: docs/finance/reports.md
+      - Parquet: docs/finance/parquet.md
+      - Reconcile: docs/finance/reconcile.md
+      - Seals: docs/finance/audit.md
+      - The web server: docs/guide/http.md
+      - The console: docs/finance/console.md
+      - gRPC: docs/guide/grpc.md
+      - Several clusters: docs/recipes/several-clusters.md
   - Operate:
-      - Going to production: docs/production.md
-      - Deploy: docs/deploy.md
-      - Security: docs/security.md
-      - Monitor: docs/monitor.md
-      - Membership: docs/membership.md
-      - Upgrade: docs/upgrade.md
-      - Troubleshooting: docs/troubleshooting.md
-      - Undo a bad job: docs/undo.md
-      - Backup and recovery: docs/backup-and-recovery.md
-      - The bucket of a backup: docs/bucket.md
-      - Lost disks: docs/lost-disks.md
+      - Going to production: docs/operate/production.md
+      - Deploy: docs/operate/deploy.md
+      - Security: docs/operate/security.md
+      - Monitor: docs/operate/monitor.md
+      - Membership: docs/operate/nodes.md
+      - Upgrade: docs/operate/upgrade.md
+      - Troubleshooting: docs/operate/troubleshooting.md
+      - Undo a bad job: docs/finance/undo.md
+      - Backup and recovery: docs/operate/backup.md
+      - The bucket of a backup: docs/operate/bucket.md
+      - Lost disks: docs/operate/lost-disks.md
   - Reference:
-      - Guarantees: docs/guarantees.md
-      - Python API: docs/python-api.md
-      - bankctl: docs/bankctl.md
-      - bankd: docs/bankd.md
-      - Configuration: docs/configuration.md
-      - Protocol: docs/protocol.md
-      - Glossary: docs/glossary.md
-      - Performance: docs/performance.md
+      - Guarantees: docs/reference/guarantees.md
+      - Python API: docs/reference/python-api.md
+      - bankctl: docs/reference/bankctl.md
+      - bankd: docs/reference/bankd.md
+      - Configuration: docs/reference/configuration.md
+      - Protocol: docs/internals/protocol.md
+      - Glossary: docs/concepts.md
+      - Performance: docs/reference/performance.md
       - Changes: CHANGELOG.md
   - Internals:
-      - Architecture: docs/architecture.md
-      - Storage: docs/storage.md
-      - Gossip: docs/gossip.md
+      - Architecture: docs/internals/architecture.md
+      - Storage: docs/internals/storage.md
+      - Gossip: docs/internals/gossip.md
   - Develop:
       - Contributing: CONTRIBUTING.md
       - Report a vulnerability: SECURITY.md
-      - Development: docs/development.md
-      - Testing: docs/testing.md
+      - Development: docs/internals/development.md
+      - Testing: docs/internals/testing.md
       - Benchmarks: bench/README.md

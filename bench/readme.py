@@ -1,4 +1,6 @@
-"""`python -m bench.readme` writes the figures of the README. It takes them from the tables of docs/performance.md."""
+"""`python -m bench.readme` writes the figures of the README. It takes them from the tables of
+docs/reference/performance.md.
+"""
 
 from pathlib import Path
 from typing import Final
@@ -52,4 +54,4 @@ def renewed(readme: str, performance: str) -> str:
 
 if __name__ == "__main__":
     file = ROOT / "README.md"
-    file.write_text(renewed(file.read_text(), (ROOT / "docs" / "performance.md").read_text()))
+    file.write_text(renewed(file.read_text(), (ROOT / "docs/reference/performance.md").read_text()))

@@ -1,4 +1,4 @@
-# Three nodes, a gateway, the web server, a backup, Prometheus and Grafana on one machine, to try them: docs/deploy.md.
+# Three nodes, a gateway, the web server, a backup, Prometheus and Grafana on one machine, to try them: docs/operate/deploy.md.
 name: bank
 
 x-bank: &bank

@@ -1,4 +1,4 @@
-"""Pay between two clusters on this machine: `python -m examples.several_clusters` (docs/several-clusters.md).
+"""Pay between two clusters on this machine: `python -m examples.several_clusters` (docs/recipes/several-clusters.md).
 
 It starts two clusters of three nodes, Temporal's development server and a worker, and removes them all at its end.
 """

@@ -1,4 +1,4 @@
-"""Post every change of a bank to a webhook: `python webhook.py BANK_URL WEBHOOK_URL` (docs/web.md).
+"""Post every change of a bank to a webhook: `python webhook.py BANK_URL WEBHOOK_URL` (docs/guide/http.md).
 
 It signs each change with the secret in WEBHOOK_SECRET, and sends it until the receiver accepts it. If the bank has
 tokens, put one into BANK_TOKEN. The file `webhook.position` remembers how far it has come.

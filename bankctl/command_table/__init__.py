@@ -1,7 +1,7 @@
 """The table of all commands of bankctl, with their arguments, flags and help texts.
 
 To add a command, add it here or to one of the other modules of this folder, and write its function. The parser,
---help, completion and docs/bankctl.md are made from the table.
+--help, completion and docs/reference/bankctl.md are made from the table.
 """
 
 from typing import Final

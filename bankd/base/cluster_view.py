@@ -234,7 +234,7 @@ def log_time_warning(clock: ClockStatus | None) -> str:
         return ""
     return (
         f"of the log is {rough_duration(clock.log_ahead_ms / 1000)} ahead of the clocks, so new transfers get that "
-        'time (see "A wrong clock" in docs/troubleshooting.md)'
+        'time (see "A wrong clock" in docs/operate/troubleshooting.md)'
     )
 
 
@@ -343,12 +343,12 @@ def check_holds(holds: HoldsStatus) -> Check:
     if holds.open > HOLDS_SHARE_MAX * holds.open_max:
         warnings.append(
             f"are nearly too many: {holds.open} are open, and the limit is {holds.open_max} "
-            '(see "Too many holds" in docs/troubleshooting.md)'
+            '(see "Too many holds" in docs/operate/troubleshooting.md)'
         )
     if holds.overdue_ms > OVERDUE_MS_MAX:
         warnings.append(
             f"do not expire: {holds.overdue} overdue, for up to {rough_duration(holds.overdue_ms / 1000)} "
-            '(see "Overdue holds" in docs/troubleshooting.md)'
+            '(see "Overdue holds" in docs/operate/troubleshooting.md)'
         )
     counted = f"{holds.open} open, {holds.overdue} overdue"
     return Check("holds", True, "; and ".join(warnings) or counted, warns=bool(warnings))

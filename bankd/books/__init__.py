@@ -1,4 +1,6 @@
-"""Reports for accountants: a balance sheet, an income statement, a journal, and a reconciliation (docs/books.md).
+"""Reports for accountants: a balance sheet, an income statement, a journal, and a reconciliation.
+
+See docs/finance/books.md.
 
     balance_sheet(bank, "chart.toml", "2026-11").total("Assets")
 

@@ -10,7 +10,7 @@ A batch of transfers has only these columns. The legs of transactions have the c
 the same way. There 0 can be a value, such as a floor of 0: a row has a value exactly if its mapping has the name.
 
 The .proto files, the signatures of the Python client and the flags of bankctl are written by hand, and
-tests/core/test_columns.py compares them with this table. docs/development.md has the recipe for a new field.
+tests/core/test_columns.py compares them with this table. docs/internals/development.md has the recipe for a new field.
 
 The table is a stored format, because digests, snapshots and history files follow from it. A released line never
 changes, and a new line comes last.

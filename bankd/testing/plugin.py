@@ -1,4 +1,4 @@
-"""The pytest plugin, which gives each test a new bank in memory (docs/test-your-code.md).
+"""The pytest plugin, which gives each test a new bank in memory (docs/guide/testing.md).
 
 pytest loads this module at every start, in every project that has installed the package. So it imports the rest only
 when a test uses a fixture, and it adds no option and no automatic fixture. All fixtures are plain functions, so they

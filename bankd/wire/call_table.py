@@ -15,7 +15,7 @@ The messages and the gRPC route of a call are those of the `rpc` in proto/ that 
 What a row does not allow is denied. A method without a row is refused to every role. A tenant gets only the calls and
 the fields that a row lists for it, so a new field stays closed to tenants until it is listed.
 
-docs/development.md says how to add a read.
+docs/internals/development.md says how to add a read.
 """
 
 from collections.abc import Callable, Mapping

@@ -13,7 +13,7 @@ Both sides of every connection speak in frames: a header of 24 bytes and a body,
 
 Rules: the length is checked before room is made for the body. A stream that broke once is never
 looked at again, for there is no way to find the next frame. What bodies mean is not known here,
-and nothing here does I/O. docs/protocol.md is the same for readers who write another client.
+and nothing here does I/O. docs/internals/protocol.md is the same for readers who write another client.
 """
 
 from collections.abc import Mapping

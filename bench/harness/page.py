@@ -1,4 +1,4 @@
-"""Renew the figures in docs/performance.md and bench/README.md, so that they are never copied by hand.
+"""Renew the figures in docs/reference/performance.md and bench/README.md, so that they are never copied by hand.
 
 Figures stand between two comments, the first of which names the command that measures them:
 

@@ -1,4 +1,4 @@
-# The shipper of the continuous backup, for the nodes of bank-cluster.yaml: docs/deploy.md.
+# The shipper of the continuous backup, for the nodes of bank-cluster.yaml: docs/operate/deploy.md.
 # Put ca.pem and backup.token into the secret `backup`, and the variables AWS_* into the secret `backup-store`.
 # Write your archive and the name of your image below, and apply this file.
 # Prometheus finds its metrics at backup.bank.svc:7403.

@@ -1,4 +1,4 @@
-# Three nodes in the namespace `bank`: docs/deploy.md. Each keeps its name, its address and its volume when its pod moves.
+# Three nodes in the namespace `bank`: docs/operate/deploy.md. Each keeps its name, its address and its volume when its pod moves.
 #
 # To add a node: make its certificate, replace the secret `certs`, raise `replicas`, and run `bankctl cluster add-node`.
 #

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. docs/monitor.md says what to do after each alert.
+# Alert rules for Prometheus. docs/operate/monitor.md says what to do after each alert.
 #
 # Each cluster has a job of its own, because its nodes may have the same names as those of another one. Call that job
 # `bank` or `bank-NAME`, and add `-backup` for the job of its shippers. A target that never came up has no metrics, so

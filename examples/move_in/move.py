@@ -1,4 +1,4 @@
-"""Move a ledger from the SQL tables of old.sql into a bank. docs/move-in.md explains each step.
+"""Move a ledger from the SQL tables of old.sql into a bank. docs/recipes/migrate.md explains each step.
 
     python move.py old.db my-bank import
     python move.py old.db my-bank catch-up 2025-02-01

@@ -1,4 +1,4 @@
-"""What docs/guarantees.md decides about requests that its table (test_contract.py) cannot hold: K5, K12, K16."""
+"""The rules about requests that the table of test_contract.py cannot hold: K5, K12, K16."""
 
 import grpc
 import pytest

@@ -1,4 +1,4 @@
-"""The programs in docs/grpc.md, made and run as the page says."""
+"""The programs in docs/guide/grpc.md, made and run as the page says."""
 
 import os
 import re
@@ -15,7 +15,7 @@ from tests import ROOT
 from tests.server.gateway.harness.calls import Bank
 from tests.server.gateway.harness.secured import TOKENS
 
-PAGE = (ROOT / "docs" / "grpc.md").read_text()
+PAGE = (ROOT / "docs/guide/grpc.md").read_text()
 RUN_SECONDS_MAX = 120
 
 

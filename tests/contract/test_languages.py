@@ -16,7 +16,7 @@ from tests.contract.node_js import ROOT
 from tests.requirements import lacks
 from tests.server.gateway.harness.threaded import GatewayThread
 
-PAGE = ROOT / "docs" / "grpc.md"
+PAGE = ROOT / "docs/guide/grpc.md"
 BUILD_SECONDS_MAX = 600  # of a compiler that has compiled nothing before, on a busy machine
 RUN_SECONDS_MAX = 120
 FILES = ("go/pay.go", "java/Pay.java", "rust/src/main.rs")

@@ -1,4 +1,4 @@
-"""grpcurl and `buf curl` work, and the commands in docs/grpc.md print what the page shows.
+"""grpcurl and `buf curl` work, and the commands in docs/guide/grpc.md print what the page shows.
 
 Both tools know the bank only by reflection.
 """
@@ -21,7 +21,7 @@ from tests.server.gateway.harness.secured import TOKENS
 
 pytestmark = [pytest.mark.tools, pytest.mark.processes]
 
-PAGE = (ROOT / "docs" / "grpc.md").read_text()
+PAGE = (ROOT / "docs/guide/grpc.md").read_text()
 COMMANDS = commands_of(PAGE)
 REPORTS = re.findall(r"^grpcurl .*(?:\n    .*)*", PAGE, re.MULTILINE)
 METHODS = {f"{service}/{name}" for service, names in SERVICES.items() for name in names} | {PATH.lstrip("/")}

@@ -1,4 +1,4 @@
-"""The examples of docs/embedded.md, run in their order as a reader would, at free ports."""
+"""The examples of docs/guide/embedded.md, run in their order as a reader would, at free ports."""
 
 import re
 import shlex
@@ -14,7 +14,7 @@ from bankd.errors import CannotEmbed, Exit
 from tests import ROOT
 from tests.bankctl.harness import bankctl
 
-PAGE = (ROOT / "docs" / "embedded.md").read_text()
+PAGE = (ROOT / "docs/guide/embedded.md").read_text()
 
 
 class Reader:

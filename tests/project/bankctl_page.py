@@ -1,4 +1,4 @@
-"""Print docs/bankctl.md from the table of commands. `make docs` runs this, and test_docs.py checks the page."""
+"""Print the reference of bankctl from its table of commands. `make docs` runs this, and test_docs.py checks it."""
 
 from collections.abc import Iterable, Iterator
 
@@ -13,7 +13,7 @@ PAGE_HEAD = """\
 <!-- Made by `make docs` from bankctl/command_table/; do not edit. -->
 
 `bankctl` is the command line for users and operators of a cluster. `bankctl help COMMAND` shows the same text as this
-page. Amounts have the decimals of their [currency](transactions.md), by default two, such as `12.50`.
+page. Amounts have the decimals of their [currency](../guide/transactions.md), by default two, such as `12.50`.
 
 Flags may stand anywhere after `bankctl`, and `--` ends them. A flag wins over its environment variable, the variable
 over the [context](#context-add) in use, and the context over the default. A flag that has no effect causes a warning on
@@ -24,7 +24,7 @@ Times are written as in ISO 8601: `2026-11-01`, `2026-11-01T12:30` or `2026-11-0
 offset they are in UTC, or in `--timezone`. A time that the clocks of that zone skip or show twice needs its offset.
 
 A command that writes and is cut short says on stderr how far it came, and how to continue. After SIGTERM, SIGHUP or a
-closed pipe it then dies of that signal. [troubleshooting.md](troubleshooting.md) says which command helps when
+closed pipe it then dies of that signal. [Troubleshooting](../operate/troubleshooting.md) says which command helps when
 something is wrong.
 
 ## Exit codes

@@ -1,4 +1,5 @@
-"""Print docs/bankd.md from the commands of `bankd`. `make docs` runs this, and test_docs.py compares the page with it.
+"""Print docs/reference/bankd.md from the commands of `bankd`. `make docs` runs this, and test_docs.py compares the page
+with it.
 
 The page is made from the declared flags, because the text of argparse's help differs between versions of Python.
 """
@@ -13,7 +14,8 @@ HEAD = """\
 
 `bankd` runs a node or a gateway, sets a cluster up, and works on the files of a stopped node. `bankd help COMMAND`
 shows the same text as this page. See also the [keys of a configuration](configuration.md), the
-[exit codes](bankctl.md#exit-codes), and [what `verify` and `inspect` print](storage.md#what-verify-and-inspect-print).
+[exit codes](bankctl.md#exit-codes), and [what `verify` and `inspect`
+print](../internals/storage.md#what-verify-and-inspect-print).
 """
 
 

@@ -1,4 +1,5 @@
-"""Write docs/python-api.md from the docstrings. `make docs` runs this, and test_docs.py compares the page with it.
+"""Write docs/reference/python-api.md from the docstrings. `make docs` runs this, and test_docs.py compares the page
+with it.
 
 python_page.txt is the outline of the page. A line `::: bankd.client.Hold` stands for that function, class or module.
 Names behind it choose its members, or leave them out if they begin with `-`. A lone `-` leaves out all members. The
@@ -20,7 +21,7 @@ from types import FunctionType, MethodType
 
 from tests import ROOT
 
-PAGE = ROOT / "docs" / "python-api.md"
+PAGE = ROOT / "docs/reference/python-api.md"
 OUTLINE = Path(__file__).with_suffix(".txt")
 SIGNATURE_COLUMNS_MAX = 88
 # Headings call the clients as the guides do. With the names of their classes, the site would cut the headings off.

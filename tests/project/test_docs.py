@@ -20,7 +20,7 @@ FAULTS_PAGE = ROOT / "tests" / "FAULTS.md"
 BUGS_PAGE = ROOT / "tests" / "faults" / "planted_bugs" / "README.md"
 PAGES = [
     ROOT / "README.md",
-    *sorted((ROOT / "docs").glob("*.md")),
+    *sorted((ROOT / "docs").rglob("*.md")),
     ROOT / "clients" / "typescript" / "README.md",
     ROOT / "bench" / "README.md",
     ROOT / "tests" / "README.md",
@@ -71,15 +71,15 @@ def test_command_in_a_page_is_understood(line):
 
 
 def test_reference_of_bankctl_is_what_its_table_says():
-    assert (ROOT / "docs" / "bankctl.md").read_text() == bankctl_page(), "run `make docs`"
+    assert (ROOT / "docs/reference/bankctl.md").read_text() == bankctl_page(), "run `make docs`"
 
 
 def test_reference_of_bankd_is_what_its_commands_say():
-    assert (ROOT / "docs" / "bankd.md").read_text() == bankd_page(), "run `make docs`"
+    assert (ROOT / "docs/reference/bankd.md").read_text() == bankd_page(), "run `make docs`"
 
 
 def test_reference_of_python_is_what_the_docstrings_say():
-    page = (ROOT / "docs" / "python-api.md").read_text()
+    page = (ROOT / "docs/reference/python-api.md").read_text()
     assert page.splitlines() == python_page().splitlines(), "run `make docs`"
 
 
@@ -88,15 +88,15 @@ def test_every_exit_code_is_in_the_reference():
 
 
 def test_the_index_and_the_site_list_every_page():
-    pages = {page.name for page in (ROOT / "docs").glob("*.md")}
+    pages = {page.relative_to(ROOT / "docs").as_posix() for page in (ROOT / "docs").rglob("*.md")}
     assert set(
-        re.findall(r"^\| \[.*?\]\(([\w-]+\.md)\)", (ROOT / "docs" / "index.md").read_text(), re.MULTILINE)
+        re.findall(r"^\| \[.*?\]\(([\w/-]+\.md)\)", (ROOT / "docs" / "index.md").read_text(), re.MULTILINE)
     ) == pages - {"index.md"}
     assert set(re.findall(r": docs/(\S+\.md)$", (ROOT / "mkdocs.yml").read_text(), re.MULTILINE)) == pages
 
 
 GENERATED = {"bankctl.md", "bankd.md", "configuration.md", "python-api.md"}
-MANUAL = {page.name: page.read_text() for page in [ROOT / "README.md", *(ROOT / "docs").glob("*.md")]}
+MANUAL = {page: page.read_text() for page in [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]}
 
 
 PAGE_BYTES_MAX = 20_000  # about 15 minutes of reading
@@ -105,19 +105,23 @@ REFERENCE_BYTES_MAX = {"guarantees.md": 50_000, "upgrade.md": 25_000}
 
 
 def test_no_page_is_too_long_to_read():
-    sizes = {name: len(text.encode()) for name, text in MANUAL.items() if name not in GENERATED}
-    too_long = {name: size for name, size in sizes.items() if size > REFERENCE_BYTES_MAX.get(name, PAGE_BYTES_MAX)}
+    sizes = {page: len(text.encode()) for page, text in MANUAL.items() if page.name not in GENERATED}
+    too_long = {page: size for page, size in sizes.items() if size > REFERENCE_BYTES_MAX.get(page.name, PAGE_BYTES_MAX)}
     assert too_long == {}, "split the page by task"
 
 
 def test_only_the_guarantees_cite_rules_by_number():
     others = r"^```.*?^```|(?<!\()\bS3\b"  # code, and the name of the store
-    prose = {name: re.sub(others, "", text, flags=re.DOTALL | re.MULTILINE) for name, text in MANUAL.items()}
-    assert [name for name, text in prose.items() if PROMISE.search(text) or FAULT.search(text)] == ["guarantees.md"]
+    prose = {page: re.sub(others, "", text, flags=re.DOTALL | re.MULTILINE) for page, text in MANUAL.items()}
+    assert [page.name for page, text in prose.items() if PROMISE.search(text) or FAULT.search(text)] == [
+        "guarantees.md"
+    ]
 
 
 def test_no_page_names_the_commit_of_a_release():
-    assert [name for name, text in MANUAL.items() if re.search(r"2fe6bbd|526aefc|0dc212e|3e8902f|d8e54c1", text)] == []
+    assert [
+        page for page, text in MANUAL.items() if re.search(r"2fe6bbd|526aefc|0dc212e|3e8902f|d8e54c1|b0886cb", text)
+    ] == []
 
 
 # tests/FAULTS.md
@@ -213,7 +217,9 @@ def test_every_fault_that_is_cited_has_its_entry():
 
 
 def test_every_promise_that_is_cited_stands_in_the_contract():
-    known = re.findall(r"^(?:- \*\*|### )([A-Z]\d+)\b", (ROOT / "docs" / "guarantees.md").read_text(), re.MULTILINE)
+    known = re.findall(
+        r"^(?:- \*\*|### )([A-Z]\d+)\b", (ROOT / "docs/reference/guarantees.md").read_text(), re.MULTILINE
+    )
     rules = [id_ for id_ in known if id_.startswith("K")]
     assert rules == [f"K{number}" for number in range(1, len(rules) + 1)]
     assert [(id_, path.name) for id_, path in cited(PROMISE, written()) if id_ not in known] == []
@@ -221,7 +227,7 @@ def test_every_promise_that_is_cited_stands_in_the_contract():
 
 def test_no_document_is_cited_that_is_not_here():
     names = {(name, path) for path, text in written().items() for name in re.findall(r"[\w./-]*\b\w+\.md\b", text)}
-    places = (ROOT, ROOT / "docs", ROOT / "tests")
+    places = (ROOT, ROOT / "docs", ROOT / "docs" / "reference", ROOT / "tests")
     assert [
         (name, path.name) for name, path in names if not any((at / name).exists() for at in (path.parent, *places))
     ] == []

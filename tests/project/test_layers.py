@@ -1,4 +1,4 @@
-"""Imports run downward only, and the pure parts stay pure (docs/development.md, "The map").
+"""Imports run downward only, and the pure parts stay pure (docs/internals/development.md, "The map").
 
 "Same log, same balances" rests on the pure parts: no clock, randomness, environment or scheduler can reach a decision.
 Outside of them, a module may import any standard or third-party module that `FORBIDDEN_MODULES` does not name.
@@ -256,7 +256,7 @@ def test_our_programs_on_top_of_the_client_import_none_of_its_inner_modules():
 
 
 def test_the_map_shows_every_entry_of_bankd_in_its_layer():
-    section = (ROOT / "docs" / "development.md").read_text().partition("## The map")[2].partition("\n## ")[0]
+    section = (ROOT / "docs/internals/development.md").read_text().partition("## The map")[2].partition("\n## ")[0]
     layer, shown = None, {}
     for number, names in re.findall(r"^\| *(\d*) \| ([*`].*?) \|", section, re.MULTILINE):
         layer = int(number) if number else layer

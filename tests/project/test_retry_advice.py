@@ -16,7 +16,7 @@ from tests import ROOT
 
 PLACES = ("bankd", "bankctl", "clients", "docs", "examples", "proto")
 SUFFIXES = (".py", ".md", ".proto", ".ts", ".go", ".java", ".rs", ".html")
-# The simulator's checkers do read outcomes, and testing.md says how. bankctl.md is made from bankctl's help.
+# The simulator's checkers do read outcomes, and their page says how. The reference of bankctl is made from its help.
 SKIPPED = {"node_modules", "dist", "build", "target", "pb", "simulator", "testing.md", "bankctl.md"}
 
 NO_ANSWER = (r"outcome[\s_]*(?:is\s+|of each [\w\s]{,40})?unknown", "perhaps paid", "cancelled write")

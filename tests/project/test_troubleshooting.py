@@ -1,4 +1,6 @@
-"""What docs/troubleshooting.md shows and names, and the log events in docs/monitor.md, are what the programs say."""
+"""What docs/operate/troubleshooting.md shows and names, and the log events in docs/operate/monitor.md, are what the
+programs say.
+"""
 
 import re
 import shutil
@@ -34,7 +36,7 @@ from tests.cli.offline.damage import flip
 from tests.faults.processes.harness.pages import fits, outputs, section_of
 from tests.project.troubled_cluster import cluster
 
-PAGE = (ROOT / "docs" / "troubleshooting.md").read_text()
+PAGE = (ROOT / "docs/operate/troubleshooting.md").read_text()
 SOURCES = "\n".join(path.read_text() for top in ("bankd", "bankctl") for path in (ROOT / top).rglob("*.py"))
 
 
@@ -187,7 +189,7 @@ def test_the_page_knows_every_reason_for_which_a_node_ends():
     of_archives = {
         reason for reason in ends if reason.startswith(("ARCHIVE_", "MOMENT_", "BACKUP_", "NO_BACKUP", "BANK_REPLACED"))
     }
-    assert all(f"`{reason}`" in (ROOT / "docs" / "backup-and-recovery.md").read_text() for reason in of_archives)
+    assert all(f"`{reason}`" in (ROOT / "docs/operate/backup.md").read_text() for reason in of_archives)
     ends -= of_archives
     assert {reason for cell in cells for reason in re.findall(r"`([A-Z_]+)`", cell)} == ends
 
@@ -197,7 +199,7 @@ def test_the_page_knows_every_reason_for_which_a_node_ends():
 
 def test_reasons_events_and_roles_that_are_named_exist():
     reasons = re.findall(r"`(\w+)`", " ".join(first_cells("Calls fail")))
-    events = re.findall(r"`(\w+)`", " ".join(first_cells("Log events", (ROOT / "docs" / "monitor.md").read_text())))
+    events = re.findall(r"`(\w+)`", " ".join(first_cells("Log events", (ROOT / "docs/operate/monitor.md").read_text())))
     roles = re.findall(r"`(\w+)`", " ".join(first_cells("What state is a node in?")))
     assert min(len(reasons), len(events), len(roles)) > 5
     assert [word for word in reasons if f'"{word}"' not in SOURCES] == []
@@ -212,11 +214,11 @@ def test_every_reason_that_the_alert_on_refused_calls_counts_is_explained():
 
 def test_every_alert_has_its_advice():
     alerts = re.findall(r"alert: (\w+)", (ROOT / "deploy" / "prometheus" / "alerts.yml").read_text())
-    cells = first_cells("Alerts", (ROOT / "docs" / "monitor.md").read_text())
+    cells = first_cells("Alerts", (ROOT / "docs/operate/monitor.md").read_text())
     assert sorted(re.findall(r"`(\w+)`", " ".join(cells))) == sorted(alerts)
 
 
 def test_the_page_on_upgrades_has_every_cluster_version():
-    page = (ROOT / "docs" / "upgrade.md").read_text()
+    page = (ROOT / "docs/operate/upgrade.md").read_text()
     assert first_cells("Cluster versions", page) == [str(version) for version in range(2, CLUSTER_VERSION_NEWEST + 1)]
     assert f"the newest is {CLUSTER_VERSION_NEWEST}." in page

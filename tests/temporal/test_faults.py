@@ -33,7 +33,7 @@ WAVE = 12
 OPENING = 10**6
 ACCOUNTS = [f"{name}:{number}" for name in NAMES for number in range(3)]
 TOKEN = make_token(bytes(32))
-# The rights that docs/several-clusters.md names.
+# The rights that docs/recipes/several-clusters.md names.
 CALLERS = f"""
 [worker]
 role = "manager"

@@ -21,7 +21,7 @@ from tests.temporal.processes import GIVE_UP_S, failed_steps, needs_temporal, wa
 
 pytestmark = [pytest.mark.tools, pytest.mark.processes, pytest.mark.xdist_group("temporal")]
 
-PAGE = (ROOT / "docs" / "several-clusters.md").read_text()
+PAGE = (ROOT / "docs/recipes/several-clusters.md").read_text()
 PAID = (70, 0, 130)
 
 

@@ -1,4 +1,4 @@
-"""What a user of the plugin sees: the examples of docs/test-your-code.md, and the reports of pytest."""
+"""What a user of the plugin sees: the examples of docs/guide/testing.md, and the reports of pytest."""
 
 import os
 import re
@@ -12,7 +12,7 @@ from tests import ROOT
 
 pytestmark = [pytest.mark.tools, pytest.mark.processes]
 
-PAGE = (ROOT / "docs" / "test-your-code.md").read_text()
+PAGE = (ROOT / "docs/guide/testing.md").read_text()
 EXAMPLES = "\n\n".join(re.findall(r"^```python\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE))
 
 

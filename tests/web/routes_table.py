@@ -1,11 +1,11 @@
-"""Write the table of routes into docs/web.md. `make docs` runs this, and test_page.py compares the page with it."""
+"""Write the table of routes into docs/guide/http.md. `make docs` runs this, and test_page.py checks the page."""
 
 import re
 
 from bankd.web.api.operations import OPERATIONS
 from tests import ROOT
 
-PAGE = ROOT / "docs" / "web.md"
+PAGE = ROOT / "docs/guide/http.md"
 HEAD = "| route | what it does |\n|---|---|\n"
 
 

@@ -1,4 +1,4 @@
-"""What docs/web.md shows is what happens."""
+"""What docs/guide/http.md shows is what happens."""
 
 import hmac
 import json

@@ -1,4 +1,4 @@
-"""The test vectors of docs/protocol.md: one frame of each kind, byte for byte.
+"""The test vectors of docs/internals/protocol.md: one frame of each kind, byte for byte.
 
 Other programs and older nodes read these bytes. If this test fails, the format has changed: that
 needs a new protocol version, not new vectors.
@@ -23,7 +23,7 @@ from bankd.wire.requests import Write, decode_request
 from bankd.wire.responses import encode_response
 from tests import ROOT
 
-PROTOCOL_PAGE = ROOT / "docs" / "protocol.md"
+PROTOCOL_PAGE = ROOT / "docs/internals/protocol.md"
 CALL_ID = 42
 
 

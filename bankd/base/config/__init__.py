@@ -1,7 +1,7 @@
 """The configuration of a node and of a gateway: what may be set, how it is read, how it is shown.
 
 `settings` holds the classes, one field per key; everything else is derived from them: parsing,
-faults, the file that `bankd init` writes, docs/configuration.md. Nothing here touches the
+faults, the file that `bankd init` writes, docs/reference/configuration.md. Nothing here touches the
 environment or the clock: the caller passes `environ` in.
 """
 

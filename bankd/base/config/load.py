@@ -173,7 +173,7 @@ def known(given: Sequence[GivenValue], faults: list[Fault]) -> dict[str, GivenVa
 def suggestion(key: str) -> str:
     same_name = [other for other in SETTINGS if other.endswith(f".{key.rpartition('.')[2]}")]
     similar = same_name or get_close_matches(key, SETTINGS, n=1)
-    return f" (did you mean {similar[0]}?)" if similar else " (docs/configuration.md lists them)"
+    return f" (did you mean {similar[0]}?)" if similar else " (docs/reference/configuration.md lists them)"
 
 
 def parse(given: Mapping[str, GivenValue], faults: list[Fault]) -> dict[str, object]:

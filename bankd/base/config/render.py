@@ -35,7 +35,7 @@ def annotated_key(key: str, value: object) -> Iterator[str]:
 
 
 def reference_page() -> str:
-    """docs/configuration.md."""
+    """docs/reference/configuration.md."""
     return PAGE_HEAD + "".join(section_of_page(name, cls, fields) for name, cls, fields in sections())
 
 

@@ -135,13 +135,13 @@ class ListenSection:
     )
     http: str = setting(
         kinds.OPTIONAL_ADDRESS,
-        "The address of the dashboard, and of /metrics, /status, /livez and /readyz (docs/monitor.md). With [tls] they need "
+        "The address of the dashboard, and of /metrics, /status, /livez and /readyz (docs/operate/monitor.md). With [tls] they need "
         'https. "" means none.',
         default='""',
     )
     grpc: str = setting(
         kinds.OPTIONAL_ADDRESS,
-        "The address where this node serves gRPC clients that speak plain text, without a gateway (docs/grpc.md says which to choose). "
+        "The address where this node serves gRPC clients that speak plain text, without a gateway (docs/guide/grpc.md says which to choose). "
         '"" means none.',
         default='""',
     )
@@ -291,7 +291,7 @@ class LimitsSection:
 
 @attrs.frozen
 class GossipSection:
-    """How nodes find each other and notice failures (docs/gossip.md). It has no influence on quorums."""
+    """How nodes find each other and notice failures (docs/internals/gossip.md). It has no influence on quorums."""
 
     interval_s: float = setting(
         kinds.duration("50ms", "60s"),

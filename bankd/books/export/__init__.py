@@ -1,4 +1,5 @@
-"""Export the history to a folder of Parquet files (docs/parquet.md). All but `sources` needs the extra `parquet`.
+"""Export the history to a folder of Parquet files (docs/finance/parquet.md). All but `sources` needs the extra
+`parquet`.
 
 | module | its job |
 |---|---|

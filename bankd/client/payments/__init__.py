@@ -1,4 +1,4 @@
-"""Payments: the transactions of the history as people see them, each as one line (docs/payments.md).
+"""Payments: the transactions of the history as people see them, each as one line (docs/guide/history.md).
 
 | module | its job |
 |---|---|

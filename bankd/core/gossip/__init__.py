@@ -1,1 +1,1 @@
-"""Pure membership mesh: who is there, at which address, and who is dead (docs/gossip.md)."""
+"""Pure membership mesh: who is there, at which address, and who is dead (docs/internals/gossip.md)."""

@@ -1,7 +1,7 @@
 """The mesh of one node: messages and time go in, messages and events come out.
 
-Membership by SWIM with the refinements of Lifeguard (docs/gossip.md). `Mesh` owns the shared state, and passes each
-message and each tick to its parts:
+Membership by SWIM with the refinements of Lifeguard (docs/internals/gossip.md). `Mesh` owns the shared state, and
+passes each message and each tick to its parts:
 
     local_member   what this node says about itself: joining, refuting              (SWIM 4.2)
     merge          merges the claims of others into the table (`member_table`)

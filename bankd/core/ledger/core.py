@@ -25,7 +25,7 @@ The oldest transfers and requests leave the memory when the driver has written t
 `forget` step by step). Nothing else changes: where the ledger may need one of them, it says so instead of answering
 (`RowsWanted`, `PageWanted`), and has changed nothing.
 
-Invariants: M1 to M10 of docs/guarantees.md, and `applied_index` takes every log index once, in order.
+Invariants: M1 to M10 of docs/reference/guarantees.md, and `applied_index` takes every log index once, in order.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence

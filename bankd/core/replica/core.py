@@ -1,7 +1,8 @@
 """A replica: Raft orders the commands, the ledger applies them, and every caller gets an answer.
 
-The driver passes in events with `step`, then calls `ready()` once and carries out the effects (docs/architecture.md).
-All writes that wait become **one** log entry. Committed entries are applied immediately, in log order.
+The driver passes in events with `step`, then calls `ready()` once and carries out the effects
+(docs/internals/architecture.md). All writes that wait become **one** log entry. Committed entries are applied
+immediately, in log order.
 
 Rules:
 - The clocks are parameters: `now_ns` is the driver's monotonic clock, `wall_ns` its wall clock. Entries get that time

@@ -1,8 +1,8 @@
 """Take a replica's turns: pass it the ticks and the waiting events, ask it once for its effects, and carry them out.
 
-The effects have a fixed order (docs/architecture.md). Messages and answers leave first, because others wait for them.
-The writes to the log come last, because a node may sync them on the spot. If the turn shows that the node has lost
-data, nothing is carried out.
+The effects have a fixed order (docs/internals/architecture.md). Messages and answers leave first, because others wait
+for them. The writes to the log come last, because a node may sync them on the spot. If the turn shows that the node has
+lost data, nothing is carried out.
 
 This module decides what happens in a turn. Its driver decides when a turn is taken, and does all I/O: `ReplicaLoop` in
 a node, and `Process` in the simulator.

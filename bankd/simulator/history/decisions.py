@@ -1,4 +1,6 @@
-"""The rules of the bank for the replay: whether a decision fits the balances of its moment (docs/guarantees.md).
+"""The rules of the bank for the replay: whether a decision fits the balances of its moment.
+
+See docs/reference/guarantees.md.
 
 And what checkers report.
 

@@ -3,5 +3,5 @@
 The replicas are the product's own. Their network, disks, clocks, clients and faults are simulated.
 
 Nothing here reads a clock or the environment, and all randomness comes from `random.Stream`. So the same plan gives the
-same run, event by event, in every process (docs/testing.md).
+same run, event by event, in every process (docs/internals/testing.md).
 """

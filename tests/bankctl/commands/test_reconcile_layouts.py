@@ -105,7 +105,7 @@ ING = """\
 
 
 def in_manual(name):
-    page = (ROOT / "docs" / "reconcile.md").read_text().replace("\\\n", "")
+    page = (ROOT / "docs/finance/reconcile.md").read_text().replace("\\\n", "")
     [command] = re.findall(rf"^bankctl (reconcile {re.escape(name)} .*)", page, re.MULTILINE)
     return shlex.split(command)
 

@@ -32,15 +32,15 @@ ONE_LINE_ADDED = [
     # unknown keys
     ("[raft]\nhearbeat = '1s'", "f.toml:10 raft.hearbeat: is not a known key"),
     ("[raft]\nlevel = 'info'", "f.toml:10 raft.level: is not a known key"),
-    ("[log]\nzzz = 1", "f.toml:10 log.zzz: is not a known key (docs/configuration.md lists them)"),
-    ("[zzz]\ncert = 'x'", "f.toml:10 zzz.cert: is not a known key (docs/configuration.md lists them)"),
-    ("[zzz]", "f.toml:9 zzz: is not a known key (docs/configuration.md lists them)"),
+    ("[log]\nzzz = 1", "f.toml:10 log.zzz: is not a known key (docs/reference/configuration.md lists them)"),
+    ("[zzz]\ncert = 'x'", "f.toml:10 zzz.cert: is not a known key (docs/reference/configuration.md lists them)"),
+    ("[zzz]", "f.toml:9 zzz: is not a known key (docs/reference/configuration.md lists them)"),
     # half of TLS
     ("[tls]\ncertificate = 'n1.pem'", "f.toml:10 tls.key: is missing (TLS needs certificate, key and ca)"),
     ("[tls]\nkey = 'k'\nca = 'c'", "f.toml:10 tls.certificate: is missing (TLS needs certificate, key and ca)"),
     ("[tls]\nmode = 'require'", "f.toml:10 tls.certificate: is missing (TLS needs certificate, key and ca)"),
     ("[tls]\nmode = 'off'", 'f.toml:10 tls.mode: "off" is not known'),
-    ("[log.x]\ny = 1", "f.toml:9 log.x: is not a known key (docs/configuration.md lists them)"),
+    ("[log.x]\ny = 1", "f.toml:9 log.x: is not a known key (docs/reference/configuration.md lists them)"),
     # wrong types and values
     (
         "[raft]\nheartbeat = 100",

@@ -140,7 +140,7 @@ def test_print_shows_each_value_and_where_it_came_from(tmp_path):
 
 
 def test_page_in_docs_is_what_the_classes_say():
-    assert (ROOT / "docs/configuration.md").read_text() == reference_page(), "run `make docs`"
+    assert (ROOT / "docs/reference/configuration.md").read_text() == reference_page(), "run `make docs`"
 
 
 def test_the_line_of_each_key_is_found():

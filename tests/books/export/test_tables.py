@@ -27,7 +27,7 @@ from tests.markers import marked
 from tests.storage.replica import shop
 from tests.storage.replica.shop import leg, pay, submit
 
-PAGE = (ROOT / "docs" / "parquet.md").read_text()
+PAGE = (ROOT / "docs/finance/parquet.md").read_text()
 STORED = ROOT / "tests/project/compatibility"
 
 

@@ -1,4 +1,6 @@
-"""Compute a seal from the published messages, by the words of docs/seals.md. It shares no code with books/seal/."""
+"""Compute a seal from the published messages, by the words of docs/finance/audit.md. It shares no code with
+books/seal/.
+"""
 
 import re
 from hashlib import sha256
@@ -6,7 +8,7 @@ from hashlib import sha256
 from bankd.pb import bank_pb2
 from tests import ROOT
 
-PAGE = (ROOT / "docs" / "seals.md").read_text()
+PAGE = (ROOT / "docs/finance/audit.md").read_text()
 
 
 def fields_on_the_page(record):

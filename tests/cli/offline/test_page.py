@@ -1,4 +1,4 @@
-"""docs/lost-disks.md shows what `bankd verify` and `bankd inspect` print."""
+"""docs/operate/lost-disks.md shows what `bankd verify` and `bankd inspect` print."""
 
 from pathlib import Path
 
@@ -9,7 +9,7 @@ from tests.cli.offline.damage import NAMES, flip, zeroed
 from tests.cli.offline.directories import compacted, make, small_history
 from tests.faults.processes.harness.pages import fits, typed
 
-PAGE = ROOT / "docs" / "lost-disks.md"
+PAGE = ROOT / "docs/operate/lost-disks.md"
 
 
 def test_every_output_on_the_page_is_what_is_printed(tmp_path, monkeypatch, capsys):

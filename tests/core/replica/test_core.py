@@ -45,7 +45,7 @@ MS = 1_000_000
 SWEEP = 8  # ticks within which a deadline is noticed
 
 
-def test_all_waiting_writes_become_one_entry_and_each_gets_its_own_answer():  # docs/architecture.md, 3
+def test_all_waiting_writes_become_one_entry_and_each_gets_its_own_answer():  # docs/internals/architecture.md, 3
     group = led()
     leader = group.replicas[N1]
     before = leader.raft.last_index

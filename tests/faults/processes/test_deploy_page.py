@@ -1,4 +1,4 @@
-"""docs/deploy.md is typed as it stands, on three machines with disks of their own.
+"""docs/operate/deploy.md is typed as it stands, on three machines with disks of their own.
 
 Stand-ins: `ssh`, as for the other pages. `systemctl` starts what the unit says, as its user and in its folder;
 test_systemd.py has the real one. `apt-get` installs nothing, because each machine has the packages of this one. uv
@@ -30,7 +30,7 @@ from tests.requirements import needs, needs_root
 from tests.waiting import wait_until
 
 ROOT = DEPLOY.parent
-PAGE = (ROOT / "docs" / "deploy.md").read_text()
+PAGE = (ROOT / "docs/operate/deploy.md").read_text()
 UV = f"{sys.executable} -m uv --no-config"
 ON_MACHINE = ("env", "-C", "/root", "HOME=/root", "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
 SSH = """\

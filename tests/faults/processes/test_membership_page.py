@@ -1,4 +1,4 @@
-"""docs/membership.md is played from its first command to the last, by real nodes: they say what the page says."""
+"""docs/operate/nodes.md is played from its first command to the last, by real nodes: they say what the page says."""
 
 import re
 from functools import partial
@@ -17,7 +17,7 @@ from tests.faults.processes.harness.clusters import SETTINGS
 from tests.faults.processes.harness.pages import fits, lasting, typed
 from tests.waiting import wait_for_line, wait_until
 
-PAGE = (ROOT / "docs" / "membership.md").read_text()
+PAGE = (ROOT / "docs/operate/nodes.md").read_text()
 READ_ONLY = ("bankctl cluster members",)  # asked until it is so: news takes a moment
 
 pytestmark = pytest.mark.processes

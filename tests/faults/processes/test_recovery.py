@@ -1,4 +1,4 @@
-"""Disks are lost, and an operator types what docs/lost-disks.md says. The page shows what that prints."""
+"""Disks are lost, and an operator types what docs/operate/lost-disks.md says. The page shows what that prints."""
 
 import os
 import re
@@ -24,8 +24,8 @@ from tests.waiting import GIVE_UP_S
 
 pytestmark = pytest.mark.processes
 
-PAGE = (ROOT / "docs" / "lost-disks.md").read_text()
-BACKUPS = (ROOT / "docs" / "backup-and-recovery.md").read_text()
+PAGE = (ROOT / "docs/operate/lost-disks.md").read_text()
+BACKUPS = (ROOT / "docs/operate/backup.md").read_text()
 OLD_ID = "7f3a9c2055d1e804"  # of the cluster on the page
 
 
@@ -76,7 +76,7 @@ def without_figures(text):
 def test_pages_show_what_snapshots_and_a_restore_print(cluster, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     config_file(tmp_path)
-    full_disk = section_of((ROOT / "docs" / "troubleshooting.md").read_text(), "A full disk")
+    full_disk = section_of((ROOT / "docs/operate/troubleshooting.md").read_text(), "A full disk")
     commands = [*commands_of(full_disk), *commands_of(section_of(BACKUPS, "Save a backup in a file"))]
     assert len(commands) == 4
     for _, command, [shown] in commands:

@@ -1,5 +1,5 @@
-"""docs/security.md is typed as it stands, on three machines: a new cluster, and one with data of the released version
-that serves meanwhile.
+"""docs/operate/security.md is typed as it stands, on three machines: a new cluster, and one with data of the released
+version that serves meanwhile.
 """
 
 import json
@@ -27,7 +27,7 @@ from tests.project.compatibility.write_data import DATA
 from tests.requirements import needs, needs_root
 from tests.waiting import wait_until
 
-PAGE = (ROOT / "docs" / "security.md").read_text()
+PAGE = (ROOT / "docs/operate/security.md").read_text()
 STORED = DATA / "version-1.tar.xz"
 
 pytestmark = pytest.mark.processes

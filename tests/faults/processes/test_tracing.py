@@ -15,7 +15,7 @@ from tests.waiting import whole_log
 from tests.wire.tracing.collector import collecting
 from tests.wire.tracing.recorded import spans as spans
 
-PAGE = ROOT / "docs" / "monitor.md"
+PAGE = ROOT / "docs/operate/monitor.md"
 
 pytestmark = [pytest.mark.processes, pytest.mark.tools]
 

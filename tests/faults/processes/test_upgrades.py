@@ -1,4 +1,4 @@
-"""Three real nodes get another version one by one, and their clients notice nothing: docs/upgrade.md,
+"""Three real nodes get another version one by one, and their clients notice nothing: docs/operate/upgrade.md,
 typed as it stands.
 """
 
@@ -44,7 +44,7 @@ from tests.waiting import GIVE_UP_S, wait_for_line, wait_until
 
 pytestmark = pytest.mark.processes
 
-PAGE = (ROOT / "docs" / "upgrade.md").read_text()
+PAGE = (ROOT / "docs/operate/upgrade.md").read_text()
 STORAGE = 'min_free = "0B"\nsegment_size = "64KiB"\nsnapshot_every = 10'
 
 WITH_MEMO = "bankctl transfer acct0 acct1 1.00 --tx-id rent --memo 'rent March'"

@@ -64,7 +64,7 @@ def test_no_page_changes_if_a_place_or_a_column_is_missing(tmp_path, command, se
 
 def test_the_readme_has_the_figures_that_were_measured():
     readme = (ROOT / "README.md").read_text()
-    performance = (ROOT / "docs" / "performance.md").read_text()
+    performance = (ROOT / "docs/reference/performance.md").read_text()
     assert readme == renewed(readme, performance), "run `python -m bench.readme`"
 
 

@@ -107,7 +107,9 @@ def test_a_release_that_forgets_the_list_is_noticed(headings, version, complaint
 
 
 def test_the_manual_names_the_import_paths_that_are_guarded():
-    section = (ROOT / "docs" / "python-api.md").read_text().partition("## Public import paths")[2].partition("\n## ")[0]
+    section = (
+        (ROOT / "docs/reference/python-api.md").read_text().partition("## Public import paths")[2].partition("\n## ")[0]
+    )
     named = set(re.findall(r"`(bankd(?:\.[a-z_.]+)?)`", section))
     assert named == {*MODULES, *SINGLE_NAMES, "bankd.pb"}  # `protocol` lists the messages of the last one
 

@@ -34,15 +34,15 @@ SHOP = """
 """
 # What happened before the reader of each page begins: commands, and the times at which they are typed.
 BANKS = {
-    "support.md": SHOP,
-    "watch.md": SHOP,
-    "reports.md": f"""{SHOP.rstrip()}
+    "finance/support.md": SHOP,
+    "guide/watch.md": SHOP,
+    "finance/reports.md": f"""{SHOP.rstrip()}
         {TODAY}
         reverse order-6 --amount 12.50 --tx-id refund-6
         reverse order-7#1 --amount 19.00 --tx-id refund-7
         reverse order-7#2 --amount 1.00 --tx-id refund-7-fee
     """,
-    "batch.md": """
+    "finance/batch.md": """
         2026-11-20T10:00
         account create firm --initial 10150.00
         account create ann
@@ -51,8 +51,8 @@ BANKS = {
         account create max
         batch paid.csv
     """,
-    "bulk-loads.md": "",
-    "books.md": """
+    "recipes/bulk-loads.md": "",
+    "finance/books.md": """
         2026-10-28T10:00
         currency add EUR --default
         account create external:EUR --floor none
@@ -68,7 +68,7 @@ BANKS = {
         2026-12-01T10:00
         transfer external:EUR user:ann:EUR 20.00
     """,
-    "reconcile.md": """
+    "finance/reconcile.md": """
         2026-11-03T10:00
         account create cards --floor none
         account create ann
@@ -78,7 +78,7 @@ BANKS = {
         2026-12-01T10:00
         transfer cards ann 60.00 --tx-id pay-5 --reference ch_5
     """,
-    "seals.md": """
+    "finance/audit.md": """
         2026-11-03T10:00
         account create ann --initial 100.00
         account create shop
@@ -108,7 +108,7 @@ def follow(page, monkeypatch, age="young"):
     with books.nodes() as [server]:
         reader = Reader(server)
         monkeypatch.setattr(time, "time_ns", lambda: reader.now_ns)
-        for line in map(str.strip, BANKS[page.name].strip().splitlines()):
+        for line in map(str.strip, BANKS[f"{page.parent.name}/{page.name}"].strip().splitlines()):
             if line[0].isdigit():
                 reader.wait_until(line)
             else:

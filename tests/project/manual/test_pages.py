@@ -17,7 +17,7 @@ from tests.bankctl.harness import bankctl
 from tests.client.fake_server import FakeServer
 from tests.project.manual.examples import TUTORIAL, commands_of, is_shown, python_of, run_checked, save_files
 
-GUIDE = (ROOT / "docs" / "python.md").read_text()
+GUIDE = (ROOT / "docs/guide/python.md").read_text()
 
 
 @pytest.fixture(autouse=True)
@@ -70,13 +70,13 @@ def test_guide_prints_what_its_comments_say_and_its_application_answers(capsys):
         assert browser.get("/accounts").json()["accounts"] == []
 
 
-@pytest.mark.parametrize("page", ["transactions.md", "holds.md", "spending.md"])
+@pytest.mark.parametrize("page", ["guide/transactions.md", "guide/holds.md", "guide/spending.md"])
 @pytest.mark.usefixtures("age")
 def test_python_of_a_page_prints_what_its_comments_say(page, capsys):
     run_checked(python_of((ROOT / "docs" / page).read_text()), {}, capsys)
 
 
-@pytest.mark.parametrize("page", ["transactions.md", "holds.md", "spending.md"])
+@pytest.mark.parametrize("page", ["guide/transactions.md", "guide/holds.md", "guide/spending.md"])
 def test_commands_of_a_page_print_what_it_shows(page):
     commands = commands_of((ROOT / "docs" / page).read_text())
     assert commands
@@ -97,6 +97,6 @@ def test_guide_says_what_to_do_after_each_family_of_errors():
 
 
 def test_api_reference_has_every_name_of_the_client():
-    page = (ROOT / "docs" / "python-api.md").read_text()
+    page = (ROOT / "docs/reference/python-api.md").read_text()
     named = re.findall(r"`(\w+)`", page)
     assert set(bankd.client.__all__) - set(named) == set()

@@ -10,7 +10,7 @@ from tests.bankctl.harness import bankctl
 from tests.project.manual.examples import commands_of, is_shown, python_of, run_checked
 
 
-@pytest.mark.parametrize("page", ["payments.md", "undo.md", "reconcile.md"])
+@pytest.mark.parametrize("page", ["guide/history.md", "finance/undo.md", "finance/reconcile.md"])
 def test_python_prints_what_its_comments_say(page, capsys):
     names = {}
     run_checked(python_of((ROOT / "docs" / page).read_text()), names, capsys)
@@ -22,6 +22,6 @@ def test_commands_undo_the_bad_job(tmp_path):
         bank.create_account("fees", initial_balance=2_00)
         bank.create_account("ann")
         bank.transfer("fees", "ann", 2_00, labels={"job": "7"})
-    dry_run, real = commands_of((ROOT / "docs" / "undo.md").read_text())
+    dry_run, real = commands_of((ROOT / "docs/finance/undo.md").read_text())
     for command, shown in dry_run, real:
         assert is_shown(bankctl(*shlex.split(command)[1:], "--data", str(tmp_path / "bank")).out, shown)

@@ -1,4 +1,4 @@
-"""The caveats of transactions.md and holds.md, which no example on those pages shows, are true."""
+"""The caveats of guide/transactions.md and guide/holds.md, which no example on those pages shows, are true."""
 
 from datetime import timedelta
 

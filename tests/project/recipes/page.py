@@ -19,10 +19,10 @@ START = date(2027, 1, 1)
 LOST = "lost"
 REFUSED = "refused"
 
-_TOP, *_PARTS = re.split(r"^## (.*)\n", (ROOT / "docs" / "recipes.md").read_text(), flags=re.MULTILINE)
+_TOP, *_PARTS = re.split(r"^## (.*)\n", (ROOT / "docs/recipes/payments.md").read_text(), flags=re.MULTILINE)
 BEGINNING = python_of(_TOP)
 SECTIONS = dict(zip(_PARTS[::2], _PARTS[1::2], strict=True))
-SECTIONS["Card"] = (ROOT / "docs" / "cards.md").read_text()
+SECTIONS["Card"] = (ROOT / "docs/recipes/cards.md").read_text()
 
 
 def code_to_copy(title):

@@ -1,4 +1,4 @@
-"""Who may do what at the gateway, with a real node behind it (docs/guarantees.md, K17; tests/FAULTS.md, X02)."""
+"""Who may do what at the gateway, with a real node behind it (K17; tests/FAULTS.md, X02)."""
 
 import re
 import signal

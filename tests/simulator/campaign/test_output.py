@@ -2,7 +2,8 @@
 and the page quotes it.
 
 After a change that is meant to change the output: SIMULATOR_PAGE_REWRITE=1 pytest
-tests/simulator/campaign/test_output.py, and read the diff, because docs/testing.md walks through the report in words.
+tests/simulator/campaign/test_output.py, and read the diff, because docs/internals/testing.md walks through the report
+in words.
 """
 
 import os
@@ -15,7 +16,7 @@ import pytest
 from bankd.simulator.world.plans.text import loads
 from tests import ROOT
 
-PAGE = ROOT / "docs" / "testing.md"
+PAGE = ROOT / "docs/internals/testing.md"
 FIRST_FAULT = "   8.000000"
 IMPORTANT = re.compile(
     r"partition n|c12\.1 move|writes #\d+: (\d|nothing)|is leader|n1->n2 append|n2->n1 append-r|broke"

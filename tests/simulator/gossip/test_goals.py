@@ -1,4 +1,4 @@
-"""What the mesh is to achieve (docs/gossip.md), on a few trials; bench/features/mesh.py has the whole table."""
+"""What the mesh is to achieve (docs/internals/gossip.md), on a few trials; bench/features/mesh.py has all rows."""
 
 from math import ceil, log2
 

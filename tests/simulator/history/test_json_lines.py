@@ -267,7 +267,7 @@ def test_a_history_of_no_call_is_refused(lines: list[str | bytes]) -> None:
 def test_the_example_is_a_right_history_and_has_the_line_of_the_docs() -> None:
     root = ROOT
     lines = (root / "examples" / "history.jsonl").read_text().splitlines()
-    wrapped = (root / "docs" / "testing.md").read_text().partition("```json\n")[2].partition("```")[0]
+    wrapped = (root / "docs/internals/testing.md").read_text().partition("```json\n")[2].partition("```")[0]
     assert "".join(wrapped.split()) in lines
     records = list(read_history(lines, "history.jsonl"))
     assert [line_of(record) for record in records] == lines

@@ -2,8 +2,8 @@
 
 `server/node/replica_driver/counters.py` has the counts.
 
-Names follow the rules of Prometheus: base units, and `_total` for what only grows. docs/monitor.md explains the ones
-to watch.
+Names follow the rules of Prometheus: base units, and `_total` for what only grows. docs/operate/monitor.md explains the
+ones to watch.
 """
 
 from collections.abc import Callable, Iterator

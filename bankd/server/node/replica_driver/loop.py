@@ -1,7 +1,7 @@
 """Run the replica's turns on trio. `server/turns/turns.py` says what a turn does; this module says when one is taken.
 
-A turn has no await, and whatever it hands on is queued without blocking, within a limit (docs/architecture.md). One
-task takes the turns, and sleeps while there are no events.
+A turn has no await, and whatever it hands on is queued without blocking, within a limit
+(docs/internals/architecture.md). One task takes the turns, and sleeps while there are no events.
 
 Under load this sleep makes the batches: events that other tasks post before the loop runs again join the same turn.
 While at most one call waits, there is nothing to gather, and `post_now` takes the turn itself. That saves a lone caller

@@ -4,9 +4,9 @@ This is swarm testing (Groce et al., "Swarm Testing", ISSTA 2012). Runs that lea
 many faults of the other kinds, find more bugs than runs with all kinds. So each kind of fault is on or off, each range
 is drawn from a few very different ones, and durations are multiples of the election timeout.
 
-The product promises to survive everything that is drawn (docs/guarantees.md). Only one minority of a run has damaged
-disks (`damage.py`) or stays down. Older copies and empty directories are drawn only where the other nodes can detect
-them: they have met the node in a start that its directory does not know (D09, D10).
+The product promises to survive everything that is drawn (docs/reference/guarantees.md). Only one minority of a run has
+damaged disks (`damage.py`) or stays down. Older copies and empty directories are drawn only where the other nodes can
+detect them: they have met the node in a start that its directory does not know (D09, D10).
 
 Most runs take snapshots, many of them far more often than an operator would. So logs become short, and nodes that were
 away need a snapshot.

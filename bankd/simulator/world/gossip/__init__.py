@@ -1,4 +1,6 @@
-"""Simulated clusters that only gossip: up to 200 members on one event queue, and judges over them (docs/gossip.md).
+"""Simulated clusters that only gossip: up to 200 members on one event queue, and judges over them.
+
+See docs/internals/gossip.md.
 
 They share the event queue, the random streams, the links, and everything about plans with the simulator of replicas.
 """

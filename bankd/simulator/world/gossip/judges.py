@@ -54,7 +54,7 @@ Life = tuple[NodeId, DirectoryId]  # a name and its directory
 
 
 class GossipLimits:
-    """What a cluster of `size` members promises. It follows from the options alone (docs/gossip.md)."""
+    """What a cluster of `size` members promises. It follows from the options alone (docs/internals/gossip.md)."""
 
     def __init__(self, options: MeshOptions, size: int) -> None:
         period_ns = options.period_ns

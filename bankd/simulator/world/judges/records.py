@@ -25,8 +25,8 @@ SNAPSHOTS_KEPT: Final = 2  # by every node; an entry must stay in the log until 
 class Violation(Exception):
     """An invariant does not hold. It ends the run.
 
-    `invariant` is its id in docs/guarantees.md. `node` is None if the violation concerns no single node. `at_ns`, the
-    simulated time, is set where the run ends.
+    `invariant` is its id in docs/reference/guarantees.md. `node` is None if the violation concerns no single node.
+    `at_ns`, the simulated time, is set where the run ends.
     """
 
     def __init__(self, invariant: str, text: str, node: NodeId | None = None) -> None:

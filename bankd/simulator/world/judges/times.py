@@ -24,7 +24,7 @@ from bankd.simulator.world.random import PPM
 from bankd.types import NodeId
 from bankd.wire.entries import decode_batch
 
-AGREE_NS: Final = 2 * S  # as in docs/guarantees.md
+AGREE_NS: Final = 2 * S  # as in docs/reference/guarantees.md
 NEAR_NS: Final = 2 * AGREE_NS + S  # how far an entry may be from the majority's clocks, plus a round trip
 REMEMBERED_NS: Final = 10 * S  # how long a node may rely on a reading of another clock
 HEARD_NS: Final = 5 * S  # a node certainly uses a response if it sent the request within this time

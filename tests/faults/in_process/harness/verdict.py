@@ -1,8 +1,8 @@
 """Judge a world at its end: what its clients were told, what its nodes hold, and what is on its disks.
 
 The cluster is given time to make progress and to agree; then the power goes off everywhere, and what a majority of
-the disks kept must account for every answer that a client was given. Invariants are named as in docs/guarantees.md.
-The witness judges every answer once more, without the ledger.
+the disks kept must account for every answer that a client was given. Invariants are named as in
+docs/reference/guarantees.md. The witness judges every answer once more, without the ledger.
 """
 
 from itertools import chain

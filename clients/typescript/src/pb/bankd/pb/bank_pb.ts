@@ -478,7 +478,7 @@ export type TransferResponse = Message<"bank.v1.TransferResponse"> & {
   repeated: boolean;
 
   /**
-   * of a refusal, if it says more than the status, such as ACCOUNT_FROZEN; see docs/guarantees.md
+   * of a refusal, if it says more than the status, such as ACCOUNT_FROZEN; see docs/reference/guarantees.md
    *
    * @generated from field: string reason = 8;
    */
@@ -864,7 +864,7 @@ export const TransferStatusSchema: GenEnum<TransferStatus> = /*@__PURE__*/
   enumDesc(file_bankd_pb_bank, 0);
 
 /**
- * How fresh a read must be; see docs/guarantees.md.
+ * How fresh a read must be; see docs/reference/guarantees.md.
  *
  * @generated from enum bank.v1.ReadMode
  */
