@@ -470,6 +470,10 @@ class NotAllowed(BankError):
     """The caller is not authenticated, or may not make this call. The error reveals nothing about accounts or ids."""
 
 
+# For `except TRY_LATER`: the bank gave no outcome, so make the same call again later, with the same `tx_id`.
+TRY_LATER: Final = (OutcomeUnknown, Unavailable, Overloaded, DeadlineExceeded)
+
+
 class ProtocolError(Exception):
     """The other side broke the framed protocol.
 

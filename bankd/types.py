@@ -91,6 +91,9 @@ class TransferStatus(IntEnum):
 class Reason(IntEnum):
     """What the ledger decided about a row, and why. Rows store these numbers, so they are never reused.
 
+    A member equals its name, such as "INSUFFICIENT_FUNDS", so it also equals the `reason` of an error. Only sets and
+    dicts tell the two apart: to test for several reasons, use a tuple.
+
     The first five values equal the statuses of the gRPC API bank.v1. That enum cannot grow, because released clients
     fail on unknown values. So an answer carries the closest `status`, and also the name of the reason.
     """
@@ -122,11 +125,20 @@ class Reason(IntEnum):
     ACCOUNT_EXPIRED = 25  # the `spend_until` of the source has come
     TOO_MANY_HOLD_EXTENSIONS = 26
 
+    # These two are slower than the comparisons of int. So loops over rows use `is`, or compare plain ints.
+    def __eq__(self, other: object) -> bool:
+        return self._name_ == other if isinstance(other, str) else int.__eq__(self, other)
+
+    def __ne__(self, other: object) -> bool:
+        return self._name_ != other if isinstance(other, str) else int.__ne__(self, other)
+
+    __hash__ = int.__hash__
+
     @property
     def status(self) -> TransferStatus:
         if self <= Reason.INVALID_REVERSAL:
             return TransferStatus(self)
-        if self in (Reason.ACCOUNT_CLOSED, Reason.CURRENCY_MISMATCH):
+        if self is Reason.ACCOUNT_CLOSED or self is Reason.CURRENCY_MISMATCH:
             return TransferStatus.COMMITTED_INVALID_ACCOUNT
         return TransferStatus.COMMITTED_LIMIT_EXCEEDED
 
@@ -275,7 +287,11 @@ class Bounded:
 
 @attrs.frozen
 class AtLeast:
-    """Any node may answer once it has applied `index`. With the index of a write, the answer reflects that write."""
+    """Any node may answer once it has applied `index`. With the index of a write, the response reflects that write.
+
+    A restore from a backup is the exception. The restored bank continues at a higher index, so the read succeeds even
+    if the write was lost. To see whether a write has survived, look its id up with `get_transaction`.
+    """
 
     index: LogIndex
 

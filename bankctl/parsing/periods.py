@@ -5,17 +5,14 @@ Without an offset a time is in UTC, or in the zone that is given with it.
 
 from contextlib import suppress
 from datetime import UTC, datetime, time, tzinfo
-from typing import Final
 
 from bankctl.errors import usage
 from bankctl.parsing.values import NO_BOUND, NO_EXPIRY
 from bankd.base.terminal.output import suggestion
-from bankd.base.text.moments import Moment, parse_moment
+from bankd.base.text.moments import Moment, in_zone, parse_moment
 from bankd.client.toolkit.arguments import moment as to_ns
 from bankd.client.toolkit.periods import end_or_none, first_of_month, time_zone
 from bankd.types import NO_END, SPEND_UNTIL_MIN
-
-_NS_MAX: Final = 2**64 - 1000  # later times are clamped
 
 
 def parse_end(text: str) -> Moment | str:
@@ -49,11 +46,6 @@ def parse_zone(text: str) -> tzinfo:
     raise ValueError(f"{text!r} is not a time zone that this machine knows{meant}")
 
 
-def in_zone(moment: datetime, zone: tzinfo) -> datetime:
-    """Return the moment in this zone, unless it was given with an offset."""
-    return moment.replace(tzinfo=zone) if moment.tzinfo is None else moment
-
-
 def nanoseconds(flag: str, moment: datetime | None, zone: tzinfo) -> int | None:
     """Return the time of a flag in nanoseconds since 1970, or None if it was not given.
 
@@ -69,8 +61,7 @@ def nanoseconds(flag: str, moment: datetime | None, zone: tzinfo) -> int | None:
             f"{flag}: the clocks of {zone} are changed around {local:%Y-%m-%d %H:%M}, so they skip it or show it twice",
             f"write {local.isoformat()} or {other.isoformat()}",
         )
-    ns = to_ns(flag, local)
-    return ns + moment.nanosecond if isinstance(moment, Moment) and ns < _NS_MAX else ns
+    return to_ns(flag, local)
 
 
 def end_ns(end: datetime | str, zone: tzinfo = UTC) -> int:

@@ -72,7 +72,7 @@ class Archive:
         self,
         folder: FilePath,
         *,
-        until: datetime | int | None = None,
+        until: datetime | str | int | None = None,
         index: int | None = None,
         timeline: int | None = None,
     ) -> Restored:
@@ -82,7 +82,7 @@ class Archive:
 
         Args:
           folder: a missing or empty folder.
-          until: leave out the writes after this time: a datetime with a time zone, or nanoseconds since 1970.
+          until: leave out the writes after this time: a datetime or an ISO string with a time zone, or nanoseconds.
           index: leave out the writes after this log index.
           timeline: the history to take, if there are several.
 
@@ -106,7 +106,7 @@ class Archive:
         self,
         file: FilePath,
         *,
-        until: datetime | int | None = None,
+        until: datetime | str | int | None = None,
         index: int | None = None,
         timeline: int | None = None,
     ) -> Restored:
@@ -170,7 +170,7 @@ def _seconds(name: str, span: timedelta) -> float:
     return span.total_seconds()
 
 
-def _target(until: datetime | int | None, index: int | None, timeline: int | None) -> Target:
+def _target(until: datetime | str | int | None, index: int | None, timeline: int | None) -> Target:
     if until is not None and index is not None:
         raise ValueError("until and index both name the moment (leave one out)")
     return Target(

@@ -17,7 +17,7 @@ from bankd.client.results import Account, AccountsPage, Balance
 from bankd.client.sending.writes import send_many, send_opening
 from bankd.client.toolkit.answers import NOT_SENT
 from bankd.client.toolkit.argument_types import IntLike, TextLike, TimeLike
-from bankd.client.toolkit.arguments import flag, moment, money, one_of, start_of_day, whole
+from bankd.client.toolkit.arguments import either, flag, moment, money, one_of, page_start, start_of_day, whole
 from bankd.client.toolkit.periods import time_zone
 from bankd.client.toolkit.rows import RunningSums
 from bankd.client.transaction_operations import TransactionOperations
@@ -69,30 +69,32 @@ class AccountOperations(Client, Protocol):
         labels: Mapping[str, TextLike] | None = None,
         velocity: Iterable[Limit] | None = None,
         spend_until: TimeLike | Never | None = None,
+        tx_id: TextLike | None = None,
     ) -> Account:
         """Open an account with `initial_balance` minor units, and return it as it was opened.
 
-        The same `request_id` always gets the same answer, with `repeated` set from the second call on. Without a
-        `request_id` the client makes one.
+        `tx_id` is the idempotency key: the same key always gets the same response, with `repeated` set from the second
+        call on. Without a `tx_id` the client makes one. `request_id` is an older name of `tx_id`.
 
         `currency`, `floor`, `ceiling`, `state`, `labels`, `velocity` and `spend_until` work as in `legs.open`. If you
         give any of them, the account begins with the balance 0. The call is then recorded as a transaction of one
-        `open` leg, with the `request_id` as its id.
+        `open` leg.
 
         Raises:
           AccountExists: another request has opened the account.
-          LimitExceeded: the sum of all opening balances would not fit in 64 bits. The request id is used up.
-          UnknownCurrency: the bank does not have the currency. The request id is used up.
+          LimitExceeded: the sum of all opening balances would not fit in 64 bits. The id is used up.
+          UnknownCurrency: the bank does not have the currency. The id is used up.
           InvalidArgument: `initial_balance` is given together with a currency or a setting.
-          IdConflict: the request id was used with other arguments.
-          OutcomeUnknown: no answer came, and the account may be open. Call again with the same request id.
+          IdConflict: the id was used with other arguments.
+          OutcomeUnknown: no answer came, and the account may be open. Call again with the same `tx_id`.
         """
+        tx_id = either("tx_id", tx_id, "request_id", request_id)
         leg = legs.open(
             account, currency=currency, floor=floor, ceiling=ceiling, state=state, labels=labels, velocity=velocity,
             spend_until=spend_until,
         )  # fmt: skip
         if not leg.values:
-            request = AccountRequest(account, initial_balance, id_or_new(self, request_id))
+            request = AccountRequest(account, initial_balance, id_or_new(self, tx_id))
             return await send_opening(self, request, timeout_s)
         if money("initial_balance", initial_balance):
             message = (
@@ -100,7 +102,7 @@ class AccountOperations(Client, Protocol):
                 "transfer the money from an account with floor=NO_FLOOR)"
             )
             raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "INITIAL_BALANCE_NOT_ALLOWED", message))
-        done = await TransactionOperations.try_submit(self, [leg], tx_id=request_id, timeout_s=timeout_s)
+        done = await TransactionOperations.try_submit(self, [leg], tx_id=tx_id, timeout_s=timeout_s)
         return _opened(done, leg.values.get("spend_until"))
 
     async def create_accounts(
@@ -235,7 +237,8 @@ class AccountOperations(Client, Protocol):
         """Return the balance of an account, with what is `held`, `incoming` and `available`.
 
         `read` says how fresh the answer must be, and defaults to the client's read mode. `at_least` overrides it: any
-        node may then answer once it has applied this log index, such as the `index` of an earlier result.
+        node may then answer once it has applied this log index, such as the `index` of an earlier result. The response
+        then reflects that write, unless a restore from a backup has lost it.
 
         Raises:
           AccountNotFound: the account does not exist.
@@ -255,17 +258,20 @@ class AccountOperations(Client, Protocol):
         labels: Mapping[str, TextLike] | None = None,
         at: TimeLike | None = None,
         balances_only: bool = False,
+        page_token: str | None = "",
     ) -> AccountsPage:
-        """Return a page of at most `limit` accounts (1 to 1,000) whose ids follow `after`, in byte order.
+        """Return a page of at most `limit` accounts (1 to 1,000), in byte order of their ids.
+
+        For the next page, pass this page's `next_page_token` as `page_token`. With `after`, the first page begins
+        after that id.
 
         With `system`, the page includes the accounts whose ids begin with "@".
 
         `prefix` selects the accounts whose ids begin with it, and `labels` those that have all of these labels now.
 
         With `at_index`, the page shows the accounts as they were right after that log index. To list all accounts as of
-        one moment, pass the `index` of the first page as the `at_index` of all others, and each page's `next_after` as
-        the next `after`. `iter_accounts` does this for you. Settings are always shown as they are now. `balances_only`
-        leaves out settings and holds.
+        one moment, pass the `index` of the first page as the `at_index` of all others. `iter_accounts` does this for
+        you. Settings are always shown as they are now. `balances_only` leaves out settings and holds.
 
         With `at`, the page shows the accounts as they were right before that time, as in `trial_balance`, and always
         without settings and holds. Pass the same `at` for every page. If you give both `at` and `at_index`, the earlier
@@ -276,6 +282,7 @@ class AccountOperations(Client, Protocol):
             balances (reason "PROGRAM_TOO_OLD").
         """
         when, mode = _moment_of(self, at, at_index, read, None)
+        after = page_start(page_token) or after
         call = calls.list_accounts(after, limit, system, mode, when, prefix, labels, balances_only=balances_only)
         return await run(self, call, timeout_s)
 

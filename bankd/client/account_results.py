@@ -6,6 +6,7 @@ from datetime import datetime
 import attrs
 
 from bankd.base.text.times import rfc3339
+from bankd.client.pages import Page
 from bankd.client.result_parts import EXPONENT, NO_FIELDS, OrNone, currency_json, holds_json, setting_json, without_none
 from bankd.client.toolkit.answers import read_name, use_json
 from bankd.core.ledger.commands import shown_available
@@ -27,7 +28,7 @@ class Account:
     `available` are None, because those of a past moment are not known. Otherwise the settings are the current ones. The
     account in a `Change` does not show its settings.
 
-    `repeated` says that the request id was recorded before, at `index`, and that nothing moved now. Comparisons ignore
+    `repeated` says that the `tx_id` was recorded before, at `index`, and that nothing moved now. Comparisons ignore
     it, so the answer to a retry equals the first answer.
     """
 
@@ -156,17 +157,19 @@ class Balance:
 
 @json_result
 @attrs.frozen
-class AccountsPage:
+class AccountsPage(Page[Account]):
     """A page of accounts, in byte order of their ids.
 
-    If `more` is true, another page follows: pass `next_after` as its `after`. Only the last page can be short, unless
-    the node runs 0.4.0 or older.
+    If `more` is true, another page follows: pass `next_page_token` as its `page_token`. Only the last page can be
+    short.
 
     `holds_index` is usually 0. On a busy bank, the node may no longer know what was held at `index`. Then `held` and
     `incoming` are newer than the balances, and `holds_index` is their log index.
 
     `provisional` says that `at` is in the future by the node's clock. The page then has the current balances.
     """
+
+    _ITEMS = "accounts"
 
     accounts: tuple[Account, ...]
     more: bool
@@ -175,6 +178,11 @@ class AccountsPage:
     next_after: str = attrs.field(default="", eq=False)
     holds_index: int = 0
     provisional: bool = False
+
+    @property
+    def next_page_token(self) -> str:
+        """The `page_token` of the next page, or "" if this page is the last."""
+        return self.next_after if self.more else ""
 
     def to_dict(self) -> Json:
         """Return the fields ready for JSON, in the shape of `bankctl -o json`."""

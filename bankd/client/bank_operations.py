@@ -9,7 +9,8 @@ from bankd.client import legs
 from bankd.client.core import calls, reversals
 from bankd.client.core.arguments import read_mode
 from bankd.client.core.transactions import transaction_row
-from bankd.client.operations import Client, countdown, id_or_new, run
+from bankd.client.operations import Client, countdown, id_of, id_or_new, run
+from bankd.client.payments.results import Payment
 from bankd.client.results import Transfer, TransferRequest
 from bankd.client.sending.writes import send_many, send_row
 from bankd.client.toolkit.argument_types import IntLike, TextLike
@@ -17,6 +18,7 @@ from bankd.client.toolkit.arguments import money, whole
 from bankd.client.toolkit.options import BATCH_SIZE
 from bankd.client.toolkit.rows import header_of
 from bankd.client.transaction_operations import TransactionOperations
+from bankd.client.transaction_results import Transaction
 from bankd.errors import NotATransfer, TransferNotFound
 from bankd.types import LINEARIZABLE, ReadMode
 
@@ -126,7 +128,7 @@ class BankOperations(Client, Protocol):
 
     async def reverse(
         self,
-        original: TextLike,
+        original: Transfer | Transaction | Payment | TextLike,
         amount: IntLike | None = None,
         *,
         tx_id: TextLike | None = None,
@@ -137,7 +139,7 @@ class BankOperations(Client, Protocol):
         force: bool = False,
         labels: Mapping[str, TextLike] | None = None,
     ) -> Transfer:
-        """Pay back the transfer with the id `original`, in whole or in part, and return the reversal.
+        """Pay back the transfer `original`, which is a result or its id, in whole or in part, and return the reversal.
 
         The reversal is a transfer of its own, with the id `tx_id`. It pays back `amount` minor units, or by default all
         that has not been paid back yet. `original` may be a capture, or one leg of a transaction, such as "order-7#2".
@@ -158,7 +160,7 @@ class BankOperations(Client, Protocol):
             belongs to a partial reversal and something is still left to pay back.
           OutcomeUnknown: no answer came, and the money may have moved. Call again with the same `tx_id`.
         """
-        left_s = countdown(self, timeout_s)
+        left_s, original = countdown(self, timeout_s), id_of("original", original)
         try:
             first = await run(self, calls.get_transfer_status(original, LINEARIZABLE), timeout_s)
         except NotATransfer as error:

@@ -15,7 +15,7 @@ from bankd.client.drivers.watch import OnError, Watch
 from bankd.client.operations import Client, countdown, mode_of, run, wall_ns
 from bankd.client.results import Balance, Change, ChangesPage, Transfer, TransfersPage
 from bankd.client.toolkit.argument_types import Conditions, IntLike, TextLike, TimeLike
-from bankd.client.toolkit.arguments import day, moment, one_of, seconds, start_of_day, text, whole
+from bankd.client.toolkit.arguments import day, either, moment, one_of, page_start, seconds, start_of_day, text, whole
 from bankd.client.toolkit.periods import Period, time_zone
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, ListTransfers
 from bankd.types import LINEARIZABLE, TIME_NS_MAX, AccountId, AtLeast, LegKind, LogIndex, ReadMode, TransferStatus
@@ -29,7 +29,7 @@ class HistoryOperations(Client, Protocol):
         account: TextLike | None = None,
         *,
         limit: IntLike = 100,
-        page_token: str = "",
+        page_token: str | None = "",
         timeout_s: float | None = None,
         **conditions: Unpack[Conditions],
     ) -> TransfersPage:
@@ -42,7 +42,7 @@ class HistoryOperations(Client, Protocol):
         or empty page, which has `stopped_early`.
 
         The conditions are keyword arguments. A time is a datetime with a time zone, nanoseconds since 1970 UTC, or a
-        date, which means the start of that day in UTC.
+        date, which means the start of that day in UTC. Strings such as "2026-11-01" and "2026-11-01T12:30Z" work, too.
 
         - `prefix` selects the transfers of all accounts whose ids begin with it, each transfer once and without a
           `balance`. Together with `account`, it selects the transfers of that account whose source or target has the
@@ -70,7 +70,7 @@ class HistoryOperations(Client, Protocol):
           AccountNotFound: the account does not exist.
           BankError: no node is new enough for one of the conditions (reason "PROGRAM_TOO_OLD").
         """
-        return await run(self, history_call(account, limit, page_token, conditions), timeout_s)
+        return await run(self, history_call(account, limit, page_start(page_token), conditions), timeout_s)
 
     async def get_balance_at(
         self,
@@ -82,47 +82,52 @@ class HistoryOperations(Client, Protocol):
         timeout_s: float | None = None,
         by: Literal["time", "value-date"] = "time",
         timezone: tzinfo | str = UTC,
+        at: TimeLike | None = None,
+        at_index: IntLike | None = None,
     ) -> Balance:
-        """Return the balance that an account had right before `time`, or right after the log index `index`.
+        """Return the balance that an account had right before `at`, or right after the log index `at_index`.
 
         Give exactly one of the two. A date means the start of that day in `timezone`. If the time is in the future by
         this machine's clock, the result has what is recorded so far, and is marked `provisional`. `held`, `incoming`
         and `available` are None, because they are not known.
 
-        With `by="value-date"`, a transfer counts on its value date if it has one, as in `statement`. Then `time` must
+        With `by="value-date"`, a transfer counts on its value date if it has one, as in `statement`. Then `at` must
         be the start of a day in `timezone`. A later transfer may be dated back, so to get the same balance again, also
-        pass the `index` of the result.
+        pass the `index` of the result as `at_index`.
 
-        The read is linearizable unless `read` is given. It can take as long as `list_transfers`.
+        The read is linearizable unless `read` is given. It can take as long as `list_transfers`. `time` and `index`
+        are older names of `at` and `at_index`.
 
         Raises:
           AccountNotFound: the account did not exist then, and no payment counts before then.
-          BankError: the log has not reached `index` (reason "NOT_APPLIED").
+          BankError: the log has not reached `at_index` (reason "NOT_APPLIED").
         """
+        at, at_index = either("at", at, "time", time), either("at_index", at_index, "index", index)
         by_value_date = one_of("by", by, ("time", "value-date")) == "value-date"
-        if by_value_date and time is None:
-            raise TypeError("a balance by value date needs time, the first day that does not count")
-        if not by_value_date and (time is None) is (index is None):
-            raise TypeError("give either time or index")
-        if index is not None and index < 1:
-            raise ValueError(f"index must be 1 or more, not {index}")
+        if by_value_date and at is None:
+            raise TypeError("a balance by value date needs at, the first day that does not count")
+        if not by_value_date and (at is None) is (at_index is None):
+            raise TypeError("give either at or at_index")
+        at_index = None if at_index is None else whole("at_index", at_index)
+        if at_index is not None and at_index < 1:
+            raise ValueError(f"at_index must be 1 or more, not {at_index}")
         zone = time_zone(timezone)
-        until_ns = None if time is None else moment("time", start_of_day(time, zone))
+        until_ns = None if at is None else moment("at", start_of_day(at, zone))
         afterwards = Period(until_ns or 0, None, zone)
         if by_value_date:
             afterwards.check_whole_days()
         is_future = until_ns is not None and until_ns > wall_ns(self)
-        conditions = Conditions(until=until_ns, until_index=index or 0, newest_first=True)
+        conditions = Conditions(until=until_ns, until_index=at_index or 0, newest_first=True)
         if read is not None:
             conditions["read"] = read
         left_s = countdown(self, timeout_s)
         page = await HistoryOperations.list_transfers(self, account, limit=1, timeout_s=timeout_s, **conditions)
         if by_value_date:
-            last_index = min(index or page.index, page.index)
+            last_index = min(at_index or page.index, page.index)
             moved = await _moved_by_value_dates(self, text("account", account), afterwards, last_index, left_s)
             balance = page.balance if moved is None else (page.balance or 0) + moved
             page = attrs.evolve(page, balance=balance, index=last_index)
-        found = calls.past_balance(text("account", account), page, index, read_mode(read, None, LINEARIZABLE))
+        found = calls.past_balance(text("account", account), page, at_index, read_mode(read, None, LINEARIZABLE))
         # Only a transfer that took effect certainly has the currency of the account.
         known: Transfer | Balance | None = next((row for row in page.transfers if row.ok), None)
         if known is None:

@@ -9,10 +9,12 @@ from bankd.client.core import calls
 from bankd.client.core.arguments import EXPIRES_IN_DEFAULT, Never, read_mode
 from bankd.client.core.transactions import transaction_row
 from bankd.client.hold_results import Hold, HoldsPage, new_hold
-from bankd.client.operations import Client, countdown, id_or_new, mode_of, run
+from bankd.client.operations import Client, countdown, id_of, id_or_new, mode_of, run
 from bankd.client.results import Transfer
 from bankd.client.sending.writes import send_row
 from bankd.client.toolkit.argument_types import IntLike, TextLike
+from bankd.client.toolkit.arguments import page_start
+from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX
 from bankd.errors import HoldNotFound
 from bankd.types import LINEARIZABLE, HoldState, ReadMode
@@ -182,7 +184,7 @@ class HoldOperations(Client, Protocol):
 
     async def get_hold(
         self,
-        hold_id: TextLike,
+        hold_id: Hold | Transfer | Transaction | TextLike,
         *,
         read: ReadMode | None = None,
         at_least: IntLike | None = None,
@@ -190,10 +192,14 @@ class HoldOperations(Client, Protocol):
     ) -> Hold | None:
         """Return a hold with its `rows`, whether it is open, has ended or was refused, or None if no hold has this id.
 
+        In place of the id, you can pass the result that placed the hold, or one of its rows, such as a capture.
+
         As in `get_transfer_status`, the read is linearizable unless `read` or `at_least` is given.
 
         None proves nothing about a hold that got no answer. Send that hold again with the same id.
         """
+        named_by_row = isinstance(hold_id, Transfer) and (hold_id.hold or hold_id.named_hold)
+        hold_id = named_by_row or id_of("hold_id", hold_id)
         try:
             return await run(self, calls.get_hold(hold_id, read_mode(read, at_least, LINEARIZABLE)), timeout_s)
         except HoldNotFound:
@@ -208,16 +214,18 @@ class HoldOperations(Client, Protocol):
         read: ReadMode | None = None,
         at_least: IntLike | None = None,
         timeout_s: float | None = None,
+        page_token: str | None = "",
     ) -> HoldsPage:
         """Return a page of at most `limit` holds (1 to 1,000) that have not ended.
 
-        With `account`, the page has only holds from or to that account. Their ids follow `after`, in byte order. For
-        the next page, pass this page's `next_after`, as `iter_holds` does for you. `read` and `at_least` work as in
-        `get_balance`.
+        With `account`, the page has only holds from or to that account. They are in byte order of their ids. For the
+        next page, pass this page's `next_page_token` as `page_token`, as `iter_holds` does for you. With `after`, the
+        first page begins after that id. `read` and `at_least` work as in `get_balance`.
 
         Raises:
           AccountNotFound: the account does not exist.
         """
+        after = page_start(page_token) or after
         return await run(self, calls.list_holds(account, after, limit, mode_of(self, read, at_least)), timeout_s)
 
     async def iter_holds(

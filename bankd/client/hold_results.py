@@ -5,6 +5,7 @@ from datetime import datetime
 import attrs
 
 from bankd.base.text.times import rfc3339
+from bankd.client.pages import Page
 from bankd.client.result_parts import EXPONENT, currency_json, fast_maker, without_none
 from bankd.client.results import Transfer
 from bankd.types import HoldState
@@ -49,6 +50,11 @@ class Hold:
     rows: tuple[Transfer, ...] = attrs.field(default=(), eq=False)
 
     @property
+    def tx_id(self) -> str:
+        """The id of the hold, which is the idempotency key of the write that placed it."""
+        return self.id
+
+    @property
     def created_at(self) -> datetime:
         """When it was placed, in UTC."""
         return to_datetime(self.created_ns)
@@ -84,14 +90,25 @@ new_hold = fast_maker(Hold)
 
 @json_result
 @attrs.frozen
-class HoldsPage:
+class HoldsPage(Page[Hold]):
     """A page of the holds that have not ended, in byte order of their ids, as of the log index `index`.
 
-    Other pages follow as long as there is a `next_after`. Only the last page can be short, unless the node runs 0.4.0
-    or older.
+    Only the last page can be short.
     """
+
+    _ITEMS = "holds"
 
     holds: tuple[Hold, ...]
     next_after: str
     index: int
     age_ms: int
+
+    @property
+    def more(self) -> bool:
+        """Whether another page follows."""
+        return bool(self.next_after)
+
+    @property
+    def next_page_token(self) -> str:
+        """The `page_token` of the next page, or "" if this page is the last."""
+        return self.next_after

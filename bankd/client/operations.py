@@ -15,8 +15,14 @@ from typing import Final, Protocol
 from bankd.client.core.arguments import read_mode
 from bankd.client.core.pending import ClientCall
 from bankd.client.drivers.base import Driver, T
+from bankd.client.hold_results import Hold
+from bankd.client.payments.results import Payment
+from bankd.client.results import Transfer
 from bankd.client.toolkit.argument_types import IntLike, TextLike
+from bankd.client.toolkit.arguments import text
 from bankd.client.toolkit.options import ClientOptions
+from bankd.client.transaction_results import Transaction
+from bankd.errors import IdConflict
 from bankd.types import ReadMode
 
 CALL_S_MIN: Final = 0.001  # the timeout of a further call when the time is up, so that it fails with the right error
@@ -60,3 +66,11 @@ def wall_ns(client: Client) -> int:
 
 async def run(client: Client, call: ClientCall[T], timeout_s: float | None) -> T:
     return await client._driver.run(call, client._options.limit_s(timeout_s))
+
+
+def id_of(name: str, given: Transfer | Transaction | Payment | Hold | TextLike) -> str:
+    """Return the id of a write, which is given as its result or as the id itself. Raises TypeError or ValueError."""
+    if isinstance(given, Transfer | Transaction) and isinstance(given.error, IdConflict):
+        # Otherwise `reverse` would pay back the other write, which this result does not describe.
+        raise ValueError(f"{name} was never recorded, because its id belongs to another write (test its `ok` first)")
+    return given.tx_id if isinstance(given, Transfer | Transaction | Payment | Hold) else text(name, given)

@@ -17,6 +17,7 @@ import attrs
 
 from bankd.base.text.times import rfc3339
 from bankd.client.account_results import Account, AccountsPage, Balance
+from bankd.client.pages import Page
 from bankd.client.result_parts import (
     EXPONENT,
     NO_FIELDS,
@@ -284,17 +285,18 @@ class TransferRequest:
 
 @json_result
 @attrs.frozen
-class TransfersPage:
+class TransfersPage(Page[Transfer]):
     """A page of recorded transfers, as of the log index `index`.
 
-    Other pages follow as long as there is a `next_page_token`. A page is full, or it is the last one, unless
-    `stopped_early` is true. Then a search that must scan has reached its bound, and the page may even be empty. A
-    node that runs 0.4.0 or older may stop any page early.
+    A page is full, or it is the last one, unless `stopped_early` is true. Then a search that must scan has reached its
+    bound, and the page may even be empty.
 
     `balance` is the account's balance at the top of the first page. That is before the page's first transfer, or with
     `newest_first` after that transfer. It is None on later pages, if no account was named, and if the account was not
     open yet.
     """
+
+    _ITEMS = "transfers"
 
     transfers: tuple[Transfer, ...]
     next_page_token: str
@@ -302,6 +304,11 @@ class TransfersPage:
     age_ms: int
     balance: int | None = None
     stopped_early: bool = False
+
+    @property
+    def more(self) -> bool:
+        """Whether another page follows."""
+        return bool(self.next_page_token)
 
     def to_dict(self) -> Json:
         """Return the fields ready for JSON, in the shape of `bankctl -o json`."""
@@ -334,7 +341,7 @@ class Rollback:
 
 @json_result
 @attrs.frozen
-class ChangesPage:
+class ChangesPage(Page[Change]):
     """A page of changes, in log order.
 
     The next page begins after `position`. That is the position of the last change or, if there are no more yet, the end
@@ -342,6 +349,8 @@ class ChangesPage:
 
     A page has a `rollback` if a restore has gone back to before the position that was asked for.
     """
+
+    _ITEMS = "changes"
 
     changes: tuple[Change, ...]
     position: str

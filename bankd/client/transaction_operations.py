@@ -7,11 +7,12 @@ from typing import Protocol
 from bankd.client import legs as make_leg
 from bankd.client.core import calls, reversals, transactions
 from bankd.client.core.arguments import read_mode
-from bankd.client.operations import Client, countdown, id_or_new, mode_of, run
+from bankd.client.operations import Client, countdown, id_of, id_or_new, mode_of, run
+from bankd.client.payments.results import Payment
 from bankd.client.results import Transfer
 from bankd.client.sending.writes import send_many, send_row
 from bankd.client.toolkit.argument_types import IntLike, TextLike
-from bankd.client.toolkit.arguments import money, text
+from bankd.client.toolkit.arguments import money
 from bankd.client.toolkit.options import BATCH_SIZE
 from bankd.client.transaction_results import ClosedPeriod, Transaction, TransactionRequest
 from bankd.core.ledger.commands import Leg
@@ -120,7 +121,7 @@ class TransactionOperations(Client, Protocol):
 
     async def reverse_transaction(
         self: Client,
-        original: TextLike,
+        original: Transfer | Transaction | Payment | TextLike,
         *,
         tx_id: TextLike | None = None,
         memo: TextLike = "",
@@ -132,6 +133,8 @@ class TransactionOperations(Client, Protocol):
         labels: Mapping[str, TextLike] | None = None,
     ) -> Transaction:
         """Pay back what is left of each transfer and capture of the transaction `original`, last first.
+
+        `original` is a result or its id.
 
         With `amount`, it pays back only that many minor units in total, and never more to a source than that source
         gave. All payments must then have the same target, or be one waterfall, whose last target pays back first. If
@@ -154,7 +157,7 @@ class TransactionOperations(Client, Protocol):
             this if `tx_id` belongs to a partial reversal and something is still left to pay back.
           OutcomeUnknown: no answer came, and the money may have moved. Call again with the same `tx_id`.
         """
-        left_s, original = countdown(self, timeout_s), text("original", original)
+        left_s, original = countdown(self, timeout_s), id_of("original", original)
         total = None if amount is None else money("amount", amount)
         if total is not None and (refusal := validate_amount(total)):
             raise InvalidArgument(refusal)

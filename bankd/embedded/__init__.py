@@ -150,7 +150,7 @@ def open_bank_async(
 def import_history(
     where: FilePath,
     *,
-    start: "date",
+    start: "date | str",
     settings: Mapping[str, object] | None = None,
     cluster: str | None = None,
     timeout_s: float = TIMEOUT_S,

@@ -54,7 +54,7 @@ class ImportClock:
 
     _node: EmbeddedNode
 
-    def __init__(self, start: date) -> None:
+    def __init__(self, start: date | str) -> None:
         self._now_ns = _past_ns("start", start)
         self._expiry_ns_min: int | None = None  # No hold is due before this. With None, no hold ever is.
 
@@ -63,7 +63,7 @@ class ImportClock:
         """The bank's time, in UTC."""
         return _as_datetime(self._now_ns)
 
-    def set(self, time: date) -> None:
+    def set(self, time: date | str) -> None:
         """Move the clock to a datetime with a time zone, or to the start of a date in UTC.
 
         The next write is recorded at this time, and each further one a nanosecond later. Every hold that becomes due on
@@ -117,7 +117,7 @@ class ImportingBank(SyncBankClient):
 
 @contextmanager
 def importing(
-    folder: Path, start: date, settings: Mapping[str, object], cluster: str | None, timeout_s: float
+    folder: Path, start: date | str, settings: Mapping[str, object], cluster: str | None, timeout_s: float
 ) -> Iterator[ImportingBank]:
     """See `import_history`."""
     clock = ImportClock(start)

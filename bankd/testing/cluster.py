@@ -31,7 +31,7 @@ class Cluster:
       TypeError, ValueError: `start` is not a time that the bank's clock can show.
     """
 
-    def __init__(self, *, nodes: int, start: date, seed: int) -> None:
+    def __init__(self, *, nodes: int, start: date | str, seed: int) -> None:
         self.now = checked_time("start", start)
         self.seed = seed  # decides the clients' ids and retry pauses, and the faults
         self.world = World(Settings(nodes=nodes, latency_s_max=0.0, disk=AT_ONCE))
@@ -98,7 +98,7 @@ class _Clock:
             raise TypeError(f"the clock advances by a timedelta, such as timedelta(days=3), not by {duration!r}")
         return self.now + duration
 
-    def _not_earlier(self, time: date) -> datetime:
+    def _not_earlier(self, time: date | str) -> datetime:
         if (time := checked_time("the time", time)) < self.now:
             raise ValueError(
                 f"the clock of a bank never goes back, and {time} is before {self.now} "
@@ -117,7 +117,7 @@ class SyncClock(_Clock):
         """Move the clock forward, and return when the holds that became due have expired."""
         self.set(self._after(duration))
 
-    def set(self, time: date) -> None:
+    def set(self, time: date | str) -> None:
         """Move the clock to a time, or to the start of a date in UTC, and return when due holds have expired.
 
         Raises ValueError if the time is before `now`, or has no time zone.
@@ -131,7 +131,7 @@ class Clock(_Clock):
     async def advance(self, duration: timedelta) -> None:
         await self.set(self._after(duration))
 
-    async def set(self, time: date) -> None:
+    async def set(self, time: date | str) -> None:
         await self._cluster.stepper.run_async(partial(self._cluster.move_clock, self._not_earlier(time)))
 
 

@@ -42,7 +42,9 @@ class Session:
     `command` is what runs the test again, if that is known. The other arguments are those of `open_faulty_bank`.
     """
 
-    def __init__(self, *, is_faulty: bool, start: date = START, seed: int | None = None, command: str = "") -> None:
+    def __init__(
+        self, *, is_faulty: bool, start: date | str = START, seed: int | None = None, command: str = ""
+    ) -> None:
         self._command = command
         self._has_failed = False
         self._cluster = Cluster(nodes=3 if is_faulty else 1, start=start, seed=_seed(seed))
@@ -104,7 +106,7 @@ def _seed(given: object) -> int:
 class Opening(Generic[C]):
     """A context manager that gives a client of a new bank. `with` and `async with` do the same."""
 
-    def __init__(self, client: Callable[[Session], C], *, is_faulty: bool, start: date, seed: int | None) -> None:
+    def __init__(self, client: Callable[[Session], C], *, is_faulty: bool, start: date | str, seed: int | None) -> None:
         self._new_session = partial(Session, is_faulty=is_faulty, start=start, seed=seed)
         self._client = client
         self._entered: list[Session] = []
@@ -127,7 +129,7 @@ class Opening(Generic[C]):
         self.__exit__(kind, error, trace)
 
 
-def open_memory_bank(*, start: date = START, seed: int | None = None) -> Opening[SyncMemoryBank]:
+def open_memory_bank(*, start: date | str = START, seed: int | None = None) -> Opening[SyncMemoryBank]:
     """Return a context manager for a new bank in memory, with one node. It gives a blocking client with a `clock`.
 
     Args:
@@ -137,7 +139,7 @@ def open_memory_bank(*, start: date = START, seed: int | None = None) -> Opening
     return Opening(Session.bank, is_faulty=False, start=start, seed=seed)
 
 
-def open_faulty_bank(*, start: date = START, seed: int | None = None) -> Opening[SyncFaultyBank]:
+def open_faulty_bank(*, start: date | str = START, seed: int | None = None) -> Opening[SyncFaultyBank]:
     """Return a context manager for a new bank in memory, with three nodes and a client that has `faults`.
 
     The arguments are those of `open_memory_bank`. `seed` also decides the random faults.
@@ -150,11 +152,11 @@ def open_faulty_bank(*, start: date = START, seed: int | None = None) -> Opening
     return Opening(Session.faulty_bank, is_faulty=True, start=start, seed=seed)
 
 
-def open_memory_bank_async(*, start: date = START, seed: int | None = None) -> Opening[MemoryBank]:
+def open_memory_bank_async(*, start: date | str = START, seed: int | None = None) -> Opening[MemoryBank]:
     """This is `open_memory_bank` with an async client, which works in every event loop."""
     return Opening(Session.async_bank, is_faulty=False, start=start, seed=seed)
 
 
-def open_faulty_bank_async(*, start: date = START, seed: int | None = None) -> Opening[FaultyBank]:
+def open_faulty_bank_async(*, start: date | str = START, seed: int | None = None) -> Opening[FaultyBank]:
     """This is `open_faulty_bank` with an async client, which works in every event loop."""
     return Opening(Session.async_faulty_bank, is_faulty=True, start=start, seed=seed)

@@ -27,7 +27,7 @@ def json_result(cls: _Class) -> _Class:
         "to_dict": getattr(cls, "to_dict", _to_dict),
         "keys": lambda self: self.to_dict().keys(),  # with `__getitem__`, this makes `dict(result)` work
         "__getitem__": lambda self, key: self.to_dict()[key],
-        "__iter__": None,  # otherwise Python would iterate with `__getitem__`, and `for x in page` would raise KeyError
+        "__iter__": getattr(cls, "__iter__", None),  # Without None, Python would iterate with `__getitem__`.
         "__get_pydantic_core_schema__": classmethod(_core_schema),
         "__get_pydantic_json_schema__": classmethod(_json_schema),
     }

@@ -126,8 +126,6 @@ def test_result_gives_its_json_in_both_ways_in_which_fastapi_asks(result):
     schema = type(result).__get_pydantic_core_schema__(None, None)
     assert isinstance(result, schema["cls"])
     assert schema["serialization"]["function"](result) == result.to_dict()
-    with pytest.raises(TypeError, match="not iterable"):
-        list(result)
 
 
 @pytest.mark.parametrize("kind", [Account, DigestReport, Lease])

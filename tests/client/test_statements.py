@@ -119,7 +119,7 @@ def test_a_balance_by_value_date_agrees_with_the_trial_balance(monkeypatch, zone
 @pytest.mark.parametrize(
     ("arguments", "error", "sentence"),
     [
-        ({"index": 5}, TypeError, "needs time"),
+        ({"index": 5}, TypeError, "needs at"),
         ({"time": at("2036-11-01T12:00")}, ValueError, "whole days"),
         ({"time": date(2036, 11, 1), "index": 999}, BankError, "the log has reached"),
         ({"time": date(2036, 9, 1)}, AccountNotFound, "did not exist then"),

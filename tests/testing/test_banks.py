@@ -76,7 +76,7 @@ def test_clock_refuses_what_it_cannot_show(bank):
     for move, argument, error, words in [
         (bank.clock.advance, 60, TypeError, "timedelta"),
         (bank.clock.advance, timedelta(seconds=-1), ValueError, "never goes back"),
-        (bank.clock.set, "2030-01-01", TypeError, "must be a date or a datetime"),
+        (bank.clock.set, 2030, TypeError, "must be a date or a datetime"),
         (bank.clock.set, datetime(2030, 1, 1), ValueError, "no time zone"),
         (bank.clock.set, datetime(2200, 1, 1, tzinfo=UTC), ValueError, "1972 to 2199"),
     ]:

@@ -5,7 +5,7 @@ time, reads 12.30 as 0.3 seconds after noon, and drops the nanoseconds that bank
 """
 
 import re
-from datetime import date, datetime, timedelta, timezone
+from datetime import date, datetime, timedelta, timezone, tzinfo
 from typing import Final
 
 _MOMENT: Final = re.compile(
@@ -26,12 +26,20 @@ class Moment(datetime):
     nanosecond: int = 0  # after the microsecond
 
 
+def in_zone(moment: datetime, zone: tzinfo) -> datetime:
+    """Return the moment in this zone, unless it was given with an offset."""
+    local = moment.replace(tzinfo=moment.tzinfo or zone)
+    if isinstance(moment, Moment) and isinstance(local, Moment):
+        local.nanosecond = moment.nanosecond  # `replace` drops it
+    return local
+
+
 def parse_moment(text: str) -> Moment:
     """A day, or a time such as 2026-11-01T12:30 or 2026-11-01T12:30:00+01:00."""
     found = _MOMENT.fullmatch(text)
     if found is None:
         forms = "2026-11-01, 2026-11-01T12:30 or 2026-11-01T12:30:00+01:00"
-        raise ValueError(f"{text!r} is not a time: write it as {forms}")
+        raise ValueError(f"{text[:64]!r} is not a time: write it as {forms}")
     hour, minute, second, hours, minutes = (
         int(part or 0) for part in found.group("hour", "minute", "second", "hours", "minutes")
     )
@@ -42,6 +50,12 @@ def parse_moment(text: str) -> Moment:
         day = date.fromisoformat(found["day"])
         moment = Moment(day.year, day.month, day.day, hour, minute, second, microsecond, zone)
     except ValueError:
-        raise ValueError(f"{text!r} is not a time: there is no such day, time of day or offset") from None
+        raise ValueError(f"{text[:64]!r} is not a time: there is no such day, time of day or offset") from None
     moment.nanosecond = nanosecond
     return moment
+
+
+def parse_day_or_moment(text: str) -> date:
+    """Return a date if the text has no time of day, and otherwise what `parse_moment` returns."""
+    moment, parts = parse_moment(text), _MOMENT.fullmatch(text)
+    return moment if parts and parts["hour"] else moment.date()

@@ -10,7 +10,7 @@ from bankd.base.config import Role
 from bankd.base.system.file_errors import read_small_file, unreadable
 from bankd.base.terminal.output import Output, require_stdout, show, tell, warn_ignored
 from bankd.base.terminal.parser import Command, Parser, UsageError, whole
-from bankd.base.text.moments import parse_moment
+from bankd.base.text.moments import in_zone, parse_moment
 from bankd.cli.commands.options import (
     UNUSED_BY_NODES,
     UNUSED_OFFLINE,
@@ -188,7 +188,7 @@ def time_in_ns(text: str) -> int:
         moment = parse_moment(text)
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from None
-    return to_ns("--until", moment.replace(tzinfo=moment.tzinfo or UTC)) + moment.nanosecond
+    return to_ns("--until", in_zone(moment, UTC))
 
 
 def restore(options: argparse.Namespace) -> int:

@@ -57,7 +57,7 @@ _new_balance: Final = fast_maker(Balance)
 
 
 def create_account(account: TextLike, initial_balance: IntLike, request_id: TextLike) -> ClientCall[Account]:
-    account, request_id = text("account", account), text("request_id", request_id)
+    account, request_id = text("account", account), text("tx_id", request_id)
     initial_balance = money("initial_balance", initial_balance)
     command = CreateAccount(AccountId(account), initial_balance, TxId(request_id))
     _raise_if(validate_create_account(command))

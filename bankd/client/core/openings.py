@@ -14,7 +14,8 @@ from bankd.client.core.batches import Pace
 from bankd.client.core.call_errors import in_row
 from bankd.client.core.pending import ClientCall
 from bankd.client.results import Account
-from bankd.client.toolkit.argument_types import takes_id, takes_int, takes_text
+from bankd.client.toolkit.argument_types import IntLike, TextLike, takes_id, takes_int, takes_text
+from bankd.client.toolkit.arguments import either
 from bankd.client.toolkit.options import IN_FLIGHT_MAX
 from bankd.core.ledger.commands import CreateAccount
 from bankd.errors import AccountExists, BankError, InvalidArgument, LimitExceeded
@@ -23,7 +24,7 @@ from bankd.types import AccountId, TxId
 PACE: Final = Pace(ahead_max=IN_FLIGHT_MAX, written_together=32, stops_at_failure=True)
 
 
-@attrs.frozen
+@attrs.frozen(init=False)
 class AccountRequest:
     """A call of `create_account` without a currency or settings, for `create_accounts` and `dry_run`.
 
@@ -33,6 +34,21 @@ class AccountRequest:
     account: str = attrs.field(converter=takes_text)
     initial_balance: int = attrs.field(default=0, converter=takes_int)
     request_id: str | None = attrs.field(default=None, converter=takes_id)
+
+    def __init__(
+        self,
+        account: TextLike,
+        initial_balance: IntLike = 0,
+        request_id: TextLike | None = None,
+        *,
+        tx_id: TextLike | None = None,
+    ) -> None:
+        self.__attrs_init__(account, initial_balance, either("tx_id", tx_id, "request_id", request_id))
+
+    @property
+    def tx_id(self) -> str | None:
+        """The idempotency key. `request_id` is its older name."""
+        return self.request_id
 
 
 @attrs.frozen

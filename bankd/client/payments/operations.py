@@ -31,7 +31,7 @@ class PaymentOperations(Client, Protocol):
         account: TextLike | None = None,
         *,
         limit: IntLike = 100,
-        page_token: str = "",
+        page_token: str | None = "",
         search_s: float | None = None,
         timeout_s: float | None = None,
         **conditions: Unpack[PaymentConditions],

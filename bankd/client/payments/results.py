@@ -9,6 +9,7 @@ import attrs
 
 from bankd.base.text.times import rfc3339
 from bankd.client.hold_results import Hold
+from bankd.client.pages import Page
 from bankd.client.result_parts import EXPONENT, NO_FIELDS, currency_json, without_none
 from bankd.client.results import Transfer
 from bankd.client.toolkit.argument_types import IntLike, TextLike, TimeLike
@@ -103,17 +104,24 @@ class Payment:
 
 @json_result
 @attrs.frozen
-class PaymentsPage:
+class PaymentsPage(Page[Payment]):
     """A page of the payments that were recorded up to the log index `index`.
 
     It is full, or it is the last one and has no `next_page_token`. Only with `search_s` can it have `stopped_early`.
     """
+
+    _ITEMS = "payments"
 
     payments: tuple[Payment, ...]
     next_page_token: str
     index: int
     stopped_early: bool = False
     reached_ns: int = 0  # the time of the last row that was searched, or 0
+
+    @property
+    def more(self) -> bool:
+        """Whether another page follows."""
+        return bool(self.next_page_token)
 
     def to_dict(self) -> Json:
         """Return the fields ready for JSON, without `reached_ns`."""

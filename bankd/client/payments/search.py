@@ -32,7 +32,7 @@ from bankd.client.payments.results import Payment, PaymentConditions, PaymentsPa
 from bankd.client.payments.selection import Selection, is_replaced_by_captures
 from bankd.client.results import Transfer, TransfersPage
 from bankd.client.toolkit.argument_types import Conditions, TextLike
-from bankd.client.toolkit.arguments import text, whole
+from bankd.client.toolkit.arguments import page_start, whole
 from bankd.client.toolkit.payments import captures_of
 from bankd.client.toolkit.rows import transaction_id
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, GetRows
@@ -115,10 +115,10 @@ class Search:
         account: TextLike | None,
         conditions: PaymentConditions,
         left_s: Callable[[], float | None],
-        page_token: str = "",
+        page_token: str | None = "",
     ) -> Self:
         selection = Selection.of(account, conditions)
-        if text("page_token", page_token):  # A stale node may lack some of the rows that are done.
+        if page_token := page_start(page_token):  # A stale node may lack some of the rows that are done.
             return cls(client, selection, LINEARIZABLE, left_s, Cursor.decode(page_token, selection))
         mode = read_mode(conditions.get("read"), conditions.get("at_least"), LINEARIZABLE)
         cursor = Cursor(until_index=whole("until_index", conditions.get("until_index", 0)))

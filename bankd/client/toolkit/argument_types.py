@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, SupportsIndex, TypeAlias, TypedDict
 from bankd.types import LegKind, ReadMode, TransferStatus
 
 IntLike: TypeAlias = int | SupportsIndex  # such as an integer of numpy
-TimeLike: TypeAlias = date | IntLike  # a datetime with a time zone, a date, or nanoseconds since 1970 UTC
+TimeLike: TypeAlias = date | str | IntLike  # a datetime with a time zone, a date, either in ISO 8601, or nanoseconds
 
 if TYPE_CHECKING:
     from uuid import UUID
@@ -28,7 +28,8 @@ else:
 class Conditions(TypedDict, total=False):
     """The keyword arguments that select and order the transfers of a history.
 
-    A time is a datetime with a time zone, nanoseconds since 1970 UTC, or a date, which means its start in UTC.
+    A time is a datetime with a time zone, nanoseconds since 1970 UTC, or a date, which means its start in UTC. A
+    date or a datetime may be a string of ISO 8601.
     """
 
     prefix: str  # only transfers of accounts whose ids begin with this

@@ -8,10 +8,13 @@ from collections.abc import Sequence
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from math import isnan
 from operator import index
-from typing import Final
+from typing import Final, TypeVar
 
+from bankd.base.text.moments import Moment, parse_day_or_moment
 from bankd.core.ledger.validation import ids_well_formed, validate_time
 from bankd.types import ID_PREFIX_BYTES_MAX
+
+T = TypeVar("T")
 
 _BOOLS: Final = ("bool", "bool_")  # numpy has its own bool, which older versions accept as an integer
 _NS_MAX: Final = 2**64 - 1
@@ -81,7 +84,12 @@ def seconds(name: str, value: object) -> float:
 
 
 def start_of_day(value: object, zone: tzinfo = UTC) -> object:
-    """Return the datetime at which a date begins in this zone. Any other value is returned as it is."""
+    """Return the datetime at which a date begins in this zone. Any other value is returned as it is.
+
+    A string is first read as a date or a time of ISO 8601, and raises ValueError if it is neither.
+    """
+    if isinstance(value, str):
+        value = parse_day_or_moment(value)
     is_day = isinstance(value, date) and not isinstance(value, datetime)
     return datetime.combine(value, time(), zone) if is_day else value  # type: ignore[arg-type]
 
@@ -93,9 +101,9 @@ def moment(name: str, value: object) -> int:
     last possible moment.
 
     Raises:
-      ValueError: a datetime has no time zone, or a number is out of range or looks like seconds, milliseconds or
-        microseconds.
-      TypeError: the value is neither an integer nor a date or a datetime.
+      ValueError: a string is not of ISO 8601, a time has no time zone, or a number is out of range or looks like
+        seconds, milliseconds or microseconds.
+      TypeError: the value is not an integer, a date, a datetime or a string.
     """
     if value is None:
         return 0
@@ -104,14 +112,28 @@ def moment(name: str, value: object) -> int:
         if (refusal := validate_time(name, ns)) is not None:
             raise ValueError(refusal.message)
     elif (offset := value.utcoffset()) is None:
-        raise ValueError(f"{name} has no time zone: give it one, as in datetime(2026, 11, 1, tzinfo=UTC)")
+        examples = 'datetime(2026, 11, 1, tzinfo=UTC) or "2026-11-01T12:30Z"'
+        raise ValueError(f"{name} has no time zone: give it one, as in {examples}")
     else:
         assert isinstance(value, datetime)
         ns = (value.replace(tzinfo=None) - datetime(1970, 1, 1) - offset) // timedelta(microseconds=1) * 1000
+        ns += value.nanosecond if isinstance(value, Moment) else 0
         ns = min(max(ns, 0), _NS_MAX) if validate_time(name, ns) is None else 1  # a node would refuse it
     if not 0 <= ns <= _NS_MAX:
         raise ValueError(f"{name} must be a time from 1970 on, not {value}")
     return ns
+
+
+def page_start(page_token: object) -> str:
+    """Return a page token as a plain str. None and "" both mean the first page. Raises TypeError."""
+    return "" if page_token is None else text("page_token", page_token)
+
+
+def either(name: str, value: T | None, older_name: str, older_value: T | None) -> T | None:
+    """Return the value of an argument that has two names. Raises TypeError if both are given."""
+    if value is not None and older_value is not None:
+        raise TypeError(f"{older_name} is an older name of {name} (give only {name})")
+    return older_value if value is None else value
 
 
 def check_id_prefix(id_prefix: str) -> str:

@@ -220,11 +220,11 @@ class _SlowPath:
         self._answers.outcomes[row] = reason
         if decided:
             self.exceeded[row] = decided["exceeded"]
-        if reason not in (Reason.OK, Reason.LIMIT_EXCEEDED):
+        if reason is not Reason.OK and reason is not Reason.LIMIT_EXCEEDED:
             self._answers.details[row] = RowDetail(
                 self._recorder.index,
                 self._recorder.time_ns,
-                available=figure if reason in WITH_AVAILABLE else None,
+                available=figure if int(reason) in WITH_AVAILABLE else None,
                 missing=missing_accounts((source_id, target_id), source, target)
                 if NO_ACCOUNT in (source, target)
                 else (),

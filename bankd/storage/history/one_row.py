@@ -22,7 +22,7 @@ _HEAD_BYTES: Final = NUMBERS.size
 _SIZE_BYTES: Final = BYTES.size
 _STEPS: Final = {width: struct.Struct(f"<{code}") for width, code in CODES.items()}
 _NO_ID: Final = AccountId("")
-_OK: Final = Reason.OK
+_OK, _OK_NUMBER = Reason.OK, int(Reason.OK)
 _COMMITTED: Final = Reason.OK.status
 
 # Returns the value at a place of a column. If the place is None, it only skips the column.
@@ -46,7 +46,7 @@ def _row(data: bytes, row: int, place: int) -> FiledTransfer | None:
     target, at = _number(data, at, place)
     amount, at = _number(data, at, place)
     reason, at = _number(data, at, place)
-    if reason != _OK:
+    if reason != _OK_NUMBER:
         return None
     _, at = _number(data, at, None)  # what was available to refused rows
     _, at = _text(data, at, None)  # their unknown accounts

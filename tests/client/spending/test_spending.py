@@ -81,7 +81,7 @@ def test_opened_account_has_its_end(bank, end, found):
     [
         (FEBRUARY.replace(tzinfo=None), ValueError, "no time zone"),
         (int(FEBRUARY.timestamp()), ValueError, "seconds"),
-        ("2026-02-01", TypeError, "a date or a datetime"),
+        (1.5, TypeError, "a date or a datetime"),
         (timedelta(days=30), TypeError, "a date or a datetime"),
         (0, errors.InvalidArgument, "spend_until"),
     ],

@@ -52,9 +52,9 @@ SHOWN_COLUMNS: Final = frozenset(
 LOWERING_FLAGS: Final = frozenset({"up_to", "continues", "to_ceiling"})
 # These tell how much the sources had, or the targets owed.
 _OF_OPEN_AMOUNTS: Final = LOWERING_FLAGS | {"sweep", "asked", "at_most", "left_over"}
-_ABOUT_SOURCE: Final = (Reason.INSUFFICIENT_FUNDS, Reason.CHECK_FAILED)
-_ABOUT_TARGET: Final = (Reason.CEILING_EXCEEDED,)
-_ABOUT_BOTH: Final = (Reason.INVALID_REVERSAL, Reason.HOLD_EXCEEDED)  # The figure follows from rows between the two.
+_ABOUT_SOURCE: Final = {Reason.INSUFFICIENT_FUNDS, Reason.CHECK_FAILED}
+_ABOUT_TARGET: Final = {Reason.CEILING_EXCEEDED}
+_ABOUT_BOTH: Final = {Reason.INVALID_REVERSAL, Reason.HOLD_EXCEEDED}  # The figure follows from rows between the two.
 
 
 def sees(within: Within, source: str, target: str) -> bool:

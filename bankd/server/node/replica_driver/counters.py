@@ -92,7 +92,7 @@ class Counters:
         else:
             return
         if reasons:
-            self.ledger_refusals.update(reason for reason in reasons if reason not in (None, Reason.OK))
+            self.ledger_refusals.update(reason for reason in reasons if reason and reason is not Reason.OK)
 
     def count_role_change(self, event: RoleChanged) -> None:
         self.elections += event.role is Role.CANDIDATE

@@ -1,0 +1,27 @@
+"""Let programs read the pages of all lists in the same way."""
+
+from collections.abc import Iterator
+from typing import ClassVar, Generic, TypeVar
+
+from bankd.client.toolkit.answers import warn_of_truth
+
+T = TypeVar("T")
+
+
+class Page(Generic[T]):
+    """A result that a program can iterate over, and whose `len` is its number of items."""
+
+    __slots__ = ()
+    _ITEMS: ClassVar[str]  # the name of the field with the items
+
+    def __iter__(self) -> Iterator[T]:
+        yield from getattr(self, self._ITEMS)
+
+    def __len__(self) -> int:
+        return len(getattr(self, self._ITEMS))
+
+    def __bool__(self) -> bool:
+        """Return True, with a RuntimeWarning if the page is empty. Programs rely on that to tell a page from None."""
+        if len(self) == 0:
+            warn_of_truth("this list is empty", "`len(page)`")
+        return True
