@@ -33,62 +33,66 @@ not_in_nav: |
 nav:
   - Home: README.md
   - Contents: docs/index.md
-  - Use:
+  - Start:
       - Tutorial: docs/tutorial.md
-      - Python guide: docs/guide/python.md
-      - Recipes: docs/recipes/payments.md
-      - Issue cards: docs/recipes/cards.md
-      - Embedded: docs/guide/embedded.md
-      - Test your code: docs/guide/testing.md
-      - A marketplace: examples/marketplace/README.md
-      - Usage credits: examples/credits/README.md
+      - Concepts: docs/concepts.md
+  - Guide:
+      - Python: docs/guide/python.md
+      - An embedded bank: docs/guide/embedded.md
       - Transactions: docs/guide/transactions.md
       - Holds: docs/guide/holds.md
       - Spending: docs/guide/spending.md
-      - Show payments: docs/guide/history.md
-      - Watch changes: docs/guide/watch.md
-      - Model your money: docs/finance/books.md
-      - Batches: docs/finance/batch.md
-      - Bulk loads: docs/recipes/bulk-loads.md
-      - Move an existing ledger: docs/recipes/migrate.md
-      - Answer a customer: docs/finance/support.md
-      - Statements and reports: docs/finance/reports.md
-      - Parquet: docs/finance/parquet.md
-      - Reconcile: docs/finance/reconcile.md
-      - Seals: docs/finance/audit.md
-      - The web server: docs/guide/http.md
-      - The console: docs/finance/console.md
+      - History and payments: docs/guide/history.md
+      - Test your code: docs/guide/testing.md
+      - HTTP API: docs/guide/http.md
       - gRPC: docs/guide/grpc.md
+  - Recipes:
+      - Payments: docs/recipes/payments.md
+      - Issue cards: docs/recipes/cards.md
+      - Loan: docs/recipes/loan.md
+      - Migrate a ledger: docs/recipes/migrate.md
       - Several clusters: docs/recipes/several-clusters.md
+      - A marketplace: examples/marketplace/README.md
+      - Usage credits: examples/credits/README.md
+  - Finance:
+      - Answer a customer: docs/finance/support.md
+      - Undo a bad job: docs/finance/undo.md
+      - Payments from a file: docs/finance/batch.md
+      - Model your money: docs/finance/books.md
+      - Statements and reports: docs/finance/reports.md
+      - Reconcile: docs/finance/reconcile.md
+      - Audit the history: docs/finance/audit.md
   - Operate:
       - Going to production: docs/operate/production.md
       - Deploy: docs/operate/deploy.md
       - Security: docs/operate/security.md
       - Monitor: docs/operate/monitor.md
-      - Membership: docs/operate/nodes.md
+      - Nodes: docs/operate/nodes.md
       - Upgrade: docs/operate/upgrade.md
-      - Troubleshooting: docs/operate/troubleshooting.md
-      - Undo a bad job: docs/finance/undo.md
-      - Backup and recovery: docs/operate/backup.md
-      - The bucket of a backup: docs/operate/bucket.md
+      - Back up: docs/operate/backup.md
+      - Restore: docs/operate/restore.md
       - Lost disks: docs/operate/lost-disks.md
+      - Troubleshooting: docs/operate/troubleshooting.md
   - Reference:
       - Guarantees: docs/reference/guarantees.md
+      - Rules: docs/reference/rules.md
+      - Limits: docs/reference/limits.md
+      - Compatibility: docs/reference/compatibility.md
       - Python API: docs/reference/python-api.md
       - bankctl: docs/reference/bankctl.md
       - bankd: docs/reference/bankd.md
       - Configuration: docs/reference/configuration.md
-      - Protocol: docs/internals/protocol.md
-      - Glossary: docs/concepts.md
+      - File formats: docs/reference/formats.md
       - Performance: docs/reference/performance.md
-      - Changes: CHANGELOG.md
+      - Changelog: CHANGELOG.md
+      - Upgrade notes: UPGRADING.md
   - Internals:
       - Architecture: docs/internals/architecture.md
       - Storage: docs/internals/storage.md
       - Gossip: docs/internals/gossip.md
-  - Develop:
-      - Contributing: CONTRIBUTING.md
-      - Report a vulnerability: SECURITY.md
+      - Protocol: docs/internals/protocol.md
       - Development: docs/internals/development.md
       - Testing: docs/internals/testing.md
       - Benchmarks: bench/README.md
+      - Contributing: CONTRIBUTING.md
+      - Report a vulnerability: SECURITY.md

@@ -230,7 +230,7 @@ class Change:
 
     `position` is the place right after this change, so a watch that begins `after` it continues with the next one. A
     position means the same on every node, forever. Store all of it, as text: it ends with letters that make another
-    bank refuse it (docs/guide/watch.md).
+    bank refuse it (docs/guide/history.md).
     """
 
     position: str

@@ -1,7 +1,7 @@
 """Read a client's request, and check what can be checked from the request alone.
 
 The result is either valid input for the log or the ledger, or a refusal that uses up no id
-(docs/reference/guarantees.md: K1-K6, K16). A write keeps the client's own bytes with the decoded command: they go to
+(docs/reference/rules.md: K1-K6, K16). A write keeps the client's own bytes with the decoded command: they go to
 the log as they came, and its leader applies what was decoded here while its followers decode the log.
 
 Invariant: a Write's command is what `decode_batch` reads from an entry that holds its `raw`, in any program

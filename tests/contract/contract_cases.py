@@ -1,4 +1,4 @@
-"""docs/reference/guarantees.md as a table: calls, and what each must answer, whatever client makes them.
+"""docs/reference/rules.md as a table: calls, and what each must answer, whatever client makes them.
 
 A call is the name of its method and its request, as protobuf's JSON: 64-bit numbers are text. Ids begin with "~", which
 stands for a prefix that no other test uses.

@@ -1,4 +1,4 @@
-"""One driver for each client that docs/reference/guarantees.md is tested with.
+"""One driver for each client that docs/reference/rules.md is tested with.
 
 They take the same calls, and give answers of the same shape.
 """

@@ -1,4 +1,4 @@
-"""docs/reference/guarantees.md, in full, through every interface of the bank.
+"""docs/reference/rules.md, in full, through every interface of the bank.
 
 These are the gateway with two gRPC libraries, gRPC in a node, and the nodes' own protocol.
 """
@@ -166,7 +166,7 @@ def test_the_contract_holds_when_a_real_node_fails_or_restarts(title, clients, t
 
 def test_every_decision_is_in_the_table():
     decisions = set(
-        re.findall(r"^(?:- \*\*|### )(K\d+)\b", (ROOT / "docs/reference/guarantees.md").read_text(), re.MULTILINE)
+        re.findall(r"^(?:- \*\*|### )(K\d+)\b", (ROOT / "docs/reference/rules.md").read_text(), re.MULTILINE)
     )
     tested = {title.partition(" ")[0] for title in (*CASES, *FAULT_CASES, *RESTART_CASES)}
     assert decisions - tested == ELSEWHERE.keys()

@@ -67,6 +67,13 @@ def test_python_of_the_page_prints_what_its_comments_say(reader):
     reader.follow(before_commands)
 
 
+def test_first_example_pays_once_if_it_runs_twice(reader):
+    for _ in range(2):
+        reader.follow(PAGE.partition("\n## ")[0])
+    with open_bank("my-bank") as bank:
+        assert bank.get_balance("bob").balance == 30_00
+
+
 @pytest.mark.tools
 @pytest.mark.processes
 def test_bank_grows_from_a_folder_to_three_nodes_with_its_money_intact(reader):

@@ -20,6 +20,7 @@ FAULTS_PAGE = ROOT / "tests" / "FAULTS.md"
 BUGS_PAGE = ROOT / "tests" / "faults" / "planted_bugs" / "README.md"
 PAGES = [
     ROOT / "README.md",
+    ROOT / "UPGRADING.md",
     *sorted((ROOT / "docs").rglob("*.md")),
     ROOT / "clients" / "typescript" / "README.md",
     ROOT / "bench" / "README.md",
@@ -100,8 +101,8 @@ MANUAL = {page: page.read_text() for page in [ROOT / "README.md", *(ROOT / "docs
 
 
 PAGE_BYTES_MAX = 20_000  # about 15 minutes of reading
-# People look up a single rule or release in these, and do not read them through.
-REFERENCE_BYTES_MAX = {"guarantees.md": 50_000, "upgrade.md": 25_000}
+# People look up a single rule there, and do not read the page through.
+REFERENCE_BYTES_MAX = {"rules.md": 45_000}
 
 
 def test_no_page_is_too_long_to_read():
@@ -110,12 +111,34 @@ def test_no_page_is_too_long_to_read():
     assert too_long == {}, "split the page by task"
 
 
-def test_only_the_guarantees_cite_rules_by_number():
+def test_only_the_guarantees_and_the_rules_cite_rules_by_number():
     others = r"^```.*?^```|(?<!\()\bS3\b"  # code, and the name of the store
     prose = {page: re.sub(others, "", text, flags=re.DOTALL | re.MULTILINE) for page, text in MANUAL.items()}
-    assert [page.name for page, text in prose.items() if PROMISE.search(text) or FAULT.search(text)] == [
-        "guarantees.md"
-    ]
+    citing = {page.name for page, text in prose.items() if PROMISE.search(text) or FAULT.search(text)}
+    assert citing == {"guarantees.md", "rules.md"}
+
+
+@pytest.mark.parametrize(
+    ("term", "page"),
+    [
+        ("double-entry", "concepts.md"),
+        ("idempotency key", "tutorial.md"),
+        ("atomic", "guide/transactions.md"),
+        ("pagination", "guide/history.md"),
+        ("bearer", "guide/http.md"),
+        ("migration", "recipes/migrate.md"),
+        ("authentication", "operate/security.md"),
+        ("retention", "operate/backup.md"),
+        ("point-in-time", "operate/restore.md"),
+        ("split brain", "operate/restore.md"),
+        ("rolling upgrade", "operate/upgrade.md"),
+        ("latency", "reference/performance.md"),
+        ("joint consensus", "internals/architecture.md"),
+        ("nursery", "internals/architecture.md"),
+    ],
+)
+def test_a_search_for_the_standard_term_finds_its_page(term, page):
+    assert term in " ".join(MANUAL[ROOT / "docs" / page].lower().split())
 
 
 def test_no_page_names_the_commit_of_a_release():
@@ -217,9 +240,8 @@ def test_every_fault_that_is_cited_has_its_entry():
 
 
 def test_every_promise_that_is_cited_stands_in_the_contract():
-    known = re.findall(
-        r"^(?:- \*\*|### )([A-Z]\d+)\b", (ROOT / "docs/reference/guarantees.md").read_text(), re.MULTILINE
-    )
+    contract = MANUAL[ROOT / "docs/reference/rules.md"] + MANUAL[ROOT / "docs/reference/guarantees.md"]
+    known = re.findall(r"^(?:- \*\*|### )([A-Z]\d+)\b", contract, re.MULTILINE)
     rules = [id_ for id_ in known if id_.startswith("K")]
     assert rules == [f"K{number}" for number in range(1, len(rules) + 1)]
     assert [(id_, path.name) for id_, path in cited(PROMISE, written()) if id_ not in known] == []

@@ -1,4 +1,4 @@
-"""Export the history to a folder of Parquet files (docs/finance/parquet.md). All but `sources` needs the extra
+"""Export the history to a folder of Parquet files (docs/finance/audit.md). All but `sources` needs the extra
 `parquet`.
 
 | module | its job |

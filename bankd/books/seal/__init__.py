@@ -1,4 +1,4 @@
-"""Seals, with which an auditor proves later that the recorded history has not changed (docs/finance/audit.md).
+"""Seals, with which an auditor proves later that the recorded history has not changed (docs/reference/formats.md).
 
 | module | its job |
 |---|---|

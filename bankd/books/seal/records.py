@@ -1,7 +1,7 @@
 """Turn accounts and rows into the records that a seal hashes.
 
 This encoding is frozen, because auditors keep seals for years and may compute them with programs of their own.
-docs/finance/audit.md describes it for them.
+docs/reference/formats.md describes it for them.
 
 A record is its fields, sorted by name. A field is two texts, its name and its value, and each text has its length in
 front of it: `4:memo10:rent March`. A field without a value is left out. So a column that a later version adds to

@@ -1,4 +1,4 @@
-"""Write and read the file of a seal, which is JSON with one checkpoint in each line (docs/finance/audit.md)."""
+"""Write and read the file of a seal, which is JSON with one checkpoint in each line (docs/reference/formats.md)."""
 
 import json
 import re

@@ -1,6 +1,6 @@
 """Apply transfers: decide which ones take effect, and what each caller is told.
 
-For each transfer, the first rule that applies decides (docs/reference/guarantees.md):
+For each transfer, the first rule that applies decides (docs/reference/rules.md):
 
 1. The row is malformed (K1, K2, K4, K5): ROW_MALFORMED. Nothing is recorded, and the id stays free. Nodes refuse such
    rows before they enter the log (`validation.py`). If one is in the log nevertheless, all nodes decide the same (K14).

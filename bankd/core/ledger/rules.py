@@ -1,6 +1,6 @@
 """The rules of the bank: whether a leg takes effect, and what it changes.
 
-They are K26 to K32, K38 to K45, K52 to K58 and K61 to K63 in docs/reference/guarantees.md.
+They are K26 to K32, K38 to K45, K52 to K58 and K61 to K63 in docs/reference/rules.md.
 
 There is one method for each kind of leg. Each goes through its rules in order, and the first one that applies decides.
 A leg that is refused has changed nothing. A leg that takes effect notes how to take that back, so that a later leg of

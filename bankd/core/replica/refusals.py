@@ -1,4 +1,4 @@
-"""The refusals of a replica: why it cannot handle a call, or does not know the outcome (docs/reference/guarantees.md,
+"""The refusals of a replica: why it cannot handle a call, or does not know the outcome (docs/reference/rules.md,
 K11, K13).
 
 UNAVAILABLE means that the call certainly entered no log. If it may have, the answer is "outcome unknown". In both

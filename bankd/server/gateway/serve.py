@@ -1,7 +1,7 @@
 """Run the gateway process: open its ports, serve until told to stop, drain, and exit.
 
 A call is never cut off without an answer from the gateway. The caller's gRPC library would report a bare UNAVAILABLE or
-CANCELLED, which many programs take for "not done" (docs/reference/guarantees.md, K11).
+CANCELLED, which many programs take for "not done" (docs/reference/rules.md, K11).
 
 A shutdown has these steps:
 1. The health turns NOT_SERVING. Everything else goes on for `gateway.drain_delay`, so that load balancers notice.

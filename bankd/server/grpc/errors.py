@@ -5,7 +5,7 @@ a RetryInfo exactly when the same request may be sent again: if it certainly had
 id whose outcome is unknown. The client's errors are first reworded for gRPC callers, by the table at the end of this
 file.
 
-Sources: docs/reference/guarantees.md K11, K13 and K18; google.rpc error_details.proto; AIP-193.
+Sources: docs/reference/rules.md K11, K13 and K18; google.rpc error_details.proto; AIP-193.
 """
 
 from collections.abc import Callable, Mapping

@@ -1,6 +1,6 @@
 """The rules of the bank for the replay: whether a decision fits the balances of its moment.
 
-See docs/reference/guarantees.md.
+See docs/reference/rules.md.
 
 And what checkers report.
 

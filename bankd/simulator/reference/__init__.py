@@ -1,4 +1,4 @@
-"""The reference bank: the rules of docs/reference/guarantees.md once more, written to be read and not to be fast.
+"""The reference bank: the rules of docs/reference/rules.md once more, written to be read and not to be fast.
 
     rules.py      what each leg does, and why it is refused. Begin here
     limits.py     what velocity limits count, and the calendar

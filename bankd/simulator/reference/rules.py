@@ -2,7 +2,7 @@
 
 A transaction is a list of legs that take effect together or not at all. A transfer is a transaction with one leg.
 Each rule is one condition here, and the first one that fails gives the reason. K26 and similar ids name the rules in
-docs/reference/guarantees.md.
+docs/reference/rules.md.
 
 A leg tests all its rules before it changes anything. All values in the books are immutable, so a copy of their dicts
 is enough to undo a transaction. A currency is its code, and the default currency is "" even after it has got a code.

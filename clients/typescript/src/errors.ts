@@ -350,7 +350,7 @@ const LOST: ReadonlySet<Code> = new Set([
 // The gateway reports these when it does not know itself what happened.
 const UNSURE: ReadonlySet<Code> = new Set(['CANCELLED', 'UNKNOWN', 'INTERNAL', 'DATA_LOSS']);
 
-/** Read an error of gRPC. Only one with an ErrorInfo comes from the gateway (docs/reference/guarantees.md, K11). */
+/** Read an error of gRPC. Only one with an ErrorInfo comes from the gateway (docs/reference/rules.md, K11). */
 export function readFailure(error: ServiceError): Failure {
   const code = status[error.code] as Code;
   const message = error.details || error.message;

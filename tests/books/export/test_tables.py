@@ -27,7 +27,8 @@ from tests.markers import marked
 from tests.storage.replica import shop
 from tests.storage.replica.shop import leg, pay, submit
 
-PAGE = (ROOT / "docs/finance/parquet.md").read_text()
+PAGE = (ROOT / "docs/finance/audit.md").read_text()
+COLUMNS = (ROOT / "docs/reference/formats.md").read_text().partition("## The Parquet export")[2].partition("\n## ")[0]
 STORED = ROOT / "tests/project/compatibility"
 
 
@@ -162,12 +163,12 @@ def test_queries_of_the_page_run_as_they_stand(tmp_path, monkeypatch, sql):
 
 
 def test_page_names_every_column():
-    cells = "".join(re.findall(r"^\| (`.*?) \|", PAGE, re.MULTILINE))
+    cells = "".join(re.findall(r"^\| (`.*?) \|", COLUMNS, re.MULTILINE))
     assert set(re.findall(r"`(\w+)`", cells)) == {*history.HISTORY.names, *ACCOUNTS.names}
 
 
 def test_page_has_the_type_of_every_column():
-    rows = re.findall(r"^\| (\w+).*? \| (.*) \|$", PAGE.partition("### Types")[2], re.MULTILINE)
+    rows = re.findall(r"^\| (\w+).*? \| (.*) \|$", COLUMNS.partition("### Types")[2], re.MULTILINE)
     shown = {(name, type_name) for type_name, names in rows for name in re.findall(r"`(\w+)`", names)}
     real = {(field.name, re.match(r"\w+", str(field.type))[0]) for field in [*history.HISTORY, *ACCOUNTS]}
     assert shown == {(name, type_name) for name, type_name in real if type_name != "int64"}

@@ -1,4 +1,4 @@
-"""Compute a seal from the published messages, by the words of docs/finance/audit.md. It shares no code with
+"""Compute a seal from the published messages, by the words of docs/reference/formats.md. It shares no code with
 books/seal/.
 """
 
@@ -8,7 +8,7 @@ from hashlib import sha256
 from bankd.pb import bank_pb2
 from tests import ROOT
 
-PAGE = (ROOT / "docs/finance/audit.md").read_text()
+PAGE = (ROOT / "docs/reference/formats.md").read_text()
 
 
 def fields_on_the_page(record):

@@ -194,4 +194,4 @@ def test_results_go_into_a_table_of_each_library(use, client):
 
 
 def test_examples_of_the_manual_print_what_their_comments_say(capsys):
-    run_checked(python_of((ROOT / "docs/recipes/bulk-loads.md").read_text()), {}, capsys)
+    run_checked(python_of((ROOT / "docs/recipes/migrate.md").read_text().partition("\n## Bulk loads")[2]), {}, capsys)

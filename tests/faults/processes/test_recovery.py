@@ -26,6 +26,7 @@ pytestmark = pytest.mark.processes
 
 PAGE = (ROOT / "docs/operate/lost-disks.md").read_text()
 BACKUPS = (ROOT / "docs/operate/backup.md").read_text()
+RESTORES = (ROOT / "docs/operate/restore.md").read_text()
 OLD_ID = "7f3a9c2055d1e804"  # of the cluster on the page
 
 
@@ -87,7 +88,7 @@ def test_pages_show_what_snapshots_and_a_restore_print(cluster, tmp_path, monkey
         )
         assert without_figures(ran.out) == without_figures(f"{shown}\n")
     _, printed = typed(tmp_path, "", "restore", "backup.snap", "n1.toml", "--set", "node.data_dir=new/n1")
-    [shown] = outputs(BACKUPS, "bankd restore backup.snap")
+    [shown] = outputs(RESTORES, "bankd restore backup.snap")
     assert fits(without_figures(shown), without_figures(printed)), printed
 
 

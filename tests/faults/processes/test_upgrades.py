@@ -116,7 +116,7 @@ class Operator:
             "HOME": str(home),
             "BANKCTL_ENDPOINTS": ",".join(cluster.endpoints),
         }
-        install(released, home / "bank-0.1.0" / ".venv" / "bin")
+        install(released, home / "bank-old" / ".venv" / "bin")
 
     def type(self, command):
         """Return what it prints, and its exit code."""
@@ -170,17 +170,17 @@ def test_page_on_upgrades_can_be_followed_while_clients_of_both_versions_pay(clu
             for node in cluster.nodes:
                 if node != "n1":
                     assert "n3 must run a newer bankd" in operator.type("bankctl cluster health")[0]
-                operator.follow("Replace the programs", node=node)
+                operator.follow("Restart one node at a time", node=node)
             assert "the cluster version can be raised from 1" in operator.type("bankctl cluster health")[0]
-            operator.follow("Go back")
+            operator.follow("Roll back")
             check_digests(client, cluster.endpoints)
             said, _ = operator.type("bankctl cluster upgrade")
             assert re.match(r"error: PROGRAM_TOO_OLD: .*\bn1\b", said), said
             said, _ = operator.type(WITH_MEMO)
             assert re.match("error: (PROGRAM_TOO_OLD|CLUSTER_VERSION_TOO_LOW): ", said), said
-            operator.follow("Replace the programs", slice(3))
+            operator.follow("Restart one node at a time", slice(3))
             operator.type("bankctl cluster health --wait")
-            operator.follow("Raise the cluster version")
+            operator.follow("Finalize")
             assert operator.type(WITH_MEMO)[1] == Exit.OK
             assert client.get_transfer_status("rent").memo == "rent March"
             check_digests(client, cluster.endpoints)
@@ -188,8 +188,8 @@ def test_page_on_upgrades_can_be_followed_while_clients_of_both_versions_pay(clu
         wait_for_line(node, " snapshot_received ")
 
     assert operator.type("bankctl snapshot trigger n1")[1] == Exit.OK
-    operator.follow("Go back", slice(2))
-    said, code = operator.type("~/bank-0.1.0/.venv/bin/bankd serve n1.toml")
+    operator.follow("Roll back", slice(2))
+    said, code = operator.type("~/bank-old/.venv/bin/bankd serve n1.toml")
     assert code == Exit.UNHEALTHY
     assert re.search("^error: DATA_DIR_FOREIGN: .* a matching bankd$", said, re.MULTILINE), said
 

@@ -35,7 +35,7 @@ SHOP = """
 # What happened before the reader of each page begins: commands, and the times at which they are typed.
 BANKS = {
     "finance/support.md": SHOP,
-    "guide/watch.md": SHOP,
+    "guide/history.md": SHOP,
     "finance/reports.md": f"""{SHOP.rstrip()}
         {TODAY}
         reverse order-6 --amount 12.50 --tx-id refund-6
@@ -51,7 +51,7 @@ BANKS = {
         account create max
         batch paid.csv
     """,
-    "recipes/bulk-loads.md": "",
+    "recipes/migrate.md": "",
     "finance/books.md": """
         2026-10-28T10:00
         currency add EUR --default

@@ -15,7 +15,7 @@ from tests import ROOT
 from tests.bankctl.harness import bankctl
 from tests.project.manual.examples import python_of, run_checked
 
-PAGE = (ROOT / "docs/recipes/migrate.md").read_text(encoding="utf-8")
+PAGE = (ROOT / "docs/recipes/migrate.md").read_text(encoding="utf-8").partition("\n## Bulk loads")[0]
 EXAMPLE = ROOT / "examples" / "move_in"
 main = runpy.run_path(str(EXAMPLE / "move.py"))["main"]
 

@@ -128,7 +128,7 @@ def test_a_store_with_a_private_ca_and_no_trailing_checksums_needs_only_the_ca(o
 
 
 def test_the_policy_of_the_manual_is_enough_also_with_object_lock(minio, use_store):
-    page = (ROOT / "docs/operate/bucket.md").read_text().replace(BUCKET, "locked")
+    page = (ROOT / "docs/operate/backup.md").read_text().replace(BUCKET, "locked")
     policy = json.dumps(json.loads(re.search("```json(.*?)```", page, re.DOTALL)[1]))
     lock = {"ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "GOVERNANCE", "Days": 1}}}
     with closing(client_of(minio)) as admin:

@@ -8,7 +8,7 @@ cannot ask for more. The node stops reading from a client. It keeps reading from
 because the Raft messages that complete the peer's calls arrive on the same connection.
 
 If only writes congest a client's connection, and none is answered within STALL_S, they are waiting for a quorum. Then
-the node reads on: it refuses further writes, and answers reads (docs/reference/guarantees.md, K13).
+the node reads on: it refuses further writes, and answers reads (docs/reference/rules.md, K13).
 
 Limits: while the node does not read from a client, it does not answer the client's pings.
 """

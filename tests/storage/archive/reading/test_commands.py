@@ -211,8 +211,8 @@ def test_a_long_command_shows_its_progress_on_a_terminal(archive, line):
 
 @pytest.mark.faults
 def test_the_commands_of_the_manual_work_and_print_what_it_shows(archive, old_bank):
-    page = (ROOT / "docs/operate/backup.md").read_text().replace("2027-", "2025-")
-    page = page.replace("s3://acme/bank", "archive")
+    page = (ROOT / "docs/operate/backup.md").read_text() + (ROOT / "docs/operate/restore.md").read_text()
+    page = page.replace("2027-", "2025-").replace("s3://acme/bank", "archive")
     lines = re.findall(r"^(?:\$ )?(bank(?:ctl backup \w+|d restore) archive.*)", page, re.MULTILINE)
     assert len(lines) >= 9
     for line in sorted(lines, key=lambda line: "prune" in line or "--new-base" in line):  # These change the list.

@@ -478,7 +478,7 @@ export type TransferResponse = Message<"bank.v1.TransferResponse"> & {
   repeated: boolean;
 
   /**
-   * of a refusal, if it says more than the status, such as ACCOUNT_FROZEN; see docs/reference/guarantees.md
+   * of a refusal, if it says more than the status, such as ACCOUNT_FROZEN; see docs/reference/rules.md
    *
    * @generated from field: string reason = 8;
    */
