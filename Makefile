@@ -114,13 +114,14 @@ lint: $(STAMP)
 	$(PY) -m mypy
 
 # The same commit gives the same result: seeds are fixed, and so is the order of sets. There are more workers than
-# the two cores that we plan for, because some tests mostly wait (tests/conftest.py).
+# cores, because some tests mostly wait (tests/conftest.py).
+CORES     := $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
 IN_GROUPS := --dist loadgroup --no-loadscope-reorder
 PYTEST    := PYTHONHASHSEED=0 $(PY) -m pytest $(IN_GROUPS)
 
-# The marks of tests/markers.py.
-LONG := seeds or clusters or faults or tools
-QUICK := --numprocesses 3 -m "not ($(LONG))"
+# The marks of tests/markers.py. Without a path or a mark, pytest leaves these tests out.
+LONG := seeds or clusters or faults or tools or slow
+QUICK := --numprocesses $$(($(CORES) + 1)) --maxprocesses 12
 
 # In a fresh checkout, each worker would compile all tests for itself. So one process does that first, beside the linter.
 COMPILED := .venv/.compiled
@@ -136,7 +137,7 @@ $(COMPILED): $(STAMP)
 	@touch $@
 
 test-long: $(STAMP)  ## all other tests: many seeds, faults, and other tools; LONG=seeds runs one kind
-	$(PYTEST) --numprocesses 4 -m "$(LONG)"
+	$(PYTEST) --numprocesses $$(($(CORES) + 2)) --maxprocesses 12 --durations=100 -m "$(LONG)"
 
 # These files need the tools that only the group "dev" has.
 NEED_DEV := tests/books/test_journal.py tests/books/test_reports.py tests/project/test_generated_code.py \

@@ -8,7 +8,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
 from tests.ages import AGES, aged
-from tests.markers import LONG
+from tests.markers import LONG, QUICK
 
 PROCESSES = "tests/faults/processes"
 # Each of these folders runs in one worker: real nodes hinder each other, and the other tests share a gateway.
@@ -50,17 +50,25 @@ def age(request):
 def pytest_configure(config):
     for mark, purpose in LONG.items():
         config.addinivalue_line("markers", f"{mark}: {purpose}")
+    names_tests = config.args_source is pytest.Config.ArgsSource.ARGS or config.option.keyword
+    if not (names_tests or config.option.markexpr or config.getoption("lf", False)):
+        config.option.markexpr = QUICK
+
+
+def pytest_terminal_summary(terminalreporter, config):
+    if config.option.markexpr == QUICK:
+        terminalreporter.line("These were the quick tests. For the rest, run `make test-long`, or name a path.")
 
 
 def pytest_collection_modifyitems(items):
     """Share the tests out among workers, if there are several: by files, and what takes the longest begins first.
 
-    Long tests are shared out one by one.
+    Long tests are shared out one by one. Those that are only `slow` stay with their file, whose fixtures they share.
     """
     for test in items:
         file = test.nodeid.partition("::")[0]
         folder = next((folder for folder in TOGETHER if file.startswith(f"{folder}/")), None)
-        if folder or not any(test.get_closest_marker(mark) for mark in LONG):
+        if folder or not any(test.get_closest_marker(mark) for mark in LONG.keys() - {"slow"}):
             test.add_marker(pytest.mark.xdist_group(folder or file))
     items.sort(key=lambda test: not test.nodeid.startswith(f"{PROCESSES}/"))
 

@@ -8,7 +8,9 @@ LONG = {
     "clusters": "runs whole clusters of nodes and clients",
     "faults": "runs whole programs under faults, or waits for real timeouts",
     "tools": "starts other programs: our own commands, released versions, other languages, browsers or installers",
+    "slow": "needs more than a tenth of a second of CPU time for another reason",
 }
+QUICK = f"not ({' or '.join(LONG)})"
 
 
 def marked(mark, values):

@@ -72,6 +72,7 @@ def pay():
     raise InsufficientFunds(REFUSAL)
 
 
+@pytest.mark.slow
 def test_refused_transfer_is_raised_out_of_a_process_pool():
     with (
         ProcessPoolExecutor(1, mp_context=get_context("spawn")) as pool,

@@ -44,6 +44,7 @@ def _small_parts(monkeypatch):
     monkeypatch.setattr(plan, "BANK_ROWS_MAX", 120)
 
 
+@pytest.mark.slow
 def test_the_newest_twenty_come_from_memory_and_from_files(bank):
     page = bank.list_transfers("ann", newest_first=True, limit=20)
     assert [row.balance for row in page.transfers] == [295, *range(300, 110, -10)]

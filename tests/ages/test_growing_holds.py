@@ -25,6 +25,7 @@ def send_events(bank):
     return [bank.try_submit(steps, tx_id=tx_id) for tx_id, steps in EVENTS.items()]
 
 
+@pytest.mark.slow
 def test_retries_reads_refunds_and_the_count_of_extensions_survive_a_snapshot(tmp_path):
     with aged(file_rows=16):
         with open_bank(tmp_path) as bank:

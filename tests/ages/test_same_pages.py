@@ -157,6 +157,7 @@ def is_wanted(query, row):
     )
 
 
+@pytest.mark.slow
 def test_pages_of_rows_are_the_same_and_right_and_only_a_scan_has_a_short_one(sizes, within, monkeypatch):
     random, seen = Random(2), Counter()
     everything = queries.ListTransfers(kinds=tuple(LegKind), limit=1000)
@@ -202,6 +203,7 @@ def other_reads(random):
     ]
 
 
+@pytest.mark.slow
 def test_all_other_reads_are_the_same(sizes, within):
     random = Random(3)
     asked = [query for _ in range(20) for query in other_reads(random)]

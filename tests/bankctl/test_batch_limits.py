@@ -50,6 +50,7 @@ def test_stream_is_read_whole_up_to_the_limit_and_little_further(monkeypatch):
     assert len(loading.read_in_steps(BytesIO(bytes(100)))) == 16
 
 
+@pytest.mark.slow
 def test_elements_of_a_workbook_are_not_kept():
     parts = parts_of(ROWS)
     assert amounts_in(zipped(parts)) == ["amount", 2.5]
@@ -104,6 +105,7 @@ def test_parquet_file_that_states_a_small_size_is_refused_before_it_is_unpacked(
         module.to_lines(content, "major", ["amount"], of_accounts=False)
 
 
+@pytest.mark.slow
 def test_json_lines_are_not_all_in_memory_a_second_time():
     text = "1\r\n2\r" + "  \n" * 20_000 + "3"
     with memory_below(len(text)):

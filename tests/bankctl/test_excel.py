@@ -34,6 +34,7 @@ def test_other_formats_are_refused(ask, tmp_path, line):
     assert (ran.exit, "--excel is for CSV" in ran.err, list(tmp_path.iterdir())) == (Exit.USAGE, True, [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("before", ["balance acct1", "currency add JPY --exponent 0"])  # The second makes it wide.
 def test_export_that_is_continued_keeps_its_one_mark_or_has_none(ask, tmp_path, before):
     marked, plain = tmp_path / "marked.csv", tmp_path / "plain.csv"

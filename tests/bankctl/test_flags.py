@@ -434,6 +434,7 @@ def path_of(line):
     return parse(GRAMMAR, shlex.split(line), {}).command.path
 
 
+@pytest.mark.slow
 def test_every_command_and_every_flag_has_its_line():
     tried = {(path_of(with_and_without(line)[0]), re.search(r"\[(--[\w-]+)", line)[1]) for line in EFFECTS}
     # The group `backup` needs a real bank. Its table is in tests/storage/archive/reading/test_commands.py.

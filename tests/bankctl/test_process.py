@@ -28,6 +28,7 @@ HEAVY = {
 }
 
 
+@pytest.mark.slow
 def test_a_process_gives_output_and_exit_code(server):
     done = start(server, "balance", "acct1", "-o", "json")
     out, err = done.communicate()

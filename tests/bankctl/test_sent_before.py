@@ -109,6 +109,7 @@ def test_an_export_with_an_unmarked_at_sign_is_continued(ask, bank, tmp_path):
 NAMES = ["ann", "ann ", " ", "Zoe\u0308", "Zo\u00eb", "007", "'007", "1E+15", "'@ann", "''@ann", ' "a"', "a;@b", "=1"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["csv", "jsonl"])
 def test_a_copy_has_the_same_accounts_and_transfers_and_can_be_repeated(ask, bank, tmp_path, form):
     for amount, name in enumerate(NAMES, 1):

@@ -36,6 +36,7 @@ def test_a_suggested_command_names_the_same_account_or_id(server, lines, name):
     assert (suggested[-1], shown.exit, name in shown.out) == (name, Exit.OK, True)
 
 
+@pytest.mark.slow
 def test_no_message_puts_a_value_into_a_command_unquoted():
     commands = [f"bankctl {command.typed}" for command in COMMANDS]
     commands += [r"bankd (serve|check|verify|restore|recover)", r"chmod \d+", "mv"]

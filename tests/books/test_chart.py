@@ -86,6 +86,7 @@ def test_dots_in_strings_and_comments_count_for_no_limit(load, written):
     assert dots in pattern
 
 
+@pytest.mark.slow
 def test_chart_with_a_class_for_each_of_the_most_patterns_is_read(load):
     lines = [f'accounts."Assets:{number}" = ["a.{number}"]\n' for number in range(PATTERNS_MAX)]
     assert len(load("".join(lines)).classes) == PATTERNS_MAX

@@ -52,6 +52,7 @@ def test_what_needs_an_end_says_so(bank):
         income_statement(bank, CHART, since=SINCE, until=date.max, compare=True)
 
 
+@pytest.mark.slow
 def test_bankctl(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "chart.toml").write_text('[accounts]\n"Assets:Bank" = ["ext"]\n"Income:Fees" = ["fees"]\n')

@@ -238,6 +238,7 @@ def test_prefix_that_is_written_like_a_pattern_of_a_chart_is_explained():
     assert "takes no *" in ran.err
 
 
+@pytest.mark.slow
 def test_bankctl_prints_each_currency_on_its_own_as_csv_and_json(tmp_path):
     chart = tmp_path / "chart.toml"
     chart.write_text('[accounts]\n"Income:=Fees" = ["w:*", "yen:b"]\n"Assets:Rest" = ["*"]\n')

@@ -185,6 +185,7 @@ def test_client_whose_event_loop_has_ended_can_be_opened_in_the_next_one(backend
 # Processes
 
 
+@pytest.mark.slow
 def test_child_of_a_fork_opens_the_client_again_and_leaves_the_parents_alone(backend, server):
     async def reopen(client):
         async with client:

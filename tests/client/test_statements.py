@@ -92,6 +92,7 @@ def test_a_period_is_provisional_until_it_is_over_by_the_clock_of_an_embedded_ba
     assert not bank.get_balance_at("ann", time=at("2036-12-01")).provisional
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("zone", ["UTC", "Pacific/Kiritimati", "Pacific/Pago_Pago"])
 def test_a_balance_by_value_date_agrees_with_the_trial_balance(monkeypatch, zone):
     monkeypatch.setattr(history_operations, "PAGE_RECORDS_MAX", 3)

@@ -44,6 +44,7 @@ def test_success_is_silent_and_an_id_conflict_warns(bank, write):
         assert write(bank, 2)
 
 
+@pytest.mark.slow
 def test_lost_answer_warns(faulty_bank):
     faulty_bank.faults.lose_answer()
     with pytest.warns(RuntimeWarning, match="OUTCOME_UNKNOWN"):

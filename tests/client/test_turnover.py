@@ -118,6 +118,7 @@ def test_a_trial_balance_by_value_date_has_the_closing_balances_of_the_statement
         bank.trial_balance(by="value-date")
 
 
+@pytest.mark.slow
 def test_wrong_arguments_are_named(bank, monkeypatch):
     november, many = {"month": "2036-11"}, [str(number) for number in range(5001)]
     for arguments, error, words in [

@@ -14,6 +14,7 @@ from tests.embedded.helpers import config_of, start
 # bankctl
 
 
+@pytest.mark.slow
 def test_bankctl_reads_and_writes_a_folder_and_leaves_it_closed(folder, tmp_path):
     (tmp_path / "accounts.csv").write_text("account\ncy\n")
     environ = {"BANKCTL_ENDPOINTS": f"127.0.0.1:{free_ports(1)[0]}", "BANKCTL_CONTEXT": "none"}  # The flag wins.
@@ -25,6 +26,7 @@ def test_bankctl_reads_and_writes_a_folder_and_leaves_it_closed(folder, tmp_path
         assert {account.account: account.balance for account in bank.iter_accounts()} == {"ann": 75, "bob": 25, "cy": 0}
 
 
+@pytest.mark.slow
 def test_bankctl_uses_the_host_of_a_shared_folder(folder, tmp_path):
     with open_bank(folder, shared=True) as bank:
         for words in ("transfer ann bob 0.25", "cluster status", "audit", f"snapshot save {tmp_path / 'copy.snap'}"):

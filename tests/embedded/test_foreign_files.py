@@ -45,6 +45,7 @@ def test_foreign_files_are_no_damage_to_verify_and_inspect(folder):
     assert [main(["inspect", what, str(folder)]) for what in ("wal", "snapshot")] == [0, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("which", ["folder", pytest.param("folder_with_history", marks=pytest.mark.seeds)])
 def test_foreign_files_are_neither_damage_to_a_bank_nor_deleted(request, caplog, which):
     pay_and_take_a_snapshot(folder := request.getfixturevalue(which))

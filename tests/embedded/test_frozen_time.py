@@ -45,6 +45,7 @@ def server():
         yield server
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shared", [False, True])
 def test_bank_works_and_follows_the_frozen_time_of_day(frozen, tmp_path, shared):
     with frozen(MAY) as advance, open_bank(tmp_path, shared=shared) as bank:
@@ -57,6 +58,7 @@ def test_bank_works_and_follows_the_frozen_time_of_day(frozen, tmp_path, shared)
         assert bank.get_balance("ann").available == 98
 
 
+@pytest.mark.slow
 def test_time_before_1970_works_and_one_after_2554_is_refused():
     with with_freezegun(MAY.replace(year=1960)), open_bank(":memory:") as bank:
         bank.create_account("ann", initial_balance=1)
@@ -107,6 +109,7 @@ def test_async_client_tries_again_and_times_out_during_and_after_a_freeze(frozen
     anyio.run(main, backend=backend)
 
 
+@pytest.mark.slow
 def test_bank_of_a_test_keeps_its_own_clock(frozen):
     with frozen(MAY), open_faulty_bank() as bank:
         bank.faults.lose_answer()

@@ -42,6 +42,7 @@ def importing(tmp_path):
         yield bank
 
 
+@pytest.mark.slow
 def test_imported_bank_has_its_past_and_is_an_ordinary_folder(tmp_path):
     began = datetime.now(UTC)
     import_one_payment(tmp_path / "bank")
@@ -154,6 +155,7 @@ def check_refused_and_repeatable(folder):
         assert bank.get_balance("ann").balance == 80
 
 
+@pytest.mark.slow
 def test_import_that_fails_or_is_killed_leaves_no_bank_and_can_be_repeated(tmp_path):
     with pytest.raises(KeyboardInterrupt), import_history(tmp_path / "failed", start=START) as bank:  # noqa: PT012
         open_accounts(bank)
@@ -164,6 +166,7 @@ def test_import_that_fails_or_is_killed_leaves_no_bank_and_can_be_repeated(tmp_p
     check_refused_and_repeatable(tmp_path / "killed")
 
 
+@pytest.mark.slow
 def test_import_can_be_repeated_whichever_of_its_last_renames_fails(tmp_path, monkeypatch):
     replace = os.replace
     for allowed in count():

@@ -52,6 +52,7 @@ def test_copy_of_the_running_bank_that_lacks_one_write_is_noticed(write, folder,
             assert balances(newcomer) == {"ann": 97, "bob": 3}
 
 
+@pytest.mark.slow
 def test_host_refuses_its_own_older_files_until_it_is_opened_again(folder, tmp_path):
     older = copy(folder, tmp_path / "older")
     with share(folder) as bank:
@@ -69,6 +70,7 @@ def test_host_refuses_its_own_older_files_until_it_is_opened_again(folder, tmp_p
             assert bank.get_balance("bob").balance < 30
 
 
+@pytest.mark.slow
 def test_async_client_notices_a_lost_write(folder, tmp_path):
     async def main():
         with share(folder) as host:

@@ -100,6 +100,7 @@ def test_new_bank_leads_and_has_the_newest_version_without_waiting_for_an_electi
     assert "election_timeout" not in caplog.text
 
 
+@pytest.mark.slow
 def test_holds_that_became_due_while_the_bank_was_closed_have_expired_when_it_is_open(folder):
     with open_bank(folder) as bank:
         bank.create_account("rich", initial_balance=10**6)
@@ -151,6 +152,7 @@ def test_each_write_is_synced_before_its_call_returns(folder, monkeypatch):
 # Sharing
 
 
+@pytest.mark.slow
 def test_threads_share_a_bank_and_a_watch_ends_when_it_closes(folder):
     with ThreadPoolExecutor(5) as pool:
         with open_bank(folder) as bank:
@@ -208,6 +210,7 @@ def few_files():
     resource.setrlimit(resource.RLIMIT_NOFILE, before)
 
 
+@pytest.mark.slow
 def test_bank_changes_nothing_of_the_process_and_uses_no_network(tmp_path, monkeypatch, caplog, few_files):
     used = []
     for name in ("bind", "connect", "sendto"):
@@ -361,6 +364,7 @@ def test_folder_whose_creation_was_interrupted_becomes_a_bank_with_the_given_nam
 # The async client
 
 
+@pytest.mark.slow
 @on_both_loops
 def test_tasks_share_an_async_bank_that_opens_and_closes_with_its_block(backend, folder, monkeypatch):
     monkeypatch.setattr(environment, "BUFFER_BYTES", 4096)
@@ -410,6 +414,7 @@ def test_async_bank_that_is_cancelled_while_it_opens_or_runs_releases_its_folder
     open_bank(folder).close()
 
 
+@pytest.mark.slow
 def test_async_bank_whose_asyncio_task_is_cancelled_while_it_reads_its_disk_releases_its_folder(folder, monkeypatch):
     reading, may_read, real = threading.Event(), threading.Event(), environment.FolderDisk.lock
 

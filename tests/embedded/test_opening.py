@@ -36,6 +36,7 @@ def snapshots_in(folder):
     return sorted(folder.glob("snap/*"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shared", [False, True])
 def test_a_long_log_is_applied_at_one_start_at_most(folder, monkeypatch, shared):
     with open_bank(folder) as bank:
@@ -60,6 +61,7 @@ def test_a_signal_during_the_closing_snapshot_loses_nothing(folder, name):
     assert not list(folder.glob("snap/*.tmp"))
 
 
+@pytest.mark.slow
 def test_a_bank_on_a_full_disk_closes_without_the_snapshot(tmp_path, monkeypatch):
     monkeypatch.setattr(snapshots, "REPLAYED_ROWS_MIN", 1)
     with small_disk(tmp_path / "disk", "64m") as disk:

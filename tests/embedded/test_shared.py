@@ -46,6 +46,7 @@ def unanswered_transfer(host, guest, monkeypatch):
 # Sharing and taking over
 
 
+@pytest.mark.slow
 def test_bank_outlives_its_hosts_and_the_last_one_leaves_no_socket(folder):
     with ExitStack() as stack:
         banks = [stack.enter_context(share(folder)) for _ in range(3)]
@@ -90,6 +91,7 @@ def test_bank_whose_disk_has_failed_once_is_started_again(folder, monkeypatch):
         assert balances(bank) == {"ann": 99, "bob": 1}
 
 
+@pytest.mark.slow
 @on_both_loops
 def test_async_guest_takes_over_while_its_tasks_pay(backend, folder):
     async def main():
@@ -130,6 +132,7 @@ def test_async_opening_that_is_cancelled_while_it_waits_never_takes_the_folder(b
     OsLock(folder).close()
 
 
+@pytest.mark.slow
 def test_guest_never_dials_the_port_of_a_host(folder):
     """Another bank that listens there later has the same cluster id, so nothing else would tell them apart."""
     address = free_address()
@@ -145,6 +148,7 @@ def test_guest_never_dials_the_port_of_a_host(folder):
 # A folder that changes under its clients
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("then", ["nothing", "closed bank", "running bank"])
 def test_deleted_folder_is_not_made_again_and_no_new_bank_gets_old_calls(then, folder, monkeypatch):
     with share(folder) as host, share(folder) as guest, ExitStack() as stack:
@@ -164,6 +168,7 @@ def test_deleted_folder_is_not_made_again_and_no_new_bank_gets_old_calls(then, f
         assert folder.exists() == (then != "nothing")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_hosted", [False, True])
 def test_older_copy_in_the_place_of_the_bank_gets_no_calls(is_hosted, folder, tmp_path):
     copy = shutil.copytree(folder, tmp_path / "copy")
@@ -217,6 +222,7 @@ def test_write_that_was_sent_stays_unknown_if_the_takeover_fails(folder, monkeyp
         assert balances(bank) == {"ann": 93, "bob": 7}
 
 
+@pytest.mark.slow
 def test_process_that_can_start_no_thread_says_so_and_takes_over_later(folder, monkeypatch):
     def start(thread):
         raise RuntimeError("can't start new thread")
@@ -283,6 +289,7 @@ def test_bank_serves_its_own_process_where_no_socket_can_be_made(folder, caplog)
 # Hosts that do not answer
 
 
+@pytest.mark.slow
 def test_folder_that_is_not_shared_says_so_in_both_directions(folder):
     with open_bank(folder), pytest.raises(DataDirLocked, match=f"pid {os.getpid()}, .*shared=True"):
         share(folder, timeout_s=ONE_ATTEMPT_S)
@@ -290,6 +297,7 @@ def test_folder_that_is_not_shared_says_so_in_both_directions(folder):
         open_bank(folder)
 
 
+@pytest.mark.slow
 def test_opening_and_calls_wait_for_a_lock_without_a_socket(folder):
     with share(folder) as host, share(folder) as guest, ThreadPoolExecutor() as threads:
         host.close()
@@ -304,6 +312,7 @@ def test_opening_and_calls_wait_for_a_lock_without_a_socket(folder):
             assert balances(late) == {"ann": 99, "bob": 1}
 
 
+@pytest.mark.slow
 def test_calls_of_all_processes_name_bankd_serve_while_a_takeover_is_slow(folder, monkeypatch):
     reading, may_read, real = threading.Event(), threading.Event(), environment.FolderDisk.open
 
@@ -352,6 +361,7 @@ def test_memory_cannot_be_shared_and_a_url_always_is(folder):
         assert remote.get_balance("ann").balance == 100
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
 @pytest.mark.parametrize("archive", [None, "archive"])
 def test_client_that_is_dropped_without_close_keeps_no_file_open(folder, archive):

@@ -83,6 +83,7 @@ def test_directory_of_a_newer_format_is_refused(tmp_path):
         open_data_dir(tmp_path)
 
 
+@pytest.mark.slow
 def test_damaged_meta_is_refused_and_not_changed(tmp_path):
     open_data_dir(tmp_path).close()
     meta = tmp_path / "META"

@@ -10,6 +10,7 @@ from bankd.temporal import Clusters, reconcile
 from tests.temporal.banks import BACK, OF_EU, OF_US, PAYMENT, Watched, on_asyncio, two_banks
 
 
+@pytest.mark.slow
 @on_asyncio
 async def test_payments_under_way_are_listed_with_their_next_step():
     async with two_banks() as banks:
@@ -27,6 +28,7 @@ async def test_payments_under_way_are_listed_with_their_next_step():
         assert report.ok
 
 
+@pytest.mark.slow
 @on_asyncio
 async def test_difference_warns_if_the_report_is_used_as_a_truth_value():
     async with two_banks() as banks:

@@ -17,6 +17,7 @@ from tests.temporal.banks import BACK, OF_EU, OF_US, PAYMENT, Watched, on_asynci
 PAID, UNPAID, HELD = (70, 0, 130), (100, 0, 100), (100, 30, 100)
 
 
+@pytest.mark.slow
 @on_asyncio
 async def test_payment_that_starts_again_after_any_step_pays_once():
     async with two_banks() as banks:
@@ -35,6 +36,7 @@ async def test_payment_that_starts_again_after_any_step_pays_once():
         )
 
 
+@pytest.mark.slow
 @on_asyncio
 async def test_refused_credit_stays_refused_when_the_payment_starts_again_after_any_step():
     async with two_banks() as banks:
@@ -47,6 +49,7 @@ async def test_refused_credit_stays_refused_when_the_payment_starts_again_after_
             assert await banks.money() == UNPAID
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cluster", "account", "settings", "reason"),
     [
@@ -72,6 +75,7 @@ async def test_rules_of_all_four_accounts_refuse_a_payment(cluster, account, set
         assert await banks.money() == UNPAID
 
 
+@pytest.mark.slow
 @on_asyncio
 async def test_id_again_with_other_fields_is_a_conflict_within_the_cluster_of_the_source():
     async with two_banks() as banks:
@@ -97,6 +101,7 @@ async def test_payment_is_not_credited_again_after_its_cluster_got_another_name(
             await renamed.pay()
 
 
+@pytest.mark.slow
 @on_asyncio
 async def test_error_at_the_target_that_is_no_recorded_refusal_releases_nothing():
     async def deny(name, *_):
@@ -113,6 +118,7 @@ async def test_error_at_the_target_that_is_no_recorded_refusal_releases_nothing(
         assert [one.step for one in (await reconcile(banks.clusters)).under_way] == ["credit"]
 
 
+@pytest.mark.slow
 @on_asyncio
 async def test_payment_that_is_sent_again_adds_the_half_that_a_cluster_has_lost():
     async with two_banks() as first, two_banks() as restored:
@@ -124,6 +130,7 @@ async def test_payment_that_is_sent_again_adds_the_half_that_a_cluster_has_lost(
             assert await banks.money() == PAID
 
 
+@pytest.mark.slow
 @on_asyncio
 async def test_payment_that_has_its_hold_is_not_called_invalid_if_a_settlement_account_is_missing():
     async with two_banks() as banks, open_bank_async(":memory:") as empty:
@@ -142,6 +149,7 @@ async def test_hold_with_the_labels_of_a_payment_and_too_long_an_id_is_no_paymen
         assert (report.ok, report.under_way) == (True, ())
 
 
+@pytest.mark.slow
 @on_asyncio
 async def test_payment_under_way_whose_source_has_lost_the_hold_says_how_it_ends():
     async with two_banks() as first, two_banks() as restored:
@@ -162,6 +170,7 @@ class Unforced(Watched):
         return await self._bank.submit([type(leg)(leg.kind, leg.source, leg.target, leg.amount, values)], **named)
 
 
+@pytest.mark.slow
 @on_asyncio
 async def test_capture_is_forced_and_each_refused_one_is_followed_by_the_next_number():
     async with two_banks() as banks:
@@ -186,6 +195,7 @@ async def test_source_that_is_frozen_after_the_credit_still_pays():
         assert await banks.money() == PAID
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("amount", [None, 10])
 @on_asyncio
 async def test_hold_that_another_caller_releases_before_the_credit_blocks_a_late_credit(amount):
@@ -198,6 +208,7 @@ async def test_hold_that_another_caller_releases_before_the_credit_blocks_a_late
         assert await banks.money() == UNPAID
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("amount", [None, 10])
 @on_asyncio
 async def test_hold_that_another_caller_captures_still_pays_once(amount):
@@ -208,6 +219,7 @@ async def test_hold_that_another_caller_captures_still_pays_once(amount):
         assert await banks.money() == PAID
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("target", "change", "difference", "repair"),
     [("us:bob", "release", -10, ("eu:ann", OF_US)), ("us:typo", "capture", 10, (OF_US, "eu:ann"))],
@@ -228,6 +240,7 @@ async def test_hold_that_is_changed_against_the_credit_is_reported_with_its_repa
         assert await banks.money() == (PAID if change == "release" else UNPAID)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("target", "money"), [("us:bob", PAID), ("us:typo", UNPAID)])
 @on_asyncio
 async def test_extension_of_the_hold_is_no_part_of_the_payment_and_goes_back(target, money):
@@ -252,6 +265,7 @@ async def test_extension_that_was_captured_is_reported_with_its_repair():
         assert f"7 more was captured (minor units; transfer that much from {OF_US} to" in outcome["error"]["message"]
 
 
+@pytest.mark.slow
 @on_asyncio
 async def test_currency_crosses_only_with_settlement_accounts_and_one_exponent():
     async with two_banks() as banks:

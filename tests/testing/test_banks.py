@@ -130,6 +130,7 @@ def test_rows_of_a_batch_may_come_from_a_generator_that_calls_the_bank(bank, acc
     assert bank.get_balance("bob").balance == 50
 
 
+@pytest.mark.slow
 def test_ended_bank_leaves_no_thread_and_no_frozen_objects_and_refuses_calls():
     threads, frozen = set(threading.enumerate()), gc.get_freeze_count()
     cluster = Cluster(nodes=1, start=START, seed=1)

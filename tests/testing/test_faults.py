@@ -53,6 +53,7 @@ def test_named_fault_hits_the_next_write_and_the_same_id_then_pays_once(faulty_b
     assert faulty_bank.faults.log == [f"call 2: {fault}, {error.__name__}"]
 
 
+@pytest.mark.slow
 def test_write_survives_the_death_of_the_leader_that_committed_it(faulty_bank):
     term = faulty_bank.cluster.node_status().term
     before = faulty_bank.transfer("ann", "bob", 1)
@@ -79,6 +80,7 @@ def test_faults_come_in_order_and_hit_every_kind_of_write(faulty_bank):
     assert (paid(faulty_bank), faulty_bank.get_balance("bob").incoming) == (3, 4)
 
 
+@pytest.mark.slow
 def test_reads_are_hit_if_asked_for_but_never_those_of_the_plain_bank(faulty_bank, bank):
     faulty_bank.faults.overload(reads=True)
     faulty_bank.faults.lose_answer(reads=True)
@@ -95,6 +97,7 @@ def test_fault_ends_by_itself_if_the_call_has_no_timeout(faulty_bank):
     assert paid(faulty_bank) == 7
 
 
+@pytest.mark.slow
 def test_lost_answer_hits_only_one_of_concurrent_calls(async_faulty_bank, bank):
     async def pay_thrice():
         calls = (async_faulty_bank.transfer("ann", "bob", 1, timeout_s=0.5) for _ in range(3))
@@ -105,6 +108,7 @@ def test_lost_answer_hits_only_one_of_concurrent_calls(async_faulty_bank, bank):
     assert paid(bank) == 3
 
 
+@pytest.mark.slow
 def test_cluster_recovers_when_a_call_is_cancelled_during_its_fault(async_faulty_bank, bank):
     async def give_up():
         task = asyncio.create_task(async_faulty_bank.transfer("ann", "bob", 1))
@@ -118,6 +122,7 @@ def test_cluster_recovers_when_a_call_is_cancelled_during_its_fault(async_faulty
     assert paid(bank) == 2
 
 
+@pytest.mark.slow
 def test_fault_that_cannot_happen_is_refused(faulty_bank):
     for arguments in ({"times": 0}, {"after": -1}, {"times": 1.5}):
         with pytest.raises((ValueError, TypeError), match=r"times|after"):

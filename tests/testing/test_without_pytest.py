@@ -45,6 +45,7 @@ class Async(unittest.IsolatedAsyncioTestCase):
             assert [(await one.get_balance("ann")).balance for one in (bank, faulty)] == [0, 7]
 
 
+@pytest.mark.slow
 def test_failure_names_the_faults_and_the_seed_and_ends_the_bank(monkeypatch):
     monkeypatch.delenv("BANKD_SEED", raising=False)
     with pytest.raises(OutcomeUnknown) as raised, open_faulty_bank(seed=7) as bank:  # noqa: PT012
@@ -70,6 +71,7 @@ def test_wrong_argument_is_named_and_leaves_no_thread(wrong):
     assert THREAD not in [thread.name for thread in threading.enumerate()]
 
 
+@pytest.mark.slow
 @settings(max_examples=5, deadline=None, derandomize=True, database=None)
 @given(amount=st.integers(1, 100), seed=st.integers())
 def test_each_example_of_hypothesis_gets_a_new_bank(amount, seed):

@@ -31,6 +31,7 @@ def moved(rows):
     return [(row["source"], row["target"], row["amount"]) for row in rows]
 
 
+@pytest.mark.slow
 def test_a_refund_says_what_it_paid_back(api):
     api.post("transactions", "order", {"legs": [PAYMENT, {**PAYMENT, "source": "gift:1", "amount": 50}]})
     for _ in range(2):
@@ -56,6 +57,7 @@ def test_a_refund_in_two_currencies_has_no_total(api):
     assert ([part["amount"] for part in refund["parts"]], "total" in refund) == (["100", "7"], False)
 
 
+@pytest.mark.slow
 def test_a_waterfall_pays_debts_in_order_and_is_refunded_from_its_end(api):
     def amounts(path, key, body):
         return [leg["amount"] for leg in api.post(path, key, body)[1]["legs"]]
@@ -173,6 +175,7 @@ def test_a_server_that_only_reads_makes_dry_runs_and_says_that_it_has_no_chart()
         assert "--chart" in api.call("GET", "balance-sheet?month=2020-01")[1]["detail"]
 
 
+@pytest.mark.slow
 def test_the_books_of_a_closed_period(api):
     api.post("transfers", "old", {**PAYMENT, "value_date": "2020-01-05"})
     _, closing = api.post("transactions", "close", {"legs": [{"kind": "close_period", "day": "2020-01"}]})
@@ -188,6 +191,7 @@ def test_the_books_of_a_closed_period(api):
     assert {one["balance"] for one in api.get("sums", system="true", at_index=period["index"])["sums"]} == {"0"}
 
 
+@pytest.mark.slow
 def test_a_tenant_learns_nothing_of_others_from_reports_sums_or_dry_runs(secured_url):
     chart = Chart({"Income:Acme": ["acme:*"], "Income:Initech": ["initech:*"]})
     admin, acme = TOKENS["admin"], TOKENS["acme"]

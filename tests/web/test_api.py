@@ -45,6 +45,7 @@ def unchanged():
         assert len(api.get("changes", after=0)["changes"]) == 2
 
 
+@pytest.mark.slow
 def test_the_examples_of_the_document_are_real(empty):
     assert EXAMPLES.keys() == {*OPERATIONS, "refusal"}
     for name, example in EXAMPLES.items():
@@ -60,6 +61,7 @@ def test_the_document_has_every_column_of_a_row():
     assert STORED.keys() - document()["components"]["schemas"]["Transfer"]["properties"].keys() == {"undone"}
 
 
+@pytest.mark.slow
 def test_every_write_is_repeated_with_its_first_status(empty):
     for name, example in EXAMPLES.items():
         if "key" in example:
@@ -93,6 +95,7 @@ def test_a_refusal_has_its_status_also_when_it_is_repeated(api, path, body, stat
     assert api.get("accounts/ann")["balance"] == "1000"
 
 
+@pytest.mark.slow
 def test_a_reversal_beyond_their_limit_is_marked_when_it_is_repeated(api):
     api.post("transfers", "t", {**PAYMENT, "amount": 500})
     back = {"source": "shop", "target": "ann", "amount": 1, "reverses": "t"}
@@ -247,6 +250,7 @@ def test_a_wrong_route_is_a_problem_too(unchanged, method, path, status):
     assert (answer.status_code, answer.json()["status"], "allow" in answer.headers) == (status, status, status == 405)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["..", "x/../ann", "é 100%+?&"])
 def test_any_id_works_in_the_key_and_in_the_query(api, name):
     key = quote(name)
@@ -259,6 +263,7 @@ def test_any_id_works_in_the_key_and_in_the_query(api, name):
         assert api.get(f"accounts/{quote(name, safe='')}")["account"] == name
 
 
+@pytest.mark.slow
 def test_a_transaction_takes_every_kind_of_leg(api):
     of_hold = {"hold": "t#4", "source": "ann", "target": "shop"}
     limit = {"direction": "out", "period": "day", "amount": "150", "count": 5, "utc_offset_minutes": -60}
@@ -293,6 +298,7 @@ def given_by(answer, field="amount"):
     return [(leg["from"], leg[field]) for leg in answer["legs"]]
 
 
+@pytest.mark.slow
 def test_spend_until_is_set_shown_and_cleared(api):
     _, opened = api.post("accounts", "c", {"account": "gift", "spend_until": "2100-02-01T09:00:00.000000001+01:00"})
     assert (opened["spend_until"], "expired" in opened) == ("2100-02-01T08:00:00.000000001Z", False)
@@ -307,6 +313,7 @@ def test_spend_until_is_set_shown_and_cleared(api):
     assert not {"spend_until", "expired"} & api.get("accounts/gift").keys()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("path", "field"), [("spends", "amount"), ("reservations", "held")])
 def test_a_retry_by_prefix_gets_its_first_outcome_after_a_new_grant(api, path, field):
     grant(api, "c:paid", 300)
@@ -337,6 +344,7 @@ def test_a_single_source_says_how_much_was_missing(api, path, end, shortfall):
     assert (status, short["metadata"]["shortfall"]) == (402, shortfall)
 
 
+@pytest.mark.slow
 def test_a_reservation_is_settled_after_its_credit_has_ended_and_refunded_in_part(api):
     grant(api, "gift", 100)
     api.post("reservations", "job", {"sources": ["gift", "ann"], "target": "shop", "amount": 400})
@@ -353,6 +361,7 @@ def test_a_reservation_is_settled_after_its_credit_has_ended_and_refunded_in_par
     assert (status, refused["metadata"]["available"]) == (402, "80")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "field"), [("transfer", "amount"), ("hold", "held")])
 def test_legs_make_a_chain(api, kind, field):
     grant(api, "gift", 30)
@@ -361,6 +370,7 @@ def test_legs_make_a_chain(api, kind, field):
     assert (given_by(done, field), done["legs"][1]["continues"]) == ([("gift", "30"), ("ann", "70")], True)
 
 
+@pytest.mark.slow
 def test_the_history_is_selected_to_the_nanosecond_and_paged(api):
     times = [api.post("transfers", key, {**PAYMENT, "amount": 400})[1].get("time") for key in "123"]
 
@@ -437,6 +447,7 @@ def test_a_long_poll_ends_with_the_next_change_and_their_number_is_limited(api, 
     assert [change["transfer"]["tx_id"] for change in page["changes"]] == ["k"]
 
 
+@pytest.mark.slow
 def test_each_caller_has_the_rights_of_its_token(secured_url):
     admin, acme = TOKENS["admin"], TOKENS["acme"]
     for api in api_of(create_app(secured_url)):
@@ -454,6 +465,7 @@ def test_each_caller_has_the_rights_of_its_token(secured_url):
         )
 
 
+@pytest.mark.slow
 def test_a_tenant_spends_only_from_its_own_accounts(secured_url):
     admin, acme = TOKENS["admin"], TOKENS["acme"]
     for api in api_of(create_app(secured_url)):
@@ -471,6 +483,7 @@ def test_a_tenant_spends_only_from_its_own_accounts(secured_url):
         assert api.call("PATCH", "accounts/acme:c:1", "acme-c4", token=acme, json={"spend_until": "none"})[0] == 403
 
 
+@pytest.mark.slow
 def test_a_mounted_application_opens_its_folder_at_the_first_request(tmp_path):
     outer, app = FastAPI(), create_app(tmp_path / "bank", anonymous="read", timeout_s=60)
     outer.mount("/my/bank", app)
@@ -488,6 +501,7 @@ def test_a_mounted_application_opens_its_folder_at_the_first_request(tmp_path):
     open_bank(tmp_path / "bank").close()
 
 
+@pytest.mark.slow
 def test_the_page_shows_every_route_and_links_only_to_this_server(unchanged):
     page = unchanged.http.get("/v1/docs").text
     assert all(f'<section id="{name}">' in page for name in OPERATIONS)

@@ -61,6 +61,7 @@ def totals(payments):
     return [(one.tx_id, one.amount) for one in payments]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("caller", ["admin", "acme"])
 @pytest.mark.parametrize(("conditions", "query", "address", "flags", "expected"), SELECTIONS)
 def test_every_door_has_the_same_payments_and_totals(url, caller, conditions, query, address, flags, expected):
@@ -167,6 +168,7 @@ def test_http_list_goes_on_at_next(url):
         assert statuses == [404, 422, 403]
 
 
+@pytest.mark.slow
 def test_console_names_the_merchant_and_a_value_date(url):
     with console(url, "acme") as web:
         assert [id_ for id_, _ in lines(web.get("/account?id=acme:card"))] == ["bill"]
@@ -178,6 +180,7 @@ def test_console_names_the_merchant_and_a_value_date(url):
         assert "Extension of 6.00" in read(web, "/transaction", id="open")
 
 
+@pytest.mark.slow
 def test_commands_say_what_they_leave_out(url):
     assert (
         "3 payments with a matching hold left out: room, bill, open"

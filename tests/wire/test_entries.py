@@ -110,6 +110,7 @@ def test_batch_of_an_unknown_version_stops_the_node_and_is_never_skipped(version
         decode_batch(body)
 
 
+@pytest.mark.slow
 @settings(max_examples=300)
 @given(st.binary(max_size=80), st.booleans())
 def test_reading_a_body_is_total_but_for_the_version(noise, after_a_head):
@@ -136,6 +137,7 @@ def test_configuration_comes_back_as_it_was(configuration):
     assert decode_configuration(encode_configuration(configuration, addresses)) == (configuration, addresses)
 
 
+@pytest.mark.slow
 @given(configurations)
 def test_old_program_reads_a_configuration_without_its_version(configuration):
     read, _ = decode_configuration(encode_configuration(configuration, {}), has_version=False)

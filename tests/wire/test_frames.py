@@ -35,6 +35,7 @@ def header(length):
     return length.to_bytes(4, "little") + encode_frame(FrameKind.PING, 0, 0)[4:]
 
 
+@pytest.mark.slow
 @given(st.lists(frames, max_size=6), st.data())
 def test_any_split_of_a_stream_gives_the_same_frames(sent, data):
     stream = b"".join(map(encoded, sent))

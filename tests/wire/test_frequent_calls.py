@@ -116,6 +116,7 @@ def test_whatever_is_read_is_what_the_decoder_of_batches_reads(body):
         assert (done.index, done.time_ns, exponents_of(done), done.outcomes, done.details) == (*read, OK, {})
 
 
+@pytest.mark.slow
 @given(ids)
 @example("a" * SHORT_BYTES_MAX)
 def test_question_for_a_balance_is_that_of_protobuf(account):
@@ -176,6 +177,7 @@ def plain_or_not(random):
     return name("t"), [leg() for _ in range(seldom(random.randint(1, 3), 0, 17))], notes
 
 
+@pytest.mark.slow
 def test_a_plain_transaction_is_valid_and_has_the_bytes_that_protobuf_makes():
     random = Random(1)
     plain = [Transaction(*one) for one in [plain_or_not(random) for _ in range(3000)] if is_plain_transaction(*one)]

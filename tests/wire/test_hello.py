@@ -44,6 +44,7 @@ def reason(refusal):
     return refusal.reason if refusal else None
 
 
+@pytest.mark.slow
 @given(hellos)
 def test_hello_is_the_same_after_encoding_and_decoding(hello):
     assert received(encode_hello(hello)) == hello

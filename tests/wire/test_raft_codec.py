@@ -28,6 +28,7 @@ def test_message_names_neither_sender_nor_receiver(message):
     assert encode_message(elsewhere) == encode_message(message)
 
 
+@pytest.mark.slow
 @given(append_requests())
 def test_append_framed_by_hand_is_what_the_published_schema_says(message):
     """The bytes differ from the generated class's at most in zeros that it leaves out."""

@@ -10,6 +10,7 @@ from bankd.wire.refusal_codec import decode_refusal, encode_refusal, to_error
 from tests.wire.strategies import refusals
 
 
+@pytest.mark.slow
 @given(refusals)
 def test_refusal_comes_back_as_it_was(refusal):
     assert decode_refusal(encode_refusal(refusal)) == refusal

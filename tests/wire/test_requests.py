@@ -64,6 +64,7 @@ def test_account_opening_arrives_as_it_was_sent(account, balance, request_id):
     )
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(ids, customers, customers, st.integers(1, 2**63 - 1)), min_size=1, max_size=5))
 def test_batch_arrives_as_it_was_sent(rows):
     assume(all(source != target for _, source, target, _ in rows))
@@ -254,6 +255,7 @@ def test_large_batch_with_memos_is_told_which_cluster_version_it_needs():
     assert isinstance(decode_request(Method.SUBMIT_TRANSFERS, body, Versions(2, 2)), Write)
 
 
+@pytest.mark.slow
 def test_widest_batch_is_let_in_and_still_fits_in_a_frame():
     """K16: what the row limit allows, the byte limits must not refuse."""
     rows = BATCH_TRANSFERS_MAX
@@ -345,6 +347,7 @@ def test_group_is_found_in_every_message_of_a_write(method, place):
     assert refused(method, body).reason == "REQUEST_MALFORMED"
 
 
+@pytest.mark.slow
 @given(st.sampled_from([*SENT]), st.lists(harmless, max_size=5))
 def test_other_fields_of_a_newer_client_reach_the_log_untouched(method, fields):
     body = SENT[method] + b"".join(fields)

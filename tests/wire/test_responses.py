@@ -88,6 +88,7 @@ def refused(method, request, result, index=0):
 # Round trips
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("results", "method", "request_", "decode"),
     [
@@ -120,6 +121,7 @@ def test_answer_comes_back_as_it_was(results, method, request_, decode, data):
     assert decode(answered(method, request_, result), *expected.get(method, list)()) == result
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("answers", "method", "decode"),
     [

@@ -126,6 +126,7 @@ def test_blocks_come_back_as_they_were_in_their_order(drawn):
     assert list(decode_blocks(b"".join(map(encode_block, drawn)))) == drawn
 
 
+@pytest.mark.slow
 @given(blocks)
 def test_an_encoded_block_is_what_the_published_schema_says(block):
     [message] = pb.Blocks.FromString(encode_block(block)).blocks

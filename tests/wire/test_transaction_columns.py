@@ -52,6 +52,7 @@ def draw_request(random, transactions_max=5):
     return b"".join([transaction() for _ in range(random.randint(1, transactions_max))])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", [TRANSACTIONS_SINCE, HOLDS_SINCE, CLUSTER_VERSION_NEWEST])
 def test_columns_have_the_transactions_that_the_messages_have(version):
     random, merged = Random(version), 0
@@ -65,6 +66,7 @@ def test_columns_have_the_transactions_that_the_messages_have(version):
     assert 10 < merged < 480
 
 
+@pytest.mark.slow
 @given(st.lists(st.randoms(use_true_random=True), min_size=2, max_size=3))
 def test_lone_transactions_of_one_entry_are_read_and_judged_as_each_would_be_alone(randoms):
     requests = [pb.SubmitTransactionsRequest.FromString(draw_request(random, 1)) for random in randoms]

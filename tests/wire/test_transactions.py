@@ -76,6 +76,7 @@ def test_the_leader_and_its_followers_read_what_the_client_sent_and_who_it_is(on
     assert write.command == logged(write, version) == SubmitTransactions([sent], "till", frozenset({"shop"}))
 
 
+@pytest.mark.slow
 def test_a_request_may_have_the_most_labels_and_limits_in_each_of_the_most_legs():
     """It has many bytes below 32, by which requests with too many legs are refused unread."""
     labels = {f"{number:x}": "x" for number in range(LABELS_MAX)}

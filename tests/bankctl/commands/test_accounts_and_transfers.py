@@ -66,6 +66,7 @@ def test_an_opening_whose_answer_is_lost_is_sent_again_under_the_same_id(ask, se
     assert list(server.tx_id_counts.values()) == [2]
 
 
+@pytest.mark.slow
 def test_accounts_are_listed_by_page_without_the_systems(ask, server):
     for number in range(2500):
         server.bank.open_account(f"many{number:04}", 0)

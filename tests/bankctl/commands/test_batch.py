@@ -247,6 +247,7 @@ def outcomes(lines):
     return [(outcome, len(list(rows))) for outcome, rows in groupby(line.split("  ")[3] for line in lines)]
 
 
+@pytest.mark.slow
 def test_rows_are_sent_in_chunks_and_in_order(ask, server):
     ran = ask("batch - --format csv -o jsonl", stdin=many_rows(CHUNK_ROWS * 2 + 1))
     assert server.batch_rows == [CHUNK_ROWS, CHUNK_ROWS, 1]
@@ -264,6 +265,7 @@ def test_a_lost_answer_is_asked_for_again_under_the_same_ids(ask, server):
     assert ask("balance acct2 -o json").json["balance"] == str(CHUNK_ROWS + 1)
 
 
+@pytest.mark.slow
 def test_after_an_unknown_outcome_nothing_more_is_sent_and_the_file_can_be_sent_again(ask, server):
     file = many_rows(CHUNK_ROWS * 2 + 1)
     server.bank.open_account("rich", 100_000)
@@ -279,6 +281,7 @@ def test_after_an_unknown_outcome_nothing_more_is_sent_and_the_file_can_be_sent_
     assert ask("balance acct2 -o json").json["balance"] == "2001"
 
 
+@pytest.mark.slow
 def test_a_cluster_that_says_no_is_not_asked_for_the_rest(ask, server):
     server.script(*LOOKED_UP, Answer(), Refuse(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", "not allowed")))
     ran = ask("batch - --format csv", stdin=many_rows(CHUNK_ROWS * 2 + 1))

@@ -62,6 +62,7 @@ def paid(bank):
 # The summary
 
 
+@pytest.mark.slow
 def test_confirmation_shows_what_the_dry_run_ends_with(send, bank):
     bank.add_currency("JPY", exponent=0)
     bank.submit([legs.open("ext", currency="JPY", floor=NO_FLOOR), legs.open("yen", currency="JPY")])

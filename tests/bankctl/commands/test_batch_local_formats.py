@@ -44,6 +44,7 @@ FILES = {
 }
 
 
+@pytest.mark.slow
 def test_no_date_or_percentage_is_paid_as_an_amount(ask, bank):
     for format_id in (*DATES, 67, 68):
         ran = ask("batch -", stdin=workbook(AS_AMOUNT, format_id))

@@ -275,6 +275,7 @@ def history(bank):
     bank.reverse("=o#3", amount=100)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["csv", "jsonl"])
 def test_a_copy_has_the_transactions_of_an_export_and_no_row_of_another_kind(ask, bank, history, tmp_path, form):
     def paid(client):

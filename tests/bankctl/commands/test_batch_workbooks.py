@@ -47,6 +47,7 @@ def with_xlsxwriter(rows, **options):
     return stream.getvalue()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("write", [with_openpyxl, with_xlsxwriter, lambda rows: with_xlsxwriter(rows, date_1904=True)])
 def test_sheet_gives_what_csv_gives(ask, write):
     rows = [

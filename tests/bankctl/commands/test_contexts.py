@@ -35,6 +35,7 @@ def at_home(tmp_path):
     return type_
 
 
+@pytest.mark.slow
 def test_context_in_use_gives_addresses_certificates_and_token(at_home, file, tmp_path, monkeypatch):
     certificates = Certificates(tmp_path)
     monkeypatch.chdir(tmp_path)

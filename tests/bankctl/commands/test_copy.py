@@ -42,6 +42,7 @@ def files(request, old, tmp_path, monkeypatch):
     return sorted(map(str, Path("all/history").rglob("*.parquet")))
 
 
+@pytest.mark.slow
 def test_copy_warns_of_what_it_loses_and_keeps_it_on_request(files):
     said = "".join(new("batch", export, "--dry-run").err for export in files)
     assert "old payments count on today, such as top-up of 2025-03-31" in said
@@ -60,6 +61,7 @@ def test_copy_warns_of_what_it_loses_and_keeps_it_on_request(files):
         ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("files", ["csv"], indirect=True)
 def test_day_is_not_guessed_from_a_time_that_has_lost_its_zone(files):
     [export] = files

@@ -48,6 +48,7 @@ def rows_of(file):
         return list(csv.DictReader(stream))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["history.csv", "history.jsonl"])
 @pytest.mark.parametrize("account", ["", " --account acct2"])
 def test_a_file_that_was_cut_anywhere_is_continued_without_a_gap_or_a_repeat(ask, tmp_path, name, account):

@@ -427,6 +427,7 @@ def test_an_export_without_the_columns_for_holds_says_so(ask, tmp_path, monkeypa
     assert records(file.read_text())[-1]["asked"] == "300.00"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["csv", "jsonl"])
 def test_an_export_pays_only_its_captures_and_never_in_its_own_bank(ask, past, tmp_path, form):
     ask("submit --leg 'hold ann hotel 5' --leg 'capture kept 4' --leg 'transfer hotel acct2 1'")

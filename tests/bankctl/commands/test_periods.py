@@ -32,6 +32,7 @@ def ask(server):
     return ask
 
 
+@pytest.mark.slow
 def test_no_statement_of_a_closed_month_changes_by_a_byte(server, ask):
     def statements():
         ran = [

@@ -329,6 +329,7 @@ def test_a_tab_may_follow_a_closing_quote():
     assert read(text) == (BOTH, "")
 
 
+@pytest.mark.slow
 @given(st.lists(st.lists(st.text('"\t ,\na', max_size=6), min_size=1), max_size=4), st.sampled_from(["", "\t"]))
 def test_a_tab_inside_quotes_stays(rows, padding):
     text = "\n".join(",".join('"' + cell.replace('"', '""') + '"' + padding for cell in row) for row in rows)

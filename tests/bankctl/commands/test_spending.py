@@ -52,6 +52,7 @@ def test_sources_pay_in_order_and_a_retry_moves_nothing(ask):
     assert ask("balance shop").out.startswith("shop  36.00 ")
 
 
+@pytest.mark.slow
 def test_a_reservation_is_settled_and_refunded_in_part(ask):
     assert ask("hold reserve --prefix ann: shop 50 --tx-id job").exit is Exit.OK
     assert "job reserved 50.00, which is less than 60.00" in ask("hold settle job 60").err
@@ -151,6 +152,7 @@ def test_legs_of_submit_continue_and_set_an_end(ask):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["csv", "jsonl"])
 def test_a_copy_has_the_same_balances_and_its_ended_credit_stays_ended(ask, form):
     ask("spend --from ann:old --from ann:promo --from ann:paid shop 13 --tx-id job")

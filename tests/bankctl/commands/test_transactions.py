@@ -55,6 +55,7 @@ def records(text):
 # Amounts
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("code", "typed", "minor_units"), [("JPY", "5000", "5000"), ("KWD", "1.250", "1250")])
 def test_every_command_shows_an_amount_with_the_decimals_and_the_code_of_its_currency(
     ask, currencies, code, typed, minor_units
@@ -418,6 +419,7 @@ def test_a_statement_by_value_date_moves_rows_between_periods_and_can_be_repeate
     assert "has not reached" in ask("statement acct2 --month 2026-11 --by value-date --at-index 99").err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["all.csv", "all.jsonl"])
 def test_a_new_export_has_everything_and_is_continued_wherever_it_was_cut(ask, server, tmp_path, monkeypatch, name):
     monkeypatch.setattr(export, "PAGE_ROWS", 2)

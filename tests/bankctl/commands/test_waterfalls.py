@@ -70,6 +70,7 @@ def test_wrong_caps_and_missing_targets_are_errors_of_usage(ask):
         assert (ran.exit, said in ran.err) == (Exit.USAGE, True), ran.err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["csv", "jsonl"])
 def test_an_export_has_the_new_fields_and_its_copy_the_same_balances(ask, form):
     ask("waterfall cards 110 --to fees --to loan")

@@ -47,6 +47,7 @@ def values_named_by(fault):
     return []
 
 
+@pytest.mark.slow
 def test_bounds_and_choices_that_a_fault_names_are_accepted(faults):
     """A bound may still conflict with another key, which is another fault."""
     advised = {

@@ -28,6 +28,7 @@ def ran(redirection, *words, unbuffered=False):
     )
 
 
+@pytest.mark.slow
 def test_standard_descriptors_that_were_closed_are_given_to_nothing_else(tmp_path):
     assert ran("0<&- 1>&- 2>&-", "-c", CLOSED, str(tmp_path / "found")).returncode == 0
     assert (tmp_path / "found").read_text() == "/dev/null /dev/null /dev/null"
@@ -45,6 +46,7 @@ def test_a_result_of_bankctl_that_cannot_be_written_is_one_line_and_2(redirectio
     assert end.returncode == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("redirection", ["1>&-", "0<&-", "2>&-"])
 def test_with_a_stream_closed_an_error_of_bankctl_keeps_its_exit_code(redirection):
     end = ran(redirection, "-m", "bankctl", "balance")

@@ -70,6 +70,7 @@ def test_later_runs_leave_earlier_files_alone_and_pile_up_no_row_groups(tmp_path
     assert [pq.read_metadata(path).num_row_groups for path in files_in(tmp_path)] == [1, 2]
 
 
+@pytest.mark.slow
 def test_cluster_continues_the_export_of_a_backup_and_old_files_get_the_new_code_of_their_currency(tmp_path):
     folder = tmp_path / "books"
     export(folder, "--backup", shop.backup_of(Books(shop.ENTRIES[:2], days=31).ledger.ledger, tmp_path))
@@ -80,6 +81,7 @@ def test_cluster_continues_the_export_of_a_backup_and_old_files_get_the_new_code
     assert all(pq.read_schema(path).equals(pq.read_schema(files_in(folder)[0]), True) for path in files_in(folder))
 
 
+@pytest.mark.slow
 def test_files_of_an_older_bankctl_get_the_new_columns(tmp_path):
     books = Books([OPEN, paid("a")], days=31)
     books.export(tmp_path)
@@ -135,6 +137,7 @@ def test_export_that_is_killed_at_any_step_has_whole_entries_once_and_is_continu
     assert len(counts) >= 3
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small")
 def test_no_file_gets_its_name_before_its_content_and_all_earlier_names_are_durable(tmp_path, monkeypatch):
     """So a power failure leaves one of the states that a killed process leaves."""
@@ -287,6 +290,7 @@ def reads_of(servers):
     return [sum(method == Method.READ_BLOCKS for method, _ in server.requests) for server in servers]
 
 
+@pytest.mark.slow
 def test_export_asks_a_follower_or_the_node_that_is_named(tmp_path):
     with Books([OPEN, paid("a")]).nodes(2) as servers:
         assert export(tmp_path, "--endpoints", servers[0].address).exit is Exit.OK
@@ -295,6 +299,7 @@ def test_export_asks_a_follower_or_the_node_that_is_named(tmp_path):
         assert reads_of(servers) == [3, 3]
 
 
+@pytest.mark.slow
 def test_next_node_goes_on_where_one_fails(tmp_path):
     books = Books([OPEN, paid("a", 30)], filed=True)
     with books.nodes(2) as servers:

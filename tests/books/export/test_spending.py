@@ -9,6 +9,7 @@ from tests.books.export.banks import assert_exported
 from tests.books.export.logs import spending
 
 
+@pytest.mark.slow
 def test_export_has_chains_and_ends(tmp_path):
     books = spending(filed=True)
     assert books.export(tmp_path).exit is Exit.OK

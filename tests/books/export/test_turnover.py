@@ -130,6 +130,7 @@ def test_rows_may_come_and_leave_the_memory_while_a_turnover_is_made():
     assert found[0] == found[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("steps", [6, 7, 8])
 def test_a_turnover_goes_on_in_the_middle_of_a_block_when_its_rows_have_left_the_memory(steps):
     books = RandomBooks(5, file_rows=0, rows_of_entry=4)

@@ -79,6 +79,7 @@ def published_changes(books):
 # The format
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("log", [*LOGS, "chains"])
 def test_auditor_computes_the_same_seal_from_the_description_on_the_page(log, file):
     books = Books(LOGS[log], filed=True) if log in LOGS else spending(filed=True)
@@ -106,6 +107,7 @@ def test_seal_that_an_auditor_has_kept_still_matches_its_backup(version):
 # What leaves a seal valid
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("log", LOGS)
 def test_every_seal_stays_valid_in_memory_in_history_files_and_in_a_backup(log, tmp_path):
     """In one of the logs, the default currency gets its code meanwhile."""
@@ -210,6 +212,7 @@ def test_check_reads_every_node_and_names_the_one_that_differs(file):
         assert bankctl(*check, "--node", "n3").exit is Exit.OK
 
 
+@pytest.mark.slow
 def test_memo_that_was_changed_in_the_log_with_new_checksums_passes_verify_and_audit_but_not_the_seal(file, tmp_path):
     folder = tmp_path / "bank"
     with open_bank(folder) as bank:
@@ -232,6 +235,7 @@ def rewrite_log(folder, old, new):
         wal.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", [1, *marked(pytest.mark.tools, [6, 9])])
 def test_seal_of_an_old_backup_is_valid_after_a_restore_an_upgrade_and_more_payments(version, file, tmp_path):
     with tarfile.open(STORED_DATA / f"data/version-{version}.tar.xz") as archive:

@@ -210,6 +210,7 @@ def test_a_name_that_the_locale_cannot_show_is_escaped(tmp_path, monkeypatch):
     assert "Zo\\xeb" in out
 
 
+@pytest.mark.slow
 def test_reader_that_leaves_early_causes_no_traceback():
     reading, writing = os.pipe()
     os.close(reading)
@@ -219,6 +220,7 @@ def test_reader_that_leaves_early_causes_no_traceback():
     assert err == ""
 
 
+@pytest.mark.slow
 def test_cheap_commands_import_no_scheduler_and_no_parser_of_messages():
     probe = (
         "import sys; from bankd.cli.main import main; main(['version']); "

@@ -277,6 +277,7 @@ def test_process_killed_while_it_completes_what_was_interrupted(case):
             case.is_new(disk)
 
 
+@pytest.mark.slow
 def test_dry_run_leaves_to_the_next_start_what_was_interrupted(case, config):
     halfway = (stopped(7).copy() for stopped in every_interruption(case.disk, case.begin))
     files = next(files for files in halfway if DIRECTORY / "next" / "META" in files)

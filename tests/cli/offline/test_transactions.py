@@ -66,6 +66,7 @@ def test_inspect_shows_the_transactions_of_an_entry(logged, capsys):
     assert (holds["transactions"], holds["legs"]["open"], holds["callers"]) == (3, 3, ["till"])
 
 
+@pytest.mark.slow
 def test_inspect_shows_the_rows_and_currencies_of_a_backup(tmp_path, capsys):
     path = backup_of(shop().ledger, tmp_path)
     shown = said(capsys, "inspect", "snapshot", path)
@@ -139,6 +140,7 @@ def test_a_backup_in_which_money_changed_its_currency_is_damaged(tmp_path):  # M
     )
 
 
+@pytest.mark.slow
 def test_a_restored_cluster_and_its_survivor_have_everything_and_answer_retries(tmp_path, capsys):
     config, bank = config_of(tmp_path), shop()
     assert "7 accounts, 51 transfers" in said(

@@ -22,6 +22,7 @@ def names(folder: Path) -> list[str]:
     return sorted(path.name for path in folder.iterdir())
 
 
+@pytest.mark.slow
 def test_after_the_printed_commands_each_node_has_a_complete_configuration(
     folder: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -50,6 +51,7 @@ def test_nodes_on_loopback_speak_plain_text(folder: Path, capsys: pytest.Capture
     assert main(["check", "one.toml"]) == 0
 
 
+@pytest.mark.slow
 def test_nodes_on_loopback_require_tls_and_tokens_on_request() -> None:
     assert main(["init", "--tls", "--address", "127.0.0.1:7401,127.0.0.1:7411,127.0.0.1:7421"]) == 0
     for words in ("cert ca main", "cert node n1 n2 n3", "token add admin --role admin", "check n3.toml"):

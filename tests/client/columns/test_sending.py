@@ -82,6 +82,7 @@ async def test_no_request_starts_after_one_has_failed(client, server):
     assert (await client.get_balance("b")).balance == 1 + paid
 
 
+@pytest.mark.slow
 @pytest.mark.bank(seed=1)
 @pytest.mark.parametrize("fault", ["lose_answer", "lose_request"])
 def test_undecided_rows_are_sent_again_with_the_ids_of_the_result(bank, faulty_bank, fault):
@@ -97,6 +98,7 @@ def test_undecided_rows_are_sent_again_with_the_ids_of_the_result(bank, faulty_b
     assert bank.get_balance("bob").balance == 20
 
 
+@pytest.mark.slow
 @pytest.mark.bank(seed=1)
 @pytest.mark.parametrize("as_columns", [True, False])
 def test_dated_rows_whose_answer_is_lost_name_their_ids_and_are_paid_once(bank, faulty_bank, as_columns):

@@ -109,6 +109,7 @@ def test_argument_that_is_wrong_is_named_and_nothing_is_sent(server, bank, said,
     assert len(server.requests) == before
 
 
+@pytest.mark.slow
 def test_batch_that_its_memos_make_larger_than_a_request_is_refused_and_nothing_is_sent(server, bank):
     rows = [TransferRequest("a" * 128, "b" * 128, 1, f"{number:0128}", "m" * 256) for number in range(8192)]
     before = len(server.requests)

@@ -2,6 +2,7 @@
 
 from uuid import UUID
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -20,6 +21,7 @@ def test_ids_rise_whatever_the_clock_does(clock, random):
     assert ids == sorted(set(ids))
 
 
+@pytest.mark.slow
 @given(st.lists(st.integers(0, 300), min_size=1, max_size=4))
 def test_ids_made_together_rise_too_and_none_comes_twice(counts):
     source = IdSource(lambda size: b"\xff" * size, lambda: NOW_NS)

@@ -127,6 +127,7 @@ def test_further_connection_knows_the_members_that_the_first_has_heard_of(server
         release.set()
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")  # if the interrupt comes before its first step
 def test_interrupt_at_any_moment_of_a_wait_blocks_no_thread(server, threads, no_retries):
     def release_if_waited_for(release):

@@ -143,6 +143,7 @@ def texts_of(bank, payment):
     return {text for row in rows for text in (row.memo, row.reference, *row.labels)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, *[pytest.param(seed, marks=pytest.mark.seeds) for seed in (1, 2)]])
 def test_every_search_finds_each_payment_once_whatever_the_size_of_its_pages(age, bank, seed, monkeypatch):
     made = random_history(bank, random := Random(seed))
@@ -174,6 +175,7 @@ def test_longest_transaction_and_many_holds_are_read_whole(shop):
     ]
 
 
+@pytest.mark.slow
 def test_page_takes_two_calls_and_an_older_node_gives_the_same_payments():
     found = []
     for version in CARDS_SINCE - 1, CARDS_SINCE:
@@ -189,6 +191,7 @@ def test_page_takes_two_calls_and_an_older_node_gives_the_same_payments():
     assert [method for method, _ in server.requests] == [Method.LIST_TRANSFERS, Method.GET_ROWS]
 
 
+@pytest.mark.slow
 def test_bad_arguments_are_refused(shop):
     token = shop.list_payments("ann", limit=1).next_page_token
     for error, arguments in [

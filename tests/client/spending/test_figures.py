@@ -71,6 +71,7 @@ def check_shortfall(bank, payment):
     assert told(dry_run(bank, payment, "first")) == told(bank.try_submit(payment, tx_id="first"))
 
 
+@pytest.mark.slow
 @for_all(
     payments_of_ann(), st.integers(-5, 15), SMALL, st.integers(-5, 5), st.tuples(*[st.integers(-2, 20)] * 3), SMALL
 )
@@ -80,6 +81,7 @@ def test_shortfall_is_just_enough_for_one_source(payment, balance, held, floor, 
         check_shortfall(bank, payment)
 
 
+@pytest.mark.slow
 @for_all(st.sampled_from([legs.spend, legs.reserve]), CAPS, st.integers(1, 30), st.integers(-9, 9), SMALL)
 def test_shortfall_is_just_enough_in_the_last_of_several_sources(make, cap, amount, balance, held):
     with open_memory_bank() as bank:
@@ -109,6 +111,7 @@ def test_shortfall_is_just_enough_to_add_to_an_open_hold(bank, make, taken):
     check_shortfall(bank, [make("h", 100, source="ann", target="shop")])
 
 
+@pytest.mark.slow
 @for_all(CAPS, SMALL)
 def test_limit_is_named_only_if_the_sources_would_give_more_without_it(cap, limit):
     with open_memory_bank() as bank:
@@ -119,6 +122,7 @@ def test_limit_is_named_only_if_the_sources_would_give_more_without_it(cap, limi
         assert (error.exceeded is not None) == ("velocity" in str(error)) == (error.available < free.available)
 
 
+@pytest.mark.slow
 @for_all(payments_of_ann(), st.tuples(*[st.integers(1, 9)] * 3), SMALL, st.none() | st.integers(1, 3))
 def test_refusal_by_a_limit_says_what_was_used_before_and_what_the_payment_needs(payment, owed, left, count):
     with open_memory_bank() as bank:

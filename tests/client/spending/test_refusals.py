@@ -81,6 +81,7 @@ def test_payment_from_an_outdated_list_finds_money_behind_the_first_100_accounts
     assert bank.try_spend(Prefix("ann:"), "shop", 10).ok
 
 
+@pytest.mark.slow
 def test_refusal_says_how_many_accounts_with_money_were_left_out(bank):
     grant_each(bank, 1003, 1)
     done = bank.try_spend(Prefix("ann:"), "shop", 1001)

@@ -180,6 +180,7 @@ def test_customer_whose_credit_has_all_ended_has_insufficient_funds_under_a_used
     assert bank.get_transaction("t").reason.name == "ACCOUNT_EXPIRED"
 
 
+@pytest.mark.slow
 def test_prefix_finds_money_behind_a_page_of_empty_accounts(bank):
     empty = [f"ann:{number:04}" for number in range(1000)]
     bank.submit(map(legs.open, empty))
@@ -187,6 +188,7 @@ def test_prefix_finds_money_behind_a_page_of_empty_accounts(bank):
     assert paid == [("ann:winter", 10), ("ann:spring", 20), *[(one, 0) for one in empty[:97]], ("ann:paid", 100)]
 
 
+@pytest.mark.slow
 def test_payment_has_more_than_100_sources_only_if_100_leave_little_margin(bank):
     accounts = [f"bob:{number:03}" for number in range(150)]
     bank.submit([*map(legs.open, accounts), *[legs.transfer("ext", one, 10) for one in accounts]])
@@ -238,6 +240,7 @@ def test_retry_moves_nothing_more(bank, change, amount, call):
     assert shop.balance + shop.incoming == amount
 
 
+@pytest.mark.slow
 def test_retry_after_a_sweep_and_the_closing_of_every_source_moves_nothing_more(bank):
     first = bank.spend(ANN, "shop", 5, tx_id="t")
     bank.clock.set(MARCH)
@@ -285,6 +288,7 @@ def test_reservation_under_the_id_of_a_payment_is_a_conflict(bank):
         bank.reserve(ANN, "shop", 15, tx_id="t")
 
 
+@pytest.mark.slow
 def test_lost_answer_names_the_id_that_the_client_made(faulty_bank):
     faulty_bank.create_account("ann:a", initial_balance=10)
     faulty_bank.create_account("shop")
@@ -339,6 +343,7 @@ def test_retry_of_a_close_gets_its_answer_after_the_end_has_changed(bank, accoun
         close("ann:other")
 
 
+@pytest.mark.slow
 def test_overdrawn_account_takes_nothing_from_what_the_others_have_available(bank):
     grant(bank, "bob:a", 5)
     bank.create_account("bob:b")

@@ -30,6 +30,7 @@ def test_merge_is_commutative(one, other):
     assert merge_claims(one, other) == merge_claims(other, one)
 
 
+@pytest.mark.slow
 @given(claims, claims, claims)
 def test_merge_is_associative(one, other, third):
     assert merge_claims(merge_claims(one, other), third) == merge_claims(one, merge_claims(other, third))

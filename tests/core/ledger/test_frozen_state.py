@@ -3,6 +3,8 @@
 from array import array
 from itertools import pairwise
 
+import pytest
+
 from bankd.core.ledger.queries import GetAccount
 from bankd.core.ledger.state.blocks import (
     ROWS_MAX,
@@ -77,6 +79,7 @@ def test_the_frozen_state_of_an_empty_bank_is_its_head():
     assert head == StateHead(0, 0, bytes(16), 0, 0, 0, 0, 0)
 
 
+@pytest.mark.slow
 def test_blocks_come_by_kind_and_are_full_but_for_the_last_of_each():
     blocks = list(large_bank().ledger.freeze().blocks())
     assert [type(block) for block in blocks] == [StateHead, *(kind for kind in KINDS[1:] for _ in range(3))]
@@ -88,12 +91,14 @@ def rows_of(blocks):
     return [block for block in blocks if not isinstance(block, StateHead)]
 
 
+@pytest.mark.slow
 def test_memos_are_counted_from_the_first_row_of_their_block():
     transfers = [block for block in large_bank().ledger.freeze().blocks() if isinstance(block, TransferRows)]
     memos = [{row: f"memo {first + row}" for row in range(ROWS_MAX) if (first + row) % 3} for first in (0, ROWS_MAX)]
     assert [block.optional["memo"] for block in transfers[:2]] == memos
 
 
+@pytest.mark.slow
 def test_a_frozen_state_stays_as_it_was_whatever_is_applied_between_its_blocks():
     bank = large_bank()
     state = bank.ledger.freeze()

@@ -10,6 +10,7 @@ from tests.core.ledger.traffic import small as small
 from tests.markers import marked
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, *marked(pytest.mark.seeds, range(1, 5))])
 def test_answers_digests_and_histories_are_the_same_with_and_without_files(seed):
     compare(Files(), seed)
@@ -48,6 +49,7 @@ def test_transfers_in_memory_that_cannot_have_led_to_the_balances_give_no_ledger
         restored(filed, blocks)
 
 
+@pytest.mark.slow
 def test_the_history_of_a_busy_account_is_moved_seldom_while_transfers_are_forgotten():
     """Moving it in each step would take the node's time for minutes."""
     bank = Bank(FiledLedger())

@@ -60,6 +60,7 @@ def test_a_system_account_may_be_read_but_not_written():
     assert refusal.reason == validation.SYSTEM_ACCOUNT
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=200)
 @given(st.text(st.characters(max_codepoint=0x2FF) | st.characters(), max_size=140))
 def test_an_id_passes_exactly_when_the_reference_bank_says_so(id_):
@@ -122,6 +123,7 @@ def test_the_largest_batch_passes_and_a_larger_one_is_told_the_limit():
     assert str(BATCH_TRANSFERS_MAX) in refusal.message
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=150)
 @given(st.lists(st.tuples(any_text, any_text, any_text, any_int), min_size=1, max_size=4))
 def test_a_batch_passes_exactly_when_the_ledger_finds_no_row_malformed(drawn):

@@ -2,6 +2,7 @@
 
 from itertools import combinations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -31,6 +32,7 @@ def quorums(configuration):
     ]
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(configurations, st.dictionaries(st.sampled_from(NODES), st.integers(0, 6)))
 def test_quorum_index_agrees_with_brute_force(configuration, reached):
@@ -38,6 +40,7 @@ def test_quorum_index_agrees_with_brute_force(configuration, reached):
     assert quorum_index(configuration, reached) == expected
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(configurations, st.dictionaries(st.sampled_from(NODES), st.booleans()))
 def test_vote_result_agrees_with_brute_force(configuration, votes):
@@ -49,6 +52,7 @@ def test_vote_result_agrees_with_brute_force(configuration, votes):
     )
 
 
+@pytest.mark.slow
 @settings(max_examples=100, deadline=None)
 @given(configurations)
 def test_two_quorums_always_share_a_node(configuration):

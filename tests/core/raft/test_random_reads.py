@@ -86,6 +86,7 @@ class Run:
         self.cluster.start(name)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 3, *marked(pytest.mark.seeds, range(4, 30))], ids=lambda seed: f"seed-{seed}")
 def test_no_read_misses_what_was_committed_before_it(seed):  # R02, R03
     run = Run(seed)

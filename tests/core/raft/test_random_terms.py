@@ -62,6 +62,7 @@ def take_steps(cluster, group, rng):
             cluster.persist(rng.choice(group))
 
 
+@pytest.mark.slow
 @each_seed
 def test_no_series_of_short_terms_breaks_an_invariant(seed):  # R01, S4
     rng, cluster, terms = random.Random(f"terms {seed}"), Cluster(node_ids(5), options=OPTIONS), 0

@@ -480,6 +480,7 @@ def test_follower_gathers_small_entries_until_a_tick_or_a_call_or_until_they_are
     assert commit(1) == 0
 
 
+@pytest.mark.slow
 def test_long_replay_is_applied_in_slices_that_leave_room_for_other_work():  # P05
     group = led()
     group.pass_ticks(N1, 2)

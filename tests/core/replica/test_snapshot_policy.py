@@ -37,6 +37,7 @@ def test_snapshots_are_due_by_number_and_size_of_entries(policy, sizes, expected
     assert snapshot_indexes(policy, sizes) == expected
 
 
+@pytest.mark.slow
 @given(
     st.builds(SnapshotPolicy, st.integers(1, 20), st.integers(1, 2_000)),
     st.lists(st.integers(0, 500), min_size=1, max_size=60),

@@ -27,6 +27,7 @@ async def test_answer_that_is_lost_is_had_from_another_node_and_the_money_moves_
     assert await client.balance("b") == BalanceFound(5)
 
 
+@pytest.mark.slow
 async def test_one_intent_has_one_id_through_drops_and_new_leaders(cluster, faults, client):  # C02
     """The verdict compares the ids in the log with those that were sent."""
     await open_two(client)

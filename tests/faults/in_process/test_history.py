@@ -55,6 +55,7 @@ def check_often(monkeypatch):
     monkeypatch.setattr(history_repair, "REPAIR_S", 1.0)
 
 
+@pytest.mark.slow
 async def test_transfers_in_files_are_found_and_never_made_twice(cluster, client):
     await open_two(client)
     await pay(client, 30)

@@ -54,6 +54,7 @@ async def test_node_that_died_is_noticed_and_noticed_when_it_is_back(cluster, fa
     await wait_held(cluster, dead, MemberState.ALIVE)
 
 
+@pytest.mark.slow
 async def test_node_that_ends_in_order_says_so(cluster):
     gone = cluster.followers()[0]
     await cluster.hosts[gone].shut_down()
@@ -213,6 +214,7 @@ def claim(name, directory_id, state=MemberState.ALIVE, incarnation=1):
     return Claim(NodeId(name), DirectoryId(directory_id), incarnation, f"{name}:1", state, MemberRole.OBSERVER)
 
 
+@pytest.mark.slow
 async def test_false_gossip_message_is_ignored_and_closes_its_connection(cluster):  # G04
     """One in the name of another node, and one that says nothing."""
     reader, slandered = cluster.node_ids[:2]
@@ -225,6 +227,7 @@ async def test_false_gossip_message_is_ignored_and_closes_its_connection(cluster
         assert state_at(cluster.node(reader), slandered) is MemberState.ALIVE
 
 
+@pytest.mark.slow
 async def test_gossip_messages_of_another_cluster_or_an_earlier_data_directory_change_nothing(cluster):  # N10, G04
     reader = cluster.node_ids[0]
     await cluster.join("n4", reader)

@@ -51,6 +51,7 @@ async def test_trace_of_a_transaction_has_its_log_entry(world, spans):
     assert (served.name, len(spans.below(served))) == ("SubmitTransactions", len(world.node_ids))
 
 
+@pytest.mark.slow
 async def test_call_that_a_follower_forwards_has_a_span_on_both_nodes(spans, cluster, client):
     [leader], follower = cluster.leaders(), cluster.followers()[0]
     async with client.bank._driver.pinned_to(address_of(follower)) as driver:
@@ -61,6 +62,7 @@ async def test_call_that_a_follower_forwards_has_a_span_on_both_nodes(spans, clu
     assert (node_of(forwarded), node_of(served)) == (follower, leader)
 
 
+@pytest.mark.slow
 async def test_span_of_transfers_that_travel_together_links_to_all_callers(spans, cluster, client):
     await open_two(client)
 
@@ -80,6 +82,7 @@ async def test_span_of_transfers_that_travel_together_links_to_all_callers(spans
     assert sorted(parents + linked) == sorted(payment.context.span_id for payment in payments)
 
 
+@pytest.mark.slow
 async def test_refused_call_says_why_and_names_no_account(spans, cluster, client):
     assert isinstance(await client.open("alice"), Opened)
     with spans.tracer.start_as_current_span("look"):
@@ -95,6 +98,7 @@ async def test_refused_call_says_why_and_names_no_account(spans, cluster, client
     assert not [secret for secret in ("alice", "bob", "for you") if secret in text]
 
 
+@pytest.mark.slow
 async def test_node_closes_a_connection_with_a_trace_that_it_did_not_ask_for(cluster):
     caller = await cluster.dial("n1")
     assert not caller.hello.features & Feature.TRACE
@@ -103,6 +107,7 @@ async def test_node_closes_a_connection_with_a_trace_that_it_did_not_ask_for(clu
         await caller.receive()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("body", [b"\xff", b"\n\x00" * TRACE_BYTES_MAX], ids=["malformed", "too long"])
 async def test_node_closes_a_connection_with_an_invalid_trace(spans, cluster, body):
     caller = await cluster.dial("n1")
@@ -112,6 +117,7 @@ async def test_node_closes_a_connection_with_an_invalid_trace(spans, cluster, bo
         await caller.call(Method.GET_NODE_STATUS, b"")
 
 
+@pytest.mark.slow
 async def test_traced_call_that_the_node_does_not_know_is_refused(spans, cluster):
     """A newer client learns by that to do without."""
     caller = await cluster.dial("n1")
@@ -121,6 +127,7 @@ async def test_traced_call_that_the_node_does_not_know_is_refused(spans, cluster
     assert spans.named("bankd").attributes["rpc.method_original"] == "200"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("traceparent", ["", "nonsense", f"00-{1:032x}-{1:016x}-00"])
 async def test_call_without_a_recorded_trace_is_answered_and_gets_no_span(spans, cluster, traceparent):
     caller = await cluster.dial("n1")

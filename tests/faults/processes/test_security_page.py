@@ -163,6 +163,7 @@ def set_keys_to_accept_tls(file):
     file.write_text(text)
 
 
+@pytest.mark.slow
 def test_every_edit_fits_a_file_of_bankd_init_and_leaves_its_gateway_alone(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     for words in ("init n1.toml", "cert ca main", "cert node n1", "token add admin --role admin"):

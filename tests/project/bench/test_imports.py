@@ -3,9 +3,12 @@
 import importlib
 import pkgutil
 
+import pytest
+
 import bench
 
 
+@pytest.mark.slow
 def test_every_module_of_the_benchmarks_can_be_imported():
     names = [module.name for module in pkgutil.walk_packages(bench.__path__, "bench.")]
     assert len(names) > 40

@@ -53,6 +53,7 @@ unknown command
 """
 
 
+@pytest.mark.slow
 def test_commands_in_the_released_pages_are_understood(released):
     lines = shell_lines([released.sources / "README.md", *(released.sources / "docs").glob("*.md")])
     assert len(lines) > 30

@@ -65,6 +65,7 @@ def test_dashboard_shows_only_the_chosen_cluster():
             assert [job for job in ("bank", "bank-eu", "bank-eu-backup") if re.fullmatch(jobs, job)] == ["bank"]
 
 
+@pytest.mark.slow
 def test_prometheus_understands_its_configuration_and_the_dashboard(tmp_path):
     promtool = needs("promtool", package="prometheus")
     rules = [{"record": f"panel:{n}", "expr": text} for n, text in enumerate(expressions())]
@@ -104,6 +105,7 @@ def test_examples_are_right(file, role):
     assert config.tls.takes_plaintext == (len(config.cluster.bootstrap) == 1)
 
 
+@pytest.mark.slow
 def test_image_runs_commands_that_exist():
     text = (DEPLOY.parent / "Dockerfile").read_text()
     (healthcheck,) = re.findall(r"^HEALTHCHECK .*CMD (.*)", text, re.MULTILINE)

@@ -35,6 +35,7 @@ def old_ledger(tmp_path, monkeypatch):
     change_old((EXAMPLE / "old.sql").read_text())
 
 
+@pytest.mark.slow
 def test_examples_and_commands_of_the_page_work(capsys):
     run_checked(python_of(PAGE), {}, capsys)
     assert [main(line.split()) for line in re.findall(r"^python move.py (.*)", PAGE, re.MULTILINE)] == [0, 0, 0]
@@ -45,6 +46,7 @@ def test_examples_and_commands_of_the_page_work(capsys):
     assert "was imported" in ran[1].out
 
 
+@pytest.mark.slow
 def test_times_refunds_holds_and_floors_arrive():
     move("import")
     with open_bank("my-bank") as bank:
@@ -56,6 +58,7 @@ def test_times_refunds_holds_and_floors_arrive():
             bank.transfer("wallet:4", "shop:3", 20_01)
 
 
+@pytest.mark.slow
 def test_catching_up_repeats_the_overlap_and_keeps_late_entries_in_their_months(capsys):
     move("import")
     change_old(f"""
@@ -73,6 +76,7 @@ def test_catching_up_repeats_the_overlap_and_keeps_late_entries_in_their_months(
     assert move("compare") == 0
 
 
+@pytest.mark.slow
 def test_entry_that_was_moved_to_another_month_is_found_although_todays_balances_agree(capsys):
     move("import")
     change_old("UPDATE entries SET created_at = '2024-06-01 00:00:00' WHERE id = 5")
@@ -92,6 +96,7 @@ def test_refund_of_two_legs_between_the_same_accounts_leaves_only_the_rest_to_re
         assert bank.reverse("entry:7").amount == 50
 
 
+@pytest.mark.slow
 def test_refund_that_the_bank_cannot_link_is_copied_once_with_a_warning(capsys):
     move("import")
     change_old("""
@@ -105,6 +110,7 @@ def test_refund_that_the_bank_cannot_link_is_copied_once_with_a_warning(capsys):
     assert move("compare") == 0
 
 
+@pytest.mark.slow
 def test_catching_up_after_a_long_pause_leaves_no_gap():
     move("import")
     change_old("""
@@ -116,6 +122,7 @@ def test_catching_up_after_a_long_pause_leaves_no_gap():
     assert move("compare") == 0
 
 
+@pytest.mark.slow
 def test_hold_for_its_own_payer_is_left_out_and_a_far_expiry_is_none():
     change_old("""
         INSERT INTO holds VALUES (4, '2025-03-01 08:00:00', 4, 4, 5, NULL, '2025-03-02 08:00:00'),

@@ -48,6 +48,7 @@ def test_program_of_the_tutorial_pays_once_if_it_runs_twice(program, tutorial_fi
         run_checked(tutorial_files[program], {}, capsys)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "fixture"), re.findall(r"^def (test_\w+)\((\w+)\)", TUTORIAL, re.MULTILINE))
 @pytest.mark.usefixtures("tutorial_files")
 @pytest.mark.usefixtures("age")
@@ -55,6 +56,7 @@ def test_test_of_the_tutorial_passes(name, fixture, request):
     runpy.run_path("test_wallet.py")[name](request.getfixturevalue(fixture))
 
 
+@pytest.mark.slow
 def test_last_test_of_the_tutorial_fails_for_a_payment_without_an_id(tutorial_files, faulty_bank):
     Path("wallet.py").write_text(tutorial_files["wallet.py"].replace(', tx_id=f"pay:{payment_id}"', ""))
     with pytest.raises(AssertionError):
@@ -62,6 +64,7 @@ def test_last_test_of_the_tutorial_fails_for_a_payment_without_an_id(tutorial_fi
     assert faulty_bank.get_balance("wallet:ben").balance == 40_00
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("age")
 def test_guide_prints_what_its_comments_say_and_its_application_answers(capsys):
     names = {}

@@ -17,6 +17,7 @@ def test_python_prints_what_its_comments_say(page, capsys):
     names["bank"].close()
 
 
+@pytest.mark.slow
 def test_commands_undo_the_bad_job(tmp_path):
     with open_bank(tmp_path / "bank") as bank:
         bank.create_account("fees", initial_balance=2_00)

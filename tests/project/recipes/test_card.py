@@ -94,6 +94,7 @@ class Arithmetic:
         return amount
 
 
+@pytest.mark.slow
 @for_all(deliveries(network_events(), writes_max=2))
 def test_answers_holds_and_limits_are_those_of_plain_arithmetic(delivered):
     expected, answers = Arithmetic(), {}
@@ -107,6 +108,7 @@ def test_answers_holds_and_limits_are_those_of_plain_arithmetic(delivered):
             assert [found[card].velocity[0].amount for card in LIMITS] == [expected.used(card) for card in LIMITS]
 
 
+@pytest.mark.slow
 @for_all(
     deliveries(
         network_events(event("wait", st.integers(1, 8)), event("freeze", st.sampled_from(["eva", *LIMITS]))),
@@ -160,6 +162,7 @@ def test_hotel_that_adds_an_amount_on_the_next_day_needs_only_that_much_of_the_l
     assert money_in(cards.bank)["eva"] == (1000_00, 510_00)
 
 
+@pytest.mark.slow
 def test_settlements_beyond_the_parts_that_a_hold_may_have_are_charged(cards):
     cards.authorise(cards.purchase(1), 400_00)
     for number in range(102):

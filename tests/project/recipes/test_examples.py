@@ -53,6 +53,7 @@ def begin(tmp_path, monkeypatch):
         yield begin
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("title", RECIPES)
 @pytest.mark.usefixtures("age")
 def test_recipe_ends_with_the_same_money_if_it_crashes_after_every_write(title, begin, capsys):

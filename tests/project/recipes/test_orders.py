@@ -22,6 +22,7 @@ def orders_in(db):
     return dict(db.execute("SELECT id, state FROM orders"))
 
 
+@pytest.mark.slow
 @for_all(deliveries(several(event("order", st.integers(1, 70_00)), event("finish"))), st.sets(st.integers(0, 11)))
 def test_orders_are_paid_once_while_the_money_lasts(delivered, taken_ids):
     amounts, decided = {}, {}
@@ -83,6 +84,7 @@ def test_order_and_payment_agree_after_a_kill_at_each_line(tmp_path, monkeypatch
     assert left_by_kills == {(None, 0), ("open", 0), ("open", 30_00), ("paid", 30_00)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["lose_request", "lose_answer"])
 def test_order_stays_open_while_its_outcome_is_unknown(fault, faulty_bank):
     with copied(TITLE, faulty_bank) as shop:

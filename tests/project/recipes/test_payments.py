@@ -23,6 +23,7 @@ def answer(is_accepted, lost_message):
     return None if is_accepted else REFUSED
 
 
+@pytest.mark.slow
 @for_all(
     deliveries(
         several(
@@ -50,6 +51,7 @@ def test_wallet_has_its_accepted_top_ups_less_all_chargebacks(delivered):
         wallets.open_wallet("ben")  # a late repeat
 
 
+@pytest.mark.slow
 @for_all(
     st.integers(1, 100_00),
     st.tuples(st.integers(1, 100), st.integers(0, 100), st.integers(0, 100)),
@@ -98,6 +100,7 @@ def test_refund_of_the_rest_returns_what_rounded_shares_cannot():
         assert shop.balances("ann") == [100_00]
 
 
+@pytest.mark.slow
 @for_all(deliveries(several(st.tuples(st.integers(1, 3000_00), st.integers(100_00, 250_00)))))
 def test_exchange_moves_both_currencies_or_neither(delivered):
     cents_paid, yen_sold, accepted = 0, 0, {}

@@ -41,6 +41,7 @@ def payouts():
         yield recipe
 
 
+@pytest.mark.slow
 @for_all(
     deliveries(
         several(

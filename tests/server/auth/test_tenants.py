@@ -295,6 +295,7 @@ def chains(draw):
     return SubmitTransactions([transaction("t", *draw(st.sampled_from(made)))])
 
 
+@pytest.mark.slow
 @settings(max_examples=200)
 @given(chains(), chains(), st.lists(st.integers(0, 6), min_size=5, max_size=5), st.integers(0, 9))
 def test_a_dry_run_of_a_recorded_call_says_what_the_call_says(recorded, other, bounds, limit):

@@ -37,6 +37,7 @@ def test_keepalive_pings_never_end_a_connection_however_many_come_without_a_call
             assert next(filter(is_pong, frames), None), f"closed after {number} pings"
 
 
+@pytest.mark.slow
 def test_every_call_of_a_burst_is_answered_though_the_gateway_was_busy_when_it_came(gateway):
     check = (unary_call(2 * number + 1, "/grpc.health.v1.Health/Check", b"") for number in range(BURST))
     with Http2Connection(gateway.address) as connection:

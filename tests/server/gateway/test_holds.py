@@ -48,6 +48,7 @@ def open_doors(stack, node):
     return [Bank(stack.enter_context(grpc.insecure_channel(one))) for one in (node.grpc_address, gateway.address)]
 
 
+@pytest.mark.slow
 def test_new_legs_need_cluster_version_8_and_keep_their_ids_until_then(real_node):  # K19
     real_node.start(cluster_version_max=HOLDS_SINCE - 1)
     with grpc.insecure_channel(real_node.grpc_address) as channel:
@@ -79,6 +80,7 @@ def test_new_legs_need_cluster_version_8_and_keep_their_ids_until_then(real_node
             assert bank.balance("a").available == 90
 
 
+@pytest.mark.slow
 def test_watch_gets_the_expiry_on_an_idle_node_only_if_it_asks_for_it(real_node):  # K35, K40
     real_node.start()
     with ExitStack() as stack:

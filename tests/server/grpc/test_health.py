@@ -64,6 +64,7 @@ def watched(*services):
     return health, client
 
 
+@pytest.mark.slow
 async def test_other_work_goes_on_while_many_watchers_are_told():
     health, client = watched(*["bank"] * (3 * TOLD_AT_ONCE))
     told = []

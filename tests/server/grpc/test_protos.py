@@ -30,6 +30,7 @@ def test_each_file_compiles_by_itself(file, tmp_path):
     protoc(f"-I{PROTO}", f"--descriptor_set_out={tmp_path / 'set'}", file)
 
 
+@pytest.mark.slow
 def test_generated_python_code_works_without_our_package(tmp_path):
     protoc(f"-I{PROTO}", f"--python_out={tmp_path}", f"--grpc_python_out={tmp_path}", *CLIENT_FILES)
     for package in (tmp_path / "bankd", tmp_path / "bankd" / "pb"):

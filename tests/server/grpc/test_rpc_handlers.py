@@ -119,6 +119,7 @@ def test_requests_that_wait_hold_a_bounded_number_of_bytes(bank):  # B1
     assert make(handlers, Method.SUBMIT_TRANSFERS, b"x").got is None
 
 
+@pytest.mark.slow
 def test_token_that_others_could_read_on_its_way_is_refused(bank):
     handlers = RpcHandlers(bank, in_flight_max=1)
     refused = make(handlers, Method.TRANSFER, token="bank_secret", is_readable=True).got

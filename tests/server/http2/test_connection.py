@@ -113,6 +113,7 @@ def test_client_that_takes_no_answers_loses_its_connection(client, monkeypatch):
     assert (client.goaway, client.server.finished) == (ErrorCode.NO_ERROR, True)  # others mean "refused" to libraries
 
 
+@pytest.mark.slow
 def test_any_number_of_answers_may_wait_for_their_own_windows(client, monkeypatch):
     """However often the client changes them, the server looks after the answers a bounded number of times a second."""
     monkeypatch.setattr(connection, "TRIES_MAX", 4000)

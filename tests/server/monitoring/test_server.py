@@ -140,6 +140,7 @@ async def test_request_that_cannot_be_served_ends_its_connection_with_the_reason
         assert b"error: " in received
 
 
+@pytest.mark.slow
 async def test_flood_of_requests_leaves_the_process_its_time(autojump_clock):
     async with serving() as visitors:
         began_s = trio.current_time()
@@ -181,6 +182,7 @@ async def test_connection_without_rights_has_little_time_however_often_it_asks(a
         assert (await scraper.get("/secret", token="op")).status == 200
 
 
+@pytest.mark.slow
 async def test_busy_connections_without_rights_keep_no_caller_with_rights_out(autojump_clock):
     async with serving() as visitors:
         scraper = visitors.connect()
@@ -212,6 +214,7 @@ async def ask_in_vain(asker):
         return error
 
 
+@pytest.mark.slow
 async def test_stream_goes_on_until_its_reader_leaves_and_there_are_not_too_many(autojump_clock):
     async with serving() as visitors:
         readers = []

@@ -48,6 +48,7 @@ async def versions(world):
     return {node.replica.raft.committed_version for node in world.running()}
 
 
+@pytest.mark.slow
 @in_world()
 async def test_cluster_is_raised_when_its_last_node_comes_after_writes_and_restarts(world):
     await world.start(N1, N2)
@@ -58,6 +59,7 @@ async def test_cluster_is_raised_when_its_last_node_comes_after_writes_and_resta
     assert await versions(world) == {NEW}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("writes", [False, pytest.param(True, marks=pytest.mark.faults)])
 @in_world()
 async def test_older_program_of_one_node_is_not_forgotten_when_all_restart(world, writes):

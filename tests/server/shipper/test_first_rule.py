@@ -127,6 +127,7 @@ def prepare(monkeypatch):
     monkeypatch.setattr(fetching, "REQUESTS_AT_ONCE", 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seeds", [range(40), *marked(pytest.mark.seeds, [range(40, 400)])], ids=str)
 def test_a_check_that_passes_means_that_a_restore_gives_the_newest_state(seeds, monkeypatch):
     prepare(monkeypatch)
@@ -138,6 +139,7 @@ def test_a_check_that_passes_means_that_a_restore_gives_the_newest_state(seeds, 
     }
 
 
+@pytest.mark.slow
 def test_a_lost_object_that_a_second_shipper_refills_with_other_bounds_is_no_hole(monkeypatch):
     prepare(monkeypatch)
     assert run_history(1228)["remove an object", "passes"]

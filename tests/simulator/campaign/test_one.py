@@ -51,6 +51,7 @@ def careless_votes(monkeypatch):
     monkeypatch.setattr(RaftLog, "is_up_to_date", lambda log, last_index, last_term: True)
 
 
+@pytest.mark.slow
 def test_good_run_says_what_happened_and_ends_with_0(file, capsys):
     assert main(["sim", "--plan", str(file), "--trace"]) == 0
     head, *trace, _, first, second, third, fourth = capsys.readouterr().out.splitlines()
@@ -70,6 +71,7 @@ def test_one_node_is_not_in_the_plural(capsys):
     assert not re.search(r" 1 (call|event|leader|operation)s", out)
 
 
+@pytest.mark.slow
 def test_json_has_the_released_keys_and_the_command_repeats_the_run(file, capsys):
     assert main(["sim", "--plan", str(file), "--json"]) == 0
     shown = capsys.readouterr().out
@@ -92,6 +94,7 @@ def test_json_has_the_released_keys_and_the_command_repeats_the_run(file, capsys
     assert capsys.readouterr().out == shown
 
 
+@pytest.mark.slow
 def test_history_of_a_run_is_what_check_history_reads(file, tmp_path, capsys):
     assert main(["sim", "--plan", str(file), "--history", str(tmp_path / "history.jsonl")]) == 0
     command = re.search(r"\(to judge it: (.*)\)\n", capsys.readouterr().err)[1]
@@ -118,6 +121,7 @@ def test_violation_is_reported_and_its_plan_shrunk_to_what_it_needs(file, tmp_pa
     assert f"\nS4 broke: {text.splitlines()[0].removeprefix('# S4: ')}\n" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("careless_votes")
 def test_shrinking_that_has_used_up_its_runs_says_that_more_may_go(file, monkeypatch, capsys):
     monkeypatch.setattr(one, "SHRINK_RUNS_MAX", 5)

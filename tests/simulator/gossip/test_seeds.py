@@ -22,6 +22,7 @@ def test_seeds_break_no_invariant(number):
     assert result.counts["letters"] > 30 * result.nodes, "so few messages show little"
 
 
+@pytest.mark.slow
 def test_a_seed_is_the_same_run_again_also_from_a_text():
     digests = set()
     for seed in range(FIRST, FIRST + REPLAYED):

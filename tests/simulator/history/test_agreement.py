@@ -87,6 +87,7 @@ def test_what_the_search_refutes_the_witness_refutes_or_could_not_judge(seed: in
         assert report.findings or report.unjudged
 
 
+@pytest.mark.slow
 def test_the_faults_are_not_all_harmless() -> None:
     """Without this the comparison could be empty: most of these are wrong by the indexes, many of them by any order."""
     histories = [spoilt(history(seed, 40, SMALL), seed) for seed in range(60)]
@@ -94,6 +95,7 @@ def test_the_faults_are_not_all_harmless() -> None:
     assert sum(searched(records).verdict is Verdict.VIOLATED for records in histories) > 20
 
 
+@pytest.mark.slow
 def test_search_goes_through_a_long_history_to_its_end() -> None:
     records = history(1, 1_000, attrs.evolve(SMALL, accounts=10, opening=500, lost=0, patience=40))
     assert searched(records).verdict is Verdict.LINEARIZABLE
@@ -102,6 +104,7 @@ def test_search_goes_through_a_long_history_to_its_end() -> None:
     assert searched(records).verdict is Verdict.VIOLATED
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", [
     Shape(rows=5), Shape(lost=0.2), Shape(indexed=False), Shape(accounts=3, opening=20, entry_writes=8),
     Shape(accounts=3, opening=20, rows=3, lost=0.1, dropped=0.9, retried=0, outcomes=0),

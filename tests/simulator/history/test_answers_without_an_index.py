@@ -55,6 +55,7 @@ def test_balance_may_hold_a_payment_of_unknown_outcome_and_no_other_sum() -> Non
         assert (check(records) == []) is right
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(10))
 def test_right_history_is_right_whichever_answers_name_their_index(seed: int) -> None:
     chance = random.Random(seed)

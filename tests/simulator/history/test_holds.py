@@ -162,6 +162,7 @@ def card_history(seed, traffic, entries, bank):
     return opened + history(random, bank, (write, read), traffic, entries, next_time)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("traffic", ["few at a time", "retries"])
 @pytest.mark.parametrize("make", [card_history, partial(wide_history, kind=AimedWithHolds)])
 def test_drawn_right_histories_are_right_to_both(make, traffic):
@@ -208,6 +209,7 @@ class ForgetsLimits(Books):
         return super()._admit(leg, source._replace(velocity=()), target._replace(velocity=()), time_ns)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("books", [CapturesTwice, ExpiresLate, ExpiresEarly, ForgetsHolds, ForgetsLimits])
 def test_a_bank_with_a_fault_is_found_by_both(books):
     records = card_history(0, Traffic(lost=0.05, retried=1), 60, bank_at(START_NS, books()))

@@ -230,6 +230,7 @@ def test_what_is_not_utf_8_is_refused_as_such(line: bytes) -> None:
         list(read_history([line], "h"))
 
 
+@pytest.mark.slow
 def test_a_line_that_is_too_long_is_refused_before_all_of_it_is_read() -> None:
     longest = json.dumps(GOOD).encode().ljust(LINE_BYTES_MAX - 1) + b"\n"
     file = io.BytesIO(longest + b" " * 2 * LINE_BYTES_MAX)

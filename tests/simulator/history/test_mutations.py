@@ -147,6 +147,7 @@ def test_one_wrong_answer_in_a_long_history_is_found(spoil: Callable[[Record], R
         assert found([*records[:number], wrong, *records[number + 1 :]]) != []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("clients", [2, pytest.param(8, marks=pytest.mark.seeds)])
 def test_balance_that_no_writes_add_up_to_is_found_without_indexes_however_many_clients_call(clients: int) -> None:
     records = [without_indexes(record) for record in crowd(0, 1_000, Crowd(clients=clients, unknown=0.0))]

@@ -70,6 +70,7 @@ def test_a_closing_that_may_have_come_before_or_after_the_end_of_its_day_raises_
     assert (examine(history.records).findings, search(history.records).verdict) == ((), Verdict.UNDECIDED)
 
 
+@pytest.mark.slow
 def test_drawn_right_histories_are_right_to_both():
     unjudged, decided = judge_right(with_periods, "retries", range(2))
     assert (unjudged < 0.15, decided) == (True, 1)

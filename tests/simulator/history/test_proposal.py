@@ -43,6 +43,7 @@ def test_history_of_many_clients_is_decided(clients: int, resolved: float) -> No
     assert search(records).verdict is Verdict.LINEARIZABLE
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_history_that_names_no_index_is_decided(seed: int) -> None:
     records = [without_indexes(record) for record in crowd(seed, 400, Crowd(clients=8, unknown=0.1))]
@@ -106,6 +107,7 @@ def test_wrong_indexes_do_not_mislead_the_search() -> None:
     assert search(shifted).verdict is Verdict.LINEARIZABLE
 
 
+@pytest.mark.slow
 def test_impossible_balance_among_unknown_outcomes_is_never_taken_for_right() -> None:
     for seed in range(5):
         records = crowd(seed, 60, Crowd(clients=3, unknown=0.1))

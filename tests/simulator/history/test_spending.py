@@ -73,6 +73,7 @@ def test_a_chain_that_may_have_come_before_or_after_the_end_raises_no_alarm():
     assert (examine(history.records).findings, search(history.records).verdict) == ((), Verdict.UNDECIDED)
 
 
+@pytest.mark.slow
 def test_drawn_right_histories_are_right_to_both():
     unjudged, decided = judge_right(with_spending, "retries", range(2))
     assert (unjudged < 0.15, decided) == (True, 1)

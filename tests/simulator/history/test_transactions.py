@@ -230,6 +230,7 @@ def compare_with_every_order(seeds):
     return verdicts
 
 
+@pytest.mark.slow
 def test_the_search_says_what_trying_every_order_with_the_reference_bank_says():
     assert min(compare_with_every_order(range(10)).values()) > 2
 
@@ -247,6 +248,7 @@ TRAFFIC = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("traffic", ["few at a time", "lost answers", pytest.param("crowded", marks=pytest.mark.seeds)])
 @pytest.mark.parametrize("make", [narrow_history, wide_history])
 def test_right_history_is_right_to_both(make, traffic):

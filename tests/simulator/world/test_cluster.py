@@ -12,11 +12,13 @@ from bankd.types import NodeId
 from tests.simulator.world.clusters import MS, N1, NODES, Notes, S, first_leader, judged, plan
 
 
+@pytest.mark.slow
 def test_idle_cluster_elects_once_and_keeps_its_leader():
     outcome = judged(plan(seconds=60, calls=0))
     assert (outcome.elections, outcome.acknowledged) == (1, 2)  # the simulator's own two calls, at the end
 
 
+@pytest.mark.slow
 def test_no_acknowledged_transfer_is_lost_when_all_nodes_lose_power():
     outages = [Crash(at_s * S, 300 * MS, node, power=True) for at_s in range(4, 18, 2) for node in NODES]
     outcome = judged(plan(*outages))
@@ -59,6 +61,7 @@ def test_cluster_continues_after_blocked_links_deliver_everything_together():
     assert judged(plan(Clog(5 * S, 8 * S, links))).acknowledged > 80
 
 
+@pytest.mark.slow
 def test_messages_that_are_encoded_change_nothing():
     plain = plan(seconds=5, calls=20)
     encoded = attrs.evolve(plain, network=attrs.evolve(plain.network, encoded=True))

@@ -77,6 +77,7 @@ def ledgers(cluster):
     return [node.process.replica.ledger for node in cluster.nodes.values() if node.process is not None]
 
 
+@pytest.mark.slow
 def test_repeated_transfers_are_found_in_files_on_every_node() -> None:
     cluster, judges = run(with_files())
     assert {node for node, wanted in judges.wanted if isinstance(wanted, RowsWanted)} == ALL
@@ -137,6 +138,7 @@ def test_a_node_whose_history_rots_names_the_file_and_gets_it_again_when_an_oper
     assert len({ledger.filed.files for ledger in ledgers(cluster)}) == 1
 
 
+@pytest.mark.slow
 def test_a_node_with_other_files_or_without_its_files_is_found() -> None:
     cluster, judges = run(with_files())
     replica = cluster.nodes[N1].process.replica

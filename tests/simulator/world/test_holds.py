@@ -39,6 +39,7 @@ at 5.8s client 0 ask hold linearizable hold=stay
 HOLD = "at 2s client 0 submit tx stay hold ann shop 9 expires_in_ms={}\n"
 
 
+@pytest.mark.slow
 def test_holds_are_refused_before_an_upgrade_and_expire_after_it():
     rows = history_of(loads(UPGRADE))
     assert [(one.kind, one.amount, one.optional["held"]) for one in rows] == [
@@ -48,6 +49,7 @@ def test_holds_are_refused_before_an_upgrade_and_expire_after_it():
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "faults",
     [
@@ -74,6 +76,7 @@ def test_a_leader_that_never_expires_an_idle_hold_is_a_violation(monkeypatch):
     assert "stay has been due for 10 election timeouts" in violation.text
 
 
+@pytest.mark.slow
 def test_a_hold_that_one_wrong_clock_makes_due_is_a_violation(monkeypatch):
     text = THREE + HOLD.format(60_000) + "at 3.3s clock-jump n1 by=3600s\nat 3.3s client 0 open bob 0"
     assert [one.kind for one in history_of(loads(text))] == [LegKind.HOLD]

@@ -185,11 +185,13 @@ def assert_found(invariant, words, act, court=None):
     assert words in found.value.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("invariant", "words", "act"), WRONG.values(), ids=WRONG)
 def test_what_no_replica_may_do_is_found(invariant, words, act):
     assert_found(invariant, words, act)
 
 
+@pytest.mark.slow
 def test_received_snapshot_with_another_configuration_is_found():
     court = Court(snapshot_every=5)
     newest, ledger = court.nodes[court.leader].snapshots[0], court.replica(court.leader).ledger
@@ -198,6 +200,7 @@ def test_received_snapshot_with_another_configuration_is_found():
     assert_found("S3", "takes another configuration", lambda c: c.show(c.follower, received), court)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("table", "place", "value", "invariant"), [("_transfers", "_statuses", 4, "S1"), ("_accounts", "balances", 7, "M1")]
 )
@@ -216,6 +219,7 @@ def test_wrong_record_is_shown_with_its_name_and_the_fields_that_differ():
     assert first_difference([], [right]) == f"nothing, where the log makes it {right}"
 
 
+@pytest.mark.slow
 def test_committed_entries_that_a_majority_has_no_more_are_found():
     court = Court()
     for name in (court.follower, court.third):
@@ -223,6 +227,7 @@ def test_committed_entries_that_a_majority_has_no_more_are_found():
     assert_found("S1", "neither logs nor snapshots of a majority", lambda c: c.judges._commits.check_kept(), court)
 
 
+@pytest.mark.slow
 def test_snapshot_that_is_not_begun_when_it_is_due_is_found():
     court = Court()
     judge = court.judges._log_compaction
@@ -230,6 +235,7 @@ def test_snapshot_that_is_not_begun_when_it_is_due_is_found():
     assert_found("B1", "begins no snapshot that became due", lambda c: c.show(c.leader), court)
 
 
+@pytest.mark.slow
 def test_files_of_the_log_that_were_to_be_deleted_are_found():
     court = Court(snapshot_every=5)
     found = StartupState(Recovered(HardState(), (), None, 0), segments=(1, 5, 9, 12, 18))
@@ -237,6 +243,7 @@ def test_files_of_the_log_that_were_to_be_deleted_are_found():
     assert_found("B1", "finds 3 files of its log", lambda c: judge.process_started(record, found), court)
 
 
+@pytest.mark.slow
 def test_log_waits_for_a_follower_with_a_snapshot_only_as_long_as_it_answers():
     """The time in which the leader was suspended does not count: it could not hear the follower."""
 

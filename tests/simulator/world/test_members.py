@@ -39,6 +39,7 @@ def test_a_learner_is_promoted_by_adding_it_once_more() -> None:
     assert members(run_with(learns, AddNode(8 * S, 10 * S, N4))).voters == {N1, N2, N3, N4}
 
 
+@pytest.mark.slow
 def test_a_removed_node_ends_at_every_start() -> None:
     changed = attrs.evolve(N4_WAITS, faults=(RemoveNode(3 * S, 10 * S, N3),))
     world, notes = noted(changed, is_judged=True)

@@ -34,6 +34,7 @@ def test_two_crashes_that_overlap_keep_it_down_until_the_later_end(first_s: int,
     assert notes.of(N2, "boot") == [0, 15 * S]
 
 
+@pytest.mark.slow
 def test_crash_in_the_middle_of_an_operation_waits_for_that_operation() -> None:
     _, notes = noted(plan(Crash(5 * S, 2 * S, N2, power=True, operations=3)))
     [end_ns] = notes.of(N2, "end")
@@ -41,6 +42,7 @@ def test_crash_in_the_middle_of_an_operation_waits_for_that_operation() -> None:
     assert notes.of(N2, "boot") == [0, end_ns + 2 * S]
 
 
+@pytest.mark.slow
 def test_no_fault_outlasts_the_safety_phase() -> None:
     _, notes = noted(plan(Crash(5 * S, 3_600 * S, N2, power=False), Freeze(5 * S, 3_600 * S, N1), seconds=20))
     assert notes.of(N2, "boot") == [0, 20 * S]
@@ -57,6 +59,7 @@ def test_full_disk_ends_the_process_over_and_over_until_there_is_room() -> None:
     assert judged(roomless).acknowledged > 90
 
 
+@pytest.mark.slow
 def test_node_hears_when_space_is_low_and_when_there_is_enough_again() -> None:
     _, notes = noted(plan(FullDisk(5 * S, 4 * S, N2, noticed=True)))
     reported = [
@@ -68,6 +71,7 @@ def test_node_hears_when_space_is_low_and_when_there_is_enough_again() -> None:
     assert reported == [(0, True), (5, False), (9, True)]
 
 
+@pytest.mark.slow
 def test_frozen_process_takes_no_turn_and_then_one_with_all_that_waited() -> None:
     _, notes = noted(plan(Freeze(5 * S, 5 * S, N2)))
     turns = [(at_ns, events) for at_ns, node, events in notes.turns if node == N2 and 5 * S < at_ns <= 10 * S]
@@ -120,6 +124,7 @@ def assert_refilled(world: Cluster, notes: Notes, node: NodeId, *, between_s: tu
     assert len({(replica.ledger.applied_index, replica.ledger.digest) for replica in replicas}) == 1
 
 
+@pytest.mark.slow
 def test_wiped_node_is_refused_also_after_restarts_of_its_peers() -> None:  # D09
     others = (Crash(8 * S, S, N1, power=True), Crash(11 * S, S, N3, power=True))
     world, notes = noted(attrs.evolve(plan(Wipe(5 * S, S, N2), *others), stays_down=frozenset({N2})))
@@ -159,6 +164,7 @@ def test_older_copy_of_an_earlier_start_is_noticed_by_all_and_refilled(copied_st
     assert_refilled(world, notes, N2, between_s=(15, 17))
 
 
+@pytest.mark.slow
 def test_older_copy_that_starts_twice_before_it_meets_a_peer_is_noticed() -> None:  # D10
     """By then it counts as many starts as the node whose place it took."""
     cut_off = Partition(13 * S, 4 * S, tuple(link for link in permutations(NODES, 2) if N2 in link))

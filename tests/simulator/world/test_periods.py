@@ -38,6 +38,7 @@ at 2.5s client 0 submit tx late transfer ann shop 1 {}
 """
 
 
+@pytest.mark.slow
 def test_a_period_is_closed_only_after_an_upgrade_and_then_refuses_value_dates():
     assert [(one.tx_id, one.reason) for one in history_of(loads(UPGRADE))] == [
         ("before", Reason.OK),

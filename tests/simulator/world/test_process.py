@@ -16,6 +16,7 @@ from bankd.types import LINEARIZABLE
 from tests.simulator.world.clusters import MS, A, B, S, noted, plan
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("asks", [True, False])
 def test_turn_follows_a_durable_write_if_raft_asks_for_it(asks: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     persisted = Raft.persisted
@@ -47,12 +48,14 @@ def stepped(notes, kind):
     return [event for _, _, events in notes.turns for event in events if isinstance(event, kind)]
 
 
+@pytest.mark.slow
 def test_spare_member_gets_gathered_appends():
     _, notes = noted(crowd(moves(30), apart_ns=2 * MS, turn_ns=0), is_judged=True)
     appends = [event.message for event in stepped(notes, Received) if isinstance(event.message, AppendRequest)]
     assert max(len(append.entries) for append in appends) >= 3
 
 
+@pytest.mark.slow
 def test_calls_that_arrive_together_are_bundled_and_each_gets_the_answer_that_it_would_get_alone():
     invalid, unknown = Move(("same",), (A,), (A,), (1,)), Balance("unknown", LINEARIZABLE)
     run = crowd([*moves(12), invalid, *[Balance(B, LINEARIZABLE)] * 12, unknown], apart_ns=0, turn_ns=2 * MS)

@@ -64,12 +64,14 @@ def violation_with(*lines):
     return run(plan, judges=Judges(plan)).violation
 
 
+@pytest.mark.slow
 def test_a_turnover_that_leaves_out_history_files_is_a_violation(monkeypatch):
     assert violation_with() is None
     monkeypatch.setattr(filed_payments, "_payments", lambda blocks, wanted, stop: None)
     assert violation_with().invariant == "K51"
 
 
+@pytest.mark.slow
 def test_a_search_that_ignores_its_largest_amount_is_a_violation(monkeypatch):
     selected = conditions.matching_payments
 
@@ -80,6 +82,7 @@ def test_a_search_that_ignores_its_largest_amount_is_a_violation(monkeypatch):
     assert violation_with().invariant == "K47"
 
 
+@pytest.mark.slow
 def test_a_second_start_from_one_snapshot_must_know_the_ids_in_its_files(monkeypatch):
     """The judges compare the state of a snapshot only once."""
     starts = ("at 1s for 10ms crash n1", "at 1.3s for 10ms crash n1")

@@ -75,6 +75,7 @@ def test_a_seed_is_the_same_run_in_every_process(seed: int) -> None:
         assert [json.loads(ran.communicate()[0])["trace"] for ran in (first, second)] == [here, here]
 
 
+@pytest.mark.slow
 def test_a_plan_that_was_kept_as_text_is_the_same_run_and_another_seed_is_another_run() -> None:
     plan, other = (CLUSTERS.draw(Seed(seed, nodes=3, seconds=2)) for seed in (FIRST + 2, FIRST + 3))
     assert digest_of(loads(dumps(plan))) == digest_of(plan) != digest_of(other)

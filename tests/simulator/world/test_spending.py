@@ -33,6 +33,7 @@ at 5.8s client 0 ask account linearizable account=ann
 )
 
 
+@pytest.mark.slow
 def test_a_chain_works_only_after_an_upgrade_and_passes_over_credit_that_has_ended():
     assert [(one.tx_id, one.amount, one.reason) for one in history_of(loads(UPGRADE)) if one.target] == [
         ("before#1", 7, Reason.OK),

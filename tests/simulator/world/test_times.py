@@ -46,6 +46,7 @@ def wait_for_no_voter(monkeypatch):
     monkeypatch.setattr(clocks.Clocks, "elected", lambda self, now_ns: None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "plant_bug", "words"),
     [

@@ -1,6 +1,7 @@
 """A trace shows the last notes in columns, and sums up a run in one number that is the same in every process."""
 
 import attrs
+import pytest
 
 from bankd.simulator.world.cluster import run
 from bankd.simulator.world.judges import Violation
@@ -51,6 +52,7 @@ def test_report_begins_with_what_was_violated():
     ]
 
 
+@pytest.mark.slow
 def test_equal_runs_have_equal_digests_and_any_difference_shows():
     plans = [PLAN, attrs.evolve(PLAN, seed=8), attrs.evolve(PLAN, operations=PLAN.operations[:-1])]
     digests = [traced(one).digest for one in plans]

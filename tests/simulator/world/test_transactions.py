@@ -52,6 +52,7 @@ def results(history):
     return {(record.operation.tx_id, len(record.operation.legs)): record.result for record in answered}
 
 
+@pytest.mark.slow
 def test_transactions_work_after_an_upgrade_also_where_history_files_cut_them():
     cluster, _ = noted(loads(UPGRADE), is_judged=True)
     answers = results(cluster.recorder.history)

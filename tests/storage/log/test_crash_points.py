@@ -186,6 +186,7 @@ SCENARIOS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scenario", SCENARIOS.values(), ids=SCENARIOS)
 @pytest.mark.parametrize("thoroughly", [False, *marked(pytest.mark.seeds, [True])])
 def test_node_continues_after_any_crash_and_has_lost_nothing(scenario, thoroughly):

@@ -76,6 +76,7 @@ def log():
     return log
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("segment", [0, 1, 2])
 @pytest.mark.parametrize("apart", BITS_APART)
 def test_any_flipped_bit_leaves_the_whole_log_or_a_refusal(log, segment, apart):
@@ -89,6 +90,7 @@ def test_any_flipped_bit_leaves_the_whole_log_or_a_refusal(log, segment, apart):
     assert refused >= 8 * 2 * SECTOR_BYTES // apart - 1, "flips in batches were expected to be refused"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("apart", BITS_APART)
 def test_flipped_bit_in_a_last_batch_with_zero_sectors_is_refused(apart):
     """Zeros by content never pass for sectors that were not written: they have their edges."""
@@ -100,6 +102,7 @@ def test_flipped_bit_in_a_last_batch_with_zero_sectors_is_refused(apart):
         assert recovered is None or log.is_whole(recovered)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("segment", [0, 1, 2])
 @pytest.mark.parametrize("apart", BYTES_APART)
 def test_segment_cut_at_any_byte_is_refused(log, segment, apart):
@@ -109,6 +112,7 @@ def test_segment_cut_at_any_byte_is_refused(log, segment, apart):
         assert log.read_with(path, log.sound[path][:size]) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("apart", BYTES_APART)
 def test_batch_beyond_the_zeros_cut_at_any_byte_is_an_unfinished_write(apart):
     log = Log([append(entry(1)), append(entry(2, body=b"y" * 3000))])

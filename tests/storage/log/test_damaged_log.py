@@ -210,6 +210,7 @@ def test_every_power_loss_at_every_operation_ends_in_the_same_result(void):
     assert interrupted > 200
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [DiskFailed("the disk says no"), DiskFull("no room")])
 def test_failure_of_any_operation_ends_in_the_same_result_at_the_next_start(error):
     failed = 0

@@ -165,6 +165,7 @@ def test_vote_for_another_in_the_same_term_is_refused():
 # Flipped bits
 
 
+@pytest.mark.slow
 def test_any_flipped_bit_leaves_the_newest_slot_or_a_doubt():
     """A flip in the newest slot loses that slot; one in the older slot has no effect."""
     data = voted().copy()[STATE_PATH]
@@ -178,6 +179,7 @@ def test_any_flipped_bit_leaves_the_newest_slot_or_a_doubt():
             assert seen == StateFound(newest, None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("apart", BITS_APART)
 def test_damaged_copy_is_repaired_from_a_sound_log_and_starts_are_still_counted(apart):
     disk = voted()
@@ -233,6 +235,7 @@ def test_slot_torn_at_any_byte_from_either_end_leaves_the_other_one_beyond_doubt
             assert seen.doubt is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("survives", [False, True])
 def test_no_interruption_forgets_a_vote_that_was_answered_or_a_start_that_was_counted(survives):
     answered, counted = HardState(), 0

@@ -27,6 +27,7 @@ def test_answers_digests_and_histories_are_the_same_with_and_without_files(seed)
     compare(StoredFiles(), seed, entries=40)
 
 
+@pytest.mark.slow
 def test_a_batch_wants_two_old_transfers_for_each_of_its_rows_at_most():
     """However often the originals were reversed: reading all these reversals could take more memory than a node has."""
     size, files = 400, StoredFiles(file_rows=400)

@@ -53,6 +53,7 @@ def test_each_hold_is_read_with_the_rows_that_changed_it(ledgers):  # K41
     assert [row.tx_id for row in found["brief"].rows] == ["brief", "part", ""]
 
 
+@pytest.mark.slow
 def test_a_hold_is_read_even_if_the_index_was_made_again_from_the_files():
     filed = filed_hotel()
     store = filed.files.store

@@ -107,6 +107,7 @@ def drafts(history):
     return [name for name in history.disk.listdir(HIST) if not name.endswith((".rows", ".ids"))]
 
 
+@pytest.mark.slow
 def test_a_long_merge_is_spread_over_the_next_files_while_short_ones_go_on(merging_long):  # K3
     history, seen = merging_long, []
     for _ in range(3):
@@ -138,6 +139,7 @@ def test_only_merges_that_nothing_waits_for_rest():
     assert rests(history.restarted().indexer.add(history.files)) == 0
 
 
+@pytest.mark.slow
 def test_a_long_merge_ends_without_new_files_and_keeps_up_with_many_at_once(merging_long):
     history = merging_long
     for _ in range(3):
@@ -158,6 +160,7 @@ def test_a_long_merge_begins_again_after_a_start(merging_long):
     assert (again.segments(), drafts(again)) == ([(0, 7)], [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("finder", ["look-up", "merge"])
 def test_a_long_merge_begins_again_when_one_of_its_segments_is_lost(merging_long, finder):
     history = merging_long
@@ -411,6 +414,7 @@ def test_files_are_added_twice_at_once_and_during_a_merge(seed):
     assert history.segments() == [(0, 7)]
 
 
+@pytest.mark.slow
 def test_a_crash_at_any_point_of_a_merge_leaves_an_index_that_needs_no_history_file():  # D12
     history = History()
     history.grow(1)

@@ -154,6 +154,7 @@ def expected(account=None, reference="", caller="", statuses=(), newest_first=Fa
     return found[:: -1 if newest_first else 1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("indexed", [3, *[pytest.param(files, marks=pytest.mark.seeds) for files in (0, FILES)]])
 @pytest.mark.parametrize(
     "conditions",
@@ -189,6 +190,7 @@ def test_the_index_is_asked_once_for_each_segment_with_references_and_only_the_r
     assert (node.found(reference="unknown"), node.blocks_read) == ([], 3)
 
 
+@pytest.mark.slow
 def test_an_index_without_labels_serves_references_until_it_is_replaced(bank, monkeypatch):
     node = Node(bank)
     with monkeypatch.context() as older:
@@ -271,6 +273,7 @@ def test_a_deleted_segment_costs_a_search_only_time_and_is_made_again(bank):
     node.require_right()
 
 
+@pytest.mark.slow
 def test_a_damaged_bucket_is_found_by_a_search_or_by_the_regular_check(bank):
     node = Node(bank)
     node.update()
@@ -288,6 +291,7 @@ def test_a_damaged_bucket_is_found_by_a_search_or_by_the_regular_check(bank):
     assert not searching.indexer.index.failed
 
 
+@pytest.mark.slow
 def test_a_segment_of_other_files_is_not_used(bank):
     node = Node(bank)
     node.update()

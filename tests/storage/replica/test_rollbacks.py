@@ -51,6 +51,7 @@ def rollbacks(ledger, node, query):
         query = attrs.evolve(query, after=page.position)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("later_entries", [0, 5])
 @pytest.mark.parametrize("seed", range(6))
 def test_only_a_reader_after_the_last_surviving_change_is_told_and_only_once(tmp_path, seed, later_entries):

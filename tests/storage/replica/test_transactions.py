@@ -55,6 +55,7 @@ def ledgers(request):
     return filed, plain
 
 
+@pytest.mark.slow
 def test_a_transaction_is_read_whole_by_the_id_of_any_row(ledgers):
     filed, plain = ledgers
     for row in listed(plain, kinds=ALL_KINDS):

@@ -50,6 +50,7 @@ def chunk_places(data):
 # What was written
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=40)
 @given(content=st.lists(st.binary(min_size=1, max_size=3000), max_size=6), configuration=st.binary(max_size=300))
 def test_any_chunks_are_read_back_as_they_were_added(content, configuration):

@@ -53,6 +53,7 @@ def test_verifying_takes_one_step_for_each_chunk():  # P05
     assert len(list(incoming.chunks())) == len(content_of(9))
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=60)
 @given(cuts=st.lists(st.tuples(st.integers(0, 800), st.integers(0, 300)), max_size=30))
 def test_pieces_in_any_order_end_in_the_sent_snapshot(cuts):

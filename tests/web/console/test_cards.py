@@ -9,6 +9,7 @@ from tests.web.console.browsing import console, read
 pytestmark = pytest.mark.processes
 
 
+@pytest.mark.slow
 def test_extension_only_reserves_and_a_capture_without_an_open_hold_shows_nothing_of_it(tmp_path):
     with open_bank(tmp_path / "bank", shared=True) as bank, console(tmp_path / "bank", anonymous="read") as web:
         bank.submit([legs.open("ann", floor=-900_00), legs.open("card")])

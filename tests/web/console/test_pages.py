@@ -55,6 +55,7 @@ def crawl(web):
     return answers
 
 
+@pytest.mark.slow
 def test_every_link_leads_to_a_page_on_which_html_stays_text(web):
     answers = crawl(web)
     assert {address: one.status_code for address, one in answers.items() if one.status_code not in (200, 404)} == {}
@@ -69,6 +70,7 @@ def test_every_listed_account_has_a_page(web):
     assert {web.get(address).status_code for address in listed[:3]} == {200}
 
 
+@pytest.mark.slow
 def test_tenant_sees_only_its_own(tenant):
     pages = [text_of(answer) for answer in crawl(tenant).values()]
     assert [one for one in pages if re.search("wallet:|shop:|yen:|Tulips", one)] == []
@@ -130,6 +132,7 @@ def test_list_of_refusals_has_the_leg_with_the_cause(web):
     assert "Other leg refused" not in shown
 
 
+@pytest.mark.slow
 def test_total_state_and_command_of_a_tenant_come_from_the_legs_that_it_sees(web, tenant):
     assert lines(web.get("/search?q=43.33")) == [("shared", "Partly refunded 2.22 EUR refunded 43.33 EUR")]
     assert lines(tenant.get("/search?q=41.11")) == [("shared", "Paid 41.11 EUR")]
@@ -139,6 +142,7 @@ def test_total_state_and_command_of_a_tenant_come_from_the_legs_that_it_sees(web
     assert "fee" not in shown
 
 
+@pytest.mark.slow
 def test_tenant_sees_only_its_classes_of_the_chart(bank_url, tenant):
     chart = Chart(
         {"Assets:Acme": ["acme:t*"], "Income:Acme": ["acme:*"], "Assets:Globex": ["*"], "Income:Globex": ["fees"]}
@@ -289,6 +293,7 @@ def test_statements_beyond_a_few_wait_for_their_turn(bank_url, monkeypatch):
     assert steps == ["begin", "end"] * 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("report", ["/balance-sheet", "/income-statement"])
 def test_each_figure_of_a_report_is_the_total_of_the_accounts_that_it_leads_to(web, report):
     answer = web.get(report, params=ALWAYS)
@@ -387,6 +392,7 @@ def test_chart_of_a_month_has_the_balance_of_each_day(web, monkeypatch):
     assert "".join(points) == "0" * 23 + "99555222"
 
 
+@pytest.mark.slow
 def test_bank_that_is_down_gets_a_page_to_try_again():
     with console(f"bank://127.0.0.1:{free_ports(1)[0]}?timeout=200ms", anonymous="read") as web:
         answer = web.get("/turnover")
@@ -394,6 +400,7 @@ def test_bank_that_is_down_gets_a_page_to_try_again():
     assert re.search("The bank cannot answer now .* Try again", text_of(answer))
 
 
+@pytest.mark.slow
 def test_signing_in_leads_back_to_the_page_and_keeps_the_token_secret(bank_url):
     with console(bank_url) as web:
         form = web.get("/account?id=fees")
@@ -423,6 +430,7 @@ def test_signing_in_leads_to_no_other_site(web, then):
     assert sign_in(web, TOKENS["reader"], then=then).headers["location"] == "./"
 
 
+@pytest.mark.slow
 def test_session_needs_the_same_key_and_ends(bank_url, monkeypatch):
     with console(bank_url, "reader", session_key="k" * 32) as first:
         cookies = first.cookies

@@ -112,6 +112,7 @@ def steps(request, monkeypatch):
         take_small_steps(monkeypatch)
 
 
+@pytest.mark.slow
 def test_each_payment_has_one_line_with_its_total_and_its_state_now(web, steps):
     assert [line for line in all_lines(web, "/payments") if line[0] in LINES] == list(LINES.items())
 
@@ -120,6 +121,7 @@ def test_legs_unfold_below_their_payment(web):
     assert "2 legs ann → shop 45.00 EUR ann → fees (4.90 EUR refunded) 4.90 EUR" in read(web, "/search", q="partly")
 
 
+@pytest.mark.slow
 def test_account_has_its_own_total_state_and_balance(web):
     assert all_lines(web, "/account?id=ann")[0] == ("paid", "Paid −49.90 EUR 450.10")
     assert all_lines(web, "/account?id=fees")[1] == ("partly", "Refunded +4.90 EUR 9.80")
@@ -128,6 +130,7 @@ def test_account_has_its_own_total_state_and_balance(web):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("address", "found"),
     [
@@ -163,6 +166,7 @@ def test_filter_selects_payments(web, query, found):
     assert ids(all_lines(web, f"/payments?{query}")) == found
 
 
+@pytest.mark.slow
 def test_new_payments_do_not_shift_the_next_page(web, bank):
     bank.create_account("busy")
     for number in range(27):
@@ -193,12 +197,14 @@ def test_saved_address_with_an_account_and_words_opens_at_the_same_payment(web, 
         assert ids(lines(web.get(f"/account?id=ann&words=shoes&page={page}"))) == "paid"
 
 
+@pytest.mark.slow
 def test_captured_hold_has_no_line_but_is_found_by_its_id(web):
     assert "captured" not in dict(all_lines(web, "/payments"))
     assert lines(web.get("/search?q=captured")) == [("captured", "Captured 15.00 EUR captured 20.00 EUR hold")]
     assert lines(web.get("/search?q=returned")) == [("returned", "Refunded 20.00 EUR captured 20.00 EUR hold")]
 
 
+@pytest.mark.slow
 def test_amount_and_day_take_one_search_or_one_more_click(web, bank, monkeypatch):
     day = bank.get_transaction("refused").time.date()
     monkeypatch.setattr(notation, "today", lambda: day + timedelta(days=3))
@@ -229,6 +235,7 @@ def test_search_without_time_for_all_totals_still_finds_a_single_leg(web, monkey
     assert "The search has not reached the end" in text_of(answer)
 
 
+@pytest.mark.slow
 def test_page_of_a_payment_has_all_that_followed(web, monkeypatch):
     assert ids(lines(web.get("/transaction?id=partly"))) == "fee-back too-much"
     assert ids(lines(web.get("/transaction?id=refunded"))) == "all-back"
@@ -243,6 +250,7 @@ def test_page_of_a_payment_has_all_that_followed(web, monkeypatch):
     assert ids(lines(follow(web, first, "Keep searching"))) == "fee-back"
 
 
+@pytest.mark.slow
 def test_texts_of_a_payment_are_found_although_its_legs_have_their_own(web, bank):
     bank.create_account("florist")
     bank.transfer_many([TransferRequest("cards", "florist", 1)] * 310)

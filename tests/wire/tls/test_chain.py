@@ -133,6 +133,7 @@ def test_client_need_not_know_the_ca_that_signed_its_own_certificate(tmp_path):
     assert Pair(web.dialing, of_node(files).accepting).run().acceptor.peer == client("web")
 
 
+@pytest.mark.slow
 async def test_gateway_shows_the_expiry_of_its_ca_and_is_not_ready_after_it(tmp_path, monkeypatch, autojump_clock):
     class Leader:
         async def run(self, call, timeout_s):

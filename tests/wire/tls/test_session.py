@@ -126,6 +126,7 @@ def test_older_tls_is_refused(certificates):
     assert pair.failures[pair.acceptor] == "it does not speak TLS 1.3"
 
 
+@pytest.mark.slow
 def test_close_notify_ends_the_data(certificates):
     pair = pair_of(certificates).run()
     last = pair.dialer.send(b"last")

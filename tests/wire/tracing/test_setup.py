@@ -45,6 +45,7 @@ def test_environment_that_starts_no_tracing(monkeypatch, variables, why):
     assert not is_on()
 
 
+@pytest.mark.slow
 def test_program_without_the_extra_says_what_to_install():
     """The variable may be meant for other programs, so this one runs."""
     said = run(

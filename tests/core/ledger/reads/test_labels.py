@@ -53,6 +53,7 @@ def test_a_search_does_not_wait_for_an_index_that_writes_outrun():
 PARTS = st.sampled_from(["", "a", "b", "=", "\n", "\x1e", "\x1f", "😀" * 64])
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.lists(st.tuples(PARTS, PARTS).map("\x1f".join), max_size=2).map("\x1e".join), min_size=1, max_size=2)
 )

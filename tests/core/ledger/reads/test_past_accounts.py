@@ -31,6 +31,7 @@ def pages_at(ledger, index, limit):
         after, more = page.next_after, page.more
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_accounts_at_every_index_are_as_they_were_listed_then(seed):
     random = Random(seed)

@@ -63,6 +63,7 @@ def paying_bank(entries, rows=2, file_rows=8):
     return bank
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, *[pytest.param(seed, marks=pytest.mark.seeds) for seed in range(1, 6)]])
 def test_lists_and_sums_at_any_time_are_those_of_a_replay(seed):
     random = Random(seed)
@@ -95,6 +96,7 @@ def test_lists_and_sums_at_any_time_are_those_of_a_replay(seed):
     assert bank.ledger.files.read > 20
 
 
+@pytest.mark.slow
 def test_the_blocks_of_a_file_are_read_in_parts_in_both_directions(monkeypatch):
     monkeypatch.setattr(filed_balances, "BLOCKS_STEP", 2)
     ledger = paying_bank(entries=9, rows=350, file_rows=1536).ledger

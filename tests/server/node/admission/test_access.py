@@ -35,6 +35,7 @@ from tests.wire.tls.certificates import client, node
 DENIED = {"UNAUTHENTICATED", "PERMISSION_DENIED"}
 
 
+@pytest.mark.slow
 def test_every_role_may_make_its_calls_through_every_node(certificates, tokens):
     async def scenario(world):
         protect(world, certificates, tokens)
@@ -183,6 +184,7 @@ def test_client_with_the_name_of_a_node_takes_none_of_its_places(certificates, t
     run_world(scenario)
 
 
+@pytest.mark.slow
 def test_revoked_token_ends_on_open_connections_too(certificates, tokens):
     async def scenario(world):
         protect(world, certificates, tokens)

@@ -154,6 +154,7 @@ def test_every_denied_call_leaves_one_line_with_its_caller(certificates, tokens,
     run_world(scenario)
 
 
+@pytest.mark.slow
 def test_flood_of_denied_calls_is_counted_and_hides_no_other_caller(certificates, tokens, caplog):  # noqa: F811
     async def scenario(world):
         protect(world, certificates, tokens)

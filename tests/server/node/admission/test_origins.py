@@ -173,6 +173,7 @@ async def test_callers_are_recorded_from_the_raise_on_and_older_leaders_work_bef
     assert len({node.replica.ledger.digest for node in world.running()}) == 1
 
 
+@pytest.mark.slow
 @in_world()
 async def test_first_write_of_a_new_cluster_may_be_a_transaction_and_waits_for_the_last_member(world):
     await world.start(*NODES[:2])

@@ -84,6 +84,7 @@ def test_state_of_the_leader_is_taken_where_there_is_memory_for_it(used_mb, left
     assert supplies.fit(rows) is fit
 
 
+@pytest.mark.slow
 @RESOURCES
 @in_world()
 async def test_node_warns_in_its_log_and_its_status_before_it_refuses_writes(world, resource, why, caplog):  # K13
@@ -99,6 +100,7 @@ async def test_node_warns_in_its_log_and_its_status_before_it_refuses_writes(wor
     assert await reason(await world.dial(leader), Method.CREATE_ACCOUNT, create("a")) == ""
 
 
+@pytest.mark.slow
 @RESOURCES
 @in_world()
 async def test_leader_that_is_short_lets_another_node_lead(world, resource, why):  # K13
@@ -132,6 +134,7 @@ async def test_writes_that_would_end_the_majority_are_refused_until_it_has_room(
     assert await reason(caller, Method.CREATE_ACCOUNT, create("b")) == ""
 
 
+@pytest.mark.slow
 @RESOURCES
 @in_world()
 async def test_node_that_is_down_and_one_that_is_short_leave_no_majority_for_writes(world, resource, why):  # K13
@@ -173,6 +176,7 @@ async def test_follower_without_room_stores_no_writes_until_it_has_some(world, r
         assert health.why_not_ready() == ""
 
 
+@pytest.mark.slow
 @RESOURCES
 @in_world()
 async def test_cluster_without_room_elects_leaders_and_reads(world, resource, why):  # K13

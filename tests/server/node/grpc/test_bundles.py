@@ -60,6 +60,7 @@ async def test_transfers_get_the_same_answers_together_as_alone(world, unusual, 
         assert await balance_of(callers, "b") == 1 + 2 * moved
 
 
+@pytest.mark.slow
 @in_world()
 async def test_transfers_that_come_together_are_one_request_and_keep_their_texts(world):
     await world.start()
@@ -76,6 +77,7 @@ async def test_transfers_that_come_together_are_one_request_and_keep_their_texts
         ]
 
 
+@pytest.mark.slow
 @in_world()
 async def test_transfer_that_a_teller_may_not_make_is_the_only_one_refused(world):
     await world.start()
@@ -92,6 +94,7 @@ async def test_transfer_that_a_teller_may_not_make_is_the_only_one_refused(world
         assert [refused.reason for refused in without_token] == ["UNAUTHENTICATED"] * 2
 
 
+@pytest.mark.slow
 @in_world()
 async def test_transfers_without_rights_are_refused_also_while_there_is_no_leader(world):  # K17
     await world.start()
@@ -107,6 +110,7 @@ async def test_transfers_without_rights_are_refused_also_while_there_is_no_leade
         assert [refused.reason for refused in answers] == ["UNAUTHENTICATED"] * 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first_amount", [1, 0])
 @in_world()
 async def test_each_call_of_a_bundle_counts_once_for_the_rate_of_its_caller(world, first_amount):
@@ -119,6 +123,7 @@ async def test_each_call_of_a_bundle_counts_once_for_the_rate_of_its_caller(worl
         assert [getattr(answer, "reason", "ok") for answer in answers] == ["ok"] * 8 + ["RATE_LIMITED"] * 12
 
 
+@pytest.mark.slow
 @in_world()
 async def test_id_conflict_in_a_bundle_needs_no_second_commit(world):  # K3
     """If that failed, the caller would ask for the status of the id, and take another transfer's for its own."""
@@ -131,6 +136,7 @@ async def test_id_conflict_in_a_bundle_needs_no_second_commit(world):  # K3
         assert (conflict.reason, raft.last_index) == ("ID_CONFLICT", before + 1)
 
 
+@pytest.mark.slow
 @in_world()
 async def test_bundle_under_way_when_the_leader_ends_succeeds_once_and_is_no_repeat(world):  # K11, M3
     async with callers_that_lose_their_leader(world) as (callers, end_leader):
@@ -141,6 +147,7 @@ async def test_bundle_under_way_when_the_leader_ends_succeeds_once_and_is_no_rep
         assert await balance_of(callers, "b") == 90
 
 
+@pytest.mark.slow
 @in_world()
 async def test_call_of_a_bundle_ends_at_its_own_time_and_the_others_go_on(world):  # K11
     await world.start()
@@ -161,6 +168,7 @@ async def test_call_of_a_bundle_ends_at_its_own_time_and_the_others_go_on(world)
         assert await balance_of(callers, "b") == 99
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("at_leader", [True, False])
 @in_world()
 async def test_balances_get_the_same_answers_together_as_alone(world, at_leader):
@@ -175,6 +183,7 @@ async def test_balances_get_the_same_answers_together_as_alone(world, at_leader)
         assert codec.decode_get_balance(together[-1])[:2] == codec.decode_get_balance(alone[-1])[:2]
 
 
+@pytest.mark.slow
 @in_world()
 async def test_many_balances_are_few_requests_up_to_what_one_turn_may_answer(world):
     await world.start()
@@ -202,6 +211,7 @@ async def test_leader_that_is_cut_off_answers_no_linearizable_balance_of_a_bundl
         assert all(isinstance(answer, Refusal) for answer in await answers_to(world, [first, last]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "calls"), [(FrameKind.ERROR, 1), (FrameKind.ERROR, 2), (FrameKind.RESPONSE, 2)])
 @in_world()
 # K11.

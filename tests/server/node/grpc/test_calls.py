@@ -33,6 +33,7 @@ from tests.wire.tracing.recorded import spans as spans
 PAY = transfer_request("a", "b", 60, "t").SerializeToString()
 
 
+@pytest.mark.slow
 @in_world()
 async def test_follower_forwards_writes_and_answers_reads(world):
     await world.start()
@@ -45,6 +46,7 @@ async def test_follower_forwards_writes_and_answers_reads(world):
         assert await balance_of(callers, "b") == 60
 
 
+@pytest.mark.slow
 @in_world()
 async def test_call_under_way_when_the_leader_ends_succeeds_once_and_is_no_repeat(world):  # K11, M3
     async with callers_that_lose_their_leader(world) as (callers, end_leader):
@@ -59,6 +61,7 @@ async def test_call_under_way_when_the_leader_ends_succeeds_once_and_is_no_repea
         assert (await balance_of(callers, "a"), await balance_of(callers, "c")) == (40, 7)
 
 
+@pytest.mark.slow
 @in_world()
 async def test_call_that_finds_no_leader_in_its_time_was_not_done(world):  # K11
     await world.start()
@@ -72,6 +75,7 @@ async def test_call_that_finds_no_leader_in_its_time_was_not_done(world):  # K11
         assert (refused.code, refused.reason, refused.retryable) == (Code.UNAVAILABLE, "NO_LEADER", True)
 
 
+@pytest.mark.slow
 @in_world()
 async def test_write_without_an_answer_in_its_time_ends_as_unknown_and_names_its_id(world):  # K11
     await world.start()
@@ -88,6 +92,7 @@ async def test_write_without_an_answer_in_its_time_ends_as_unknown_and_names_its
             assert refused.metadata == metadata
 
 
+@pytest.mark.slow
 @in_world()
 async def test_callers_may_wait_for_longer_than_a_frame_can_say(world):
     """The deadline in a frame ends after 49 days."""
@@ -100,6 +105,7 @@ async def test_callers_may_wait_for_longer_than_a_frame_can_say(world):
         assert await balance_of(callers, "b") == GROUPS_MAX + 1
 
 
+@pytest.mark.slow
 @in_world()
 async def test_exception_ends_the_call_that_caused_it_and_no_other(world, monkeypatch):
     """Some of the calls are made while the node answers others: an exception would end it."""
@@ -127,6 +133,7 @@ async def test_exception_ends_the_call_that_caused_it_and_no_other(world, monkey
         assert await balance_of(callers, "b") == 3
 
 
+@pytest.mark.slow
 @in_world()
 async def test_call_in_doubt_stays_so_when_its_token_is_revoked(world):  # K11
     await world.start()
@@ -151,6 +158,7 @@ async def test_call_in_doubt_stays_so_when_its_token_is_revoked(world):  # K11
         assert (answers[0].reason, answers[0].metadata) == ("OUTCOME_UNKNOWN", {"client_tx_id": "t"})
 
 
+@pytest.mark.slow
 @in_world()
 async def test_calls_wait_for_a_node_that_restarts_within_its_process(world):
     await world.start()
@@ -172,6 +180,7 @@ async def test_calls_wait_for_a_node_that_restarts_within_its_process(world):
         assert await balance_of(callers, "b") == 61
 
 
+@pytest.mark.slow
 @in_world()
 async def test_writes_do_not_wait_for_those_that_a_restarted_node_has_lost(world):
     await world.start()
@@ -216,6 +225,7 @@ async def test_writes_that_wait_for_a_leader_keep_no_node_busy(world):
         assert all(isinstance(answer, bytes) for [answer] in all_answers)
 
 
+@pytest.mark.slow
 @in_world()
 async def test_other_calls_are_read_slowly_until_a_new_leader_has_answered(world):
     await world.start()
@@ -305,6 +315,7 @@ async def test_callers_without_calls_are_forgotten_and_made_up_tokens_never_reme
         assert len(callers.calls._callers) == before
 
 
+@pytest.mark.slow
 @in_world()
 async def test_writes_that_come_while_others_wait_share_a_log_entry(world):
     await world.start()
@@ -327,6 +338,7 @@ async def test_writes_that_come_while_others_wait_share_a_log_entry(world):
         assert await balance_of(callers, "b") == 20
 
 
+@pytest.mark.slow
 @in_world()
 async def test_many_writes_that_have_waited_leave_in_several_groups(world):
     await world.start()
@@ -369,6 +381,7 @@ async def test_pages_that_wait_keep_no_payment_out(world):
         assert waiting == [[]] * 10
 
 
+@pytest.mark.slow
 @in_world()
 async def test_trace_of_a_call_goes_on_in_the_node(world, spans):
     await world.start()

@@ -37,6 +37,7 @@ def with_holds(name):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("at_leader", [True, False])
 @in_world()
 async def test_holds_limits_and_balances_get_the_same_answers_together_as_alone(world, at_leader):

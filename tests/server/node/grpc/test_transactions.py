@@ -31,6 +31,7 @@ from tests.server.node.scenarios import in_world
 REFUSED = [submit("zero", move(amount=0)), submit("new", move()) + UNKNOWN_FIELD, submit("cut", move())[:-3], b""]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("at_leader", [True, False])
 @in_world()
 async def test_transactions_get_the_same_answers_together_as_alone(world, at_leader):
@@ -49,6 +50,7 @@ async def test_transactions_get_the_same_answers_together_as_alone(world, at_lea
             assert list(map(outcomes, await answers_to(world, begin_together(callers, SUBMIT, bodies)))) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("at_leader", [True, False])
 @in_world()
 async def test_transfers_and_balances_keep_currency_and_reason_in_a_bundle(world, at_leader):
@@ -76,6 +78,7 @@ async def test_transfers_and_balances_keep_currency_and_reason_in_a_bundle(world
         assert bank_pb2.GetBalanceResponse.FromString(found[0]).currency == "JPY"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("at_leader", [True, False])
 @in_world()
 async def test_calls_of_two_callers_keep_their_own_names_and_rights(world, at_leader):  # K17, K34
@@ -105,6 +108,7 @@ async def test_calls_of_two_callers_keep_their_own_names_and_rights(world, at_le
         assert world.node(leader).counters.answered[Method.SUBMIT_TRANSFERS] == 2
 
 
+@pytest.mark.slow
 @in_world()
 async def test_transactions_under_way_when_the_leader_ends_succeed_once_and_are_no_repeats(world):  # K11, M3
     async with callers_that_lose_their_leader(world) as (callers, end_leader):

@@ -131,6 +131,7 @@ def test_gossip_message_in_the_name_of_another_node_closes_the_connection(certif
     run_world(scenario)
 
 
+@pytest.mark.slow
 def test_node_and_operator_learn_why_its_certificate_is_refused(certificates, tmp_path, caplog):
     async def scenario(world):
         secure(world, certificates, "require", N1)
@@ -326,6 +327,7 @@ def test_certificate_that_expires_soon_is_named_once_a_day(certificates, caplog)
     assert re.findall("certificate_expires .*", caplog.text) == ["certificate_expires days=8 name=bankd://main/node/n1"]
 
 
+@pytest.mark.slow
 def test_handshake_that_never_ends_is_cut_off(certificates):  # N09
     async def scenario(world):
         secure(world, certificates, "require", N1)
@@ -370,6 +372,7 @@ async def read_to_its_end(caller):
             await caller.receive()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sent", ["garbage for TLS", "garbage in a handshake", "a frame that is too large"])
 def test_garbage_costs_an_encrypted_connection_and_nothing_else(certificates, sent):  # N08
     async def scenario(world):

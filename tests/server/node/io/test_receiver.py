@@ -56,6 +56,7 @@ class Connection:
         self._work(frames)
 
 
+@pytest.mark.slow
 @in_world()
 async def test_calls_that_arrive_together_on_many_connections_make_one_entry_of_the_log(world):
     await world.start()

@@ -59,6 +59,7 @@ async def test_files_of_the_dashboard_need_nothing_from_outside(world):
         assert "innerHTML" not in answer.body
 
 
+@pytest.mark.slow
 @in_world()
 async def test_dashboard_of_a_follower_has_the_state_of_every_node(world):
     show_pages(world)
@@ -130,6 +131,7 @@ async def test_dashboard_continues_when_the_clock_is_set_back(world):
     assert [text for _, _, text in after["events"]][-1] == "later"
 
 
+@pytest.mark.slow
 @in_world()
 async def test_dashboard_warns_of_a_follower_that_lags(world):
     await world.start()

@@ -95,6 +95,7 @@ async def test_only_transfers_count_as_transfers_and_each_refusal_once(world):
     assert node_status(world.node(follower)).transfers == 6
 
 
+@pytest.mark.slow
 @in_world()
 async def test_errors_in_two_currencies_are_shown_although_they_cancel(world, monkeypatch):  # M1
     monkeypatch.setattr(sums, "STEP_ACCOUNTS", 2)
@@ -147,6 +148,7 @@ async def test_new_leader_knows_how_far_a_member_is_that_has_not_answered_yet(wo
     assert 0 < shown["bank_peer_lag_entries", silent] < 5
 
 
+@pytest.mark.slow
 @in_world()
 async def test_promtool_finds_no_fault_in_the_metrics(world):
     show_pages(world)
@@ -178,6 +180,7 @@ async def test_node_is_ready_while_it_reaches_a_leader_and_alive_while_its_disk_
     assert (answer.status, answer.body) == (503, "the disk has not finished a write for 30 s\n")
 
 
+@pytest.mark.slow
 @in_world()
 async def test_status_has_the_keys_and_values_of_bankctl(world):
     show_pages(world)

@@ -1,6 +1,7 @@
 """What a node that is to join says while it waits for a seed."""
 
 import attrs
+import pytest
 import trio
 
 from bankd.base.config.settings import ClusterSection
@@ -10,6 +11,7 @@ from bankd.server.process.logging_setup import REPEATED_EVERY_S
 from bankd.testing.in_process.world import Settings, config_of
 
 
+@pytest.mark.slow
 async def test_seed_that_does_not_answer_is_logged_every_ten_minutes(autojump_clock, caplog):
     async def refuse(address):
         raise ConnectionRefusedError(address)

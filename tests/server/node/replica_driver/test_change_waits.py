@@ -83,6 +83,7 @@ async def test_a_commit_wakes_only_the_watches_that_it_concerns(world, reads, mo
         assert trio.current_time() - began_s >= WAIT_S
 
 
+@pytest.mark.slow
 @in_world()
 async def test_rows_of_other_kinds_end_no_wait_and_are_read_once(world, reads, monkeypatch):  # K35
     monkeypatch.setattr(history, "VALUES_READ_MAX", 3)  # so the four rows of the checks take two reads
@@ -134,6 +135,7 @@ async def test_expiry_on_an_idle_cluster_wakes_the_watches_that_ask_for_it_on_ev
     assert world.node(leader)._change_waits.count == 1
 
 
+@pytest.mark.slow
 @in_world()
 async def test_a_position_beyond_the_log_is_refused_without_a_wait(world):
     await world.start()
@@ -151,6 +153,7 @@ def test_no_call_begins_to_wait_at_a_node_that_shuts_down():
     assert waits.begin(wait, Ledger(), now_ns=0) == wait.read()
 
 
+@pytest.mark.slow
 @in_world()
 async def test_a_caller_that_has_left_gives_its_place_back(world):
     await world.start()

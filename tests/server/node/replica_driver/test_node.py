@@ -24,6 +24,7 @@ from tests.server.node.replica_driver.helpers import create
 from tests.server.node.scenarios import in_world
 
 
+@pytest.mark.slow
 @in_world()
 async def test_forwarded_call_hops_once_and_then_names_the_leader(world):  # X07
     await world.start()
@@ -38,6 +39,7 @@ async def test_forwarded_call_hops_once_and_then_names_the_leader(world):  # X07
     assert (refusal.leader_id, refusal.leader_address) == (leader, address_of(leader))
 
 
+@pytest.mark.slow
 @in_world()
 async def test_forwarded_call_is_sent_immediately_and_not_with_the_next_heartbeat(world):
     await world.start()
@@ -95,6 +97,7 @@ async def test_first_line_of_the_log_names_the_data_directory_and_says_whether_i
         assert not node_status(world.node("n1")).data_dir_is_new
 
 
+@pytest.mark.slow
 def test_unfinished_write_that_was_cut_off_is_logged(caplog):
     async def scenario(world):
         await world.start()
@@ -146,6 +149,7 @@ def test_node_that_restarts_in_its_process_frees_its_old_state_before_it_reads_t
     assert (alive, len(nodes)) == ([0], 1)
 
 
+@pytest.mark.slow
 def test_peer_that_refuses_every_node_as_an_older_copy_is_believed_once(caplog):
     """D10: what a broken peer can do. It tells a higher number each time."""
     n1, broken = "n1", "n3"
@@ -176,6 +180,7 @@ async def turn_all_away(world, name):
     await trio.serve_listeners(refuse, await world.network.listen(address_of(name), process=Process(name)))
 
 
+@pytest.mark.slow
 @in_world()
 async def test_age_of_a_stale_read_grows_only_on_a_node_that_has_lost_its_quorum(world):  # K12
     async def stale_age_s(node_id):

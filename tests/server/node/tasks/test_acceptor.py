@@ -120,6 +120,7 @@ async def test_peers_get_in_while_busy_clients_fill_the_node(world):  # N09
     await world.wait_leader()
 
 
+@pytest.mark.slow
 @in_world()
 async def test_connections_of_nodes_that_say_they_were_added_are_bounded(world):  # B1
     """In plain text anyone can say so."""
@@ -169,6 +170,7 @@ async def test_peer_that_sends_a_trace_without_being_asked_ends_its_connection_a
     assert await served(await world.dial(N1))
 
 
+@pytest.mark.slow
 def test_hello_can_neither_forge_a_line_in_the_log_nor_fill_it(caplog):
     async def scenario(world):
         await world.start("n1")

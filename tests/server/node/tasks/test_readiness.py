@@ -1,6 +1,7 @@
 """When a node that has started says that it can serve."""
 
 import attrs
+import pytest
 import trio
 
 from bankd.server.node.monitor.health import Health
@@ -17,6 +18,7 @@ class Systemd:
         self.told.append(state)
 
 
+@pytest.mark.slow
 @in_world()
 async def test_restarted_node_is_ready_when_it_has_applied_what_was_committed(world):
     await world.start()
@@ -41,6 +43,7 @@ async def test_restarted_node_is_ready_when_it_has_applied_what_was_committed(wo
     assert why[-1] == "the node applies its log"
 
 
+@pytest.mark.slow
 @in_world()
 async def test_systemd_does_not_wait_for_nodes_that_are_started_after_this_one(world):
     await world.start("n1")

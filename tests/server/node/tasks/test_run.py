@@ -1,5 +1,7 @@
 """An orderly end: every accepted call is answered, and every client gets a GOAWAY."""
 
+import pytest
+
 from bankd.testing.in_process.world import ELECTION_TIMEOUT_S
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind
@@ -15,6 +17,7 @@ def create(number):
     return codec.encode_create_account(f"a{number}", 0, None)
 
 
+@pytest.mark.slow
 @in_world(max_in_flight=2 * QUEUE)  # one caller never gets all places
 async def test_full_queue_is_answered_before_the_end(world):  # P03
     await world.start()
@@ -42,6 +45,7 @@ async def test_full_queue_is_answered_before_the_end(world):  # P03
     assert world.hosts[leader].failure is None
 
 
+@pytest.mark.slow
 @in_world()
 async def test_hand_over_that_a_client_waits_for_is_answered_before_the_end(world):
     await world.start()
@@ -59,6 +63,7 @@ async def test_hand_over_that_a_client_waits_for_is_answered_before_the_end(worl
     assert answer.kind in {FrameKind.RESPONSE, FrameKind.ERROR}
 
 
+@pytest.mark.slow
 @in_world(drain_timeout_s=ELECTION_TIMEOUT_S / 2)
 async def test_hand_over_that_cannot_succeed_leaves_time_to_say_goodbye(world):
     await world.start()

@@ -105,6 +105,7 @@ def test_a_global_flag_has_its_effect_or_a_warning(archive, old_bank, line):
     assert archive.run(f"{line} --excel").out.startswith("\N{BYTE ORDER MARK}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", ["prune --keep 30d --yes", "extract b.snap --timezone=UTC"])
 def test_a_flag_without_an_effect_has_a_warning(archive, line):
     ran = archive.run(line)
@@ -145,6 +146,7 @@ def test_a_restore_leaves_an_existing_bank_alone(archive, old_bank):
     assert objects_in(old_bank) == before
 
 
+@pytest.mark.slow
 def test_the_shapes_of_json(archive, old_bank, moments):
     def json_of(line):
         return archive.run(f"{line} -o json").json
@@ -175,6 +177,7 @@ def test_the_shapes_of_json(archive, old_bank, moments):
     assert [*json_of("run --once --data old")] == ["archive", "index", "time", "log_objects", "bases", "size_bytes"]
 
 
+@pytest.mark.slow
 def test_a_shipper_whose_clock_is_ahead_does_not_pass_for_recent(archive, old_bank):
     with shipped_bank(old_bank, archive, minute=100 * 365 * 24 * 60) as shipped:
         shipped.ship()

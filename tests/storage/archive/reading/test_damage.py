@@ -48,6 +48,7 @@ def warnings_of(archive, moment):
     return ran.err
 
 
+@pytest.mark.slow
 @in_both_stores
 def test_a_sound_archive_has_no_fault_and_no_warning(archive, moments):
     ran = archive.run("check --replay")
@@ -134,6 +135,7 @@ def test_without_a_sound_base_the_refusal_says_what_is_left(archive, moments):
     assert "no other moment can be restored" in refusal_of(archive)
 
 
+@pytest.mark.slow
 def test_a_sound_object_under_the_name_of_another_is_damage(archive, moments):
     for first, second, *_ in (archive.bases(), archive.log()):
         archive.store.replace(second, archive.store.get(first))
@@ -173,6 +175,7 @@ def rewrite_last_entry(archive, body):
     return name
 
 
+@pytest.mark.slow
 def test_the_digest_finds_a_change_that_the_checksums_miss_also_behind_the_target(archive, moments):
     name = rewrite_last_entry(archive, encode_batch_head(moments[-1].time_ns, 1))
     for said in (faults_of(archive), refusal_of(archive), refusal_of(archive, f"--index {index_in(name)}")):
@@ -192,6 +195,7 @@ def test_a_base_of_another_history_is_not_restored(archive, moments, tmp_path):
     assert base in faults_of(archive)
 
 
+@pytest.mark.slow
 def test_what_a_newer_program_wrote_is_no_damage(archive, moments):
     rewrite_last_entry(archive, encode_batch_head(moments[-1].time_ns, 99))
     for ran in (archive.restore("new"), archive.run("check --replay")):

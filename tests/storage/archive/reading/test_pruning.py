@@ -36,6 +36,7 @@ def go_on_in_a_second_timeline(archive):
         return shipped.moments[-1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("minutes", "bases"), [(1, 1), (6, 2), (11, 3)])
 def test_the_time_to_keep_counts_back_from_the_newest_entry(archive, moments, minutes, bases):
     files = archive.names("files")
