@@ -332,7 +332,8 @@ def test_a_retry_by_prefix_gets_its_first_outcome_after_a_new_grant(api, path, f
     assert (status, again["repeated"], again["metadata"]) == (402, True, short["metadata"])
     status, other = api.post(path, "job", {**body, "amount": 251})
     assert (status, other["reason"]) == (409, "ID_CONFLICT")
-    assert not {"held", "available"} & (bonus := api.get("accounts/c:bonus")).keys()
+    bonus = api.get("accounts/c:bonus")
+    assert (bonus["held"], bonus["available"]) == ("0", bonus["balance"])
     assert bonus["balance"] == "500"
 
 
@@ -507,3 +508,17 @@ def test_the_page_shows_every_route_and_links_only_to_this_server(unchanged):
     assert all(f'<section id="{name}">' in page for name in OPERATIONS)
     for link in set(re.findall(r'(?:href|src)="([^"]*)"', page)) - {"data:,"}:
         assert f'id="{link[1:]}"' in page if link[0] == "#" else unchanged.http.get(f"/v1/{link}").is_success
+
+
+def test_balance_has_available_held_and_state_unless_they_are_unlimited_or_unknown(api):
+    def figures(fields):
+        return [fields.get(name) for name in ("available", "held", "state")]
+
+    _, opened = api.post("accounts", "plain", {"account": "plain", "initial_balance": 7})
+    for account in (opened, api.get("accounts/plain"), *api.get("accounts", prefix="plain")["accounts"]):
+        assert figures(account) == ["7", "0", "open"]
+    assert figures(api.get("sums", prefix="plain")["sums"][0]) == ["7", "0", None]
+    _, unlimited = api.post("accounts", "unlimited", {"account": "unlimited", "floor": "none"})
+    assert figures(unlimited) == [None, "0", "open"]
+    [past] = api.get("accounts", prefix="plain", at=unlimited["created_at"])["accounts"]
+    assert figures(past) == [None, None, None]

@@ -68,7 +68,10 @@ class LimitUse(TypedDict):
 
 
 class Account(_InCurrency, total=False):
-    """An account. Settings at their default are left out. Without `available`, that is the balance, or unlimited."""
+    """An account. It has `available`, `held` and `state`, except for a past moment and in a change.
+
+    Other settings are left out at their defaults.
+    """
 
     account: Required[str]
     balance: Required[Money]
@@ -78,7 +81,7 @@ class Account(_InCurrency, total=False):
     index: Required[Index]
     floor: Bound
     ceiling: Money
-    available: Money
+    available: Annotated[Money, Field(description="What it can spend. It is absent if that is unlimited.")]
     held: Money
     incoming: Money
     state: AccountState
@@ -299,7 +302,7 @@ class BalanceSum(_InCurrency, total=False):
     available: Annotated[
         Money,
         Field(
-            description="What the accounts can spend. It is absent if that is `balance` or unlimited, for a past "
+            description="What the accounts can spend. It is absent if that is unlimited, for a past "
             "moment, and with `system`."
         ),
     ]

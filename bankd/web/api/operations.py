@@ -145,7 +145,7 @@ async def create_account(bank: BankClient, given: inputs.NewAccount, key: str) -
     An opening without a currency or settings is not recorded as a transaction. Its key can only conflict with the keys
     of other openings of this kind, and you cannot look it up as a transaction.
     """
-    return await bank.create_account(**_arguments(given), request_id=key)
+    return await bank.create_account(**_arguments(given), tx_id=key)
 
 
 @_operation("GET /v1/accounts", answers.AccountsPage)

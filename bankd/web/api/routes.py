@@ -17,10 +17,10 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
-from bankd.client import BankClient
+from bankd.client import Account, AccountsPage, BalanceSum, BankClient, Sums
 from bankd.client.toolkit.answers import is_repeated
 from bankd.errors import BankError, Code, Refusal, without_tokens
-from bankd.values.json_result import Json
+from bankd.values.json_result import Json, attributes_json
 from bankd.web.api.openapi import DOCUMENT_ROUTES
 from bankd.web.api.operations import OPERATIONS, Operation
 from bankd.web.api.paging import Query, next_of, resumed
@@ -155,9 +155,25 @@ async def _recorded_refusal(bank: BankClient, error: BankError, key: str | None)
 def _to_json(operation: Operation, query: Query, result: Any) -> bytes:
     answer = result if isinstance(result, dict) else result.to_dict()
     _complete_rows(answer)
+    _complete_balances(answer, result)
     if operation.is_list:
         answer["next"] = next_of(operation.path, query, result)
     return f"{_encode(answer)}\n".encode()
+
+
+def _complete_balances(part: Any, result: object) -> None:
+    """Add the figures that `to_dict` leaves out at their defaults. Those that are unknown or unlimited stay absent."""
+    match result:
+        case Account():
+            part.update(attributes_json(result, "available", "held", "state"))
+        case BalanceSum():
+            part.update(attributes_json(result, "available", "held"))
+        case AccountsPage():
+            for fields, account in zip(part["accounts"], result, strict=True):
+                _complete_balances(fields, account)
+        case Sums():
+            for fields, total in zip(part["sums"], result.sums, strict=True):
+                _complete_balances(fields, total)
 
 
 def _complete_rows(part: object) -> None:
