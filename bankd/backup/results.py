@@ -3,8 +3,10 @@
 import attrs
 
 from bankd.base.text.times import rfc3339
+from bankd.values.json_result import Json, attributes_json, fields_json, json_result
 
 
+@json_result
 @attrs.frozen
 class TimelineInfo:
     """One history of the bank without a gap. Each moment from `since_ns` to `until_ns` can be restored."""
@@ -22,7 +24,12 @@ class TimelineInfo:
     digest: str  # after the last index, in hex
     shipped_at_ns: int | None  # It has every write that was acknowledged before.
 
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON."""
+        return fields_json(self)
 
+
+@json_result
 @attrs.frozen
 class Contents:
     """The timelines of an archive, the oldest first."""
@@ -30,7 +37,12 @@ class Contents:
     timelines: tuple[TimelineInfo, ...]
     warnings: tuple[str, ...]
 
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON."""
+        return fields_json(self)
 
+
+@json_result
 @attrs.frozen
 class Checked:
     """The verdict of a check. It is true if the check has passed."""
@@ -50,7 +62,12 @@ class Checked:
     def __bool__(self) -> bool:
         return self.ok
 
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON, with `ok`."""
+        return fields_json(self) | attributes_json(self, "ok")
 
+
+@json_result
 @attrs.frozen
 class Restored:
     """The moment that a restore or an extract has reached."""
@@ -64,7 +81,12 @@ class Restored:
     def __str__(self) -> str:
         return f"timeline {self.timeline}, index {self.index}, last write at {rfc3339(self.time_ns)}"
 
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON."""
+        return fields_json(self)
 
+
+@json_result
 @attrs.frozen
 class Pruned:
     """How many objects a prune has deleted, or would delete."""
@@ -72,3 +94,7 @@ class Pruned:
     bases: int
     log_objects: int
     warnings: tuple[str, ...]
+
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON."""
+        return fields_json(self)

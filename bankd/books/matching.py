@@ -13,6 +13,8 @@ from typing import Final, NamedTuple
 
 import attrs
 
+from bankd.values.json_result import Json, attributes_json, fields_json, json_result
+
 # What stands in place of a reference. SEPA prescribes NOTPROVIDED, and SWIFT statements have NONREF.
 _NO_REFERENCE: Final = re.compile(
     r"\W*(?:not[ _-]?(?:provided|available)|non?[ _-]?ref(?:erence)?|nicht ?angegeben|n[/.]?a|none|null|nan|0{6,})?\W*",
@@ -44,6 +46,7 @@ class ForeignRow(NamedTuple):
     line: int
 
 
+@json_result
 @attrs.frozen
 class Booking:
     """A payment of the account. A reversal has the `reference` of its original, whose id is in `original`.
@@ -63,6 +66,7 @@ class Booking:
         return self.own_reference if self.own_reference in in_file else self.reference
 
 
+@json_result
 @attrs.define
 class ReconciledItem:
     """All rows and payments of one reference. Its three sums are in minor units, and have the signs of the rows.
@@ -103,6 +107,12 @@ class ReconciledItem:
         if has_both:
             return Status.DIFFERS
         return Status.ONLY_IN_FILE if self.rows else Status.ONLY_IN_LEDGER
+
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON, with the status and the three sums."""
+        rows = [attributes_json(row, *row._fields) for row in self.rows]
+        sums = attributes_json(self, "status", "in_file", "in_ledger", "difference")
+        return fields_json(self) | sums | {"rows": rows}
 
 
 def is_usable(reference: str) -> bool:

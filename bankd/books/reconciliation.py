@@ -26,6 +26,7 @@ from bankd.client.toolkit.periods import Period, period_of, time_zone
 from bankd.client.toolkit.reads import Client, PaymentReader, read_account, read_statement
 from bankd.errors import AccountNotFound, BankError, Code, InvalidArgument, Refusal
 from bankd.types import LINEARIZABLE, AtLeast, LogIndex
+from bankd.values.json_result import Json, fields_json, json_result
 
 NEIGHBOUR: Final = timedelta(days=31)  # before and after the period; it covers a whole month on each side
 FIRST_DAY: Final = date(1970, 1, 2)  # no time of the ledger is earlier, in any zone
@@ -40,6 +41,7 @@ class ReconcileOptions(PeriodOptions, total=False):
     signs: Literal["same", "opposite", "auto"]
 
 
+@json_result
 @attrs.frozen
 class Reconciliation:
     """The result of `reconcile`, as of the log index `index`."""
@@ -52,6 +54,10 @@ class Reconciliation:
     def open(self) -> tuple[ReconciledItem, ...]:
         """The items with a difference. If there are none, the account agrees with the rows."""
         return tuple([item for item in self.items if item.difference])
+
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON."""
+        return fields_json(self)
 
 
 @attrs.frozen

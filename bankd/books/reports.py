@@ -28,6 +28,7 @@ NET_INCOME: Final = "Net income"
 Amounts = Mapping[str, int]  # by class, with the signs of the ledger
 
 
+@json_result
 @attrs.frozen
 class ReportLine:
     """One printed line of a report. Amounts are in minor units. `previous` is the amount in the previous period.

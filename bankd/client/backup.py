@@ -9,8 +9,10 @@ import attrs
 
 from bankd.client.toolkit.options import ClientOptions
 from bankd.errors import NoBackup
+from bankd.values.json_result import Json, fields_json, json_result
 
 
+@json_result
 @attrs.frozen
 class BackupStatus:
     """How the continuous backup of a folder is doing, as far as its shipper knows."""
@@ -19,6 +21,10 @@ class BackupStatus:
     stored_index: int  # the last log index that is known to be restorable, or 0
     behind_s: float  # Writes that were acknowledged longer ago than this can be restored.
     problem: str | None  # what is wrong, and what to do
+
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON."""
+        return fields_json(self)
 
 
 class LocalBackup(Protocol):

@@ -9,7 +9,7 @@ from bankd.client.pages import Page
 from bankd.client.result_parts import EXPONENT, currency_json, fast_maker, without_none
 from bankd.client.results import Transfer
 from bankd.types import HoldState
-from bankd.values.json_result import Json, json_result
+from bankd.values.json_result import Json, fields_json, json_result
 from bankd.values.times import to_datetime
 
 
@@ -112,3 +112,7 @@ class HoldsPage(Page[Hold]):
     def next_page_token(self) -> str:
         """The `page_token` of the next page, or "" if this page is the last."""
         return self.next_after
+
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON."""
+        return fields_json(self)

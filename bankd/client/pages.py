@@ -9,13 +9,17 @@ T = TypeVar("T")
 
 
 class Page(Generic[T]):
-    """A result that a program can iterate over, and whose `len` is its number of items."""
+    """A result that a program can iterate over, index and count, like the tuple of its items."""
 
     __slots__ = ()
     _ITEMS: ClassVar[str]  # the name of the field with the items
 
     def __iter__(self) -> Iterator[T]:
         yield from getattr(self, self._ITEMS)
+
+    def __getitem__(self, position: int) -> T:
+        items: tuple[T, ...] = getattr(self, self._ITEMS)
+        return items[position]
 
     def __len__(self) -> int:
         return len(getattr(self, self._ITEMS))

@@ -11,6 +11,7 @@ from bankd.client.toolkit.arguments import text
 from bankd.client.toolkit.requests import check_transaction
 from bankd.core.ledger.validation import refuse
 from bankd.errors import AccountNotFound, InvalidArgument
+from bankd.values.json_result import json_result
 
 SETTLEMENT_PREFIX: Final = "settlement:"
 CLUSTERS_MAX: Final = 1000  # one transaction opens a cluster's settlement accounts of a currency
@@ -29,6 +30,7 @@ def credit_id(tx_id: str, source_cluster: str) -> str:
     return f"{tx_id}#credit-{source_cluster}"
 
 
+@json_result
 @attrs.frozen
 class Payment:
     """A payment of `amount` minor units, with the names of the clusters that its accounts are in."""

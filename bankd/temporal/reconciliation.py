@@ -24,12 +24,14 @@ from bankd.client.toolkit.answers import warn_of_truth
 from bankd.temporal.clusters import Clusters, Payment, credit_id, parse_settlement_account, settlement_account
 from bankd.temporal.steps import Step
 from bankd.types import LegKind
+from bankd.values.json_result import Json, attributes_json, fields_json, json_result
 
 LOOKUPS_MAX: Final = 200  # the limit of concurrent lookups
 
 log = logging.getLogger(__name__)
 
 
+@json_result
 @attrs.frozen
 class UnderWay:
     """A payment that has not finished.
@@ -41,7 +43,12 @@ class UnderWay:
     step: Step
     since: datetime
 
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON."""
+        return fields_json(self)
 
+
+@json_result
 @attrs.frozen
 class Settlement:
     """The two settlement accounts that a pair of `clusters` keep for each other. Amounts are in minor units.
@@ -63,7 +70,12 @@ class Settlement:
         """
         return sum(self.balances) + self.in_transit
 
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON, with `difference`."""
+        return fields_json(self) | attributes_json(self, "difference")
 
+
+@json_result
 @attrs.frozen
 class Reconciliation:
     """The result of `reconcile`.
@@ -85,6 +97,10 @@ class Reconciliation:
     def ok(self) -> bool:
         """Whether no settlement has a difference."""
         return not any(settlement.difference for settlement in self.settlements)
+
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON, with `ok`."""
+        return fields_json(self) | attributes_json(self, "ok")
 
 
 async def reconcile(clusters: Clusters) -> Reconciliation:

@@ -1,15 +1,16 @@
 """Give the results of a client their JSON and their repr.
 
-Web frameworks can turn them into JSON, although none of them is imported here. FastAPI calls `dict()` on a value that
-it does not know. If a route has a return annotation, it asks pydantic for a schema of that type instead. Both get what
-`to_dict` returns.
+FastAPI calls `dict()` on a value that it does not know. If a route has a return annotation, it asks pydantic instead.
+Both get what `to_dict` returns. Templates get the attributes (frameworks.py).
 """
 
+from collections.abc import Mapping
 from enum import Enum
-from operator import methodcaller
 from typing import Any, TypeVar
 
 import attrs
+
+from bankd.values import frameworks
 
 Json = dict[str, object]
 _Class = TypeVar("_Class", bound=type)
@@ -23,13 +24,23 @@ def json_result(cls: _Class) -> _Class:
 
     This is a decorator because the base classes of a public class are part of the released interface.
     """
+    item_of_page = getattr(cls, "__getitem__", None)
+
+    def get_item(self: Any, key: Any) -> object:
+        if item_of_page is not None and not isinstance(key, str):
+            return item_of_page(self, key)
+        if frameworks.is_asked_by_django_template() and isinstance(key, str) and hasattr(self, key):
+            return frameworks.template_value(self, key)
+        return self.to_dict()[key]
+
     methods: dict[str, object] = {
         "to_dict": getattr(cls, "to_dict", _to_dict),
         "keys": lambda self: self.to_dict().keys(),  # with `__getitem__`, this makes `dict(result)` work
-        "__getitem__": lambda self, key: self.to_dict()[key],
+        "__getitem__": get_item,
         "__iter__": getattr(cls, "__iter__", None),  # Without None, Python would iterate with `__getitem__`.
-        "__get_pydantic_core_schema__": classmethod(_core_schema),
-        "__get_pydantic_json_schema__": classmethod(_json_schema),
+        "__get_pydantic_core_schema__": classmethod(frameworks.core_schema),
+        "__get_pydantic_json_schema__": classmethod(frameworks.json_schema),
+        "__pydantic_serializer__": frameworks.SerializerAttribute(),
     }
     if attrs.has(cls):
         methods["__setstate__"] = _set_state
@@ -59,15 +70,6 @@ def _set_state(self: Any, state: dict[str, Any]) -> None:
         object.__setattr__(self, field.name, state.get(field.name, field.default))
 
 
-def _core_schema(cls: type, _source: object, _handler: object) -> dict[str, Any]:
-    as_json = {"type": "function-plain", "function": methodcaller("to_dict"), "when_used": "json"}
-    return {"type": "is-instance", "cls": cls, "serialization": as_json}
-
-
-def _json_schema(cls: type, _schema: object, _handler: object) -> dict[str, Any]:
-    return {"type": "object", "title": cls.__name__}
-
-
 def _to_dict(self: Any) -> Json:
     """Return the fields, ready for JSON: numbers as text, bytes in hexadecimal, and none whose value is None."""
     return fields_json(self)
@@ -80,12 +82,21 @@ def fields_json(result: Any, *unless_empty: str) -> Json:
     return {name: _to_json(fields[name]) for name in shown}
 
 
+def attributes_json(result: Any, *names: str) -> Json:
+    """Return the named fields and properties as `_to_dict` does."""
+    return {name: _to_json(value) for name in names if (value := getattr(result, name)) is not None}
+
+
 def _to_json(value: object) -> object:
     if hasattr(value, "to_dict"):
         return value.to_dict()
+    if hasattr(value, "isoformat"):
+        return value.isoformat().replace("+00:00", "Z")
     match value:
+        case Mapping():
+            return {key: _to_json(item) for key, item in value.items()}
         case tuple() | list():
-            return [_to_json(one) for one in value]
+            return [_to_json(item) for item in value]
         case bytes():
             return value.hex()
         case Enum():

@@ -102,7 +102,7 @@ def test_clock_refuses_wrong_times_and_stays(importing):
         date(2500, 1, 1): r"2500-01-01 .* is after the real time 2",
         date(1970, 1, 1): "1972 or later",
         START.replace(tzinfo=None): "no time zone",
-        "2023-02-01": "must be a date",
+        "1 Feb 2023": "is not a time",
         None: "must be a date",
     }.items():
         with pytest.raises((TypeError, ValueError), match=words):

@@ -116,6 +116,7 @@ ALSO_PURE = {
     "simulator.reference": {"copy", "datetime"},
     "simulator.world": {"pathlib", "datetime"},
     "storage.archive.catalog": {"pathlib"},
+    "values.frameworks": {"sys"},  # to see which framework asks
     "values.times": {"datetime"},
     "values.velocity_limits": {"datetime"},
     "server.auth": {"base64", "tomllib"},

@@ -11,6 +11,7 @@ from bankd.client.results import Transfer
 from bankd.client.toolkit.totals import add_up, totals_of
 from bankd.client.transaction_results import Transaction, TransactionRequest
 from bankd.errors import BankError
+from bankd.values.json_result import Json, attributes_json, fields_json, json_result
 
 
 class UndoOutcome(StrEnum):
@@ -22,6 +23,7 @@ class UndoOutcome(StrEnum):
     REFUSED = "refused"
 
 
+@json_result
 @attrs.frozen
 class Reversal:
     """The transaction that undoes one payment."""
@@ -41,7 +43,13 @@ class Reversal:
         amounts = {leg.tx_id: amount for leg, amount in self.parts}
         return totals_of(add_up([leg for leg, _ in self.parts], lambda leg: amounts[leg.tx_id]))
 
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON, with `totals`, and without `request`."""
+        parts = [{"tx_id": leg.tx_id, "amount": str(amount)} for leg, amount in self.parts]
+        return attributes_json(self, "payment", "outcome", "totals", "result", "error", "tx_id") | {"parts": parts}
 
+
+@json_result
 @attrs.frozen
 class UndoPlan:
     """What `undo` would do. `reversals` has one item for each selected payment, the newest first.
@@ -74,7 +82,12 @@ class UndoPlan:
         """The reversals that the dry run has refused. `undo` does not send them."""
         return with_outcome(self.reversals, UndoOutcome.REFUSED)
 
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON, with `totals`."""
+        return fields_json(self) | attributes_json(self, "totals")
 
+
+@json_result
 @attrs.frozen
 class UndoResult:
     """What `undo` has done. `reversals` has those of the plan, each with its outcome."""
@@ -90,6 +103,10 @@ class UndoResult:
     def refused(self) -> tuple[Reversal, ...]:
         """The reversals that the dry run or the ledger has refused. A new plan tries them again."""
         return with_outcome(self.reversals, UndoOutcome.REFUSED)
+
+    def to_dict(self) -> Json:
+        """Return the fields ready for JSON."""
+        return fields_json(self)
 
 
 def with_outcome(reversals: Iterable[Reversal], outcome: UndoOutcome) -> tuple[Reversal, ...]:

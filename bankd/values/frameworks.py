@@ -1,0 +1,81 @@
+"""Adapt results to pydantic, which FastAPI uses, and to Django's templates. Neither is imported here."""
+
+import sys
+from enum import IntEnum
+from functools import cache
+from operator import methodcaller
+from types import ModuleType
+from typing import Any, Final, Self
+
+_AS_JSON: Final = {"type": "function-plain", "function": methodcaller("to_dict"), "when_used": "json"}
+# Outside of JSON, this schema returns a value untouched. A bare "any" would ask the value for its serializer again.
+_UNTOUCHED: Final = {"type": "any", "serialization": {"type": "to-string", "when_used": "json"}}
+
+
+def core_schema(cls: type, _source: object, _handler: object) -> dict[str, Any]:
+    """Tell pydantic how to handle an annotation that names the class of a result."""
+    return {"type": "is-instance", "cls": cls, "serialization": _AS_JSON}
+
+
+def json_schema(cls: type, _schema: object, _handler: object) -> dict[str, Any]:
+    return {"type": "object", "title": cls.__name__}
+
+
+class SerializerAttribute:
+    """The `__pydantic_serializer__` of a result, for which pydantic looks where the annotation is `Any`."""
+
+    def __get__(self, result: object, _owner: type) -> object:
+        pydantic_core = sys.modules.get("pydantic_core")
+        if result is None or pydantic_core is None:
+            raise AttributeError("__pydantic_serializer__")
+        return _serializer(pydantic_core)
+
+
+@cache
+def _serializer(pydantic_core: ModuleType) -> object:
+    return pydantic_core.SchemaSerializer({"type": "nullable", "schema": _UNTOUCHED, "serialization": _AS_JSON})
+
+
+def is_asked_by_django_template() -> bool:
+    """Return whether Django's template engine has called the function that calls this one.
+
+    For `payment.amount`, Django tries `payment["amount"]` first. That is the string of the JSON, so a comparison with 0
+    would silently be false. Django's only hook is that it calls whatever is callable, so a result could return a proxy.
+    But a program's own filters and `cache.get_or_set` would get the proxy, and `dictsort` would still sort strings.
+    """
+    asker = sys._getframe(1).f_back
+    return asker is not None and str(asker.f_globals.get("__name__")).startswith("django.template.")
+
+
+def template_value(result: Any, name: str) -> object:
+    """Return an attribute for a Django template. A value that would print unreadably gets its text from the JSON."""
+    value = getattr(result, name)
+    if isinstance(value, IntEnum):
+        return _Printable(value.name, value)
+    is_date = hasattr(value, "isoformat")
+    if value is None or is_date or isinstance(value, str | bool | tuple):
+        return value
+    text = result.to_dict().get(name)
+    return _Printable(text, value) if isinstance(text, str) and text != str(value) else value
+
+
+class _Printable(str):
+    """The text of a value such as a status or a currency. It also equals the value, and has its attributes."""
+
+    _value: object = None
+
+    def __new__(cls, text: str, value: object = None) -> Self:
+        printable = super().__new__(cls, text)
+        printable._value = value
+        return printable
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._value, name)
+
+    def __eq__(self, other: object) -> bool:
+        return other in (str(self), self._value)
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+    __hash__ = str.__hash__

@@ -1,0 +1,174 @@
+"""Every public result works where people put it: in FastAPI routes, in templates, in JSON and in pickles.
+
+The classes come from the public modules, so a new result is tested without being named here.
+"""
+
+import importlib
+import json
+import pickle
+from datetime import UTC, datetime
+from enum import Enum
+from types import UnionType
+from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
+
+import attrs
+import jinja2
+import pytest
+from django.conf import settings
+from django.template import Context, Engine, Variable
+from django.utils.functional import empty
+from fastapi import FastAPI
+from fastapi.testclient import TestClient
+from pydantic import TypeAdapter
+
+from bankd import NO_FLOOR, Limit, TransferRequest, books, legs
+from bankd.client import Payment, TransferResults
+from bankd.errors import InsufficientFunds
+from bankd.testing import open_memory_bank
+from bankd.types import TransferStatus
+from tests.project.compatibility.surface import MODULES, public_names
+
+pytestmark = pytest.mark.tools
+
+NO_RESULTS = {
+    "AccountRequest", "AtLeast", "AtMost", "Bounded", "Lease", "Leg", "Linearizable", "Prefix", "Process", "Refusal",
+    "RetryPolicy", "Stale", "Start", "Starts", "TransactionRequest",
+}  # fmt: skip
+PLAIN_VALUES = {int: 7, float: 0.5, bool: True, str: "x", bytes: b"\xff", datetime: datetime(2026, 11, 1, tzinfo=UTC)}
+
+
+def result_classes():
+    modules = map(importlib.import_module, MODULES)
+    public = [getattr(module, name) for module in modules for name in public_names(module) if name not in NO_RESULTS]
+    values = [cls for cls in public if isinstance(cls, type) and attrs.has(cls)]
+    return list(dict.fromkeys([*values, TransferResults, InsufficientFunds]))
+
+
+def real_results(bank):
+    bank.add_currency("EUR", exponent=2, default=True)
+    bank.create_account("ann", floor=NO_FLOOR, velocity=[Limit("out", "day", 900)], labels={"tier": "gold"})
+    bank.create_account("shop")
+    yield bank.try_transfer("shop", "ann", 1)
+    yield bank.submit([legs.transfer("ann", "shop", 30)], memo="Coat", reference="r", value_date="2026-11-01")
+    yield bank.transfer_columns("ann", "shop", [4])
+    yield bank.hold("ann", "shop", 5)
+    yield from (bank.list_accounts(), bank.list_holds(), bank.list_transfers(), bank.list_payments("ann"))
+    yield from (bank.list_changes(after=0), bank.get_balance("ann"), bank.sum_balances(), bank.trial_balance())
+    yield from (bank.statement("ann", month="2026-11", timezone="Asia/Tokyo"), bank.turnover(month="2026-11"))
+    yield from (request := TransferRequest("ann", "shop", 1), bank.dry_run([request]), bank.cluster.node_status())
+    yield books.balance_sheet(bank, books.Chart({"Assets": ["ann"], "Income": ["shop"]}), "2026-11")
+    yield books.reconcile(bank, "shop", [("r", 31)], "2026-11")
+    yield from (plan := bank.plan_undo(reference="r"), bank.undo(plan))
+    bank.close_period("2026-09")
+    yield from bank.list_closed_periods()
+
+
+def with_parts(value):
+    yield value
+    parts = attrs.astuple(value, recurse=False) if attrs.has(type(value)) else value
+    if isinstance(parts, tuple | list):
+        for part in parts:
+            yield from with_parts(part)
+
+
+def made_up(kind):
+    """Return a value of this type, for the results that need an archive or several clusters."""
+    origin, arguments = get_origin(kind), get_args(kind)
+    if origin is Literal:
+        return arguments[0]
+    if origin in (Union, UnionType):
+        return made_up(arguments[0])
+    if origin in (tuple, list):
+        return origin(made_up(item) for item in arguments if item is not ...)
+    if attrs.has(kind):
+        return kind(**{field.alias: made_up(get_type_hints(kind)[field.name]) for field in attrs.fields(kind)})
+    kind = getattr(kind, "__supertype__", kind)
+    return next(iter(kind)) if issubclass(kind, Enum) else PLAIN_VALUES[kind]
+
+
+@pytest.fixture(scope="module")
+def examples():
+    with open_memory_bank(start="2026-11-02", seed=1) as bank:
+        values = list(with_parts(list(real_results(bank))))
+    return {type(value): value for value in reversed(values)}
+
+
+@pytest.fixture(params=result_classes(), ids=lambda cls: f"{cls.__module__.split('.')[1]}.{cls.__name__}")
+def result(request, examples):
+    return examples[request.param] if request.param in examples else made_up(request.param)
+
+
+def attributes_of(result):
+    return {name: value for name in dir(result) if name[0] != "_" and not callable(value := getattr(result, name))}
+
+
+def test_result_gives_json_and_survives_a_pickle(result):
+    assert json.loads(json.dumps(result.to_dict())) == result.to_dict() == dict(result)
+    loaded = pickle.loads(pickle.dumps(result))
+    assert (type(loaded), repr(loaded), loaded.to_dict()) == (type(result), repr(result), result.to_dict())
+
+
+def test_fastapi_route_returns_the_json_whatever_its_annotation(result):
+    fields = result.to_dict()
+    routes = {
+        "/none": (None, lambda: result, fields),
+        "/class": (type(result), lambda: result, fields),
+        "/any": (Any, lambda: result, fields),
+        "/list": (list[type(result) | None], lambda: [result, None], [fields, None]),
+        "/dict": (dict[str, Any], lambda: {"result": result}, {"result": fields}),
+    }
+    app = FastAPI()
+    for path, (annotation, route, _) in routes.items():
+        route.__annotations__ = {"return": annotation} if annotation else {}
+        app.get(path)(route)
+    with TestClient(app) as http:
+        for path, (_, _, expected) in routes.items():
+            assert http.get(path).json() == expected, path
+    assert app.openapi()["paths"].keys() == routes.keys()
+
+
+def test_pydantic_changes_a_result_only_for_json(result):
+    for adapter in (TypeAdapter(Any), TypeAdapter(type(result))):
+        assert adapter.dump_python(result) is result
+        assert adapter.dump_python(result, mode="json") == result.to_dict()
+
+
+def test_templates_see_the_attributes_and_then_the_other_keys_of_the_json(result):
+    expected = result.to_dict() | attributes_of(result)
+    paths = [f"result.{name}" for name in expected]
+    in_jinja = jinja2.Environment().compile_expression(f"[{', '.join(paths)}]")(result=result)
+    in_django = [Variable(path).resolve({"result": result}) for path in paths]
+    assert in_jinja == in_django == list(expected.values())
+
+
+@pytest.fixture
+def django_settings():
+    """Configure Django for one test. It allows that only once in a process, which other tests may need."""
+    before, settings._wrapped = settings._wrapped, empty
+    settings.configure(USE_I18N=False, USE_TZ=False)
+    yield
+    settings._wrapped = before
+
+
+@pytest.mark.parametrize(
+    ("template", "shown"),
+    [
+        ("{% for p in PaymentsPage %}{% if p.moved and p.amount < 0 %}paid {% endif %}{% endfor %}", "paid paid "),
+        ('{% for p in PaymentsPage|dictsort:"amount" %}{{ p.amount }} {% endfor %}', "-30 -5 -4 1 "),
+        ("{% for a in AccountsPage reversed %}{{ a.account }} {% endfor %}", "shop ann "),
+        ("{{ AccountsPage|length }} {{ AccountsPage.1.account }}", "2 shop"),
+        ('{{ Payment.time|date:"Y-m-d" }}', "2026-11-02"),
+        ("{{ Transfer.from }} {{ Transfer.reason }} {{ Transfer.reason.value }}", "shop INSUFFICIENT_FUNDS 2"),
+        ('{% if Transaction.status == "COMMITTED_OK" and Transaction.status == ok %}ok{% endif %}', "ok"),
+        ("{{ BalanceSum.currency }} {{ BalanceSum.currency.exponent }} {{ Account.floor }}", "EUR 2 none"),
+    ],
+)
+def test_django_page(examples, template, shown, django_settings):
+    names = {cls.__name__: example for cls, example in examples.items()}
+    assert Engine().from_string(template).render(Context(names | {"ok": TransferStatus.COMMITTED_OK})) == shown
+
+
+def test_filters_of_a_program_get_the_result_itself(examples):
+    payment = Variable("payment").resolve({"payment": examples[Payment]})
+    assert payment is examples[Payment]
+    assert payment["amount"] == str(payment.amount)
