@@ -16,7 +16,7 @@ from pathlib import Path
 
 from temporalio.client import Client
 
-from bankd.client import BankClient
+from bankd import BankClient
 from bankd.errors import TransferRefused
 from bankd.local import POLL_S, START_S_MAX, ClusterFailed, LocalCluster, free_ports
 from bankd.money import to_text
@@ -114,7 +114,7 @@ async def tour(address: str, local: Mapping[str, LocalCluster]) -> None:
                 node.kill()
             now = await eu.list_changes()
             waiting = asyncio.create_task(pay("us:bob", "order-4"))
-            while not (await eu.list_changes(after=now.position, kinds=["hold"], wait_s=10)).changes:
+            while not len(await eu.list_changes(after=now.position, kinds=["hold"], wait_s=10)):
                 pass
             print(f"order-4 waits, and eu:ann has {to_text((await eu.get_balance('eu:ann')).held)} on hold.")
             print("The nodes start again.")

@@ -18,8 +18,7 @@ from datetime import UTC, date, datetime, timedelta
 from sqlite3 import Connection
 from typing import NamedTuple
 
-from bankd import import_history, open_bank
-from bankd.client import NEVER, NO_FLOOR, SyncBankClient, legs
+from bankd import NEVER, NO_FLOOR, SyncBankClient, import_history, legs, open_bank
 from bankd.errors import HoldNotOpen, InvalidReversal
 
 MEMO_BYTES_MAX = 256
