@@ -298,32 +298,43 @@ class Ledger:
         return self._unread(filed, range(index, index + 1), *_in_doubt(filed, commands))
 
     def _unread(
-        self, filed: Filed, entries: range, ids: Sequence[str], request_ids: Sequence[str] = ()
+        self,
+        filed: Filed,
+        entries: range,
+        ids: Sequence[str],
+        request_ids: Sequence[str] = (),
+        listed: frozenset[str] = frozenset(),
     ) -> RowsWanted | None:
         """Return what to ask for, or None if no id is in doubt, or these have just been supplied."""
         wanted = None
         if ids or request_ids:
-            wanted = RowsWanted(filed, entries, tuple(dict.fromkeys(ids)), tuple(dict.fromkeys(request_ids)))
+            wanted = RowsWanted(filed, entries, tuple(dict.fromkeys(ids)), tuple(dict.fromkeys(request_ids)), listed)
             if wanted == self._supplied:
                 return None
         self._supplied, self._transfers.read_back = None, NOTHING_READ
         return wanted
 
-    def _unread_by_read(self, ids: Sequence[TxId], entries: range) -> RowsWanted | None:
+    def _unread_by_read(
+        self, ids: Sequence[TxId], entries: range, listed: frozenset[str] = frozenset()
+    ) -> RowsWanted | None:
         """Return what to ask for, or None if nothing is needed from files, or it is supplied.
 
-        `entries` is as in `RowsWanted`. The sums of reversals count all rows in files, also those still in memory.
+        `entries` and `listed` are as in `RowsWanted`. The sums of reversals count all rows in files, also those still
+        in memory.
         """
         filed, supplied = self.filed, self._supplied
         if filed is None:
             return None
         if not entries:
             ids = [tx_id for tx_id in ids if self._transfers.index.find(tx_id) is None]
-        in_doubt = filed.ids.in_doubt(ids)
-        at_hand: Sequence[str] = ()
+        at_hand: set[str] = set()
         if supplied is not None and supplied.filed is filed and supplied.entries == entries:
-            at_hand = supplied.ids
-        return None if set(at_hand).issuperset(in_doubt) else self._unread(filed, entries, in_doubt)
+            # The rows that another read had listed may not have been read back.
+            at_hand = set(supplied.ids) - (supplied.listed - listed)
+        if at_hand.issuperset(ids):
+            return None
+        in_doubt = filed.ids.in_doubt(ids)
+        return None if at_hand.issuperset(in_doubt) else self._unread(filed, entries, in_doubt, listed=listed)
 
     def file(self, filed: Filed) -> None:
         """The driver has written the oldest rows to history files. They leave the memory by `forget`.
@@ -486,7 +497,9 @@ class Ledger:
             if (wanted := self._unread_by_read(query.hold_ids, range(0))) is not None:
                 return wanted
             query.progress["holds"] = find_holds(self._transfers, query, self._time_at(clock_ns))
-        if (wanted := self._unread_by_read(query.ids, AS_FOR_ENTRY)) is not None:
+        # What a tenant sees of a row depends on the other legs, so all its rows are read.
+        listed = self._transfers.without_reversals_in_memory(() if query.within else query.listed)
+        if (wanted := self._unread_by_read(query.ids, AS_FOR_ENTRY, listed)) is not None:
             return wanted
         return RowsFound(find_rows(self._transfers, query), query.progress.pop("holds"), query.within)
 

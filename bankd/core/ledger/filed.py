@@ -102,11 +102,13 @@ class RowsWanted:
     entries: range
     ids: tuple[str, ...]  # of transfers
     request_ids: tuple[str, ...] = ()
+    # The client has the rows of these ids already. They are wanted only if the files have reversals of them.
+    listed: frozenset[str] = frozenset()
 
 
 @attrs.frozen(eq=False)
 class RowsRead:
-    """What the files have under the wanted ids. An id that is missing here is new. There may be other rows, too."""
+    """What the files have under the wanted ids. A missing id is new, or `listed`. There may be other rows, too."""
 
     wanted: RowsWanted
     transfers: Mapping[int, FiledTransfer]  # by row

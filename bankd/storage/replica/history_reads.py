@@ -219,7 +219,8 @@ def _read_rows(files: HistoryFiles, wanted: RowsWanted) -> Work[RowsRead]:
     filed, rows, returned = wanted.filed, set[int](), dict[str, tuple[int, int]]()
 
     def note(id_: str, found: Found) -> None:
-        rows.update(found.rows)
+        if found.reversals or id_ not in wanted.listed:
+            rows.update(found.rows)
         if not wanted.entries:
             rows.update(found.reversals, found.hold_changes)
         if found.reversals:

@@ -367,9 +367,15 @@ class Transfers:
     def returned(self, tx_id: TxId, read_back: ReadBack, end: int) -> tuple[int, int]:
         """Return the sum and the number of the transfers before row `end` that returned money of this one."""
         returned, count = read_back.returned.get(tx_id, (0, 0))
+        if tx_id not in self._reversals:
+            return returned, count
         filed_rows = 0 if self.filed is None else self.filed.rows  # some may still be in memory, and count only once
-        recent = [row for row in self._reversals.get(tx_id, ()) if filed_rows <= row < end]
+        recent = [row for row in self._reversals[tx_id] if filed_rows <= row < end]
         return returned + sum([self._amounts[row - self.index.base] for row in recent]), count + len(recent)
+
+    def without_reversals_in_memory(self, tx_ids: Iterable[TxId]) -> frozenset[str]:
+        """Return those of these ids that no row in memory reverses."""
+        return frozenset([tx_id for tx_id in tx_ids if tx_id not in self._reversals])
 
     def _reversals_of(self, tx_id: TxId) -> dict[TxId, int]:
         """Return the ids and amounts of the transfers that returned money of this one, in order."""
