@@ -20,7 +20,7 @@ from bankd.client.toolkit.rows import header_of
 from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.transaction_results import Transaction
 from bankd.errors import NotATransfer, TransferNotFound
-from bankd.types import LINEARIZABLE, ReadMode
+from bankd.types import LINEARIZABLE, LegKind, ReadMode
 
 if TYPE_CHECKING:
     from bankd.client.core.columns.results import TransferResults
@@ -155,7 +155,8 @@ class BankOperations(Client, Protocol):
           InsufficientFunds: the account that was paid has too little.
           TransferNotFound: no transfer has the id `original`.
           NotATransfer: there is an `amount`, and `original` is a transaction or another kind of leg. To refund a part
-            of a payment from several accounts, use `reverse_transaction` with an `amount`.
+            of a payment from several accounts, use `reverse_transaction` with an `amount`. If it paid several accounts,
+            pass the id of one leg.
           IdConflict: `tx_id` is recorded with other fields. A call without an `amount` also raises this if `tx_id`
             belongs to a partial reversal and something is still left to pay back.
           OutcomeUnknown: no answer came, and the money may have moved. Call again with the same `tx_id`.
@@ -165,7 +166,7 @@ class BankOperations(Client, Protocol):
             first = await run(self, calls.get_transfer_status(original, LINEARIZABLE), timeout_s)
         except NotATransfer as error:
             if amount is not None:
-                raise reversals.with_advice(error, money("amount", amount)) from None
+                raise await _with_advice(self, error, money("amount", amount), left_s()) from None
             first = None
         if first is None:
             reversal = await TransactionOperations.reverse_transaction(
@@ -289,6 +290,14 @@ class BankOperations(Client, Protocol):
         made = batches.batches(columns, batch_size, self._driver.make_ids)
         answers = await send_many(self, made, timeout_s, batches.PACE)
         return results.TransferResults([batch.transfers for batch in made], answers)
+
+
+async def _with_advice(client: Client, error: NotATransfer, amount: int, timeout_s: float) -> NotATransfer:
+    """Say how to refund `amount`, if the id that `reverse` could not take belongs to a transaction."""
+    if error.metadata.get("kind") != LegKind.TRANSACTION.value:
+        return error
+    original = await run(client, calls.get_transaction(error.metadata["client_tx_id"], LINEARIZABLE), timeout_s)
+    return reversals.with_advice(error, original, amount)
 
 
 async def _rest(client: Client, original: Transfer, tx_id: TextLike | None, left_s: Callable[[], float]) -> int:

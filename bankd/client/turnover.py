@@ -156,8 +156,9 @@ class TurnoverOperations(Client, Protocol):
     ) -> Turnover:
         """Return the opening balance, the debits, the credits and the closing balance of each account in a period.
 
-        The figures agree with each account's `statement`. An opening balance is a credit, and a debit of `@opening`,
-        on the day when the account was opened.
+        The figures agree with each account's `statement` if both calls get the same `by`. Its default is "value-date"
+        here, and "time" there. An opening balance is a credit, and a debit of `@opening`, on the day when the account
+        was opened.
 
         Args:
           month: the period, as a text such as "2026-11", or as any date in that month.

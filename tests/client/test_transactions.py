@@ -135,7 +135,9 @@ def test_refusal_names_the_leg_and_the_cause_and_nothing_moves(bank, steps, kind
     error, recorded = raised.value, bank.get_transaction("t")
     assert str(error).startswith(f"leg {len(steps)} of {len(steps)}: {message}")
     assert (error.leg, error.metadata["client_tx_id"]) == (len(steps), "t")
-    assert (recorded.leg, recorded.reason.name, recorded.error.refusal) == (error.leg, error.reason, error.refusal)
+    assert (recorded.leg, recorded.reason.name, recorded.error.metadata) == (error.leg, error.reason, error.metadata)
+    if not isinstance(error, errors.CurrencyMismatch):  # Only the write says how to send it again.
+        assert recorded.error.refusal == error.refusal
     assert recorded.legs[0].reason is Reason.OTHER_LEG_REFUSED
     assert balances(bank, "a", "fees") == [1000, 0]
 
@@ -269,7 +271,7 @@ def test_part_of_a_transaction_is_never_taken_for_the_whole(bank):
         bank.reverse_transaction("t", tx_id="part")
     with pytest.raises(errors.InvalidArgument, match="one leg of the transaction t"):
         bank.reverse_transaction("t#1")
-    with pytest.raises(errors.NotATransfer, match=r"reverse_transaction\('t', amount=5\)"):
+    with pytest.raises(errors.NotATransfer, match=r"reverse\('t#1', 5\)"):
         bank.reverse("t", 5)
     assert balances(bank, "b", "fees") == [92, 3]
 

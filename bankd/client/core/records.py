@@ -5,7 +5,7 @@ from datetime import date
 from typing import Any, Final
 
 from bankd.client.core.arguments import NEVER
-from bankd.client.core.refusals import recorded_error
+from bankd.client.core.refusals import currency_cause, recorded_error
 from bankd.client.hold_results import Hold, new_hold
 from bankd.client.result_parts import NO_FIELDS, OF_WRITE, Fields, fast_maker
 from bankd.client.results import Account, Transfer, new_transfer
@@ -106,16 +106,17 @@ def transfer_of(record: TransferRecord, balance: int | None = None) -> Transfer:
     return with_refusal(row, record.reason)
 
 
-def with_refusal(recorded: Transfer, reason: Reason, legs: Sequence[Transfer] = ()) -> Transfer:
+def with_refusal(recorded: Transfer, reason: Reason, legs: Sequence[Transfer] = (), cause: str = "") -> Transfer:
     """Give a recorded row, which no caller has seen yet, the `error` that `reason` stands for."""
     if not recorded.ok:
-        object.__setattr__(recorded, "error", recorded_error(recorded, reason, legs))
+        object.__setattr__(recorded, "error", recorded_error(recorded, reason, legs, cause))
     return recorded
 
 
 def refused_write(sent: Transfer, reason: Reason, legs: Sequence[Transfer] = ()) -> Transfer:
     """Like `with_refusal`, for the result of a refused write. That result warns if it is used as a truth value."""
-    mark_as_write(with_refusal(sent, reason, legs).error)
+    cause = currency_cause(sent, {}) if reason is Reason.CURRENCY_MISMATCH else ""
+    mark_as_write(with_refusal(sent, reason, legs, cause).error)
     return sent
 
 

@@ -4,7 +4,7 @@ The messages are in the past tense, since a retry gets the recorded refusal what
 amount in them comes with its unit.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -38,10 +38,11 @@ _WITH_NEEDED: Final = (
 )
 
 
-def recorded_error(row: Transfer, reason: Reason, legs: Sequence[Transfer] = ()) -> BankError:
+def recorded_error(row: Transfer, reason: Reason, legs: Sequence[Transfer] = (), cause: str = "") -> BankError:
     """Return the error of a refused row. If its transaction has several legs, the message names the leg.
 
     `legs` are those of its transaction, if they are at hand. Only they tell what kind of chain the row is in.
+    `cause` is for a caller that knows more than the row has recorded.
     """
     chain = chain_of(row, legs) if reason is Reason.INSUFFICIENT_FUNDS else [row]
     if chain[0].to_ceiling and not chain[-1].to_ceiling:  # The whole amount was needed, whatever this target took.
@@ -67,11 +68,7 @@ def recorded_error(row: Transfer, reason: Reason, legs: Sequence[Transfer] = ())
         ids["left_over"] = str(row.left_over)
     if row.missing:
         ids["missing"] = ",".join(row.missing)
-    message = place_of(row) + _cause(row, reason)
-    if chain[0].to_ceiling:  # A waterfall has only one source.
-        message = message.replace("the sources had", f"{row.source} had", 1)
-    elif any(leg.at_most is not None for leg in chain):  # A capped source may have more than it could give.
-        message = message.replace("the sources had", "the sources could give", 1)
+    message = place_of(row) + (cause or refusal_cause(row, reason, chain))
     if row.leg:
         ids |= {"client_tx_id": row.tx_id.rpartition("#")[0], "leg": str(row.leg)}
     if row.repeated:
@@ -200,34 +197,64 @@ def _unit(row: Transfer) -> str:
     return f"(minor units of {row.currency})" if row.currency else "(minor units)"
 
 
-def _cause(row: Transfer, reason: Reason) -> str:
+def refusal_cause(row: Transfer, reason: Reason, chain: Sequence[Transfer], *, is_limited: bool = False) -> str:
+    """Say why a row was refused. `is_limited` means that a velocity limit restricts a source of its chain."""
+    if reason is Reason.INSUFFICIENT_FUNDS:
+        return _lack_of_funds(row, chain, is_limited=is_limited)
     either = f"{row.source} or {row.target}" if row.target else row.source
     unit = _unit(row)
     return _cause_in_money(row, reason, either, unit) or _other_cause(row, reason, either, unit)
 
 
+def currency_cause(row: Transfer, currencies: Mapping[str, str]) -> str:
+    """Say how to correct a write that got CURRENCY_MISMATCH. `currencies` has the codes of the known accounts."""
+    codes = set(currencies.values())
+    facts = " and ".join(f"{account} has {code or 'the default currency'}" for account, code in currencies.items())
+    if len(codes) > 1:
+        advice = f"{facts}: send an exchange with a leg in each currency"
+    elif not codes:  # The accounts of a batch are not read.
+        advice = "pass the code of both accounts as currency="
+    elif len(currencies) == 1:  # A tenant may read only its own account.
+        advice = f"{facts}: pass the code of both accounts as currency="
+    else:
+        advice = f'pass currency="{code}"' if (code := codes.pop()) else "leave out currency="
+    named = f"the currency {row.currency}" if row.currency else "the default currency"
+    new_id = "use a new id; only this refused payment needs one"
+    return f"{row.source} or {row.target} did not have {named} ({advice}, and {new_id})"
+
+
+def _lack_of_funds(row: Transfer, chain: Sequence[Transfer], *, is_limited: bool) -> str:
+    """Explain INSUFFICIENT_FUNDS."""
+    needed, unit = _needed(row), _unit(row)
+    if not row.continues or chain[0].to_ceiling:  # A waterfall has only one source.
+        who_had = f"{row.source} had"
+    elif is_limited or any(leg.at_most is not None for leg in chain):  # The sources may have had more than that.
+        who_had = "the sources could give"
+    else:
+        who_had = "the sources had"
+    if row.available is None:  # A tenant gets no figures of other accounts.
+        return f"{who_had} less than the {needed} needed {unit}"
+    if row.to_ceiling:
+        return f"{row.source} had {row.available}, {_needed_words(row, Reason.INSUFFICIENT_FUNDS)}"
+    if row.at_most is not None:
+        return f"{row.available} could be paid in all, with a cap of {row.at_most} here, {needed} needed {unit}"
+    if row.continues:
+        return f"{who_had} {row.available} in all, {needed} needed, {needed - row.available} missing {unit}"
+    if row.beyond or row.kind is LegKind.EXTEND:
+        return f"{who_had} {row.available} available, {needed} needed beyond what was held {unit}"
+    if row.kind is LegKind.HOLD:
+        return f"{who_had} {row.available} that no other hold had reserved, {needed} needed {unit}"
+    return f"{who_had} {row.available}, {row.amount} needed {unit}"
+
+
 def _cause_in_money(row: Transfer, reason: Reason, either: str, unit: str) -> str | None:
-    """Explain a refusal by a bound, a velocity limit, a reversal or a hold. Return None for any other reason."""
-    source, target, needed = row.source, row.target, _needed(row)
+    """Explain a refusal by a ceiling, a velocity limit, a reversal or a hold. Return None for any other reason."""
+    target, needed = row.target, _needed(row)
     match reason:
         case Reason.CEILING_EXCEEDED if row.left_over:
             return f"the targets could take {row.available} in all, {needed} offered, {row.left_over} left over {unit}"
-        case Reason.INSUFFICIENT_FUNDS if row.available is None:  # A tenant gets no figures of other accounts.
-            return f"{'the sources' if row.continues else source} had less than the {needed} needed {unit}"
-        case Reason.INSUFFICIENT_FUNDS if row.to_ceiling:
-            return f"{source} had {row.available}, {_needed_words(row, reason)}"
-        case Reason.INSUFFICIENT_FUNDS if row.at_most is not None:
-            return f"{row.available} could be paid in all, with a cap of {row.at_most} here, {needed} needed {unit}"
-        case Reason.INSUFFICIENT_FUNDS if row.continues and row.available is not None:
-            return f"the sources had {row.available} in all, {needed} needed, {needed - row.available} missing {unit}"
         case Reason.CEILING_EXCEEDED if row.available is None:
             return f"{target} had no room for {needed} below its ceiling {unit}"
-        case Reason.INSUFFICIENT_FUNDS if row.beyond or row.kind is LegKind.EXTEND:
-            return f"{source} had {row.available} available, {needed} needed beyond what was held {unit}"
-        case Reason.INSUFFICIENT_FUNDS if row.kind is LegKind.HOLD:
-            return f"{source} had {row.available} that no other hold had reserved, {needed} needed {unit}"
-        case Reason.INSUFFICIENT_FUNDS:
-            return f"{source} had {row.available}, {row.amount} needed {unit}"
         case Reason.INVALID_REVERSAL if not row.available:
             return (
                 f"nothing of transfer {row.reverses} could be reversed (all was returned, it had the limit of "

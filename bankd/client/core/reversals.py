@@ -19,6 +19,7 @@ from bankd.base.text.times import rfc3339
 from bankd.client.core.refusals import id_conflict, nothing_to_reverse, repeat_note
 from bankd.client.results import Transfer
 from bankd.client.toolkit.rows import hidden_waterfall_note, is_one_waterfall
+from bankd.client.toolkit.totals import is_charge
 from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.validation import refuse
 from bankd.errors import BankError, Code, IdConflict, InvalidArgument, InvalidReversal, NotATransfer, Refusal
@@ -71,7 +72,7 @@ def parts(original: Transaction, sent: Transaction | None, amount: int) -> list[
     """
     paid = _paid(original.legs)
     if not is_one_waterfall(original.legs):
-        advice = "refund an amount of one leg with reverse"
+        advice = _refund_advice(original, amount)
         check_one_target(original.tx_id, paid.values(), advice + hidden_waterfall_note(paid.values()))
     if sent is not None:
         is_reversal = all(leg.reverses in paid for leg in sent.legs)
@@ -116,13 +117,24 @@ def with_limit(original: Transfer, refused: Transfer, error: BankError) -> BankE
     return InvalidReversal(attrs.evolve(error.refusal, message=message, metadata=metadata))
 
 
-def with_advice(error: NotATransfer, amount: int) -> NotATransfer:
-    """Name the call that refunds `amount`, if the id that `reverse` could not take belongs to a transaction."""
-    if error.metadata.get("kind") != LegKind.TRANSACTION.value:
-        return error
-    tx_id = error.metadata["client_tx_id"]
-    message = f"{tx_id} has several legs (to refund a part, call reverse_transaction({tx_id!r}, amount={amount}))"
+def with_advice(error: NotATransfer, original: Transaction, amount: int) -> NotATransfer:
+    """Name the call that refunds `amount` of a transaction, whose id `reverse` could not take."""
+    message = f"{original.tx_id} has several legs ({_refund_advice(original, amount)})"
     return NotATransfer(attrs.evolve(error.refusal, message=message))
+
+
+def _refund_advice(original: Transaction, amount: int) -> str:
+    """Say how to refund a part of a transaction. A call is advised only if enough is left for it."""
+    paid = _paid(original.legs).values()
+    left = {leg.tx_id: leg.amount - leg.reversed for leg in original.legs if is_charge(leg)}
+    if not left or amount > sum(left.values()):
+        return f"only {sum(left.values())} of them is left to refund, in minor units"
+    can_be_shared = is_one_waterfall(original.legs) or len({leg.target for leg in paid}) == 1
+    if can_be_shared and all(map(is_charge, paid)):
+        return f"to refund a part, call reverse_transaction({original.tx_id!r}, amount={amount})"
+    largest = max(filter(is_charge, original.legs), key=lambda leg: left[leg.tx_id])
+    call = f"reverse({largest.tx_id!r}, {min(amount, left[largest.tx_id])})"
+    return f"refund each leg by its own id: {call} takes money back from {largest.target}"
 
 
 def _paid(rows: Sequence[Transfer]) -> dict[str, Transfer]:

@@ -1,7 +1,8 @@
 """Add to the error of a refused write what the ledger does not record (K65).
 
-That is which account or limit stood in the way, how much the targets of a waterfall would have taken, and how far a
-source was below its floor. The client reads the accounts for that. If a read fails, the error stays as it is.
+That is which account or limit stood in the way, which currency the accounts have, how much the targets of a waterfall
+would have taken, and how far a source was below its floor. The client reads the accounts for that. If a read fails, the
+error stays as it is.
 """
 
 from collections import Counter
@@ -16,11 +17,13 @@ from bankd.client.core.records import mark_as_write
 from bankd.client.core.refusals import (
     as_plain_payment,
     chain_of,
+    currency_cause,
     limit_cause,
     limit_metadata,
     may_be_in_chain,
     place_of,
     recorded_error,
+    refusal_cause,
     repeat_note,
 )
 from bankd.client.operations import Client, countdown
@@ -48,7 +51,7 @@ async def explain(
 
     A dry run passes the log index of its state as `applied`, because the log does not have its result.
     """
-    if done.reason not in (*_BY_STATE, *_BY_AMOUNT) or left_s <= 0:
+    if done.reason not in (*_BY_STATE, *_BY_AMOUNT, Reason.CURRENCY_MISMATCH) or left_s <= 0:
         return
     legs, leg = (done.legs, done.legs[done.leg - 1]) if isinstance(done, Transaction) else ((done,), done)
     chain = chain_of(leg, legs)
@@ -58,6 +61,8 @@ async def explain(
     with suppress(BankError):
         if done.reason in _BY_STATE:
             await _name_account(reader, done)
+        elif done.reason is Reason.CURRENCY_MISMATCH:
+            await _name_currency(reader, done)
         elif done.reason is Reason.VELOCITY_EXCEEDED:
             if is_waterfall and not leg.up_to:
                 await _correct_use(reader, done, chain)
@@ -86,6 +91,14 @@ async def _name_account(reader: PastAccounts, done: Transfer | Transaction) -> N
             return
 
 
+async def _name_currency(reader: PastAccounts, done: Transfer | Transaction) -> None:
+    """Say which currency to pass. The currency of an account never changes."""
+    leg = reader.leg
+    accounts = [await reader.current(name) for name in (leg.source, leg.target)]
+    currencies = {account.account: account.currency for account in accounts if account is not None}
+    _restate(done, place_of(leg) + currency_cause(leg, currencies), {})
+
+
 async def _name_limit(
     reader: PastAccounts, done: Transfer | Transaction, chain: Sequence[Transfer], limited: Container[str] | None
 ) -> None:
@@ -105,9 +118,8 @@ async def _name_limit(
         if use is not None and allowance(use) < min(funds, caps[name]):
             payment = as_plain_payment(attrs.evolve(leg, source=name), leg.asked)
             note = f"when the client looked afterwards, a velocity limit held money back: {limit_cause(payment, use)}"
-            # The message of a recorded row says "had", also in exports. These sources have more than they could give.
-            said = _said(done).replace("the sources had", "the sources could give", 1)
-            _restate(done, f"{said}; {note}", limit_metadata(payment, use))
+            cause = refusal_cause(leg, Reason.INSUFFICIENT_FUNDS, chain, is_limited=True)
+            _restate(done, f"{place_of(leg)}{cause}; {note}", limit_metadata(payment, use))
             return
 
 

@@ -30,20 +30,24 @@ class PastAccounts:
     _earlier: Sequence[Transfer]  # the legs before its chain; no read shows their effect, which the refusal undid
     _applied: int
     _left_s: Callable[[], float]
-    _found: dict[str, Account] = attrs.field(factory=dict, init=False)
+    _accounts: dict[str, Account] = attrs.field(factory=dict, init=False)
 
     async def unchanged(self, name: str) -> Account | None:
         """Return the account as it is now, if the caller may read it and its settings are those of the refusal."""
         if any(one.source == name and one.settings and not one.target for one in self._earlier):
             return None
-        if name not in self._found:
+        account = await self.current(name)
+        return account if account is not None and account.updated_index < self.leg.index else None
+
+    async def current(self, name: str) -> Account | None:
+        """Return the account as it is now, if the caller may read it."""
+        if name not in self._accounts:
             call = calls.get_account(name, AtLeast(LogIndex(self._applied)))
             try:
-                self._found[name] = await run(self._client, call, self._left_s())
+                self._accounts[name] = await run(self._client, call, self._left_s())
             except NotAllowed:
                 return None
-        found = self._found[name]
-        return found if found.updated_index < self.leg.index else None
+        return self._accounts[name]
 
     async def balance_then(self, account: Account) -> int | None:
         """Return the balance that the leg's chain began with, or None if that or the holds of then are not known."""

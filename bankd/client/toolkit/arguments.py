@@ -44,6 +44,10 @@ def whole(name: str, value: object, unit: str = "") -> int:
 
 def money(name: str, value: object) -> int:
     """Return an amount or a balance as a plain int. Raises TypeError."""
+    if type(value) is int:
+        return value
+    if type(value).__name__ == "Decimal":  # Programs without one start faster if `decimal` is not imported.
+        raise TypeError(f"{name} must be an int of minor units, not Decimal (convert it with bankd.money.to_minor)")
     return whole(name, value, " of minor units")
 
 

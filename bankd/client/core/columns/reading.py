@@ -10,7 +10,7 @@ from collections.abc import Callable, KeysView, Mapping, Sequence, ValuesView
 from datetime import datetime, time
 from typing import Any, Final
 
-from bankd.client.toolkit.arguments import day, money, text
+from bankd.client.toolkit.arguments import day, text, whole
 from bankd.core.columns import OPTIONAL, STORED
 from bankd.core.ledger.commands import SubmitTransfers
 from bankd.core.ledger.validation import COLUMNS_UNEQUAL, refuse
@@ -142,7 +142,7 @@ def _is_missing(value: object) -> bool:
 
 def _amount(place: str, value: object) -> int:
     try:
-        return money(place, value)
+        return whole(place, value, " of minor units")
     except TypeError as error:
         is_inexact = hasattr(value, "as_integer_ratio") and not isinstance(value, bool)
         raise TypeError(f"{error}{_INEXACT if is_inexact else ''}") from None

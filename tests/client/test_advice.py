@@ -1,0 +1,56 @@
+"""The call that an error advises must work."""
+
+import re
+from decimal import Decimal
+
+import pytest
+
+from bankd import errors
+from bankd.client import NO_FLOOR, TransferRequest, legs
+
+
+@pytest.fixture
+def shop(bank):
+    bank.add_currency("JPY", exponent=0)
+    bank.submit([legs.open(name, floor=NO_FLOOR) for name in ("ann", "gift", "shop", "fees")])
+    bank.submit([legs.open(name, floor=NO_FLOOR, currency="JPY") for name in ("yen", "desk")])
+    return bank
+
+
+@pytest.mark.parametrize(
+    ("second_leg", "amount", "call"),
+    [
+        (("ann", "fees"), 10_00, "reverse('order#1', 1000)"),
+        (("ann", "fees"), 29_50, "reverse('order#1', 2900)"),
+        (("gift", "shop"), 10_00, "reverse_transaction('order', amount=1000)"),
+    ],
+)
+def test_advice_for_a_partial_refund_works(shop, second_leg, amount, call):
+    shop.submit([legs.transfer("ann", "shop", 29_00), legs.transfer(*second_leg, 1_00)], tx_id="order")
+    with pytest.raises(errors.NotATransfer, match="only 3000 of them is left"):
+        shop.reverse("order", 30_01)
+    with pytest.raises(errors.NotATransfer, match=re.escape(call)):
+        shop.reverse("order", amount)
+    assert eval(f"shop.{call}").ok
+
+
+@pytest.mark.parametrize(
+    ("accounts", "currency", "advice"),
+    [
+        (("yen", "desk"), "", 'pass currency="JPY"'),
+        (("ann", "shop"), "JPY", "leave out currency="),
+        (("ann", "yen"), "", "ann has the default currency and yen has JPY"),
+    ],
+)
+def test_currency_mismatch_says_what_to_pass(shop, accounts, currency, advice):
+    with pytest.raises(errors.CurrencyMismatch, match=f"{advice}.* new id; only this refused payment"):
+        shop.transfer(*accounts, 1, currency=currency)
+    [refused] = shop.transfer_many([TransferRequest(*accounts, 1, currency=currency)])
+    assert "as currency=, and use a new id; only this refused payment" in str(refused.error)
+
+
+def test_error_for_a_decimal_names_the_conversion(shop):
+    with pytest.raises(TypeError, match="to_minor"):
+        shop.transfer("ann", "shop", Decimal("1.50"))
+    with pytest.raises(TypeError, match="to_minor"):
+        shop.transfer_many([TransferRequest("ann", "shop", Decimal("1.50"))])
