@@ -93,7 +93,7 @@ def test_an_extra_works_with_its_oldest_versions(python, extra):
         needs("minio")
     installed = uv(ROOT, "pip", "freeze", "--python", python)
     for requirement in EXTRAS[extra]:
-        name, bound = re.match(r"([\w-]+)>=([\d.]+)", requirement).groups()
+        name, bound = re.match(r"([\w-]+)(?:\[\w+\])?>=([\d.]+)", requirement).groups()
         assert re.search(rf"(?im)^{name}=={re.escape(bound)}(\.0)*$", installed), f"{requirement}:\n{installed}"
     printed = run(ROOT, python, "-m", "pytest", "-q", "-p", "no:cacheprovider", *TRIALS[extra])
     assert "skipped" not in printed, printed
