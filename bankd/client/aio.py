@@ -5,7 +5,7 @@ are in progress travel together, in one request. The core makes the decisions (c
 I/O (drivers/aio_driver.py). Most methods are defined in the modules `*_operations`.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from types import TracebackType
 from typing import Self
 
@@ -31,6 +31,7 @@ from bankd.client.toolkit.options import (
     LocalNode,
     parse_url,
 )
+from bankd.client.toolkit.tokens import hidden, hide_token_in
 from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.turnover import TurnoverOperations
 from bankd.types import LINEARIZABLE, ReadMode
@@ -61,12 +62,13 @@ class BankClient:
         ca: FilePath | None = None,
         certificate: FilePath | None = None,
         key: FilePath | None = None,
-        token: str = "",
+        token: str | Callable[[], str] = "",
         environment: Environment = SYSTEM,
         local_node: LocalNode | None = None,
         id_prefix: str = "",
     ) -> None:
         """Check the arguments, without connecting. Raises ValueError for one that is invalid."""
+        token = hidden(token)
         options = ClientOptions(
             endpoints, cluster, timeout_s, retry, read, max_in_flight, ca, certificate, key, token, local_node,
             id_prefix=id_prefix,
@@ -86,6 +88,7 @@ class BankClient:
         Raises:
           ValueError: the URL or one of its settings is invalid.
         """
+        hide_token_in(overrides)
         return cls(**parse_url(url, **overrides))
 
     async def __aenter__(self) -> Self:

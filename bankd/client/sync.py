@@ -29,6 +29,7 @@ from bankd.client.toolkit.options import (
     LocalNode,
     parse_url,
 )
+from bankd.client.toolkit.tokens import hidden, hide_token_in
 from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.turnover import TurnoverOperations
 from bankd.status import SnapshotTaken
@@ -66,6 +67,9 @@ class SyncBankClient:
       key: a PEM file with the private key of that certificate.
       token: a token that says who the client is. It is sent only over TLS, or to this machine. A new write with this
         token in an id or a text raises `InvalidArgument`, because the history would keep it forever.
+        To replace the token while the program runs, pass a function that returns it. The client calls the function for
+        each new connection, and once more when a node refuses the token. It must return quickly, and must not be async.
+        If it raises, the call raises `NotAllowed` with the reason `TOKEN_UNUSABLE`.
       local_node: a node in this process. `bankd.embedded` passes it.
       id_prefix: a prefix of at most 64 bytes for every id that the client makes. Set it if the caller's rights allow
         only ids with this prefix. An id that you give is sent as it is.
@@ -83,11 +87,12 @@ class SyncBankClient:
         ca: FilePath | None = None,
         certificate: FilePath | None = None,
         key: FilePath | None = None,
-        token: str = "",
+        token: str | Callable[[], str] = "",
         local_node: LocalNode | None = None,
         id_prefix: str = "",
     ) -> None:
         """Check the arguments, without connecting. Raises ValueError for one that is invalid."""
+        token = hidden(token)
         options = ClientOptions(
             endpoints, cluster, timeout_s, retry, read, max_in_flight, ca, certificate, key, token, local_node,
             id_prefix=id_prefix,
@@ -107,6 +112,7 @@ class SyncBankClient:
         Raises:
           ValueError: the URL or one of its settings is invalid.
         """
+        hide_token_in(overrides)
         return cls(**parse_url(url, **overrides))
 
     def __enter__(self) -> Self:
@@ -120,6 +126,8 @@ class SyncBankClient:
 
     def close(self) -> None:
         """Close the connections, once no other thread is in a call.
+
+        A signal handler may call this. The call that it interrupts then ends, a write perhaps with `OutcomeUnknown`.
 
         Closing a closed client does nothing. A `with` block opens it again.
         """

@@ -19,6 +19,7 @@ from bankd.client.drivers.clocks import time_of_day_ns
 from bankd.client.retry import RetryPolicy
 from bankd.client.sync import SyncBankClient
 from bankd.client.toolkit.options import TIMEOUT_S, FilePath
+from bankd.client.toolkit.tokens import hide_token_in
 from bankd.embedded.folder_name import MEMORY, folder_of
 from bankd.embedded.sync import SyncEmbeddedBank
 from bankd.errors import CannotEmbed
@@ -51,7 +52,7 @@ class Options(TypedDict, total=False):
     ca: FilePath | None
     certificate: FilePath | None
     key: FilePath | None
-    token: str
+    token: str | Callable[[], str]
     id_prefix: str
 
 
@@ -114,6 +115,7 @@ def open_bank(
       ArchiveUnreachable: the bank is empty, and the store does not say whether it holds one.
       NodeError: the bank cannot start for another reason, which the message explains.
     """
+    hide_token_in(options)
     _check_backup(where, backup, backup_interval_s)
     if is_url(where, listen, settings):
         return SyncBankClient.from_url(os.fspath(where), **options)
@@ -137,6 +139,7 @@ def open_bank_async(
     Open the client with `async with`, or call its `open` method. The arguments and errors are those of `open_bank`.
     After this function returns, disk I/O never blocks the event loop.
     """
+    hide_token_in(options)
     from bankd.client.aio import BankClient  # Imported here, so a blocking program loads no anyio or asyncio.
     from bankd.embedded.aio import EmbeddedBank
 

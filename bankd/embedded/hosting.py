@@ -18,6 +18,7 @@ from bankd.base.system.file_errors import explain
 from bankd.base.system.os_files import lock_file, open_directory
 from bankd.base.system.os_process import user_id, user_name
 from bankd.base.system.os_sockets import HAS_UNIX_SOCKETS
+from bankd.base.system.signal_errors import SuppressOwn
 from bankd.base.text.shell import shell_word
 from bankd.embedded import forks
 from bankd.embedded.acknowledged import Acknowledged
@@ -51,9 +52,10 @@ class KnownBank:
         self._opened = ExitStack()
         weakref.finalize(self, self._opened.close)  # A program may drop its client without `close`.
         try:
-            if (descriptor := open_directory(folder / WAL)) is not None:
-                self._opened.callback(os.close, descriptor)
+            descriptor = open_directory(folder / WAL)
             self._log = os.stat(folder / WAL if descriptor is None else descriptor)
+            if descriptor is not None:
+                self._opened.callback(_close_unless_reused, descriptor, self._log)
         except OSError as error:
             raise DataDirUnusable(f"{folder / WAL} cannot be opened: {explain(error)}") from error
 
@@ -155,6 +157,13 @@ def is_claimed(folder: Path) -> bool:
         except BlockingIOError:
             return True
     return False
+
+
+def _close_unless_reused(descriptor: int, opened: os.stat_result) -> None:
+    """Close a descriptor that forked children keep. A daemon may have closed it, and given its number to a file."""
+    with SuppressOwn(OSError):
+        if os.path.samestat(os.fstat(descriptor), opened):
+            os.close(descriptor)
 
 
 def pid_in(path: Path) -> str:

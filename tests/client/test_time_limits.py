@@ -19,13 +19,14 @@ from bankd.client.core.transfers import TransferBatch, columns_of
 from bankd.client.drivers import name_lookup, sockets, sync_driver
 from bankd.client.drivers.environment import SYSTEM
 from bankd.client.drivers.sockets import Sockets
-from bankd.client.toolkit.options import ClientOptions
+from bankd.client.toolkit.options import ClientOptions, split_address
 from bankd.errors import BankError, DeadlineExceeded
 from bankd.types import TransferStatus
 from bankd.wire.frames import FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import Hello, PeerRole, encode_hello
 from bankd.wire.methods import Method
-from tests.client.fake_server import FakeServer, Hold
+from tests.client.every_client import every_client
+from tests.client.fake_server import FakeServer, Hang, Hold
 from tests.client.table import good_answer
 
 MOMENT_S = 0.05
@@ -107,6 +108,28 @@ def test_every_address_of_a_name_is_tried_within_one_try(server, name_server, un
     with SyncBankClient("bank.example", retry=RetryPolicy(tries_max=1)) as client:
         assert client.get_balance("a").balance == 1000
     assert name_server.asked == 1
+
+
+@pytest.mark.faults
+@every_client
+async def test_addresses_of_a_name_are_tried_until_one_says_hello(connect, server, name_server):
+    with socket.create_server(("127.0.0.1", 0)) as frozen, FakeServer(cluster="other") as foreign:
+        name_server.places[:0] = [frozen.getsockname(), split_address(foreign.address)]
+        name_server.answers.set()
+        async with connect("bank.example", cluster="main", timeout_s=30) as client:
+            assert (await client.get_balance("a")).balance == 1000
+    assert name_server.asked == 1
+
+
+def test_blocking_client_sends_nothing_to_a_node_that_has_been_silent_since_its_last_call(server, monkeypatch):
+    with SyncBankClient(server.address, retry=RetryPolicy(tries_max=1), timeout_s=60) as client:
+        client.get_balance("a")
+        server.script(Hang())
+        while len(server.requests) < 2:
+            with pytest.raises(DeadlineExceeded):
+                client.get_balance("a", timeout_s=MOMENT_S)
+        monkeypatch.setattr(sockets, "real_monotonic", lambda: time.monotonic() + SILENCE_S_MAX)
+        assert client.transfer("a", "b", 1).ok
 
 
 def test_time_that_rows_take_to_be_drawn_is_not_that_of_their_requests(server, monkeypatch):

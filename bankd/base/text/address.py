@@ -9,7 +9,7 @@ Whether a host exists is not asked here.
 """
 
 import re
-from ipaddress import IPv4Address, IPv6Address, ip_address
+from ipaddress import AddressValueError, IPv4Address, IPv6Address
 from typing import Final
 
 _LABEL: Final = r"[A-Za-z0-9_][A-Za-z0-9_-]{0,62}"
@@ -83,8 +83,10 @@ def overlap(one: str, other: str) -> bool:
 
 def _listening_ip(host: str) -> IPv4Address | IPv6Address | None:
     try:
-        return ip_address("127.0.0.1" if host.lower().removesuffix(".") == "localhost" else host)
-    except ValueError:
+        if ":" in host:
+            return IPv6Address(host)
+        return IPv4Address("127.0.0.1" if host.lower().removesuffix(".") == "localhost" else host)
+    except AddressValueError:
         return None
 
 
@@ -92,7 +94,7 @@ def _ipv6(text: str) -> str | None:
     address, percent, zone = text.partition("%")
     try:
         IPv6Address(address)
-    except ValueError:
+    except AddressValueError:
         return None
     return text if not percent or _ZONE.fullmatch(zone) else None
 

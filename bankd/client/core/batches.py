@@ -11,6 +11,7 @@ from typing import Any, ClassVar, Final, NamedTuple, Protocol, Self, TypeVar
 import attrs
 
 from bankd.client.core.pending import ClientCall, Pending
+from bankd.client.toolkit.tokens import Token
 from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.errors import BankError, InvalidArgument, Refusal
 from bankd.wire.methods import Method
@@ -69,8 +70,8 @@ class BatchRow(Pending[T]):
         """Return a call for only this row, if it is certainly valid. Otherwise it must go through `batch`."""
         raise NotImplementedError
 
-    def contains(self, text: str) -> bool:
-        """Return whether one of its ids or texts contains this text."""
+    def contains(self, token: Token) -> bool:
+        """Return whether one of its ids or texts contains the token."""
         raise NotImplementedError
 
 

@@ -60,6 +60,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 CANCELLED: Final = Refusal(Code.CANCELLED, "CANCELLED", "the caller stopped waiting")  # recorded in the span
+_LEADERLESS: Final = ("NO_LEADER", "NOT_LEADER")
 
 
 class ClientCore:
@@ -79,6 +80,7 @@ class ClientCore:
         self._backoff = Backoff(options.retry, random_bytes)
         self._spans = _make_spans()
         self._connector = Connector(options, self._backoff, known, traced=self._spans is not None)
+        self._outages = options.outages
         self._local_node = options.local_node
         self._shared_folder = options.shared_folder
         self._coalescer = Coalescer()
@@ -152,9 +154,12 @@ class ClientCore:
         no span, and no feature that the node lacks. The driver takes the call's number from `next_call_id`. It calls
         `sent` unless the next bytes that arrive are the answer.
         """
+        if self._outages.silences:
+            self._connector.leave_if_reported_silent()
         connection = self._connector.current
         if (
             connection is None
+            or self._outages.is_ongoing
             or self._in_flight
             or self._has_cancelled
             or (call.features and (call.for_node is not None or call.features not in connection.features))
@@ -175,6 +180,7 @@ class ClientCore:
         """Take over a call that the driver itself sent at the time `now`. From here on it is like any other."""
         pending: Pending[T] = Pending(call.idempotency_key, deadline, admitted=True)
         self.wake_at = min(self.wake_at, deadline, now + PING_AFTER_S)
+        self._connector.timeout_s = deadline - now
         connection.sent(Request(call, (pending,), deadline), call_id, now)
         self._in_flight += 1  # comes last, because an interrupt may come in any of the calls above
         return pending
@@ -258,10 +264,8 @@ class ClientCore:
         self._expire(now)
         for connection in list(self._connector.connections):
             if connection.silent(now):
-                who = "the DNS server" if connection.is_resolving else "the node"
-                failure = self._no_answer(connection, f"{who} did not answer")
-                if not self._connector.keep_late(connection, failure):
-                    self._connection_lost(connection, failure, now)
+                self._handle_silence(connection, now)
+        self._connector.end_head_start()
         self._ensure_connection(now)
         self._dispatch(now)
         self._admit_waiting(now)
@@ -278,7 +282,7 @@ class ClientCore:
     def bytes_to_send(self, connection: Connection, now: float) -> bytes:
         """Return everything to write to `connection` now, including the transfers that have gathered so far."""
         if self._has_cancelled:
-            self._drop_abandoned()
+            self._drop_abandoned(now)
         while self._coalescer.rows and self._coalescer.ready and connection is self._connector.current:
             request, refused = self._coalescer.take()
             for row, refusal in refused:
@@ -302,6 +306,9 @@ class ClientCore:
             elif item.call.traced:
                 pending.span = self._spans.begin(item.call.method)
         self.wake_at = min(self.wake_at, pending.deadline)
+        self._connector.timeout_s = pending.deadline - now
+        if self._outages.silences:
+            self._connector.leave_if_reported_silent()
         if self._in_flight >= self._flight_max:
             self._backlog.append(item)
         else:
@@ -415,13 +422,16 @@ class ClientCore:
         self._remove(connection, call_id, request)
         if not self._connector.is_proven:
             self._connector.answered()
+        self._outages.end(connection.address, request.call.method)
 
     def _refused(self, connection: Connection, call_id: int, refusal: Refusal, now: float) -> None:
         request = connection.calls.get(call_id)
         if request is None:
             return
         can_succeed = request.refuse_try(refusal)
-        if (rows_max := rows_after(refusal, request)) is not None:
+        if self._connector.may_renew_token(refusal) and not request.has_renewed_token:
+            self._renew_token(connection, call_id, now)
+        elif (rows_max := rows_after(refusal, request)) is not None:
             self._remove(connection, call_id, request)
             for part in self._coalescer.split(request, rows_max):
                 self._enqueue(part, now, delay_s=refusal.retry_after_ms / 1000)
@@ -436,6 +446,19 @@ class ClientCore:
         else:
             self._fail(request, final_error(refusal))
             self._remove(connection, call_id, request)
+            if can_succeed:
+                self._note_outage(request, refusal)
+            else:  # A response such as "no such account" shows that the bank works.
+                self._outages.end(connection.address, request.call.method)
+
+    def _renew_token(self, connection: Connection, call_id: int, now: float) -> None:
+        """Send a call again on a new connection, because only a Hello can carry a new token."""
+        request = connection.calls.pop(call_id)
+        request.has_renewed_token = True
+        self._connector.drain(connection)
+        self._connector.close_if_drained(connection)
+        self._enqueue(request, now, delay_s=0.0)
+        self._ensure_connection(now)
 
     # Connections
 
@@ -446,6 +469,14 @@ class ClientCore:
         if not self._connector.ensure_connection(now):
             self._give_up_waiting()
         self.wake_at = min((self.wake_at, *self._connection_times(now)))
+
+    def _handle_silence(self, connection: Connection, now: float) -> None:
+        who = "the DNS server" if connection.is_resolving else "the node"
+        failure = self._no_answer(connection, f"{who} did not answer")
+        if connection.state is not ConnectionState.OPENING:
+            self._outages.found_silent(connection.address, connection.silences_before, failure.message)
+        if not self._connector.keep_late(connection, failure):
+            self._connection_lost(connection, failure, now)
 
     def _no_answer(self, connection: Connection, why: str) -> Refusal:
         """Return the refusal for a connection that ended or is silent. A shared folder knows more about the cause."""
@@ -465,7 +496,7 @@ class ClientCore:
     def _connection_lost(self, connection: Connection, failure: Refusal, now: float) -> None:
         """Try the requests of a lost connection elsewhere."""
         if self._has_cancelled:
-            self._drop_abandoned()
+            self._drop_abandoned(now)
         for request in self._connector.connection_lost(connection, failure):
             if not request.is_sent:  # nothing of it was sent, so this does not count as a try
                 self._enqueue(request, now, delay_s=0.0)
@@ -494,14 +525,22 @@ class ClientCore:
                     error = with_cause(
                         error, self._shared_folder.explain_silence(), self._connector.current is not None
                     )
+                self._note_outage(request, error.refusal)
                 self._finish(pending, error)
-        self._drop_abandoned()
+        self._drop_abandoned(now)
+
+    def _note_outage(self, request: Request | None, refusal: Refusal) -> None:
+        """Report an outage if a call ends because no node could be reached, or because the nodes have no leader."""
+        if refusal.reason in _LEADERLESS and request is not None:
+            self._outages.begin(refusal.message, request.call.method)
+        elif refusal.code is Code.UNAVAILABLE and self._connection_failure() is not None:
+            self._outages.begin(refusal.message)
 
     def _connection_failure(self) -> Refusal | None:
         """Return why there is no connection, or None if there is one."""
         return self._connector.failure if self._connector.current is None else None
 
-    def _drop_abandoned(self) -> None:
+    def _drop_abandoned(self, now: float) -> None:
         self._has_cancelled = False
         self._coalescer.rows = [row for row in self._coalescer.rows if not row.done]
         self._backlog = deque(item for item in self._backlog if any(True for _ in _callers(item)))
@@ -511,7 +550,7 @@ class ClientCore:
         for connection in list(self._connector.connections):
             for call_id, request in list(connection.calls.items()):
                 if request.abandoned:
-                    connection.cancel(call_id)
+                    connection.cancel(call_id, now)
                     self._request_ended(request)
             self._connector.close_if_drained(connection)
 

@@ -3,9 +3,11 @@
 Rules
 - An answer belongs only to the call whose number it carries. A client never uses a number twice, so the answer to a
   call that was cancelled or moved to another node is dropped.
-- A node must show signs of life only while calls are in progress. After PING_AFTER_S of silence it is pinged, and after
+- A node must show signs of life while calls are in progress. After PING_AFTER_S of silence it is pinged, and after
   SILENCE_S_MAX the connection is given up. So a node that vanished, through a pulled cable or a stopped machine, does
   not hold calls until their deadlines.
+- Silence belongs to the connection. If a call times out or is cancelled, the node is pinged and the count goes on.
+  Otherwise a program whose calls are shorter than SILENCE_S_MAX would never leave a silent node.
 - Received bytes are a sign of life only when they complete a frame. Otherwise a damaged length could swallow answers
   and pongs for as many bytes as it announces.
 - Progress in sending is a sign of life, too, because a full socket takes more only when the other side has acknowledged
@@ -34,6 +36,7 @@ if TYPE_CHECKING:
 CONNECT_S_MAX: Final = 1.0  # to connect and get the Hello; after that the next endpoint is tried
 GREETING_S_MAX: Final = 5.0  # for the Hello of a node that is busy, while other endpoints are tried
 OPENING_CHECK_S: Final = 0.25  # the wait is counted in these steps, so a stall of this process costs only one
+HEAD_START_CHECKS: Final = 4  # a head start is counted in this many steps, for the same reason
 PING_AFTER_S: Final = 0.75
 SILENCE_S_MAX: Final = 2.0  # well under the default timeout: a second node can still answer
 DEADLINE_MS_MAX: Final = 2**32 - 1
@@ -57,11 +60,18 @@ class ConnectionState(Enum):
 class Connection:
     """A connection to `address` that was opened at the time `opened_at`.
 
-    Without `tls` it speaks plain text. With `traced` it sends the traces of calls, if the node supports them.
+    Without `tls` it speaks plain text. With `traced` it sends the traces of calls, if the node supports them. It has
+    `head_start_s` seconds to get the node's Hello before the next node is tried, too.
     """
 
     def __init__(
-        self, address: str, opened_at: float, tls: "TlsSession | None" = None, *, traced: bool = False
+        self,
+        address: str,
+        opened_at: float,
+        tls: "TlsSession | None" = None,
+        *,
+        traced: bool = False,
+        head_start_s: float = CONNECT_S_MAX,
     ) -> None:
         self.address = address
         self.state = ConnectionState.OPENING
@@ -71,15 +81,19 @@ class Connection:
         self.calls: dict[int, Request] = {}
         self.is_resolving = False  # set by the driver while it looks up the host's name
         self.has_more_addresses = False  # set by the driver while it tries one of several addresses of the host
+        self.resumes_lookup = False  # the driver must try the host's next address, and not look it up again
+        self.silences_before = 0  # how often the client had found this node silent when it opened the connection
         self._sent_hello = False
-        self.is_late = False  # its Hello is late, so other endpoints are tried meanwhile
+        self.is_late = False  # its Hello has not come within CONNECT_S_MAX, and is still awaited
+        self._head_start_s = head_start_s
         self._sends_traces = traced
         self._tls = tls
         self._decoder = FrameDecoder(FRAME_BYTES_MAX)
         self._output: list[bytes] = []
         self._unsent: dict[int, Request] = {}  # those of `calls` that `take_output` has not taken yet
         self._quiet_since = opened_at
-        self._quiet_checks = 0  # how many steps of OPENING_CHECK_S have passed while it is opening
+        self._quiet_checks = 0  # how many steps have passed while it is opening
+        self._quiet_s = 0.0  # the sum of these steps
         self._pinged_at: float | None = None
 
     @property
@@ -94,7 +108,15 @@ class Connection:
     @property
     def is_quiet(self) -> bool:
         """Whether it has no frame to send, no answer to wait for, and no part of a received frame."""
-        return not (self.calls or self._output or self._decoder.pending_bytes)
+        return not (self.calls or self._output or self._decoder.pending_bytes) and self._pinged_at is None
+
+    @property
+    def has_used_head_start(self) -> bool:
+        return self._quiet_checks >= HEAD_START_CHECKS
+
+    @property
+    def _opening_step_s(self) -> float:
+        return OPENING_CHECK_S if self.has_used_head_start else self._head_start_s / HEAD_START_CHECKS
 
     @property
     def has_alert(self) -> bool:
@@ -123,13 +145,11 @@ class Connection:
     def next_check(self) -> float | None:
         """The time at which to call `silent` again, or None while nothing is expected."""
         if self.state is ConnectionState.OPENING:
-            return self._quiet_since + OPENING_CHECK_S
-        if not self.calls:
-            return None
+            return self._quiet_since + self._opening_step_s
         if self._pinged_at is None:
-            return self._quiet_since + PING_AFTER_S
+            return self._quiet_since + PING_AFTER_S if self.calls else None
         # The wait is counted from the ping, so the node gets its time to answer even if this process was stalled.
-        return self._pinged_at + SILENCE_S_MAX - PING_AFTER_S
+        return max(self._quiet_since, self._pinged_at - PING_AFTER_S) + SILENCE_S_MAX
 
     def resolved(self, now: float) -> None:
         """Record that the host's name was looked up. The time to connect starts now."""
@@ -139,7 +159,7 @@ class Connection:
     def progressed(self, now: float) -> None:
         """Record a sign of life other than a frame, such as a full socket that took more bytes."""
         self._quiet_since = now
-        self._quiet_checks = 0
+        self._quiet_checks, self._quiet_s = 0, 0.0
         self._pinged_at = None
 
     def send_hello(self, hello: Hello) -> None:
@@ -150,20 +170,27 @@ class Connection:
     def send(self, request: Request, call_id: int, now: float) -> None:
         """Queue a call for `take_output`."""
         assert self.state is ConnectionState.READY, f"a call for a connection that is {self.state.name}"
-        if not self.calls:
-            self._quiet_since, self._pinged_at = now, None
+        if not self.calls and self._pinged_at is None:
+            self._quiet_since = now
         self.calls[call_id] = self._unsent[call_id] = request
 
     def sent(self, request: Request, call_id: int, now: float) -> None:
-        """Record a call that the driver itself sent at the time `now`."""
+        """Record a call that the driver itself sent at the time `now`, when the connection was quiet."""
         request.begin_try()
-        self._quiet_since, self._pinged_at = now, None
+        self._quiet_since = now
         self.calls[call_id] = request
 
-    def cancel(self, call_id: int) -> None:
+    def cancel(self, call_id: int, now: float) -> None:
         """Forget a call whose caller stopped waiting. If it was sent already, ask the node to cancel it."""
         if self.calls.pop(call_id, None) is not None and self._unsent.pop(call_id, None) is None:
             self._output.append(encode_frame(FrameKind.CANCEL, Method.NONE, call_id))
+            self._ping(now)  # A node does not respond to a CANCEL, so its silence would prove nothing.
+
+    def _ping(self, now: float) -> None:
+        """Ask the node for a sign of life, unless it owes one already."""
+        if self._pinged_at is None:
+            self._pinged_at = now
+            self._output.append(encode_frame(FrameKind.PING, Method.NONE, 0))
 
     def close(self) -> None:
         """Mark the connection as closed and forget its calls, which may now go to another node."""
@@ -238,10 +265,10 @@ class Connection:
             return False
         if self.state is ConnectionState.OPENING:
             self._quiet_since = now
+            self._quiet_s += self._opening_step_s
             self._quiet_checks += 1
-            return self._quiet_checks * OPENING_CHECK_S >= (GREETING_S_MAX if self.is_late else CONNECT_S_MAX)
+            return self._quiet_s >= (GREETING_S_MAX if self.is_late else CONNECT_S_MAX)
         if self._pinged_at is not None:
             return True
-        self._pinged_at = now
-        self._output.append(encode_frame(FrameKind.PING, Method.NONE, 0))
+        self._ping(now)
         return False

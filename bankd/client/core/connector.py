@@ -11,7 +11,10 @@ Rules
 - A node that accepts a connection and is late with its Hello may be busy, perhaps with the connections of many other
   clients. So the client tries the next node and keeps waiting for this one, too, and uses the first that sends a Hello.
   Reconnecting again and again would take the time that the nodes need for their handshakes.
-- When every known node has failed, the next round begins after a backoff.
+- With a short timeout, the next node is tried earlier. Otherwise a new client whose first node is frozen would spend
+  its whole call there.
+- When every known node has failed, the next round begins after a backoff. It leaves out the nodes that are late.
+- Each connection asks for the token again. If a function supplies it, one refusal is not held against the node.
 - The client stays with the cluster whose node answers first. It refuses a cluster with another id, and that cluster
   refuses the client. So a client never resends its writes to a cluster that was restored from a backup, even if the
   name is the same.
@@ -31,17 +34,20 @@ import attrs
 
 from bankd import __version__
 from bankd.base.text.address import is_loopback
-from bankd.client.core.connection import Connection, ConnectionState
+from bankd.client.core.connection import CONNECT_S_MAX, Connection, ConnectionState
 from bankd.client.core.endpoints import Endpoints
 from bankd.client.core.pending import Request
 from bankd.client.retry import Backoff
 from bankd.client.toolkit.options import ClientOptions
-from bankd.errors import Code, HandshakeRefused, Refusal
+from bankd.client.toolkit.tokens import TOKEN_UNUSABLE
+from bankd.errors import Code, HandshakeRefused, NotAllowed, Refusal
 from bankd.types import ClusterId, LogIndex
 from bankd.wire.frames import Frame
 from bankd.wire.hello import Hello, PeerRole, check_hello
 
 LEADER_SOUGHT_EVERY_S: Final = 5.0
+HEAD_START_SHARE: Final = 0.25  # of a call's timeout; two frozen nodes then leave half of it
+HEAD_START_S_MIN: Final = 0.04
 
 
 @attrs.frozen
@@ -75,7 +81,6 @@ class KnownCluster:
             cluster=options.cluster or "",
             cluster_id=options.cluster_id,
             software=f"bank-cluster {__version__}",
-            credentials=options.token.encode(),
         )
         self.members = Members((), LogIndex(0))
         self._first_answers: list[Hello] = []  # Several may come at once. `append` is atomic, so it picks the first.
@@ -110,7 +115,12 @@ class Connector:
         self.is_proven = False  # a node has answered a call since the last connection was opened or lost
         self.failure: Refusal | None = None  # why the last connection failed; None once a node has answered
         self.retry_at = -inf  # no connection is opened before this time
+        self.timeout_s = options.timeout_s  # of the latest call
         self._endpoints = Endpoints(options.endpoints)
+        self._partly_tried: set[str] = set()  # names of which some addresses have failed since the last Hello
+        self._outages = options.outages
+        self._token = options.token
+        self._has_renewed_token = False  # after a refusal, in this round
         self._shared_folder = options.shared_folder
         self._follow_leader = options.follow_leader and options.shared_folder is None
         self._credentials = options.credentials
@@ -140,20 +150,44 @@ class Connector:
             self._endpoints.failed(address)
             address = self._endpoints.choose()
         if address is None:
-            return any(connection.is_late for connection in self.connections) or self._round_failed(now)
-        tls = None if self._credentials is None else self._credentials.dial(self._known.hello.cluster)
-        self._opening = Connection(address, now, tls, traced=self._traced)
-        self.connections.append(self._opening)
-        self.actions.append(OpenConnection(self._opening))
-        self.is_proven = False
+            return self._round_failed(now)
+        if not self._fetch_token():
+            return False
+        self._open(address, now)
         return True
 
+    def _open(self, address: str, now: float) -> None:
+        tls = None if self._credentials is None else self._credentials.dial(self._known.hello.cluster)
+        head_start_s = min(max(self.timeout_s * HEAD_START_SHARE, HEAD_START_S_MIN), CONNECT_S_MAX)
+        connection = Connection(address, now, tls, traced=self._traced, head_start_s=head_start_s)
+        connection.resumes_lookup = address in self._partly_tried
+        connection.silences_before = self._outages.silences.get(address, 0)
+        self._opening = connection
+        self.connections.append(connection)
+        self.actions.append(OpenConnection(connection))
+        self.is_proven = False
+
     def _may_know_token(self, address: str) -> bool:
-        return not self._known.hello.credentials or self._credentials is not None or is_loopback(address)
+        return not self._token or self._credentials is not None or is_loopback(address)
+
+    def _fetch_token(self) -> bool:
+        """Get the token for a new connection. If the program's function fails, set `failure` and return False."""
+        try:
+            self._token()
+        except NotAllowed as error:
+            self.failure = error.refusal
+            return False
+        if self.failure is not None and self.failure.reason == TOKEN_UNUSABLE:
+            self.failure = None
+        return True
+
+    def may_renew_token(self, refusal: Refusal) -> bool:
+        """Return whether a node has refused the token, and the program's function may have a newer one."""
+        return refusal.code is Code.UNAUTHENTICATED and self._token.is_renewable
 
     def connected(self, connection: Connection) -> None:
         if connection.state is not ConnectionState.CLOSED:
-            connection.send_hello(self._known.hello)
+            connection.send_hello(attrs.evolve(self._known.hello, credentials=self._token.text.encode()))
 
     def hello_received(self, connection: Connection, frame: Frame, now: float) -> None:
         """Make the connection the current one, or leave it for the leader that the Hello names.
@@ -171,6 +205,8 @@ class Connector:
             self.close(other)
         self._opening, self.current = None, connection
         self._failed_rounds = 0
+        self._has_renewed_token = False
+        self._partly_tried.clear()
         self.update_members(theirs)
         if self._follow_leader:
             elsewhere = theirs.leader_address and theirs.leader_id != theirs.node_id
@@ -182,14 +218,34 @@ class Connector:
 
         Return False if no Hello can be expected any more, or if the retry policy allows no second try.
         """
-        if connection is not self._opening or not connection.may_be_greeted or not self._backoff.allows(1):
+        is_first_delay = connection.state is ConnectionState.OPENING and not connection.is_late
+        if not (is_first_delay and connection.may_be_greeted and self._backoff.allows(1)):
             return False
         connection.is_late = True
-        self._opening = None
-        self.is_proven = False
-        self._endpoints.failed(connection.address)
         self.failure = self.failure or failure
         return True
+
+    def end_head_start(self) -> None:
+        """Allow the next node to be tried, too, if the connection that is being opened has used its head start."""
+        connection = self._opening
+        if connection is not None and connection.has_used_head_start and not connection.is_resolving:
+            self._move_on(connection)
+            self._opening = None
+
+    def _move_on(self, connection: Connection, *, excused: bool = False) -> None:
+        """Let the next connection go to another node, or to the next address of the same name."""
+        if connection is self._opening and connection.has_more_addresses:
+            self._partly_tried.add(connection.address)
+            self._endpoints.postpone(connection.address)
+        else:
+            self._endpoints.failed(connection.address, excused=excused)
+
+    def leave_if_reported_silent(self) -> None:
+        """Leave the current node if another connection of the client has found it silent."""
+        connection = self.current
+        if connection is not None and self._outages.silences.get(connection.address, 0) > connection.silences_before:
+            self._endpoints.failed(connection.address, excused=True)
+            self.drain(connection)
 
     def update_members(self, theirs: Hello) -> None:
         """Learn the members from a Hello. A node sends another Hello when they change."""
@@ -250,11 +306,13 @@ class Connector:
         if connection.state is ConnectionState.CLOSED:
             return []
         self.is_proven = False
-        if connection.state is not ConnectionState.DRAINING:
+        if self.may_renew_token(failure) and not self._has_renewed_token:
+            self._has_renewed_token = True
+            self._endpoints.postpone(connection.address)
+        elif connection.state is not ConnectionState.DRAINING:
             # Only one idle loss between two answers is excused, so a node that keeps hanging up counts as failed.
             idle = connection.is_idle and self.failure is None
-            untried = connection.is_resolving or connection.has_more_addresses
-            self._endpoints.failed(connection.address, excused=idle or untried)
+            self._move_on(connection, excused=idle or connection.is_resolving)
             # Keep a refusal, which explains more than later failures do, unless a former host of a shared folder sent
             # it.
             if self.failure is None or self.failure.retryable or self._shared_folder is not None:
@@ -277,8 +335,16 @@ class Connector:
         refused = self.failure is not None and not self.failure.retryable
         if not refused and self._endpoints.retry_excused():
             return self.ensure_connection(now)
+        late = {connection.address for connection in self.connections if connection.state is ConnectionState.OPENING}
+        if late and (
+            refused or late.issuperset(self.known_addresses) or not self._backoff.allows(self._failed_rounds + 1)
+        ):
+            return True
+        if self.failure is not None and not refused and not late and self._shared_folder is None:
+            self._outages.begin(self.failure.message)  # In a shared folder, this is how the host usually changes.
         self._failed_rounds += 1
-        self._endpoints.begin_round()
+        self._has_renewed_token = False
+        self._endpoints.begin_round(without=late)
         wait_s = 0.0 if self.failure is None else self.failure.retry_after_ms / 1000
         self.retry_at = now + self._backoff.delay_s(self._failed_rounds, at_least_s=wait_s)
         return self._backoff.allows(self._failed_rounds) and not refused

@@ -6,15 +6,16 @@ Rules
   node forwards calls.
 - A node that failed is tried again only after every other known node was tried. This is called a round. After a round
   without success, the connector waits.
-- A failure is excused if it says nothing about the node: an idle connection ended, the host's name is still being
-  looked up, or the host has further addresses. An excused node is tried again at the end of the round.
+- A failure is excused if it says nothing about the node: an idle connection ended, or the host's name is still being
+  looked up. An excused node is tried again at the end of the round.
+- A name with several addresses has failed only when its last address has.
 - Nodes report the members. The list of the newest configuration replaces earlier ones, so removed members are dropped.
 - The seeds, which are the addresses given at the start, are never dropped. A seed of a former member is tried last.
 
 This module is pure: the time is an argument.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from bankd.types import LogIndex
@@ -90,6 +91,14 @@ class Endpoints:
         self._failed.add(address)
         if excused:
             self._excused.add(address)
+        self._move_past(address)
+
+    def postpone(self, address: str) -> None:
+        """Try this node again in this round, after the others: with its next address, or with a new token."""
+        self._failed.discard(address)
+        self._move_past(address)
+
+    def _move_past(self, address: str) -> None:
         if address in self._known:
             self._cursor = self._known.index(address) + 1
 
@@ -99,9 +108,9 @@ class Endpoints:
         self._failed -= excused
         return bool(excused)
 
-    def begin_round(self) -> None:
-        """Allow every node to be tried again."""
-        self._failed.clear()
+    def begin_round(self, without: Iterable[str] = ()) -> None:
+        """Allow every node to be tried again, except for those in `without`."""
+        self._failed = set(without)
         self._excused.clear()
 
     def answered(self) -> None:

@@ -87,6 +87,7 @@ class Request(RetryState):
     deadline: float
     # Builds the call again without the callers that are done.
     rebuild: Callable[[], tuple[Sequence[AnyPending], ClientCall[Any]]] | None = None
+    has_renewed_token: bool = False  # a node has refused its token, and it was sent again with a new one
     passed_over: tuple[str, ...] = ()  # addresses of nodes that lack `call.features`
 
     @property

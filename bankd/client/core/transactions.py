@@ -21,6 +21,7 @@ from bankd.client.result_parts import open_class
 from bankd.client.results import Transfer, TransferRequest
 from bankd.client.toolkit.argument_types import IntLike, TextLike
 from bankd.client.toolkit.arguments import text, whole
+from bankd.client.toolkit.tokens import Token
 from bankd.client.transaction_results import Transaction, TransactionRequest, new_transaction
 from bankd.core.columns import NO_VALUES
 from bankd.core.ledger import commands
@@ -72,8 +73,8 @@ class TransactionRow(BatchRow[Transaction]):
         index, time_ns, exponents = committed
         return [_result(self.transaction, TransactionDone(_OK, LogIndex(index), TimeNs(time_ns)), exponents)]
 
-    def contains(self, text: str) -> bool:
-        return text.encode() in self.body
+    def contains(self, token: Token) -> bool:
+        return token.text.encode() in self.body
 
 
 @attrs.frozen

@@ -16,6 +16,7 @@ from bankd.client.core.refusals import id_conflict, malformed
 from bankd.client.results import Transfer, new_transfer
 from bankd.client.toolkit.argument_types import IntLike
 from bankd.client.toolkit.arguments import whole
+from bankd.client.toolkit.tokens import Token
 from bankd.core.columns import BY_NAME, NO_VALUES, OPTIONAL, REQUIRED, Values, needed_version, to_columns
 from bankd.core.ledger.commands import RowDetail, SubmitTransfers, TransfersDone
 from bankd.core.ledger.validation import SYSTEM_PREFIX, rows_well_formed, validate_transfers, values_well_formed
@@ -76,10 +77,10 @@ class TransferRow(BatchRow[Transfer]):
             return ClientCall(Method.SUBMIT_TRANSFERS, body, partial(_decode_lone, self), write=True, features=features)
         return None
 
-    def contains(self, text: str) -> bool:
-        if text in self.idempotency_key or text in self.source or text in self.target:
+    def contains(self, token: Token) -> bool:
+        if token.text in self.idempotency_key or token.text in self.source or token.text in self.target:
             return True
-        return bool(self.optional) and any(text in str(value) for value in self.optional.values())
+        return bool(self.optional) and any(token.text in str(value) for value in self.optional.values())
 
 
 @attrs.frozen

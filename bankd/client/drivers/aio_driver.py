@@ -56,6 +56,10 @@ ALERT_S_MAX: Final = 0.2  # to send the last bytes of a connection
 _FAILED: Final = "the client has failed (this is a fault of bank-cluster or of the given environment: please report it)"
 _BROKEN: Final = (OSError, anyio.BrokenResourceError, anyio.ClosedResourceError, anyio.EndOfStream)
 
+# A forked child keeps the tasks of its parent alive. If they were collected, they would close their sockets by numbers
+# that the child may have reused, and take them out of the selector that it shares with the parent.
+_inherited: Final[list[object]] = []
+
 
 class _Channel:
     """The state that the tasks of one connection share."""
@@ -122,6 +126,8 @@ class AioDriver:
             raise RuntimeError(
                 "the client is open already: open it once, and share it between the tasks of its event loop"
             )
+        if self._process not in (0, getpid()):
+            _inherited.append((self._loop, self._host, self._task_group, self._channels))
         options = attrs.evolve(self._options, cluster_id=self._core.cluster_id)
         self._core = ClientCore(options, random_bytes=self._environment.random_bytes)
         self._channels = {}
@@ -357,6 +363,7 @@ class AioDriver:
                     begun.set()
                     await self._run_timers(loop)
         except Exception as error:  # a bug: the next caller gets it
+            self._options.token.clear_frames(error)
             self._fault = error
         finally:
             if not self._core.closed and self._fault is None:
@@ -415,15 +422,13 @@ class AioDriver:
             return await (SocketStream if is_tcp else UNIXSocketStream).from_socket(local)
         if self._environment.connect is not connect_tcp:  # a program's own way to connect gets the name of the host
             return await self._environment.connect(*split_address(connection.address))
-        lookup = look_up(self._lookups, connection.address)
+        lookup = look_up(self._lookups, connection)
         if lookup.signal is not None:
             connection.is_resolving = True
             await loop.wait_readable(lookup.signal)
             lookup.close_signal()
             connection.resolved(loop.now())
-        stream = await connect_to_first(lookup)
-        self._lookups.pop(connection.address, None)  # next time it is looked up again: the host may have moved
-        return stream
+        return await connect_to_first(lookup, connection)
 
     async def _read_and_write(self, channel: _Channel, transport: Transport, loop: Loop) -> None:
         try:

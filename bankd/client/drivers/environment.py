@@ -14,6 +14,7 @@ import anyio
 import attrs
 from anyio.abc import ByteStream, SocketAttribute
 
+from bankd.client.core.connection import Connection
 from bankd.client.drivers.name_lookup import NameLookup
 
 ADDRESS_S_MAX: Final = 0.25  # to connect to one address while there are others (RFC 8305, 8)
@@ -39,10 +40,10 @@ async def connect_tcp(host: str, port: int) -> ByteStream:
     return stream
 
 
-async def connect_to_first(lookup: NameLookup) -> ByteStream:
+async def connect_to_first(lookup: NameLookup, connection: Connection) -> ByteStream:
     """Connect to the first address that answers. The later ones stay in `lookup`. Raises OSError or ValueError."""
     while lookup.addresses:
-        _family, (host, port, *rest) = lookup.addresses.pop(0)
+        _family, (host, port, *rest) = lookup.take_address(connection)
         if rest and rest[1]:
             host = f"{host}%{rest[1]}"  # an IPv6 address that is valid on one interface only
         with anyio.move_on_after(ADDRESS_S_MAX if lookup.addresses else inf):

@@ -7,6 +7,9 @@ from socket import AI_NUMERICHOST, SOCK_STREAM, gaierror, getaddrinfo, socket, s
 from threading import Thread
 from typing import Any
 
+from bankd.base.system.inherited import close_in_children
+from bankd.base.system.signal_errors import raise_if_from_signal_handler
+from bankd.client.core.connection import Connection
 from bankd.client.toolkit.options import split_address
 
 SocketAddress = tuple[int, tuple[Any, ...]]  # an address family, and what a socket of it connects to
@@ -25,20 +28,28 @@ class NameLookup:
         self.addresses: list[SocketAddress] = []
         self.error: Exception = OSError("the name has no address")
         self.signal: socket | None = None
+        self.is_begun = False  # an address was tried
         host, port = split_address(address)
         try:
             self.addresses = _addresses(host, port, AI_NUMERICHOST)
         except gaierror:
-            self.signal, theirs = socketpair()
+            self.signal, theirs = map(close_in_children, socketpair())
             self.signal.setblocking(False)
             Thread(target=self._look_up, args=(host, port, theirs), daemon=True).start()
         except ValueError as error:
+            raise_if_from_signal_handler(error)
             self.error = error
 
     @property
     def is_used_up(self) -> bool:
         """Whether no address is left to try, and none will come."""
         return self.signal is None and not self.addresses
+
+    def take_address(self, connection: Connection) -> SocketAddress:
+        """Return the next address for this connection to try."""
+        self.is_begun = True
+        connection.has_more_addresses = len(self.addresses) > 1
+        return self.addresses.pop(0)
 
     def close_signal(self) -> None:
         if self.signal is not None:
@@ -54,11 +65,14 @@ class NameLookup:
             done.send(b".")  # the driver would not notice a close while a forked child holds a copy
 
 
-def look_up(lookups: dict[str, NameLookup], address: str) -> NameLookup:
-    """Return the client's look-up of this address. Start a new one if there is none, or if it is used up."""
-    lookup = lookups.get(address)
-    if lookup is None or lookup.is_used_up:
-        lookup = lookups[address] = NameLookup(address)
+def look_up(lookups: dict[str, NameLookup], connection: Connection) -> NameLookup:
+    """Return the look-up for a new connection.
+
+    The addresses of one look-up are tried until a node says Hello. Then the name is looked up again, since it may move.
+    """
+    lookup = lookups.get(connection.address)
+    if lookup is None or lookup.is_used_up or (lookup.is_begun and not connection.resumes_lookup):
+        lookup = lookups[connection.address] = NameLookup(connection.address)
     return lookup
 
 

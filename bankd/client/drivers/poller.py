@@ -7,11 +7,11 @@ kqueue are avoided because their state is in the kernel, so that a parent and it
 import select
 import time
 from collections.abc import Callable
-from contextlib import suppress
 from math import ceil
 from socket import socket
 from typing import Final
 
+from bankd.base.system.signal_errors import SuppressOwn
 from bankd.client.drivers.clocks import real_monotonic
 
 React = Callable[[], object]
@@ -27,8 +27,7 @@ class Poller:
 
     def __init__(self) -> None:
         self._poll = select.poll()
-        self._reactions: dict[int, tuple[int, React]] = {}  # and the events that are waited for
-        self._is_waiting = False
+        self._reactions: dict[int, React] = {}
 
     def __contains__(self, sock: socket) -> bool:
         return sock.fileno() in self._reactions
@@ -36,37 +35,23 @@ class Poller:
     def watch(self, sock: socket, react: React, *, read: bool = True, write: bool = False) -> None:
         """Call `react` whenever the socket is ready. This replaces an earlier `watch` of the same socket."""
         events = (select.POLLIN if read else 0) | (select.POLLOUT if write else 0)
-        self._reactions[sock.fileno()] = events, react
+        self._reactions[sock.fileno()] = react
         self._poll.register(sock, events)
 
     def forget(self, sock: socket) -> None:
         """Stop watching the socket, if it is watched. Call this before you close it."""
         if sock in self:
-            with suppress(KeyError):  # an interrupt came before it was registered
+            with SuppressOwn(KeyError):  # an interrupt came before it was registered
                 self._poll.unregister(sock)
             del self._reactions[sock.fileno()]
 
     def wait(self, seconds: float) -> bool:
         """Wait up to `seconds`, and call the functions of the sockets that are ready. Return whether there were any."""
-        wait_ms = ceil(seconds * 1000)
-        if self._is_waiting:  # a signal handler makes a call during a wait, and a poll object allows only one
-            ready = self._copy().poll(wait_ms)
-        else:
-            try:
-                self._is_waiting = True
-                ready = self._poll.poll(wait_ms)
-            finally:
-                self._is_waiting = False
+        ready = self._poll.poll(ceil(seconds * 1000))
         for number, _events in ready:
             if number in self._reactions:  # otherwise an earlier reaction has closed it
-                self._reactions[number][1]()
+                self._reactions[number]()
         return bool(ready)
-
-    def _copy(self) -> "select.poll":
-        copy = select.poll()
-        for number, (events, _react) in self._reactions.items():
-            copy.register(number, events)
-        return copy
 
 
 class SelectPoller(Poller):

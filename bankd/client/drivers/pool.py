@@ -5,15 +5,20 @@ are made only when calls overlap. If all are in use, threads wait in the order o
 
 An interrupt such as Ctrl-C can come between any two steps. So a `Turn` names its sockets before their lock is tried,
 and the caller releases that lock whether it was acquired or not.
+
+A signal handler may make a call at any moment, too. The `Sockets` of the interrupted call are then half way through a
+step, so the handler gets others, even beyond the limit: it cannot wait for the call that it interrupts.
 """
 
 import threading  # Its names are looked up late, because gevent may replace them after this import.
 from collections import deque
-from contextlib import suppress
+from collections.abc import Iterable
+from itertools import count
 from typing import Final
 
 import attrs
 
+from bankd.base.system.signal_errors import SuppressOwn
 from bankd.client.core.call_errors import lock_timeout
 from bankd.client.core.connector import KnownCluster
 from bankd.client.drivers.clocks import real_monotonic
@@ -29,8 +34,9 @@ RETRY_S: Final = 0.25
 class Turn:
     """The sockets that one call holds, or is about to try."""
 
-    __slots__ = ("sockets",)
     sockets: Sockets
+    is_borrowed = False  # An outer call of this thread holds their lock, and has lent them.
+    lock: "threading.RLock | None" = None  # the lock to release
 
 
 class Pool:
@@ -56,48 +62,60 @@ class Pool:
         return Pool(attrs.evolve(self._options, cluster_id=self.known.cluster_id))
 
     def acquire(self, turn: Turn, give_up_at: float) -> None:
-        """Lock sockets for a call. The caller must release the lock of `turn.sockets`, and then call `wake_next`.
+        """Lock sockets for a call. The caller must release `turn.lock`, and then call `end_turn`.
 
         Raises:
           DeadlineExceeded: other threads were using all connections until `give_up_at`.
         """
-        if (self._waiting and not self._is_in_call()) or not self._try(turn):
+        if not self._waiting and self._try(turn, self._numbers):
+            return
+        if any(map(_is_held_by_this_thread, list(self._members.values()))):
+            self._try(turn, count())
+        else:
             self._wait(turn, give_up_at)
 
-    def wake_next(self) -> None:
+    def end_turn(self, turn: Turn) -> None:
+        """Pass the sockets on, or close them if the client was closed in the middle of their call."""
+        if turn.is_borrowed:
+            turn.sockets.is_lent = True
+        elif self.is_closed and turn.lock is not None and turn.sockets.is_closing:
+            _close(turn.sockets)
+        if self._waiting:
+            self._wake_next()
+
+    def _wake_next(self) -> None:
         """Let the thread that has waited longest try again."""
         if self._waiting:
-            with suppress(IndexError, RuntimeError):  # It has just left, or is awake already.
+            with SuppressOwn(IndexError, RuntimeError):  # It has just left, or is awake already.
                 self._waiting[0].release()
 
     def close(self) -> None:
         """Close each connection once its call has ended."""
         self.is_closed = True
         for sockets in list(self._members.values()):
-            with sockets.lock:
-                sockets.close()
-            self.wake_next()
+            _close(sockets)
+            self._wake_next()
 
-    def close_inherited(self) -> None:
+    def forget_inherited(self) -> None:
         for sockets in self._members.values():
-            sockets.close_inherited()
+            sockets.forget_inherited()
 
-    def _is_in_call(self) -> bool:
-        """Whether this thread holds sockets already. If so, it must not queue behind threads that wait for them."""
-        return any(sockets.lock._is_owned() for sockets in list(self._members.values()))  # type: ignore[attr-defined]
-
-    def _try(self, turn: Turn) -> bool:
-        for number in self._numbers:
-            turn.sockets = self._members.get(number) or self._add(number)
-            if turn.sockets.lock.acquire(blocking=False):
+    def _try(self, turn: Turn, numbers: Iterable[int]) -> bool:
+        for number in numbers:
+            sockets = self._members.get(number) or self._add(number)
+            if not _is_held_by_this_thread(sockets):
+                turn.sockets, turn.lock = sockets, sockets.lock
+                if sockets.lock.acquire(blocking=False):
+                    return True
+            elif sockets.is_lent:
+                turn.sockets, turn.is_borrowed, sockets.is_lent = sockets, True, False
                 return True
         return False
 
     def _add(self, number: int) -> Sockets:
         sockets = self._members.setdefault(number, Sockets(self._options, self.known))  # Another thread may be first.
         if self.is_closed:  # `close` may not have seen them.
-            with sockets.lock:
-                sockets.close()
+            _close(sockets)
         return sockets
 
     def _wait(self, turn: Turn, give_up_at: float) -> None:
@@ -106,11 +124,23 @@ class Pool:
         try:
             self._waiting.append(signal)
             may_try = self._waiting[0] is signal
-            while not (may_try and self._try(turn)):
+            while not (may_try and self._try(turn, self._numbers)):
                 if (left_s := give_up_at - real_monotonic()) <= 0.0:
                     raise lock_timeout(len(self._numbers))
                 signal.acquire(timeout=min(left_s, RETRY_S))
                 may_try = True
         finally:
             self._waiting.remove(signal)
-            self.wake_next()  # More connections may be free.
+            self._wake_next()  # More connections may be free.
+
+
+def _is_held_by_this_thread(sockets: Sockets) -> bool:
+    return sockets.lock._is_owned()  # type: ignore[attr-defined, no-any-return]
+
+
+def _close(sockets: Sockets) -> None:
+    if _is_held_by_this_thread(sockets):
+        sockets.close_soon()
+    else:
+        with sockets.lock:
+            sockets.close()

@@ -1,22 +1,25 @@
 """Own the sockets for one call of a blocking client at a time, and connect them to a core.
 
 Only the wait for the poller blocks, and it ends when the core's next timer is due. So the timeout of a call also covers
-looking up a name and trying several addresses. If an address does not answer, its connection is given up, and the next
-try begins with the following address.
+looking up a name and trying several addresses. If no Hello comes from an address, the next connection goes to the
+following one.
 
-The caller holds `lock`, so only one thread is here at a time. Other threads have other `Sockets` (pool.py).
+The caller holds `lock`, so only one thread is here at a time. Other threads have other `Sockets` (pool.py), and so has
+a signal handler that interrupts a call. Only `close_soon` may be called in the middle of another method.
 """
 
 import threading  # Its names are looked up late, because eventlet may replace them after this import.
 from collections.abc import Iterable
-from contextlib import suppress
 from functools import partial
+from math import inf
 from os import strerror, urandom
-from socket import IPPROTO_TCP, SHUT_RDWR, SO_ERROR, SOCK_STREAM, SOL_SOCKET, TCP_NODELAY, socket
+from socket import IPPROTO_TCP, SHUT_RD, SHUT_RDWR, SO_ERROR, SOCK_STREAM, SOL_SOCKET, TCP_NODELAY, socket
 from typing import Any, Final, TypeVar
 
 import attrs
 
+from bankd.base.system.inherited import close_in_children
+from bankd.base.system.signal_errors import SuppressOwn, is_from_signal_handler, raise_if_from_signal_handler
 from bankd.client.core.call_errors import describe, outcome_unknown
 from bankd.client.core.client import ClientCore
 from bankd.client.core.connection import PING_AFTER_S, Connection, encode_call
@@ -55,11 +58,13 @@ class Sockets:
 
     def __init__(self, options: ClientOptions, known: KnownCluster | None = None) -> None:
         self.core = ClientCore(options, random_bytes=urandom, known=known)
-        self.lock = threading.RLock()  # reentrant, because the iterator given to transfer_many may make calls
+        self.lock = threading.RLock()  # This kind of lock knows which thread holds it.
+        self.is_lent = False  # The holder runs the iterator given to transfer_many, which may make calls here.
+        self.is_closing = False
         self._options = options
         self._sockets: dict[Connection, socket] = {}
         self._unsent: dict[Connection, memoryview] = {}  # has an entry for each connected socket
-        self._opening: Connection | None = None  # the core opens one at a time
+        self._resolving: Connection | None = None  # the core waits for one look-up at a time
         self._lookups: dict[str, NameLookup] = {}  # by address; a try continues with what the last one left
         self._poller = new_poller()
         self._lone: _LoneCall | None = None  # while it waits for its answer
@@ -75,12 +80,21 @@ class Sockets:
                 lookup.close_signal()
         self._lookups.clear()
 
-    def close_inherited(self) -> None:
-        """Close our copies of the parent's sockets. Nothing is sent or shut down, so its connections stay open."""
-        for inherited in self._sockets.values():
-            inherited.close()
-        for lookup in self._lookups.values():
-            lookup.close_signal()
+    def close_soon(self) -> None:
+        """Make the interrupted call of this thread end at its next `flush`. It can still read what has arrived."""
+        self.is_closing = True
+        for sock in list(self._sockets.values()):
+            with SuppressOwn(OSError):  # it is not connected
+                sock.shutdown(SHUT_RD)  # This wakes the poller.
+
+    def forget_inherited(self) -> None:
+        """Let go of the parent's sockets without closing their numbers, which the child may have reused.
+
+        They are closed already, unless a server written in C has forked without telling Python.
+        """
+        for inherited in [*self._sockets.values(), *(lookup.signal for lookup in self._lookups.values())]:
+            if inherited is not None:
+                inherited.detach()
 
     # Calls
 
@@ -89,8 +103,7 @@ class Sockets:
 
         Most calls are alone on an established connection, and the next bytes that arrive are their answer. The core has
         nothing to decide for such a call, so it is sent and read here, which saves much of its processor time. It is
-        handed over to the core as soon as anything else happens: an error, silence, another frame, a full socket, or a
-        call from a signal handler.
+        handed over to the core as soon as anything else happens: an error, silence, another frame, or a full socket.
         """
         pending: Pending[T] | None = None
         lone: _LoneCall | None = None
@@ -124,8 +137,9 @@ class Sockets:
             is_answered = True
             return pending.take()
         except BaseException as error:
-            if is_answered and isinstance(error, BankError):
+            if is_answered and isinstance(error, BankError) and not is_from_signal_handler(error):
                 raise
+            self._options.token.clear_frames(error)
             self._hand_over()
             if lone is not None:
                 pending = lone.pending
@@ -147,10 +161,13 @@ class Sockets:
         return self.core.submit(call, now + timeout_s, now)
 
     def _take_in(self) -> None:
-        """Read what has arrived since the last call, so that nothing is sent on a connection that has ended."""
+        """Read what has arrived since the last call, so that nothing is sent on a closed or silent connection."""
         if self._lone is not None:
             self._hand_over()
         while self._sockets and self._poller.wait(0.0):
+            self.flush()
+        if self.core.wake_at < inf and not self.core.has_callers and (now := real_monotonic()) >= self.core.wake_at:
+            self.core.handle_timers(now)
             self.flush()
 
     async def wait(self, pending: Pending[T]) -> None:
@@ -179,6 +196,8 @@ class Sockets:
     def flush(self) -> None:
         """Write and connect until there is nothing left to do but wait."""
         while True:
+            if self.is_closing:
+                self.core.close()
             for connection, left_over in list(self._unsent.items()):
                 if left_over or self.core.has_output(connection):
                     self._write(connection)
@@ -187,10 +206,10 @@ class Sockets:
             if not actions:
                 return
             for action in actions:
-                if isinstance(action, OpenConnection):
-                    self._open(action.connection)
-                else:
+                if not isinstance(action, OpenConnection):
                     self._drop(action.connection)
+                elif not self.is_closing:
+                    self._open(action.connection)
 
     def poll(self, wait_s_max: float) -> None:
         """Wait until a socket is ready, the core's `wake_at` has come, or `wait_s_max` seconds have passed."""
@@ -207,21 +226,23 @@ class Sockets:
         if local_node is not None and connection.address == local_node.address:
             self._open_local(connection, local_node)
             return
-        self._opening = connection
-        lookup = look_up(self._lookups, connection.address)
+        lookup = look_up(self._lookups, connection)
         if lookup.signal is None:
             self._try_next_address(connection, lookup)
             return
+        self._resolving = connection
         connection.is_resolving = True
         if lookup.signal not in self._poller:
             self._poller.watch(lookup.signal, partial(self._looked_up, connection.address, lookup))
 
     def _open_local(self, connection: Connection, node: LocalNode) -> None:
         try:
-            self._sockets[connection] = node.connect()
+            self._sockets[connection] = close_in_children(node.connect())
         except Unavailable as error:
+            raise_if_from_signal_handler(error)
             self.core.turned_away(connection, error.refusal, real_monotonic())
         except OSError as error:
+            raise_if_from_signal_handler(error)
             self.core.disconnected(connection, describe(error), real_monotonic())
         else:
             self._begin(connection)
@@ -230,24 +251,26 @@ class Sockets:
         assert lookup.signal is not None, "it has just been heard"
         self._poller.forget(lookup.signal)
         lookup.close_signal()
-        if self._opening is not None and self._opening.address == address:
-            self._opening.resolved(real_monotonic())
-            self._try_next_address(self._opening, lookup)
+        if (connection := self._resolving) is not None and connection.address == address:
+            self._resolving = None
+            connection.resolved(real_monotonic())
+            self._try_next_address(connection, lookup)
 
     def _try_next_address(self, connection: Connection, lookup: NameLookup) -> None:
         """Connect to the next address of the name. If none is left, tell the core why the last one failed."""
         while lookup.addresses:
-            family, address = lookup.addresses.pop(0)
-            connection.has_more_addresses = bool(lookup.addresses)
+            family, address = lookup.take_address(connection)
             try:
                 sock = socket(family, SOCK_STREAM)
                 self._sockets[connection] = sock
+                close_in_children(sock)
                 sock.setblocking(False)
                 self._poller.watch(sock, partial(self._connected, connection, lookup), read=False, write=True)
                 sock.connect(address)
             except BlockingIOError:
                 return  # in progress
             except OSError as error:
+                raise_if_from_signal_handler(error)
                 lookup.error = error
                 self._close_socket(connection)
             else:
@@ -263,8 +286,6 @@ class Sockets:
             self._try_next_address(connection, lookup)
             return
         sock.setsockopt(IPPROTO_TCP, TCP_NODELAY, 1)
-        self._opening = None
-        del self._lookups[connection.address]  # the host may move, so the next connection looks it up again
         self._begin(connection)
 
     def _begin(self, connection: Connection) -> None:
@@ -274,10 +295,10 @@ class Sockets:
         self.core.connected(connection)
 
     def _drop(self, connection: Connection) -> None:
-        if connection is self._opening:
-            self._opening = None
+        if connection is self._resolving:
+            self._resolving = None
         if connection in self._sockets:
-            with suppress(OSError):  # it is not connected
+            with SuppressOwn(OSError):  # it is not connected
                 # Closing is not enough while a child of a fork holds a copy.
                 self._sockets[connection].shutdown(SHUT_RDWR)
             self._close_socket(connection)
@@ -303,6 +324,7 @@ class Sockets:
         except BlockingIOError:
             sent = 0
         except OSError as error:
+            raise_if_from_signal_handler(error)
             self._disconnected(connection, describe(error))
             return
         if sent < len(data) or self._unsent[connection]:
@@ -328,6 +350,7 @@ class Sockets:
         except BlockingIOError:
             return  # the socket was only ready for writing
         except OSError as error:
+            raise_if_from_signal_handler(error)
             self._disconnected(connection, describe(error))
             return
         if data:

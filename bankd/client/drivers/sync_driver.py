@@ -7,7 +7,7 @@ The waiting methods are coroutines like those of the async driver, so that both 
 """
 
 import time
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from itertools import chain, repeat
 from os import getpid, urandom
 from types import TracebackType
@@ -15,11 +15,13 @@ from typing import Any, Self, TypeVar
 
 import attrs
 
+from bankd.base.system.signal_errors import raise_if_from_signal_handler
 from bankd.client.core.batches import USUAL_PACE, Batch, BatchRow, Pace, send_batches
 from bankd.client.core.ids import IdSource
 from bankd.client.core.pending import ClientCall
 from bankd.client.drivers.clocks import real_monotonic
 from bankd.client.drivers.pool import Pool, Turn
+from bankd.client.drivers.sockets import Sockets
 from bankd.client.retry import RetryPolicy
 from bankd.client.toolkit.blocking import in_threads, run_blocking
 from bankd.client.toolkit.options import ONE_TRY, ClientOptions
@@ -90,10 +92,12 @@ class SyncDriver:
             return await turn.sockets.run(call, give_up_at)
         finally:  # this is not a function of its own, because an interrupt could come when that is entered
             try:
-                turn.sockets.lock.release()
-            except (AttributeError, RuntimeError):
-                pass  # none was tried, or it was not acquired
-            pool.wake_next()
+                if turn.lock is not None:
+                    turn.lock.release()
+            except RuntimeError as error:  # it was not acquired
+                raise_if_from_signal_handler(error)
+            finally:
+                pool.end_turn(turn)
 
     async def run_row(self, row: BatchRow[T], timeout_s: float) -> T:
         call = row.lone_call()
@@ -105,6 +109,7 @@ class SyncDriver:
         try:
             [result] = await self.run(call, timeout_s)
         except BankError as error:
+            raise_if_from_signal_handler(error)
             [result] = row.batch([row]).failed(error)
         return result
 
@@ -118,13 +123,18 @@ class SyncDriver:
             except DeadlineExceeded as error:
                 return [row for batch in batches for row in batch.failed(error)]
             timeouts_s = chain([give_up_at - real_monotonic()], repeat(timeout_s))
-            return await send_batches(turn.sockets, batches, timeouts_s, pace)
+            return await send_batches(turn.sockets, _lending(turn.sockets, iter(batches)), timeouts_s, pace)
+        except BaseException as error:
+            self._options.token.clear_frames(error)
+            raise
         finally:  # as in `run`
             try:
-                turn.sockets.lock.release()
-            except (AttributeError, RuntimeError):
-                pass
-            pool.wake_next()
+                if turn.lock is not None:
+                    turn.lock.release()
+            except RuntimeError as error:
+                raise_if_from_signal_handler(error)
+            finally:
+                pool.end_turn(turn)
 
     async def run_all(self, functions: Sequence[Callable[[], Coroutine[Any, Any, T]]]) -> list[T]:
         return in_threads(lambda function: run_blocking(function()), functions)
@@ -147,5 +157,18 @@ class SyncDriver:
                     reopened.close()
                 self._pools.setdefault(process, reopened)
                 if self._pools.pop(parent, None) is not None:
-                    theirs.close_inherited()
+                    theirs.forget_inherited()
         return self._pools[process]
+
+
+def _lending(sockets: Sockets, batches: Iterator[Batch[T]]) -> Iterator[Batch[T]]:
+    """Let the program's iterator make calls on the same connection, so that they come after its earlier rows."""
+
+    def next_batch() -> Batch[T] | None:
+        try:
+            sockets.is_lent = True
+            return next(batches, None)
+        finally:
+            sockets.is_lent = False
+
+    return iter(next_batch, None)

@@ -16,6 +16,7 @@ from bankd.client.core.transactions import lone_batch
 from bankd.client.core.transfers import TransferBatch
 from bankd.client.operations import Client, run
 from bankd.client.toolkit.answers import is_repeated
+from bankd.client.toolkit.tokens import Token
 from bankd.core.ledger.commands import CreateAccount, SubmitTransactions, SubmitTransfers
 from bankd.errors import AccountNotFound, BankError, Code, InvalidArgument, Refusal, TransferNotFound
 from bankd.types import LINEARIZABLE
@@ -47,13 +48,15 @@ def row_count(batch: Writes[Any]) -> int:
     return len(command) if isinstance(command, SubmitTransfers) else 1
 
 
-def has_token(batch: Writes[Any], token: str) -> bool:
+def has_token(batch: Writes[Any], token: Token) -> bool:
     """Return whether an id or a text of the batch contains the token. This searches whole columns, which is fast."""
     command = batch.command
     if not isinstance(command, SubmitTransfers):
-        return token.encode() in batch.call().body  # These batches are encoded already.
+        return token.text.encode() in batch.call().body  # These batches are encoded already.
     optional = [map(str, column) for column in command.optional.values()]
-    return any(token in "\n".join(column) for column in (command.tx_ids, command.sources, command.targets, *optional))
+    return any(
+        token.text in "\n".join(column) for column in (command.tx_ids, command.sources, command.targets, *optional)
+    )
 
 
 async def refuse_new_writes(
@@ -64,7 +67,7 @@ async def refuse_new_writes(
     With `first_row`, the error names the row. Raises another BankError if no node says whether a write is recorded.
     """
     for row, write in enumerate(_each_alone(batch)):
-        if has_token(write, client._options.secret) and not await _is_recorded(client, write, left_s):
+        if has_token(write, client._options.token) and not await _is_recorded(client, write, left_s):
             error = InvalidArgument(TOKEN_IN_WRITE)
             raise error if first_row is None else in_row(error, first_row + row)
 

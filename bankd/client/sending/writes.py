@@ -28,7 +28,7 @@ async def send_row(
     """
     options = client._options
     limit_s, began_s = options.limit_s(timeout_s), real_monotonic()
-    if options.secret and row.contains(options.secret):
+    if options.token.is_secret() and row.contains(options.token):
         return await _send_if_recorded(client, row, limit_s)
     done = await client._driver.run_row(row, limit_s)
     if done.error is not None:
@@ -49,7 +49,7 @@ async def send_opening(client: Client, request: AccountRequest, timeout_s: float
     """Open an account without settings. The request has its id."""
     assert request.request_id is not None, "an opening without an id cannot be sent again"
     call = calls.create_account(request.account, request.initial_balance, request.request_id)
-    if (token := client._options.secret) and token.encode() in call.body:
+    if (token := client._options.token).is_secret() and token.text.encode() in call.body:
         left_s = countdown(client, timeout_s)
         [opening] = openings([request], client._driver.make_id)
         await refuse_new_writes(client, opening, left_s)
@@ -65,8 +65,8 @@ async def send_many(
     Raises:
       InvalidArgument: a new write contains the client's token. If `batches` is a sequence, nothing was sent.
     """
-    limit_s, token = client._options.limit_s(timeout_s), client._options.secret
-    if not token:
+    limit_s, token = client._options.limit_s(timeout_s), client._options.token
+    if not token.is_secret():
         return await client._driver.run_batches(batches, limit_s, pace)
     if not isinstance(batches, Sequence):
         return await _send_stream(client, iter(batches), limit_s, pace)
@@ -86,7 +86,7 @@ async def _send_stream(client: Client, batches: Iterator[Writes[T]], limit_s: fl
     def until_suspect() -> Iterator[Writes[T]]:
         nonlocal rows
         for batch in batches:
-            if has_token(batch, client._options.secret):
+            if has_token(batch, client._options.token):
                 suspects.append(batch)
                 return
             rows += row_count(batch)

@@ -12,8 +12,10 @@ from bankd.base.text import address
 from bankd.base.text.address import join_address
 from bankd.base.text.units import SECONDS_PER_UNIT, parse_quantity
 from bankd.client.core.arguments import read_mode
+from bankd.client.core.outages import Outages
 from bankd.client.retry import RetryPolicy
 from bankd.client.toolkit.arguments import check_id_prefix, seconds
+from bankd.client.toolkit.tokens import Token, hidden
 from bankd.errors import CertificateUnusable, Refusal, without_tokens
 from bankd.types import LINEARIZABLE, ClusterId, ReadMode
 
@@ -24,7 +26,6 @@ DEFAULT_PORT: Final = 7401
 TIMEOUT_S: Final = 5.0  # covers every try; an election takes 1 to 2 s, so one failover fits in
 IN_FLIGHT_MAX: Final = 256  # calls that may wait for answers at the same time
 BATCH_SIZE: Final = 1000  # rows of one request of transfer_many
-SECRET_CHARS_MIN: Final = 16  # A shorter token is a placeholder such as "test", which real ids contain, too.
 ONE_TRY: Final = RetryPolicy(tries_max=1)
 
 
@@ -92,9 +93,9 @@ def _load_credentials(options: "ClientOptions") -> "Credentials | None":
     raise ValueError(why)  # Raised inside the `except` block, it would keep the first error as its context.
 
 
-def _secret(options: "ClientOptions") -> str:
-    """Return the text that no write may contain (client/sending/own_token.py), or ""."""
-    return options.token if options.token and len(options.token) >= SECRET_CHARS_MIN else ""
+def _new_outages(options: "ClientOptions") -> Outages:
+    """Return a new record of outages. A node that can only run in this process logs its failures itself."""
+    return Outages(is_logged=options.local_node is None or options.shared_folder is not None)
 
 
 def _wall_clock(options: "ClientOptions") -> Callable[[], int]:
@@ -156,7 +157,7 @@ class ClientOptions:
     ca: FilePath | None = None
     certificate: FilePath | None = None
     key: FilePath | None = None
-    token: str = attrs.field(default="", repr=False)
+    token: Token = attrs.field(default=Token(""), converter=hidden)
     local_node: LocalNode | None = None
     follow_leader: bool = True
     cluster_id: ClusterId = ClusterId(0)
@@ -164,11 +165,10 @@ class ClientOptions:
     clock_ns: Callable[[], int] = attrs.field(default=attrs.Factory(_wall_clock, takes_self=True))
     id_prefix: str = attrs.field(default="", converter=check_id_prefix)
     shared_folder: SharedFolder | None = attrs.field(init=False, default=attrs.Factory(_shared_folder, takes_self=True))
-    secret: str = attrs.field(init=False, default=attrs.Factory(_secret, takes_self=True), repr=False)
+    outages: Outages = attrs.field(default=attrs.Factory(_new_outages, takes_self=True), repr=False)
 
     def __attrs_post_init__(self) -> None:
-        if self.token and re.search("[\ud800-\udfff]", self.token):  # A UnicodeEncodeError would hold the token.
-            raise ValueError("the token is not valid text (copy it again)")
+        self.token.check()
         if self.token and self.credentials is None and not all(map(address.is_loopback, self.endpoints)):
             raise ValueError("a token is sent only with TLS, or to this machine: give ca, the CA of the cluster")
 
@@ -182,7 +182,10 @@ class ClientOptions:
         """Return these options for a client that speaks only to the node at `address`. By default it tries once."""
         if self.shared_folder is not None:  # Its host reports an address at which another bank may listen.
             address = self.shared_folder.address
-        return attrs.evolve(self, endpoints=address, retry=retry, follow_leader=False, cluster_id=cluster_id)
+        outages = Outages(is_logged=False)  # The failure of one node is no outage of the bank.
+        return attrs.evolve(
+            self, endpoints=address, retry=retry, follow_leader=False, cluster_id=cluster_id, outages=outages
+        )
 
 
 # URLs

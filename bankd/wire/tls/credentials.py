@@ -25,6 +25,7 @@ from typing import Final
 import attrs
 
 from bankd.base.system.file_errors import explain
+from bankd.base.system.signal_errors import raise_if_from_signal_handler
 from bankd.errors import CertificateUnusable, TlsFailed
 from bankd.wire.tls.chain import Certificate, find_first_expiry, load_known_cas
 from bankd.wire.tls.names import CertificateName
@@ -102,7 +103,8 @@ class Credentials:
         files = self._files
         try:
             context.load_verify_locations(files.ca)
-        except (OSError, ValueError):
+        except (OSError, ValueError) as error:
+            raise_if_from_signal_handler(error)
             raise CertificateUnusable(f"{files.ca} holds no certificate of a CA (a PEM file is needed)") from None
         if files.certificate:
             load_key_pair(context, files.certificate, files.key)
@@ -146,6 +148,7 @@ def load_key_pair(context: SSLContext, certificate: str, key: str) -> None:
     try:
         context.load_cert_chain(certificate, key, password=_no_password)
     except (OSError, ValueError) as error:
+        raise_if_from_signal_handler(error)
         raise CertificateUnusable(_why_unusable(certificate, key, error)) from None
 
 
@@ -155,6 +158,7 @@ def read_file(path: str) -> bytes:
         with Path(path).open("rb") as file:
             return file.read(FILE_BYTES_MAX)
     except OSError as error:
+        raise_if_from_signal_handler(error)
         why = f"cannot be read: {explain(error, 'copy it here, or make it with bankd cert')}"
         raise CertificateUnusable(f"{path} {why}") from None
 

@@ -278,7 +278,7 @@ def test_answer_to_a_cancelled_call_is_dropped():  # C09
     connection = table.greet()
     late, good = table.sent(connection)
     table.core.cancel(gone, table.now)
-    assert [frame.kind for frame in table.frames(connection)] == [FrameKind.CANCEL]
+    assert [frame.kind for frame in table.frames(connection)] == [FrameKind.CANCEL, FrameKind.PING]
     table.answer(connection, late)
     table.answer(connection, good)
     assert (gone.result, stays.take().account) == (None, "stays")
@@ -693,7 +693,7 @@ def test_requests_of_callers_that_leave_together_are_forgotten_together(monkeypa
     for read in reads:
         table.core.cancel(read, table.now)
     table.advance(0)
-    assert [frame.kind for frame in table.frames(connection)] == [FrameKind.CANCEL] * 1000
+    assert sorted(frame.kind for frame in table.frames(connection)) == [FrameKind.CANCEL] * 1000 + [FrameKind.PING]
     assert len(looks) <= 2 * len(reads)
 
 

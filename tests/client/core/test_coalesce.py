@@ -198,7 +198,9 @@ def test_batch_without_waiting_callers_is_cancelled_and_makes_room():
         row = table.transfer()
         table.sent(connection)
         table.core.cancel(row, table.now)
-        assert [frame.kind for frame in table.frames(connection)] == [FrameKind.CANCEL]
+        assert [frame.kind for frame in table.frames(connection) if frame.kind is not FrameKind.PING] == [
+            FrameKind.CANCEL
+        ]
     table.transfer()
     assert len(table.sent(connection)) == 1
 

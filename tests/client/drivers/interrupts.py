@@ -1,6 +1,48 @@
 """Interrupt a blocking call at a chosen moment."""
 
 import sys
+from contextlib import suppress
+from inspect import CO_GENERATOR
+from traceback import walk_tb
+
+
+def call_with_handler(call, handler, moment):
+    """Make a call, and run a signal handler in it. Return the call's result or error, and whether the handler ran."""
+    left = moment
+
+    def run_handler(frame, event, _function):
+        nonlocal left
+        is_closed_generator = event == "call" and frame.f_code.co_flags & CO_GENERATOR  # Python runs no handler there.
+        if (
+            event in ("call", "c_return")
+            and frame.f_globals.get("__name__", "").startswith("bankd.")
+            and not is_closed_generator
+        ):
+            left -= 1
+            if left == 0:
+                sys.setprofile(None)
+                handler()
+
+    sys.setprofile(run_handler)
+    try:
+        return call(), left <= 0
+    except Exception as error:
+        return error, left <= 0
+    finally:
+        sys.setprofile(None)
+
+
+def variables_with(text, error):
+    """Return the variables of our frames in which an error tracker would find this text."""
+    names = []
+    while error is not None:
+        for frame, _line in walk_tb(error.__traceback__):
+            for name, value in frame.f_locals.items() if frame.f_globals["__name__"].startswith("bankd") else ():
+                with suppress(AttributeError):  # An object whose constructor has failed has no repr.
+                    if text in repr(value):
+                        names.append(f"{frame.f_code.co_name}: {name}")
+        error = error.__cause__ or error.__context__
+    return names
 
 
 def call_interrupted(call, client, moment):

@@ -121,3 +121,42 @@ socket.getaddrinfo("127.0.0.1", 1)
 print(*set(sys.modules) - before)"""
     imported = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout
     assert imported.split() == []
+
+
+DAEMON = """
+import asyncio, gc, os, stat, sys
+from bankd import open_bank, open_bank_async
+
+url, folder = sys.argv[1:]
+banks = [open_bank(url), open_bank(folder, shared=True, timeout_s=60), open_bank(url), open_bank(":memory:")]
+loop, async_bank = asyncio.new_event_loop(), open_bank_async(url)
+loop.run_until_complete(async_bank.open())
+loop.run_until_complete(async_bank.list_accounts())
+for bank in banks:
+    bank.list_accounts()
+if os.fork():
+    os._exit(os.waitstatus_to_exitcode(os.wait()[1]))
+
+os.closerange(3, 100)
+logs = [os.open(os.devnull, os.O_WRONLY) for _ in range(3, 100)]
+for bank in banks[:2]:  # The others are only dropped.
+    bank.list_accounts()
+    bank.close()
+
+async def use_again():
+    async with async_bank:
+        await async_bank.list_accounts()
+
+asyncio.run(use_again())
+del banks, bank, loop
+gc.collect()
+print(all(stat.S_ISCHR(os.fstat(log).st_mode) for log in logs), flush=True)
+os._exit(0)
+"""
+
+
+@pytest.mark.tools
+def test_daemon_keeps_the_files_that_it_opens_under_inherited_numbers(server, tmp_path):
+    command = [sys.executable, "-c", DAEMON, f"bank://{server.address}", tmp_path]
+    ran = subprocess.run(command, capture_output=True, text=True)
+    assert ran.stdout == "True\n", ran.stderr

@@ -147,7 +147,7 @@ def test_signal_handler_may_pay_while_a_call_waits(standing_connection, monkeypa
             assert client.transfer("a", "b", 7).amount == 7
         assert [transfer.amount for transfer in paid] == [1]
         assert client.get_balance("b").balance == 8
-        assert server.connections == 1
+        assert server.connections == 2, "the handler has a connection of its own"
 
 
 def test_signal_handler_may_close_the_client_while_a_call_waits(standing_connection, monkeypatch):

@@ -1,0 +1,36 @@
+"""Close our files and sockets in a forked child, right after the fork.
+
+Any later moment is too late. A daemon closes all file descriptors and opens its own files under the same numbers, so a
+late `close`, or the garbage collector, would close those.
+"""
+
+import os
+import sys
+from typing import Final, Protocol, TypeVar
+from weakref import ref
+
+
+class Closable(Protocol):
+    def close(self) -> None: ...
+
+
+C = TypeVar("C", bound=Closable)
+
+# A WeakSet runs Python code when a member dies, and Python would drop a signal handler's exception there.
+_registered: Final[set[ref[Closable]]] = set()
+
+
+def close_in_children(resource: C) -> C:
+    """Register a lock, a file or a socket to be closed in forked children, and return it."""
+    _registered.add(ref(resource, _registered.discard))
+    return resource
+
+
+def _close_all() -> None:
+    while _registered:
+        if (resource := _registered.pop()()) is not None:
+            resource.close()
+
+
+if sys.platform != "win32":
+    os.register_at_fork(after_in_child=_close_all)

@@ -1,0 +1,96 @@
+"""A signal handler may raise, pay, or close the bank at any moment of a blocking call."""
+
+import signal
+from functools import partial
+from itertools import count
+
+import pytest
+
+from bankd.base.system.signal_errors import SuppressOwn
+from bankd.client import SyncBankClient, TransferRequest
+from bankd.errors import OutcomeUnknown, Unavailable
+from tests.client.drivers.interrupts import call_with_handler, variables_with
+
+pytestmark = pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")  # if it raises before the first step
+
+TOKEN = "a-token-that-no-report-may-show"
+CALLS = {
+    "one": lambda bank: bank.try_transfer("a", "b", 1),
+    "many": lambda bank: bank.transfer_many([TransferRequest("a", "b", 1)])[0],
+}
+each_call = pytest.mark.parametrize(("call", "is_connected"), [("one", False), ("one", True), ("many", True)])
+
+
+class Alarm(TimeoutError, RuntimeError, ValueError, KeyError, IndexError, TypeError):
+    """An exception of every kind that the client catches somewhere."""
+
+
+def ring(*_):
+    raise Alarm
+
+
+def ring_without_arguments(number, frame):
+    del number, frame
+    raise Alarm
+
+
+@pytest.mark.parametrize("handler", [ring, partial(ring), ring_without_arguments])
+def test_exception_of_a_real_handler_is_told_from_our_own(handler):
+    with SuppressOwn(OSError):
+        ring()
+    before = signal.signal(signal.SIGUSR1, handler)
+    try:
+        with pytest.raises(Alarm), SuppressOwn(OSError):
+            signal.raise_signal(signal.SIGUSR1)
+    finally:
+        signal.signal(signal.SIGUSR1, before)
+
+
+@pytest.mark.seeds
+@each_call
+def test_exception_of_a_handler_reaches_the_program_without_the_token(server, call, is_connected):
+    for moment in count(1):
+        with SyncBankClient(server.address, token=lambda: TOKEN, timeout_s=60) as bank:
+            if is_connected:
+                bank.get_balance("a")
+            outcome, has_run = call_with_handler(partial(CALLS[call], bank), ring, moment)
+            if not has_run:
+                break
+            assert isinstance(outcome, Alarm), moment
+            assert variables_with(TOKEN, outcome) == []
+    assert moment > 50
+
+
+def pay_and_close_at(moment, bank, call):
+    """Check that the handler pays, and that the interrupted call tells the truth. Return whether the handler ran."""
+    paid = []
+
+    def handler():
+        paid.append(bank.try_transfer("shop", "b", 1).ok)
+        bank.close()
+
+    outcome, has_run = call_with_handler(partial(CALLS[call], bank), handler, moment)
+    assert not isinstance(outcome, Exception), moment
+    assert outcome.ok or isinstance(outcome.error, Unavailable | OutcomeUnknown), moment
+    if has_run:
+        assert paid == [True], moment
+        with pytest.raises(Unavailable):
+            bank.get_balance("a")
+    if isinstance(outcome.error, Unavailable):
+        with bank:
+            assert bank.get_transfer_status(outcome.tx_id) is None, moment
+    return has_run
+
+
+@pytest.mark.seeds
+@each_call
+def test_handler_may_pay_and_close_the_client(server, call, is_connected):
+    server.bank.open_account("shop", 10_000)
+    for moment in count(1):
+        with SyncBankClient(server.address, timeout_s=60, max_in_flight=1) as bank:
+            if is_connected:
+                bank.get_balance("a")
+            if not pay_and_close_at(moment, bank, call):
+                break
+            server.wait_unused()
+    assert moment > 50
