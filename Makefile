@@ -80,7 +80,7 @@ $(MODULES): $(TYPESCRIPT)/package-lock.json
 	cd $(TYPESCRIPT) && { $(NPM_CI) --prefer-offline --silent || $(NPM_CI); }
 	@touch $@
 
-docs: $(STAMP)  ## generate docs/reference/configuration.md from the config classes, docs/reference/bankctl.md and docs/reference/bankd.md from the commands, docs/reference/python-api.md from the docstrings, and the routes in docs/guide/http.md
+docs: $(STAMP)  ## generate docs/reference/configuration.md from the config classes, docs/reference/bankctl.md and docs/reference/bankd.md from the commands, the Python reference from the docstrings, and the routes in docs/guide/http.md
 	$(PY) -c 'from pathlib import Path; from bankd.base.config.render import reference_page; Path("docs/reference/configuration.md").write_text(reference_page())'
 	$(PY) -m tests.project.bankctl_page > docs/reference/bankctl.md
 	$(PY) -m tests.project.bankd_page > docs/reference/bankd.md

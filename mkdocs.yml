@@ -78,7 +78,10 @@ nav:
       - Rules: docs/reference/rules.md
       - Limits: docs/reference/limits.md
       - Compatibility: docs/reference/compatibility.md
-      - Python API: docs/reference/python-api.md
+      - Python calls: docs/reference/python-api.md
+      - Python results: docs/reference/python-results.md
+      - Python errors: docs/reference/python-errors.md
+      - Other Python modules: docs/reference/python-modules.md
       - bankctl: docs/reference/bankctl.md
       - bankd: docs/reference/bankd.md
       - Configuration: docs/reference/configuration.md

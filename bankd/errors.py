@@ -19,6 +19,22 @@ from bankd.node_errors import *  # noqa: F403 - this module offers all errors
 from bankd.values.json_result import Json, json_result
 from bankd.values.velocity_limits import Limit, LimitUse
 
+__all__ = [
+    "TRY_LATER", "AccountClosed", "AccountExists", "AccountExpired", "AccountFrozen", "AccountNotEmpty",
+    "AccountNotFound", "AccountTaken", "AddressUnusable", "ArchiveDamaged", "ArchiveForeign", "ArchiveForked",
+    "ArchiveUnreachable", "ArchiveUnusable", "BackupBehind", "BankError", "BankReplaced", "CannotEmbed",
+    "CeilingExceeded", "CertificateUnusable", "CheckFailed", "Code", "ConfigInvalid", "CurrencyExists",
+    "CurrencyMismatch", "DataDirForeign", "DataDirLocked", "DataDirUnusable", "DeadlineExceeded", "DiskFailed",
+    "DiskFull", "Exit", "FileUnusable", "HandshakeRefused", "HoldExceeded", "HoldNotFound", "HoldNotOpen", "IdConflict",
+    "InsufficientFunds", "InvalidAccount", "InvalidArgument", "InvalidReversal", "JoinRefused", "Json", "Limit",
+    "LimitExceeded", "LimitUse", "LogDamaged", "MomentNotFound", "MustJoin", "MustRefill", "MustRestart", "NoBackup",
+    "NodeError", "NodeRemoved", "NotATransfer", "NotAllowed", "NotFound", "OtherLegRefused", "OutOfMemory",
+    "OutcomeUnknown", "Overloaded", "PeriodClosed", "PeriodNotOver", "ProtocolError", "Refusal", "SnapshotNotFound",
+    "TlsFailed", "TooManyCurrencies", "TooManyHoldExtensions", "TooManyHoldParts", "TooManyHolds", "TooManyLabels",
+    "TransferNotFound", "TransferRefused", "Unavailable", "UnknownCurrency", "UnknownEntryVersion", "VelocityExceeded",
+    "json_result", "without_tokens",
+]  # fmt: skip
+
 _IDS_OF_WRITES: Final = ("client_tx_id", "request_id")  # keys of metadata
 
 

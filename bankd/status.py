@@ -1,6 +1,4 @@
-"""What operators ask of a node, and what it answers, as values: its view of itself, its cluster and the mesh,
-digests, snapshots.
-"""
+"""Define the results of the calls for operators: the status of a node and its cluster, digests and snapshots."""
 
 from enum import StrEnum, unique
 
@@ -8,6 +6,13 @@ import attrs
 
 from bankd.types import ClusterId, Incarnation, LogIndex, NodeId, Term
 from bankd.values.json_result import json_result
+
+__all__ = [
+    "AuthMode", "ClockStatus", "ClockVerdict", "ClusterId", "ClusterVersion", "CurrencySum", "DigestReport",
+    "HoldsStatus", "Incarnation", "LeadershipMoved", "LogIndex", "MemberStatus", "MembershipReport", "MeshMember",
+    "MeshStatus", "Newcomer", "NodeId", "NodeStatus", "SecurityStatus", "Shortage", "SnapshotPart", "SnapshotTaken",
+    "Term", "json_result",
+]  # fmt: skip
 
 
 @json_result
@@ -20,7 +25,7 @@ class MemberStatus:
     voter: bool
     match_index: LogIndex = LogIndex(0)
     rtt_us: int = 0  # of the last ping, microseconds; 0: none yet
-    last_heard_ms: int = 0  # since a frame came from it, milliseconds; 0 while not connected: never heard
+    last_heard_ms: int = 0  # since its last message; 0 without `connected` means that it never sent one
     connected: bool = False
     refilling: bool = False  # it counts in no quorum until a leader has refilled it
     outside: str = ""  # why one of the two refused the other at their last handshake; empty: neither did
@@ -39,8 +44,8 @@ class MeshMember:
     state: str  # alive, suspect, dead, left; unseen: a member of which nothing was heard since this node started
     role: str  # voter, learner, observer: not in the configuration; removed
     identity: Incarnation  # of its data directory; 0: not known
-    incarnation: int  # raised by the node itself when it is wrongly thought to be dead
-    since_ms: int  # it is in that state, milliseconds
+    incarnation: int  # the node increments it to refute a rumour that it is dead
+    since_ms: int  # how long it has been in that state
     last_heard_ms: int  # since a gossip message came from it, milliseconds; unseen: since this node started
     rtt_us: int = 0  # of the last probe that it answered itself, microseconds; 0: none yet
     applied_index: LogIndex = LogIndex(0)
@@ -52,9 +57,9 @@ class MeshMember:
 @json_result
 @attrs.frozen
 class MeshStatus:
-    """All that one node knows by gossip, itself included, and the members of which it knows nothing; sorted by id."""
+    """The nodes that one node knows by gossip, itself included, and the members that it has not seen, sorted by id."""
 
-    node_id: NodeId  # who says so
+    node_id: NodeId  # the node that reports this
     members: tuple[MeshMember, ...]
 
 
@@ -64,7 +69,7 @@ class AuthMode(StrEnum):
 
     OFF = "off"  # everything: auth.tokens is not set
     OPTIONAL = "optional"  # everything: auth.required is false
-    WAITING = "waiting"  # everything, until the cluster version is raised. Then nothing
+    WAITING = "waiting"  # everything, until the cluster version is finalized, and then nothing
     REQUIRED = "required"  # nothing
 
 
@@ -140,6 +145,8 @@ class HoldsStatus:
 @json_result
 @attrs.frozen
 class NodeStatus:
+    """The state of one node, and its view of the cluster."""
+
     cluster: str
     cluster_id: ClusterId
     node_id: NodeId
@@ -161,36 +168,35 @@ class NodeStatus:
     waiting_calls: int
     members: tuple[MemberStatus, ...] = ()
     refilling: str = ""  # why this node does not vote until a leader has refilled it; empty: it does
-    snapshot_index: LogIndex = LogIndex(0)  # of the newest sound snapshot; 0: there is none
-    snapshot_size_bytes: int = 0  # of that one
+    snapshot_index: LogIndex = LogIndex(0)  # of the newest intact snapshot; 0: there is none
+    snapshot_size_bytes: int = 0  # of the newest intact snapshot
     snapshot_under_way: bool = False
     log_base_index: LogIndex = LogIndex(0)  # the log begins after it
-    log_bytes: int = 0  # on disk; 0: unknown, as a node of an earlier version does not report it
+    log_bytes: int = 0  # on disk; 0: unknown
     snapshot_bytes: int = 0  # on disk, all snapshots
-    disk_free_bytes: int = 0  # of the file system that both are on
+    disk_free_bytes: int = 0  # of the file system with the log and the snapshots
     disk_nearly_full: bool = False  # less is free than storage.min_free: while this node leads, writes are refused
-    data_dir: str = ""  # full path; empty: unknown, as a node of an earlier version does not report it
+    data_dir: str = ""  # full path; empty: unknown
     data_dir_is_new: bool = False  # this process made it
-    # The cluster version as this node knows it (core/versions.py). It is 0 for an older node, which does not report it.
-    cluster_version: int = 0
-    cluster_version_max: int = 1  # the newest that its program reads
-    security: SecurityStatus | None = None  # None: unknown, as a node of an earlier version does not report it
+    cluster_version: int = 0  # as this node knows it; 0: unknown
+    cluster_version_max: int = 1  # the newest that its release supports
+    security: SecurityStatus | None = None  # None: unknown
     shortages: tuple[Shortage, ...] = ()
     catches_up: bool = False  # since its start it has not applied all that is committed, and so answers no calls yet
     # From the proposal of a write until it takes effect, over the last 5 s; 0: unknown, as only a leader that gets
     # writes knows it.
     commit_p50_us: int = 0
     commit_p99_us: int = 0
-    clock: ClockStatus | None = None  # None: unknown, as a node of an earlier version does not report it
-    # One sum for each currency that accounts use. It is None if no currency has a code, or if the node is too old.
+    clock: ClockStatus | None = None  # None: unknown
+    # One sum for each currency that accounts use. It is None if no currency has a code.
     sums: tuple[CurrencySum, ...] | None = None
-    holds: HoldsStatus | None = None  # None: no hold was ever placed, or the node is of an earlier version
+    holds: HoldsStatus | None = None  # None: no hold was ever placed
 
 
 @json_result
 @attrs.frozen
 class DigestReport:
-    """The state digest right after `index`, and the sum of all balances when answered."""
+    """The state digest right after `index`, and the sum of all balances at the time of the response."""
 
     index: LogIndex
     digest: bytes
@@ -200,6 +206,8 @@ class DigestReport:
 @json_result
 @attrs.frozen
 class LeadershipMoved:
+    """The leader and its term after a leadership transfer."""
+
     leader_id: NodeId
     term: Term
 
@@ -219,9 +227,9 @@ class Newcomer:
 @json_result
 @attrs.frozen
 class MembershipReport:
-    """How far a change of the members has come: who votes, who learns, and which node it waits for.
+    """The progress of a membership change: the voters, the learners, and the node that the change waits for.
 
-    Until it `is_done` it has to be asked for again; of a change that was only tried: who would be members.
+    Request the change again until it `is_done`. After a dry run, the report has the members that there would be.
     """
 
     index: LogIndex  # of the configuration in force
@@ -229,11 +237,11 @@ class MembershipReport:
     learners: tuple[NodeId, ...]
     is_done: bool
     awaited: NodeId | None = None  # has to catch up before it may vote
-    match_index: LogIndex = LogIndex(0)  # how far that one has come ...
-    last_index: LogIndex = LogIndex(0)  # ... and the log
-    # Of what it is sent first, where the log does not go back far enough; 0: no more, or nothing.
+    match_index: LogIndex = LogIndex(0)  # the last log index that the awaited node has
+    last_index: LogIndex = LogIndex(0)  # the last log index of the leader
+    # The size of the snapshot that the awaited node is receiving, or 0.
     snapshot_size_bytes: int = 0
-    snapshot_received_bytes: int = 0  # how much of that it has
+    snapshot_received_bytes: int = 0  # how much of that snapshot has arrived
 
 
 @json_result
@@ -248,16 +256,16 @@ class ClusterVersion:
 @json_result
 @attrs.frozen
 class SnapshotTaken:
-    """A snapshot of one node's state after the entry at `index`, whose term was `term`; durable on that node.
+    """A snapshot of one node's state after the entry at `index`, whose term was `term`. It is durable on that node.
 
-    Equal `content_id`: equal bytes.
+    Snapshots with the same `content_id` have the same bytes.
     """
 
     index: LogIndex
     term: Term
     size_bytes: int
     content_id: bytes
-    taken_ms: int = 0  # how long taking it took, milliseconds; 0: unknown
+    taken_ms: int = 0  # how long the node needed for it; 0: unknown
 
 
 @json_result

@@ -13,6 +13,20 @@ import attrs
 
 from bankd.values.json_result import Json, json_result
 
+# Most of these names are listed only because released programs may import them. Add no new internal name.
+__all__ = [
+    "AGE_UNKNOWN_MS", "BALANCE_MAX", "BALANCE_MIN", "BATCH_LEGS_MAX", "BATCH_TRANSFERS_MAX", "CALLER_HOLDS_FEW",
+    "CURRENCIES_MAX", "CURRENCY_BYTES_MAX", "DEFAULT_CURRENCY", "DRY_RUNS_MAX", "DRY_RUN_CALLS_MAX", "DRY_RUN_KEYS_MAX",
+    "EXPIRES_IN_MS_DEFAULT", "EXPIRES_IN_MS_MAX", "EXPIRIES_MAX", "EXPONENT_MAX", "HOLDS_MAX", "HOLDS_RESERVED",
+    "HOLD_EXTENSIONS_MAX", "HOLD_PARTS_MAX", "ID_BYTES_MAX", "ID_PREFIX_BYTES_MAX", "INDEX_STEP", "LABELS_BYTES_MAX",
+    "LABELS_MAX", "LEGS_MAX", "LINEARIZABLE", "MEMO_BYTES_MAX", "NO_CEILING", "NO_END", "NO_FLOOR", "NO_STARTS",
+    "OPENING_ACCOUNT", "PAYMENT_KINDS", "REFERENCE_BYTES_MAX", "REVERSALS_MAX", "ROW_ID_CONFLICT", "ROW_MALFORMED",
+    "SPEND_UNTIL_MIN", "TIME_NS_MAX", "TYPE_CHECKING", "VELOCITY_LIMITS_MAX", "AccountId", "AccountState", "AtLeast",
+    "Bounded", "ClusterId", "Currency", "DirectoryId", "HoldState", "Incarnation", "Json", "Lease", "LegKind",
+    "Linearizable", "LogIndex", "NodeId", "ReadMode", "Reason", "Report", "Stale", "Start", "Starts", "Term", "TimeNs",
+    "TransferStatus", "TxId", "frozen", "json_result", "no_report",
+]  # fmt: skip
+
 # For values of which every call makes some. mypy sees `attrs.frozen`, and refuses each assignment to a field. At run
 # time nothing checks that again, because the check makes the creation of an object four times as slow.
 if TYPE_CHECKING:

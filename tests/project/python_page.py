@@ -1,9 +1,12 @@
-"""Write docs/reference/python-api.md from the docstrings. `make docs` runs this, and test_docs.py compares the page
-with it.
+"""Write the Python reference from the docstrings. `make docs` runs this, and test_docs.py compares the pages with it.
 
-python_page.txt is the outline of the page. A line `::: bankd.client.Hold` stands for that function, class or module.
-Names behind it choose its members, or leave them out if they begin with `-`. A lone `-` leaves out all members. The
-member `__init__` is the signature of a class.
+python_page.txt is the outline. A line `=== NAME` begins a page. A line `::: bankd.client.Hold` stands for that function
+or class. Names behind it choose its members, or leave them out if they begin with `-`. A lone `-` leaves out all
+members. The member `__init__` is the signature of a class.
+
+A line with a module, such as `::: bankd.status`, stands for the functions and classes in its `__all__` that no other
+line has. So a new public name enters the reference by itself. Constants are described in the outline. With
+`__doc__` behind it, the module's docstring comes first.
 
 Signatures come from the text of the sources, which has the names of aliases and constants, and the comments of fields.
 """
@@ -16,18 +19,35 @@ import sys
 import textwrap
 from enum import Enum
 from functools import cache
+from itertools import takewhile
 from pathlib import Path
 from types import FunctionType, MethodType
 
+from bankd import errors
 from tests import ROOT
 
-PAGE = ROOT / "docs/reference/python-api.md"
+FOLDER = ROOT / "docs/reference"
 OUTLINE = Path(__file__).with_suffix(".txt")
 SIGNATURE_COLUMNS_MAX = 88
 # Headings call the clients as the guides do. With the names of their classes, the site would cut the headings off.
 VARIABLES = {"SyncBankClient": "bank", "SyncClusterAdmin": "cluster"}
 SECTION = re.compile(r"^(Args|Attributes|Raises|Returns|Yields):\n((?: .*\n?)+)", re.MULTILINE)
 TYPES_LINE = re.compile(r"^TYPES (.*)\n\n", re.MULTILINE)
+ENTRY_LINE = re.compile(r"^::: (.*)\n+", re.MULTILINE)
+NOTICE = "\n\n<!-- Made by `make docs` from the docstrings and tests/project/python_page.txt; do not edit. -->\n\n"
+# These are in an `__all__` only because released programs may import them. A new internal name stays out of `__all__`.
+INTERNAL = {
+    "AGE_UNKNOWN_MS", "BATCH_LEGS_MAX", "BATCH_TRANSFERS_MAX", "CALLER_HOLDS_FEW", "CURRENCIES_MAX",
+    "CURRENCY_BYTES_MAX", "DEFAULT_CURRENCY", "DRY_RUNS_MAX", "DRY_RUN_CALLS_MAX", "DRY_RUN_KEYS_MAX",
+    "EXPIRES_IN_MS_DEFAULT", "EXPIRES_IN_MS_MAX", "EXPIRIES_MAX", "EXPONENT_MAX", "HOLDS_MAX", "HOLDS_RESERVED",
+    "HOLD_EXTENSIONS_MAX", "HOLD_PARTS_MAX", "ID_BYTES_MAX", "ID_PREFIX_BYTES_MAX", "INDEX_STEP", "LABELS_BYTES_MAX",
+    "LABELS_MAX", "LEGS_MAX", "MEMO_BYTES_MAX", "NO_END", "NO_STARTS", "PAYMENT_KINDS", "POLL_S", "REFERENCE_BYTES_MAX",
+    "REVERSALS_MAX", "ROW_ID_CONFLICT", "ROW_MALFORMED", "SPEND_UNTIL_MIN", "START_S_MAX", "STATUS_S_MAX", "STOP_S_MAX",
+    "TIME_NS_MAX", "TYPE_CHECKING", "VELOCITY_LIMITS_MAX", "AccountId", "DirectoryId", "Exit", "HandshakeRefused",
+    "Json", "MustJoin", "MustRefill", "MustRestart", "Newcomer", "ProtocolError", "Report", "SnapshotPart", "Start",
+    "Starts", "TimeNs", "TlsFailed", "TxId", "answers", "free_ports", "frozen", "json_result", "no_report",
+    "without_tokens",
+}  # fmt: skip
 
 
 @cache
@@ -112,7 +132,7 @@ def function_parts(title, function):
     yield f"### `{title}`"
     yield signature(f"{''.join(decorators)}{keyword} {title.rpartition('.')[2]}", node, f" -> {result}")
     yield prose(function.__doc__)
-    yield f"TYPES {ast.unparse(node.args)} {result}"
+    yield f"TYPES {title.partition('.')[0]} {ast.unparse(node.args)} {result}"
 
 
 def default_of(field):
@@ -122,7 +142,7 @@ def default_of(field):
 
 
 def field_item(cls, node):
-    """Return the line of a field, a property or a member of an enum. A field's text is the comment behind it."""
+    """Return the line of a field, a property or a member of an enum, with the comment behind or above it."""
     declaration = name_of(node)
     if isinstance(node, ast.FunctionDef):
         declaration += f": {ast.unparse(node.returns)}"
@@ -134,18 +154,22 @@ def field_item(cls, node):
             declaration += f" = {ast.unparse(default)}"
         _, lines = source_of(cls.__module__)
         comment = re.search(r"  # (?!noqa|type:)(.*)", lines[node.end_lineno - 1])
-        text = f"- {comment[1]}" if comment else ""
+        above = list(takewhile(lambda line: line.startswith("    # "), reversed(lines[: node.lineno - 1])))
+        text = comment[1] if comment else " ".join(line.removeprefix("    # ") for line in reversed(above))
+        text = f"- {text}" if text else ""
     return f"- `{declaration}` {text}".rstrip()
 
 
 def class_parts(title, cls, choice):
     definition = definition_of(cls)
     members = {name_of(node): node for node in definition.body}
-    names = chosen(members, choice)
+    names = [] if issubclass(cls, errors.NodeError) else chosen(members, choice)
     methods = [name for name in names if isinstance(getattr(cls, name, None), FunctionType | MethodType)]
     yield f"### `{title}`"
     if issubclass(cls, BaseException):
         yield f"A subclass of {' and '.join(f'`{base.__name__}`' for base in cls.__bases__)}."
+        if issubclass(cls, errors.NodeError):
+            yield f'Its `reason` is "{cls.reason}".'
     elif "__init__" in names:
         yield signature(title, members["__init__"])
     yield prose(ast.get_docstring(definition))
@@ -158,42 +182,84 @@ def class_parts(title, cls, choice):
             yield from (f"#{heading}", *parts)
 
 
-def parts_of(title, thing, choice=()):
-    if inspect.isclass(thing):
-        yield from class_parts(title, thing, choice)
-    elif inspect.ismodule(thing):
-        tree, _ = source_of(thing.__name__)
-        if title != "errors":  # That header is written for the developers of the bank.
-            yield prose(thing.__doc__)
-        for name in chosen([getattr(node, "name", "") for node in tree.body], choice):
-            member = getattr(thing, name)
-            yield from parts_of(name if inspect.isclass(member) else f"{title}.{name}", member)
-    else:
-        yield from function_parts(title, thing)
+def title_of(thing):
+    """Return the name of a function or a class, with its module where the guides write it, or where names collide."""
+    module = next((name for name in ("legs", "money", "temporal") if name in thing.__module__.split(".")), "")
+    is_qualified = module and not (module == "legs" and inspect.isclass(thing))
+    return f"{module}.{thing.__name__}" if is_qualified else thing.__name__
 
 
-def entry(line):
-    path, *choice = line[1].split()
-    parts = parts_of(path.rpartition(".")[2], pkgutil.resolve_name(path), choice)
+def has_entry(thing):
+    return inspect.isclass(thing) or inspect.isfunction(thing)
+
+
+def public_members(module):
+    """Return the public functions and classes of a module, in the order of their sources."""
+    members = [getattr(module, name) for name in module.__all__ if name not in INTERNAL]
+    return sorted(filter(has_entry, members), key=lambda member: (member.__module__, definition_of(member).lineno))
+
+
+def entry(thing, choice=()):
+    title = title_of(thing)
+    parts = class_parts(title, thing, choice) if inspect.isclass(thing) else function_parts(title, thing)
     return "".join(f"{part.strip()}\n\n" for part in parts if part)
 
 
-def with_links(page):
-    """Link each function to the classes of its signature, because a block of code cannot have links."""
-    classes = set(re.findall(r"^### `([A-Z]\w+)`$", page, re.MULTILINE))
+def with_entries(outline):
+    placed = {pkgutil.resolve_name(line.split()[0]) for line in ENTRY_LINE.findall(outline)}
+
+    def entries(line):
+        path, *choice = line[1].split()
+        if not inspect.ismodule(thing := pkgutil.resolve_name(path)):
+            return entry(thing, choice)
+        members = [member for member in public_members(thing) if member not in placed]
+        placed.update(members)
+        header = f"{prose(thing.__doc__)}\n\n" if "__doc__" in choice else ""
+        return header + "".join(map(entry, members))
+
+    return ENTRY_LINE.sub(entries, outline)
+
+
+def error_tree(classes, parent=Exception, depth=0):
+    """Yield the lines of a nested list. An error with two parents is below both."""
+    for cls in classes:
+        if parent in cls.__bases__:
+            yield f"{'    ' * depth}- [`{cls.__name__}`](#{anchor_of(cls.__name__)})"
+            yield from error_tree(classes, cls, depth + 1)
+
+
+def anchor_of(title):
+    return title.lower().replace(".", "")
+
+
+def with_links(name, pages):
+    """Link each function of a page to the classes of its signature, because a block of code cannot have links."""
+    targets = {
+        title: f"{'' if other == name else other}#{anchor_of(title)}"
+        for other, page in pages.items()
+        for title in re.findall(r"^### `((?:\w+\.)?[A-Z]\w+)`$", page, re.MULTILINE)
+    }
 
     def links(line):
-        names = [name for name in dict.fromkeys(re.findall(r"\w+", line[1])) if name in classes]
-        return f"See {', '.join(f'[`{name}`](#{name.lower()})' for name in names)}.\n\n" if names else ""
+        module, *words = re.findall(r"\w+", line[1])
+        titles = dict.fromkeys(f"{module}.{word}" if f"{module}.{word}" in targets else word for word in words)
+        linked = [f"[`{title}`]({targets[title]})" for title in titles if title in targets]
+        return f"See {', '.join(linked)}.\n\n" if linked else ""
 
-    return TYPES_LINE.sub(links, page)
+    return TYPES_LINE.sub(links, pages[name])
 
 
-def python_page():
-    page = re.sub(r"^::: (.*)\n+", entry, OUTLINE.read_text(), flags=re.MULTILINE)
-    page = page.replace("| OrNone", "| None")  # Only a type checker tells the two apart.
-    return with_links(page).rstrip() + "\n"
+def python_pages():
+    """Return the text of each page by its path."""
+    text = with_entries(OUTLINE.read_text())
+    text = text.replace("ERROR_TREE", "\n".join(error_tree(list(filter(inspect.isclass, public_members(errors))))))
+    text = text.replace("| OrNone", "| None")  # Only a type checker tells the two apart.
+    text = re.sub(r" \(K\d+\)", "", text)  # The numbers of rules are for the developers of the bank.
+    _, *parts = re.split(r"^=== (.*)\n", text, flags=re.MULTILINE)
+    pages = dict(zip(parts[::2], parts[1::2], strict=True))
+    return {FOLDER / name: with_links(name, pages).replace("\n\n", NOTICE, 1).rstrip() + "\n" for name in pages}
 
 
 if __name__ == "__main__":
-    PAGE.write_text(python_page())
+    for path, page in python_pages().items():
+        path.write_text(page)

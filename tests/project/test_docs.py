@@ -2,6 +2,7 @@
 are cited.
 """
 
+import importlib
 import re
 from functools import cache
 from itertools import groupby
@@ -13,8 +14,9 @@ from bankd.errors import Exit
 from tests import ROOT
 from tests.project.bankctl_page import bankctl_page
 from tests.project.bankd_page import bankd_page
+from tests.project.compatibility.surface import ALSO_OFFERS, MODULES
 from tests.project.pages import shell_lines, understand
-from tests.project.python_page import python_page
+from tests.project.python_page import FOLDER, INTERNAL, has_entry, python_pages, title_of
 
 FAULTS_PAGE = ROOT / "tests" / "FAULTS.md"
 BUGS_PAGE = ROOT / "tests" / "faults" / "planted_bugs" / "README.md"
@@ -80,8 +82,25 @@ def test_reference_of_bankd_is_what_its_commands_say():
 
 
 def test_reference_of_python_is_what_the_docstrings_say():
-    page = (ROOT / "docs/reference/python-api.md").read_text()
-    assert page.splitlines() == python_page().splitlines(), "run `make docs`"
+    for path, page in python_pages().items():
+        assert path.read_text().splitlines() == page.splitlines(), "run `make docs`"
+
+
+@pytest.mark.parametrize("module_name", [name for name in MODULES if name != "bankd.node_errors"])
+def test_reference_of_python_has_every_public_name(module_name):
+    module = importlib.import_module(module_name)
+    reference = "".join(page.read_text() for page in FOLDER.glob("python-*.md"))
+    public = {name: getattr(module, name) for name in module.__all__ if name not in INTERNAL}
+    expected = [f"### `{title_of(thing)}`" if has_entry(thing) else f"`{name}`" for name, thing in public.items()]
+    assert [text for text in expected if text not in reference] == [], "see tests/project/python_page.txt"
+
+
+@pytest.mark.parametrize("module_name", ["bankd.errors", "bankd.status"])
+def test_no_error_or_status_is_missing_from_all(module_name):
+    module = importlib.import_module(module_name)
+    homes = (module_name, ALSO_OFFERS.get(module_name))
+    classes = {name for name, thing in vars(module).items() if isinstance(thing, type) and thing.__module__ in homes}
+    assert classes - set(module.__all__) == set()
 
 
 def test_every_exit_code_is_in_the_reference():
@@ -96,7 +115,7 @@ def test_the_index_and_the_site_list_every_page():
     assert set(re.findall(r": docs/(\S+\.md)$", (ROOT / "mkdocs.yml").read_text(), re.MULTILINE)) == pages
 
 
-GENERATED = {"bankctl.md", "bankd.md", "configuration.md", "python-api.md"}
+GENERATED = {"bankctl.md", "bankd.md", "configuration.md", *(page.name for page in FOLDER.glob("python-*.md"))}
 MANUAL = {page: page.read_text() for page in [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]}
 
 

@@ -117,13 +117,11 @@ WITH_TWO_ACCOUNTS: Final = NAME_A_HOLD | {LegKind.TRANSFER, LegKind.HOLD}
 
 @frozen
 class Leg:
-    """One step of a transaction, in the shape of the row that will record it.
+    """One step of a transaction, in the shape of the row that will record it. Programs make it with `legs`."""
 
-    A leg with one account has it in `source`. Only the kinds in WITH_TWO_ACCOUNTS have a target and an amount. The
-    amount is 0 with `rest`, and in an extension of the expiry alone. All else is in `values`, by the names in
-    `core.columns`.
-    """
-
+    # A leg with one account has it in `source`. Only the kinds in WITH_TWO_ACCOUNTS have a target and an amount. The
+    # amount is 0 with `rest`, and in an extension of the expiry alone. All else is in `values`, by the names in
+    # `core.columns`.
     kind: LegKind
     source: AccountId = AccountId("")
     target: AccountId = AccountId("")

@@ -97,9 +97,3 @@ def test_guide_says_what_to_do_after_each_family_of_errors():
     }
     table = "".join(re.findall(r"^\| `.*?\|", GUIDE, re.MULTILINE))
     assert {name for name in families if f"`{name}`" not in table} == set()
-
-
-def test_api_reference_has_every_name_of_the_client():
-    page = (ROOT / "docs/reference/python-api.md").read_text()
-    named = re.findall(r"`(\w+)`", page)
-    assert set(bankd.client.__all__) - set(named) == set()
