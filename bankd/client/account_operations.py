@@ -243,6 +243,11 @@ class AccountOperations(Client, Protocol):
         Raises:
           AccountNotFound: the account does not exist.
         """
+        node = self._options.local_node
+        if node is not None and node.inbox is not None and read is None and at_least is None and timeout_s is None:
+            is_linearizable = self._options.read is LINEARIZABLE
+            if is_linearizable and type(account) is str and (peeked := node.inbox.peek_balance(account)):
+                return calls.balance_of(account, peeked[0], peeked[1], 0, LINEARIZABLE)
         return await run(self, calls.get_balance(account, mode_of(self, read, at_least)), timeout_s)
 
     async def list_accounts(

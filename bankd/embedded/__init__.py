@@ -4,8 +4,8 @@
         bank.create_account("ann")
 
 `open_bank` returns an ordinary client, and starts an ordinary node in a thread (run.py). A pair of sockets connects the
-two. So the calls, the errors, the files and the syncs are those of a cluster with one node. If several processes share
-the folder, one of them runs the node for all (shared.py).
+two, and most blocking calls take a queue beside it (inbox.py). So the calls, the errors, the files and the syncs are
+those of a cluster with one node. If several processes share the folder, one of them runs the node for all (shared.py).
 """
 
 import os

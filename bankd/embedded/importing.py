@@ -113,6 +113,13 @@ class ImportingBank(SyncBankClient):
         self._driver = _ImportDriver(self._options, clock)
         self.cluster = SyncClusterAdmin(self._driver, self._options)
         self.clock = clock
+        node.wants_inbox = True
+
+    def close(self) -> None:
+        """Close the client. The import goes on until the end of its `with` block."""
+        if (inbox := self.clock._node.inbox) is not None:
+            inbox.close()
+        super().close()
 
 
 @contextmanager

@@ -12,6 +12,7 @@ from bankd.base.config.load import GivenValue
 from bankd.base.config.settings import SETTINGS
 from bankd.embedded import forks
 from bankd.embedded.environment import FolderDisk
+from bankd.embedded.inbox import Inbox
 from bankd.embedded.run import CLOSED, Run
 from bankd.errors import ConfigInvalid, Unavailable
 from bankd.server.node.folder import find_identity, folder_config
@@ -36,6 +37,8 @@ class ManagedNode(Protocol):
 
     address: str
     clock_ns: Callable[[], int]
+    wants_inbox: bool = False  # A blocking client sets this before it opens the node.
+    inbox: Inbox | None = None
     on_write: Callable[[], None] | None = None  # is called when a client of this process has the answer to a write
 
     def open(self) -> None:
@@ -99,13 +102,14 @@ class EmbeddedNode(ManagedNode):
         self.address = config.listen.advertise  # Without `listen` it is only a name.
         self.clock_ns = clock_ns
         self._new_run = partial(Run, config, folder, listens=bool(listen), clock_ns=clock_ns)
-        self._new_disk = disk
+        self._new_disk, self._listens = disk, bool(listen)
         self._run: Run | None = None
 
     def start(self) -> None:
         with forks.guard:
             if self._run is None or self._run.is_stopped:
-                self._run = self._new_run(disk=self._new_disk(may_create=self._may_create))
+                self.inbox = Inbox(self.clock_ns) if self.wants_inbox and not self._listens else None
+                self._run = self._new_run(disk=self._new_disk(may_create=self._may_create), inbox=self.inbox)
                 self._run.start()
 
     def wait_ready(self) -> None:

@@ -32,6 +32,7 @@ from bankd.embedded import forks, uwsgi
 from bankd.embedded.environment import FolderDisk, PairListener, RealClock, guest_environment
 from bankd.embedded.folder_socket import FolderListener, also_listening, dial
 from bankd.embedded.hosting import HostDisk, is_claimed
+from bankd.embedded.inbox import Inbox
 from bankd.embedded.memory_disk import MemoryDisk
 from bankd.errors import Code, NodeError, OutOfMemory, Refusal, Unavailable
 from bankd.server.node.io.environment import Environment
@@ -84,11 +85,13 @@ class Run:
         listens: bool,
         clock_ns: Callable[[], int],
         disk: FolderDisk,
+        inbox: Inbox | None = None,
     ) -> None:
         self._ready = trio.Event()
         self.listener = PairListener(self._ready)
         self._config, self._folder, self._listens, self._clock_ns = config, folder, listens, clock_ns
         self._disk = disk
+        self._inbox = inbox
         self._process = os.getpid()
         self._stop_asked = trio.Event()
         self._token: trio.lowlevel.TrioToken | None = None
@@ -145,6 +148,8 @@ class Run:
         """Run a function in the event loop of a node that is ready. Return when it is done, or the node has ended."""
         try:
             if (node := self._node) is not None:
+                if self._inbox is not None:
+                    self._inbox.stop_lingering()
                 trio.from_thread.run(function, node, trio_token=self._token)
         except (trio.Cancelled, trio.RunFinishedError):
             self.wait_ended()
@@ -152,6 +157,9 @@ class Run:
     def stop(self) -> None:
         """Ask the node to finish its work and to end. A forked child leaves its parent's node alone."""
         with forks.guard:
+            if self._inbox is not None:
+                self._inbox.close()
+                self._inbox.stop_lingering()
             self.is_stopped = True
             if not self._has_begun:
                 self._end(None)
@@ -214,6 +222,8 @@ class Run:
         health, shutdown = Health(self._config), trio.Event()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._shut_down_when_asked, health, shutdown)
+            if self._inbox is not None:
+                nursery.start_soon(self._inbox.run)
             await serve(
                 self._config,
                 environment,
@@ -242,6 +252,8 @@ class Run:
         shutdown.set()
 
     async def _report_ready(self, node: Node) -> None:
+        if self._inbox is not None:
+            self._inbox.attach(node)
         await settle(node, self._clock_ns)
         self._node = node
         self._ready.set()

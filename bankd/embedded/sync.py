@@ -17,6 +17,7 @@ class SyncEmbeddedBank(SyncBankClient):
     def __init__(self, node: "ManagedNode", backup: "FolderBackup | None" = None, **options: Any) -> None:
         super().__init__(node.address, local_node=node, **options)
         self._node = node
+        node.wants_inbox = True
         self._backup = backup
         self.backup = SyncBackup(self._options, backup)
         if backup is not None:

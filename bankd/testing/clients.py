@@ -21,8 +21,12 @@ from bankd.client.drivers.sync_driver import SyncDriver
 from bankd.client.retry import RetryPolicy
 from bankd.client.sync import SyncBankClient, SyncClusterAdmin
 from bankd.client.toolkit.options import ONE_TRY, ClientOptions
+from bankd.embedded.tickets import Ticket, needs_connection, submit
+from bankd.errors import Refusal
 from bankd.testing.cluster import Clock, Cluster, SyncClock
 from bankd.testing.faults import FaultPlan, Send
+from bankd.testing.stepper import STEP_S
+from bankd.wire.refusal_codec import to_error
 
 __tracebackhide__ = True  # pytest leaves this module out of the traceback of a call's error.
 
@@ -35,7 +39,8 @@ HOST: Final = "c1"  # `FaultSequence` knows a client by this name.
 class SteppingDriver:
     """The `Driver` of a test's client.
 
-    With `blocks`, its coroutines never suspend, which a blocking client requires.
+    With `blocks`, its coroutines never suspend, which a blocking client requires. With `is_direct`, the first try of a
+    call bypasses the simulated network, and usually needs no step of the world.
     """
 
     _cluster: Cluster
@@ -43,6 +48,7 @@ class SteppingDriver:
     _blocks: bool
     _faults: FaultPlan | None = None
     _is_watch: bool = False
+    _is_direct: bool = False
     _inner: AioDriver = attrs.field(init=False)
     _is_open: bool = attrs.field(init=False, default=False)
     _opening: trio.Lock = attrs.field(init=False, factory=trio.Lock)
@@ -87,9 +93,18 @@ class SteppingDriver:
         await self._in_world(partial(trio.sleep, seconds))
 
     async def run(self, call: ClientCall[T], timeout_s: float) -> T:
+        answer = self._ask_node(call, timeout_s) if self._is_direct else None
+        if not isinstance(answer, Refusal | None):
+            return call.result_of(answer)
+        if answer is not None and not answer.retryable and not call.write:
+            raise to_error(answer)
         return await self._call(lambda driver: driver.run(call, timeout_s), is_write=call.write)
 
     async def run_row(self, row: BatchRow[T], timeout_s: float) -> T:
+        if self._is_direct and (call := row.lone_call()) is not None:
+            answer = self._ask_node(call, timeout_s)
+            if not isinstance(answer, Refusal | None):
+                return call.result_of(answer)[0]
         return await self._call(lambda driver: driver.run_row(row, timeout_s), is_write=True)
 
     async def run_batches(self, batches: Iterable[Batch[T]], timeout_s: float, pace: Pace = USUAL_PACE) -> list[T]:
@@ -98,6 +113,21 @@ class SteppingDriver:
 
     async def run_all(self, functions: Sequence[Callable[[], Coroutine[Any, Any, T]]]) -> list[T]:
         return [await function() for function in functions]
+
+    def _ask_node(self, call: ClientCall[Any], timeout_s: float) -> object:
+        """Hand a call to the only node, and return what `Ticket.wait` does. After None, it needs another try."""
+        cluster, nodes = self._cluster, self._cluster.world.running()
+        if not nodes or nodes[0].spans or needs_connection(call) or timeout_s < STEP_S:
+            return None
+        deadline_s = self.now() + timeout_s
+        ticket = Ticket(call, deadline_s)
+        if not cluster.stepper.run_in_pause(partial(submit, nodes[0], [ticket])):
+            return None
+        while (answer := ticket.wait(0.0)) is None and self.now() < deadline_s:
+            cluster.stepper.run(cluster.world.pause)
+        if isinstance(answer, Refusal) and answer.retryable:  # A rate limit ends only if the world's time passes.
+            cluster.stepper.run(cluster.world.pause)
+        return answer
 
     async def _call(self, send: Send[T], *, is_write: bool) -> T:
         if self._faults is not None:
@@ -122,7 +152,8 @@ class SyncMemoryBank(SyncBankClient):
 
     def __init__(self, cluster: Cluster, faults: FaultPlan | None = None) -> None:
         self._options = cluster.options
-        self._driver = cast(SyncDriver, SteppingDriver(cluster, self._options, True, faults))
+        is_direct = len(cluster.world.hosts) == 1
+        self._driver = cast(SyncDriver, SteppingDriver(cluster, self._options, True, faults, is_direct=is_direct))
         self.cluster = SyncClusterAdmin(self._driver, self._options)
         self.clock = SyncClock(cluster)
 

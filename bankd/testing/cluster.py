@@ -40,7 +40,7 @@ class Cluster:
         self._now_ns = moment("start", self.now)
         self._clients = 0
         for host in self.world.hosts.values():
-            host.wall_ns = self._clock_ns
+            host.wall_ns, host.inline = self._clock_ns, nodes == 1
         self.stepper = Stepper(self.world)
 
     def new_driver(self, host: str, options: ClientOptions | None = None) -> AioDriver:

@@ -12,6 +12,8 @@ import os
 import threading
 import time
 from collections.abc import Awaitable, Callable
+from functools import partial
+from queue import SimpleQueue
 from typing import Any, Final, Generic, TypeVar
 
 import anyio
@@ -59,7 +61,7 @@ class Stepper:
         self._process = os.getpid()
         self._submitted: list[Job[Any]] = []
         self._cancelled: list[Job[Any]] = []
-        self._resumed = threading.Semaphore(0)
+        self._resumed = SimpleQueue[Callable[[], None] | None]()  # None ends a pause.
         self._paused = threading.Event()
         self._step_scope = trio.CancelScope()
         self._is_closing = self._has_ended = False
@@ -95,6 +97,22 @@ class Stepper:
         finally:
             self._abandon(job)
         return job.take()
+
+    def run_in_pause(self, function: Callable[[], None]) -> bool:
+        """Call a function in the world's thread, without a step. The function must not raise.
+
+        Return False, and call nothing, if the world has ended, or has other work to do first.
+        """
+        if self._process != os.getpid():
+            return False
+        done: SimpleQueue[None] = SimpleQueue()
+        with _one_world_at_a_time:
+            if not self._paused.is_set() or self._has_ended or self._submitted or self._cancelled:
+                return False
+            self._resumed.put(function)
+            self._resumed.put(partial(done.put, None))
+            done.get()
+        return True
 
     def start_soon(self, function: Callable[[], Awaitable[object]]) -> None:
         """Run the function with the next step, and do not wait for it."""
@@ -133,7 +151,7 @@ class Stepper:
             self._paused.wait()  # The thread may be starting, or Ctrl-C has ended the wait for its last step.
             if not self._has_ended:
                 self._paused.clear()
-                self._resumed.release()
+                self._resumed.put(None)
                 self._paused.wait()
 
     def _check(self) -> None:
@@ -155,7 +173,8 @@ class Stepper:
     def _pause(self) -> None:
         """Block the whole event loop, and with it the world's clock."""
         self._paused.set()
-        self._resumed.acquire()
+        while (work := self._resumed.get()) is not None:
+            work()
 
     async def _serve(self) -> None:
         async with self._world.open(), trio.open_nursery() as jobs:

@@ -133,10 +133,15 @@ def _decode_balance(account: str, mode: ReadMode, body: bytes) -> Balance:
     if (latest := decode_latest_balance(body)) is not None:
         balance, at = latest
         return _new_balance(account, balance, at, 0, mode, False, "", EXPONENT, 0, 0, balance)
-    balance, index, age_ms, found = codec.decode_get_balance(body)
-    currency = (found.currency.code, found.currency.exponent)
-    figures = (found.held, found.incoming, found.available, found.expired)
-    return _new_balance(account, balance, index, age_ms, mode, False, *currency, *figures)
+    _, index, age_ms, answer = codec.decode_get_balance(body)
+    return balance_of(account, answer, index, age_ms, mode)
+
+
+def balance_of(account: str, answer: queries.BalanceFound, index: int, age_ms: int, mode: ReadMode) -> Balance:
+    return _new_balance(
+        account, answer.balance, index, age_ms, mode, False, answer.currency.code, answer.currency.exponent,
+        answer.held, answer.incoming, answer.available, answer.expired,
+    )  # fmt: skip
 
 
 def list_accounts(

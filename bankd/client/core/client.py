@@ -392,7 +392,7 @@ class ClientCore:
             case FrameKind.ERROR if frame.call_id == 0:
                 self._connection_lost(connection, decode_refusal(frame.body), now)
             case FrameKind.ERROR:
-                self._refused(connection, frame.call_id, decode_refusal(frame.body), now)
+                self.refused(connection, frame.call_id, decode_refusal(frame.body), now)
             case FrameKind.GOAWAY:
                 self._connector.drain(connection)
                 self._ensure_connection(now)
@@ -424,7 +424,8 @@ class ClientCore:
             self._connector.answered()
         self._outages.end(connection.address, request.call.method)
 
-    def _refused(self, connection: Connection, call_id: int, refusal: Refusal, now: float) -> None:
+    def refused(self, connection: Connection, call_id: int, refusal: Refusal, now: float) -> None:
+        """Record that the node has refused a try, and try again if that can help."""
         request = connection.calls.get(call_id)
         if request is None:
             return

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar
 import attrs
 
 from bankd.client.core.retry_state import RetryState
+from bankd.core.ledger.commands import Command
 from bankd.errors import BankError
 from bankd.wire.client_codec import without_repeats
 from bankd.wire.methods import NO_FEATURES, WRITES, Feature, Method
@@ -18,12 +19,26 @@ if TYPE_CHECKING:
     from bankd.wire.tracing.client import CallSpan  # OpenTelemetry is loaded only by programs that use it
 
 T = TypeVar("T")
+T_co = TypeVar("T_co", covariant=True)
 
 
 class Settable(Protocol):
     """The event that a caller waits for. It belongs to the caller's event loop."""
 
     def set(self) -> None: ...
+
+
+class PlainWrite(Protocol[T_co]):
+    """A valid write that a node in this process can take as an object."""
+
+    def command(self) -> Command | None:
+        """Return exactly what a node would decode from the body of the call, or None if that is not certain.
+
+        The node applies this object now, and the decoded body after a restart. So they must not differ (S3).
+        """
+
+    def read(self, done: Any) -> T_co:
+        """Return the result for the ledger's outcome of the command."""
 
 
 class ClientCall(NamedTuple, Generic[T]):  # every call makes one, and a tuple is cheap
@@ -37,6 +52,7 @@ class ClientCall(NamedTuple, Generic[T]):  # every call makes one, and a tuple i
       features: what a node must announce to be sent this call.
       traced: false for calls that a program repeats forever by itself, since each would be a trace of its own.
       for_node: returns the call to send in its place to a node with these features. Both must have `features`.
+      plain_write: the same write as an object.
     """
 
     method: Method
@@ -48,6 +64,14 @@ class ClientCall(NamedTuple, Generic[T]):  # every call makes one, and a tuple i
     features: Feature = NO_FEATURES
     traced: bool = True
     for_node: "Callable[[int], ClientCall[T]] | None" = None
+    plain_write: PlainWrite[T] | None = None
+
+    def result_of(self, answer: object) -> T:
+        """Return the result for the body of a response, or for the outcome of `plain_write`. Raises as `decode`."""
+        if isinstance(answer, bytes):
+            return self.decode(answer)
+        assert self.plain_write is not None, f"{self.method.name} was not passed as an object"
+        return self.plain_write.read(answer)
 
 
 @attrs.define(eq=False)

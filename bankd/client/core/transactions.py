@@ -6,6 +6,7 @@ then the bytes of its transactions, one after the other, which is how protobuf w
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate
+from operator import attrgetter
 from typing import Any, ClassVar, Final, Self
 
 import attrs
@@ -43,6 +44,7 @@ _OK, _COMMITTED_OK, _TRANSFER = Reason.OK, TransferStatus.COMMITTED_OK, LegKind.
 _HOLD, _EXTEND, _CAPTURE, _RELEASE = LegKind.HOLD, LegKind.EXTEND, LegKind.CAPTURE, LegKind.RELEASE
 _NO_OUTCOME: Final = TransactionDone(None, LogIndex(0), TimeNs(0))
 _ONLY_LEGS: Final = frozenset({Leg})
+_LEG_FIELDS: Final = attrgetter("kind", "source", "target", "amount")
 _open_transfer: Final = open_class(Transfer)
 
 
@@ -53,6 +55,7 @@ class TransactionRow(BatchRow[Transaction]):
     method: ClassVar[Method] = Method.SUBMIT_TRANSACTIONS
     transaction: commands.Transaction
     body: bytes
+    is_plain: bool = False  # see `is_plain_transaction`
 
     @classmethod
     def batch(cls, rows: Sequence[Self]) -> "TransactionBatch":
@@ -65,7 +68,23 @@ class TransactionRow(BatchRow[Transaction]):
 
     def lone_call(self) -> ClientCall[list[Transaction]]:
         features = transaction_features(self.since)
-        return ClientCall(self.method, self.body, self._decode_lone, write=True, features=features)
+        return ClientCall(self.method, self.body, self._decode_lone, write=True, features=features, plain_write=self)
+
+    def command(self) -> commands.SubmitTransactions | None:
+        """See `PlainWrite`. The command shares no object that the caller could change."""
+        sent, legs = self.transaction, self.transaction.legs
+        if not (self.is_plain and all(map(_has_exact_types, legs))):
+            return None
+        kinds, sources, targets, amounts = zip(*map(_LEG_FIELDS, legs), strict=True)
+        values = [{**leg.values} if leg.values else NO_VALUES for leg in legs]
+        columns = commands.TransactionColumns(
+            [sent.tx_id], [len(legs)], [sent.values], kinds, sources, targets, amounts, values, is_checked=True
+        )
+        return commands.SubmitTransactions(columns)
+
+    def read(self, done: TransactionsDone) -> list[Transaction]:
+        exponents = {currency.code: currency.exponent for currency in done.currencies}
+        return [_result(self.transaction, done.outcomes[0], exponents)]
 
     def _decode_lone(self, body: bytes) -> list[Transaction]:
         if (committed := decode_committed_transaction(body)) is None:
@@ -158,14 +177,23 @@ def transaction_row(
     if not (memo == reference == "" and value_date is labels is None):
         values = notes(memo, reference, value_date, packed_labels(labels))
     transaction = commands.Transaction(TxId(text("tx_id", tx_id)), _legs(legs), values)
-    if is_plain_transaction(transaction.tx_id, transaction.legs, values):
+    if is_plain := is_plain_transaction(transaction.tx_id, transaction.legs, values):
         body = encode_plain_transaction(transaction.tx_id, transaction.legs, values)
     elif (refusal := validate_transaction(transaction)) is None:
         body = transactions_request((transaction,)).SerializeToString()
     else:
         raise to_error(refusal)
     since = version_of_legs(transaction.legs)
-    return TransactionRow(idempotency_key=transaction.tx_id, since=since, transaction=transaction, body=body)
+    return TransactionRow(
+        idempotency_key=transaction.tx_id, since=since, transaction=transaction, body=body, is_plain=is_plain
+    )
+
+
+def _has_exact_types(leg: Leg) -> bool:
+    """Return whether decoding gives these very types. A leg from `attrs.evolve` may have an enum or numpy's int."""
+    if not (type(leg.kind) is LegKind and type(leg.source) is type(leg.target) is str and type(leg.amount) is int):
+        return False
+    return not leg.values or all(value is True or (type(value) is str and value) for value in leg.values.values())
 
 
 def _legs(given: Iterable[Leg]) -> tuple[Leg, ...]:

@@ -73,9 +73,24 @@ class TransferRow(BatchRow[Transfer]):
             and ids.isprintable()
         ):
             body = encode_lone_transfer(tx_id, source, target, amount, self.optional)
-            features = COLUMN_FEATURES[self.since]
-            return ClientCall(Method.SUBMIT_TRANSFERS, body, partial(_decode_lone, self), write=True, features=features)
+            features, decode = COLUMN_FEATURES[self.since], partial(_decode_lone, self)
+            return ClientCall(self.method, body, decode, write=True, features=features, plain_write=self)
         return None
+
+    def command(self) -> SubmitTransfers:
+        """See `PlainWrite`."""
+        texts = self.optional
+        optional = {name: [texts[name]] for name in TRANSFER_TEXTS if texts.get(name)} if texts else {}
+        return SubmitTransfers([self.idempotency_key], [self.source], [self.target], [self.amount], optional)  # type: ignore[list-item]
+
+    def read(self, done: TransfersDone) -> list[Transfer]:
+        if done.details or done.outcomes[0] != _OK:
+            return self.batch([self]).read(done)
+        sent = self.idempotency_key, self.source, self.target, self.amount
+        results = [new_transfer(*sent, _OK, done.index, done.time_ns, **self.optional)]
+        if done.currencies:
+            _set_exponents(results, done)
+        return results
 
     def contains(self, token: Token) -> bool:
         if token.text in self.idempotency_key or token.text in self.source or token.text in self.target:

@@ -28,8 +28,8 @@ from bankd.client.core.pending import ClientCall, Pending
 from bankd.client.drivers.clocks import real_monotonic
 from bankd.client.drivers.name_lookup import NameLookup, look_up
 from bankd.client.drivers.poller import new_poller
-from bankd.client.toolkit.options import ClientOptions, LocalNode
-from bankd.errors import BankError, ProtocolError, TlsFailed, Unavailable
+from bankd.client.toolkit.options import ClientOptions, LocalInbox, LocalNode
+from bankd.errors import BankError, ProtocolError, Refusal, TlsFailed, Unavailable
 from bankd.wire.frames import sole_response
 
 T = TypeVar("T")
@@ -37,6 +37,8 @@ T = TypeVar("T")
 # For a larger read, the C library would ask the kernel for memory each time, which takes longer than the call.
 RECEIVE_BYTES_MAX: Final = 64 * 1024
 WAIT_S_MAX: Final = 3600.0  # the system refuses an infinite wait; the core's timers are due long before
+INBOX_POLL_S: Final = 0.05  # A call that waits for an inbox looks at its connection and its timers this often.
+SOCKET_IDLE_S_MAX: Final = 60.0  # Then a call avoids the inbox, or the node would close the idle socket.
 INTERRUPTED: Final = "a call in a signal handler failed meanwhile: send it again with the same id"
 
 
@@ -49,7 +51,7 @@ class _LoneCall:
     call_id: int
     deadline: float
     sent_at: float
-    body: bytes | None = None
+    body: Any = None  # bytes, or from an inbox the outcome of a plain write
     pending: Pending[Any] | None = None
 
 
@@ -68,6 +70,8 @@ class Sockets:
         self._lookups: dict[str, NameLookup] = {}  # by address; a try continues with what the last one left
         self._poller = new_poller()
         self._lone: _LoneCall | None = None  # while it waits for its answer
+        self._inbox: LocalInbox | None = None  # of the local node, if the newest connection leads there
+        self._socket_due_at = 0.0
 
     def close(self) -> None:
         """End every call and connection."""
@@ -116,7 +120,8 @@ class Sockets:
                 pending = self.core.submit(call, deadline, now)
             else:
                 lone = self._lone = _LoneCall(connection, call, self.core.next_call_id(), deadline, now)
-                self._send(connection, connection.encrypt(encode_call(call, lone.call_id, deadline - now)))
+                if self._inbox is None or not self._ask_inbox(self._inbox, lone):
+                    self._send(connection, connection.encrypt(encode_call(call, lone.call_id, deadline - now)))
                 while self._lone is lone:
                     if not self._poller.wait(min(deadline - now, PING_AFTER_S)):
                         self._hand_over()
@@ -125,7 +130,7 @@ class Sockets:
                     try:
                         if self._options.local_node is not None:
                             self._options.local_node.note_answer(call.method, lone.body)
-                        return call.decode(lone.body)
+                        return call.result_of(lone.body)
                     except ProtocolError as malformed:
                         is_answered = False
                         self._lone = lone
@@ -147,6 +152,31 @@ class Sockets:
             if call.write and isinstance(error, BankError):
                 raise outcome_unknown(call.idempotency_key, INTERRUPTED) from error
             raise
+
+    def _ask_inbox(self, inbox: LocalInbox, lone: _LoneCall) -> bool:
+        """Make the first try through the inbox, or return False. The call then has its `body`, or is in the core.
+
+        It counts as sent on its connection. So the core decides as usual after a refusal, silence, or the node's end.
+        """
+        now = lone.sent_at
+        if now >= self._socket_due_at or (wait := inbox.post(lone.call, lone.deadline)) is None:
+            return False
+        while (answer := wait(min(max(lone.deadline - now, 0.0), INBOX_POLL_S))) is None:
+            self._hand_over()
+            self.poll(0.0)
+            self.flush()
+            if lone.call_id not in lone.connection.calls:  # The core has ended this try.
+                answer = wait(0.0)
+                break
+            now = real_monotonic()
+        if isinstance(answer, Refusal):
+            self._hand_over()
+            self.core.refused(lone.connection, lone.call_id, answer, real_monotonic())
+        elif answer is not None:
+            lone.body, self._lone = answer, None
+            if lone.pending is not None:
+                self.core.cancel(lone.pending, now)
+        return True
 
     def _hand_over(self) -> None:
         """Hand the lone call over to the core, if there is one."""
@@ -226,6 +256,7 @@ class Sockets:
         if local_node is not None and connection.address == local_node.address:
             self._open_local(connection, local_node)
             return
+        self._inbox = None
         lookup = look_up(self._lookups, connection)
         if lookup.signal is None:
             self._try_next_address(connection, lookup)
@@ -245,6 +276,7 @@ class Sockets:
             raise_if_from_signal_handler(error)
             self.core.disconnected(connection, describe(error), real_monotonic())
         else:
+            self._inbox = node.inbox
             self._begin(connection)
 
     def _looked_up(self, address: str, lookup: NameLookup) -> None:
@@ -327,6 +359,9 @@ class Sockets:
             raise_if_from_signal_handler(error)
             self._disconnected(connection, describe(error))
             return
+        if self._inbox is not None:
+            self._inbox.note_socket_use()
+            self._socket_due_at = real_monotonic() + SOCKET_IDLE_S_MAX
         if sent < len(data) or self._unsent[connection]:
             self._hand_over()
             self._keep_unsent(connection, memoryview(data)[sent:])

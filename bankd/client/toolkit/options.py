@@ -32,9 +32,28 @@ ONE_TRY: Final = RetryPolicy(tries_max=1)
 if TYPE_CHECKING:
     from socket import socket
 
+    from bankd.client.core.pending import ClientCall
+    from bankd.core.ledger.queries import BalanceFound
     from bankd.wire.hello import Hello
     from bankd.wire.methods import Method
     from bankd.wire.tls.credentials import Credentials  # programs without TLS never load OpenSSL
+
+
+class LocalInbox(Protocol):
+    """A way to a local node that is shorter than a socket."""
+
+    def post(self, call: "ClientCall[Any]", deadline_s: float) -> Callable[[float], object] | None:
+        """Send a call, or return None if it needs a socket.
+
+        Return a function that waits for at most so many seconds. It returns a `Refusal`, an answer for
+        `ClientCall.result_of`, or None if neither has come.
+        """
+
+    def note_socket_use(self) -> None:
+        """Tell the node that bytes wait on one of its sockets."""
+
+    def peek_balance(self, account: str) -> "tuple[BalanceFound, int] | None":
+        """Return a linearizable balance and its log index without waiting, or None if that needs a call."""
 
 
 class LocalNode(Protocol):
@@ -42,6 +61,9 @@ class LocalNode(Protocol):
 
     @property
     def address(self) -> str: ...
+
+    @property
+    def inbox(self) -> LocalInbox | None: ...
 
     def clock_ns(self) -> int:
         """Return the time of the node's clock, in nanoseconds since 1970 UTC."""

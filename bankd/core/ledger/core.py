@@ -179,6 +179,7 @@ class Ledger:
         ),
     )
     _supplied: RowsWanted | None = attrs.field(init=False, default=None)
+    _finished_index: int = attrs.field(init=False, default=-1)  # of the last entry that has made all its changes
 
     @property
     def account_count(self) -> int:
@@ -275,11 +276,30 @@ class Ledger:
             outcomes += applier(recorder, run) if applier else [self._apply_other(one, recorder) for one in run]
         self.digest = chained(self.digest, index, self.last_time_ns, recorder.trace)
         self.leg_work += recorder.leg_work
+        self._finished_index = index
         return outcomes
 
     def skip(self, index: LogIndex) -> None:
         """Pass an entry without commands, such as a configuration. Only `applied_index` changes."""
         self._advance(index)
+        self._finished_index = index
+
+    def peek_balance(self, account: AccountId, clock_ns: int) -> tuple[BalanceFound, LogIndex] | None:
+        """Return a balance and its index, or None if it needs an ordinary read. Any thread may call this.
+
+        It works like a seqlock. An entry raises `applied_index` before its first change, and `_finished_index` after
+        its last. So if `applied_index` after the read equals `_finished_index` before it, no entry has come between.
+        This relies on the interpreter's global lock, which shows the changes to all threads in their order.
+        """
+        index_before, time_ns = self._finished_index, max(self.last_time_ns, clock_ns)
+        try:
+            balance, expiry_ns = self._accounts.find_balance(account, time_ns), self._holds.next_expiry_ns
+        except IndexError:  # An entry has come between.
+            return None
+        index = self.applied_index
+        if balance is None or index != index_before or (expiry_ns is not None and is_due(expiry_ns, time_ns)):
+            return None
+        return balance, index
 
     def supply(self, read: RowsRead | BalancesRead | PaymentsRead) -> None:
         """Provide the rows or balances that `apply` or `read` wanted. The rows are kept until others are asked for."""

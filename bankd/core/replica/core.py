@@ -169,6 +169,11 @@ class Replica:
         return self.raft.leads
 
     @property
+    def is_current_leader(self) -> bool:
+        """Whether this node leads, and has applied all entries of earlier terms."""
+        return self._may_propose
+
+    @property
     def has_read_round(self) -> bool:
         """Whether a linearizable read that comes now has to wait for the end of the present round."""
         return self._reads.has_round

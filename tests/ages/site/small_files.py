@@ -4,6 +4,7 @@ FILE_ROWS_VARIABLE = "AGED_FILE_ROWS"
 
 
 def use_small_files(file_rows, replace=setattr):
+    from bankd.core.ledger.core import Ledger
     from bankd.core.replica.core import Replica
     from bankd.core.replica.snapshot_policy import NEVER, Counts, SnapshotPolicy
     from bankd.server.node.replica_driver import node, snapshots
@@ -20,6 +21,7 @@ def use_small_files(file_rows, replace=setattr):
         if taken.in_progress_index is None and not taken.is_due:
             answer_reads(replica)
 
+    replace(Ledger, "peek_balance", lambda *_: None)
     replace(node, "SnapshotManager", manager_of_small_files)
     replace(SnapshotPolicy, "_steps", Counts(NEVER, file_rows, NEVER, NEVER))
     replace(Replica, "_answer_reads", answer_reads_after_snapshot)

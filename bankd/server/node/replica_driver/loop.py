@@ -69,7 +69,8 @@ class ReplicaLoop:
         self.forwarded = CallCount()
         self.applying = Histogram()  # the durations of the turns that applied entries
         self.commits = RecentDurations()  # the times from the proposal of an entry until it takes effect
-        self.disk = DiskWriter(durable=self._durable, failed=self._fail)
+        self.disk = DiskWriter(durable=self._durable, failed=self.fail)
+        self.is_running = False  # from the start of `run` until it is cancelled, or until the first failure
         self._watch = watch
         self._wall_ns = wall_ns
         self._last_proposed_ns = replica.last_proposed_ns  # identifies the last commit that was counted
@@ -92,7 +93,7 @@ class ReplicaLoop:
     def post_now(self, events: Sequence[Event]) -> None:
         """Post the events of one receive, and take the turn immediately if at most LONE_CALLS_MAX calls wait.
 
-        Only tasks may call this. It raises nothing: a turn that fails ends the node through `run`.
+        No turn may call this. It raises nothing: a turn that fails ends the node through `run`.
         """
         self.turns.events += events
         if self.replica.waiting_calls > LONE_CALLS_MAX:
@@ -116,12 +117,16 @@ class ReplicaLoop:
 
         Cancellation takes effect between two turns, so no turn is carried out only in part.
         """
-        while True:
-            await self._wake.wait()
-            while self._turn():
-                await trio.lowlevel.checkpoint()
-            if self._failure is not None:
-                raise self._failure
+        self.is_running = self._failure is None
+        try:
+            while True:
+                await self._wake.wait()
+                while self._turn():
+                    await trio.lowlevel.checkpoint()
+                if self._failure is not None:
+                    raise self._failure
+        finally:
+            self.is_running = False
 
     async def wait_tick(self) -> float:
         """Sleep until a tick is due that needs a turn. Return how many seconds late the node woke."""
@@ -137,9 +142,9 @@ class ReplicaLoop:
             self._appends_timer = trio.CancelScope()
             self.turns.spare_appends.release()
 
-    def _fail(self, error: Exception) -> None:
+    def fail(self, error: Exception) -> None:
         """Take no further turn, and have `run` raise the first failure."""
-        self._failure = self._failure or error
+        self._failure, self.is_running = self._failure or error, False
         self._wake.set()
 
     def _turn(self) -> bool:
@@ -149,7 +154,7 @@ class ReplicaLoop:
         try:
             return self.turns.take(monotonic_ns())
         except Exception as error:  # The loop's task raises it again.
-            self._fail(error)
+            self.fail(error)
             return False
 
     def _durable(self, write_seq: int, messages: Sequence[Message]) -> None:

@@ -63,6 +63,7 @@ class IncomingCall:
     trace: bytes | None = None  # the caller's trace context, if it has sent one
     flags: int = 0  # the flags of its frame, which are forwarded with it
     origin: bytes = b""  # who sent a write that a peer has checked and forwarded
+    request: Request | None = None  # what `body` decodes to, if a client in this process has it
 
 
 @attrs.define(eq=False)
@@ -98,7 +99,7 @@ class Session:
           ProtocolError: its trace is malformed.
         """
         node, replies = self._node, self.replies
-        request: Request | Refusal | None = denied
+        request: Request | Refusal | None = denied or call.request
         origin = call.origin
         within: Within = ()
         if denied is None and self._rights is not None:

@@ -1,0 +1,182 @@
+"""Hand the calls of a blocking client to the node's thread through a queue, and read balances without that thread.
+
+The node's thread still does all of the node's work, and the caller only waits. So neither a signal nor an exception in
+the caller's thread can reach the node, and the caller can stop waiting when the disk hangs.
+
+A pass of the event loop costs about half as much as a transfer, and one call often follows another. So after a call,
+the node's thread *lingers*: it sleeps on the queue for a moment, instead of returning to the event loop. It does so
+only while the loop has nothing to do. It cannot see its sockets meanwhile, so a client tells it when it uses one. That
+is why a node with a port, a shared folder or an async client has no inbox.
+
+Invariant: while a ticket is in the queue, the wakeup is set, or `_serve` will look at the queue again.
+"""
+
+import sys
+import weakref
+from collections.abc import Callable
+from os import getpid
+from queue import Empty, SimpleQueue
+from threading import get_ident
+from typing import Any, Final
+
+import trio
+
+from bankd.base.system.os_sockets import socket_pair
+from bankd.client.core.pending import ClientCall
+from bankd.client.drivers.clocks import real_monotonic
+from bankd.core.ledger.queries import BalanceFound
+from bankd.embedded import forks
+from bankd.embedded.tickets import Ticket, needs_connection, submit
+from bankd.server.node.replica_driver.node import Node
+from bankd.types import AccountId, LogIndex
+from bankd.wire.methods import Method
+from bankd.wire.tracing.setup import is_on
+
+LINGER_S: Final = 0.002  # This is also the longest extra wait of a worker thread that reports to the event loop.
+SERVE_S_MAX: Final = 0.01  # Then the event loop gets a pass, even if calls keep coming.
+BUSY_THREAD_S: Final = 0.02  # A thread counts as busy for so long after a call: four of Python's switch intervals.
+_GET_BALANCE: Final = Method.GET_BALANCE
+
+
+def has_gil() -> bool:
+    """Return whether one thread at a time runs Python code. Once that is true, it stays true."""
+    return bool(getattr(sys, "_is_gil_enabled", lambda: True)())
+
+
+class _Wakeup:
+    """Wakes a task from any thread.
+
+    trio's `run_sync_soon` takes a lock. A signal handler that made a write while its thread held that lock would wait
+    for the log's thread, which needs the lock, too.
+
+    The sockets close with the last reference, so that no thread can write to a descriptor that has been reused.
+    """
+
+    def __init__(self) -> None:
+        with forks.guard:
+            self._reader, self._writer = map(forks.close_in_children, socket_pair())
+        for end in (self._reader, self._writer):
+            end.setblocking(False)
+            weakref.finalize(self, end.close).atexit = False
+
+    def set(self) -> None:
+        try:
+            self._writer.send(b"\0")
+        except BlockingIOError:
+            pass  # Earlier bytes will wake the task.
+
+    async def wait(self) -> None:
+        await trio.lowlevel.wait_readable(self._reader)
+        self._reader.recv(256)
+
+
+class Inbox:
+    """The `LocalInbox` of one `Run`. A node that ends may leave tickets unanswered: their connections close."""
+
+    def __init__(self, clock_ns: Callable[[], int]) -> None:
+        self._clock_ns = clock_ns
+        self._process = getpid()
+        self._queue: SimpleQueue[Ticket | None] = SimpleQueue()  # None only wakes the node's thread.
+        self._node: Node | None = None
+        self._wakeup: _Wakeup | None = None
+        self._is_serving = False
+        self._loop_is_needed = False
+        self._may_peek = has_gil() and not is_on()  # A traced call needs its spans.
+        self._last_caller = (0, 0.0)  # a thread, and until when it counts as busy
+
+    # The threads of callers. A signal handler may call these methods, because `SimpleQueue.put` is reentrant.
+
+    def post(self, call: ClientCall[Any], deadline_s: float) -> Callable[[float], object] | None:
+        if needs_connection(call):
+            return None
+        if call.method is not _GET_BALANCE:
+            self._last_caller = get_ident(), real_monotonic() + BUSY_THREAD_S
+        ticket = Ticket(call, deadline_s)
+        try:
+            self._queue.put(ticket)
+            self._wake()
+        except BaseException:  # After Ctrl-C, a write must not lie in the queue until some later call.
+            self._wake()
+            raise
+        return ticket.wait
+
+    def note_socket_use(self) -> None:
+        self._last_caller = get_ident(), real_monotonic() + BUSY_THREAD_S
+        self.stop_lingering()
+
+    def stop_lingering(self) -> None:
+        """Have the node's thread return to its event loop."""
+        self._loop_is_needed = True
+        if self._is_serving:
+            self._queue.put(None)
+
+    def close(self) -> None:
+        """Read no more balances, because the bank is closing."""
+        self._may_peek = False
+
+    def _wake(self) -> None:
+        if not self._is_serving and (wakeup := self._wakeup) is not None:
+            wakeup.set()
+
+    def peek_balance(self, account: str) -> tuple[BalanceFound, LogIndex] | None:
+        """Read a balance and its index in the caller's thread. Return None if it needs an ordinary read.
+
+        That is linearizable, because the only member applies a write after its sync and before its answer.
+        """
+        node = self._node
+        if node is None or not self._may_peek or self._process != getpid():  # A forked child has an old copy.
+            return None
+        if node.links or not node.replica.is_current_leader:
+            return None
+        # A reader that never waits would keep the interpreter's lock from the node, and from the other callers.
+        thread, busy_until_s = self._last_caller
+        if node.calls_under_way or (thread != get_ident() and real_monotonic() < busy_until_s):
+            return None
+        balance = node.replica.ledger.peek_balance(AccountId(account), self._clock_ns())
+        return balance if node.loop.is_running else None
+
+    # The node's thread
+
+    def attach(self, node: Node) -> None:
+        """Pass calls to this node from now on. A node that restarts within its `Run` replaces the one before."""
+        self._node = node
+
+    async def run(self) -> None:
+        """Serve calls until cancelled."""
+        self._wakeup = _Wakeup()
+        try:
+            while True:
+                await self._wakeup.wait()
+                self._serve()
+        finally:
+            self._node = self._wakeup = None  # A closed bank must not keep its ledger in memory.
+
+    def _serve(self) -> None:
+        """Submit the calls in the queue, and those that follow soon."""
+        self._is_serving = True
+        until_s, wait_s = real_monotonic() + SERVE_S_MAX, 0.0
+        while self._submit_next(wait_s) and (wait_s := self._linger_s(until_s)) > 0:
+            pass
+        self._is_serving = self._loop_is_needed = False
+        if not self._queue.empty():  # Its caller has seen `_is_serving`.
+            self._wake()
+
+    def _submit_next(self, wait_s: float) -> bool:
+        """Submit all calls in the queue. Return False if it stays empty for `wait_s`."""
+        try:
+            queued = [self._queue.get(True, wait_s)]
+        except Empty:
+            return False
+        while not self._queue.empty():
+            queued.append(self._queue.get())
+        submit(self._node, filter(None, queued))
+        return True
+
+    def _linger_s(self, until_s: float) -> float:
+        """Return how long the event loop can do without its thread."""
+        if self._loop_is_needed or self._node is None or self._node.calls_under_way or real_monotonic() > until_s:
+            return 0.0
+        loop = trio.lowlevel.current_statistics()
+        if loop.tasks_runnable or loop.run_sync_soon_queue_size:
+            return 0.0
+        return min(LINGER_S, loop.seconds_to_next_deadline)

@@ -1,0 +1,94 @@
+"""Pass a call of a client in this process to the node, and its answer back, without frames.
+
+The call enters through `Session`, and ordinary turns commit it. A plain write also skips the decoding of its request
+and the encoding of its outcome. The log gets the client's bytes, as always.
+"""
+
+from collections.abc import Iterable
+from math import ceil
+from queue import Empty, SimpleQueue
+from typing import Any, Final
+
+import trio
+
+from bankd.client.core.pending import ClientCall
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
+from bankd.errors import Refusal
+from bankd.server.node.io.replies import CallResult, Replies, encode_result
+from bankd.server.node.replica_driver.node import SHUTTING_DOWN, Node
+from bankd.server.node.tasks.session import DEADLINE_S_DEFAULT, IncomingCall, Session
+from bankd.wire.entries import wrap_command
+from bankd.wire.frames import Frame
+from bankd.wire.methods import Method
+from bankd.wire.requests import Request, Write
+
+CALLER: Final = "?"  # The limits know a caller on a pair of sockets by this name, too.
+_LIST_CHANGES: Final = Method.LIST_CHANGES
+
+
+def needs_connection(call: ClientCall[Any]) -> bool:
+    """Return whether a call cannot be a ticket. The node ends the wait of a watch when its connection closes."""
+    return call.method is _LIST_CHANGES or not call.resend or call.for_node is not None
+
+
+class Ticket(Replies):
+    """One call, and the place for its answer. `deadline_s` is by the clock of the node's event loop."""
+
+    def __init__(self, call: ClientCall[Any], deadline_s: float) -> None:
+        super().__init__(CALLER)
+        self._call, self._deadline_s = call, deadline_s
+        self._command = None if call.plain_write is None else call.plain_write.command()
+        self._answers: SimpleQueue[object] = SimpleQueue()
+
+    def wait(self, wait_s: float) -> object:
+        """Return a `Refusal`, an answer for `ClientCall.result_of`, or None if neither comes within `wait_s`."""
+        try:
+            return self._answers.get(True, wait_s)
+        except Empty:
+            return None
+
+    # The node's thread
+
+    def hand_in(self, node: Node) -> None:
+        """Queue the call in the node's receiver, unless its caller has given up."""
+        call, now_s, write = self._call, trio.current_time(), None
+        left_s = min(self._deadline_s - now_s, DEADLINE_S_DEFAULT)
+        if left_s <= 0:
+            return
+        # Under an older cluster version, decoding refuses the fields that are too new.
+        if self._command is not None and node.replica.raft.configuration.version == CLUSTER_VERSION_NEWEST:
+            write = Write(call.method, self._command, wrap_command(call.method, call.body))
+        Session(node, self).take(IncomingCall(call.method, 0, call.body, ceil(left_s * 1000), request=write), now_s)
+
+    def push_result(self, method: int, call_id: int, request: Request, result: CallResult) -> Refusal | None:
+        answer = encode_result(method, request, result) if self._command is None else result
+        if isinstance(answer, Refusal):
+            return answer
+        self._answers.put(answer)
+        return None
+
+    def push_refusal(self, method: int, call_id: int, refusal: Refusal) -> None:
+        self._answers.put(refusal)
+
+    def push_forwarded(self, method: int, call_id: int, answer: Frame) -> None:
+        raise AssertionError("a node without peers forwards nothing")
+
+    def flush(self) -> None:
+        """Do nothing, because the caller has its answer already."""
+
+
+def submit(node: Node | None, tickets: Iterable[Ticket]) -> None:
+    """Submit calls together, so that they share a log entry. Call this in the node's thread, between two turns.
+
+    It raises nothing: a failure ends the node through the task of its loop.
+    """
+    if node is None or not node.loop.is_running:
+        for ticket in tickets:
+            ticket.push_refusal(0, 0, SHUTTING_DOWN)
+        return
+    try:
+        for ticket in tickets:
+            ticket.hand_in(node)
+        node.receiver.submit()
+    except Exception as error:
+        node.loop.fail(error)

@@ -1,0 +1,125 @@
+"""A write that is handed over as an object equals what the log decodes to, and gets the same result."""
+
+from collections import Counter
+from enum import StrEnum
+from random import Random
+
+import attrs
+import pytest
+
+from bankd import open_bank
+from bankd.client import NO_FLOOR, legs
+from bankd.client.core.calls import transfer_row
+from bankd.client.core.transactions import transaction_row
+from bankd.core.ledger.core import Ledger
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
+from bankd.errors import InvalidArgument
+from bankd.wire.entries import decode_batch, encode_batch_head
+from bankd.wire.requests import Write, decode_request
+from bankd.wire.responses import encode_response
+from tests.markers import marked
+
+
+class Name(StrEnum):
+    ANN = "ann"
+
+
+def mostly(usual, rare):
+    return [*usual * 10, *rare]
+
+
+IDS = mostly([f"t{number}" for number in range(12)], ["", " ", "t1#1", "@t", "é", "x" * 110, "x" * 129, Name.ANN])
+PAIRS = mostly(
+    [("ann", "bob"), ("bob", "ann"), ("yen", "sen")],
+    [("ann", "ann"), ("ann", "unknown"), ("@opening", "bob"), (" ann", "b b"), (Name.ANN, "bob"), ("", "bob")],
+)
+AMOUNTS = mostly([1, 7, 300], [0, -1, 2**63 - 1, 2**63])
+CURRENCIES = mostly(["", "", "JPY"], ["USD", "jpy", "\n"])
+TEXTS = mostly(["", "Tea"], ['"é€😀\\', "\0", "x" * 300, "\ud800", Name.ANN])
+KINDS = ["transfer", "transfer", "hold", "capture", "rest"]
+OPENING = [
+    legs.currency("JPY", exponent=0),
+    legs.open("ann", floor=NO_FLOOR),
+    legs.open("bob"),
+    legs.open("yen", currency="JPY", floor=NO_FLOOR),
+    legs.open("sen", currency="JPY"),
+]
+
+
+def draw_leg(choice):
+    kind, pair, amount, currency = map(choice, (KINDS, PAIRS, AMOUNTS, CURRENCIES))
+    if kind in ("transfer", "hold"):
+        return getattr(legs, kind)(*pair, amount, currency=currency)
+    return legs.capture("held", None if kind == "rest" else amount, source=pair[0], target=pair[1], currency=currency)
+
+
+def draw_call(choice):
+    """Return the call of a lone write, or None if the client would not make one."""
+    tx_id, memo, reference = map(choice, (IDS, TEXTS, TEXTS))
+    if choice([True, False]):
+        texts = {"currency": choice(CURRENCIES), "reverses": choice(["", "", "t1"]), "reference": reference}
+        return transfer_row(*choice(PAIRS), choice(AMOUNTS), tx_id, memo=memo, **texts).lone_call()
+    try:
+        parts = [draw_leg(choice) for _ in range(choice([1, 1, 2, 3]))]
+        return transaction_row(parts, tx_id, memo, reference, choice([None, "2026-01-02"]), None).lone_call()
+    except (InvalidArgument, ValueError):
+        return None
+
+
+def opened_ledger():
+    ledger = Ledger()
+    for index, (tx_id, parts) in enumerate({"open": OPENING, "held": [legs.hold("ann", "bob", 50)]}.items(), 1):
+        row = transaction_row(parts, tx_id, "", "", None, None)
+        assert row.read(*ledger.apply(index, index, [decode_request(row.method, row.body).command]))[0].ok
+    return ledger
+
+
+def described(result):
+    return repr(attrs.asdict(result)), result.error and result.error.refusal
+
+
+def compare_with_the_log(calls):
+    """Apply the objects to one ledger, and their log entries to another. Yield each result."""
+    live, restarted = opened_ledger(), opened_ledger()
+    for call in filter(None, calls):
+        if (command := call.plain_write.command()) is None:
+            continue
+        request, index = decode_request(call.method, call.body), live.applied_index + 1
+        assert isinstance(request, Write)
+        logged = decode_batch(encode_batch_head(index, CLUSTER_VERSION_NEWEST) + request.raw).commands
+        assert [command] == list(logged)
+        [outcome], [replayed] = live.apply(index, index, [command]), restarted.apply(index, index, logged)
+        assert live.digest == restarted.digest
+        response = encode_response(call.method, request, replayed)
+        assert described(*call.result_of(outcome)) == described(*call.decode(response))
+        yield from call.result_of(outcome)
+
+
+@pytest.mark.parametrize("seeds", [4, *marked(pytest.mark.seeds, [200])])
+def test_object_equals_what_the_log_decodes_to(seeds):
+    endings = Counter()
+    for random in map(Random, range(seeds)):
+        calls = [draw_call(random.choice) for _ in range(20)]
+        results = compare_with_the_log(calls + calls[:5])
+        endings.update((type(result), result.ok, result.repeated) for result in results)
+    assert len(endings) >= 6
+
+
+@pytest.mark.parametrize("change", [{"source": Name.ANN}, {"amount": True}, {"kind": "transfer"}])
+def test_leg_with_another_type_than_decoding_gives_travels_as_bytes(change):
+    plain = legs.transfer("ann", "bob", 1)
+    rows = [transaction_row([leg], "t", "", "", None, None) for leg in (plain, attrs.evolve(plain, **change))]
+    assert [row.command() is None for row in rows] == [False, True]
+
+
+def test_node_decodes_no_plain_write_and_a_restart_gives_the_same_state(folder, monkeypatch):
+    with open_bank(folder, timeout_s=60) as bank:
+        bank.get_account("ann")  # The first call opens the connection.
+        with monkeypatch.context() as patch:
+            patch.delattr("bankd.server.node.tasks.session.decode_request")
+            patch.setattr("bankd.client.drivers.sockets.INBOX_POLL_S", 60)
+            bank.transfer("ann", "bob", 1, memo="Tea")
+            bank.submit([legs.transfer("ann", "bob", 2), legs.hold("bob", "ann", 1)], reference="A-1")
+        digest = bank.cluster.digest(0).digest
+    with bank:
+        assert bank.cluster.digest(0).digest == digest
