@@ -119,16 +119,9 @@ async def wait_idle(cluster: LocalCluster) -> None:
 
 
 @contextmanager
-def started_worker(program: Path, accounts: int, rows: int) -> Iterator[Worker]:
-    """`program` is the folder with its `bankd`. The workloads are always those of this folder."""
-    command = [
-        sys.executable,
-        "-m",
-        "bench.compare.beside_release",
-        "--worker",
-        f"--accounts={accounts}",
-        f"--rows={rows}",
-    ]
+def started_worker(program: Path, arguments: Sequence[str]) -> Iterator[Worker]:
+    """Run `python -m` with these arguments and the `bankd` in `program`. The workloads are always this checkout's."""
+    command = [sys.executable, "-m", *arguments]
     # Without PYTHONSAFEPATH, the worker and its nodes would prefer a `bankd` in the current directory.
     environment = os.environ | {"PYTHONPATH": f"{program}{os.pathsep}{ROOT}", "PYTHONSAFEPATH": "1"}
     with subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as worker:
@@ -197,7 +190,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         return 0
     with tempfile.TemporaryDirectory(prefix="bank-release-") as name:
         unpack(options.commit, Path(name))
-        start = partial(started_worker, accounts=options.accounts, rows=options.rows)
+        sizes = f"--accounts={options.accounts}", f"--rows={options.rows}"
+        start = partial(started_worker, arguments=["bench.compare.beside_release", "--worker", *sizes])
         batches, calls = [[load for load in loads if load.of_this in options.only] for loads in (BATCHES, CALLS)]
         with start(Path(name)) as release, start(ROOT) as this:
             lines = compare(release, this, batches, options.rounds)

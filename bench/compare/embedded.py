@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import Final
 
 from bankd.embedded import open_bank
+from bench.compare.embedded_calls import BUSY_S_MAX, compare_calls
 from bench.compare.processes import PROCESSES, Workers
 from bench.compare.threads import ACCOUNTS, THREADS, WARM_UP_S, Transfer, add_loads, measure_threads
 from bench.harness import page
@@ -32,7 +33,6 @@ from bench.harness.workloads import OPENING, account, pair
 WARM_UP: Final = 200
 LOAD_S: Final = 2.0  # how long each side is loaded in a round
 TAKEOVER_LOAD_S: Final = 0.5
-BUSY_S_MAX: Final = 60.0
 
 SETTINGS: Final = """
 PRAGMA journal_mode = WAL;
@@ -170,7 +170,7 @@ def compare(folder: Path, rounds: int, transfers: int) -> str:
         import_s, first_s = map(float, printed.split())
         table.add("import of `bankd.embedded`, with its node", "ms", import_s * 1e3)
         table.add("then a new folder, two accounts and a transfer", "ms", first_s * 1e3)
-    return table.text()
+    return f"{compare_calls(folder, rounds)}\n\n{table.text()}"
 
 
 def main(argv: Sequence[str] | None = None) -> int:

@@ -78,7 +78,7 @@ def measure(folder: Path, rows: int, only: Sequence[str], rounds: int) -> str:
     with tempfile.TemporaryDirectory(dir=folder) as scratch, postgres.alone(folder / "postgres") as of_database:
         copy = shutil.copytree(folder / "bank", Path(scratch, "bank"))  # The writer must not change the kept bank.
         openings_s = [_opening_s(copy) for _ in range(rounds)]
-        with _serving(copy) as (address, pid), closing(Bank(address)) as bank, closing(Database(of_database)) as peer:
+        with serving(copy) as (address, pid), closing(Bank(address)) as bank, closing(Database(of_database)) as peer:
             peer.load(folder, facts["end_ns"])
             bank.newest(HOT)
             wait_until_idle(pid)
@@ -125,7 +125,7 @@ def _opening_s(folder: Path) -> float:
 
 
 @contextmanager
-def _serving(folder: Path) -> Iterator[tuple[str, int]]:
+def serving(folder: Path) -> Iterator[tuple[str, int]]:
     """Run a node, and yield its address and its pid."""
     address = f"127.0.0.1:{free_ports(1)[0]}"
     command = [sys.executable, "-m", "bankd", "serve", folder, "--set", f"listen.address={address}"]
