@@ -223,6 +223,8 @@ def hint_of(error: BankError, code: Exit, noun: str) -> str:
         return f"{noun} {tx_id} is recorded as refused, so use a new id to try again; {extend}"
     if tx_id and isinstance(error, errors.TransferRefused):
         return f"{noun} {tx_id} is recorded as refused; use a new id to try again"
+    if isinstance(error, errors.IdConflict) and {"account", "initial_balance"} & set(error.differs):
+        return "use a new id for another account"  # `bankctl status` does not find the id of such an opening.
     if tx_id and isinstance(error, errors.IdConflict):
         return (
             f"the first outcome stands, see: {shell_command('bankctl status', tx_id)}; use a new id for another {noun}"

@@ -37,7 +37,7 @@ def days_warning(payments: Sequence[Payment], today: date) -> str | None:
         if not row.value_date and (day := _recorded_day(row, UTC)) is not None and day < today:
             return (
                 f"in another bank, old payments count on today, such as {row.row_id} of {day} in line {row.line} "
-                "(to keep their days as value dates, add --keep-days)"
+                "(to keep their days as value dates, add --keep-dates)"
             )
     return None
 

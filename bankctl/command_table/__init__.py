@@ -76,7 +76,7 @@ OUTPUT_SUMMARY: Final = (
 
 GLOBAL_FLAGS: Final = (
     Flag("--context", "a saved context to use this time (default: the one in use)", "NAME", default="", env="BANKCTL_CONTEXT"),
-    Flag("--endpoints", "addresses of nodes; one that answers is enough", "HOST:PORT,...", parse_endpoints, "127.0.0.1:7401", env="BANKCTL_ENDPOINTS"),
+    Flag("--endpoints", "addresses of nodes, or a bank:// URL; one node that answers is enough", "HOST:PORT,...", parse_endpoints, "127.0.0.1:7401", env="BANKCTL_ENDPOINTS"),
     Flag("--data", "use the bank in this folder, without a server; other processes may have it open with shared=True", "DIR"),
     Flag("--cluster", "fail if the cluster has another name", "NAME", default="", env="BANKCTL_CLUSTER"),
     Flag("--ca", "use TLS; a PEM file with the CA of the cluster", "FILE", default="", env="BANKCTL_CA"),
@@ -170,7 +170,10 @@ faster, and a later run adds what is new. It needs the extra `parquet`, and take
 locks and atomic renames. For object storage, export to a local folder and copy that."""
 
 TX_ID_ABOUT: Final = "An id moves money once. With --tx-id it is safe to run the same command again."
-KEEP_DAYS: Final = Flag("--keep-days", "for an export: give each payment without a value date the day of its time")
+OPENING_ID: Final = Flag(
+    "--tx-id", "idempotency key, with which the same command succeeds again (default: a new one)", "ID"
+)
+KEEP_DATES: Final = Flag("--keep-dates", "for an export: give each payment without a value date the day of its time")
 BATCH_DRY_RUN: Final = Flag("--dry-run", "say what would be refused, and why, and send nothing")
 BATCH_ABOUT: Final = """\
 A file names its columns: from, to, amount, and optionally tx_id, memo, reference, reverses, currency, value_date, labels and transaction. Files are read
@@ -199,7 +202,7 @@ COMMANDS: Final = (
         ("account", "create"), "open an account", "bankctl.commands.accounts.account:create",
         ("account create acct1 --initial 12.50", "account create ext:yen --currency JPY --floor none"),
         (ACCOUNT,),
-        (Flag("--initial", "opening balance, in the default currency", "AMOUNT", parse_money, "0.00"), CURRENCY, *SETTINGS, ZONE_OF_END, LABEL),
+        (Flag("--initial", "opening balance, in the default currency", "AMOUNT", parse_money, "0.00"), CURRENCY, *SETTINGS, ZONE_OF_END, LABEL, OPENING_ID),
         about="An account that is opened with a currency or settings begins with the balance 0. Its money comes from an account with --floor none. `bankctl account update --help` explains the settings.",
     ),
     UPDATE_ACCOUNT,
@@ -364,8 +367,9 @@ COMMANDS: Final = (
             Flag("--allow-lookalikes", "pay a file although it looks like one that was paid"),
             Flag("--force-expired", "for an export: force the payments from accounts with a spend_until, which may have passed since; needs a manager's rights"),
             Flag("--keep-forced", "for an export: force the payments that were forced, and all captures; needs a manager's rights"),
-            KEEP_DAYS,
-            attrs.evolve(TIMEZONE, summary="with --keep-days: the time zone of your books, such as Europe/Zurich", needs=KEEP_DAYS),
+            KEEP_DATES,
+            Flag("--keep-days", "an older name of --keep-dates", same_as=KEEP_DATES.word),
+            attrs.evolve(TIMEZONE, summary="with --keep-dates: the time zone of your books, such as Europe/Zurich", needs=KEEP_DATES),
             BATCH_DRY_RUN,
             attrs.evolve(READ, summary=f"with --dry-run: {READ.summary}", needs=BATCH_DRY_RUN),
         ),

@@ -10,6 +10,7 @@ from datetime import datetime
 
 from bankctl.command_table.operations import REMOTE
 from bankctl.parsing.parser import EXPORT, Invocation
+from bankctl.parsing.values import url_settings
 
 
 def ignored_flags(asked: Invocation) -> Iterator[str]:
@@ -24,8 +25,13 @@ def ignored_flags(asked: Invocation) -> Iterator[str]:
             yield f"{word} is ignored: --backup reads no cluster"
         elif len(set(texts)) > 1 and name not in repeatable:
             yield f"{word} is given {len(texts)} times, and all but the last are ignored"
+    of_url = url_settings(typed["endpoints"][-1]) if "endpoints" in typed else {}
+    if "timeout_s" in of_url:
+        yield "the timeout of the URL is ignored: it is for one call of a program (--timeout limits a whole command)"
+    if "max_in_flight" in of_url:
+        yield "max_in_flight of the URL is ignored: it is for programs"
     local_times = [value for value in asked.values.values() if isinstance(value, datetime) and value.tzinfo is None]
-    has_days = command.path == ("statement",) or asked.values.get("by") == "value-date" or "keep_days" in typed
+    has_days = command.path == ("statement",) or asked.values.get("by") == "value-date" or "keep_dates" in typed
     if "timezone" in typed and not (local_times or has_days or command.path[0] in ("report", "reconcile")):
         yield "--timezone is ignored: it applies to times that you give without an offset, and times are printed in UTC"
     if "color" in typed and options.color == "always" and options.output in ("json", "jsonl"):

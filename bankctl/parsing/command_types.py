@@ -49,11 +49,12 @@ class Flag:
     timeout_s: float | None = None  # if the flag is given, it replaces the command's timeout
     needs: "Flag | None" = None  # a switch without which this flag is refused, and its variable is ignored
     collect: Callable[[list[Any]], object] | None = None  # of a flag that may be repeated: makes one value of all
+    same_as: str = ""  # of an older name: the flag that it stands for
 
     @property
     def name(self) -> str:
         """The parameter of the command's function. That of --from is `from_`."""
-        name = self.word.removeprefix("--").replace("-", "_")
+        name = (self.same_as or self.word).removeprefix("--").replace("-", "_")
         return f"{name}_" if iskeyword(name) else name
 
     @property

@@ -21,6 +21,7 @@ import attrs
 
 from bankctl.errors import usage
 from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group, Parse
+from bankctl.parsing.values import url_settings
 from bankd.base.terminal.output import suggestion
 
 HELP: Final = "help"  # before a command, or alone
@@ -93,6 +94,7 @@ def parse(grammar: Grammar, argv: Sequence[str], environ: Mapping[str, str]) -> 
     if found.path == EXPORT:
         refuse_flags_of_other_exports(given)
     environ = without_unused_variables(found, given, environ)
+    environ = with_url_settings(grammar, found, given, environ)
     values = argument_values(grammar, found, arguments)
     values |= {flag.name: flag_value(found, flag, typed, environ) for flag in found.flags}
     options = {flag.name: flag_value(found, flag, typed, environ) for flag in grammar.global_flags}
@@ -252,6 +254,25 @@ def without_unused_variables(
                 raise usage(f"{flag.word} works only with {flag.needs.word}", see(command))
             environ = {name: text for name, text in environ.items() if name != flag.env}
     return environ
+
+
+def with_url_settings(
+    grammar: Grammar, command: Command, given: Mapping[str, str], environ: Mapping[str, str]
+) -> Mapping[str, str]:
+    """Return `environ` with the variables that a bank:// URL in the endpoints stands for, such as BANKCTL_CA.
+
+    So a flag wins over any URL. A variable wins only over a URL that is itself in the environment.
+    """
+    variables = {flag.name: flag.env for flag in grammar.global_flags}
+    is_flag = "endpoints" in given
+    try:
+        settings = url_settings(given["endpoints"] if is_flag else environ.get(variables["endpoints"], ""))
+    except ValueError as error:
+        raise usage(f"{'--endpoints' if is_flag else variables['endpoints']}: {error}", see(command)) from None
+    if "data" in given:  # The URL describes another bank than that of the folder.
+        return environ
+    of_url = {variables[name]: text for name, text in settings.items() if name in variables and text}
+    return {**environ, **{name: text for name, text in of_url.items() if is_flag or not environ.get(name)}}
 
 
 def argument_values(grammar: Grammar, command: Command, words: Sequence[str]) -> dict[str, object]:

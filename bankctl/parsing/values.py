@@ -91,10 +91,17 @@ def parse_count(text: str) -> int:
 
 
 def parse_endpoints(text: str) -> tuple[str, ...]:
-    """host:port, several separated by commas; checked by the client's own rule."""
+    """host:port, several separated by commas, or a URL; checked by the client's own rule."""
     from bankd.client.toolkit.options import parse_endpoints as parse
 
-    return parse(text)
+    return parse(url_settings(text).get("endpoints", text))
+
+
+def url_settings(text: str) -> dict[str, str]:
+    """Return the settings of a bank:// URL by the names of the client's arguments, or none if the text is no URL."""
+    from bankd.client.toolkit.options import parse_url
+
+    return {name: str(setting) for name, setting in parse_url(text).items()} if "://" in text else {}
 
 
 def parse_run(text: str) -> str:

@@ -6,6 +6,7 @@ from datetime import UTC
 import pytest
 
 from bankctl.command_table import GRAMMAR
+from bankctl.command_table.ignored_flags import ignored_flags
 from bankctl.errors import CommandFailed
 from bankctl.parsing.parser import HelpRequest, Invocation, parse, wants_json
 from bankd.errors import Exit
@@ -21,7 +22,7 @@ PLAIN = {
     "force": False,
 }
 UNSET = {"currency": None, "floor": None, "ceiling": None, "state": None, "velocity": None, "label": {}}
-UNSET |= {"spend_until": None, "timezone": UTC}
+UNSET |= {"spend_until": None, "timezone": UTC, "tx_id": None}
 NOW = {"at": None, "at_index": None, "by": "time", "timezone": UTC, "available": False}  # the present balance
 
 
@@ -66,7 +67,7 @@ def understood(line, **environ):
                 "from_": None,
                 **dict.fromkeys(("confirm", "expect_rows")),
                 **dict.fromkeys(("yes", "refuse_lookalikes", "allow_lookalikes", "force_expired"), False),
-                "keep_days": False,
+                "keep_dates": False,
                 "keep_forced": False,
                 "timezone": UTC,
                 "expect_total": (),
@@ -232,3 +233,36 @@ def test_the_version_is_asked_for_as_a_flag_too(line):
 )
 def test_errors_are_json_when_json_was_asked_for_however_wrong_the_rest(line, environment, json):
     assert wants_json(line.split(), {"BANKCTL_OUTPUT": environment}) is json
+
+
+URL = "bank://h1:7401,h2:7402/main?ca=ca.pem&id_prefix=shop:&timeout=2s"
+
+
+def test_url_stands_for_the_flags_of_a_cluster_but_sets_no_time_limit():
+    flags = understood("watch --endpoints h1:7401,h2:7402 --cluster main --ca ca.pem --id-prefix shop:").options
+    assert understood(f"watch --endpoints {URL}").options == understood("watch", BANKCTL_ENDPOINTS=URL).options == flags
+    assert "timeout of the URL is ignored" in next(ignored_flags(understood(f"watch --endpoints {URL}")))
+
+
+@pytest.mark.parametrize(
+    ("flags", "environ", "cluster"),
+    [
+        (f"--endpoints {URL} --cluster other", {}, "other"),
+        (f"--endpoints {URL}", {"BANKCTL_CLUSTER": "other"}, "main"),
+        ("", {"BANKCTL_ENDPOINTS": URL, "BANKCTL_CLUSTER": "other"}, "other"),
+        ("--endpoints h3:7401", {"BANKCTL_ENDPOINTS": URL}, ""),
+        ("--data folder", {"BANKCTL_ENDPOINTS": URL}, ""),
+    ],
+)
+def test_url_has_the_precedence_of_its_place(flags, environ, cluster):
+    assert understood(f"balance a {flags}", **environ).options.cluster == cluster
+
+
+@pytest.mark.parametrize("url", ["http://h1:7401", "bank://", "bank://h1:7401?cert=x", "bank://me:secret@h1:7401"])
+def test_wrong_url_is_a_usage_error(url):
+    with pytest.raises(CommandFailed, match=r"--endpoints: (?!.*secret)"):
+        understood(f"balance a --endpoints {url}")
+
+
+def test_older_name_of_a_flag_means_the_same():
+    assert understood("batch f --keep-days --timezone UTC") == understood("batch f --keep-dates --timezone UTC")

@@ -20,6 +20,10 @@ over the [context](#context-add) in use, and the context over the default. A fla
 stderr, also with `-q`. With `-o json` stderr has at most one object: `{"warning": "..."}`, or the error with `warning`
 in its `metadata`.
 
+`--endpoints` also takes the [URL of a program](../guide/python.md#open-the-bank), such as
+`bank://h1:7401,h2:7401/main?ca=ca.pem`. The URL then sets `--cluster`, `--ca`, `--certificate`, `--key` and
+`--id-prefix`, unless you give these flags, too. Its `timeout` and `max_in_flight` are only for programs.
+
 Times are written as in ISO 8601: `2026-11-01`, `2026-11-01T12:30` or `2026-11-01T12:30:00.123456789+01:00`. Without an
 offset they are in UTC, or in `--timezone`. A time that the clocks of that zone skip or show twice needs its offset.
 

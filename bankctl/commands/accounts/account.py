@@ -65,6 +65,7 @@ SETTINGS: Final = (  # only those that differ from the defaults have a value
     Column("labels", USER_LABELS, aside=True, rare=True),
 )
 EXPIRED: Final = Column("expired", YES_NO, rare=True)  # its spend_until has passed; absent: it has not
+REPEATED: Final = Column("repeated", YES_NO, rare=True)  # --tx-id has opened the account before
 LATER_COLUMNS: Final = (
     *CURRENCY,
     *SETTINGS,
@@ -109,6 +110,7 @@ def create(
     spend_until: "datetime | str | None",
     timezone: "tzinfo",
     label: Mapping[str, str],
+    tx_id: str | None,
 ) -> Exit:
     if initial and (currency or floor or ceiling or state or velocity or spend_until or label):
         hint = "leave out --initial, and transfer the money from an account with --floor none"
@@ -117,14 +119,15 @@ def create(
     bounds, _ = read_balances({"floor": floor, "ceiling": ceiling}, find_currency, command="account create")
     limits = read_limits(velocity, (), find_currency, command="account create") if velocity else []
     end = read_end(context, account, spend_until, timezone)
-    request_id = context.bank.make_tx_id()
+    is_own_id = tx_id is None
+    tx_id = tx_id or context.bank.make_tx_id()
     stopwatch = Stopwatch()
     go_on = "run the same command again: an account is opened at most once"
-    with context.writing(f"opening {account}", go_on=go_on, metadata={"account": account, "client_tx_id": request_id}):
+    with context.writing(f"opening {account}", go_on=go_on, metadata={"account": account, "client_tx_id": tx_id}):
         made = context.bank.create_account(
             account,
             initial_balance=initial,
-            request_id=request_id,
+            tx_id=tx_id,
             timeout_s=context.left_s(),
             currency=currency or "",
             floor=bounds.get("floor"),
@@ -135,7 +138,11 @@ def create(
             spend_until=end,
         )
     when = f"index {made.index}   {stopwatch}"
-    context.conclude(record_of(with_code(context, made), "opened", when))
+    is_repeated = made.repeated and not is_own_id  # A retry within this command is no news to the user.
+    record = record_of(with_code(context, made), "opened earlier, nothing moved now" if is_repeated else "opened", when)
+    if is_repeated:
+        record = attrs.evolve(record, columns=(*SHOWN, REPEATED), row={**record.row, "repeated": True})
+    context.conclude(record)
     return Exit.OK
 
 

@@ -56,7 +56,7 @@ def batch(
     allow_lookalikes: bool,
     force_expired: bool,
     keep_forced: bool,
-    keep_days: bool,
+    keep_dates: bool,
     timezone: tzinfo,
     confirm: bool | None,
     yes: bool,
@@ -86,9 +86,9 @@ def batch(
             context.printer.warn(warning)
         if warning := capture_warning(payments):
             context.printer.warn(warning)
-        copying = {"--force-expired": force_expired, "--keep-forced": keep_forced, "--keep-days": keep_days}
+        copying = {"--force-expired": force_expired, "--keep-forced": keep_forced, "--keep-dates": keep_dates}
         if payments and payments[0].is_recorded:
-            keep_or_warn(context.printer, payments, timezone, keep_days=keep_days, keep_forced=keep_forced)
+            keep_or_warn(context.printer, payments, timezone, keep_dates=keep_dates, keep_forced=keep_forced)
         elif payments and (given := [flag for flag, is_given in copying.items() if is_given]):
             raise usage(f"{given[0]} is for copying an export, and {file} is none", "leave it out")
         days = {payment.value_date for payment in payments if payment.value_date}
@@ -120,10 +120,10 @@ def batch(
 
 
 def keep_or_warn(
-    printer: Printer, payments: Sequence[Payment], zone: tzinfo, *, keep_days: bool, keep_forced: bool
+    printer: Printer, payments: Sequence[Payment], zone: tzinfo, *, keep_dates: bool, keep_forced: bool
 ) -> None:
     """Keep the days and the force of an export's payments, or warn of their loss. Raises BatchInvalid."""
-    if keep_days:
+    if keep_dates:
         date_by_times(payments, zone)
     elif warning := days_warning(payments, datetime.now(UTC).date()):
         printer.warn(warning)

@@ -367,3 +367,14 @@ def test_list_of_accounts_is_of_one_moment_or_says_that_it_is_not(ask, server, m
     balances = [int(account["balance"]) for account in ran.json["accounts"]]
     assert (ran.exit, len(balances), sum(balances) == 0) == (Exit.OK, 3, adds_up)
     assert ran.err.count("not of one moment") == (not adds_up)
+
+
+def test_account_create_with_a_key_can_be_run_again(ask):
+    command = "account create eve --initial 7.00 --tx-id open-eve"
+    first = ask(f"{command} -o json").json
+    assert "repeated" not in first
+    assert ask(f"{command} -o json").json == first | {"repeated": True}
+    assert "nothing moved now" in ask(command).out
+    for other in ("eve", "mia --initial 7.00"):
+        conflict = ask(f"account create {other} --tx-id open-eve")
+        assert (conflict.exit, "a new id for another account" in conflict.err) == (Exit.ID_CONFLICT, True)

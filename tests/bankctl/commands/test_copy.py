@@ -48,7 +48,7 @@ def test_copy_warns_of_what_it_loses_and_keeps_it_on_request(files):
     assert "old payments count on today, such as top-up of 2025-03-31" in said
     assert "forced payments, such as hotel in line" in said
     for export in files * 2:
-        ran = new("batch", export, "--keep-days", "--timezone", "Europe/Zurich", "--keep-forced")
+        ran = new("batch", export, "--keep-dates", "--timezone", "Europe/Zurich", "--keep-forced")
         assert (ran.exit, "--keep" in ran.err) == (Exit.OK, False)
     with open_bank("new") as bank:
         assert bank.get_balance("ann").balance == -38
@@ -66,5 +66,5 @@ def test_copy_warns_of_what_it_loses_and_keeps_it_on_request(files):
 def test_day_is_not_guessed_from_a_time_that_has_lost_its_zone(files):
     [export] = files
     Path(export).write_text(Path(export).read_text().replace("T23:30:00.000000000Z", " 23:30"))
-    assert "'2025-03-31 23:30' is not a time with its zone" in new("batch", export, "--keep-days").err
+    assert "'2025-03-31 23:30' is not a time with its zone" in new("batch", export, "--keep-dates").err
     assert "top-up" not in new("history").out
