@@ -63,7 +63,7 @@ class Code(IntEnum):
 
 @attrs.frozen
 class Refusal:
-    """An error as a value: the answer of a node in place of a result.
+    """An error as a value: the response of a node in place of a result.
 
     `retryable`: the same request, with the same id, may be sent again. `retry_after_ms`: the
     client waits that long first. `leader_id` and `leader_address` name the leader, if the node knows
@@ -150,7 +150,7 @@ class BankError(Exception):
     """A call of a client failed. The message is for people.
 
     Programs use the class, the gRPC `code`, and the `reason`, such as "INSUFFICIENT_FUNDS". `retryable` says whether
-    the same request may be sent again, with the same id. `metadata` has the ids and amounts concerned, as text.
+    the same request may be sent again, with the same id. `metadata` has the ids and amounts concerned, as strings.
 
     `args` has the message, and then a dict with the other fields. Both are plain JSON, and `type(error)(*error.args)`
     makes the error again. That is how task queues such as Celery carry an error to another process.
@@ -213,11 +213,11 @@ class AccountNotFound(NotFound):
 
 
 class TransferNotFound(AccountNotFound):
-    """No transfer or transaction has this id. For older programs, it is also an `AccountNotFound`."""
+    """No transfer or transaction has this id. It is also an `AccountNotFound`."""
 
 
 class HoldNotFound(AccountNotFound):
-    """No hold has this id. For older programs, it is also an `AccountNotFound`."""
+    """No hold has this id. It is also an `AccountNotFound`."""
 
 
 class AccountExists(BankError):
@@ -275,7 +275,7 @@ class InsufficientFunds(TransferRefused):
         """A velocity limit that holds back money of one of several sources, or None if none is known.
 
         `metadata["account"]` names that source. The client reads the limit after the refusal of a single call, and
-        again after each retry. So it shows the account as it is then, and may differ from the first answer.
+        again after each retry. So it shows the account as it is then, and may differ from the first response.
         """
         return _limit_use(self.metadata)
 
@@ -322,7 +322,7 @@ class CeilingExceeded(LimitExceeded):
 
     @property
     def left_over(self) -> int | None:
-        """How much of a waterfall or a lone transfer was too much. It is None for other legs, or without `room`."""
+        """How much of a waterfall or a single transfer was too much. It is None for other legs, or without `room`."""
         is_known = "left_over" in self.metadata or ("available" in self.metadata and "leg" not in self.metadata)
         return self.needed - self.room if is_known and "needed_is_max" not in self.metadata else None
 
@@ -471,9 +471,9 @@ class DeadlineExceeded(BankError):
 
 
 class OutcomeUnknown(BankError):
-    """A write was sent, and its answer was lost: it may have taken effect.
+    """A write was sent, and its response was lost: it may have taken effect.
 
-    Send it again with the same id, which is in `tx_id`. It takes effect at most once, and the answer has its outcome.
+    Send it again with the same id, which is in `tx_id`. It takes effect at most once, and the response has its outcome.
     A read that finds nothing proves nothing, because the write may still be on its way.
     """
 

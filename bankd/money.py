@@ -27,7 +27,7 @@ _FRACTION_DIGITS_MAX: Final = 10_000  # enough for a monthly rate that is compou
 def to_minor(amount: Decimal | str | int, exponent: int = 2) -> int:
     """Return an amount in minor units: `to_minor("12.50")` is 1250, and `to_minor(12)` is 1200.
 
-    A text is read as `bankctl` reads it, and may begin with a minus. So "12,50" and "1,250.00" work, and "1,250" is
+    A string is read as `bankctl` reads it, and may begin with a minus. So "12,50" and "1,250.00" work, and "1,250" is
     refused because its comma could separate either decimals or thousands. To round, call `quantize` on a `Decimal`
     first.
 

@@ -109,7 +109,7 @@ class Reason(IntEnum):
     dicts tell the two apart: to test for several reasons, use a tuple.
 
     The first five values equal the statuses of the gRPC API bank.v1. That enum cannot grow, because released clients
-    fail on unknown values. So an answer carries the closest `status`, and also the name of the reason.
+    fail on unknown values. So a response carries the closest `status`, and also the name of the reason.
     """
 
     OK = 1
@@ -164,7 +164,7 @@ class Reason(IntEnum):
 
 @unique
 class LegKind(StrEnum):
-    """The kind of a leg, and of the row that records it. Rows store these texts."""
+    """The kind of a leg, and of the row that records it. Rows store these strings."""
 
     TRANSFER = "transfer"
     OPEN = "open"
@@ -201,7 +201,7 @@ class HoldState(StrEnum):
 
 @unique
 class AccountState(StrEnum):
-    """Which transfers an account takes part in. Rows and snapshots store these texts."""
+    """Which transfers an account takes part in. Rows and snapshots store these strings."""
 
     OPEN = "open"
     NO_DEBITS = "no-debits"
@@ -281,7 +281,7 @@ def no_report(what: str, done: int, total: int) -> None:
 
 @attrs.frozen
 class Linearizable:
-    """The answer reflects every write that was acknowledged before the read began. A quorum confirms it (ReadIndex)."""
+    """The response reflects every write that was acknowledged before the read began. A quorum confirms it."""
 
 
 @attrs.frozen
@@ -312,7 +312,7 @@ class AtLeast:
 
 @attrs.frozen
 class Stale:
-    """Any node answers immediately, even without a quorum. The answer includes its log index and its age."""
+    """Any node answers immediately, even without a quorum. The response includes its log index and its age."""
 
 
 ReadMode = Linearizable | Lease | Bounded | AtLeast | Stale

@@ -148,7 +148,7 @@ def reconcile(
     month: Month = None,
     **options: Unpack[ReconcileOptions],
 ) -> Reconciliation | Pending[Reconciliation]:
-    """Compare what a bank or a processor reports for a period with the payments of an account, by reference.
+    """Compare what a bank or a payment processor reports for a period with the payments of an account, by reference.
 
     Each of `rows` is a reference and an amount in minor units, such as `("ch_1", 80_00)`. A third value is the row's
     `line`, which is otherwise its number. `rows` may also be a function that gets the references which the ledger has

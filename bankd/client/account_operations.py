@@ -86,7 +86,7 @@ class AccountOperations(Client, Protocol):
           UnknownCurrency: the bank does not have the currency. The id is used up.
           InvalidArgument: `initial_balance` is given together with a currency or a setting.
           IdConflict: the id was used with other arguments.
-          OutcomeUnknown: no answer came, and the account may be open. Call again with the same `tx_id`.
+          OutcomeUnknown: no response came, and the account may be open. Call again with the same `tx_id`.
         """
         tx_id = either("tx_id", tx_id, "request_id", request_id)
         leg = legs.open(
@@ -175,8 +175,8 @@ class AccountOperations(Client, Protocol):
         much that was. The sweep is a transfer like any other: it respects a floor above 0, velocity limits and a
         freeze. Other errors are those of `submit`.
 
-        With `sweep_expired`, the sweep also takes credit whose `spend_until` has passed. If the account has an end, a
-        first leg lifts it, and the last leg puts it back. With or without an end, the sweep is `legs[-2]`.
+        With `sweep_expired`, the sweep also takes credit whose `spend_until` has passed. If the account has a
+        `spend_until`, a first leg lifts it, and the last leg puts it back. In both cases the sweep is `legs[-2]`.
 
         Raises:
           AccountExpired: the account's `spend_until` has passed, and there is a `sweep_to` but no `sweep_expired`.
@@ -236,7 +236,7 @@ class AccountOperations(Client, Protocol):
     ) -> Balance:
         """Return the balance of an account, with what is `held`, `incoming` and `available`.
 
-        `read` says how fresh the answer must be, and defaults to the client's read mode. `at_least` overrides it: any
+        `read` says how fresh the response must be, and defaults to the client's read mode. `at_least` overrides it: any
         node may then answer once it has applied this log index, such as the `index` of an earlier result. The response
         then reflects that write, unless a restore from a backup has lost it.
 
@@ -283,8 +283,7 @@ class AccountOperations(Client, Protocol):
         moment is used.
 
         Raises:
-          BankError: the log has not reached `at_index` (reason "NOT_APPLIED"), or the node is too old to read past
-            balances (reason "PROGRAM_TOO_OLD").
+          BankError: the log has not reached `at_index` (reason "NOT_APPLIED").
         """
         when, mode = _moment_of(self, at, at_index, read, None)
         after = page_start(page_token) or after
@@ -307,10 +306,6 @@ class AccountOperations(Client, Protocol):
 
         The arguments are those of `list_accounts`. Each page has `timeout_s` seconds. With `at` or `at_index`, the
         accounts are those of that moment, without settings and holds, as in `trial_balance`.
-
-        Raises:
-          BankError: the bank changed between two pages, and the node is too old to read past balances (reason
-            "PROGRAM_TOO_OLD").
         """
         index = at_index
         while True:
@@ -350,7 +345,7 @@ class AccountOperations(Client, Protocol):
         `prefix`, `labels` and `system` select accounts as in `list_accounts`. `read` and `at_least` work as in
         `get_balance`. With `system` and no other condition, each sum is 0.
 
-        To show what a customer can spend, use a sum's `available`. Its `balance` includes credit that has ended.
+        To show what a customer can spend, use a sum's `available`. Its `balance` includes credit that has expired.
 
         With `at` or `at_index`, the node adds up the balances of that moment, as in `trial_balance`.
         """
@@ -387,8 +382,7 @@ class AccountOperations(Client, Protocol):
         of transfers.
 
         Raises:
-          BankError: the log has not reached `at_index` (reason "NOT_APPLIED"), or the nodes are too old for `at`
-            (reason "PROGRAM_TOO_OLD").
+          BankError: the log has not reached `at_index` (reason "NOT_APPLIED").
         """
         at = start_of_day(at, time_zone(timezone))  # type: ignore[assignment]
         if one_of("by", by, ("time", "value-date")) == "value-date":

@@ -22,14 +22,14 @@ class Account:
     """An account as of the log index `index`.
 
     `create_account` returns the account as it was opened. Its `balance` is then the opening balance, and `created_ns`
-    is 0 if that answer carries no time.
+    is 0 if that response carries no time.
 
     In a trial balance, and in any other list with `at` or `balances_only`, the settings, `held`, `incoming` and
     `available` are None, because those of a past moment are not known. Otherwise the settings are the current ones. The
     account in a `Change` does not show its settings.
 
-    `repeated` says that the `tx_id` was recorded before, at `index`, and that nothing moved now. Comparisons ignore
-    it, so the answer to a retry equals the first answer.
+    `repeated` says that the `tx_id` was recorded before, at `index`, and that nothing moved now. Comparisons ignore it,
+    so the response to a retry equals the first response.
     """
 
     account: str
@@ -60,7 +60,7 @@ class Account:
 
     @property
     def created_at(self) -> datetime | None:
-        """When it was opened, in UTC. It is None if the answer to `create_account` carries no time."""
+        """When it was opened, in UTC. It is None if the response to `create_account` carries no time."""
         return to_datetime(self.created_ns) if self.created_ns else None
 
     @property
@@ -128,7 +128,7 @@ class Balance:
     exponent: int = EXPONENT
     held: int | OrNone = 0
     incoming: int | OrNone = 0
-    # Comparisons ignore this field, so that an older pickle equals a new result.
+    # Comparisons ignore this field.
     available: int | None = attrs.field(default=None, eq=False)
     expired: bool = False
 

@@ -15,7 +15,7 @@ from bankd.values.json_result import Json, fields_json, json_result
 @json_result
 @attrs.frozen
 class BackupStatus:
-    """How the continuous backup of a folder is doing, as far as its shipper knows."""
+    """How the continuous backup of an embedded bank is doing, as far as its shipper knows."""
 
     ok: bool  # There is no problem.
     stored_index: int  # the last log index that is known to be restorable, or 0
@@ -54,7 +54,7 @@ class _BackupCalls:
 
 
 class SyncBackup(_BackupCalls):
-    """The continuous backup of a folder, which a client offers as its `backup` attribute.
+    """The continuous backup of an embedded bank, which a client offers as its `backup` attribute.
 
     Both methods raise `NoBackup` unless the bank was opened with `backup=`, and `Unavailable` if it is closed.
     """

@@ -62,12 +62,13 @@ class BankOperations(Client, Protocol):
     ) -> Transfer:
         """Move `amount` minor units from the account `source` to `target`, and return the recorded transfer.
 
-        A transfer takes effect at most once, however often its `tx_id` is sent. Without a `tx_id` the client makes one,
-        and keeps it over its own retries. `memo` and `reference` are texts that are stored with the transfer.
+        A transfer takes effect at most once, however often its idempotency key, `tx_id`, is sent. Without a `tx_id` the
+        client makes one, and keeps it over its own retries. `memo` and `reference` are strings that are stored with the
+        transfer.
 
         Both accounts must have the `currency`, or the default currency if it is empty. `up_to` and `force` work as in
-        `legs.transfer`, and `value_date` and `labels` as in `submit`. These four arguments and `currency` need cluster
-        version 7. `to_ceiling` moves at most what the target can take below its ceiling, and needs version 11.
+        `legs.transfer`, and `value_date` and `labels` as in `submit`. `to_ceiling` moves at most what the target can
+        take below its ceiling.
 
         Raises:
           InsufficientFunds: the source has too little money that is not reserved by holds. The id is used up.
@@ -76,8 +77,8 @@ class BankOperations(Client, Protocol):
           LimitExceeded: an account is frozen (`AccountFrozen`), the target would pass its ceiling (`CeilingExceeded`),
             a velocity limit refuses (`VelocityExceeded`), or a balance would not fit in 64 bits. The id is used up.
           IdConflict: the id is recorded with other fields. That first outcome stands.
-          OutcomeUnknown: no answer came, and the money may have moved. Send the transfer again with the same id, which
-            is in the error's `tx_id`.
+          OutcomeUnknown: no response came, and the money may have moved. Send the transfer again with the same id,
+            which is in the error's `tx_id`.
         """
         tx_id = id_or_new(self, tx_id)
         if value_date is None and not labels and up_to is force is to_ceiling is False:
@@ -159,7 +160,7 @@ class BankOperations(Client, Protocol):
             pass the id of one leg.
           IdConflict: `tx_id` is recorded with other fields. A call without an `amount` also raises this if `tx_id`
             belongs to a partial reversal and something is still left to pay back.
-          OutcomeUnknown: no answer came, and the money may have moved. Call again with the same `tx_id`.
+          OutcomeUnknown: no response came, and the money may have moved. Call again with the same `tx_id`.
         """
         left_s, original = countdown(self, timeout_s), id_of("original", original)
         try:
@@ -210,8 +211,8 @@ class BankOperations(Client, Protocol):
 
         A refused transfer is returned, too, with its refusal in `error`.
 
-        None proves nothing about a write that got no answer, because the write may still be on its way. A program that
-        then pays under a new id may pay twice. Send the write again with the same id.
+        None proves nothing about a write that got no response, because the write may still be on its way. A program
+        that then pays under a new id may pay twice. Send the write again with the same id.
 
         The read is linearizable unless `read` or `at_least` is given, whatever the client's read mode is. A node that
         lags behind would answer None even for a payment that was acknowledged.
@@ -261,11 +262,11 @@ class BankOperations(Client, Protocol):
 
         A column is a list, a numpy array, or a column of pandas, Polars or Arrow. Rows are paired by position. A single
         value in place of a column counts for every row, except in `tx_ids`. Amounts are integers of minor units, and
-        the other values are texts. In `memos`, `references`, `reverses`, `currencies` and `value_dates`, a value may be
-        missing.
+        the other values are strings. In `memos`, `references`, `reverses`, `currencies` and `value_dates`, a value may
+        be missing.
 
-        A value date is a date, a text such as "2026-11-30", or a midnight without a time zone. Rows with value dates
-        travel as transactions, which is slower and needs cluster version 7.
+        A value date is a date, a string such as "2026-11-30", or a midnight without a time zone. Rows with value dates
+        travel as transactions, which is slower.
 
         Without `tx_ids` the client makes ids, which are in the result. A call that is cancelled or interrupted has no
         result, so only ids that you pass make it safe to repeat such a call.

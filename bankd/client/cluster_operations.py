@@ -74,7 +74,7 @@ class ClusterOperations(Client, Protocol):
         Raises:
           BankError: with the reason LEADERSHIP_NOT_MOVED, if the target cannot lead, or does not take over within an
             election timeout. A node that has just started applies its log first, so try again.
-          OutcomeUnknown: the answer was lost. `node_status` says who leads.
+          OutcomeUnknown: the response was lost. `node_status` says who leads.
         """
         return await _run(self, cluster_calls.transfer_leader(target), None, timeout_s)
 
@@ -151,7 +151,7 @@ class ClusterOperations(Client, Protocol):
         return await _change_members(self, steps, dry_run, watch, timeout_s)
 
     async def upgrade(self, *, dry_run: bool = False, timeout_s: float | None = None) -> ClusterVersion:
-        """Raise the cluster version to the newest one that all nodes support, and return it.
+        """Finalize an upgrade: raise the cluster version to the newest one that all nodes support, and return it.
 
         The nodes then use the formats of that version. Before the upgrade you can downgrade any node to its previous
         release. After the upgrade you cannot. Calling this again returns the version that the cluster has.

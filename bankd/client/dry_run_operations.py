@@ -43,7 +43,7 @@ class DryRunResult:
     results: tuple[Transfer | Transaction | Account | BankError, ...]
     index: int
     last_index: int
-    denied: bool = False  # the caller lacks the rights for some writes; the results ignore that
+    denied: bool = False  # the caller lacks the permissions for some writes; the results ignore that
 
     def __bool__(self) -> bool:
         """Return True, with a RuntimeWarning if one of the writes would fail."""
@@ -70,7 +70,7 @@ class DryRunOperations(Client, Protocol):
         the changes of all earlier writes. All writes are decided at the moment when the run begins, so no hold expires
         and no velocity limit resets between them.
 
-        A tenant needs the rights of the real calls. Any other caller needs only the right to read.
+        A tenant needs the permissions of the real calls. Any other caller needs only the permission to read.
 
         `read` says how fresh the state must be. With `at_index`, the run begins with the state right after that log
         index, if the node can still go back to it. `timeout_s` is for the whole run. Without it, each request of 1,000
@@ -78,8 +78,6 @@ class DryRunOperations(Client, Protocol):
 
         Raises:
           InvalidArgument: a write is invalid whatever the ledger holds. `metadata["row"]` is its number, from 0 on.
-          BankError: the cluster version is too low for a write (reason "CLUSTER_VERSION_TOO_LOW"), or the nodes are
-            too old for a dry run (reason "PROGRAM_TOO_OLD").
         """
         from bankd.client.core.dry_run import DryRunRequests, Step  # few programs need it, and it is slow to load
 

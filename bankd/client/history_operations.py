@@ -68,7 +68,6 @@ class HistoryOperations(Client, Protocol):
 
         Raises:
           AccountNotFound: the account does not exist.
-          BankError: no node is new enough for one of the conditions (reason "PROGRAM_TOO_OLD").
         """
         return await run(self, history_call(account, limit, page_start(page_token), conditions), timeout_s)
 

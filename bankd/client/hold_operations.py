@@ -57,7 +57,7 @@ class HoldOperations(Client, Protocol):
           TooManyHolds: the bank, or this caller, has too many open holds.
           TransferRefused: another rule of `transfer` refused it.
           IdConflict: the id is recorded with other fields. That first outcome stands.
-          OutcomeUnknown: no answer came, and the money may be reserved. Call again with the same id, which is in the
+          OutcomeUnknown: no response came, and the money may be reserved. Call again with the same id, which is in the
             error's `tx_id`.
         """
         leg = legs.hold(source, target, amount, currency=currency, expires_in=expires_in, up_to=up_to, force=force)
@@ -85,7 +85,7 @@ class HoldOperations(Client, Protocol):
         labels: Mapping[str, TextLike] | None = None,
         timeout_s: float | None = None,
     ) -> Transfer:
-        """Add `amount` minor units to an open hold, give it a later expiry, or both. It needs cluster version 12.
+        """Add `amount` minor units to an open hold, give it a later expiry, or both.
 
         `hold` is a `Hold` or its id. An id costs an extra read. `expires_in` works as in `legs.extend`, and the other
         arguments as in `submit`. The hold keeps its id, and stays as it was if the extension is refused.
@@ -100,7 +100,7 @@ class HoldOperations(Client, Protocol):
           HoldNotFound: no hold has this id. Nothing was sent.
           InvalidArgument: there is neither an amount nor an expiry.
           IdConflict: `tx_id` is recorded with other fields. That first outcome stands.
-          OutcomeUnknown: no answer came, and the hold may have grown. Call again with the same `tx_id`.
+          OutcomeUnknown: no response came, and the hold may have grown. Call again with the same `tx_id`.
         """
         if not isinstance(hold, Hold):
             hold, timeout_s = await _look_up(self, hold, timeout_s)
@@ -135,8 +135,8 @@ class HoldOperations(Client, Protocol):
         how much no hold covered. That part passes the rules of `transfer`, whose errors then replace the first three
         below. `legs.capture` has the details.
 
-        The capture has an id of its own, `tx_id`. A repeated call gets the first answer, even after the hold has ended.
-        `reverse` pays a capture back.
+        The capture has an id of its own, `tx_id`. A repeated call gets the first response, even after the hold has
+        ended. `reverse` pays a capture back.
 
         Raises:
           HoldNotOpen: the hold has ended or is past its expiry, or it never opened. This error and the next three use
@@ -146,7 +146,7 @@ class HoldOperations(Client, Protocol):
           AccountFrozen: the source allows no debits, or the target no credits.
           HoldNotFound: no hold has this id. Nothing was sent.
           IdConflict: `tx_id` is recorded with other fields. That first outcome stands.
-          OutcomeUnknown: no answer came, and the money may have moved. Call again with the same `tx_id`.
+          OutcomeUnknown: no response came, and the money may have moved. Call again with the same `tx_id`.
         """
         if not isinstance(hold, Hold):
             hold, timeout_s = await _look_up(self, hold, timeout_s)
@@ -196,7 +196,7 @@ class HoldOperations(Client, Protocol):
 
         As in `get_transfer_status`, the read is linearizable unless `read` or `at_least` is given.
 
-        None proves nothing about a hold that got no answer. Send that hold again with the same id.
+        None proves nothing about a hold that got no response. Send that hold again with the same id.
         """
         named_by_row = isinstance(hold_id, Transfer) and (hold_id.hold or hold_id.named_hold)
         hold_id = named_by_row or id_of("hold_id", hold_id)

@@ -65,7 +65,7 @@ class AtMost:
     """An account with a cap, as a source of `spend` or `reserve`, or as a target of `waterfall`.
 
     The account gives or takes at most `amount` minor units, which may be 0. The rest goes on to the next account. The
-    cap is part of the request, so a retry must name the same one. It needs cluster version 11.
+    cap is part of the request, so a retry must name the same one.
     """
 
     account: str
@@ -99,12 +99,12 @@ def transfer(
       up_to: move what the source has available and its velocity limits allow, at most `amount`. If that is nothing,
         the leg still succeeds, as a row of the kind "empty".
       sweep: with `up_to`, take only the balance above 0, even if the floor is lower.
-      force: skip the floor, the ceiling, a freeze and velocity limits, as for a chargeback. This needs the rights of a
-        manager.
+      force: skip the floor, the ceiling, a freeze and velocity limits, as for a chargeback. This needs the permissions
+        of a manager.
       reverses: the id of an earlier transfer or leg, whose money this one pays back.
       continues: move only the part of `amount` that the preceding legs have not covered. `spend` sets this for you.
       to_ceiling: move at most what the target can take below its ceiling. If that is nothing, or if the target is
-        closed, the leg still succeeds, as a row of the kind "empty". It needs cluster version 11.
+        closed, the leg still succeeds, as a row of the kind "empty".
       at_most: a cap on this leg's part of a chain. `AtMost` sets this for you.
     """
     if not (type(source) is type(target) is str and type(amount) is int):  # rare
@@ -189,7 +189,7 @@ def spend(
 
     Each source gives what it has available, until the amount is reached. If there are several sources, a source that is
     closed or past its `spend_until` gives nothing. If all sources together have too little, the transaction is refused.
-    `AtMost` caps a source. Keep the legs together and in order. More than one source needs cluster version 10.
+    `AtMost` caps a source. Keep the legs together and in order.
 
     Raises:
       InvalidArgument: there is no source.
@@ -235,7 +235,7 @@ def waterfall(
 
     Each target takes what fits below its ceiling, and `AtMost` caps a target. If money is left after the last target,
     or if the source has too little, the transaction is refused. With `up_to`, the legs instead move as much as the
-    source has and the targets take. Keep the legs together and in order. They need cluster version 11.
+    source has and the targets take. Keep the legs together and in order.
 
     Raises:
       InvalidArgument: there is no target.
@@ -272,7 +272,7 @@ def extend(
 ) -> Leg:
     """Return a leg that adds `amount` minor units to an open hold, gives it a later expiry, or both.
 
-    The added amount passes the rules of a hold. It needs cluster version 12.
+    The added amount passes the rules of a hold.
 
     Args:
       hold: as in `capture`.
@@ -310,9 +310,9 @@ def capture(
       amount: by default, all that is still held. 0 is invalid.
       final: release what is left, which ends the hold. Otherwise the hold keeps it for further captures.
       force: skip a freeze. For the part beyond the hold it works as in `transfer`, but velocity limits still count that
-        part. This needs the rights of a manager.
+        part. This needs the permissions of a manager.
       beyond_hold: take what the hold has, and the rest of `amount` by the rules of a transfer. If the hold is not open,
-        the whole amount is beyond it. It needs cluster version 12.
+        the whole amount is beyond it.
 
     Raises:
       ValueError: the accounts are missing or are not those of the `Hold`, or `final=False` or `beyond_hold` comes
@@ -371,12 +371,12 @@ def open(
         account, through which money enters and leaves the bank, has `NO_FLOOR`. None gives the default floor of 0.
       ceiling: the highest balance that a credit may leave. By default it has none.
       state: "open", "no-debits", "no-credits", "frozen" or "closed". By default it is open.
-      labels: at most 16 pairs of texts, with 512 bytes in all. They stay in the history forever.
+      labels: at most 16 pairs of strings, with 512 bytes in all. They stay in the history forever.
       velocity: at most 4 limits on what may leave or reach it in a day, a week or a month.
       exist_ok: if the account exists with this currency, succeed and change none of its settings.
       spend_until: from this time on it has nothing available, and new debits and holds raise `AccountExpired`. Credits,
         refunds, forced legs and captures still work. It is a datetime with a time zone, or a date, which means the
-        start of that day in UTC. It needs cluster version 10.
+        start of that day in UTC.
     """
     limits = packed_limits(velocity)
     values = _settings(floor, ceiling, state, packed_labels(labels), "" if limits == NO_LIMITS else limits)

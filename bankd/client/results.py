@@ -67,10 +67,10 @@ class Transfer:
     A leg with one account has it in `source`, and its other arguments in `settings`. A row of the kind "expire" has an
     empty `tx_id`.
 
-    `index` and `time_ns` are those of the log entry that first decided it, even in the answer to a retry.
+    `index` and `time_ns` are those of the log entry that first decided it, even in the response to a retry.
 
     `error` is None if the money moved, whichever method returned the transfer. Otherwise it is what `transfer` raises:
-    the ledger's refusal, an id conflict, or the failure that prevented an answer. Without a recorded outcome, the
+    the ledger's refusal, an id conflict, or the failure that prevented a response. Without a recorded outcome, the
     status is UNKNOWN.
 
     The meaning of `available` depends on the refusal:
@@ -103,9 +103,9 @@ class Transfer:
     reversals: tuple[str, ...] = ()  # the ids of the transfers that paid it back
     balance: int | None = None  # in the history of one account, its balance after this transfer
     missing: tuple[str, ...] = ()  # with INVALID_ACCOUNT, the accounts that did not exist then
-    # Comparisons ignore this field, so the answer to a retry equals the first answer.
+    # Comparisons ignore this field, so the response to a retry equals the first response.
     repeated: bool = attrs.field(default=False, eq=False)  # the id was recorded before, and nothing moved now
-    # Comparisons ignore these three, too. The answer to a write has no caller, and only the currency that it named.
+    # Comparisons ignore these three, too. The response to a write has no caller, and only the currency that it named.
     currency: str = attrs.field(default="", eq=False)  # its code; empty for the default currency
     exponent: int = attrs.field(default=EXPONENT, eq=False)  # the decimals of the currency
     caller: str = attrs.field(default="", eq=False)  # the authenticated caller that first sent it
@@ -123,7 +123,7 @@ class Transfer:
     # and spend_until, which is a datetime or NEVER.
     settings: Mapping[str, Any] = NO_FIELDS
     hold: str = ""  # in an extension, a capture, a release or an expiry, the id of the hold
-    # The next two fields are set in a row that placed or changed a hold. In the answer to a write they are None unless
+    # The next two are set in a row that placed or changed a hold. In the response to a write they are None unless
     # they follow from the request, so comparisons ignore both.
     held: int | None = attrs.field(default=None, eq=False)  # what the hold has left after this row
     released: int | None = attrs.field(default=None, eq=False)  # what this row gave back to the source of the hold
@@ -229,8 +229,8 @@ class Change:
     """One change of the bank: an account that was opened, or a transfer that was decided, even if it was refused.
 
     `position` is the place right after this change, so a watch that begins `after` it continues with the next one. A
-    position means the same on every node, forever. Store all of it, as text: it ends with letters that make another
-    bank refuse it (docs/guide/history.md).
+    position means the same on every node, forever. Store all of it, as a string: it ends with letters that make another
+    bank refuse it.
     """
 
     position: str
@@ -262,7 +262,7 @@ class Change:
 class TransferRequest:
     """One transfer for `transfer_many`. Without a `tx_id` the client makes one, and keeps it over every retry.
 
-    `value_date` and `labels` work as in `transfer`. They need cluster version 7, and make their request slower.
+    `value_date` and `labels` work as in `transfer`. They make their request slower.
     """
 
     source: str = attrs.field(converter=takes_text)

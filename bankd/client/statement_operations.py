@@ -39,7 +39,7 @@ class StatementOperations(Client, Protocol):
         in memory, so `iter_transfers` is better for millions of them.
 
         Args:
-          month: the period, as a text such as "2026-11", or as any date in that month.
+          month: the period, as a string such as "2026-11", or as any date in that month.
           since: in place of `month`, where the period begins: a date, a datetime with a time zone, or nanoseconds.
           until: with `since`, where the next period begins. Without it the period has no end.
           timezone: the zone in which months and days begin, or its name, such as "Europe/Zurich". The days and times

@@ -39,14 +39,15 @@ from bankd.types import LINEARIZABLE, ReadMode
 class SyncBankClient:
     """A blocking client of one cluster. It connects at the first call. Use it in a `with` block, or call `close`.
 
-    Ids are str or UUID, and amounts are whole numbers of minor units. An argument of the wrong type raises TypeError.
-    Besides the errors that a method names, every call can raise these kinds of `BankError`:
+    The id of a write, `tx_id`, is its idempotency key. Ids are str or UUID, and amounts are whole numbers of minor
+    units. An argument of the wrong type raises TypeError. Besides the errors that a method names, every call can raise
+    these kinds of `BankError`:
 
     - `InvalidArgument`: the request is invalid whatever the ledger holds, and had no effect.
     - `Unavailable`, `Overloaded` or `DeadlineExceeded`: the call certainly had no effect.
     - `NotAllowed`: the client is not authenticated, or may not make this call.
-    - `OutcomeUnknown`, only for writes: the write was sent, but no answer came. Send it again with the same id. A read
-      that finds nothing proves nothing, because the write may still be on its way.
+    - `OutcomeUnknown`, only for writes: the write was sent, but no response came. Send it again with the same id. A
+      read that finds nothing proves nothing, because the write may still be on its way.
 
     Threads may share a client. Their calls run side by side, each on a connection of its own. A client opens at most 16
     of these, and further calls wait for their turn. Forked processes may share a client, too (gunicorn --preload,
@@ -59,20 +60,20 @@ class SyncBankClient:
       timeout_s: the default time limit of a call in seconds, from looking up a name to the last try. Each method takes
         a `timeout_s` of its own.
       retry: how often a call is tried, and how long the client waits between the tries.
-      read: the default read mode, which says how fresh an answer must be.
-      max_in_flight: how many requests may wait for their answers on a connection. A value below 16 also limits the
+      read: the default read mode, which says how fresh a response must be.
+      max_in_flight: how many requests may wait for their responses on a connection. A value below 16 also limits the
         connections, so with 1 the calls of threads take turns.
       ca: a PEM file with the CA of the cluster. With it the client speaks TLS.
       certificate: a PEM file with the certificate that says who the client is.
       key: a PEM file with the private key of that certificate.
       token: a token that says who the client is. It is sent only over TLS, or to this machine. A new write with this
-        token in an id or a text raises `InvalidArgument`, because the history would keep it forever.
-        To replace the token while the program runs, pass a function that returns it. The client calls the function for
-        each new connection, and once more when a node refuses the token. It must return quickly, and must not be async.
-        If it raises, the call raises `NotAllowed` with the reason `TOKEN_UNUSABLE`.
+        token in an id or a string raises `InvalidArgument`, because the history would keep it forever. To replace the
+        token while the program runs, pass a function that returns it. The client calls the function for each new
+        connection, and once more when a node refuses the token. It must return quickly, and must not be async. If it
+        raises, the call raises `NotAllowed` with the reason `TOKEN_UNUSABLE`.
       local_node: a node in this process. `bankd.embedded` passes it.
-      id_prefix: a prefix of at most 64 bytes for every id that the client makes. Set it if the caller's rights allow
-        only ids with this prefix. An id that you give is sent as it is.
+      id_prefix: a prefix of at most 64 bytes for every id that the client makes. Set it if the caller's permissions
+        allow only ids with this prefix. An id that you give is sent as it is.
     """
 
     def __init__(

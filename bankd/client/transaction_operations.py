@@ -35,10 +35,10 @@ class TransactionOperations(Client, Protocol):
         labels: Mapping[str, TextLike] | None = None,
         timeout_s: float | None = None,
     ) -> Transaction:
-        """Make a transaction of 1 to 1,000 legs from `bankd.client.legs`, and return it as it was recorded.
+        """Make an atomic transaction of 1 to 1,000 legs, which `legs` makes, and return it as it was recorded.
 
         The legs run in order, and all take effect or none. A transaction takes effect at most once, however often its
-        `tx_id` is sent. Without a `tx_id` the client makes one, and keeps it over its own retries.
+        idempotency key, `tx_id`, is sent. Without a `tx_id` the client makes one, and keeps it over its own retries.
 
         Each leg gets the `labels`, and the `memo`, `reference` and `value_date` unless it has its own.
 
@@ -46,7 +46,7 @@ class TransactionOperations(Client, Protocol):
           TransferRefused: a leg was refused, so none took effect. The error's `leg` is its number, counted from 1. Its
             class and its `reason` say why, as for `transfer`. The id is used up.
           IdConflict: the id is recorded with other fields. That first outcome stands.
-          OutcomeUnknown: no answer came, and the transaction may have taken effect. Send it again with the same id,
+          OutcomeUnknown: no response came, and the transaction may have taken effect. Send it again with the same id,
             which is in the error's `tx_id`.
         """
         row = transactions.transaction_row(legs, id_or_new(self, tx_id), memo, reference, value_date, labels)
@@ -110,7 +110,7 @@ class TransactionOperations(Client, Protocol):
         A refused one is returned, too. The id of a leg finds its whole transaction, and a transfer is a transaction
         with one leg. As in `get_transfer_status`, the read is linearizable unless `read` or `at_least` is given.
 
-        None proves nothing about a write that got no answer. Send that write again with the same id.
+        None proves nothing about a write that got no response. Send that write again with the same id.
 
         A caller with read prefixes gets only the legs that name one of its accounts. Each has its number in `leg`.
         """
@@ -155,7 +155,7 @@ class TransactionOperations(Client, Protocol):
           NotAllowed: there is no `amount`, and the caller is a tenant that does not see all legs.
           IdConflict: `tx_id` is recorded with other fields or another total. A call without an `amount` also raises
             this if `tx_id` belongs to a partial reversal and something is still left to pay back.
-          OutcomeUnknown: no answer came, and the money may have moved. Call again with the same `tx_id`.
+          OutcomeUnknown: no response came, and the money may have moved. Call again with the same `tx_id`.
         """
         left_s, original = countdown(self, timeout_s), id_of("original", original)
         total = None if amount is None else money("amount", amount)
@@ -221,7 +221,7 @@ class TransactionOperations(Client, Protocol):
 
         From then on no statement of these days changes: a leg with a value date on one of them raises `PeriodClosed`.
         This cannot be undone. If the day is closed already, the call succeeds and changes nothing. It is a transaction
-        of one `legs.close_period`, and needs cluster version 9. Other errors are those of `submit`.
+        of one `legs.close_period`. Other errors are those of `submit`.
 
         Raises:
           PeriodNotOver: the day has not ended in every time zone. It can be closed from 12:00 UTC on the next day.

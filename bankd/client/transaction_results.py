@@ -48,10 +48,10 @@ class TransactionRequest:
 class Transaction:
     """A transaction and its outcome. `legs` has the row of each leg, whatever its kind.
 
-    `index` and `time_ns` are those of the log entry that first decided it, even in the answer to a retry.
+    `index` and `time_ns` are those of the log entry that first decided it, even in the response to a retry.
 
     `error` is None if all legs took effect. Otherwise it is what `submit` raises: the refusal of the leg with the
-    number `leg`, an id conflict, or the failure that prevented an answer. Without a recorded outcome, the status is
+    number `leg`, an id conflict, or the failure that prevented a response. Without a recorded outcome, the status is
     UNKNOWN.
     """
 
@@ -132,8 +132,7 @@ class BalanceSum:
     `incoming` are None, and `positive` is set.
 
     `available` is the sum of what each account has `available`. Unlike `balance`, it leaves out held money and credit
-    whose `spend_until` has passed. It is None for a past moment, with `system`, if an account has no floor, and from an
-    older node.
+    whose `spend_until` has passed. It is None for a past moment, with `system`, and if an account has no floor.
     """
 
     currency: Currency
@@ -194,7 +193,7 @@ class TrialBalance:
 
     @property
     def is_balanced(self) -> bool:
-        """Whether each sum is 0. That must be so unless a prefix, labels or a tenant's rights select the accounts."""
+        """Whether each sum is 0. That holds unless a prefix, labels or a tenant's permissions select accounts."""
         return not any(one.balance for one in self.sums)
 
     def to_dict(self) -> Json:

@@ -161,7 +161,7 @@ class TurnoverOperations(Client, Protocol):
         was opened.
 
         Args:
-          month: the period, as a text such as "2026-11", or as any date in that month.
+          month: the period, as a string such as "2026-11", or as any date in that month.
           since: in place of `month`, where the period begins. Without it, the period begins with the bank.
           until: where the next period begins. Without it, the period has no end.
           timezone: the zone in which months and days begin, or its name.
@@ -185,8 +185,7 @@ class TurnoverOperations(Client, Protocol):
         Raises:
           ValueError: the period is missing or invalid, or there is no such time zone.
           InvalidArgument: the groups are invalid, or `group` is none of them.
-          BankError: the log has not reached `at_index` (reason "NOT_APPLIED"), or the nodes are too old (reason
-            "PROGRAM_TOO_OLD").
+          BankError: the log has not reached `at_index` (reason "NOT_APPLIED").
         """
         if month is None and since is None and until is None:
             raise ValueError('a turnover needs a period: a month such as "2026-11", or since or until')

@@ -92,7 +92,7 @@ def open_bank(
       settings: values for the keys `storage.*` and `limits.*` of a node's configuration, and for `listen.advertise`
         and `listen.allow_remote_plaintext`. An example is `{"storage.min_free": "100MiB"}`.
       shared: whether other processes may have the folder open, too. One of them runs the bank, with its own `listen`
-        and `settings`, and another takes over when it ends. A URL is always shared. If the folder is deleted or
+        and `settings`, and another takes over when it exits. A URL is always shared. If the folder is deleted or
         replaced, calls raise `Unavailable` until you open it again. On Windows only the clients of one process can
         share a folder.
       create: whether a missing or empty folder becomes a new bank. Pass False in production, so that a wrong path or a

@@ -79,7 +79,7 @@ class Payments:
     All programs and workers that share a `task_queue` must mean the same clusters by the same names.
 
     With `grouped`, concurrent payments share a workflow, which is many times faster. Keep one such object for all calls
-    of an event loop. Its workers must be of 0.5.0 or newer, and these take groups with or without `grouped`.
+    of an event loop. Its workers take groups with or without `grouped`.
     """
 
     def __init__(

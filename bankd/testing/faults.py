@@ -79,7 +79,7 @@ class FaultPlan:
         self._calls = self._hits_in_a_row = 0
 
     def lose_answer(self, *, times: int = 1, after: int = 0, reads: bool = False) -> None:
-        """The next write takes effect, but no answer arrives. The call raises `OutcomeUnknown`."""
+        """The next write takes effect, but no response arrives. The call raises `OutcomeUnknown`."""
         self._plan("lose_answer", times, after, reads)
 
     def lose_request(self, *, times: int = 1, after: int = 0, reads: bool = False) -> None:

@@ -117,7 +117,7 @@ def _pipe_of_children() -> tuple[int, int]:
 
 
 class LocalCluster:
-    """Use it in a `with` block: leaving it stops every process.
+    """A cluster of real processes on this machine. Use it in a `with` block: leaving it stops every process.
 
     `settings` are further configuration lines by section, for every node:
     {"raft": 'election_timeout = "300ms"'}. `addresses` are where the nodes listen, one for each; without them, free
@@ -168,7 +168,7 @@ class LocalCluster:
     def start(self) -> None:
         """Start every node and wait until one leads and all are ready.
 
-        A new cluster has raised its version by then, so that every feature works.
+        A new cluster has finalized its version by then, so that every feature works.
 
         Raises:
           ClusterFailed: a node ended, or none leads in time.
@@ -240,7 +240,7 @@ class LocalCluster:
             self._pause(node_id, deadline)
 
     def leader(self) -> NodeId | None:
-        """Who leads, as that node itself says; None when no node says so now."""
+        """Return the node that says that it leads, or None if no node does."""
         leading = [(status.term, status.node_id) for status in self._statuses() if status.role == "leader"]
         return max(leading)[1] if leading else None
 

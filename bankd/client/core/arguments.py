@@ -31,7 +31,7 @@ EXPIRES_IN_DEFAULT: Final = EXPIRES_IN_MS_DEFAULT * _MILLISECOND
 
 
 class Never(Enum):
-    """The type of `NEVER`, the `expires_in` of a hold or the `spend_until` of an account that does not end."""
+    """The type of `NEVER`, the `expires_in` of a hold or the `spend_until` of an account that does not expire."""
 
     NEVER = "never"
 

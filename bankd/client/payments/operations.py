@@ -196,7 +196,7 @@ class PaymentOperations(Client, Protocol):
         others go on. After an error, a cancellation or a crash, make a new plan: nothing is ever paid back twice.
 
         `timeout_s` works as in `plan_undo`. Before and after each request, `on_progress` gets the number of reversals
-        that took effect, and the number that have no answer.
+        that took effect, and the number that have no response.
 
         Raises:
           NotAllowed: the plan is `denied`. Nothing was sent.

@@ -20,7 +20,7 @@ from bankd.values.times import to_datetime
 
 
 class PaymentState(StrEnum):
-    """The state that a payment has now. Each member equals its text, such as "partly refunded"."""
+    """The state that a payment has now. Each member equals its string, such as "partly refunded"."""
 
     PAID = "paid"
     PARTLY_REFUNDED = "partly refunded"

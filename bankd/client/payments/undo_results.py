@@ -62,7 +62,7 @@ class UndoPlan:
     left_out: tuple[Payment, ...]
     refunds: tuple[Payment, ...]  # matching refunds of other payments; a refund cannot be reversed
     other_months: tuple[str, ...]  # such as "2026-11": some payments count in these, and their reversals would not
-    denied: bool  # the caller lacks the rights for some reversals, so `undo` would raise NotAllowed
+    denied: bool  # the caller lacks the permissions for some reversals, so `undo` would raise NotAllowed
 
     @property
     def payments(self) -> tuple[Payment, ...]:

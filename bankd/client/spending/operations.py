@@ -49,7 +49,7 @@ class SpendingOperations(Client, Protocol):
         gave. `currency` works as in `legs.transfer`, and the other arguments as in `submit`. `timeout_s` is for all
         steps. In the list, `AtMost` caps what one source gives.
 
-        A repeated call with the same `tx_id` gets the first answer, and moves nothing. That also holds if a `Prefix`
+        A repeated call with the same `tx_id` gets the first response, and moves nothing. That also holds if a `Prefix`
         selects other accounts by then.
 
         Raises:
@@ -61,7 +61,7 @@ class SpendingOperations(Client, Protocol):
           TransferRefused: another rule of `transfer` refused a leg, such as the freeze of a source that was needed.
           InvalidArgument: the list is empty, or no account other than the target has the prefix. The id stays unused.
           IdConflict: the id is recorded with other fields. That first outcome stands.
-          OutcomeUnknown: no answer came, and the money may have moved. Call again with the same id, which is in the
+          OutcomeUnknown: no response came, and the money may have moved. Call again with the same id, which is in the
             error's `tx_id`.
         """
         notes = memo, reference, value_date, labels
@@ -113,7 +113,7 @@ class SpendingOperations(Client, Protocol):
         target. The transaction has a leg for each target, whose `amount` says what it took.
 
         With `up_to`, it moves as much of `amount` as the source has and the targets take, which may be nothing.
-        `currency` works as in `legs.transfer`, and the other arguments as in `submit`. It needs cluster version 11.
+        `currency` works as in `legs.transfer`, and the other arguments as in `submit`.
 
         Raises:
           CeilingExceeded: the targets could take too little in all, and nothing moved. The error's `left_over` says how
@@ -122,7 +122,7 @@ class SpendingOperations(Client, Protocol):
           TransferRefused: another rule of `transfer` refused a leg, such as the freeze of a target that was to be paid.
           InvalidArgument: the list is empty, or has the source in it. The id stays unused.
           IdConflict: the id is recorded with other fields. That first outcome stands.
-          OutcomeUnknown: no answer came, and the money may have moved. Call again with the same id, which is in the
+          OutcomeUnknown: no response came, and the money may have moved. Call again with the same id, which is in the
             error's `tx_id`.
         """
         steps = legs.waterfall(source, targets, amount, currency=currency, up_to=up_to)
@@ -196,13 +196,13 @@ class SpendingOperations(Client, Protocol):
 
         `reservation` is the result of `reserve`, or its id. An id costs an extra read. The holds are captured in their
         order, even if the `spend_until` of a source has passed since. `force` skips a freeze. The other arguments work
-        as in `submit`. A caller with limited rights needs the rights for the target.
+        as in `submit`. A caller with limited permissions needs the permissions for the target.
 
         What `extend_hold` has added to a hold can be charged, too. So each hold that was placed with less than is still
         to be charged costs a read.
 
         The settlement, which is returned, is one transaction of captures and releases with the id `tx_id`. A repeated
-        call gets the first answer. To refund it, pass this id to `reverse_transaction`.
+        call gets the first response. To refund it, pass this id to `reverse_transaction`.
 
         Raises:
           HoldNotOpen: the reservation has expired, was settled under another id, or was refused. Nothing was charged.
@@ -210,7 +210,7 @@ class SpendingOperations(Client, Protocol):
           HoldNotFound: no transaction has this id. Nothing was sent.
           TransferRefused: another rule of `capture` refused a leg. Nothing moved, and the id is used up.
           IdConflict: `tx_id` is recorded with other fields. That first outcome stands.
-          OutcomeUnknown: no answer came, and the money may have moved. Call again with the same `tx_id`.
+          OutcomeUnknown: no response came, and the money may have moved. Call again with the same `tx_id`.
         """
         left_s, amount, force = countdown(self, timeout_s), money("amount", amount), flag("force", force)
         if amount < 0:

@@ -118,7 +118,7 @@ class TransferResults:
 
     @property
     def index(self) -> int:
-        """The highest log index in the answers, for the `at_least` of a later read. It is 0 without an answer."""
+        """The highest log index in the responses, for the `at_least` of a later read. It is 0 without a response."""
         return max([answer.index for answer in self._answers if not isinstance(answer, BankError)], default=0)
 
     def transfers(self) -> list[Transfer]:
