@@ -5,6 +5,7 @@ node. If other machines can reach the nodes, or with `--tls`, the files enable T
 not start without its certificate.
 """
 
+import tomllib
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
@@ -100,6 +101,13 @@ def node_values(node: str, members: Members, *, has_tls: bool) -> dict[str, obje
 def next_steps(files: Sequence[str], nodes: Sequence[str], cluster: str, *, has_tls: bool) -> Iterator[str]:
     first, written = files[0], ", ".join(files)
     serve = shell_command("bankd serve", first)
+    if not nodes:
+        yield from steps_of_sample(first)
+        return
+    if not has_tls and len(nodes) > 1:
+        yield f"{written} written. Start all {len(nodes)} nodes, each in its own terminal:"
+        yield from (f"  {shell_command('bankd serve', file)}" for file in files)
+        return
     if not has_tls:
         yield f"{written} written (next: {shell_command('bankd check', first)}, then {serve})"
         return
@@ -110,3 +118,26 @@ def next_steps(files: Sequence[str], nodes: Sequence[str], cluster: str, *, has_
     yield "Then copy to the machine of each node its files, and start it there. For n1 these are:"
     yield f"  {first} {CALLERS} certs/ca.pem certs/n1.pem certs/n1.key"
     yield f"  {serve}"
+
+
+def steps_of_sample(file: str) -> Iterator[str]:
+    """Show both ways to use the file that is written without addresses.
+
+    The single node gets its own data directory, because a directory keeps the voters of its first start.
+    """
+
+    def serve(*settings: str) -> str:
+        path = f"./{file}" if file.startswith("-") else file
+        return " --set ".join([f"  {shell_command('bankd serve', path)}", *settings])
+
+    first, *others = tomllib.loads(annotated_file({}))["cluster"]["bootstrap"]
+    yield f"{file} written. It names three nodes, and the bank needs two of them."
+    yield "Start each node in its own terminal:"
+    yield serve()
+    for member in others:
+        node, _, address = member.partition("=")
+        yield serve(f"node.id={node}", f"node.data_dir=data/{node}", f"listen.address={address}")
+    yield "Or start a bank of one node:"
+    yield serve(f"cluster.bootstrap={first}", "node.data_dir=data/single")
+    yield "Then try it:"
+    yield "  bankctl account create acct1 --initial 12.50"

@@ -2,11 +2,15 @@
 
 import re
 import shlex
+from collections import defaultdict
 from pathlib import Path
 
 import pytest
 
 from bankd.base.config import load_config
+from bankd.base.terminal.parser import Parser
+from bankd.cli.commands.nodes import SERVE
+from bankd.cli.commands.options import load_node
 from bankd.cli.main import main
 
 REMOTE = "10.0.0.1,10.0.0.2:7402,bank3.example"
@@ -49,6 +53,19 @@ def test_nodes_on_loopback_speak_plain_text(folder: Path, capsys: pytest.Capture
     config = load_config("one.toml", environ={}).config
     assert (config.listen.address, config.tls.certificate, config.auth.tokens) == ("localhost:7401", "", "")
     assert main(["check", "one.toml"]) == 0
+
+
+@pytest.mark.parametrize(("flags", "sizes"), [([], [3, 1]), (["--address", "localhost:1,localhost:2"], [2])])
+def test_printed_commands_start_every_voter_of_a_bank(flags, sizes, capsys):
+    assert main(["init", *flags]) == 0
+    started, folders = defaultdict(list), set()
+    for words in re.findall("^  bankd serve (.*)", capsys.readouterr().out, re.MULTILINE):
+        SERVE.declare(parser := Parser(SERVE))
+        config = load_node(parser.parse(shlex.split(words)))
+        started[tuple(config.cluster.bootstrap)].append((config.node.id, config.listen.address))
+        folders.add(config.node.data_dir)
+    assert [len(set(nodes)) for nodes in started.values()] == [*map(len, started)] == sizes
+    assert len(folders) == sum(sizes)
 
 
 @pytest.mark.slow

@@ -13,6 +13,7 @@ from typing import Final
 import trio
 
 from bankd.core.ledger.queries import GetBalance
+from bankd.core.raft.quorum import has_quorum, majority
 from bankd.core.replica.effects import ReadDone
 from bankd.core.replica.events import ReadCall
 from bankd.server.node.replica_driver.calls import InternalCall
@@ -26,22 +27,38 @@ log = logging.getLogger("bankd.node.readiness")
 READ_S_MAX: Final = 1.0  # the deadline of one read, which a shutdown waits for
 PAUSE_S: Final = 0.05
 LEADER_S_MAX: Final = 10.0  # an election takes 1 to 2 s
+CONNECT_S: Final = 3.0  # Nodes that start together have found each other by then.
+REMIND_S: Final = 60.0
 
 
 async def report_readiness(node: Node, service_manager: ServiceManager) -> None:
     """Set `node.has_caught_up` as soon as the node is ready, and tell systemd and the log."""
     is_told, alone_until_s = False, trio.current_time() + LEADER_S_MAX
+    warn_at_s = trio.current_time() + CONNECT_S
     while not await can_read(node):
         if node.draining:
             return
         if not is_told and node.replica.raft.leader_id is None and trio.current_time() >= alone_until_s:
             service_manager.notify(STARTED)
             is_told = True
+        if node.replica.raft.leader_id is None and trio.current_time() >= warn_at_s:
+            warn_of_missing_voters(node)
+            warn_at_s = trio.current_time() + REMIND_S
         await trio.sleep(PAUSE_S)
     node.has_caught_up = True
     log.info("node_ready node=%s applied_index=%d", node.identity.node_id, node.replica.ledger.applied_index)
     if not is_told:
         service_manager.notify(STARTED)
+
+
+def warn_of_missing_voters(node: Node) -> None:
+    """Log which nodes must start, if this one reaches too few voters to elect a leader."""
+    configuration, node_id = node.replica.raft.configuration, node.identity.node_id
+    reached = {node_id, *(peer for peer, link in node.links.items() if link.connected)}
+    if (missing := configuration.voters - reached) and not has_quorum(configuration, reached):
+        voters = len(configuration.voters)
+        why = f"the bank serves once {majority(voters)} of its {voters} voters are connected: start the missing nodes"
+        log.warning("waits_for_quorum node=%s missing=%s why=%r", node_id, ",".join(sorted(missing)), why)
 
 
 async def can_read(node: Node) -> bool:

@@ -1,12 +1,14 @@
 """When a node that has started says that it can serve."""
 
+from unittest import TestCase
+
 import attrs
 import pytest
 import trio
 
 from bankd.server.node.monitor.health import Health
 from bankd.server.node.replica_driver.view import node_status
-from bankd.server.node.tasks.readiness import LEADER_S_MAX, report_readiness
+from bankd.server.node.tasks.readiness import CONNECT_S, LEADER_S_MAX, report_readiness
 from tests.server.node.scenarios import in_world
 
 
@@ -44,6 +46,17 @@ async def test_restarted_node_is_ready_when_it_has_applied_what_was_committed(wo
 
 
 @pytest.mark.slow
+@in_world()
+async def test_node_names_the_voters_that_it_waits_for_until_it_has_a_quorum(world):
+    with TestCase().assertLogs("bankd.node.readiness", "WARNING") as logged:
+        await world.start("n1")
+        await trio.sleep(CONNECT_S + 1)
+        await world.start("n2")
+        await trio.sleep(CONNECT_S + 1)
+    [line] = logged.output
+    assert "waits_for_quorum node=n1 missing=n2,n3 why='the bank serves once 2 of its 3 voters" in line
+
+
 @in_world()
 async def test_systemd_does_not_wait_for_nodes_that_are_started_after_this_one(world):
     await world.start("n1")
