@@ -115,7 +115,7 @@ def complete(typed: Sequence[str], printer: Printer) -> Exit:
 def show_help(asked: HelpRequest, printer: Printer) -> Exit:
     from bankctl.parsing.help import help_text
 
-    printer.raw(help_text(GRAMMAR, asked.subject))
+    printer.page(help_text(GRAMMAR, asked.subject))
     return Exit.OK
 
 

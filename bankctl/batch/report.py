@@ -15,6 +15,7 @@ from bankctl.ledger.causes import cause
 from bankctl.ledger.outcomes import STATUS, WORDS, optional_columns, row_of
 from bankctl.ledger.rows import EXCEEDED, leg_columns
 from bankctl.printing.columns import INT, MONEY, TEXT, TIME, USER_LABELS, YES_NO, Column, Row, currency_values, money_in
+from bankctl.printing.output import Printer
 from bankd.base.text.units import format_money
 from bankd.client import Transaction, Transfer
 from bankd.client.toolkit.causes import refused_words
@@ -136,8 +137,9 @@ def kind_of(result: Result) -> str:
     return "would be committed" if result.ok else f"would be {refused_words(result.reason)}"
 
 
-def line_of(row: Row) -> str:
-    outcome = row["error"] if row["index"] is None else f"{outcome_of(row)}  index {row['index']}"
+def line_of(printer: Printer, row: Row) -> str:
+    index = printer.details(f"index {row['index']}")
+    outcome = row["error"] if row["index"] is None else "  ".join([outcome_of(row), *index])
     amount = money_in(int(str(row["amount"])), row)
     return f"{row['row']}  {row['from']} -> {row['to']}  {amount}  {outcome}  id {row['tx_id']}{texts_of(row)}"
 

@@ -11,6 +11,7 @@ import attrs
 from bankctl.command_table.backup import BACKUP_COMMANDS
 from bankctl.command_table.books import BOOKS_COMMANDS
 from bankctl.command_table.operations import CONFIRMING, OPERATOR_COMMANDS, REMOTE
+from bankctl.command_table.overview import GROUPS, GUESSES, TASKS
 from bankctl.command_table.read_flags import (
     FILE,
     FILE_FLAGS,
@@ -46,7 +47,7 @@ from bankctl.command_table.transactions import (
     WATERFALL,
     ZONE_OF_END,
 )
-from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group
+from bankctl.parsing.command_types import Argument, Command, Flag, Grammar
 from bankctl.parsing.values import (
     KINDS,
     check_balance,
@@ -70,14 +71,14 @@ COLORS: Final = ("auto", "always", "never")
 SHELLS: Final = ("bash", "zsh", "fish")
 
 OUTPUT_SUMMARY: Final = (
-    'text, table, json, jsonl or csv. JSON has amounts in minor units, as text: 12.50 is "1250". '
-    "CSV has an apostrophe before a text that a spreadsheet would run as a formula: '=1+1"
+    'text, table, json, jsonl or csv. JSON has amounts in minor units, as strings: 12.50 is "1250". '
+    "CSV has an apostrophe before a string that a spreadsheet would run as a formula: '=1+1"
 )
 
 GLOBAL_FLAGS: Final = (
     Flag("--context", "a saved context to use this time (default: the one in use)", "NAME", default="", env="BANKCTL_CONTEXT"),
-    Flag("--endpoints", "addresses of nodes, or a bank:// URL; one node that answers is enough", "HOST:PORT,...", parse_endpoints, "127.0.0.1:7401", env="BANKCTL_ENDPOINTS"),
-    Flag("--data", "use the bank in this folder, without a server; other processes may have it open with shared=True", "DIR"),
+    Flag("--endpoints", "addresses of nodes, or a bank:// URL; one node that responds is enough", "HOST:PORT,...", parse_endpoints, "127.0.0.1:7401", env="BANKCTL_ENDPOINTS"),
+    Flag("--data", "use the embedded bank in this folder, without a server; other processes may have it open with shared=True", "DIR"),
     Flag("--cluster", "fail if the cluster has another name", "NAME", default="", env="BANKCTL_CLUSTER"),
     Flag("--ca", "use TLS; a PEM file with the CA of the cluster", "FILE", default="", env="BANKCTL_CA"),
     Flag("--certificate", "a PEM file with your client certificate; needs --key", "FILE", default="", env="BANKCTL_CERTIFICATE"),
@@ -89,7 +90,7 @@ GLOBAL_FLAGS: Final = (
     Flag("--excel", "write CSV with a byte order mark, without which Excel shows other letters for é or ü; it implies -o csv"),
     Flag("--color", "auto, always or never", "WHEN", one_of(COLORS), "auto", COLORS, env="BANKCTL_COLOR"),
     Flag("--quiet", "print no progress and no notes, only warnings and errors", short="-q"),
-    Flag("--verbose", "print more details", short="-v"),
+    Flag("--verbose", "print more details; on a terminal, also the log index, read mode and latency", short="-v"),
     Flag("--help", "show this help", short="-h"),
     Flag("--version", "show the version of bankctl", short="-V"),
 )  # fmt: skip
@@ -140,7 +141,7 @@ HOLDS_ABOUT: Final = """\
 A hold is due from its expiry time until the ledger has ended it, which usually takes less than a second. It still counts as held, and cannot be
 captured. Ended holds are in `bankctl history --kind hold`, and `bankctl hold show` says how one ended."""
 WATCH_ABOUT: Final = """\
-Shows the changes in the order of the log, and waits for the next one. If the nodes stop answering, it tries again. Each line has the position of its
+Shows the changes in the order of the log, and waits for the next one. If the nodes stop responding, it tries again. Each line has the position of its
 change. To continue after a restart, pass the position of the last change that you handled with --after. With -o json, each line is a JSON object.
 Ctrl-C ends the command with exit code 130."""
 IMPORT_ABOUT: Final = """\
@@ -169,7 +170,9 @@ With --format parquet, FILE is a folder, which gets the whole history by month, 
 faster, and a later run adds what is new. It needs the extra `parquet`, and takes no flag that selects rows or columns. The folder's file system must have
 locks and atomic renames. For object storage, export to a local folder and copy that."""
 
-TX_ID_ABOUT: Final = "An id moves money once. With --tx-id it is safe to run the same command again."
+TX_ID_ABOUT: Final = (
+    "The id is an idempotency key: it moves money once. With --tx-id it is safe to run the same command again."
+)
 OPENING_ID: Final = Flag(
     "--tx-id", "idempotency key, with which the same command succeeds again (default: a new one)", "ID"
 )
@@ -190,7 +193,7 @@ rows again if you edit it, or change one of these flags.** Only a file that was 
 Rows with the accounts and the amount of a payment of the last 40 days get a warning. A file that was plainly paid before is refused. This check reads
 about 3,000 payments, or three for every ten rows of a larger file. It may go on for a second with --confirm or with fewer than 5,000 rows.
 
-A dry run needs only the right to read, and warns if your token may not send the file. A tenant needs the right to send it.
+A dry run needs only permission to read, and warns if your token may not send the file. A tenant needs permission to send it.
 The dry run asks in parts of 1,000 rows, and says if the bank changed
 between them. With --read stale, a row that was just paid may show as `would be committed`.
 
@@ -295,13 +298,13 @@ COMMANDS: Final = (
         (Argument("account", "ACCOUNT", "only its opening, and the transfers from or to it", required=False),),
         (
             Flag("--after", "show the changes after this position or log index; 0 is the beginning of the bank (default: only new changes)", "POSITION"),
-            Flag("--limit", "end after this many changes (default: at Ctrl-C)", "COUNT", parse_count),
+            Flag("--limit", "exit after this many changes (default: at Ctrl-C)", "COUNT", parse_count),
             KIND, WIDE, READ,
         ),
         about=WATCH_ABOUT, timeout_s=None,
     ),
     Command(
-        ("export",), "write every opened account and decided transfer to a file or a folder", "bankctl.commands.history.export:export",
+        ("export",), "write the history as CSV, JSON lines or Parquet", "bankctl.commands.history.export:export",
         ("export history.csv", "export acct1.jsonl --account acct1 --since 2026-11-01"),
         (Argument("file", "FILE", "a .csv or .jsonl file, or a folder for Parquet; if it exists, it is continued", takes_file=True),),
         (
@@ -321,7 +324,7 @@ COMMANDS: Final = (
         ("transfer acct1 acct2 30.00", "transfer acct1 acct2 30.00 --tx-id rent-2025-01"),
         PAYMENT,
         (
-            Flag("--tx-id", "id of this transfer (default: a new one)", "ID"),
+            Flag("--tx-id", "idempotency key: the id of this transfer (default: a new one)", "ID"),
             MEMO, REFERENCE, VALUE_DATE, LABEL, *HOW_TO_PAY, TO_CEILING,
         ),
         about=TX_ID_ABOUT,
@@ -363,10 +366,10 @@ COMMANDS: Final = (
             *CONFIRMING,
             Flag("--expect-total", 'refuse a file with another total, such as 3900.00; for several currencies repeat it, as in "1630 JPY"', "AMOUNT", collect=tuple),
             Flag("--expect-rows", "refuse a file with another number of payments", "COUNT", parse_count),
-            Flag("--refuse-lookalikes", "refuse a file if a row looks like a payment of the last 40 days, or if that cannot be ruled out in 10 s"),
-            Flag("--allow-lookalikes", "pay a file although it looks like one that was paid"),
-            Flag("--force-expired", "for an export: force the payments from accounts with a spend_until, which may have passed since; needs a manager's rights"),
-            Flag("--keep-forced", "for an export: force the payments that were forced, and all captures; needs a manager's rights"),
+            Flag("--refuse-lookalikes", "refuse a file if a row is a possible duplicate of a payment of the last 40 days, or if that cannot be ruled out in 10 s"),
+            Flag("--allow-lookalikes", "pay a file although it is a possible duplicate of one that was paid"),
+            Flag("--force-expired", "for an export: force the payments from accounts with a spend_until, which may have passed since; needs a manager's permissions"),
+            Flag("--keep-forced", "for an export: force the payments that were forced, and all captures; needs a manager's permissions"),
             KEEP_DATES,
             Flag("--keep-days", "an older name of --keep-dates", same_as=KEEP_DATES.word),
             attrs.evolve(TIMEZONE, summary="with --keep-dates: the time zone of your books, such as Europe/Zurich", needs=KEEP_DATES),
@@ -389,27 +392,4 @@ COMMANDS: Final = (
     ),
 )  # fmt: skip
 
-GROUPS: Final = (
-    Group((), "the command line of a bank-cluster", ("balance acct1", "cluster status --endpoints 127.0.0.1:7411")),
-    Group(("account",), "accounts", ("account create acct1 --initial 12.50", "account list")),
-    Group(
-        ("hold",),
-        "money that is reserved, and paid later",
-        ("hold create ann hotel 300.00 --tx-id stay-4", "hold capture stay-4 280.00"),
-    ),
-    Group(("currency",), "currencies", ("currency add JPY --exponent 0", "currency list")),
-    Group(("period",), "closed periods", ("period close 2026-11", "period list")),
-    Group(("cluster",), "the cluster and its nodes", ("cluster status", "cluster health")),
-    Group(("context",), "saved clusters, and who you are there", ("context list", "context use bank")),
-    Group(("backup",), "the continuous backup", ("backup run s3://acme/bank", "backup list s3://acme/bank")),
-    Group(("snapshot",), "snapshots and backups", ("snapshot save bank.snap", "snapshot show bank.snap")),
-    Group(
-        ("report",),
-        "reports for accountants",
-        ("report turnover --month 2026-11", "report income --month 2026-11 --chart chart.toml"),
-    ),
-    Group(("seal",), "proof that the history is unchanged", ("seal create november.seal", "seal check november.seal")),
-    Group(("bench",), "measurements", ("bench run --duration 10s", "bench run --concurrency 8 --batch 1000 --verify")),
-)
-
-GRAMMAR: Final = Grammar(COMMANDS, GROUPS, GLOBAL_FLAGS)
+GRAMMAR: Final = Grammar(COMMANDS, GROUPS, GLOBAL_FLAGS, TASKS, GUESSES)

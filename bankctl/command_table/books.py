@@ -77,7 +77,7 @@ BOOKS_COMMANDS: Final = (
         about=TURNOVER_ABOUT, timeout_s=None,
     ),
     Command(
-        ("reconcile",), "compare the file of a bank or a processor with an account", "bankctl.commands.books.reconcile.command:reconcile",
+        ("reconcile",), "compare an account with a bank's or payment provider's file", "bankctl.commands.books.reconcile.command:reconcile",
         ("reconcile payouts.csv --account ext:cards --month 2026-11", "reconcile bank.xlsx --account bank --month 2026-11 --signs opposite"),
         (FILE,),
         (

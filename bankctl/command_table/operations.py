@@ -23,8 +23,8 @@ REMOTE: Final = (
 
 SAVE_ABOUT: Final = """\
 Takes a snapshot on one node, downloads it and replays it. FILE is written only if the backup is complete and no damage is found. It holds all writes that
-were acknowledged before the command. If no quorum answers, this cannot be known: then --stale saves the state of the most
-up-to-date node that answers, and the latest writes may be missing. A warning counts the entries of its log that are left out.
+were acknowledged before the command. If no quorum responds, this cannot be known: then --stale saves the state of the most
+up-to-date node that responds, and the latest writes may be missing. A warning counts the entries of its log that are left out.
 
 If the new backup takes the name of one of another cluster, or of one that is further ahead, that one is kept as NAME.replaced-1.
 
@@ -39,7 +39,7 @@ AUDIT_ABOUT: Final = """\
 Compares all nodes at one log index, and checks that each currency adds up to 0. If holds are open, it lists them and all accounts: what an account has held
 and incoming must be the sum of its open holds, and what a hold has captured, released and still holds must be what it reserved. The bank may go on meanwhile.
 
-The exit code is 8 if a check fails, or if a node does not answer. Without --timeout, each question may take 30 s, and a page of the history 60 s."""
+The exit code is 8 if a check fails, or if a node does not respond. Without --timeout, each request may take 30 s, and a page of the history 60 s."""
 STALE: Final = Flag("--stale", "ask one node, and no quorum: the latest acknowledged writes may be missing")
 
 CONTEXT: Final = Argument("name", "NAME", "the context", parse_context)
@@ -62,8 +62,8 @@ On a terminal it draws the newest sample in place. Elsewhere it prints each samp
 -o csv as one record for each node. `commit` is the median time from when the leader gets a write until a majority has stored it, `read` the time of one
 linearizable read, as this machine sees it. Changes are listed from the start of the command on. Ctrl-C ends it with exit code 130, q with 0."""
 UPGRADE_ABOUT: Final = """\
-Run it once when all nodes run the new program. It raises the cluster version, and is refused if a member does not answer or cannot read the new
-version. Before, each node can go back to its old program. Afterwards none can."""
+Run it once when all nodes run the new release. It raises the cluster version, and is refused if a member does not respond or cannot read the new
+version. Before, each node can roll back to its old release. Afterwards none can."""
 ADD_ABOUT: Final = """\
 Start the node with cluster.join first. It receives all data, and votes once it has caught up. If the command is interrupted, run it again: it
 continues."""
@@ -83,7 +83,7 @@ OPERATOR_COMMANDS: Final = (
         ("cluster members", "cluster members -o csv"),
     ),
     Command(
-        ("cluster", "health"), "check that all nodes answer and agree", "bankctl.commands.cluster.status:health",
+        ("cluster", "health"), "check that all nodes respond and agree", "bankctl.commands.cluster.status:health",
         ("cluster health", "cluster health --wait --timeout 5m"), (),
         (Flag("--wait", "repeat until all checks pass, for at most 60 s or --timeout", timeout_s=60.0),),
         about="Asks every node, and makes one linearizable read, which needs a quorum. The exit code is 8 if a check fails.",
@@ -93,7 +93,7 @@ OPERATOR_COMMANDS: Final = (
         ("cluster top", "cluster top --interval 10s -o json"), (),
         (
             Flag("--interval", "time between two samples", "TIME", parse_duration, "1s"),
-            Flag("--count", "end after this many samples (default: at q or Ctrl-C)", "COUNT", parse_count),
+            Flag("--count", "exit after this many samples (default: at q or Ctrl-C)", "COUNT", parse_count),
         ),
         about=TOP_ABOUT, timeout_s=None,
     ),
@@ -103,7 +103,7 @@ OPERATOR_COMMANDS: Final = (
         (Argument("node", "NODE", "the new leader (default: the most up-to-date voter)", required=False, may_be_empty=True),),
     ),
     Command(
-        ("cluster", "upgrade"), "raise the cluster version after all nodes got a new program", "bankctl.commands.cluster.upgrade:upgrade",
+        ("cluster", "upgrade"), "finalize a rolling upgrade: raise the cluster version", "bankctl.commands.cluster.upgrade:upgrade",
         ("cluster upgrade --dry-run", "cluster upgrade --confirm"), (), IRREVERSIBLE, about=UPGRADE_ABOUT,
     ),
     Command(
@@ -129,7 +129,7 @@ OPERATOR_COMMANDS: Final = (
     Command(
         ("cluster", "remove-node"), "remove a node from the cluster", "bankctl.commands.cluster.members:remove_node",
         ("cluster remove-node n3", "cluster remove-node n3 --dry-run"), (Argument("node", "NODE", "the node to remove"),),
-        (DRY_RUN, YES), about="The removed node ends by itself. The removal is refused if the other nodes would have no quorum.", timeout_s=None,
+        (DRY_RUN, YES), about="The removed node exits by itself. The removal is refused if the other nodes would have no quorum.", timeout_s=None,
     ),
     Command(
         ("snapshot", "trigger"), "make a node take a snapshot", "bankctl.commands.backup.snapshot:trigger",

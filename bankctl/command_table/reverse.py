@@ -30,14 +30,16 @@ SEE_HELP: Final = "see bankctl reverse --help"
 
 OF_ONE: Final = (
     Flag("--amount", "return only this much (default: all that is left)", "AMOUNT", check_amount),
-    Flag("--tx-id", "id of the reversal, which is a transfer of its own (default: a new one)", "ID"),
+    Flag(
+        "--tx-id", "idempotency key: the id of the reversal, which is a transfer of its own (default: a new one)", "ID"
+    ),
 )
 OF_BOTH: Final = (
     MEMO,
     attrs.evolve(REFERENCE, summary="the reference of the reversal; without TX_ID, select the payments that have it"),
     VALUE_DATE,
     attrs.evolve(LABEL, summary="a label of the reversal; without TX_ID, select by it; may be repeated"),
-    Flag("--force", "pay back in spite of a floor, ceiling, freeze or velocity limit; needs a manager's rights"),
+    Flag("--force", "pay back in spite of a floor, ceiling, freeze or velocity limit; needs a manager's permissions"),
 )
 OF_SELECTION: Final = (
     Flag("--caller", "select the payments that the caller of this name made", "NAME"),
@@ -77,7 +79,7 @@ def _refuse(flags: Sequence[Flag], given: Collection[str], why: str) -> None:
 
 REVERSE: Final = Command(
     ("reverse",),
-    "return the money of a payment, a part of it, or of many payments",
+    "refund a payment, a part of it, or many payments",
     "bankctl.commands.payments.transfers:reverse",
     ("reverse rent-2025-01 --amount 12.50 --tx-id rent-2025-01-back", "reverse --label job=7 --since 2026-11-01"),
     (

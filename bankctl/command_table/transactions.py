@@ -50,27 +50,27 @@ MEMO: Final = Flag("--memo", 'text that is kept with the transfer, such as "rent
 REFERENCE: Final = Flag("--reference", "the same for a reference, such as the number of an invoice", "TEXT", default="")
 VALUE_DATE: Final = Flag("--value-date", "the day on which it counts in reports, such as 2026-11-30", "DAY", parse_day)
 LABEL: Final = Flag("--label", "a label that is kept with it; may be repeated", "KEY=VALUE", parse_label, collect=to_labels)  # fmt: skip
-TX_ID: Final = Flag("--tx-id", "id of this transaction (default: a new one)", "ID")
+TX_ID: Final = Flag("--tx-id", "idempotency key: the id of this transaction (default: a new one)", "ID")
 
 CURRENCY: Final = Flag("--currency", "its currency, which never changes (default: the bank's default currency)", "CODE", parse_code)  # fmt: skip
 HOW_TO_PAY: Final = (
     attrs.evolve(CURRENCY, summary="the currency that both accounts must have (default: that of FROM)"),
     Flag("--up-to", "take as much as FROM has available and its velocity limits allow, at most AMOUNT"),
-    Flag("--force", "skip floor, ceiling, freeze and velocity limits; needs a manager's rights"),
+    Flag("--force", "skip floor, ceiling, freeze and velocity limits; needs a manager's permissions"),
 )
 TO_CEILING: Final = Flag("--to-ceiling", "move as much as TO can take below its ceiling, at most AMOUNT")
 HOW_TO_HOLD: Final = (
-    Flag("--expires-in", "when it ends by itself, such as 15m, 72h, 30d or never", "TIME", parse_lifetime, "7d", (NO_EXPIRY,)),
+    Flag("--expires-in", "when it expires, such as 15m, 72h, 30d or never", "TIME", parse_lifetime, "7d", (NO_EXPIRY,)),
     *HOW_TO_PAY,
 )  # fmt: skip
 ADDED_TO_HOLD: Final = (
     HOLD, Argument("amount", "AMOUNT", "what to add, such as 12.50 (default: nothing)", check_amount, required=False),
 )  # fmt: skip
 LATER_EXPIRY: Final = Flag("--expires-in", "how long it lasts at least from now on, such as 72h, 30d or never", "TIME", parse_lifetime, offers=(NO_EXPIRY,))  # fmt: skip
-SKIP_FREEZE: Final = Flag("--force", "skip a freeze; needs a manager's rights")
+SKIP_FREEZE: Final = Flag("--force", "skip a freeze; needs a manager's permissions")
 HOW_TO_CAPTURE: Final = (
     Flag("--keep-open", "go on holding what is left after AMOUNT, instead of releasing it"),
-    attrs.evolve(SKIP_FREEZE, summary="skip a freeze, and beyond the hold also floor, ceiling and velocity limits; needs a manager's rights"),
+    attrs.evolve(SKIP_FREEZE, summary="skip a freeze, and beyond the hold also floor, ceiling and velocity limits; needs a manager's permissions"),
     Flag("--beyond-hold", "pay AMOUNT even if the hold has less, or is not open; the rest passes the rules of a transfer"),
     Flag("--from", "with --beyond-hold and --to: the account that pays, so that HOLD need not exist", "ACCOUNT"),
     Flag("--to", "with --from: the account that is paid", "ACCOUNT"),
@@ -156,7 +156,7 @@ SPEND_ABOUT: Final = """\
 Each account gives what it has available, until AMOUNT is reached. If they have too little in all, nothing moves. A closed or expired account gives
 nothing. The payment is one transaction, with a leg for each account. Several accounts need cluster version 10.
 
-With --prefix, the account that ends first pays first, and those without an end follow in the order of their ids. End the prefix with a separator, because
+With --prefix, the account that expires first pays first, and those without an expiry follow in the order of their ids. End the prefix with a separator, because
 ann also selects anna:paid. With --tx-id it is safe to run the same command again, even if the prefix selects other accounts by then."""
 WATERFALL_ABOUT: Final = """\
 Each account takes what fits below its ceiling, and the rest goes on to the next. So a debt, which is a balance below 0 with the ceiling 0, is never
@@ -198,7 +198,7 @@ CLOSE_PERIOD: Final = Command(
     ("period close 2026-11 --confirm", "period close 2026-12-15 --dry-run"), (PERIOD,), (TX_ID, *IRREVERSIBLE), about=PERIOD_ABOUT,
 )  # fmt: skip
 SUBMIT: Final = Command(
-    ("submit",), "make a transaction of several legs, all or none", "bankctl.commands.payments.transactions:submit",
+    ("submit",), "make an atomic transaction of several legs", "bankctl.commands.payments.transactions:submit",
     (
         'submit --leg "transfer ann shop 97" --leg "transfer ann fees 3"',
         'submit --tx-id new-7 --leg "open eve" --leg "transfer ext eve 5.00"',

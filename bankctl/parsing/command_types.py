@@ -3,7 +3,7 @@
 `command_table` lists all commands with them.
 """
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from keyword import iskeyword
 from typing import Any
 
@@ -105,6 +105,8 @@ class Grammar:
     commands: tuple[Command, ...]
     groups: tuple[Group, ...]
     global_flags: tuple[Flag, ...]
+    tasks: Mapping[str, Sequence[str]] = attrs.field(factory=dict)  # the first words of commands, as --help groups them
+    guesses: Mapping[str, str] = attrs.field(factory=dict)  # the right command for words that people try
 
     @property
     def root(self) -> Group:

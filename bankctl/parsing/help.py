@@ -1,6 +1,7 @@
 """Make the text of --help from the table of commands."""
 
 from collections.abc import Iterable, Iterator
+from functools import partial
 from textwrap import fill
 from typing import Final
 
@@ -8,32 +9,46 @@ from bankctl.parsing.command_types import Command, Flag, Grammar, Group
 
 WIDTH: Final = 80
 LEFT_MAX: Final = 24  # a longer left side gets a line of its own
+SEE_FLAGS: Final = "`bankctl help flags` lists the global flags, such as --endpoints and -o json."
+
+paragraph = partial(fill, width=WIDTH, break_on_hyphens=False)
 
 
-def help_text(grammar: Grammar, subject: Command | Group) -> str:
-    parts = command_parts(grammar, subject) if isinstance(subject, Command) else group_parts(grammar, subject)
-    return "\n\n".join([*parts, examples(subject)]) + "\n"
+def help_text(grammar: Grammar, subject: Command | Group | None) -> str:
+    """Return the help of a command or a group. Without a subject, return that of the global flags."""
+    if subject is None:
+        return section("flags of every command", map(flag_line, grammar.global_flags)) + "\n"
+    parts = command_parts(subject) if isinstance(subject, Command) else group_parts(grammar, subject)
+    return "\n\n".join([paragraph(sentence(subject.summary)), *parts, examples(subject)]) + "\n"
 
 
-def command_parts(grammar: Grammar, command: Command) -> Iterator[str]:
-    usage = " ".join(["bankctl", command.typed, *(argument.typed for argument in command.arguments), "[flags]"])
-    yield f"{sentence(command.summary)}\n\nusage: {usage}"
+def command_parts(command: Command) -> Iterator[str]:
+    yield " ".join(["usage: bankctl", command.typed, *(argument.typed for argument in command.arguments), "[flags]"])
     if command.about:
-        yield "\n\n".join(fill(paragraph, WIDTH) for paragraph in command.about.split("\n\n"))
+        yield from map(paragraph, command.about.split("\n\n"))
     if command.arguments:
         yield section("arguments", ((argument.metavar, argument.summary) for argument in command.arguments))
     if command.flags:
         yield section("flags", map(flag_line, command.flags))
-    yield section("flags of every command", map(flag_line, grammar.global_flags))
+    yield SEE_FLAGS
 
 
 def group_parts(grammar: Grammar, group: Group) -> Iterator[str]:
-    usage = " ".join(filter(None, ["bankctl", group.typed, "COMMAND [flags]"]))
-    yield f"{sentence(group.summary)}\n\nusage: {usage}"
-    commands = [(found.typed, found.summary) for found in leaves(grammar, group)]
-    more = " ".join(filter(None, ["help", group.typed, "COMMAND"]))
-    yield section("commands", [*commands, (more, "all about one command")])
-    yield section("flags of every command", map(flag_line, grammar.global_flags))
+    command = " ".join([*group.path, "COMMAND"])
+    yield f"usage: bankctl {command} [flags]"
+    if group.path:
+        yield section("commands", ((leaf.typed, leaf.summary) for leaf in leaves(grammar, group)))
+    else:
+        members = grammar.members(group)
+        for task, names in grammar.tasks.items():
+            yield section(task, ((name, overview(grammar, members[name])) for name in names), max(map(len, members)))
+    yield f"`bankctl help {command}` explains a command.\n{SEE_FLAGS}"
+
+
+def overview(grammar: Grammar, member: Command | Group) -> str:
+    if isinstance(member, Command):
+        return member.summary
+    return f"{member.summary}: {', '.join(leaf.path[-1] for leaf in leaves(grammar, member))}"
 
 
 def leaves(grammar: Grammar, group: Group) -> Iterator[Command]:
@@ -46,15 +61,15 @@ def flag_line(flag: Flag) -> tuple[str, str]:
     return flag.typed, f"{flag.summary} [{note}]" if note else flag.summary
 
 
-def section(title: str, lines: Iterable[tuple[str, str]]) -> str:
-    return "\n".join([f"{title}:", *(entry(left, right) for left, right in lines)])
+def section(title: str, lines: Iterable[tuple[str, str]], left_max: int = LEFT_MAX) -> str:
+    return "\n".join([f"{title}:", *(entry(left, right, left_max) for left, right in lines)])
 
 
-def entry(left: str, right: str) -> str:
-    indent = " " * (LEFT_MAX + 4)
-    if len(left) > LEFT_MAX:
-        return f"  {left}\n" + fill(right, WIDTH, initial_indent=indent, subsequent_indent=indent)
-    return fill(right, WIDTH, initial_indent=f"  {left:{LEFT_MAX}}  ", subsequent_indent=indent)
+def entry(left: str, right: str, left_max: int) -> str:
+    indent = " " * (left_max + 4)
+    if len(left) > left_max:
+        return f"  {left}\n" + paragraph(right, initial_indent=indent, subsequent_indent=indent)
+    return paragraph(right, initial_indent=f"  {left:{left_max}}  ", subsequent_indent=indent)
 
 
 def examples(subject: Command | Group) -> str:

@@ -25,6 +25,7 @@ from bankctl.parsing.values import url_settings
 from bankd.base.terminal.output import suggestion
 
 HELP: Final = "help"  # before a command, or alone
+FLAGS: Final = "flags"  # after HELP
 VERSION: Final = "version"  # the command that --version stands for
 EXPORT: Final = ("export",)  # the command whose --excel is for its file, and not for stdout
 TOKEN_VARIABLE: Final = "BANKCTL_TOKEN"  # there is no flag for it, because other users can read a command line
@@ -70,7 +71,7 @@ class Invocation:
 
 @attrs.frozen
 class HelpRequest:
-    subject: Command | Group
+    subject: Command | Group | None  # None stands for the global flags
 
 
 class UnknownFlag(Exception):
@@ -80,6 +81,8 @@ class UnknownFlag(Exception):
 def parse(grammar: Grammar, argv: Sequence[str], environ: Mapping[str, str]) -> Invocation | HelpRequest:
     """Parse a command line. Raises CommandFailed with a usage error if it is invalid."""
     typed, words = split_flags(grammar, argv)
+    if words == [HELP, FLAGS]:
+        return HelpRequest(None)
     given = {name: texts[-1] for name, texts in typed.items()}
     found, arguments, asks_help = find_command(grammar, [VERSION] if "version" in given else words)
     if asks_help or "help" in given or not argv:
@@ -215,9 +218,11 @@ def member(grammar: Grammar, group: Group, word: str) -> Command | Group:
     members = grammar.members(group)
     if word in members:
         return members[word]
-    elsewhere = next((command.typed for command in grammar.commands if word in command.path), None)
+    typed = " ".join((*group.path, word))
+    namesake = next((command.typed for command in grammar.commands if word in command.path), None)
+    elsewhere = grammar.guesses.get(typed, namesake)
     meant = f"; did you mean {elsewhere}?" if elsewhere else suggestion(word, [*members, HELP])
-    raise usage(f"unknown command {' '.join((*group.path, word))!r}{meant}", see(group))
+    raise usage(f"unknown command {typed!r}{meant}", see(group))
 
 
 def refuse_flags_of_other_exports(given: Mapping[str, str]) -> None:

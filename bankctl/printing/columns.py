@@ -39,6 +39,7 @@ class Kind:
     right: bool = False  # aligned right in a table
     brief: Callable[[str], str] | None = None  # shortens a cell where a terminal is too narrow for the table
     takes_row: bool = False
+    is_time: bool = False  # a narrow table shows it to the second, or to the minute
 
 
 @attrs.frozen
@@ -129,7 +130,7 @@ SMALL_INT: Final = Kind(json=unchanged, cell=str, right=True)
 MONEY: Final = Kind(json=str, cell=money_in, csv=decimal_in, right=True, takes_row=True)
 BOUND: Final = attrs.evolve(MONEY, json=bound(str), cell=bound(money_in), csv=bound(decimal_in))  # floor or ceiling
 BYTES: Final = Kind(json=str, cell=byte_size, csv=str, right=True)
-TIME: Final = Kind(json=rfc3339, cell=to_the_millisecond, csv=rfc3339)
+TIME: Final = Kind(json=rfc3339, cell=to_the_millisecond, csv=rfc3339, is_time=True)
 MICROS: Final = Kind(json=str, cell=milliseconds, csv=str, right=True)
 MILLIS: Final = Kind(json=str, cell=ago, csv=str, right=True)
 LABELS: Final = Kind(json=dict, cell=pairs)

@@ -22,9 +22,10 @@ import attrs
 
 from bankctl.errors import Failure
 from bankctl.printing.columns import Column, JsonValue, Row, has_rare_values, to_cells, to_csv, to_json
-from bankctl.printing.table import GAP, filled, table_lines, width
+from bankctl.printing.table import table_lines
 from bankd.base.terminal.output import tell
-from bankd.base.terminal.terminal import COLUMNS, Progress, size_of
+from bankd.base.terminal.terminal import Progress
+from bankd.base.terminal.wrapping import COLUMNS, room_of, wrap
 
 BOLD, RED, GREEN = "1", "31", "32"  # SGR codes
 OWN_CONTROLS: Final = re.compile(rf"(\n|\x1b\[(?:0|{BOLD};{RED}|{BOLD};{GREEN})m)")
@@ -90,11 +91,16 @@ class Printer:
     verbose: bool = False
     excel: bool = False  # CSV begins with a byte order mark
     _warnings: list[str] = attrs.field(factory=list)  # kept until the end when the output is JSON
+    _is_terminal: bool = attrs.field(init=False)  # asked once, because a listing may have millions of lines
+
+    @_is_terminal.default
+    def _ask_stdout(self) -> bool:
+        return self.host.stdout.isatty()
 
     def record(self, record: Record) -> None:
         match self.format:
             case Format.TEXT:
-                self._line(visible_lines(record.text))
+                self._wrapped(record.text)
             case Format.TABLE:
                 self._table(record.columns, [record.row])
             case Format.JSON | Format.JSONL:
@@ -122,9 +128,17 @@ class Printer:
             self._foot(listing.foot())
 
     def raw(self, text: str) -> None:
-        """Print a text unchanged in every format, such as help or a completion script."""
+        """Print a text unchanged in every format, such as a journal or a completion script."""
         self.host.stdout.write(text)
         self.flush()
+
+    def page(self, text: str) -> None:
+        """Print a text for people in every format, such as help. On a terminal its long lines are wrapped."""
+        self.raw(wrap(text, self._room))
+
+    def details(self, *fields: str) -> tuple[str, ...]:
+        """Return the fields of a line that a terminal shows only with -v. A pipe always gets them, for scripts."""
+        return fields if self.verbose or not self._is_terminal else ()
 
     def use_utf8(self) -> None:
         """Print results as UTF-8 from now on, whatever the encoding of the terminal is."""
@@ -143,19 +157,16 @@ class Printer:
     @property
     def columns(self) -> int:
         """The width of the terminal, which the variable COLUMNS overrides. Without a terminal it is 80."""
-        if not self.host.stdout.isatty():
-            return COLUMNS
-        told = self.host.environ.get("COLUMNS", "")
-        return int(told) if told.isascii() and told.isdigit() else size_of(self.host.stdout).columns
+        return int(self._room) if self._is_terminal else COLUMNS
 
     @property
     def _room(self) -> float:
-        return self.columns if self.host.stdout.isatty() else inf
+        return room_of(self.host.stdout, self.host.environ) if self._is_terminal else inf
 
     @property
     def has_fixed_columns(self) -> bool:
         """Whether a listing without lines of its own gets its columns before its rows are known."""
-        return self.format is Format.CSV or (self.format is Format.TEXT and not self.host.stdout.isatty())
+        return self.format is Format.CSV or (self.format is Format.TEXT and not self._is_terminal)
 
     @property
     def for_programs(self) -> bool:
@@ -238,7 +249,8 @@ class Printer:
         return stream.isatty() and environ.get("TERM") != "dumb"
 
     def _say(self, line: str) -> None:
-        tell(f"{line}\n", to=self.host.stderr)
+        room = inf if self.for_programs else room_of(self.host.stderr, self.host.environ)
+        tell(f"{wrap(line, room)}\n", to=self.host.stderr, verbatim=True)
 
     def _line(self, text: str) -> None:
         self.host.stdout.write(f"{text}\n")
@@ -262,8 +274,8 @@ class Printer:
         if listing.line:
             for row in listing.rows:
                 if line := listing.line(row):
-                    self._line(visible_lines(line))
-        elif self.host.stdout.isatty():
+                    self._wrapped(line)
+        elif self._is_terminal:
             self._table(listing.columns, listing.rows)
         else:
             in_table = [column for column in listing.columns if column.in_table]
@@ -281,9 +293,7 @@ class Printer:
                 self._wrapped(line)
 
     def _wrapped(self, text: str) -> None:
-        for line in visible_lines(text).split("\n"):
-            parts = [part.lstrip() for part in line.split(GAP)]
-            self._line(line if width(line) <= self._room else "\n".join(filled(parts, self._room)))
+        self._line(wrap(visible_lines(text), self._room))
 
     def _fixed(
         self, columns: Sequence[Column], rows: Iterable[Row], *, is_wide: bool

@@ -1,16 +1,18 @@
 """Lay out the cells of a table for a terminal."""
 
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate, chain, islice
 from typing import Final
-from unicodedata import combining, east_asian_width
 
 import attrs
 
 from bankctl.printing.columns import Column, Row
+from bankd.base.terminal.wrapping import width, wrap
 
 TABLE_BLOCK_ROWS: Final = 500  # column widths are found block by block and never shrink
 GAP: Final = "  "
+FRACTION, SECONDS = r"\.\d+", r"(?<=[T ]\d\d:\d\d):[\d.]+"  # patterns of the parts of a time that a table may omit
 
 Shown = tuple[Row, list[str]]  # a row and its cells
 
@@ -25,6 +27,7 @@ class Arrangement:
     columns: Sequence[Column]
     widths: Mapping[int, int]  # of the columns that are shown, by their index
     is_brief: bool = False  # cells are shortened where their kind has a brief form
+    omitted: str = ""  # FRACTION or SECONDS, if times are shown without them
 
     @property
     def total(self) -> int:
@@ -46,10 +49,15 @@ class Arrangement:
         return [
             f"{column.heading.lower()}: {cell if column.kind.takes_row else _quoted(cell)}"
             for place, (column, cell) in enumerate(zip(self.columns, cells, strict=True))
-            if row.get(column.key) is not None and (place not in self.widths or self._shown(place, cell) != cell)
+            if row.get(column.key) is not None and (place not in self.widths or self._brief(place, cell) != cell)
         ]
 
     def _shown(self, place: int, cell: str) -> str:
+        if self.omitted and self.columns[place].kind.is_time:
+            return re.sub(self.omitted, "", cell)
+        return self._brief(place, cell)
+
+    def _brief(self, place: int, cell: str) -> str:
         brief = self.columns[place].kind.brief
         return brief(cell) if brief and self.is_brief else cell
 
@@ -76,12 +84,13 @@ def arranged(columns: Sequence[Column], block: Sequence[Shown], room: float) -> 
     """Return the first arrangement that fits.
 
     Rare columns without a value are never in it. First the columns that are `aside` leave the table, and then cells are
-    shortened. After that one column leaves at a time: empty ones, the widest texts, the widest numbers, and the first
-    column last.
+    shortened, times last. After that one column leaves at a time: empty ones, the widest texts, the widest numbers, and
+    the first column last.
     """
 
-    def with_only(places: Iterable[int], *, is_brief: bool = False) -> Arrangement:
-        return Arrangement(columns, {place: width(columns[place].heading) for place in places}, is_brief).widened(block)
+    def with_only(places: Iterable[int], *, is_brief: bool = False, omitted: str = "") -> Arrangement:
+        headings = {place: width(columns[place].heading) for place in places}
+        return Arrangement(columns, headings, is_brief, omitted).widened(block)
 
     def is_empty(place: int) -> bool:
         return all(row.get(columns[place].key) is None for row, _ in block)
@@ -92,8 +101,9 @@ def arranged(columns: Sequence[Column], block: Sequence[Shown], room: float) -> 
     table = with_only(place for place, column in enumerate(columns) if not (column.rare and is_empty(place)))
     if table.total > room:
         table = with_only(place for place in table.widths if not columns[place].aside)
-    if table.total > room:
-        table = with_only(table.widths, is_brief=True)
+    for omitted in ("", FRACTION, SECONDS):
+        if table.total > room:
+            table = with_only(table.widths, is_brief=True, omitted=omitted)
     while table.total > room and table.widths:
         leaving = max(table.widths, key=rank)
         table = attrs.evolve(table, widths={place: size for place, size in table.widths.items() if place != leaving})
@@ -112,13 +122,6 @@ def filled(parts: Iterable[str], room: float) -> Iterator[str]:
         yield line
 
 
-def width(text: str) -> int:
-    """Return how many terminal columns the text takes."""
-    if text.isascii():
-        return len(text)
-    return sum(0 if combining(c) else 2 if east_asian_width(c) in "WF" else 1 for c in text)
-
-
 def aligned(columns: Sequence[Column], cells: list[str], widths: list[int]) -> str:
     padding = (" " * (column_width - width(cell)) for cell, column_width in zip(cells, widths, strict=True))
     parts = (
@@ -134,13 +137,13 @@ def _quoted(cell: str) -> str:
 
 
 def _broken(part: str, room: float) -> Iterator[str]:
-    """Yield the part in pieces that fit, cut after a space where there is one in the second half of a piece."""
-    while len(part) > 1 and width(part) > room:
-        fitting = max(1, sum(used <= room for used in accumulate(map(width, part))))
-        end = part.rfind(" ", fitting // 2, fitting) + 1 or fitting
-        yield part[:end]
-        part = part[end:]
-    yield part
+    """Yield the part in pieces that fit. Only a word that is wider than a whole line is cut."""
+    for line in wrap(part, room).split("\n"):
+        while len(line) > 1 and width(line) > room:
+            end = max(1, sum(used <= room for used in accumulate(map(width, line))))
+            yield line[:end]
+            line = line[end:]
+        yield line
 
 
 def _in_blocks(rows: Iterable[Shown], size: int) -> Iterator[list[Shown]]:

@@ -67,7 +67,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         if refusal is not None:
             complain(refusal.reason, str(refusal))
             return refusal.exit_code
-        tell(traceback.format_exc())
+        tell(traceback.format_exc(), verbatim=True)
         complain("INTERNAL", f"{type(error).__name__}: {error} (this is a bug in bankd; please report the lines above)")
         return Exit.INTERNAL
 
@@ -100,11 +100,11 @@ def run(words: Sequence[str]) -> int:
     if words and words[0] == "help":
         words = [*words[1:2], "--help"]
     if not words or words[0] in ("-h", "--help"):
-        print(overview(), end="")
+        show(overview())
         return Exit.OK
     command = COMMANDS.get("version" if words[0] in ("-V", "--version") else words[0])
     if command is None:
-        raise UsageError(f"unknown command {words[0]!r}{suggestion(words[0], [*COMMANDS, 'help'])} (see bankd --help)")
+        raise UsageError(f"unknown command {words[0]!r}{guess(words[0])} (see bankd --help)")
     parser = Parser(command)
     command.declare(parser)
     options = parser.parse(words[1:])
@@ -125,11 +125,18 @@ def written(code: int) -> int:
     return output.exit_code(code)
 
 
+def guess(word: str) -> str:
+    """Return the words that name the command which the user probably meant, or nothing."""
+    meant = f"bankctl {word}" if word in OF_BANKCTL else GUESSES.get(word)
+    return f"; did you mean {meant}?" if meant else suggestion(word, [*COMMANDS, "help"])
+
+
 def overview() -> str:
-    lines = [f"  {command.name:<19}{command.summary}" for command in COMMANDS.values()]
-    lines.append(f"  {'help COMMAND':<19}Show the help of one command.")
-    head = "usage: bankd COMMAND [flags]\n\nThe server of bank-cluster, and tools for its data.\n\ncommands:\n"
-    return head + "\n".join(lines) + "\n\n" + examples(("bankd demo", "bankd serve bankd.toml")) + "\n"
+    parts = ["usage: bankd COMMAND [flags]", "The server of bank-cluster, and tools for its data."]
+    for task, commands in TASKS.items():
+        parts.append("\n".join([f"{task}:", *(f"  {command.name:<19}{command.summary}" for command in commands)]))
+    parts.append("`bankd help COMMAND` explains a command. To use a running bank, see `bankctl`.")
+    return "\n\n".join([*parts, examples(("bankd demo", "bankd serve bankd.toml"))])
 
 
 def version(options: argparse.Namespace) -> int:
@@ -139,7 +146,7 @@ def version(options: argparse.Namespace) -> int:
 
 SIM: Final = Command(
     "sim",
-    "Simulate clusters under faults, from one seed or from many.",
+    "Simulate clusters under faults, from one or many seeds.",
     ("bankd sim --seed 42 --shrink", "bankd sim --from 1 --count 1000"),
     simulator.declare,
     simulator.run,
@@ -154,26 +161,23 @@ VERSION: Final = Command(
 
 ON_WINDOWS: Final = (INIT, CERT, TOKEN, HEALTHCHECK, RESTORE, VERIFY, CHECK_HISTORY, VERSION)
 
-COMMANDS: Final = {
-    command.name: command
-    for command in (
-        SERVE,
-        GATEWAY,
-        WEB,
-        CHECK,
-        INIT,
-        CERT,
-        TOKEN,
-        UNIT,
-        HEALTHCHECK,
-        DEMO,
-        SIM,
-        CHECK_HISTORY,
-        VERIFY,
-        INSPECT,
-        RESTORE,
-        RECOVER,
-        FORCE_NEW_CLUSTER,
-        VERSION,
-    )
+TASKS: Final = {
+    "run": (SERVE, WEB, GATEWAY, DEMO),
+    "set up": (INIT, CHECK, CERT, TOKEN, UNIT, HEALTHCHECK),
+    "check and recover data": (VERIFY, INSPECT, RESTORE, RECOVER, FORCE_NEW_CLUSTER),
+    "other": (SIM, CHECK_HISTORY, VERSION),
+}
+COMMANDS: Final = {command.name: command for commands in TASKS.values() for command in commands}
+
+# Words that people type, although they are no commands of bankd.
+OF_BANKCTL: Final = ("account", "audit", "backup", "balance", "cluster", "export", "history", "snapshot", "transfer")
+GUESSES: Final = {
+    "start": "serve",
+    "run": "serve",
+    "console": "web",
+    "config": "init",
+    "status": "bankctl cluster status",
+    "upgrade": "bankctl cluster upgrade",
+    "join": "bankctl cluster add-node",
+    "add-node": "bankctl cluster add-node",
 }

@@ -1,5 +1,6 @@
 """The help of every command, and its examples."""
 
+import re
 import shlex
 from itertools import groupby
 
@@ -9,6 +10,7 @@ from bankctl.command_table import COMMANDS, GRAMMAR, GROUPS
 from bankctl.parsing.command_types import Command
 from bankctl.parsing.help import WIDTH, help_text
 from bankctl.parsing.parser import HelpRequest, Invocation, parse
+from bankd.cli import main as bankd
 from bankd.errors import Exit
 from tests.bankctl.harness import bankctl
 
@@ -32,8 +34,30 @@ def test_every_help_ends_in_two_examples_that_work(subject):
 def test_every_help_fits_a_terminal_and_names_all_its_flags(subject):
     text = help_text(GRAMMAR, subject)
     assert max(map(len, text.splitlines())) <= WIDTH
-    flags = GRAMMAR.flags_of(subject) if isinstance(subject, Command) else GRAMMAR.global_flags
+    flags = subject.flags if isinstance(subject, Command) else ()
     assert [flag.word for flag in flags if f"  {flag.typed}" not in text] == []
+    assert "bankctl help flags" in text
+    assert not re.search(r"\w-\n", text)
+
+
+def test_global_flags_have_a_help_of_their_own():
+    text = bankctl("help", "flags").out
+    assert [flag.word for flag in GRAMMAR.global_flags if f"  {flag.typed}" not in text] == []
+    assert "--token-file" not in bankctl("transfer", "--help").out
+
+
+def test_a_likely_guess_names_a_command_that_exists(capsys):
+    def exists(program, meant):
+        words = meant.split()
+        program = words.pop(0) if words[0].startswith("bank") else program
+        return words[0] in bankd.COMMANDS if program == "bankd" else bankctl(*words, "-h").exit == Exit.OK
+
+    for guess in GRAMMAR.guesses:
+        assert exists("bankctl", re.search(r"did you mean (.*)\?", bankctl(*guess.split()).err)[1])
+    for guess in (*bankd.GUESSES, *bankd.OF_BANKCTL):
+        assert bankd.main([guess]) == Exit.USAGE
+        assert exists("bankd", re.search(r"did you mean (.*)\?", capsys.readouterr().err)[1])
+    assert "did you mean reverse?" in bankctl("refund", "order-7", "--amount", "1").err
 
 
 def test_a_flag_means_the_same_arity_wherever_it_stands():
@@ -46,7 +70,10 @@ def test_bare_bankctl_shows_every_command():
     asked = parse(GRAMMAR, [], {})
     assert isinstance(asked, HelpRequest)
     text = help_text(GRAMMAR, asked.subject)
-    assert [command.typed for command in COMMANDS if f"\n  {command.typed} " not in text] == []
+    entries = dict(re.findall(r"^  (\w+)  (.*(?:\n   .*)*)", text, re.MULTILINE))
+    assert entries.keys() == GRAMMAR.members(GRAMMAR.root).keys()
+    assert all(word in entries[command.path[0]] for command in COMMANDS for word in command.path[1:])
+    assert len(text.splitlines()) <= 52
 
 
 @pytest.mark.parametrize("argv", [[], ["help"], ["-h"], ["--help"]], ids=" ".join)

@@ -5,17 +5,20 @@ import shlex
 import time
 from codecs import BOM_UTF8
 from contextlib import chdir
+from io import BytesIO
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import SimpleNamespace
 
 import pytest
 
+from bankctl.cli import run
 from bankctl.command_table import COMMANDS, GLOBAL_FLAGS, GRAMMAR, REMOTE
 from bankctl.commands.bench.load_generator import Load
 from bankctl.commands.cluster import members, top
 from bankctl.commands.cluster import status as cluster
 from bankctl.parsing.parser import parse
+from bankctl.printing.output import Host
 from bankd.client import legs
 from bankd.core.ledger.commands import SubmitTransactions, SubmitTransfers, Transaction
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
@@ -23,6 +26,7 @@ from bankd.errors import Exit
 from bankd.status import MembershipReport, MeshMember
 from tests.bankctl.harness import bankctl, read_modes
 from tests.bankctl.helpers import with_and_without
+from tests.base.terminal.terminals import Window
 from tests.client.fake_server import FakeServer
 
 FILES = {
@@ -391,12 +395,15 @@ def slept(monkeypatch):
 
 @pytest.fixture
 def observe(slept, monkeypatch):
-    """Run a line in a new folder against a new bank, and return its result and all that could be seen of it."""
+    """Run a line in a new folder against a new bank, and return its result and all that could be seen of it.
+
+    With a `window`, the command prints there instead.
+    """
     plans = []
     begin = Load.__init__
     monkeypatch.setattr(Load, "__init__", lambda load, client, plan: plans.append(plan) or begin(load, client, plan))
 
-    def observe(line):
+    def observe(line, window=None):
         with FakeServer() as server, TemporaryDirectory() as folder, chdir(folder):
             server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
             server.bank.version -= line.startswith("cluster upgrade")
@@ -424,6 +431,8 @@ def observe(slept, monkeypatch):
             if line.startswith("context"):
                 bankctl("context", "add", "saved", environ=environ)
             del slept[:], plans[:]
+            if window is not None:
+                return run(shlex.split(line), Host(BytesIO(), window.stream, window.stream, environ))
             ran = bankctl(*shlex.split(line), environ=environ)
             files = [file.read_text(errors="replace") for file in Path().glob("*.csv")]
             sent = f"{read_modes(server)} {server.bank.asked} sent {server.batch_rows} slept {slept} {plans}"
@@ -454,6 +463,42 @@ def test_a_flag_of_a_command_has_its_effect(observe, line):
     (ran, seen), (_, seen_without) = map(observe, with_and_without(line))
     assert (EFFECTS[line] in seen) is not (EFFECTS[line] in seen_without), seen
     assert "ignored" not in ran.err
+
+
+@pytest.mark.seeds
+@pytest.mark.parametrize("columns", [80, 120])
+@pytest.mark.parametrize("line", [line for line in PLAIN if not line.startswith(("completion", "report journal"))])
+def test_no_line_breaks_inside_a_word_or_an_amount(observe, line, columns):
+    """A completion script and a journal are files, which must stay as they are."""
+    with Window(columns) as window:
+        for flags in ("-v", "--cluster another-name-than-the-cluster-has", "--help"):
+            observe(f"{line} {flags}", window)
+    assert window.broken_lines() == []
+
+
+@pytest.mark.parametrize("line", ["balance ann", "transfer ann bob 1", "submit --leg 'open eve'", "batch pay.csv"])
+def test_a_terminal_shows_index_read_mode_and_latency_only_with_verbose(observe, line):
+    with Window(80) as plain, Window(80) as verbose:
+        observe(line, plain)
+        observe(f"{line} -v", verbose)
+    assert not re.search(r"index|linearizable|\d ms", plain.text)
+    assert " index " in verbose.text
+    assert " index " in observe(line)[0].out
+
+
+@pytest.mark.parametrize(("flags", "caveat"), [("--read stale", "stale ("), ("--at-index 3", "after index 3")])
+def test_a_terminal_always_says_that_a_balance_may_not_be_the_present_one(observe, flags, caveat):
+    with Window(80) as window:
+        observe(f"balance ann {flags}", window)
+    assert caveat in window.text
+
+
+@pytest.mark.parametrize(("columns", "time"), [(60, ":13:23Z"), (56, ":13Z")])
+def test_a_narrow_history_shortens_its_times_before_a_column_leaves(observe, columns, time):
+    with Window(columns) as window:
+        observe("history ann", window)
+    assert window.text.split()[:6] == ["TIME", "FROM", "TO", "AMOUNT", "STATUS", "BALANCE"]
+    assert f"2023-11-14T22{time}" in window.text
 
 
 @pytest.mark.parametrize("line", WARNINGS)

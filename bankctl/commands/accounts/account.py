@@ -137,9 +137,10 @@ def create(
             velocity=limits or None,
             spend_until=end,
         )
-    when = f"index {made.index}   {stopwatch}"
+    details = context.printer.details(f"index {made.index}", str(stopwatch))
     is_repeated = made.repeated and not is_own_id  # A retry within this command is no news to the user.
-    record = record_of(with_code(context, made), "opened earlier, nothing moved now" if is_repeated else "opened", when)
+    outcome = "opened earlier, nothing moved now" if is_repeated else "opened"
+    record = record_of(with_code(context, made), outcome, *details)
     if is_repeated:
         record = attrs.evolve(record, columns=(*SHOWN, REPEATED), row={**record.row, "repeated": True})
     context.conclude(record)
@@ -158,7 +159,7 @@ def with_code(context: CommandContext, made: Account) -> Account:
 def show(context: CommandContext, *, account: str, read: ReadMode) -> Exit:
     found = context.bank.get_account(account, read=read, timeout_s=context.left_s())
     opened = f"opened with {money_of(found, found.initial_balance)} at {rfc3339(found.created_ns)}"
-    context.printer.record(record_of(found, opened, f"index {found.index}"))
+    context.printer.record(record_of(found, opened, *context.printer.details(f"index {found.index}")))
     return Exit.OK
 
 
@@ -264,7 +265,10 @@ def balance(
         row = {**row, "by": by, "timezone": str(timezone)}
     how = name if age_ms is None else f"{name} ({how_old(age_ms)})"
     index = f"index {found.index}" if moment is None else f"{moment}, read at index {found.index}"
-    text = f"{account}  {money_in(found.balance, row)}   {index}  {how}  {stopwatch}"
+    # Even without -v, a balance that may not be the present one says so.
+    caveats = [str(moment or ""), "" if age_ms is None else how]
+    details = context.printer.details(f"{index}  {how}  {stopwatch}") or filter(None, caveats)
+    text = "   ".join([f"{account}  {money_in(found.balance, row)}", *details])
     context.printer.record(Record(columns, row, "   ".join([text, *named_values((*HOLDS, AVAILABLE, EXPIRED), row)])))
     if moment is not None and found.provisional:
         consequence = "more payments may follow" if is_dated else "this is the balance now, and it may change"

@@ -454,4 +454,6 @@ def holdings(found: "Found") -> str:
     if (content := found.content) is None:
         return "not known"
     others = f", {content.other_rows.total()} other rows" if content.other_rows else ""
-    return f"{content.accounts} accounts, {content.transfers} transfers{others}"
+    accounts = "1 account" if content.accounts == 1 else f"{content.accounts} accounts"
+    transfers = "1 transfer" if content.transfers == 1 else f"{content.transfers} transfers"
+    return f"{accounts}, {transfers}{others}"

@@ -8,6 +8,7 @@ code is that of the worst row.
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import UTC, date, datetime, tzinfo
+from functools import partial
 from typing import Unpack
 
 import attrs
@@ -148,7 +149,8 @@ def send(context: CommandContext, file: str, prepared: Prepared, run: str | None
     plan = prepared.plan
     tally = Tally(context, file, plan.step_count, how_to_go_on(run, context.id_prefix), size=plan.size)
     sending = Sending(context, prepared, tally)
-    context.printer.listing(Listing("rows", COLUMNS, sending.results(), line_of, is_wide=plan.is_wide))
+    line = partial(line_of, context.printer)
+    context.printer.listing(Listing("rows", COLUMNS, sending.results(), line, is_wide=plan.is_wide))
     code = tally.finish()
     for note in sending.sums.lines():
         context.printer.note(note)

@@ -11,8 +11,8 @@ from bankctl.commands.books.turnover import CURRENCY, head_of
 from bankctl.errors import usage
 from bankctl.printing.columns import MONEY, SMALL_INT, TEXT, WORD, Column, Row
 from bankctl.printing.output import Format, Listing, visible_lines
-from bankctl.printing.table import width
 from bankctl.session.command_context import HISTORY_S, CommandContext
+from bankd.base.terminal.wrapping import width
 from bankd.base.text.units import format_money
 from bankd.books.beancount import journal_text
 from bankd.books.chart import Chart, ChartInvalid
@@ -119,7 +119,7 @@ def _report(
     reports = [first, *(ask(code, first.turnover.index) for code in others if code != first.currency.code)]
     reports = [report for report in reports if any(line.amount or line.previous for line in report.lines)] or [first]
     if context.printer.format in (Format.TEXT, Format.TABLE):
-        context.printer.raw(visible_lines("\n".join(_as_text(report) for report in reports)))
+        context.printer.page(visible_lines("\n".join(_as_text(report) for report in reports)))
     else:
         rows = [_row(report, line) for report in reports for line in report.lines]
         head = head_of(context, span, first.turnover, first.title.lower())

@@ -14,8 +14,9 @@ from bankctl.commands.cluster.status import NODES, node_row, short_id
 from bankctl.commands.cluster.top_history import ClusterChange, History, Sample, suspicions
 from bankctl.printing.columns import milliseconds, to_cells
 from bankctl.printing.output import BOLD, RED, styled, visible
-from bankctl.printing.table import GAP, aligned, filled, width
+from bankctl.printing.table import GAP, aligned, filled
 from bankd.base.cluster_view import ClusterView, log_time_warning, problem_of, unfinished_change, warning_of
+from bankd.base.terminal.wrapping import width
 from bankd.base.text.times import rfc3339
 
 BARS: Final = "▁▂▃▄▅▆▇█"

@@ -184,12 +184,11 @@ def show(context: CommandContext, *, hold: str, read: ReadMode) -> Exit:
     figures = [f"{name} {money_in(getattr(found, name), row)}" for name in FIGURES if getattr(found, name)]
     amount = money_in(found.amount, row) if found.amount else effect_on_hold(found.rows[0])
     what = f"hold {found.id}  {found.source} -> {found.target}  {amount}"
-    text = "\n".join(
-        [f"{what}   {found.state}   index {found.index}", "   ".join([f"it {hold_fate(found)}", *figures])]
-    )
+    title = "   ".join([what, str(found.state), *context.printer.details(f"index {found.index}")])
+    text = "\n".join([title, "   ".join([f"it {hold_fate(found)}", *figures])])
     printer, head = context.printer, Record(SHOWN, row, text)
     state = None if printer.format is Format.JSON else found.state.value
-    rows = [{**row_of(one), "line": line_of(one), "hold_state": state} for one in found.rows]
+    rows = [{**row_of(one), "line": line_of(context, one), "hold_state": state} for one in found.rows]
     if printer.format is Format.TABLE:
         printer.record(head)
         printer.raw("\n")
@@ -197,9 +196,10 @@ def show(context: CommandContext, *, hold: str, read: ReadMode) -> Exit:
     return Exit.REFUSED if found.state is HoldState.REFUSED else Exit.OK
 
 
-def line_of(done: Transfer) -> str:
+def line_of(context: CommandContext, done: Transfer) -> str:
     """Return the line of one row of a hold."""
-    parts = [f"{done.kind:7}  {effect_on_hold(done)}", *([] if done.ok else [outcome(done)]), f"index {done.index}"]
+    parts = [f"{done.kind:7}  {effect_on_hold(done)}", *([] if done.ok else [outcome(done)])]
+    parts += context.printer.details(f"index {done.index}")
     parts += [f"id {done.tx_id}"] if done.tx_id else []
     parts += named_values(transactions.SHARED, row_of(done))
     return f"  {to_the_millisecond(done.time_ns)}  {'   '.join(parts)}"

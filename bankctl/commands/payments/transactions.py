@@ -182,8 +182,10 @@ def send_transaction(
     is_repeated = done.index <= last_index
     if not done.ok:
         raise refusal(context, done, is_repeated=is_repeated)
-    when = f"made on {to_the_millisecond(done.time_ns)}, nothing changed now" if is_repeated else str(stopwatch)
-    context.conclude(listing_of(context, done, when, is_repeated=is_repeated))
+    when = context.printer.details(str(stopwatch))
+    if is_repeated:
+        when = (f"made on {to_the_millisecond(done.time_ns)}, nothing changed now",)
+    context.conclude(listing_of(context, done, *when, is_repeated=is_repeated))
     return Exit.OK
 
 
@@ -229,7 +231,7 @@ def show(context: CommandContext, found: Transaction) -> Exit:
     return Exit.OK if found.ok else Exit.REFUSED
 
 
-def listing_of(context: CommandContext, done: Transaction, when: str, *, is_repeated: bool = False) -> Listing:
+def listing_of(context: CommandContext, done: Transaction, *when: str, is_repeated: bool = False) -> Listing:
     """Return a transaction with its legs. As text it has a line for each, unless it has only one."""
     head: Row = {
         "tx_id": done.tx_id,
@@ -253,7 +255,8 @@ def listing_of(context: CommandContext, done: Transaction, when: str, *, is_repe
         what = f"transaction of {len(done.legs) + hidden} legs" + (f", {hidden} between others" if hidden else "")
         words = refused_words(done.reason) if done.reason and not done.ok else WORDS[done.status]
         lines = [line_of(context, leg, head) for leg in done.legs]
-    text = "   ".join([what, words, f"index {done.index}", f"id {done.tx_id}", *named_values(SHARED, head), when])
+    index = context.printer.details(f"index {done.index}")
+    text = "   ".join([what, words, *index, f"id {done.tx_id}", *named_values(SHARED, head), *when])
     rows = [
         {**row_of(leg), "repeated": is_repeated or None, "line": line}
         for leg, line in zip(done.legs, lines, strict=True)

@@ -247,11 +247,12 @@ def send_once(
     is_repeated = done.index <= last_index
     if done.error is not None:
         raise refusal(context, done, done.error, is_repeated=is_repeated)
-    text = f"{text_of(done)}   {stopwatch}"
+    when = context.printer.details(str(stopwatch))
     if is_repeated:
-        text = f"{text_of(done)}   {DONE[kind]} on {to_the_millisecond(done.time_ns)}, nothing moved now"
+        when = (f"{DONE[kind]} on {to_the_millisecond(done.time_ns)}, nothing moved now",)
         if kind is LegKind.HOLD:
             warn_if_ended(context, done)
+    text = "   ".join([text_of(context, done), *when])
     context.conclude(Record(COLUMNS, {**row_of(done), "repeated": is_repeated or None}, text))
     return Exit.OK
 
@@ -300,7 +301,7 @@ def status(context: CommandContext, *, tx_id: str, read: ReadMode) -> Exit:
         return transactions.show(context, found)
     missing = find_missing(context, [found]).get(found.tx_id, ())
     row = {**row_of(found), "missing": ",".join(missing) or None}
-    text = f"{text_of(found, missing, find_background(context, found))}   {to_the_millisecond(found.time_ns)}"
+    text = f"{text_of(context, found, missing, find_background(context, found))}   {to_the_millisecond(found.time_ns)}"
     context.printer.record(Record(COLUMNS, row, text))
     return Exit.OK if found.ok else Exit.REFUSED
 
@@ -312,7 +313,10 @@ def not_recorded(tx_id: str, hint: str) -> CommandFailed:
     )
 
 
-def text_of(done: Transfer, missing: tuple[str, ...] = (), known: Background = NOTHING_KNOWN) -> str:
+def text_of(
+    context: CommandContext, done: Transfer, missing: tuple[str, ...] = (), known: Background = NOTHING_KNOWN
+) -> str:
     returned = [f"reversed {money_of(done, done.reversed)} by {', '.join(done.reversals)}"] if done.reversed else []
-    recorded = [action(done), outcome(done, missing, known), f"index {done.index}", f"id {done.tx_id}"]
+    index = context.printer.details(f"index {done.index}")
+    recorded = [action(done), outcome(done, missing, known), *index, f"id {done.tx_id}"]
     return "   ".join([*recorded, *named_values(NAMED, row_of(done)), *returned])

@@ -6,6 +6,7 @@ Rules for every command of `bankd`
 - If the reader of stdout leaves, the rest of the text is dropped, and this is not an error.
 - Any other failure to write stdout is one error line. The work continues, and an exit code of 0 becomes 2.
 - A message for stderr that cannot be written is dropped.
+- On a terminal, long lines are wrapped. JSON and the content of files never are.
 """
 
 import os
@@ -17,6 +18,7 @@ from pathlib import Path
 from typing import ClassVar, ParamSpec, TextIO
 
 from bankd.base.system.file_errors import unwritable
+from bankd.base.terminal.wrapping import room_of, wrap
 from bankd.errors import Exit, FileUnusable, NodeError, without_tokens
 
 P = ParamSpec("P")
@@ -146,14 +148,21 @@ class Output:
         return found or (Exit.OK if self.complete else Exit.USAGE)
 
 
-def show(text: str, *, end: str = "\n") -> None:
+def fit(text: str) -> str:
+    """Wrap a text for stdout, if that is a terminal."""
+    return wrap(text, room_of(sys.stdout))
+
+
+def show(text: str, *, end: str = "\n", verbatim: bool = False) -> None:
     """Print a result immediately, with all that was printed before, unless the reader has left.
 
     Raises:
       OutputUnusable: stdout cannot be written.
     """
+    text = without_tokens(text)  # The result of a check is a list of errors.
+    is_json = text.startswith("{")
     try:
-        print(without_tokens(text), end=end, flush=True)  # The result of a check is a list of errors.
+        print(text if verbatim or is_json else fit(text), end=end, flush=True)
     except BrokenPipeError:
         discard_output(sys.stdout)
 
@@ -166,11 +175,11 @@ def show_outcome(text: str) -> None:
         raise OutputUnusable(f"{error} (the command has done its work, and need not be repeated)") from None
 
 
-def tell(text: str, *, to: TextIO | None = None) -> None:
+def tell(text: str, *, to: TextIO | None = None, verbatim: bool = False) -> None:
     """Write to stderr, or to another stream for people, immediately and without tokens. Never fails."""
-    stream = to or sys.stderr
+    stream, text = to or sys.stderr, without_tokens(text)
     try:
-        stream.write(without_tokens(text))
+        stream.write(text if verbatim else wrap(text, room_of(stream)))
         stream.flush()
     except OSError:
         discard_output(stream)

@@ -1,6 +1,7 @@
 """The parser for every `bankd` command: argparse, with the errors and suggestions of bankctl."""
 
 import argparse
+import textwrap
 from collections.abc import Callable, Sequence
 from itertools import pairwise
 from math import nan
@@ -8,7 +9,7 @@ from typing import Any, ClassVar, Final, NoReturn
 
 import attrs
 
-from bankd.base.terminal.output import suggestion, warn_ignored
+from bankd.base.terminal.output import fit, suggestion, warn_ignored
 from bankd.errors import Exit, NodeError
 
 WORD_SHOWN_MAX: Final = 40  # characters of what was typed, in a refusal
@@ -36,6 +37,16 @@ class _Store(argparse.Action):
         setattr(namespace, self.dest, values)
 
 
+class _Formatter(argparse.RawDescriptionHelpFormatter):
+    """Keep words with a hyphen whole. argparse would break --token-file across two lines."""
+
+    def _split_lines(self, text: str, width: int) -> list[str]:
+        return textwrap.wrap(text, width, break_on_hyphens=False, break_long_words=False)
+
+    def format_help(self) -> str:
+        return fit(super().format_help())
+
+
 class Parser(argparse.ArgumentParser):
     """argparse with our section titles. A mistake raises UsageError instead of ending the process."""
 
@@ -44,7 +55,7 @@ class Parser(argparse.ArgumentParser):
             prog=f"bankd {command.name}",
             description=f"{command.summary}\n\n{command.details}".strip(),
             epilog=examples(command.examples),
-            formatter_class=argparse.RawDescriptionHelpFormatter,
+            formatter_class=_Formatter,
             add_help=False,
             allow_abbrev=False,
         )

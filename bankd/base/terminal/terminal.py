@@ -3,7 +3,6 @@
 And how Ctrl-C ends it.
 """
 
-import os
 import signal
 import sys
 import time
@@ -12,6 +11,7 @@ from contextlib import contextmanager
 from types import FrameType
 from typing import BinaryIO, ClassVar, Final, Self, TextIO
 
+from bankd.base.terminal.wrapping import room_of, size_of, wrap
 from bankd.base.text.units import byte_size
 from bankd.errors import Exit, NodeError
 from bankd.status import MembershipReport
@@ -20,7 +20,6 @@ CLEAR_LINE: Final = "\r\x1b[K"
 REDRAW_S: Final = 0.2
 BAR_CELLS: Final = 30
 YES: Final = "yes"
-COLUMNS, ROWS = 80, 24  # of a terminal whose size is not known
 
 
 class Progress:
@@ -134,15 +133,6 @@ class MembershipProgress:
             self._note(stage)
 
 
-def size_of(terminal: TextIO) -> os.terminal_size:
-    """Return the size of a terminal. If the system reports no size, or 0, assume the default size."""
-    try:
-        columns, rows = os.get_terminal_size(terminal.fileno())
-    except OSError:
-        columns, rows = 0, 0
-    return os.terminal_size((columns or COLUMNS, rows or ROWS))
-
-
 class NotConfirmed(NodeError):
     """The user did not confirm. Nothing was changed."""
 
@@ -160,7 +150,7 @@ def confirm(what: str, name: str, flag: str, *, stdin: BinaryIO | None = None, s
         raise NotConfirmed(
             f"this command asks for confirmation, and there is no terminal (nothing was changed; add {flag})"
         )
-    print(f"{what}\nType {name} to continue: ", end="", file=stderr, flush=True)
+    print(f"{wrap(what, room_of(stderr))}\nType {name} to continue: ", end="", file=stderr, flush=True)
     try:
         answer = stdin.readline().decode(errors="replace").strip()
     except KeyboardInterrupt:

@@ -18,6 +18,11 @@ def parse_quantity(text: str, units: Mapping[str, float]) -> float | None:
     return float(found[1]) * units[found[2]] if found and found[2] in units else None
 
 
+def counted(count: int, noun: str, plural: str = "") -> str:
+    """Write a count with its noun: "1 node", "3 nodes"."""
+    return f"1 {noun}" if count == 1 else f"{count:,} {plural or noun + 's'}"
+
+
 def byte_size(count: float) -> str:
     """Write a size in the largest unit of which there is one."""
     unit = next((unit for unit, size in reversed(BYTES_PER_UNIT.items()) if count >= size), "B")

@@ -57,7 +57,7 @@ def cert(options: argparse.Namespace) -> int:
 
 CERT: Final = Command(
     "cert",
-    "Make a CA for a cluster, and certificates for its nodes and clients.",
+    "Make a CA, and TLS certificates for nodes and clients.",
     ("bankd cert ca main", "bankd cert node n1 n2 n3"),
     declare_cert,
     cert,
@@ -156,7 +156,7 @@ def warn_of_unused_flags(options: argparse.Namespace) -> None:
 
 TOKEN: Final = Command(
     "token",
-    "Add, list and revoke callers: who may do what in the cluster.",
+    "Add, list and revoke callers and their permissions.",
     ("bankd token add web --role teller --account fees", "bankd token revoke web"),
     declare_token,
     token,

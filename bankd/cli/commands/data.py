@@ -62,7 +62,7 @@ def check_history(options: argparse.Namespace) -> int:
 
 CHECK_HISTORY: Final = Command(
     "check-history",
-    "Check a history of calls and answers; exit code 8 if it is wrong, 6 if undecided.",
+    "Check recorded calls; exit code 8 if wrong, 6 if undecided.",
     ("bankd check-history history.jsonl", "bankd check-history history.jsonl --checker both --json"),
     declare_check_history,
     check_history,
@@ -89,7 +89,7 @@ def verify(options: argparse.Namespace) -> int:
 
 VERIFY: Final = Command(
     "verify",
-    "Check the data directory of a stopped node, or a backup: checksums, replay, balances.",
+    "Check the data directory of a stopped node, or a backup.",
     ("bankd verify data/n1", "bankd verify data/n1 -o json"),
     declare_verify,
     verify,
@@ -148,7 +148,7 @@ def inspect(options: argparse.Namespace) -> int:
 
 INSPECT: Final = Command(
     "inspect",
-    "Show the content of the files in a data directory, also of damaged ones.",
+    "Show what is in a node's files, even damaged ones.",
     ("bankd inspect wal data/n1 --from 100 --to 120", "bankd inspect snapshot data/n1 -o json"),
     declare_inspect,
     inspect,
@@ -210,7 +210,7 @@ def restore(options: argparse.Namespace) -> int:
 
 RESTORE: Final = Command(
     "restore",
-    "Create the data directory of a node, for a new cluster that starts from a backup.",
+    "Restore a backup, as a data directory of a new cluster.",
     ("bankd restore backup.snap n1.toml", "bankd restore s3://acme/bank my-bank --until 2027-01-05T14:01"),
     declare_restore,
     restore,
@@ -269,7 +269,7 @@ def read_token(path: Path) -> str:
 
 RECOVER: Final = Command(
     "recover",
-    "Let a node whose disk was lost rejoin with an empty data directory.",
+    "Let a node whose disk was lost rejoin its cluster.",
     ("bankd recover n3.toml", "bankd recover n3.toml --dry-run"),
     declare_recover,
     recover,
@@ -303,13 +303,15 @@ def force_new_cluster(options: argparse.Namespace) -> int:
 
 FORCE_NEW_CLUSTER: Final = Command(
     "force-new-cluster",
-    "Start a new cluster from one surviving node if a majority is lost forever; writes may be lost.",
+    "Start over from one surviving node; writes may be lost.",
     ("bankd force-new-cluster n1.toml --dry-run", "bankd force-new-cluster n1.toml"),
     declare_force,
     force_new_cluster,
     details="""\
+Use it only if a majority of the nodes is lost forever.
+
 It refuses if the directory is damaged or refilling, if the node was removed
-from the cluster, or if enough other nodes answer for a majority. It needs as
+from the cluster, or if enough other nodes respond for a majority. It needs as
 much memory as a node, and disk space for one more snapshot. After a power loss
 the directory holds either the old cluster or the new one.
 

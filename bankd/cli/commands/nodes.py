@@ -94,7 +94,7 @@ def gateway(options: argparse.Namespace) -> int:
 
 GATEWAY: Final = Command(
     "gateway",
-    "Serve gRPC clients (bank.v1) in a process of its own, through the cluster's nodes.",
+    "Serve gRPC (bank.v1) in a process apart from the nodes.",
     ("bankd gateway bankd.toml", "bankd gateway bankd.toml --set gateway.listen=127.0.0.1:50052"),
     declare_config,
     gateway,
@@ -130,16 +130,16 @@ def check(options: argparse.Namespace) -> int:
     except (ConfigInvalid, CertificateUnusable) as invalid:
         Output().attempt(show, str(invalid))  # The list of faults is this command's result, so it goes to stdout.
         return invalid.exit_code
-    print("\n".join(shown(loaded)) if options.print else f"{options.config}: no faults")
+    show("\n".join(shown(loaded)) if options.print else f"{options.config}: no faults")
     if loaded.config.node.data_dir:
         where = describe_data_dir(Path(loaded.config.node.data_dir))
-        print(f"# {where}" if options.print else where)
+        show(f"# {where}" if options.print else where)
     return Exit.OK
 
 
 CHECK: Final = Command(
     "check",
-    "Check a configuration and report all its errors; exit code 8 if there are any.",
+    "List all errors of a configuration; exit code 8 if any.",
     ("bankd check bankd.toml", "bankd check bankd.toml --print"),
     declare_check,
     check,
@@ -168,7 +168,7 @@ def init(options: argparse.Namespace) -> int:
 
 INIT: Final = Command(
     "init",
-    "Write new configuration files, in which every key is explained.",
+    "Write new configuration files, with every key explained.",
     ("bankd init", "bankd init --address 10.0.0.1,10.0.0.2,10.0.0.3"),
     declare_init,
     init,
@@ -204,7 +204,7 @@ def demo(options: argparse.Namespace) -> int:
 
 DEMO: Final = Command(
     "demo",
-    "Run a cluster with sample accounts on this machine until Ctrl-C.",
+    "Run a local cluster with sample accounts until Ctrl-C.",
     ("bankd demo --nodes 5 --keep demo-data", "bankd demo --tour"),
     declare_demo,
     demo,

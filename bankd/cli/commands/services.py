@@ -36,7 +36,7 @@ def unit(options: argparse.Namespace) -> int:
         raise UsageError(f"--user: {options.user!r} cannot be the name of a user")
     role = Role.GATEWAY if options.gateway else Role.NODE
     config = load_config(options.config, environ={}, role=role).config  # the unit has no variables of this shell
-    show(unit.unit(config, role, program(), options.config, Path.cwd(), options.user), end="")
+    show(unit.unit(config, role, program(), options.config, Path.cwd(), options.user), end="", verbatim=True)
     return Exit.OK
 
 
@@ -48,7 +48,7 @@ def program() -> str:
 
 UNIT: Final = Command(
     "unit",
-    "Print a systemd unit that runs a node or a gateway in this folder.",
+    "Print a systemd unit for a node or gateway in this folder.",
     ("bankd unit n1.toml | tee /etc/systemd/system/bankd.service", "bankd unit gateway.toml --gateway"),
     declare_unit,
     unit,
@@ -78,7 +78,7 @@ def healthcheck(options: argparse.Namespace) -> int:
 
 HEALTHCHECK: Final = Command(
     "healthcheck",
-    "Ask the process of a configuration whether it works, as containers do; exit code 8 if not.",
+    "Probe a running node or gateway; exit code 8 if it fails.",
     ("bankd healthcheck bankd.toml", "bankd healthcheck gateway.toml --gateway"),
     declare_healthcheck,
     healthcheck,

@@ -41,7 +41,7 @@ def declare(parser: Parser) -> None:
         default=[],
         help="a name that callers use, beside IP addresses and localhost; * is any; may be repeated",
     )
-    add("--allow-writes", action="store_true", help="take writes for a bank that has no tokens, such as a folder")
+    add("--allow-writes", action="store_true", help="take writes for a bank without tokens, such as an embedded one")
     add("--allow-remote-anonymous", action="store_true", help="serve a bank that has no tokens beyond loopback")
     add("--allow-remote-plaintext", action="store_true", help="take tokens without TLS beyond loopback, behind a proxy")
     add("--access-log", action="store_true", help="print a line for each request")
@@ -203,14 +203,14 @@ def _announce(options: argparse.Namespace, port: int, anonymous: str | None) -> 
 
 WEB: Final = Command(
     "web",
-    "Serve a JSON API and a console for a bank, until SIGTERM or Ctrl-C.",
+    "Serve a JSON API and a console until SIGTERM or Ctrl-C.",
     ("bankd web my-bank --allow-writes", 'bankd web "bank://h1:7401,h2:7401/main?ca=ca.pem" --workers 4'),
     declare,
     web,
     details="""\
 It passes each caller's token on to the nodes. It refuses a client certificate
-for the bank, whose rights every caller would get. Every user of the machine
-can read a folder that is served on loopback.
+for the bank, whose permissions every caller would get. Every user of the
+machine can read an embedded bank that is served on loopback.
 
 Behind a proxy that does TLS, pass --allow-remote-plaintext, and --allow-host
 with the public name. The proxy must pass Host on and send X-Forwarded-Proto.
@@ -220,7 +220,7 @@ with --root-path. Let the proxy redirect /bank to /bank/, because the links of
 the console are relative.
 
 A sign-in to the console is valid only at the server that made it, until that
-server ends. To share sign-ins, give all servers the same secret of 32 or more
+server exits. To share sign-ins, give all servers the same secret of 32 or more
 random characters in the variable BANKD_WEB_SESSION_KEY.
 
 SIGHUP stops a server that has one worker. It restarts several workers.

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import ClassVar, Final
 
 from bankd.base.system.temporary import temporary_folder
+from bankd.base.terminal.output import fit
 from bankd.base.terminal.terminal import end_signals_interrupt, ignore_end_signals
 from bankd.cli.demo.local_cluster import ClusterFailed, LocalCluster
 from bankd.cli.demo.play import play, program
@@ -62,7 +63,7 @@ def run(*, nodes: int, gateway: bool, keep: str | None, tour: bool, web: bool = 
     except (ClusterFailed, TourFailed, BankError) as error:
         raise DemoFailed(str(error)) from None
     if tour:
-        print(f"Everything is stopped. To move money by hand in such a cluster, type: {program('bankd')} demo")
+        print(fit(f"Everything is stopped. To move money by hand in such a cluster, type: {program('bankd')} demo"))
     return Exit.OK
 
 

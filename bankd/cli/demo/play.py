@@ -8,6 +8,7 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
+from bankd.base.terminal.output import fit
 from bankd.base.text.shell import shell_word
 from bankd.cli.demo.expected_balances import ExpectedBalances, sample_balances
 from bankd.cli.demo.local_cluster import LocalCluster, Process
@@ -33,7 +34,7 @@ def play(cluster: LocalCluster, *, kept: bool, web: bool = False) -> None:
             cluster.start_web(CHART)
         said = invitation(cluster, accounts, kept=kept)
         try:  # from here on the user may press Ctrl-C
-            print(said, flush=True)
+            print(fit(said), flush=True)
             watch(cluster, market)
         except KeyboardInterrupt:
             print("\nending ...", flush=True)
@@ -73,9 +74,8 @@ def watch(cluster: LocalCluster, market: Marketplace | None = None) -> None:
                 market.step()
         for process in [one for one in running if not one.running]:
             running.remove(process)
-            print(
-                f"{process.name} ended (to bring it back, in another terminal: {restart_command(process)})", flush=True
-            )
+            advice = f"to bring it back, in another terminal: {restart_command(process)}"
+            print(fit(f"{process.name} ended ({advice})"), flush=True)
         time.sleep(WATCH_S)
 
 

@@ -12,6 +12,7 @@ from typing import Final
 
 import attrs
 
+from bankd.base.terminal.output import fit
 from bankd.base.text.units import format_money
 from bankd.cli.demo.expected_balances import SAMPLE_ACCOUNTS, ExpectedBalances, sample_balances
 from bankd.cli.demo.local_cluster import LocalCluster, Process
@@ -263,4 +264,4 @@ def check(holds: bool, otherwise: str) -> None:
 
 def say(*lines: str) -> None:
     """Print one step of the show, and an empty line."""
-    print("\n".join(lines), end="\n\n", flush=True)
+    print(fit("\n".join(lines)), end="\n\n", flush=True)

@@ -5,6 +5,7 @@ from typing import Final
 
 import attrs
 
+from bankd.base.text.units import counted
 from bankd.storage.files.identity import Identity
 from bankd.storage.replica.account_totals import AccountTotals, CurrencyTotal
 from bankd.types import LogIndex
@@ -75,10 +76,6 @@ def identity_json(identity: Identity) -> Json:
         "incarnation": f"{identity.directory_id:016x}",
         **restored_from,
     }
-
-
-def counted(number: int, one: str, many: str | None = None) -> str:
-    return f"{number:,} {one if number == 1 else many or one + 's'}"
 
 
 def holdings(accounts: int, transfers: int, other_rows: int) -> str:

@@ -16,6 +16,7 @@ from typing import Final
 
 import attrs
 
+from bankd.base.terminal.output import fit
 from bankd.base.text.times import rfc3339
 from bankd.cli.offline.files import Unreadable, first_bytes, is_directory, list_names, read_file
 from bankd.cli.offline.findings import (
@@ -76,7 +77,7 @@ def run_wal(path: Path, shown: Range, *, as_table: bool) -> int:
             print(_line(_HEADINGS))
             headed = True
         if shown.shows(row):
-            print(_line(_cells(row)) if as_table else json.dumps(_as_json(segment, row)))
+            print(fit(_line(_cells(row))) if as_table else json.dumps(_as_json(segment, row)))
     sys.stdout.flush()
     return Exit.UNHEALTHY if damaged else Exit.OK
 
@@ -109,7 +110,7 @@ def run_meta(path: Path, *, as_table: bool) -> int:
         raise FileUnusable(f"{path} cannot be read: {unreadable.reason} (the disk failed)") from unreadable
     found = inspect_meta(data)
     fields = _meta_fields(path, data, found)
-    print("\n".join(field_lines(fields)) if as_table else json.dumps(fields))
+    print(fit("\n".join(field_lines(fields))) if as_table else json.dumps(fields))
     sys.stdout.flush()
     return Exit.OK if found.damage is None else Exit.UNHEALTHY
 

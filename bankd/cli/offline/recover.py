@@ -28,7 +28,7 @@ import trio
 from trio_util import move_on_when
 
 from bankd.base.config import Config
-from bankd.base.terminal.output import show_outcome
+from bankd.base.terminal.output import fit, show_outcome, tell
 from bankd.base.terminal.terminal import MembershipProgress, Progress, confirm
 from bankd.base.text.shell import shell_command
 from bankd.cli.offline.verify import verify
@@ -88,16 +88,16 @@ def run(config: Config, *, yes: bool, dry_run: bool, token: str = "") -> int:
     if is_damaged:
         plan += f"\n{path / META} is damaged. The files of that directory are first moved into a folder inside it."
     if dry_run:
-        print(f"{plan}\nNothing was changed.")
+        print(fit(f"{plan}\nNothing was changed."))
         return Exit.OK
     if yes:
-        print(plan, file=sys.stderr)
+        tell(f"{plan}\n")
     else:
         confirm(plan, name, "--yes")
     if is_damaged:
-        print(f"the old files are in {set_aside_damaged(OsDisk(), path)} (delete it later)", file=sys.stderr)
+        tell(f"the old files are in {set_aside_damaged(OsDisk(), path)} (delete it later)\n")
     reports: list[MembershipReport] = []
-    progress = MembershipProgress(partial(Progress, sys.stderr), partial(print, file=sys.stderr))
+    progress = MembershipProgress(partial(Progress, sys.stderr), lambda stage: tell(f"{stage}\n"))
     client = BankClient(config.cluster.join, cluster=config.cluster.name, ca=ca_of(config), token=token)
     life = partial(
         serve_until_member, client=client, has_begun=begun is not None, watch=progress.show, done=reports.append

@@ -4,12 +4,12 @@
 and the next start repairs.
 """
 
-import textwrap
 from collections.abc import Iterator, Sequence
 from typing import Final
 
 import attrs
 
+from bankd.base.text.units import counted
 from bankd.cli.offline.findings import (
     NOT_CHECKED,
     NOT_READ_BACK,
@@ -17,7 +17,6 @@ from bankd.cli.offline.findings import (
     FileLine,
     Finding,
     Json,
-    counted,
     currency_json,
     currency_text,
     holdings,
@@ -81,12 +80,9 @@ class Report:
         return Exit.OK if self.is_sound else Exit.UNHEALTHY
 
 
-def as_text(report: Report, width: int | None) -> str:
-    """`width`: lines are folded to so many characters; None: they are not."""
+def as_text(report: Report) -> str:
     lines = [f"{report.data_dir}: {_whose(report.identity)}", "", *_table(report.files), ""]
-    for label, text in _facts(report):
-        line = f"{label:<{_LABEL}}{text}"
-        lines += [line] if width is None else _folded(line, width)
+    lines += [f"{label:<{_LABEL}}{text}" for label, text in _facts(report)]
     return "\n".join(lines)
 
 
@@ -202,10 +198,6 @@ def _cells(line: FileLine) -> tuple[str, str, str, str, str]:
     batches = "-" if line.batches is None else str(line.batches)
     indexes = "-" if line.indexes is None else f"{line.indexes[0]}-{line.indexes[1]}"
     return line.file, str(line.size), batches, indexes, _STATE_WORDS.get(line.state, line.state)
-
-
-def _folded(line: str, width: int) -> list[str]:
-    return textwrap.wrap(line, width, subsequent_indent=" " * _LABEL, break_long_words=False, break_on_hyphens=False)
 
 
 def _file_json(line: FileLine) -> Json:

@@ -12,6 +12,7 @@ from bankd.base.terminal.output import show_outcome, tell
 from bankd.base.terminal.parser import UsageError
 from bankd.base.terminal.terminal import Progress
 from bankd.base.text.times import rfc3339
+from bankd.base.text.units import counted
 from bankd.cli.offline.findings import holds_json
 from bankd.errors import Exit
 from bankd.storage.archive.timelines import Target
@@ -61,7 +62,8 @@ def _as_text(restored: NewNode, file: str, config: Config) -> Iterator[str]:
     yield f"{config.node.data_dir}: node {identity.node_id} of cluster {identity.cluster}, restored from {file}"
     yield f"cluster  {identity.cluster_id:016x}, a new one: nodes of cluster {restored.backup_cluster_id:016x} refuse it"  # noqa: E501
     yield f"members  {' '.join(members)}"
-    yield f"ledger   {restored.accounts:,} accounts, {restored.transfers:,} transfers, as after index {header.index}"
+    content = f"{counted(restored.accounts, 'account')}, {counted(restored.transfers, 'transfer')}"
+    yield f"ledger   {content}, as after index {header.index}"
     if restored.totals.holds:
         yield f"holds    {restored.totals.holds_text}. Those whose time has passed expire when the cluster starts"
     yield f"digest   {header.digest.hex()}"

@@ -12,7 +12,8 @@ from typing import assert_never
 import attrs
 
 from bankd.base.text.times import rfc3339
-from bankd.cli.offline.findings import Json, counted
+from bankd.base.text.units import counted
+from bankd.cli.offline.findings import Json
 from bankd.core.ledger.commands import Command, CreateAccount, SubmitTransactions, SubmitTransfers, Unreadable
 from bankd.core.raft.messages import Entry, EntryType, HardState
 from bankd.core.versions import CLUSTER_VERSION_FIRST, HOLDS_SINCE

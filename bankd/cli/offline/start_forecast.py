@@ -21,7 +21,7 @@ from typing import Final
 
 import attrs
 
-from bankd.cli.offline.findings import counted
+from bankd.base.text.units import counted
 from bankd.cli.offline.log_check import LogCheck
 from bankd.cli.offline.small_files import FileCheck
 from bankd.cli.offline.snapshot_check import SnapshotCheck, newest_sound

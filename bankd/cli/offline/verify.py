@@ -15,7 +15,7 @@ from pathlib import Path
 
 import attrs
 
-from bankd.base.terminal.terminal import Progress, size_of
+from bankd.base.terminal.terminal import Progress
 from bankd.cli.offline.files import list_names
 from bankd.cli.offline.findings import DAMAGED, NOT_CHECKED, NOT_READ_BACK, SET_ASIDE, SOUND, FileLine, Finding
 from bankd.cli.offline.history_check import check_files, find_repeated_id, find_wrong_hold
@@ -68,7 +68,7 @@ def run(data_dir: Path, *, as_table: bool, show: Callable[[str], object] = print
     with shared_lock(data_dir):
         report = verify(data_dir)
     if as_table:
-        show(as_text(report, size_of(sys.stdout).columns if sys.stdout.isatty() else None))
+        show(as_text(report))
     else:
         show(json.dumps(as_json(report)))
     return report.exit_code

@@ -14,7 +14,7 @@ from typing import Final
 
 from bankd.base.system.file_errors import read_small_file
 from bankd.base.system.temporary import replace_files, replacing, write_new_files
-from bankd.base.terminal.output import OutputUnusable, discard_output, tell
+from bankd.base.terminal.output import OutputUnusable, discard_output, fit, tell
 from bankd.base.terminal.parser import UsageError
 from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.errors import Exit, FileUnusable
@@ -181,7 +181,8 @@ def show(file: Path, *, as_table: bool) -> int:
             f"pays only {', '.join(_with_dots(rights.target_prefixes))}" if rights.target_prefixes else "",
         ]
         proof = "token" if caller.token else "certificate"
-        print(f"{caller.name:<{width}}  {rights.role.value:<8}  {proof:<11}  {'; '.join(filter(None, parts))}".rstrip())
+        line = f"{caller.name:<{width}}  {rights.role.value:<8}  {proof:<11}  {'; '.join(filter(None, parts))}"
+        print(fit(line.rstrip()))
     return Exit.OK
 
 

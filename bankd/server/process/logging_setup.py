@@ -11,12 +11,14 @@ import os
 import sys
 import time
 from collections.abc import Callable
+from math import inf
 from threading import Lock
 from typing import Final
 
 import attrs
 
 from bankd.base.config.settings import LogSection
+from bankd.base.terminal.wrapping import wrap
 from bankd.errors import ConfigInvalid, without_tokens
 from bankd.server.process.stderr_stream import unblock_stderr
 
@@ -148,17 +150,18 @@ class JsonFormatter(logging.Formatter):
 class TextFormatter(logging.Formatter):
     """Writes lines like `2026-01-31T12:00:00.123Z INFO bankd.node.links peer_connected peer=n2`.
 
-    With `colored`, the level of warnings and errors is highlighted.
+    With `colored`, the level of warnings and errors is highlighted. Lines that are wider than `room` are wrapped.
     """
 
     converter = staticmethod(time.gmtime)
 
-    def __init__(self, *, colored: bool = False) -> None:
+    def __init__(self, *, colored: bool = False, room: float = inf) -> None:
         super().__init__("%(asctime)s.%(msecs)03dZ %(levelname)s %(name)s %(message)s", "%Y-%m-%dT%H:%M:%S")
         self._colored = colored
+        self._room = room
 
     def format(self, record: logging.LogRecord) -> str:
-        line = without_tokens(super().format(record))
+        line = wrap(without_tokens(super().format(record)), self._room)
         color = COLORS.get(record.levelno)
         if not self._colored or color is None:
             return line
@@ -169,7 +172,18 @@ def formatter_of(section: LogSection) -> logging.Formatter:
     is_terminal = sys.stderr.isatty()
     if section.format == "json" or (section.format == "auto" and not is_terminal):
         return JsonFormatter()
-    return TextFormatter(colored=is_terminal and not os.environ.get("NO_COLOR"))
+    return TextFormatter(colored=is_terminal and not os.environ.get("NO_COLOR"), room=_window_columns())
+
+
+def _window_columns() -> float:
+    """Return the width of the window that shows the log.
+
+    The terminal of a detached container has no size. A program reads that log, and needs one line per event.
+    """
+    try:
+        return os.get_terminal_size(sys.stderr.fileno()).columns or inf
+    except OSError:
+        return inf
 
 
 def configure_logging(section: LogSection) -> None:

@@ -40,7 +40,7 @@ def declare(parser: Parser) -> None:
     flags.add_argument("--shrink", action="store_true", help="look for the smallest plan in which the same breaks")
     flags.add_argument("--transcript", metavar="FILE", type=Path, help="write the plan as text, shrunk if so asked")
     flags.add_argument(
-        "--history", metavar="FILE", type=Path, help="write the answers that clients got, for check-history"
+        "--history", metavar="FILE", type=Path, help="write the responses that clients got, for check-history"
     )
     flags.add_argument("--trace", action="store_true", help="show every event, in columns")
     flags.add_argument(

@@ -18,9 +18,11 @@ from typing import Final, TextIO
 import attrs
 
 from bankd.base.terminal.output import Output, require_writable, show, tell
-from bankd.base.terminal.terminal import CLEAR_LINE, REDRAW_S, end_signals_interrupt, ignore_end_signals, size_of
+from bankd.base.terminal.terminal import CLEAR_LINE, REDRAW_S, end_signals_interrupt, ignore_end_signals
+from bankd.base.terminal.wrapping import size_of
+from bankd.base.text.units import counted
 from bankd.errors import Exit
-from bankd.simulator.campaign.run import GAP, NS, SECONDS, Result, Seed, counted, run_seed, work_of
+from bankd.simulator.campaign.run import GAP, NS, SECONDS, Result, Seed, run_seed, work_of
 from bankd.simulator.campaign.workers import Lost, results
 
 REPORT_S: Final = 30.0  # between two lines of progress, if they are not redrawn
@@ -151,7 +153,7 @@ class Progress:
         )
         # A longer line would wrap, and only its last part be redrawn.
         line = f"{CLEAR_LINE}{line[: size_of(self._stream).columns - 1]}" if self._redraws else f"{line}\n"
-        tell(line, to=self._stream)
+        tell(line, to=self._stream, verbatim=True)
 
     def hide(self) -> None:
         if self._redraws:

@@ -12,20 +12,9 @@ from bankd.base.system.file_errors import read_small_file, unwritable
 from bankd.base.terminal.output import Output, require_writable, show, tell
 from bankd.base.terminal.terminal import CLEAR_LINE, end_signals_interrupt
 from bankd.base.text.shell import shell_command, shell_word
+from bankd.base.text.units import counted
 from bankd.errors import Exit, FileUnusable
-from bankd.simulator.campaign.run import (
-    CLUSTERS,
-    GAP,
-    GOSSIP,
-    NS,
-    Broken,
-    Result,
-    Seed,
-    Simulator,
-    counted,
-    sizes_of,
-    work_of,
-)
+from bankd.simulator.campaign.run import CLUSTERS, GAP, GOSSIP, NS, Broken, Result, Seed, Simulator, sizes_of, work_of
 from bankd.simulator.history.json_lines import line_of
 from bankd.simulator.history.records import Record
 from bankd.simulator.world.gossip.plan import GossipPlan
@@ -100,7 +89,7 @@ def run(simulator: Simulator[P], plan: P, command: str, origin: str, options: Ru
         shrunk = {} if search is None else {"shrunk": text, "minimal": not search.unfinished}
         output.attempt(show, json.dumps(summary(result, command) | shrunk))
     elif search is not None and not is_saved:
-        output.attempt(show, f"\n{text}", end="")  # it took minutes
+        output.attempt(show, f"\n{text}", end="", verbatim=True)  # it took minutes
     if search is not None and search.unfinished == INTERRUPTED:
         return Exit.INTERRUPTED
     return output.exit_code(Exit.OK if broken is None else Exit.UNHEALTHY)
@@ -185,7 +174,7 @@ class Search(Generic[P]):
         if self.runs >= SHRINK_RUNS_MAX:
             raise RunsSpent
         if _clear():
-            tell(f"{_clear()}{counted(self.runs, 'run')}: {self._sizes()} are left")
+            tell(f"{_clear()}{counted(self.runs, 'run')}: {self._sizes()} are left", verbatim=True)
         broken = self._simulator.run_fast(candidate).broken
         self.runs += 1
         if broken is None or broken.kind != self.broken.kind:

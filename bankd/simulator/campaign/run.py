@@ -10,6 +10,7 @@ from typing import Any, Final, Generic, TypeVar
 
 import attrs
 
+from bankd.base.text.units import counted
 from bankd.simulator.history.records import Record
 from bankd.simulator.world import cluster
 from bankd.simulator.world.cluster import Outcome
@@ -137,11 +138,6 @@ def _result(plan: Plan | GossipPlan, outcome: Outcome, notes: Trace | None = Non
     }
     faults = Counter(word_of(type(fault)) for fault in plan.faults)
     return Result(len(plan.nodes), faults, counts, broken, outcome.digest)
-
-
-def counted(count: int, noun: str, plural: str = "") -> str:
-    """Return "1 node" or "3 nodes"."""
-    return f"1 {noun}" if count == 1 else f"{count:,} {plural or noun + 's'}"
 
 
 def sizes_of(plan: Plan | GossipPlan) -> dict[str, int]:

@@ -54,7 +54,7 @@ def bank(tmp_path):
 
 
 def lines(report, label):
-    return [line[9:] for line in as_text(report, None).splitlines() if line[:9].rstrip() == label]
+    return [line[9:] for line in as_text(report).splitlines() if line[:9].rstrip() == label]
 
 
 def digest_after(index):
@@ -134,7 +134,7 @@ def test_crash_between_an_installed_snapshot_and_the_base_of_its_log_is_a_note(t
 def test_damage_in_a_snapshot_alone_is_damage_though_nothing_is_lost(bank):
     (bank / "snap" / NEWER).write_bytes(b"rows")
     assert main(["verify", str(bank)]) == 8
-    assert as_text(verify(bank), None).splitlines()[-2:] == [
+    assert as_text(verify(bank)).splitlines()[-2:] == [
         f"DAMAGE   snap/{NEWER} at byte 0: expected a snapshot header with a right checksum",
         "verdict  DAMAGED, 1 damage",
     ]

@@ -416,7 +416,7 @@ def test_replaced_files_are_listed_and_are_no_damage(bank):
     assert report.is_sound
     kept = [line.file for line in report.files if line.state == "set aside"]
     assert kept == sorted([f"snap/{name}.damaged" for name in (OLDER, NEWER)] + [f"wal/{name}.damaged" for name in LOG])
-    assert as_text(report, None).endswith("verdict  sound")
+    assert as_text(report).endswith("verdict  sound")
 
 
 # History files

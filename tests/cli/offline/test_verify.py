@@ -90,7 +90,7 @@ def test_files_that_nothing_is_known_of_are_named_and_counted(bank):
         ("snap/writing.tmp", NOT_READ_BACK),
         ("wal/spare.tmp", NOT_READ_BACK),
     ]
-    assert as_text(report, None).endswith("verdict  sound, with 1 file not checked")
+    assert as_text(report).endswith("verdict  sound, with 1 file not checked")
 
 
 # Every bit
@@ -159,7 +159,7 @@ def test_log_and_ledger_are_reported_up_to_the_first_damage(bank):
     flip(bank / "wal" / NAMES[1], (SECTOR_BYTES + 40) * 8)
     report = verify(bank)
     assert (report.log.last_index, report.ledger.index, report.ledger.accounts, report.ledger.transfers) == (3, 3, 2, 0)
-    assert as_text(report, None).splitlines()[-1] == (
+    assert as_text(report).splitlines()[-1] == (
         "verdict  DAMAGED, 1 damage; log and ledger are shown up to index 3, before the first"
     )
 

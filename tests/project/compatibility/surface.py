@@ -147,9 +147,10 @@ def parameters(callable_):
 
 def commands():
     for program, help_of in (("bankctl", help_of_bankctl), ("bankd", help_of_bankd)):
-        listed = help_of().partition("commands:\n")[2].partition("\n\n")[0]
-        for command in re.findall(r"^  ([a-z][a-z-]*(?: [a-z][a-z-]*)?)  ", listed, re.MULTILINE):
+        for command in listed_commands(help_of):
             text = help_of(*command.split())
+            if "help flags" in text:
+                text += help_of("help", "flags")
             usage = " ".join(re.findall(r"usage: (.*?)\n\n", text, re.DOTALL)[0].split())
             arguments = re.sub(r"\[-.*?\]|\[flags\]", "", usage).split()[1 + len(command.split()) :]
             flags = [
@@ -158,6 +159,12 @@ def commands():
                 for flag in same.split(", ")
             ]
             yield f"{program} {command}", " ".join(["command", *arguments, *flags, *re.findall(r"BANKCTL_\w+", text)])
+
+
+def listed_commands(help_of, *group):
+    for command in re.findall(r"^  ([a-z][a-z-]*(?: [a-z][a-z-]*)?)  ", help_of(*group), re.MULTILINE):
+        is_group = f" {command} COMMAND [flags]" in help_of(*command.split())
+        yield from listed_commands(help_of, command) if is_group else [command]
 
 
 def help_of_bankctl(*words):

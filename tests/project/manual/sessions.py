@@ -1,43 +1,27 @@
-"""Type the `console` examples of a page at a node whose clock the test sets, and put what they print into the page.
-
-A page leaves out how long a command took, and folds the lines that are too long for its code blocks.
-"""
+"""Type the `console` examples of a page at a node whose clock the test sets, and put what they print into the page."""
 
 import re
 import shlex
-import textwrap
 from datetime import datetime
 from io import StringIO
 from pathlib import Path
 
 from bankctl.cli import run
 from bankctl.printing.output import Host
+from bankd.base.terminal.terminal import CLEAR_LINE
 from tests.bankctl.harness import Keyboard, Terminal
 
 SESSION = re.compile(r"(?<=^```console\n).*?(?=^```)", re.DOTALL | re.MULTILINE)
 COMMAND = re.compile(r"^\$ ((?:.*\\\n)*.*)\n", re.MULTILINE)
-DURATION = re.compile(r" +[\d.]+ m?s$")
-WIDTH = 84
+WIDTH = 80
 FILE = re.compile(r'^```\w+ title="(\S+)"\n(.*?)^```', re.DOTALL | re.MULTILINE)
 
 
-def fold(line):
-    """Break a long line between its fields, which two spaces separate, or between the words of a sentence."""
-    if "  " in line:
-        line = re.sub(r"(?<=\S) (?=\S)", "\0", line)
-    return textwrap.fill(line, WIDTH, subsequent_indent="    ", break_on_hyphens=False).replace("\0", " ")
+class Screen(Terminal):
+    """A terminal as it looks after a command, which has erased its progress bar."""
 
-
-def as_on_a_page(screen):
-    return "".join(fold(DURATION.sub("", line)) + "\n" for line in screen.splitlines())
-
-
-class Notes(StringIO):
-    """A stderr that writes to the same screen as stdout. It is no terminal, so a slow command shows no progress."""
-
-    def __init__(self, screen):
-        super().__init__()
-        self.write = screen.write
+    def write(self, text):
+        return 0 if text.startswith(CLEAR_LINE) else super().write(text)
 
 
 class Agreeing(Keyboard):
@@ -68,10 +52,10 @@ class Reader:
         command, _, file = command.replace("\\\n", "").partition(" > ")
         program, *words = shlex.split(command)
         assert program == "bankctl"
-        screen = Terminal()
+        screen = Screen()
         out = StringIO() if file else screen
         environ = {"BANKCTL_ENDPOINTS": self._server.address, "NO_COLOR": "1", "COLUMNS": str(WIDTH)}
-        code = run(words, Host(Agreeing(screen), out, Notes(screen), environ))
+        code = run(words, Host(Agreeing(screen), out, screen, environ))
         if file:
             Path(file).write_text(out.getvalue())
         return code, screen.getvalue()
@@ -83,4 +67,4 @@ class Reader:
         return SESSION.sub(self._replay, page)
 
     def _replay(self, session):
-        return "".join(f"$ {command}\n{as_on_a_page(self.type(command)[1])}" for command in COMMAND.findall(session[0]))
+        return "".join(f"$ {command}\n{self.type(command)[1]}" for command in COMMAND.findall(session[0]))

@@ -1,0 +1,112 @@
+"""Wrap text for a terminal, which would otherwise break a long line inside a word or an amount.
+
+A line breaks between its fields, which two or more spaces separate. A field that is too long breaks between its words.
+Continuation lines are indented, so that a user's text cannot pose as a line of ours.
+
+A suggested command stays on one line, or continues after a backslash. Otherwise pasting it would run its first half.
+A word that is wider than the terminal, such as a long path, stays whole, so that it can be copied.
+"""
+
+import os
+import re
+from collections.abc import Iterator, Mapping
+from math import inf
+from typing import Final, TextIO
+from unicodedata import combining, east_asian_width
+
+COLUMNS, ROWS = 80, 24  # of a terminal whose size is not known
+INDENT: Final = 4
+VALUE_CHARS_MAX: Final = 40  # Within a command, a longer value may stand below its flag.
+CONTINUED: Final = " \\"
+
+# The patterns are compiled at their first use, because most commands print no long line.
+_CONTROL: Final = r"\r|\x1b\[[0-9;]*[A-Za-z]"
+_QUOTED: Final = r"""'[^']*'|"[^"]*"|\\."""
+_ARGUMENT: Final = rf"""(?:{_QUOTED}|[^ '"\\`();,:]|[,:](?! ))+"""  # It ends at the punctuation of a sentence.
+_COMMAND: Final = rf"[(`]?(?:[^ ]*/)?(?:bankctl|bankd|chmod|mv|pip|export(?= \w+=))(?: {_ARGUMENT})+"
+_FLAG: Final = rf"--[a-z-]+[ =](?!--){_ARGUMENT}"
+_QUANTITY: Final = r"[^ ]*\d (?:[A-Z][A-Z0-9_]+|[KMGT]iB|B|ms|s|min|h)\b"
+_WORD: Final = rf"( *)((?:{_COMMAND}|{_FLAG}|{_QUANTITY}|[^ ])[^ ]*)"
+_LABEL: Final = r" *[^ ]{1,17} {2,}(?! |.*  )"  # the first of exactly two fields
+
+
+def size_of(terminal: TextIO) -> os.terminal_size:
+    """Return the size of a terminal. If the system reports no size, or 0, assume the default size."""
+    try:
+        columns, rows = os.get_terminal_size(terminal.fileno())
+    except OSError:
+        columns, rows = 0, 0
+    return os.terminal_size((columns or COLUMNS, rows or ROWS))
+
+
+def room_of(stream: TextIO, environ: Mapping[str, str] = os.environ) -> float:
+    """Return the width of a terminal, which the variable COLUMNS overrides. A pipe or a file has no limit."""
+    if not stream.isatty():
+        return inf
+    columns = environ.get("COLUMNS", "")
+    return int(columns) if re.fullmatch("[1-9][0-9]{0,5}", columns) else size_of(stream).columns
+
+
+def width(text: str) -> int:
+    """Return how many terminal columns the text takes. Colors take none."""
+    if "\x1b" in text:
+        text = re.sub(_CONTROL, "", text)
+    if text.isascii():
+        return len(text)
+    return sum(0 if combining(c) else 2 if east_asian_width(c) in "WF" else 1 for c in text)
+
+
+def wrap(text: str, room: float) -> str:
+    """Break each line of the text that is wider than `room`."""
+    if room == inf:
+        return text
+    return "\n".join(line if width(line) <= room else "\n".join(_break_line(line, room)) for line in text.split("\n"))
+
+
+def _break_line(line: str, room: float) -> Iterator[str]:
+    if label := re.match(_LABEL, line):  # The text continues below its own beginning.
+        indent, pieces = width(label[0]), re.findall(_WORD, line)
+    else:
+        indent = len(line) - len(line.lstrip(" ")) + INDENT
+        pieces = list(_split_fields(line, room - indent))
+    current = ""
+    for gap, piece in pieces:
+        if current and width(current + gap + piece) > room:
+            yield current
+            current, gap = "", " " * indent
+        current += gap + piece
+        if width(current) > room:
+            *full, current = _break_piece(gap, piece, indent, room)
+            yield from full
+    yield current
+
+
+def _split_fields(line: str, room: float) -> Iterator[tuple[str, str]]:
+    """Yield each field that fits into `room`, and the words of the others, each with the spaces before it."""
+    fields: list[list[tuple[str, str]]] = []
+    for gap, word in re.findall(_WORD, line):
+        if len(gap) > 1 or not fields:
+            fields.append([])
+        fields[-1].append((gap, word))
+    for words in fields:
+        gap, field = words[0][0], " ".join(word for _, word in words)
+        yield from [(gap, field)] if width(field) <= room else words
+
+
+def _break_piece(gap: str, piece: str, indent: int, room: float) -> Iterator[str]:
+    """Break what should have stayed together, but is too long for a line of its own."""
+    ending = CONTINUED if re.match(_COMMAND, piece) else ""
+    first, *words = re.findall(rf"(?:--[a-z-]+ (?=[^ -][^ ]{{0,{VALUE_CHARS_MAX}}}(?: |$)))?(?:{_QUOTED}|[^ ])+", piece)
+    current = gap + first
+    for word in words:
+        if width(f"{current} {word}{ending}") > room:
+            yield _outdent(current + ending, room)
+            current = " " * indent + word
+        else:
+            current += f" {word}"
+    yield _outdent(current, room)
+
+
+def _outdent(line: str, room: float) -> str:
+    """Keep only one space of the indentation, if the line does not fit otherwise."""
+    return re.sub("^ +", " ", line) if width(line) > room else line
