@@ -6,6 +6,9 @@ no lock if it is in two groups, or also has its own workflow.
 A group is tried until at least one of its payments ends. It then completes, so that no outcome waits for a stuck
 payment, and leaves the rest to a new group. The rest stays together: after an outage, a workflow for each payment would
 keep Temporal busy for much longer than the outage took.
+
+A payment whose credit's id is taken waits for an operator, and each program that retries it starts another group. So a
+group with only such payments soon fails, and leaves each to the payment's own workflow, of which there is only one.
 """
 
 import asyncio
@@ -23,7 +26,7 @@ from temporalio import activity, workflow
 from temporalio.common import RetryPolicy
 from temporalio.exceptions import ApplicationError, ApplicationErrorCategory, FailureError
 
-from bankd.errors import BankError, Code
+from bankd.errors import BankError, Code, IdConflict
 from bankd.temporal.clusters import Clusters, Payment
 from bankd.temporal.steps import HOLD_CHANGED, Outcome, is_set_up, run_step, settle
 
@@ -43,7 +46,9 @@ LATER_TRY_S: Final = 30.0
 TIMEOUT_FACTOR: Final = 2
 RETRY: Final = RetryPolicy(initial_interval=timedelta(seconds=4), maximum_interval=timedelta(seconds=15))
 FIRST_TASK_EVENTS: Final = 3  # A longer history means that the first try may have run twice.
-GROUPS_AT_ONCE: Final = 2  # for a worker and a route. In a burst, more groups would all run out of time together.
+PAYMENTS_AT_ONCE: Final = 200  # for a worker and a route. In a burst, more would all run out of time together.
+GROUPS_IN_OUTAGE: Final = 2  # Each puts money on hold to test whether a cluster is back.
+CONFLICT_ATTEMPTS_MAX: Final = 4  # about half a minute
 OUTAGE_PAUSE_S: Final = 1.0  # between two payments that test whether a cluster is back
 BACKLOG_S: Final = 60.0  # A group that was put off is tried again within this time.
 
@@ -111,26 +116,34 @@ async def _repeat(name: str, *arguments: object) -> Any:
 
 
 class _Turns:
-    """A semaphore that serves the oldest group first. In a plain queue, a group would lose its place at each retry."""
+    """A semaphore that counts payments, and serves the oldest group first.
+
+    In a plain queue, a group would lose its place at each retry.
+    """
 
     def __init__(self) -> None:
-        self._free = GROUPS_AT_ONCE
+        self._running: list[int] = []  # the size of each group
         self._waiting_since: list[datetime] = []
         self._changed = asyncio.Event()
 
-    async def acquire(self, since: datetime) -> None:
+    async def acquire(self, size: int, since: datetime, has_outage: Callable[[], bool]) -> None:
         self._waiting_since.append(since)
         try:
-            while not self._free or since > min(self._waiting_since):
+            while not self._has_room(size, has_outage()) or since > min(self._waiting_since):
                 await self._changed.wait()
-            self._free -= 1
+            self._running.append(size)
         finally:
             self._waiting_since.remove(since)
             self._wake_all()
 
-    def release(self) -> None:
-        self._free += 1
+    def release(self, size: int) -> None:
+        self._running.remove(size)
         self._wake_all()
+
+    def _has_room(self, size: int, has_outage: bool) -> bool:
+        if has_outage and len(self._running) >= GROUPS_IN_OUTAGE:
+            return False
+        return not self._running or sum(self._running) + size <= PAYMENTS_AT_ONCE
 
     def _wake_all(self) -> None:
         self._changed.set()
@@ -173,15 +186,21 @@ class GroupActivities:
         deadline = asyncio.get_running_loop().time() + timeout_s
         try:  # Each retry is work for Temporal, but a group that waited here forever would take room from other routes.
             async with asyncio.timeout(timeout_s / 2):
-                await route.turns.acquire(since=activity.info().scheduled_time)
+                await route.turns.acquire(len(payments), activity.info().scheduled_time, lambda: bool(route.outage))
         except TimeoutError:
             route.backlog_until_s = time.monotonic() + BACKLOG_S
             raise _try_later(route.outage or "the worker is busy with earlier groups") from None
         try:
             tried = await self._try_all(payments, route, deadline)
         finally:
-            route.turns.release()
+            route.turns.release(len(payments))
 
+        is_stuck = all(isinstance(tried.get(payment), IdConflict) for payment in payments)
+        if is_stuck and activity.info().attempt >= CONFLICT_ATTEMPTS_MAX:
+            await asyncio.gather(*map(self._start_alone, payments))
+            raise ApplicationError(
+                f"each payment goes on in its own workflow: {tried[payments[0]]}", non_retryable=True
+            )
         ended = {payment: outcome for payment, outcome in tried.items() if isinstance(outcome, dict)}
         if failures := [f"{one.tx_id}: {_describe(why)}" for one, why in tried.items() if isinstance(why, Exception)]:
             message = (

@@ -20,6 +20,7 @@ from temporalio.common import WorkflowIDReusePolicy
 from temporalio.exceptions import WorkflowAlreadyStartedError
 from temporalio.service import RPCError
 
+from bankd.base.text.shell import shell_word
 from bankd.errors import BankError, Code, Overloaded, Refusal
 from bankd.temporal.clusters import Clusters, Payment
 from bankd.temporal.group_worker import GROUP, ROUTE_CHECK, rest_id
@@ -36,13 +37,18 @@ WATCH_S: Final = 3.0  # between two looks for workers
 PAUSE_S: Final = 0.5  # before a caller asks Temporal again
 
 
+def advise_describing(workflow_id: str) -> str:
+    """Return advice that is safe to paste into a shell. The id of a workflow may contain a user's text."""
+    return f"is a worker running? See: temporal workflow describe -w {shell_word(workflow_id)}"
+
+
 @attrs.define
 class _Waiting:
     """A payment that has not ended. All calls with its fields share it, and it stays when they give up."""
 
     ended: asyncio.Event = attrs.field(factory=asyncio.Event)
     group_id: str = ""
-    result: Outcome | Exception | None = None  # None: its group was terminated
+    result: Outcome | Exception | None = None  # None: its group was terminated, or has failed
 
 
 class Route:
@@ -94,7 +100,7 @@ class Route:
         if waiting is None:
             advice.append("this call has not sent it, because the settlement accounts could not be read yet")
         if workflow_id:
-            advice.append(f"is a worker running? See: temporal workflow describe -w {workflow_id!r}")
+            advice.append(advise_describing(workflow_id))
         else:
             advice.append("it waits in this program for the next group")
         return workflow_id, "; ".join(filter(None, advice))

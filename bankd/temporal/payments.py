@@ -33,7 +33,7 @@ from bankd.temporal.group_worker import (
     despite_cancellation,
     route_of,
 )
-from bankd.temporal.groups import PAUSE_S, Route
+from bankd.temporal.groups import PAUSE_S, Route, advise_describing
 from bankd.temporal.steps import HOLD_CHANGED, Outcome, Step, run_step, settle
 from bankd.types import TransferStatus
 from bankd.wire.refusal_codec import to_error
@@ -249,7 +249,7 @@ class Payments:
                     is_first = False
                     await asyncio.sleep(PAUSE_S)
         workflow_id, advice = (self._workflow_id(payment), advice) if route is None else route.explain(payment)
-        advice = advice or f"is a worker running? See: temporal workflow describe -w {workflow_id!r}"
+        advice = advice or advise_describing(workflow_id)
         message = (
             f"payment {payment.tx_id} has not ended within {timeout_s:g} s; send it again with the same id ({advice})"
         )

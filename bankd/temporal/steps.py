@@ -16,7 +16,7 @@ right and a lost answer all leave open whether the credit took effect, so none o
 
 The capture is forced, because the source may be frozen by then. A refused capture is tried again as `ID#capture-2`, and
 so on. If another caller releases the hold before the credit, a refusal is recorded under the credit's id, and the
-payment ends with HoldNotOpen.
+payment ends with HoldNotOpen. So does a released payment whose credit's id an unrelated transfer has taken.
 """
 
 from collections.abc import Awaitable, Callable
@@ -125,12 +125,14 @@ async def _credit(clusters: Clusters, payment: Payment) -> Outcome:
 async def _block(bank: BankClient, settlement: str, tx_id: str) -> bool:
     """Record a refusal under the credit's id, so that a delayed credit cannot take effect.
 
-    Return False if the credit was recorded first.
+    Return False if the id has a record of the settlement account, which may be the credit. Any other record blocks the
+    credit just as well.
     """
     try:
         await bank.submit([legs.check(settlement, available_max=-1)], tx_id=tx_id, memo="the hold was released")
     except IdConflict:
-        return False
+        recorded = await bank.get_transaction(tx_id)
+        return recorded is not None and all(leg.source != settlement for leg in recorded.legs)
     except TransferRefused:
         return True
     raise AssertionError("what is available is never negative (K31)")

@@ -14,7 +14,7 @@ import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final, cast
 
 from temporalio.client import Client
 
@@ -33,6 +33,9 @@ TIMEOUT_S: Final = 600.0
 WITHIN: Final = "within a cluster"
 UNGROUPED: Final = "without groups"
 OUTAGE_RATE: Final = 100  # payments a second
+PROGRAMS: Final = 32  # Each has its own `Payments` and one call at a time, as the processes of a web server do.
+ROUND_TRIP_S: Final = 0.15
+DISTANT: Final = f"{PROGRAMS} programs and a distant cluster"
 
 Pay = Callable[[], Awaitable[object]]
 
@@ -61,6 +64,48 @@ async def measure(pay: Pay, count: int, pids: Mapping[str, Sequence[int]]) -> di
         (f"{CALLERS} callers", "/s"): count / (time.perf_counter() - began),
         **{(f"processor time of {name}", "us"): (s - before_s[name]) / count * 1e6 for name, s in cpu_s().items()},
     }
+
+
+class DistantBank:
+    """A client whose calls take as long as those to another continent."""
+
+    def __init__(self, bank: BankClient) -> None:
+        self._bank = bank
+
+    def __getattr__(self, name: str) -> Any:
+        method = getattr(self._bank, name)
+
+        async def delayed(*arguments: object, **options: object) -> object:
+            await asyncio.sleep(ROUND_TRIP_S)
+            return await method(*arguments, **options)
+
+        return method if name.startswith("iter_") else delayed
+
+
+async def measure_distant(
+    table: Table, address: str, clusters: Clusters, pay: Callable[[Payments], Awaitable[None]], count: int
+) -> None:
+    """Add the rates with and without groups, if the worker is far from the paying cluster."""
+    new_payments = partial(Payments, await Client.connect(address), task_queue="distant")
+    banks = {**clusters.banks, "eu": cast("BankClient", DistantBank(clusters.banks["eu"]))}
+    worker = asyncio.create_task(new_payments(Clusters(banks, PREFIXES)).run_worker())
+    await pay(new_payments(clusters))
+
+    async def rate(*, grouped: bool) -> float:
+        numbers, began = iter(range(count)), time.perf_counter()
+
+        async def call(program: Payments) -> None:
+            for _ in numbers:
+                await pay(program)
+
+        await asyncio.gather(*(call(new_payments(clusters, grouped=grouped)) for _ in range(PROGRAMS)))
+        return count / (time.perf_counter() - began)
+
+    baseline = await rate(grouped=False)
+    table.add(f"{UNGROUPED}: {DISTANT}", "/s", baseline)
+    table.add(f"in groups: {DISTANT}", "/s", await rate(grouped=True), UNGROUPED, baseline)
+    worker.cancel()
+    await asyncio.wait([worker])
 
 
 async def measure_outage(cluster: LocalCluster, outage_s: int, new_caller: Callable[[], Pay]) -> float:
@@ -151,6 +196,7 @@ async def compare(
                 for (name, unit), value in figures.items():
                     baseline = None if side == WITHIN else sides[versus].get((name, unit))
                     table.add(f"{side}: {name}", unit, value, versus, baseline)
+            await measure_distant(table, server.address, clusters, pay, count)
         if outage_s:
             caught_up_s = await measure_outage(local["us"], outage_s, new_grouped_caller)
             table.add(f"in groups: all paid after an outage of {outage_s} s", "s", caught_up_s)

@@ -3,6 +3,7 @@
 import asyncio
 import dataclasses
 import itertools
+import shlex
 from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import timedelta
 from functools import partial
@@ -175,7 +176,8 @@ async def test_one_id_in_two_groups_and_in_both_modes_is_paid_once(world):
 
 
 @on_asyncio
-async def test_stuck_payment_holds_up_no_other_and_can_be_found(world):
+async def test_stuck_payment_holds_up_no_other_and_can_be_found(world, monkeypatch):
+    monkeypatch.setattr(group_worker, "CONFLICT_ATTEMPTS_MAX", 1000)
     async with world() as world:
         with pytest.raises(TransferRefused):
             await world.banks["us"].transfer("us:a", "us:typo", 1, tx_id="stuck#credit-eu")
@@ -189,8 +191,53 @@ async def test_stuck_payment_holds_up_no_other_and_can_be_found(world):
         await world.pay("later")
         assert stuck.cancel()
         await world.banks["eu"].release("stuck")
-        await rest.terminate()
+        await rest.result()
         assert await world.gains() == [-21, 21, 0]
+
+
+@on_asyncio
+async def test_retries_of_a_stuck_payment_leave_one_workflow_which_a_release_ends(world, monkeypatch):
+    monkeypatch.setattr(group_worker, "CONFLICT_ATTEMPTS_MAX", 2)
+    async with world() as world:
+        await world.banks["us"].try_transfer("us:a", "us:typo", 1, tx_id="stuck#credit-eu")
+        retries = [await world.wait_unknown("bankd.group/", "stuck", by=world.new_caller()) for _ in range(3)]
+
+        async def have_started():
+            return all(group.id in world.started for group in retries)
+
+        await wait_for(have_started)
+        world.start_worker()
+        for group in retries:
+            with pytest.raises(WorkflowFailureError):
+                await group.result()
+        [own] = {name for name in world.started if name.startswith("eu/stuck/")}
+        await world.banks["eu"].release("stuck")
+        assert (await world.temporal.get_workflow_handle(own).result())["error"]["reason"] == "HOLD_NOT_OPEN"
+        assert await world.gains() == [0, 0, 0]
+
+
+@on_asyncio
+async def test_advice_quotes_the_id_of_a_user_for_a_shell(world):
+    async with world() as world:
+        with pytest.raises(OutcomeUnknown) as unknown:
+            await world.pay("ann's $50", by=world.new_caller(grouped=False), timeout_s=0.01)
+    word = unknown.value.refusal.message.partition(" -w ")[2].removesuffix(")")
+    assert (word[0], shlex.split(word)) == ("'", [unknown.value.metadata["workflow_id"]])
+
+
+@on_asyncio
+async def test_many_small_groups_run_together():
+    all_have_begun = asyncio.Barrier(32)
+
+    async def before(name, *_):
+        if name == "submit":
+            await all_have_begun.wait()
+
+    async with two_banks() as banks:
+        activities = GroupActivities(banks.through(us=Watched(banks.us, before)).clusters, None)
+        small = [[PAYMENT.to_dict() | {"tx_id": str(number), "amount": "1"}] for number in range(32)]
+        await asyncio.gather(*(ActivityEnvironment().run(activities.try_group, group, GIVE_UP_S) for group in small))
+        assert await banks.money() == (68, 0, 132)
 
 
 @on_asyncio
@@ -246,7 +293,7 @@ async def test_few_holds_of_a_waiting_group_get_their_own_workflow(world, monkey
 
 @on_asyncio
 async def test_oldest_group_has_the_next_turn_unless_it_has_given_up(monkeypatch):
-    monkeypatch.setattr(group_worker, "GROUPS_AT_ONCE", 1)
+    monkeypatch.setattr(group_worker, "PAYMENTS_AT_ONCE", 1)
     is_up = asyncio.Event()
     async with two_banks() as banks:
         activities = GroupActivities(banks.through(us=Watched(banks.us, lambda *_: is_up.wait())).clusters, None)

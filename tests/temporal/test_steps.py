@@ -116,6 +116,8 @@ async def test_error_at_the_target_that_is_no_recorded_refusal_releases_nothing(
             await banks.pay()
         assert await banks.money() == HELD
         assert [one.step for one in (await reconcile(banks.clusters)).under_way] == ["credit"]
+        await banks.eu.release("p")
+        assert (await banks.pay(), await banks.money()) == ("HOLD_NOT_OPEN", UNPAID)
 
 
 @pytest.mark.slow
