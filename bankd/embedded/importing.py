@@ -39,6 +39,10 @@ T = TypeVar("T")
 
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 YEAR_MIN: Final = 1972  # A bank takes an earlier time for a number in the wrong unit.
+QUARTER_HOUR_NS: Final = 900 * 10**9  # In every time zone, a day ends with one of these.
+MICROSECOND_NS: Final = 1000
+HEADROOM_NS: Final = 10**6  # Each write takes a nanosecond.
+SPILL_NS_MAX: Final = 10**9  # No import has more writes with one time.
 END_LABELS: Final = {"import": "end"}
 
 _CANNOT_EXPIRE: Final = Refusal(
@@ -55,13 +59,14 @@ class ImportClock:
     _node: EmbeddedNode
 
     def __init__(self, start: date | str) -> None:
-        self._now_ns = _past_ns("start", start)
+        self._set_ns = _past_ns("start", start)
+        self._now_ns = _with_headroom(self._set_ns)  # what the node reads
         self._expiry_ns_min: int | None = None  # No hold is due before this. With None, no hold ever is.
 
     @property
     def now(self) -> datetime:
         """The bank's time, in UTC."""
-        return _as_datetime(self._now_ns)
+        return _as_datetime(self._set_ns)
 
     def set(self, time: date | str) -> None:
         """Move the clock to a datetime with a time zone, or to the start of a date in UTC.
@@ -69,22 +74,39 @@ class ImportClock:
         The next write is recorded at this time, and each further one a nanosecond later. Every hold that becomes due on
         the way expires at its own time.
 
+        The last microsecond of a quarter of an hour, such as 23:59:59.999999, is recorded up to a millisecond earlier.
+        That leaves room for a million writes before the day ends, in any time zone.
+
         Raises:
-          ValueError: the time is before `now`, is in the future, or has no time zone. The clock has not moved.
+          ValueError: the time is before `now`, is in the future, or has no time zone. Or the writes of the previous
+            time did not fit into its quarter of an hour. The clock has not moved.
           Unavailable: the bank has closed, or has no room to record an expiry.
         """
         time_ns = _past_ns("the time", time)
-        if time_ns < self._now_ns:
+        if time_ns < self._set_ns:
             raise ValueError(
                 f"the clock of a bank never goes back, and {_as_datetime(time_ns)} is before {self.now} "
                 "(sort the entries by their times, and give a start that is not after the first)"
             )
-        self._move_to(time_ns)
+        self._move_to(max(self._now_ns, _with_headroom(time_ns)))
+        self._set_ns = time_ns
 
     def _move_to(self, time_ns: int) -> None:
+        end_ns = _end_of_quarter_hour(self._now_ns)
+        if end_ns <= min(time_ns, self._now_ns + SPILL_NS_MAX):
+            self._node.run_in_node(partial(self._refuse_spill, end_ns))
         if self._expiry_ns_min is not None and self._expiry_ns_min <= time_ns:
             self._node.run_in_node(partial(self._expire_until, time_ns))
         self._now_ns = time_ns
+
+    async def _refuse_spill(self, end_ns: int, node: Node) -> None:
+        """Raise ValueError if a write has slipped past `end_ns`. The end of the import raises it again, and fails."""
+        if node.replica.ledger.last_time_ns >= end_ns:
+            raise ValueError(
+                f"too many writes have the time {self.now}: each takes a nanosecond, so some have reached "
+                f"{_as_datetime(end_ns)}, which may be another day (import again, with times in whole milliseconds "
+                "or seconds)"
+            )
 
     async def _expire_until(self, time_ns: int, node: Node) -> None:
         """Stop at each expiry. After one long step, the holds would all end at the time of the next entry."""
@@ -163,6 +185,16 @@ def _past_ns(name: str, time: object) -> int:
             "(check the time zone; sort the entries by their times, and stop before those of the future)"
         )
     return time_ns
+
+
+def _end_of_quarter_hour(time_ns: int) -> int:
+    return (time_ns // QUARTER_HOUR_NS + 1) * QUARTER_HOUR_NS
+
+
+def _with_headroom(time_ns: int) -> int:
+    """Move a time such as 23:59:59.999999 back. Ledgers give that time to all the interest and fees of a month."""
+    end_ns = _end_of_quarter_hour(time_ns)
+    return end_ns - HEADROOM_NS if end_ns - time_ns <= MICROSECOND_NS else time_ns
 
 
 def _as_datetime(time_ns: int) -> datetime:

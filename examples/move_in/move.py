@@ -4,8 +4,8 @@
     python move.py old.db my-bank catch-up 2025-02-01
     python move.py old.db my-bank compare
 
-The import and the catching up both call `copy`. It derives every argument from columns that never change, so an event
-that is copied twice is a repeat.
+The import and the catching up both call `copy`. It derives an entry's arguments from columns that never change, so an
+entry that is copied twice is a repeat. A hold may change, so it is compared with the bank's hold instead.
 """
 
 import re
@@ -19,14 +19,22 @@ from sqlite3 import Connection
 from typing import NamedTuple
 
 from bankd import NEVER, NO_FLOOR, SyncBankClient, import_history, legs, open_bank
-from bankd.errors import HoldNotOpen, InvalidReversal
+from bankd.errors import HoldNotFound, HoldNotOpen, InvalidReversal
 
 MEMO_BYTES_MAX = 256
 HOLD_LIFETIME_MAX = timedelta(days=3660)
+CLOCK_SKEW_MAX = timedelta(minutes=1)  # between this program and the bank
 
+# An account opens before its first use, even if its own row is younger. A refused entry would use up its id.
 EVENTS = """
     SELECT created_at, kind, id FROM (
-        SELECT created_at, 'account' AS kind, id FROM accounts
+        SELECT min(created_at) AS created_at, 'account' AS kind, id FROM (
+            SELECT created_at, id FROM accounts
+            UNION ALL SELECT created_at, payer FROM legs JOIN entries ON entries.id = legs.entry
+            UNION ALL SELECT created_at, payee FROM legs JOIN entries ON entries.id = legs.entry
+            UNION ALL SELECT created_at, payer FROM holds
+            UNION ALL SELECT created_at, payee FROM holds
+        ) AS uses GROUP BY id
         UNION ALL SELECT created_at, 'entry', id FROM entries
         UNION ALL SELECT created_at, 'hold', id FROM holds WHERE cents > 0 AND payer <> payee
         UNION ALL SELECT ended_at, 'release', id FROM holds WHERE cents > 0 AND payer <> payee
@@ -40,7 +48,8 @@ PAID_BETWEEN = """
     WHERE created_at >= ? AND created_at < ? GROUP BY payer, payee
 """
 HELD_AT = """
-    SELECT payer, sum(cents) FROM holds WHERE ended_at IS NULL AND (expires_at IS NULL OR expires_at > ?) GROUP BY payer
+    SELECT payer, sum(cents) FROM holds
+    WHERE cents > 0 AND payer <> payee AND ended_at IS NULL AND (expires_at IS NULL OR expires_at > ?) GROUP BY payer
 """
 
 
@@ -125,17 +134,38 @@ def movements(old: Connection, entry: int) -> Counter[tuple[str, str]]:
 
 
 def copy_hold(old: Connection, bank: SyncBankClient, event: Event) -> None:
+    """Place a hold, or let the bank's hold follow a new amount or a later expiry."""
     query = "SELECT payer, payee, cents, expires_at FROM holds WHERE id = ?"
     payer, payee, cents, expires_at = old.execute(query, [event.key]).fetchone()
-    source, target = account_id(old, payer), account_id(old, payee)
-    lifetime = timedelta.max if expires_at is None else utc(expires_at) - event.time
+    now = bank.clock.now if hasattr(bank, "clock") else datetime.now(UTC)
+    lifetime = timedelta.max if expires_at in (None, "infinity") else utc(expires_at) - now
     expires_in = NEVER if lifetime > HOLD_LIFETIME_MAX else lifetime
-    bank.hold(source, target, cents, tx_id=event.tx_id, expires_in=expires_in, force=True)
+    hold = bank.get_hold(event.tx_id)
+    if hold is not None and hold.state != "open":
+        return
+    if lifetime <= timedelta(0):  # It has expired, although its row may have no end.
+        copy_release(old, bank, event._replace(kind="release"))
+    elif hold is None:
+        source, target = account_id(old, payer), account_id(old, payee)
+        bank.hold(source, target, cents, tx_id=event.tx_id, expires_in=expires_in, force=True)
+    else:
+        changes = []
+        if hold.expires_at is not None and lifetime > hold.expires_at - now + CLOCK_SKEW_MAX:
+            changes.append(legs.extend(hold, expires_in=expires_in))
+        if cents > hold.held:  # An extension cannot be forced, so the transaction lifts the floor for a moment.
+            floor = bank.get_account(hold.source).floor
+            changes.append(legs.update(hold.source, floor=NO_FLOOR))
+            changes.append(legs.extend(hold, cents - hold.held))
+            changes.append(legs.update(hold.source, floor=floor))
+        elif cents < hold.held:
+            changes.append(legs.release(hold, hold.held - cents))
+        if changes:
+            bank.submit(changes, tx_id=f"{event.tx_id}:change-{len(hold.rows)}")
 
 
 def copy_release(old: Connection, bank: SyncBankClient, event: Event) -> None:
     """If the hold was captured, the old system has an entry for the money."""
-    with suppress(HoldNotOpen):  # It has expired.
+    with suppress(HoldNotOpen, HoldNotFound):  # It has expired, perhaps before it was copied.
         bank.release(f"hold:{event.key}", tx_id=event.tx_id)
 
 
@@ -150,6 +180,9 @@ def import_all(old: Connection, folder: str) -> None:
 def catch_up(old: Connection, bank: SyncBankClient, since: date) -> None:
     for event in events(old, start_without_gap(old, bank, since)):
         copy(old, bank, event)
+    for hold in list(bank.iter_holds()):  # A change of a hold has no time of its own.
+        if hold.id.startswith("hold:"):
+            copy(old, bank, Event(hold.created_at, "hold", int(hold.id.removeprefix("hold:"))))
 
 
 def start_without_gap(old: Connection, bank: SyncBankClient, since: date) -> date:

@@ -64,6 +64,36 @@ def test_entries_of_one_time_are_a_nanosecond_apart_and_that_lead_is_not_carried
     assert times == [0, 1, 2, 0]
 
 
+@pytest.mark.parametrize("midnight", ["2023-04-01T00:00Z", "2023-04-01T00:00+05:45"])
+def test_last_microsecond_of_a_day_has_room_for_a_million_entries(importing, midnight):
+    midnight, room_ns = datetime.fromisoformat(midnight), []
+    for _ in range(2):
+        importing.clock.set(midnight - timedelta.resolution)
+        room_ns.append(ns(midnight) - importing.transfer("cards", "ann", 1).time_ns)
+    assert (room_ns, importing.clock.now) == ([1_000_000, 999_999], midnight - timedelta.resolution)
+    importing.clock.set(midnight)
+    assert importing.transfer("cards", "ann", 1).time == midnight
+
+
+def test_import_whose_entries_have_left_their_day_makes_no_bank(tmp_path, monkeypatch):
+    monkeypatch.setattr("bankd.embedded.importing.HEADROOM_NS", 2)
+
+    def spill():
+        with import_history(tmp_path, start=START) as bank:
+            open_accounts(bank)
+            for day, entries in ((1, 2), (2, 3)):
+                bank.clock.set(START + day * DAY - timedelta.resolution)
+                for _ in range(entries):
+                    bank.transfer("cards", "ann", 1)
+            with pytest.raises(ValueError, match="too many writes"):
+                bank.clock.set(START + 3 * DAY)
+
+    with pytest.raises(ValueError, match=r"too many writes have the time 2023-01-02 23:59:59\.999999"):
+        spill()
+    with pytest.raises(DataDirUnusable):
+        open_bank(tmp_path)
+
+
 def test_all_rules_apply(importing):
     with pytest.raises(InsufficientFunds):
         importing.transfer("ann", "cards", 1)

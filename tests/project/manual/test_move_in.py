@@ -130,3 +130,36 @@ def test_hold_for_its_own_payer_is_left_out_and_a_far_expiry_is_none():
     """)
     move("import")
     assert move("compare") == 0
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        """INSERT INTO accounts VALUES (5, '2025-03-01 10:00:01', 'wallet', 'Ben');
+        INSERT INTO entries VALUES (7, '2025-03-01 10:00:00', NULL, NULL); INSERT INTO legs VALUES (7, 1, 1, 5, 500)""",
+        "UPDATE holds SET cents = 99000 WHERE id = 3",
+        "UPDATE holds SET cents = 1 WHERE id = 3",
+        "INSERT INTO holds VALUES (4, '2025-03-01 08:00:00', 4, 3, 5, '2025-03-08 08:00:00', NULL)",
+        "INSERT INTO holds VALUES (4, '2025-03-01 08:00:00', 4, 3, 5, 'infinity', NULL)",
+        "INSERT INTO holds VALUES (4, '2025-03-01 08:00:00', 4, 4, 5, NULL, NULL)",
+    ],
+    ids=["entry before its account", "grown", "shrunk", "expired without an end", "endless", "for its payer"],
+)
+@pytest.mark.slow
+def test_catching_up_follows_untidy_rows(change):
+    move("import")
+    change_old(change)
+    for since in ("2025-03-01", "2023-01-01"):
+        move("catch-up", since)
+        assert move("compare") == 0
+
+
+@pytest.mark.slow
+def test_hold_from_before_the_overlap_grows_and_loses_its_expiry():
+    change_old("INSERT INTO holds VALUES (4, '2024-12-01 08:00:00', 4, 3, 5, datetime('now', '+1 day'), NULL)")
+    move("import")
+    change_old("UPDATE holds SET cents = 7, expires_at = NULL WHERE id = 4")
+    move("catch-up", "2025-03-01")
+    with open_bank("my-bank") as bank:
+        hold = bank.get_hold("hold:4")
+    assert (hold.held, hold.expires_at) == (7, None)
