@@ -84,7 +84,7 @@ def arranged(columns: Sequence[Column], block: Sequence[Shown], room: float) -> 
     """Return the first arrangement that fits.
 
     Rare columns without a value are never in it. First the columns that are `aside` leave the table, and then cells are
-    shortened, times last. After that one column leaves at a time: empty ones, the widest texts, the widest numbers, and
+    shortened, times too. After that one column leaves at a time: empty ones, the widest texts, the widest numbers, and
     the first column last.
     """
 
@@ -101,9 +101,9 @@ def arranged(columns: Sequence[Column], block: Sequence[Shown], room: float) -> 
     table = with_only(place for place, column in enumerate(columns) if not (column.rare and is_empty(place)))
     if table.total > room:
         table = with_only(place for place in table.widths if not columns[place].aside)
-    for omitted in ("", FRACTION, SECONDS):
+    for is_brief, omitted in ((False, FRACTION), (True, FRACTION), (True, SECONDS)):
         if table.total > room:
-            table = with_only(table.widths, is_brief=True, omitted=omitted)
+            table = with_only(table.widths, is_brief=is_brief, omitted=omitted)
     while table.total > room and table.widths:
         leaving = max(table.widths, key=rank)
         table = attrs.evolve(table, widths={place: size for place, size in table.widths.items() if place != leaving})

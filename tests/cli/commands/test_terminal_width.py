@@ -39,7 +39,7 @@ bankctl backup check archive
 bankctl backup prune archive --keep 30d
 bankctl backup keep archive 1
 bankctl backup extract archive bank.snap
-bankd restore archive bankd.toml
+bankd restore bank.snap bankd.toml {{addresses}}
 bankd verify bank
 bankd inspect wal bank
 bankd inspect meta bank
@@ -81,6 +81,7 @@ def test_every_command_is_tried():
     assert all(f"bankctl {command.typed}" in tried for command in BACKUP_COMMANDS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("columns", [80, 120])
 def test_every_help_fits(columns, monkeypatch):
     monkeypatch.setenv("COLUMNS", str(columns))  # argparse would ask the real stdout

@@ -86,7 +86,8 @@ def test_commands_of_a_page_print_what_it_shows(page):
     with FakeServer() as server:
         server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
         for command, shown in commands:
-            ran = bankctl(*shlex.split(command)[1:], environ={"BANKCTL_ENDPOINTS": server.address})
+            environ = {"BANKCTL_ENDPOINTS": server.address, "NO_COLOR": "1"}
+            ran = bankctl(*shlex.split(command)[1:], environ=environ, terminal=True)
             assert ran.err == ""
             assert is_shown(ran.out, shown), ran.out
 
