@@ -342,3 +342,23 @@ def test_a_column_may_mark_only_the_credits(heading):
     rows, warnings = read(text)
     assert (rows, "read as debits" in warnings) == (BOTH, True)
     assert faults(f"{text}c3,1.00,DR\n").startswith("3: direction: ")
+
+
+@pytest.mark.parametrize("separator", ",;\t|")
+@pytest.mark.parametrize("payee", ['UAB "Takas"', '"Takas" UAB', 'UAB "Takas", Vilnius', 'A "x","y" B', 'Pizza 12"'])
+def test_quotes_that_are_not_doubled_are_read_with_a_warning(payee, separator):
+    text = f'"reference","payee","amount"\r\n"a1","two\r\n""lines""","125.00"\r\n"b2","{payee}","-30.00"'
+    rows, warning = read(text.replace(",", separator))
+    assert rows == BOTH
+    assert "not doubled in line 4" in warning
+
+
+def test_quotes_may_stand_in_a_title_and_in_a_reference():
+    assert read(f'"Customer","UAB "Takas""\n{HEAD}"for "a1"",125.00\n')[0] == [('for "a1"', 125_00)]
+
+
+@pytest.mark.parametrize(
+    "row", ['"a1","A "x","12","125.00"', '"A "x","y" B","125.00"', '"a1","A "x" B","125.0', '"a1","A "x" B",125,00']
+)
+def test_a_row_whose_quotes_leave_its_cells_in_doubt_is_a_fault(row):
+    assert faults(f"reference,payee,amount\n{row}\nb2,,1.00\n").startswith("2: this is not CSV")

@@ -83,6 +83,8 @@ class FileReader:
         rows = CsvRows(table, layout, has_cents=has_cents) if source.is_csv else JsonRows(table, layout)
         if wrong := find_wrong_columns(rows.names, source.naming.ignored, self.fees):
             raise BatchInvalid([Fault(1, wrong)])
+        if isinstance(rows, CsvRows) and (lines := rows.repaired_lines):
+            self.warnings.append(f"quotes inside a cell are not doubled in {line_list(lines)}, and are read as text")
         entries, skipped = self._entries(rows, source)
         if "direction" not in source.naming.renamed.values():
             self._forget_unknown_directions(entries)

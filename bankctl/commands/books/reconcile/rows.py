@@ -8,6 +8,7 @@ and credit go together, so that a row never has its debit from the gross columns
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from functools import cached_property, lru_cache
 from itertools import repeat
 from typing import Any, Final
@@ -16,6 +17,9 @@ import attrs
 
 from bankctl.batch.layout import BatchInvalid, Fault, Layout, Naming
 from bankctl.batch.source.csv_file import (
+    SEPARATORS,
+    TITLE_ROWS_MAX,
+    Header,
     csv_rows,
     find_header,
     find_split_amounts,
@@ -26,10 +30,12 @@ from bankctl.batch.source.csv_file import (
 )
 from bankctl.batch.source.json_file import json_values, listed_lines, only_object
 from bankctl.batch.source.table import Table
+from bankctl.commands.books.reconcile.quotes import double_quotes
 from bankctl.commands.books.reconcile.signs import side_of
 from bankd.base.text.tidy import tidy, to_key
 
 MONEY: Final = ("amount", "debit", "credit")
+TITLE_CHARS_MAX: Final = 100_000
 REMEMBERED_KEYS: Final = 64  # The objects of a JSON file have few different sets of keys.
 
 NamedCells = dict[str, object]
@@ -82,12 +88,13 @@ class CsvRows:
     """The rows of a CSV file. Raises BatchInvalid: it has no column names, or commas may have cut all its amounts."""
 
     def __init__(self, table: Table, layout: Layout, *, has_cents: bool) -> None:
-        self._text, naming = table.text, table.source.naming
+        naming = table.source.naming
         self.warnings: list[str] = []
         try:
-            self._header = header = find_header(self._text, layout, naming)
+            self._header = header = find_header_despite_quotes(table.text, layout, naming)
         except ValueError as error:
             raise BatchInvalid([Fault(*error.args)]) from None
+        self._text, self.repaired_lines = double_quotes(table.text, header.separator, header.line, len(header.keys))
         try:
             self._columns = Columns(self._headings(), layout, naming)
         except ValueError as error:
@@ -155,6 +162,18 @@ class CsvRows:
         rows = (cells for line, cells in csv_rows(self._text, ",") if line > self._header.line)
         filled = (cells for cells in rows if isinstance(cells, list) and not is_blank(cells))
         return {len(cells) for cells in filled if not self._may_be_cut(cells)}
+
+
+def find_header_despite_quotes(text: str, layout: Layout, naming: Naming) -> Header:
+    """Do as `find_header` does, even if a title above the column names has quotes that are not doubled."""
+    try:
+        return find_header(text, layout, naming)
+    except ValueError:
+        for separator in SEPARATORS:
+            repaired, _ = double_quotes(text[:TITLE_CHARS_MAX], separator, TITLE_ROWS_MAX, 0)
+            with suppress(ValueError):
+                return find_header(repaired, layout, naming)
+        raise
 
 
 class JsonRows:
