@@ -23,9 +23,9 @@ import attrs
 from bankctl.errors import Failure
 from bankctl.printing.columns import Column, JsonValue, Row, has_rare_values, to_cells, to_csv, to_json
 from bankctl.printing.table import table_lines
-from bankd.base.terminal.output import tell
+from bankd.base.terminal.output import COLUMNS, room_of, tell
 from bankd.base.terminal.terminal import Progress
-from bankd.base.terminal.wrapping import COLUMNS, room_of, wrap
+from bankd.base.text.wrapping import wrap
 
 BOLD, RED, GREEN = "1", "31", "32"  # SGR codes
 OWN_CONTROLS: Final = re.compile(rf"(\n|\x1b\[(?:0|{BOLD};{RED}|{BOLD};{GREEN})m)")

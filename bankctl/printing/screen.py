@@ -14,7 +14,7 @@ from typing import Final, Self
 
 from bankctl.printing.keyboard import keyboard_of
 from bankctl.printing.output import Host
-from bankd.base.terminal.wrapping import size_of
+from bankd.base.terminal.output import size_of
 
 ENTER: Final = "\x1b[?1049h\x1b[?25l"  # switch to the alternate screen, and hide the cursor
 LEAVE: Final = "\x1b[?25h\x1b[?1049l"

@@ -8,7 +8,7 @@ from typing import Final
 import attrs
 
 from bankctl.printing.columns import Column, Row
-from bankd.base.terminal.wrapping import width, wrap
+from bankd.base.text.wrapping import width, wrap
 
 TABLE_BLOCK_ROWS: Final = 500  # column widths are found block by block and never shrink
 GAP: Final = "  "
@@ -101,7 +101,7 @@ def arranged(columns: Sequence[Column], block: Sequence[Shown], room: float) -> 
     table = with_only(place for place, column in enumerate(columns) if not (column.rare and is_empty(place)))
     if table.total > room:
         table = with_only(place for place in table.widths if not columns[place].aside)
-    for is_brief, omitted in ((False, FRACTION), (True, FRACTION), (True, SECONDS)):
+    for is_brief, omitted in ((False, FRACTION), (True, ""), (True, FRACTION), (True, SECONDS)):
         if table.total > room:
             table = with_only(table.widths, is_brief=is_brief, omitted=omitted)
     while table.total > room and table.widths:

@@ -9,7 +9,7 @@ from bankctl.errors import Failure
 from bankctl.printing.columns import INT, MICROS, MONEY, TEXT, TIME, YES_NO, Column, how_old, to_cells
 from bankctl.printing.output import Format, Host, Listing, Printer, Record
 from bankctl.printing.table import TABLE_BLOCK_ROWS
-from bankd.base.terminal.wrapping import width
+from bankd.base.text.wrapping import width
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Code, Exit
 from bankd.types import AGE_UNKNOWN_MS

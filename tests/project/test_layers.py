@@ -70,7 +70,7 @@ ONLY = {
     "server.auth": f"{CORE_VALUES} core.ledger core.replica.refusals wire.call_table wire.methods",
     "server.turns": f"{VALUES} core server.auth.limits wire",
     "server.http2": f"{VALUES} server.process.selector wire.tls",  # It knows no service.
-    "server.process": f"{VALUES} base.config base.system.os_process",
+    "server.process": f"{VALUES} base.config base.system.os_process base.text.wrapping",
     "server.monitoring": f"{VALUES} base.text server.auth wire.tls",
     # A gateway has no state of the bank. So neither it nor the services that it serves know Raft or a node's files.
     "server.grpc": f"{CORE_VALUES} core.ledger pb server wire",

@@ -12,8 +12,8 @@ from bankctl.errors import usage
 from bankctl.printing.columns import MONEY, SMALL_INT, TEXT, WORD, Column, Row
 from bankctl.printing.output import Format, Listing, visible_lines
 from bankctl.session.command_context import HISTORY_S, CommandContext
-from bankd.base.terminal.wrapping import width
 from bankd.base.text.units import format_money
+from bankd.base.text.wrapping import width
 from bankd.books.beancount import journal_text
 from bankd.books.chart import Chart, ChartInvalid
 from bankd.books.reading import JOURNAL_NEEDS_END, PeriodOptions, read_balance_sheet, read_days, read_income_statement

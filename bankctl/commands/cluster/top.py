@@ -18,8 +18,8 @@ from bankctl.printing.columns import INT, MICROS, NUMBER, TEXT, TIME, Column, Ro
 from bankctl.printing.output import Format, Listing, Printer, Record
 from bankctl.printing.screen import Screen
 from bankctl.session.command_context import CommandContext
+from bankd.base.terminal.output import size_of
 from bankd.base.terminal.terminal import end_signals_interrupt, ignore_end_signals
-from bankd.base.terminal.wrapping import size_of
 from bankd.errors import BankError, Exit, NotAllowed
 
 READ_S_MAX: Final = 1.0  # a leader answers much faster

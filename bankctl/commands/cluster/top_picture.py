@@ -16,8 +16,8 @@ from bankctl.printing.columns import milliseconds, to_cells
 from bankctl.printing.output import BOLD, RED, styled, visible
 from bankctl.printing.table import GAP, aligned, filled
 from bankd.base.cluster_view import ClusterView, log_time_warning, problem_of, unfinished_change, warning_of
-from bankd.base.terminal.wrapping import width
 from bankd.base.text.times import rfc3339
+from bankd.base.text.wrapping import width
 
 BARS: Final = "▁▂▃▄▅▆▇█"
 ASCII_BARS: Final = ".:-=+*#@"

@@ -10,18 +10,22 @@ Rules for every command of `bankd`
 """
 
 import os
+import re
 import sys
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from io import TextIOWrapper
+from math import inf
 from pathlib import Path
 from typing import ClassVar, ParamSpec, TextIO
 
 from bankd.base.system.file_errors import unwritable
-from bankd.base.terminal.wrapping import room_of, wrap
+from bankd.base.text.wrapping import wrap
 from bankd.errors import Exit, FileUnusable, NodeError, without_tokens
 
 P = ParamSpec("P")
+
+COLUMNS, ROWS = 80, 24  # of a terminal whose size is not known
 
 
 class OutputUnusable(NodeError):
@@ -146,6 +150,23 @@ class Output:
 
     def exit_code(self, found: int) -> int:
         return found or (Exit.OK if self.complete else Exit.USAGE)
+
+
+def size_of(terminal: TextIO) -> os.terminal_size:
+    """Return the size of a terminal. If the system reports no size, or 0, assume the default size."""
+    try:
+        columns, rows = os.get_terminal_size(terminal.fileno())
+    except OSError:
+        columns, rows = 0, 0
+    return os.terminal_size((columns or COLUMNS, rows or ROWS))
+
+
+def room_of(stream: TextIO, environ: Mapping[str, str] = os.environ) -> float:
+    """Return the width of a terminal, which the variable COLUMNS overrides. A pipe or a file has no limit."""
+    if not stream.isatty():
+        return inf
+    columns = environ.get("COLUMNS", "")
+    return int(columns) if re.fullmatch("[1-9][0-9]{0,5}", columns) else size_of(stream).columns
 
 
 def fit(text: str) -> str:

@@ -11,8 +11,9 @@ from contextlib import contextmanager
 from types import FrameType
 from typing import BinaryIO, ClassVar, Final, Self, TextIO
 
-from bankd.base.terminal.wrapping import room_of, size_of, wrap
+from bankd.base.terminal.output import room_of, size_of
 from bankd.base.text.units import byte_size
+from bankd.base.text.wrapping import wrap
 from bankd.errors import Exit, NodeError
 from bankd.status import MembershipReport
 

@@ -18,7 +18,7 @@ from typing import Final
 import attrs
 
 from bankd.base.config.settings import LogSection
-from bankd.base.terminal.wrapping import wrap
+from bankd.base.text.wrapping import wrap
 from bankd.errors import ConfigInvalid, without_tokens
 from bankd.server.process.stderr_stream import unblock_stderr
 

@@ -17,9 +17,8 @@ from typing import Final, TextIO
 
 import attrs
 
-from bankd.base.terminal.output import Output, require_writable, show, tell
+from bankd.base.terminal.output import Output, require_writable, show, size_of, tell
 from bankd.base.terminal.terminal import CLEAR_LINE, REDRAW_S, end_signals_interrupt, ignore_end_signals
-from bankd.base.terminal.wrapping import size_of
 from bankd.base.text.units import counted
 from bankd.errors import Exit
 from bankd.simulator.campaign.run import GAP, NS, SECONDS, Result, Seed, run_seed, work_of

@@ -18,7 +18,7 @@ from bankctl.commands.cluster.top_picture import ASCII_BARS, BARS, picture
 from bankctl.printing.output import Host
 from bankctl.printing.screen import ENTER, LEAVE, Screen
 from bankd.base.cluster_view import view_of
-from bankd.base.terminal.wrapping import width
+from bankd.base.text.wrapping import width
 from bankd.errors import Code, Exit, Refusal, Unavailable
 from bankd.status import MemberStatus, Shortage
 from bankd.types import NodeId, Term

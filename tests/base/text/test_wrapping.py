@@ -4,8 +4,8 @@ import shlex
 
 import pytest
 
-from bankd.base.terminal.wrapping import width, wrap
 from bankd.base.text.shell import shell_command
+from bankd.base.text.wrapping import width, wrap
 
 
 @pytest.mark.parametrize(

@@ -7,14 +7,12 @@ A suggested command stays on one line, or continues after a backslash. Otherwise
 A word that is wider than the terminal, such as a long path, stays whole, so that it can be copied.
 """
 
-import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from math import inf
-from typing import Final, TextIO
+from typing import Final
 from unicodedata import combining, east_asian_width
 
-COLUMNS, ROWS = 80, 24  # of a terminal whose size is not known
 INDENT: Final = 4
 VALUE_CHARS_MAX: Final = 40  # Within a command, a longer value may stand below its flag.
 CONTINUED: Final = " \\"
@@ -28,23 +26,6 @@ _FLAG: Final = rf"--[a-z-]+[ =](?!--){_ARGUMENT}"
 _QUANTITY: Final = r"[^ ]*\d (?:[A-Z][A-Z0-9_]+|[KMGT]iB|B|ms|s|min|h)\b"
 _WORD: Final = rf"( *)((?:{_COMMAND}|{_FLAG}|{_QUANTITY}|[^ ])[^ ]*)"
 _LABEL: Final = r" *[^ ]{1,17} {2,}(?! |.*  )"  # the first of exactly two fields
-
-
-def size_of(terminal: TextIO) -> os.terminal_size:
-    """Return the size of a terminal. If the system reports no size, or 0, assume the default size."""
-    try:
-        columns, rows = os.get_terminal_size(terminal.fileno())
-    except OSError:
-        columns, rows = 0, 0
-    return os.terminal_size((columns or COLUMNS, rows or ROWS))
-
-
-def room_of(stream: TextIO, environ: Mapping[str, str] = os.environ) -> float:
-    """Return the width of a terminal, which the variable COLUMNS overrides. A pipe or a file has no limit."""
-    if not stream.isatty():
-        return inf
-    columns = environ.get("COLUMNS", "")
-    return int(columns) if re.fullmatch("[1-9][0-9]{0,5}", columns) else size_of(stream).columns
 
 
 def width(text: str) -> int:
