@@ -12,7 +12,6 @@ from bankctl.cli import run
 from bankctl.commands.accounts import account_import
 from bankctl.commands.history.export import lines as export
 from bankctl.printing.output import Host
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Code, Exit, Refusal
 from bankd.status import MembershipReport
 from tests.bankctl.helpers import start
@@ -42,7 +41,6 @@ def full():
 
 @pytest.fixture(autouse=True)
 def small_chunks(server, monkeypatch):
-    server.reads = CLUSTER_VERSION_NEWEST
     monkeypatch.setattr("bankctl.batch.tally.CHUNK_ROWS", 2)
     monkeypatch.setattr(export, "PAGE_ROWS", 1)
 

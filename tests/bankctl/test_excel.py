@@ -4,7 +4,6 @@ from codecs import BOM_UTF8
 
 import pytest
 
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 from tests.bankctl.harness import bankctl
 from tests.client.fake_server import FakeServer
@@ -14,7 +13,6 @@ MARK = BOM_UTF8.decode()
 
 @pytest.fixture(autouse=True)
 def paid(ask, server):
-    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
     ask("account create Zoë --initial 3")
     ask("transfer Zoë acct2 1 --memo =Zürich --tx-id t1")
 
@@ -56,7 +54,6 @@ def test_export_that_is_continued_keeps_its_one_mark_or_has_none(ask, tmp_path, 
 def test_another_bank_reads_the_accounts_and_the_transfers_back(ask, tmp_path):
     ask(f"export {tmp_path}/all.csv --excel")
     with FakeServer() as copy:
-        copy.reads = copy.bank.version = CLUSTER_VERSION_NEWEST
         there = {"BANKCTL_ENDPOINTS": copy.address}
         for command in (("account", "import"), ("batch",)):
             assert bankctl(*command, f"{tmp_path}/all.csv", environ=there).exit == Exit.OK

@@ -21,7 +21,6 @@ from bankctl.parsing.parser import parse
 from bankctl.printing.output import Host
 from bankd.client import legs
 from bankd.core.ledger.commands import SubmitTransactions, SubmitTransfers, Transaction
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 from bankd.status import MembershipReport, MeshMember
 from tests.bankctl.harness import bankctl, read_modes
@@ -405,7 +404,6 @@ def observe(slept, monkeypatch):
 
     def observe(line, window=None):
         with FakeServer() as server, TemporaryDirectory() as folder, chdir(folder):
-            server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
             server.bank.version -= line.startswith("cluster upgrade")
             server.refilling = "a lost disk" if line.startswith("cluster health") else ""
             server.observers = (MeshMember("n4", "h4:1", "alive", "observer", 9, 1, 5000, 400),)
@@ -530,7 +528,6 @@ def test_a_global_flag_has_its_effect_or_a_warning(observe, server, line):
 
 
 def test_a_period_has_a_warning_where_an_export_is_continued(ask, server, tmp_path):
-    server.reads = CLUSTER_VERSION_NEWEST
     first, second = (ask(f"export {tmp_path}/all.csv --since 2020-01-01") for _ in range(2))
     assert (first.err, second.err.startswith("warning: --since is ignored")) == ("", True)
     assert ask(f"export {tmp_path}/all.csv --until 2021-01-01").err.startswith("warning: --until is ignored")

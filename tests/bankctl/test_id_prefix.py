@@ -8,7 +8,6 @@ import pytest
 from bankctl.batch.computed_ids import NAMES_BYTES_MAX
 from bankctl.commands.batch.command import how_to_go_on
 from bankd.client import SyncBankClient
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 from bankd.types import ID_PREFIX_BYTES_MAX, LegKind
 from tests.bankctl.harness import bankctl
@@ -20,7 +19,6 @@ LONGEST = "p" * ID_PREFIX_BYTES_MAX
 
 @pytest.fixture
 def type_(server, tmp_path):
-    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
 
     def type_(line, stdin=PAYMENTS, **environ):
         environ = {"BANKCTL_ENDPOINTS": server.address, "HOME": str(tmp_path), **environ}

@@ -9,7 +9,6 @@ import pytest
 from bankctl.errors import CommandFailed
 from bankctl.parsing.periods import nanoseconds, parse_moment, parse_zone
 from bankd.base.text.times import rfc3339
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 
 
@@ -79,7 +78,6 @@ def test_a_machine_without_time_zones_is_told_to_install_them(monkeypatch):
 
 @pytest.mark.parametrize("line", ["balance acct1 --at {}-01-01", "statement acct1 --month {}-01"])
 def test_a_balance_in_the_future_has_a_warning_for_people_and_for_programs(ask, server, line):
-    server.reads = CLUSTER_VERSION_NEWEST
     quiet, program = (ask(f"{line.format(2400)} {flag}") for flag in ("-q", "-o json"))
     assert quiet.exit is program.exit is Exit.OK
     assert quiet.err == f"warning: {program.error['warning']}\n"

@@ -8,7 +8,6 @@ from io import StringIO
 import pytest
 
 from bankd.client import SyncBankClient
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 from tests.bankctl.harness import ask as ask_at
 from tests.client.fake_server import FakeServer
@@ -20,7 +19,6 @@ EXPORTED = "tx_id,from,to,amount,status\n"
 
 @pytest.fixture
 def bank(server):
-    server.reads = CLUSTER_VERSION_NEWEST
     with SyncBankClient(server.address) as client:
         yield client
 
@@ -121,7 +119,6 @@ def test_a_copy_has_the_same_accounts_and_transfers_and_can_be_repeated(ask, ban
     ask(f"export {file}")
     accounts = ask(f"account list -o {form}").out.encode()
     with FakeServer() as other, SyncBankClient(other.address) as copy:
-        other.reads = CLUSTER_VERSION_NEWEST
         for _ in range(2):
             assert ask_at([other], IMPORT.replace("csv", form), stdin=accounts).exit is Exit.OK
             assert ask_at([other], f"batch {file}").exit is Exit.OK

@@ -28,7 +28,6 @@ def ask(server, tmp_path):
         stdin = Keyboard(typed) if isinstance(typed, bytes) else typed or b"yes\n"
         return bankctl(*shlex.split(line), stdin=stdin, environ=environ)
 
-    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
     return ask
 
 

@@ -6,7 +6,6 @@ import shlex
 import pytest
 
 from bankctl.command_table import COMMANDS
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 from tests import ROOT
 from tests.bankctl.harness import bankctl
@@ -29,7 +28,6 @@ def test_a_suggested_command_names_the_same_account_or_id(server, lines, name):
     def ask(words):
         return bankctl(*words, environ={"BANKCTL_ENDPOINTS": server.address})
 
-    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
     *_, failed = [ask([name if word == "X" else word for word in line.split()]) for line in lines.split("; ")]
     suggested = shlex.split(re.search(r"see: bankctl ([^;]*)(;.*)?\)$", failed.err)[1])
     shown = ask(suggested)

@@ -141,7 +141,7 @@ class FakeBank:
     # What is said of a change of the members, in turn.
     changes: deque[MembershipReport | Refusal] = attrs.field(factory=deque)
     asked: list[ChangeMembers] = attrs.field(factory=list)  # for changes
-    version: int = 1  # of the cluster
+    version: int = CLUSTER_VERSION_NEWEST  # of the cluster
     clock_ns: int = FIRST_TIME_NS  # each command comes a second after the one before
     _index: int = 0
 
@@ -190,8 +190,8 @@ class FakeServer:
         self.disk_nearly_full = False
         self.shortages = ()
         self.catches_up = False
-        self.reads = 1  # the newest cluster version; 1: a node of version 0.1, which does not know of any
-        self.security = None  # nor this
+        self.reads = CLUSTER_VERSION_NEWEST  # the newest cluster version that it knows; 1 makes it a node of 0.1.0
+        self.security = None  # a node of 0.1.0 does not report it
         self.data_dir = ""  # nodes of an earlier version do not report it
         self.data_dir_is_new = False
         self.snapshots = []  # the newest first
@@ -530,7 +530,7 @@ class FakeServer:
                 disk_nearly_full=self.disk_nearly_full,
                 data_dir=self.data_dir,
                 data_dir_is_new=self.data_dir_is_new,
-                cluster_version=self.bank.version if self.reads > 1 else 0,
+                cluster_version=min(self.bank.version, self.reads) if self.reads > 1 else 0,
                 cluster_version_max=self.reads,
                 security=self.security,
                 shortages=self.shortages,

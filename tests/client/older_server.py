@@ -2,7 +2,6 @@
 
 import attrs
 
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.pb.ledger_pb2 import ListChangesRequest, ListTransfersRequest
 from bankd.wire.methods import Method
 from tests.client.fake_server import FakeServer
@@ -18,7 +17,6 @@ class ServerWithoutSuffixes(FakeServer):
 
     def __init__(self, *arguments, **options):
         super().__init__(*arguments, **options)
-        self.reads = CLUSTER_VERSION_NEWEST
 
     def _request(self, connection, frame, output):
         if frame.method in FIELDS:

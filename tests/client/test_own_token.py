@@ -5,7 +5,6 @@ from starlette.testclient import TestClient
 
 from bankd import errors
 from bankd.client import AccountRequest, Prefix, SyncBankClient, TransactionRequest, TransferRequest, legs
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.server.auth.callers import make_token
 from bankd.web import create_app
 from tests.bankctl.harness import bankctl
@@ -35,11 +34,6 @@ WRITES = {
     "transactions": lambda bank, text: bank.submit_many([TransactionRequest([PAY], "t", text)])[0].repeated,
     "columns": lambda bank, text: bank.transfer_columns("a", "b", [1, 2], tx_ids=["t", text]).repeated[1],
 }
-
-
-@pytest.fixture(autouse=True)
-def newest_version(server):
-    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
 
 
 @pytest.fixture

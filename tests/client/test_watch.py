@@ -8,7 +8,6 @@ import pytest
 
 from bankd.client import SyncBankClient, TransferRequest
 from bankd.client.drivers import watch as module
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import AccountNotFound, BankError, Unavailable
 from tests.client.every_client import async_client, every_client
 from tests.client.fake_server import Die, DropAfter, DropBefore, Refuse
@@ -25,7 +24,6 @@ def bare(change_or_page):
 def bank(server, monkeypatch):
     """Two accounts and a batch of three transfers."""
     monkeypatch.setattr(module, "RETRY_S", 0.001)
-    server.reads = CLUSTER_VERSION_NEWEST
     with SyncBankClient(server.address) as client:
         client.transfer_many([TransferRequest("a", "b", amount, f"t{amount}") for amount in (1, 2, 3000)])
     return server.bank

@@ -7,7 +7,6 @@ import pytest
 
 from bankctl.commands.payments import transactions
 from bankctl.ledger import causes
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from tests.bankctl.harness import bankctl
 from tests.bankctl.statuses import node_status
 
@@ -17,7 +16,6 @@ def node(number, **changes):
 
 
 def asker(server):
-    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
     return lambda line, **process: bankctl(*shlex.split(line), environ={"BANKCTL_ENDPOINTS": server.address}, **process)
 
 

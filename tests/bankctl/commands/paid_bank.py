@@ -4,7 +4,6 @@ from datetime import UTC, datetime
 
 import pytest
 
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from tests.client.fake_server import FakeServer
 
 
@@ -16,7 +15,6 @@ def ns(*when):
 def server():
     """acct1 is opened with 12.50 in October 2025, and pays acct2 at the ends of months."""
     with FakeServer() as server:
-        server.reads = CLUSTER_VERSION_NEWEST
         server.bank.clock_ns = ns(2025, 10, 5)
         server.bank.open_account("acct1", 1250)
         server.bank.open_account("acct2", 0)

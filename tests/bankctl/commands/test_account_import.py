@@ -9,7 +9,7 @@ from bankctl.batch.layout import BatchInvalid, Naming
 from bankctl.batch.source.table import Source
 from bankctl.commands.accounts import account_import
 from bankd.client import NO_CEILING, NO_FLOOR, DryRunResult, SyncBankClient, legs
-from bankd.core.versions import CLUSTER_VERSION_NEWEST, TRANSACTIONS_SINCE
+from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.errors import Code, Exit, Refusal
 from bankd.types import DEFAULT_CURRENCY, Currency
 from tests.bankctl.harness import bankctl
@@ -154,7 +154,6 @@ plain,1.00,,0,,open,
 
 @pytest.fixture
 def bank(server):
-    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
     with SyncBankClient(server.address) as bank:
         bank.submit([legs.currency("JPY", exponent=0), legs.currency("KWD", exponent=3)])
         yield bank
@@ -274,7 +273,6 @@ def test_a_list_or_an_export_of_a_bank_opens_the_same_accounts_in_another(ask, b
     listed = ask(writer.format(form=form, folder=tmp_path)).out.encode()
     file = (tmp_path / f"all.{form}").read_bytes() if "export" in writer else listed
     with FakeServer() as other, SyncBankClient(other.address) as copy:
-        other.reads = CLUSTER_VERSION_NEWEST
         copy.submit([legs.currency("KWD", exponent=3), legs.currency("JPY", exponent=0)])
         ran = bankctl(
             "account", "import", "-", "--format", form, environ={"BANKCTL_ENDPOINTS": other.address}, stdin=file

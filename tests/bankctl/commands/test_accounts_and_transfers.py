@@ -331,7 +331,8 @@ def test_a_reversal_of_what_cannot_be_reversed_does_not_speak_of_a_rest(ask, ser
     assert "refused: invalid reversal (nothing of r1 could be reversed)" in ask("status r2").out
 
 
-def test_a_memo_is_not_sent_to_a_node_that_would_ignore_it(ask):
+def test_a_memo_is_not_sent_to_a_node_that_would_ignore_it(ask, server):
+    server.reads = 1
     ran = ask("transfer acct1 acct2 1.00 --tx-id t1 --memo rent")
     assert ran.err.startswith("error: PROGRAM_TOO_OLD: n1 runs ")
     assert ask("status t1").exit is Exit.NOT_FOUND

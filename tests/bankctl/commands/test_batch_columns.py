@@ -7,16 +7,10 @@ from io import StringIO
 import pytest
 
 from bankd.client import SyncBankClient, legs
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 
 CLEAN = b"from,to,amount\nacct1,acct2,2.00\nacct1,acct2,3.50\n"
 MAPPED = "--from acct1 --column employee=to --column Net-Pay=amount"
-
-
-@pytest.fixture(autouse=True)
-def _newest_cluster(server):
-    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
 
 
 @pytest.fixture

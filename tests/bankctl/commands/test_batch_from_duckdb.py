@@ -4,7 +4,6 @@ from importlib import import_module
 
 import pytest
 
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 
 ID = "0193a7c2-5e4f-7abc-8def-0123456789ab"
@@ -13,7 +12,6 @@ ID = "0193a7c2-5e4f-7abc-8def-0123456789ab"
 @pytest.mark.tools
 @pytest.mark.parametrize("labels", ["MAP {'run': 'may'}", "{'run': 'may'}"])
 def test_uuids_decimals_dates_and_labels_are_read(ask, server, tmp_path, labels):
-    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
     row = f"""
         SELECT 'acct1' AS "from", 'acct2'::BLOB AS "to", 2.5::DECIMAL(9, 2) AS amount, '{ID}'::UUID AS tx_id,
                DATE '2023-11-30' AS value_date, {labels} AS labels

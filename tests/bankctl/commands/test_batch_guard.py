@@ -9,7 +9,6 @@ from bankctl.batch.guard import checks, recent
 from bankctl.batch.guard.lookalikes import forms
 from bankd.base.text.times import rfc3339
 from bankd.client import NO_FLOOR, SyncBankClient, legs
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 from bankd.wire.methods import Method
 from tests.bankctl.harness import Keyboard, bankctl
@@ -30,7 +29,6 @@ def with_ids(*ids):
 
 @pytest.fixture
 def bank(server):
-    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
     server.bank.clock_ns = time.time_ns() - 5 * recent.DAY_NS
     with SyncBankClient(server.address) as bank:
         bank.submit([legs.open("firm", floor=NO_FLOOR), *map(legs.open, NAMES)])
@@ -143,7 +141,6 @@ def test_lookalikes_are_a_warning_that_nothing_hides(send, bank):
 
 def test_old_and_refused_payments_and_those_of_the_file_itself_do_not_count():
     with FakeServer() as server, SyncBankClient(server.address) as bank:
-        server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
         server.bank.clock_ns = time.time_ns() - 41 * recent.DAY_NS
         for name, balance in (("firm", 20_00), ("ann", 0), ("ben", 0), ("boss", 99_00)):
             server.bank.open_account(name, balance)

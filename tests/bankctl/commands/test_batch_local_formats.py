@@ -9,7 +9,6 @@ import pytest
 
 from bankctl.batch.sent_before import SENT_BEFORE
 from bankd.client import SyncBankClient
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 from tests.bankctl.workbooks import parts_of, zipped
 
@@ -20,7 +19,6 @@ HEADER, ROW = ["from", "to", "amount"], ["acct1", "acct2", "1.00"]
 
 @pytest.fixture
 def bank(server):
-    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
     with SyncBankClient(server.address) as bank:
         yield bank
 

@@ -10,18 +10,12 @@ from math import inf, nan
 import pytest
 
 from bankd.client import NO_FLOOR, SyncBankClient, legs
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.embedded import open_bank
 from bankd.errors import Exit
 from tests.bankctl.harness import bankctl
 
 PAIR = {"from": ["acct1", "acct1"], "to": ["acct2", "acct2"]}
 CSV = b"from,to,amount\nacct1,acct2,2.00\nacct1,acct2,11.00\n"
-
-
-@pytest.fixture(autouse=True)
-def _newest_cluster(server):
-    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
 
 
 @pytest.fixture

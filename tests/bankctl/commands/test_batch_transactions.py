@@ -13,7 +13,6 @@ from bankctl.batch.computed_ids import Ids
 from bankctl.batch.payment_file import read_batch
 from bankctl.batch.source.table import Source
 from bankd.client import NO_FLOOR, SyncBankClient, legs
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Code, Exit, Refusal
 from bankd.types import LEGS_MAX
 from bankd.wire.methods import Method
@@ -23,7 +22,6 @@ from tests.client.fake_server import FakeServer, Refuse
 
 def open_bank(server):
     """Euros can come from `eur`, yen from `yen`, and dinars from `kwd`."""
-    server.reads = CLUSTER_VERSION_NEWEST
     client = SyncBankClient(server.address)
     made = [legs.currency("EUR", exponent=2, default=True)]
     made += [legs.currency("JPY", exponent=0), legs.currency("KWD", exponent=3)]
@@ -112,7 +110,6 @@ def test_the_stated_mark_decides_an_amount_with_two_meanings(send, bank):
 
 
 def test_a_bank_with_one_currency_is_asked_nothing_about_accounts(send, server):
-    server.reads = CLUSTER_VERSION_NEWEST
     assert send(f"{HEAD}acct1,acct2,1\n").exit is Exit.OK
     asked = [Method.LIST_CURRENCIES, Method.GET_TRANSFER_STATUS, Method.LIST_ACCOUNTS, Method.LIST_TRANSFERS]
     assert [method for method, *_ in server.requests] == [*asked, Method.SUBMIT_TRANSFERS]
@@ -206,6 +203,7 @@ def test_no_transaction_is_cut_between_two_requests(send, bank):
 
 
 def test_a_cluster_that_is_too_old_pays_no_row(send, server):
+    server.reads = 1
     rows = "acct1,acct2,0.01,\n" * 1000 + "acct1,acct2,0.01,2026-11-30\n"
     ran = send(f"from,to,amount,value_date\n{rows}")
     assert (ran.exit, server.batch_rows) == (Exit.UNAVAILABLE, [])

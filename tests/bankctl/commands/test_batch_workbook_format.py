@@ -5,18 +5,12 @@ from zipfile import ZIP_BZIP2
 
 import pytest
 
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 from tests.bankctl.workbooks import SHEET, STRICT, USUAL, parts_of, workbook, zipped
 
 HEADER = ["from", "to", "amount"]
 ROW = ["acct1", "acct2", 2.5]
 TOTAL_OF_TABLE = "this is the total row of the table 'Pay'"
-
-
-@pytest.fixture(autouse=True)
-def _newest_cluster(server):
-    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
 
 
 @pytest.mark.parametrize("namespaces", [USUAL, STRICT])

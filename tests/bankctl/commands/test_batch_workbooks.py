@@ -14,7 +14,6 @@ from zipfile import ZIP_DEFLATED, ZipFile
 import pytest
 
 from bankd.client import SyncBankClient
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 
 PAYROLL = Path(__file__).with_name("payroll.xlsx")
@@ -22,11 +21,6 @@ HEADER = ["from", "to", "amount", "value_date", "tx_id"]
 ROW = ["acct1", "acct2", 2.5, None, "a"]
 CSV = b"from,to,amount,tx_id,value_date\nacct1,acct2,2.50,000101,2026-11-30\nacct1,acct2,3.00,000102,2026-11-27\n"
 MAPPED = "--from acct1 --column Employee=to --column Net=amount --column No=tx_id --column Day=value_date"
-
-
-@pytest.fixture(autouse=True)
-def _newest_cluster(server):
-    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
 
 
 def with_openpyxl(rows, change=lambda sheet: None):

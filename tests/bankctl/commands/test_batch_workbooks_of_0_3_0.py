@@ -6,17 +6,11 @@ That version took an escape as it stands. So it sent what is still sent for a CS
 import pytest
 
 from bankd.client import SyncBankClient
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 from tests.bankctl.workbooks import workbook
 
 HEADER = ["from", "to", "amount"]
 ROW = ["acct1", "acct2", "1.00"]
-
-
-@pytest.fixture(autouse=True)
-def _newest_cluster(server):
-    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
 
 
 @pytest.fixture

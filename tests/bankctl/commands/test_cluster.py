@@ -37,10 +37,12 @@ def test_status_in_json(cluster):
         "commit_index": "1",
         "voters": "3",
         "voters_reached": "3",
+        "cluster_version": str(cluster[0].reads),
         "imbalance": "0",
     }
     assert nodes[1] == {
         "node": "n2",
+        "cluster_version_max": str(cluster[1].reads),
         "address": cluster[1].address,
         "role": "follower",
         "voter": True,
@@ -226,6 +228,7 @@ def test_leadership_moves_to_the_node_named(cluster):
 
 
 def test_version_of_the_cluster_is_raised_once_every_node_reads_the_new_one(cluster):
+    cluster[2].reads = cluster[2].bank.version = 1
     for server in cluster[:2]:
         server.reads = 2
     shown = ask(cluster, "cluster status -o json")
@@ -243,6 +246,8 @@ def test_version_of_the_cluster_is_raised_once_every_node_reads_the_new_one(clus
 
 
 def test_upgrade_is_not_asked_of_a_node_with_an_old_program(cluster):
+    for server in cluster:
+        server.reads = 1
     ran = ask(cluster, "cluster upgrade")
     assert ran.exit is Exit.UNAVAILABLE
     assert ran.err.startswith("error: PROGRAM_TOO_OLD: n1 runs bankd ")

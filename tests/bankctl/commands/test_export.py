@@ -16,7 +16,6 @@ from bankctl.commands.history.export import lines as export
 from bankctl.printing.columns import TEXT, Column
 from bankd.base.text.spreadsheet import exactly_for_spreadsheet, for_spreadsheet, from_spreadsheet
 from bankd.client import SyncBankClient, TransferRequest
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 from bankd.types import Stale
 from tests.bankctl.harness import bankctl, read_modes
@@ -28,7 +27,6 @@ from tests.client.older_server import ServerWithoutSuffixes
 def paid(server, monkeypatch):
     """Transfers in four entries, on as many days."""
     monkeypatch.setattr(export, "PAGE_ROWS", 3)
-    server.reads = CLUSTER_VERSION_NEWEST
     with SyncBankClient(server.address) as client:
         for day in range(1, 5):
             server.bank.clock_ns = int(datetime(2026, 11, day, tzinfo=UTC).timestamp()) * 10**9
@@ -146,7 +144,6 @@ def test_a_file_of_another_bank_or_account_is_refused(ask, file):
     ask(f"export {file}")
     before = file.read_bytes()
     with FakeServer() as other:
-        other.reads = CLUSTER_VERSION_NEWEST
         for number in range(9):
             other.bank.open_account(f"x{number}", 0)
         ran = bankctl("export", str(file), environ={"BANKCTL_ENDPOINTS": other.address})
@@ -179,7 +176,6 @@ def test_a_bank_can_be_built_again_from_its_accounts_and_its_export(ask, tmp_pat
     ask(f"export {file}")
     accounts = ask("account list -o csv").out.encode()
     with FakeServer() as other:
-        other.reads = CLUSTER_VERSION_NEWEST
 
         def rebuilt(line, **process):
             return bankctl(*line.split(), environ={"BANKCTL_ENDPOINTS": other.address}, **process)

@@ -12,7 +12,6 @@ from bankctl.ledger import lookups
 from bankd.client import legs
 from bankd.core.ledger import queries
 from bankd.core.ledger.commands import SubmitTransactions, Transaction
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Code, Exit, Refusal
 from bankd.types import NO_FLOOR
 from bankd.wire.methods import Method
@@ -24,7 +23,6 @@ HOLD = {"kind": "hold", "asked": 200, "held": 200}
 @pytest.fixture
 def on_read(server, monkeypatch):
     """Let a function see each query with its answer, and return another answer. Pages have 2 rows."""
-    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
     monkeypatch.setattr(hold_audit, "PAGE_ROWS", 2)
     monkeypatch.setattr(lookups, "PAGE_ROWS", 2)
     read = type(server.bank.ledger).read

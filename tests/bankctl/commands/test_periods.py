@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 import pytest
 
 from bankd.client import SyncBankClient
-from bankd.core.versions import CLUSTER_VERSION_NEWEST, HOLDS_SINCE
+from bankd.core.versions import HOLDS_SINCE
 from bankd.errors import Exit, PeriodClosed, PeriodNotOver
 from tests.bankctl.harness import bankctl
 
@@ -23,7 +23,6 @@ def ask(server):
     def ask(line):
         return bankctl(*shlex.split(line), environ={"BANKCTL_ENDPOINTS": server.address})
 
-    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
     set_clock(server, "2036-11-10")
     ask("transfer acct1 acct2 1.00")
     ask("transfer acct1 acct2 2.00 --value-date 2036-12-24")

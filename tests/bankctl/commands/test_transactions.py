@@ -12,7 +12,6 @@ from bankctl.commands.history.export import lines as export
 from bankd.client import SyncBankClient, legs
 from bankd.core.ledger.commands import SubmitTransactions, Transaction
 from bankd.core.ledger.queries import SumBalances
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Code, Exit, Refusal
 from bankd.types import NO_FLOOR
 from tests.bankctl.harness import bankctl
@@ -24,7 +23,6 @@ DENIED = Refuse(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", "not allowe
 
 @pytest.fixture
 def ask(server):
-    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
     server.bank.open_account("fees", 0)
 
     def ask(line, **process):

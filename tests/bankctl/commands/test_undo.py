@@ -9,7 +9,6 @@ from bankctl.commands.payments import undo
 from bankd.client import SyncBankClient, legs
 from bankd.client.payments import undo as library
 from bankd.client.transaction_operations import TransactionOperations
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 from tests.bankctl.harness import Keyboard, bankctl
 
@@ -19,7 +18,6 @@ UNDO = "reverse --label job=7 --yes"
 @pytest.fixture
 def ask(server):
     """The job has paid 1.00 to acct2, and then 2.00 to acct2 with a fee of 0.50. Another payment has followed."""
-    server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
     server.bank.open_account("fees", 0)
 
     def ask(line, **process):

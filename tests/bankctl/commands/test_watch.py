@@ -5,7 +5,6 @@ import re
 import pytest
 
 from bankd.client import SyncBankClient
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit, Unavailable
 from tests.client.fake_server import NOT_LEADER
 
@@ -18,7 +17,6 @@ def bare(text):
 
 @pytest.fixture(autouse=True)
 def paid(server, ask):
-    server.reads = CLUSTER_VERSION_NEWEST
     ask("transfer acct1 acct2 1.00 --tx-id t1 --memo rent")
     ask("transfer acct1 nobody 2.00 --tx-id t2")
 

@@ -58,7 +58,6 @@ class Books:
         with ExitStack() as stack:
             servers = [FakeServer(bank, node_id=f"n{number + 1}") for number in range(count)]
             for server in servers:
-                server.reads = CLUSTER_VERSION_NEWEST
                 stack.enter_context(server)
             yield servers
 

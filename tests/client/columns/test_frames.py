@@ -59,8 +59,11 @@ def test_frame_without_rows_has_the_same_types(bank, to_frame):
         assert [empty[name].dtype for name in full.columns] == list(full.dtypes)
 
 
+def test_a_page_gives_the_frame_of_its_rows(bank):
+    page = bank.list_transfers()
+    assert to_pandas(page).equals(to_pandas(page.transfers))
+
+
 def test_other_rows_are_refused(bank):
-    with pytest.raises(TypeError, match=r"page\.transfers, not TransfersPage"):
-        to_pandas(bank.list_transfers())
     with pytest.raises(TypeError, match="row 1 is a Balance"):
         to_polars([bank.get_account("ann"), bank.get_balance("ann")])

@@ -14,7 +14,6 @@ import pytest
 
 from bankd.client import TransferRequest
 from bankd.client.core.batches import BATCHES_AHEAD_MAX
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.embedded import open_bank
 from bankd.errors import InvalidArgument, OutcomeUnknown
 from tests.client.columns.helpers import DENIED
@@ -159,7 +158,6 @@ DAYS = {
 
 @pytest.mark.parametrize("days", DAYS.values(), ids=DAYS)
 def test_value_dates_are_recorded(client, server, days):
-    server.reads = CLUSTER_VERSION_NEWEST
     done = client.transfer_columns("a", "b", [1, 2], value_dates=days())
     assert [client.get_transfer_status(tx_id).value_date for tx_id in done.tx_ids] == [DAY, None]
 
@@ -183,7 +181,6 @@ def test_rows_with_a_value_date_have_the_results_of_single_transfers(bank, day):
 
 
 def test_dated_rows_are_not_repeated_after_the_clients_own_retry(client, server):
-    server.reads = CLUSTER_VERSION_NEWEST
     server.script(DropAfter())
     done = client.transfer_columns("a", "b", [1, 2], value_dates=DAY)
     assert (done.ok, done.repeated, client.get_balance("b").balance) == (True, [False, False], 3)

@@ -10,7 +10,6 @@ import attrs
 import pytest
 
 from bankd.client import Stale, SyncBankClient, TransferRequest
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import InvalidArgument
 from tests.client.fake_server import FakeServer
 
@@ -123,7 +122,6 @@ def test_batch_that_its_memos_make_larger_than_a_request_is_refused_and_nothing_
 )
 def test_time_before_every_transfer_is_not_taken_for_a_wrong_unit(beginning):
     with FakeServer() as server, SyncBankClient(server.address) as bank:
-        server.reads = CLUSTER_VERSION_NEWEST
         bank.try_transfer("a", "b", 1)
         assert len(bank.list_transfers(since=beginning).transfers) == 1
         assert bank.list_transfers(until=beginning).transfers == ()

@@ -6,7 +6,6 @@ import pytest
 
 from bankd.client import AtLeast, BankClient, RetryPolicy, Stale, SyncBankClient, TransferRequest
 from bankd.core.ledger.queries import ListTransfers
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import (
     AccountExists,
     AccountNotFound,
@@ -98,7 +97,6 @@ async def test_status_of_a_transfer_is_linearizable_unless_the_call_says_otherwi
 @every_client
 async def test_history_is_linearizable_unless_the_call_says_otherwise(connect, server):
     """A follower applies small entries late, so a history from its state could miss the last transfers, or all."""
-    server.reads = CLUSTER_VERSION_NEWEST
     async with connect(server.address, read=Stale()) as client:
         await client.list_transfers()
         await client.get_balance_at("a", index=1)
@@ -111,7 +109,6 @@ async def test_history_is_linearizable_unless_the_call_says_otherwise(connect, s
 
 @every_client
 async def test_transfer_is_reversed_once_also_if_the_call_is_repeated(client, server):  # K20
-    server.reads = CLUSTER_VERSION_NEWEST
     await client.transfer("a", "b", 30, tx_id="t", reference="inv-7")
     part = await client.reverse("t", 10)
     assert (part.source, part.target, part.amount, part.reverses) == ("b", "a", 10, "t")
@@ -151,7 +148,6 @@ async def test_recorded_refusal_names_the_cause_as_of_then(client, server):
 
 @every_client
 async def test_history_of_an_account_goes_on_where_a_page_ended(client, server):
-    server.reads = CLUSTER_VERSION_NEWEST
     for number in range(5):
         await client.transfer("a", "b", 10 + number, tx_id=f"t{number}", memo="rent" if number % 2 else "")
     page = await client.list_transfers("a", limit=3)
@@ -170,7 +166,6 @@ async def test_history_of_an_account_goes_on_where_a_page_ended(client, server):
 
 @every_client
 async def test_balance_is_known_at_every_time_and_log_index(client, server):
-    server.reads = CLUSTER_VERSION_NEWEST
     first, second = [await client.transfer("a", "b", amount) for amount in (10, 20)]
     assert (await client.get_balance_at("a", time=second.time_ns)).balance == 990
     assert (await client.get_balance_at("a", index=second.index)).balance == 970
@@ -183,7 +178,6 @@ async def test_balance_is_known_at_every_time_and_log_index(client, server):
 
 @every_client
 async def test_balance_in_the_future_is_provisional(client, server):
-    server.reads = CLUSTER_VERSION_NEWEST
     paid = await client.transfer("a", "b", 10)
     past, future = [await client.get_balance_at("a", time=time_ns) for time_ns in (paid.time_ns + 1, 2**63)]
     assert (past.balance, past.provisional, "provisional" in past.to_dict()) == (990, False, False)
@@ -191,7 +185,6 @@ async def test_balance_in_the_future_is_provisional(client, server):
 
 
 async def test_every_transfer_is_found_whatever_a_page_holds(server):
-    server.reads = CLUSTER_VERSION_NEWEST
     with SyncBankClient(server.address) as blocking:
         blocking.transfer_many([TransferRequest("a", "b", 1, f"t{number}") for number in range(1001)])
         expected = [*blocking.iter_transfers("b")]
@@ -202,6 +195,7 @@ async def test_every_transfer_is_found_whatever_a_page_holds(server):
 
 
 async def test_history_is_asked_only_of_a_node_that_knows_the_call(server):
+    server.reads = 1
     with SyncBankClient(server.address) as client, pytest.raises(BankError) as refused:
         client.list_transfers()
     assert refused.value.reason == "PROGRAM_TOO_OLD"
@@ -344,7 +338,6 @@ async def test_request_larger_than_the_sockets_buffers_is_sent(client, server):
     ],
 )
 def test_transfer_has_the_same_error_wherever_it_comes_from(server, request_, kind):
-    server.reads = CLUSTER_VERSION_NEWEST
     with SyncBankClient(server.address) as bank:
         [sent] = bank.transfer_many([request_])
         [listed] = bank.iter_transfers()
@@ -358,7 +351,6 @@ def test_transfer_has_the_same_error_wherever_it_comes_from(server, request_, ki
 
 @pytest.mark.parametrize(("amount", "names_limit"), [(REVERSALS_MAX + 1, True), (REVERSALS_MAX, False)])
 def test_reversal_beyond_the_limit_names_it_unless_all_was_returned(server, amount, names_limit):  # K20
-    server.reads = CLUSTER_VERSION_NEWEST
     with SyncBankClient(server.address) as bank:
         bank.create_account("rich", initial_balance=amount)
         bank.transfer("rich", "b", amount, tx_id="t")

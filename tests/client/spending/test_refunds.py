@@ -5,7 +5,6 @@ import pytest
 from bankd import errors
 from bankd.client import SyncBankClient, legs
 from bankd.client.transaction_operations import TransactionOperations
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from tests.client.every_client import every_client
 from tests.client.fake_server import FakeServer
 
@@ -16,7 +15,6 @@ PAYMENTS = [legs.transfer("gift", "shop", 30), legs.transfer("bonus", "shop", 20
 def server():
     """The transaction "order" has paid the shop 30 from gift, 20 from bonus and 50 from paid."""
     with FakeServer() as server, SyncBankClient(server.address) as client:
-        server.reads = CLUSTER_VERSION_NEWEST
         for account, balance in {"gift": 30, "bonus": 20, "paid": 500, "shop": 1000}.items():
             server.bank.open_account(account, balance)
         client.submit(PAYMENTS, tx_id="order")

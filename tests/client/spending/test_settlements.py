@@ -6,7 +6,6 @@ import pytest
 
 from bankd import errors
 from bankd.client import SyncBankClient, legs
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from tests.client.every_client import every_client
 from tests.client.fake_server import FakeServer
 
@@ -17,7 +16,6 @@ SOURCES = {"gift": 30, "empty": 0, "bonus": 20, "paid": 50}
 def server():
     """For an hour, "job" has reserved for the shop all that the sources have."""
     with FakeServer() as server, SyncBankClient(server.address) as client:
-        server.reads = CLUSTER_VERSION_NEWEST
         for account, balance in {**SOURCES, "shop": 0}.items():
             server.bank.open_account(account, balance)
         holds = [legs.hold(one, "shop", 100, up_to=True, expires_in=timedelta(hours=1)) for one in SOURCES]

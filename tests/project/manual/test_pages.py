@@ -11,7 +11,6 @@ from fastapi.testclient import TestClient
 
 import bankd.client
 import bankd.errors
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from tests import ROOT
 from tests.bankctl.harness import bankctl
 from tests.client.fake_server import FakeServer
@@ -84,7 +83,6 @@ def test_commands_of_a_page_print_what_it_shows(page):
     commands = commands_of((ROOT / "docs" / page).read_text())
     assert commands
     with FakeServer() as server:
-        server.reads = server.bank.version = CLUSTER_VERSION_NEWEST
         for command, shown in commands:
             environ = {"BANKCTL_ENDPOINTS": server.address, "NO_COLOR": "1"}
             ran = bankctl(*shlex.split(command)[1:], environ=environ, terminal=True)

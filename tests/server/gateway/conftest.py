@@ -12,7 +12,6 @@ from threading import Event
 
 import pytest
 
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from tests.client.fake_server import FakeBank, FakeServer
 from tests.server.gateway.harness.calls import DEADLINE_S, Bank
 from tests.server.gateway.harness.process import GatewayProcess
@@ -23,10 +22,8 @@ _NUMBERS = count(1)
 
 @pytest.fixture(scope="package")
 def gateway(tmp_path_factory):
-    with FakeServer() as node:
-        node.reads = CLUSTER_VERSION_NEWEST  # the cluster version that has every field
-        with GatewayProcess(tmp_path_factory.mktemp("gateway"), (node.address,)) as process:
-            yield process
+    with FakeServer() as node, GatewayProcess(tmp_path_factory.mktemp("gateway"), (node.address,)) as process:
+        yield process
 
 
 @pytest.fixture(scope="package")
