@@ -71,6 +71,7 @@ nav:
       - Upgrade: docs/operate/upgrade.md
       - Back up: docs/operate/backup.md
       - Restore: docs/operate/restore.md
+      - Staging and copies: docs/operate/staging.md
       - Lost disks: docs/operate/lost-disks.md
       - Troubleshooting: docs/operate/troubleshooting.md
   - Reference:

@@ -28,11 +28,11 @@ __all__ = [
     "DiskFull", "Exit", "FileUnusable", "HandshakeRefused", "HoldExceeded", "HoldNotFound", "HoldNotOpen", "IdConflict",
     "InsufficientFunds", "InvalidAccount", "InvalidArgument", "InvalidReversal", "JoinRefused", "Json", "Limit",
     "LimitExceeded", "LimitUse", "LogDamaged", "MomentNotFound", "MustJoin", "MustRefill", "MustRestart", "NoBackup",
-    "NodeError", "NodeRemoved", "NotATransfer", "NotAllowed", "NotFound", "OtherLegRefused", "OutOfMemory",
-    "OutcomeUnknown", "Overloaded", "PeriodClosed", "PeriodNotOver", "ProtocolError", "Refusal", "SnapshotNotFound",
-    "TlsFailed", "TooManyCurrencies", "TooManyHoldExtensions", "TooManyHoldParts", "TooManyHolds", "TooManyLabels",
-    "TransferNotFound", "TransferRefused", "Unavailable", "UnknownCurrency", "UnknownEntryVersion", "VelocityExceeded",
-    "json_result", "without_tokens",
+    "NodeCopied", "NodeError", "NodeRemoved", "NotATransfer", "NotAllowed", "NotFound", "OtherLegRefused",
+    "OutOfMemory", "OutcomeUnknown", "Overloaded", "PeriodClosed", "PeriodNotOver", "ProtocolError", "Refusal",
+    "SnapshotNotFound", "TlsFailed", "TooManyCurrencies", "TooManyHoldExtensions", "TooManyHoldParts", "TooManyHolds",
+    "TooManyLabels", "TransferNotFound", "TransferRefused", "Unavailable", "UnknownCurrency", "UnknownEntryVersion",
+    "VelocityExceeded", "json_result", "without_tokens",
 ]  # fmt: skip
 
 _IDS_OF_WRITES: Final = ("client_tx_id", "request_id")  # keys of metadata

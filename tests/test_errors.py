@@ -25,6 +25,7 @@ MADE_IN_THEIR_OWN_WAY = {
     "ConfigInvalid": lambda: errors.ConfigInvalid(["one fault", "another"]),
     "MustRefill": lambda: errors.MustRefill("lost", state_is_void=True, copied=True),
     "OutOfMemory": errors.OutOfMemory,
+    "NodeCopied": lambda: errors.NodeCopied("n2", "10.0.0.2:7401", "n2/COPY"),
     "NodeRemoved": lambda: errors.NodeRemoved("n2", "17"),
 }
 

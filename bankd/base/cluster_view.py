@@ -14,6 +14,7 @@ from bankd.errors import BankError, Code, NotAllowed, Refusal, Unavailable
 from bankd.status import ClockStatus, ClockVerdict, HoldsStatus, MemberStatus, NodeStatus
 
 NOT_ASKED: Final = Refusal(Code.UNAVAILABLE, "NO_ENDPOINT", "there was no time to ask it", retryable=True)
+NO_ADDRESS: Final = attrs.evolve(NOT_ASKED, message="the node that was asked has moved, and has not reached it since")
 WRONG_SUMS_SHOWN: Final = 5  # as many currencies as fit on a line
 # Warn above this part of the limit on open holds, as the alert BankHoldsNearlyTooMany does. Refusals begin at 0.9
 # (K42).
@@ -156,9 +157,8 @@ def view_of(answers: Sequence[Answer], not_asked: Refusal = NOT_ASKED) -> Cluste
         )
     for member in latest_status.members:
         if member.node_id not in nodes:  # no endpoint leads to it, so its state is unknown
-            nodes[member.node_id] = NodeView(
-                member.node_id, member.address, member, None, Unavailable(not_asked), member.address
-            )
+            error = Unavailable(not_asked if member.address else NO_ADDRESS)
+            nodes[member.node_id] = NodeView(member.node_id, member.address, member, None, error, member.address)
     return ClusterView(tuple(node for _, node in sorted(nodes.items())), latest_status)
 
 

@@ -5,6 +5,7 @@
     META           the node's identity (files/identity.py)
     PEERS          the last start of each peer (peer_starts.py)
     REFILL         exists while the node may lack data that it acknowledged (log/damaged_log.py)
+    COPY           exists once the node has met its running original (files/copy_marker.py)
     wal/           the log (log/segment.py), and a second copy of term and vote (log/state_file.py)
     snap/          snapshots (snapshots/store.py); the store creates it, so older directories get one too
     hist/          history files and their id index (history/store.py)
@@ -21,9 +22,10 @@ Limits: missing parent directories are created too, but only the innermost one i
 from collections.abc import Callable
 from pathlib import Path
 
-from bankd.errors import DataDirForeign, DataDirUnusable, DiskFailed, MustJoin
+from bankd.errors import DataDirForeign, DataDirUnusable, DiskFailed, MustJoin, NodeCopied
+from bankd.storage.files.copy_marker import read_original_address
 from bankd.storage.files.disk import Disk, DiskLock, OsDisk
-from bankd.storage.files.file_names import META, META_RESTORING, SNAPSHOTS, WAL
+from bankd.storage.files.file_names import COPY, META, META_RESTORING, SNAPSHOTS, WAL
 from bankd.storage.files.framed_file import replace_file
 from bankd.storage.files.identity import Identity, encode_meta, restored_cluster_id
 from bankd.storage.files.lock import changed_meanwhile
@@ -73,6 +75,7 @@ class DataDir:
             or a restore or an import was interrupted.
           LogDamaged: there is a log but no META.
           MustJoin: there is no META, and `cluster_id` is None.
+          NodeCopied: it is marked as a copy.
         """
         path = Path(path)
         disk = disk or OsDisk()
@@ -96,6 +99,8 @@ class DataDir:
             else:
                 expected_id = restored_cluster_id(cluster_id, identity.origin)
             _check_owner(path, identity, cluster, expected_id, node_id)
+            if (original_address := read_original_address(disk, path, identity)) is not None:
+                raise NodeCopied(node_id, original_address, str(path / COPY))
             # Sync at every start. The process that created the directory may have been killed before this point, and
             # then the names that we have read exist only in memory.
             disk.fsync_dir(path)

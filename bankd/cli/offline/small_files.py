@@ -1,8 +1,9 @@
-"""Check the small files of a data directory: META, REFILL, PEERS, and `wal/STATE`, the copy of term and vote.
+"""Check the small files of a data directory: META, REFILL, PEERS, COPY, and `wal/STATE`, the copy of term and vote.
 
 - REFILL marks a node that must be refilled. A marker that cannot be read still counts as one
   (storage/log/damaged_log.py).
 - PEERS lists the peers that this node has met. A start ignores a damaged one (storage/peer_starts.py).
+- COPY marks a directory that has met its running original (storage/files/copy_marker.py).
 - `wal/STATE` also shows whether the log has lost a term or a vote.
 
 Limits: STATE has two slots. Where the older slot is damaged, a half-written slot and a flipped bit look alike. Neither
@@ -15,10 +16,11 @@ from typing import Final, Generic, TypeVar
 
 import attrs
 
-from bankd.cli.offline.files import Unreadable, read_file
+from bankd.cli.offline.files import Unreadable, first_bytes, read_file
 from bankd.cli.offline.findings import DAMAGED, SOUND, UNREADABLE, FileLine, Finding
 from bankd.cli.offline.log_check import LogCheck
-from bankd.storage.files.file_names import META, PEERS, REFILL, STATE, WAL
+from bankd.storage.files.copy_marker import COPY_BYTES_MAX, decode_original_address
+from bankd.storage.files.file_names import COPY, META, PEERS, REFILL, STATE, WAL
 from bankd.storage.files.identity import Identity, inspect_meta, require_known
 from bankd.storage.log.damaged_log import REFILL_BYTES_MAX, RefillMarker, decode_marker, marker_damage
 from bankd.storage.log.segment import Owner
@@ -78,6 +80,15 @@ def check_peers(data_dir: Path) -> FileCheck[frozenset[NodeId]]:
             return frozenset(), [str(error)]
 
     return _check(data_dir, PEERS, decode)
+
+
+def check_copy(data_dir: Path, identity: Identity | None) -> FileCheck[str]:
+    """Return the address of the original, if the directory is marked as a copy. Raises as `check_meta`."""
+    path = data_dir / COPY
+    if identity is None or not path.is_file():
+        return FileCheck(COPY)
+    address = decode_original_address(first_bytes(path, COPY_BYTES_MAX), identity)
+    return FileCheck(COPY, [] if address is None else [FileLine(COPY, path.stat().st_size, SOUND)], content=address)
 
 
 def check_state(data_dir: Path, log: LogCheck, owner: Owner | None) -> FileCheck[StateFound]:

@@ -2,7 +2,7 @@
 
 A start and this module ask the same function what to do (storage/replica/start_decision.py). This module adds where a
 start ends because it cannot use a file: META is damaged, the disk does not return a file, or a file belongs to another
-node or cluster.
+node or cluster. A directory that is marked as a copy does not start either.
 
 A log is replaced only if term and vote are certain, too. A *refilling* node does not vote until a leader has sent it
 all data again.
@@ -27,6 +27,7 @@ from bankd.cli.offline.small_files import FileCheck
 from bankd.cli.offline.snapshot_check import SnapshotCheck, newest_sound
 from bankd.core.raft.messages import EntryType
 from bankd.errors import ProtocolError
+from bankd.storage.files.file_names import COPY
 from bankd.storage.files.identity import Identity
 from bankd.storage.log.damaged_log import RefillMarker
 from bankd.storage.log.segment import Owner
@@ -60,7 +61,7 @@ class Evidence:
     """What was found.
 
     `identity`: from a sound META; `snapshots`: all, the newest last; `met`: the nodes in PEERS; `history_damaged`: a
-    history file is damaged or missing.
+    history file is damaged or missing; `original_address`: from COPY.
     """
 
     identity: Identity | None
@@ -70,6 +71,7 @@ class Evidence:
     snapshots: Sequence[SnapshotCheck]
     met: frozenset[NodeId]
     history_damaged: bool = False
+    original_address: str | None = None
 
     @property
     def newest(self) -> SnapshotCheck | None:
@@ -128,6 +130,11 @@ def forecast_start(found: Evidence) -> Start:
     """For a directory that is not new."""
     if found.identity is None:
         return _refused("META does not say which node's directory this is")
+    if found.original_address is not None:
+        return _refused(
+            f"this is a copy of the node that was found running at {found.original_address}; "
+            f"if this one is the real node, stop the other permanently and delete the file {COPY}"
+        )
     if found.marker.lines and found.marker.content is None:
         return _refused(f"the disk cannot read {found.marker.file}")
     if (stops := found.snapshots_stop or found.log_stops) is not None:

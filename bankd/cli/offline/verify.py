@@ -23,7 +23,7 @@ from bankd.cli.offline.inspect import run_snapshots
 from bankd.cli.offline.log_check import LogCheck
 from bankd.cli.offline.replay import Replay
 from bankd.cli.offline.report import LogSummary, Report, SnapshotLine, as_json, as_text
-from bankd.cli.offline.small_files import STATE_FILE, check_marker, check_meta, check_peers, check_state
+from bankd.cli.offline.small_files import STATE_FILE, check_copy, check_marker, check_meta, check_peers, check_state
 from bankd.cli.offline.snapshot_check import SnapshotCheck, as_start_uses_it, check_own_snapshot, newest_sound
 from bankd.cli.offline.start_forecast import NEW, Evidence, begins_too_late, continues_snapshot, forecast_start
 from bankd.errors import DataDirUnusable, FileUnusable
@@ -106,12 +106,13 @@ def examine(data_dir: Path) -> tuple[Report, Replay]:
         missing = Finding(META, None, "expected the name of this log's owner, but the file is missing")
         meta = attrs.evolve(meta, damages=[missing])
     is_new = identity is None and not meta.damages
-    evidence = Evidence(identity, marker, log, state, snapshots, peers.content or frozenset(), bool(damaged))
+    copy, met = check_copy(data_dir, identity), peers.content or frozenset()
+    evidence = Evidence(identity, marker, log, state, snapshots, met, bool(damaged), copy.content)
     report = Report(
         data_dir=str(data_dir),
         identity=identity,
         files=[
-            *(line for file in (meta, marker, peers) for line in file.lines),
+            *(line for file in (meta, marker, peers, copy) for line in file.lines),
             *log.files,
             *state.lines,
             *map(_snapshot_file, snapshots),
@@ -119,7 +120,7 @@ def examine(data_dir: Path) -> tuple[Report, Replay]:
             *_others(
                 data_dir,
                 {data_dir / name for name in (META, REFILL, PEERS, STATE_FILE)}.union(
-                    segments, snapshot_files, {data_dir / line.file for line in history_files}
+                    segments, snapshot_files, {data_dir / line.file for line in (*history_files, *copy.lines)}
                 ),
             ),
         ],

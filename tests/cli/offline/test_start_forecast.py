@@ -12,6 +12,7 @@ from bankd.cli.offline.start_forecast import Outcome
 from bankd.cli.offline.verify import verify
 from bankd.core.raft.messages import Configuration, HardState
 from bankd.errors import LogDamaged, NodeError
+from bankd.storage.files.copy_marker import mark_as_copy
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.files.file_names import PEERS, REFILL
 from bankd.storage.files.identity import Identity
@@ -346,6 +347,23 @@ def config_of_one(tmp_path):
     directories.CLUSTER_ID = cluster_id_of("main", ["n1"])  # put back by the fixture above
     make(Path(config.node.data_dir), of_one(small_history()))
     return config
+
+
+def test_directory_that_is_marked_as_a_copy_is_intact_but_does_not_start(config, bank):
+    mark_as_copy(OsDisk(), bank, Identity("main", OURS, "n1", 0xABCDEF), "10.0.0.1:7401")
+    report = compared_with_a_start(config)
+    assert (report.start.outcome, report.is_sound) == (Outcome.REFUSED, True)
+    assert "running at 10.0.0.1:7401" in report.start.sentence
+    assert [line.state for line in report.files if line.file == "COPY"] == ["sound"]
+
+
+@pytest.mark.parametrize("content", [None, b"", b"made on Monday \xff", b"0000000000000007 10.0.0.1:7401\n"])
+def test_other_file_or_folder_named_copy_stops_no_start(config, bank, content):
+    if content is None:
+        (bank / "COPY").mkdir()
+    else:
+        (bank / "COPY").write_bytes(content)
+    assert compared_with_a_start(config).start.outcome is Outcome.WHOLE
 
 
 def of_one(history):

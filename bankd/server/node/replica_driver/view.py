@@ -99,7 +99,7 @@ def _unseen(node: Node, node_id: NodeId) -> MeshMember:
     """Return the row of a member that this process has not heard of by gossip."""
     return MeshMember(
         node_id=node_id,
-        address=node.book.address_of(node_id),
+        address=node.book.public_address_of(node_id),
         state=UNSEEN,
         role=role_in(node.replica.raft.configuration, node_id).name.lower(),
         identity=DirectoryId(0),
@@ -159,7 +159,7 @@ def _member_status(node: Node, node_id: NodeId) -> MemberStatus:
     heard_s = None if link is None else link.last_heard_s
     return MemberStatus(
         node_id=node_id,
-        address=node.book.address_of(node_id),
+        address=node.book.public_address_of(node_id),
         voter=voter,
         match_index=match_index,
         rtt_us=0 if link is None else link.rtt_us,

@@ -4,7 +4,7 @@ One task calls the timer. The task that receives a message (peers/gossip_receive
 `GossipSender` sends the resulting messages in the same step. New addresses of members go to the address book.
 
 Gossip does not decide which nodes this one accepts as peers (the handshake does), nor which nodes vote (the log does).
-A failure costs one connection, and nothing that a peer sends makes the gossiper raise.
+A failure costs one connection, and the gossiper raises only if a peer proves that this node is a copy.
 """
 
 import logging

@@ -31,6 +31,23 @@ def test_address_that_answered_last_comes_first():
     assert book.addresses_of(N2) == ("new:1", "newest:1", "old:1")
 
 
+def test_older_configuration_does_not_displace_the_address_that_works():
+    book = a_book()
+    book.set_members({N2: "new:1"}, {})
+    book.record_reached(N2, "new:1")
+    assert book.set_members({N2: "old:1"}, {}) == [N2]
+    assert book.addresses_of(N2) == ("new:1", "old:1")
+
+
+def test_moved_node_passes_on_no_address_that_only_its_log_has():
+    logged = {"n1": "old:1", "n2": "old:2", "n3": "old:3"}
+    book = AddressBook(dict(logged), new_known_peers(), "n1", {"n1": "new:1", "n2": "new:2"})
+    book.set_members(logged, {})
+    assert [book.public_address_of(member) for member in logged] == ["new:1", "new:2", ""]
+    book.record_reached("n3", "old:3")
+    assert book.public_address_of("n3") == "old:3"
+
+
 def test_another_data_directory_under_a_known_name_is_not_looked_for():  # G04, D09
     book = a_book()
     book.known_peers.record_start(N2, Start(A, 1, 1))

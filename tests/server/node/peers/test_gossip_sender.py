@@ -54,6 +54,7 @@ class Neighbours:
             receiver=self.receiver,
             known=new_known_peers().last_start,
             hello=lambda: hello_of("n1", PeerRole.MESH),
+            hello_refused=lambda refusal, ours: None,
             is_waiting=lambda: False,
             connections_max=LINES_MAX,
             kept_s=KEPT_S,

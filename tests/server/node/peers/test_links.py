@@ -53,7 +53,7 @@ class Peer:
             book=self.book,
             receiver=self.receiver,
             hello=lambda: hello_of("n1"),
-            is_new_single_node=lambda: False,
+            hello_refused=lambda peer, address, refusal, ours: None,
             connected=lambda theirs: None,
             unreachable=self.gone.append,
             refused=self.refused.append,
