@@ -120,7 +120,7 @@ def show_help(asked: HelpRequest, printer: Printer) -> Exit:
 
 
 def version(context: CommandContext) -> Exit:
-    """`bankctl version`."""
+    """Print the version of bankctl."""
     context.printer.record(Record((Column("version", TEXT),), {"version": __version__}, f"bankctl {__version__}"))
     return Exit.OK
 

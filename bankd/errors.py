@@ -380,7 +380,10 @@ class HoldNotOpen(LimitExceeded):
 
 
 class HoldExceeded(LimitExceeded):
-    """`needed` was asked for, but the hold had only `held` left (both in minor units). The hold is still open."""
+    """A capture or a release asked for more than its hold has.
+
+    `needed` was asked for, but the hold had only `held` left (both in minor units). The hold is still open.
+    """
 
     @property
     def held(self) -> int:

@@ -127,7 +127,7 @@ def _exported(changes: Records, reading: Reading) -> Records:
 
 
 def _apply_settings(account: Record, change: Record, reading: Reading) -> None:
-    """Raises ValueError: the labels of the change cannot be read."""
+    """Apply an exported update to an account's record. Raises ValueError if the labels of the change cannot be read."""
     account |= {
         name: change[name] for name in ("floor", "ceiling", "state", "velocity", "spend_until") if name in change
     }

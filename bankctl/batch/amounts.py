@@ -58,7 +58,7 @@ class Written:
         return ambiguous(split_signs(self.text)[0])
 
     def minor_units(self, currency: Currency) -> int:
-        """Raises ValueError: it is not an amount in this currency."""
+        """Return the amount in minor units. Raises ValueError if it is not an amount in this currency."""
         for sign in self.signs:
             if not is_sign_of(sign, currency.code):
                 raise ValueError(f"{self.text} is not in the account's currency, {name_of(currency)}")
@@ -89,7 +89,10 @@ class Amounts:
         self._compared_in = compared_in
 
     def read(self, cell: str, *, signed: bool = False) -> Written:
-        """Raises ValueError: the cell is not an amount in any currency. With `signed` it may be negative."""
+        """Parse the amount in a cell.
+
+        Raises ValueError if the cell is not an amount in any currency. With `signed` it may be negative.
+        """
         text = tidy(cell)
         number, signs = split_signs(text)
         minus = "-" if signed and number.startswith(("-", "−")) else ""

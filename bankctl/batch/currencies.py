@@ -69,7 +69,10 @@ def check_shown_signs(payments: Sequence[Payment], signs: Mapping[int, str]) -> 
 def currency_of(
     row: Payment, names: tuple[str, str], known: Mapping[str, Currency], by_code: Mapping[str, Currency]
 ) -> Currency:
-    """Raises ValueError: the accounts have two currencies, or none is known."""
+    """Return the currency of a payment's accounts.
+
+    Raises ValueError if the accounts have two currencies, or none is known.
+    """
     source, target = map(known.get, names)
     if source and target and source.code != target.code:
         raise ValueError(
@@ -83,7 +86,10 @@ def currency_of(
 
 
 def amount_in(row: Payment, currency: Currency, *, has_decimals: bool) -> int:
-    """Raises ValueError: the row names another currency, or its amount does not fit this one."""
+    """Return a row's amount in minor units.
+
+    Raises ValueError if the row names another currency, or its amount does not fit this one.
+    """
     if row.named_currency not in ("", currency.code):
         add = f"bankctl currency add {shell_word(row.named_currency)} --exponent 2 --default"
         advice = "" if currency.code else f" (name it: {add})"

@@ -98,5 +98,5 @@ def how_to_name(missing: Sequence[str]) -> str:
 
 
 def words(names: Sequence[str]) -> str:
-    """`from, to and amount`."""
+    """Join names for a sentence, as in `from, to and amount`."""
     return " and ".join(filter(None, [", ".join(names[:-1]), names[-1]]))

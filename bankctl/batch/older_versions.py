@@ -325,7 +325,11 @@ class ChangedStep:
 
 
 def changed_steps(old: Sequence[Payment], present: Mapping[int, Payment]) -> list[ChangedStep]:
-    """`present` is by line. A transaction is judged as a whole, because legs in two readings could come apart."""
+    """Return the payments and transactions that an older release read differently.
+
+    `present` has today's rows by line. A transaction is compared as a whole, because legs in two readings could come
+    apart.
+    """
     lone = [[place] for place, row in enumerate(old) if not row.transaction]
     steps: list[ChangedStep] = []
     for places in (*lone, *groups_of(old).values()):
@@ -398,7 +402,7 @@ def choose_accounts_reading(
 
 
 def with_lines_of_0_3_0(readings: FileVersions, lines: Iterable[int], warn: Warn) -> Source:
-    """Raises BatchInvalid."""
+    """Read the file with these lines as 0.3.0 read them, and warn of that. Raises BatchInvalid."""
     old_lines = readings.rows_in_0_3_0.keys() & lines
     source = readings.choose(old_lines)
     if old_lines:

@@ -77,7 +77,7 @@ def read_batch(source: Source) -> list[Payment]:
 
 
 def read_payments(table: Table) -> list[Payment]:
-    """Raises BatchInvalid."""
+    """Parse all payments of a table. Raises BatchInvalid."""
     source, ignored = table.source, table.source.naming.ignored
     is_recorded = has_records(table)
     deciding = (*REQUIRED, "tx_id", "status") if is_recorded else (*REQUIRED, "tx_id")
@@ -172,7 +172,7 @@ def is_ascii(payment: Payment) -> bool:
 
 
 def to_payment(number: int, line: int, cells: Cells, reading: Reading, amounts: Amounts) -> Payment:
-    """Raises ValueError: a cell has another type, or is not what its column says."""
+    """Parse one row as a payment. Raises ValueError if a cell has another type, or is not what its column says."""
     written_id = "" if cells[3] is None else cells[3]  # 0 and false are not "no id"
     source, target, tx_id = to_text("from", cells[0]), to_text("to", cells[1]), to_text("tx_id", written_id)
     meant = (reading.account(source), reading.account(target), reading.value(tx_id))

@@ -53,7 +53,10 @@ def has_records(table: Table) -> bool:
 
 
 def record_of(cells: Cells, ignored: Collection[str] = ()) -> Record:
-    """Raises ValueError for a row of the API in which only one of the two names of an account was edited."""
+    """Return the filled cells of an exported row, by column.
+
+    Raises ValueError for a row of the API in which only one of the two names of an account was edited.
+    """
     record = {name: cell for name, cell in zip(RECORDED.columns, cells, strict=True) if cell not in (None, "")}
     for twin, column in (("source", "from"), ("target", "to")):
         if twin in record and twin not in ignored and record[twin] != record.get(column):

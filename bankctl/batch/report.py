@@ -168,7 +168,10 @@ class Sums:
         self._sums: defaultdict[str, Counter[Currency]] = defaultdict(Counter)
 
     def add(self, step: Step, words: str) -> None:
-        """`words` is the outcome of the step. All causes of refusals count as one outcome."""
+        """Add a step's amounts to the totals of its outcome.
+
+        `words` is the outcome of the step. All causes of refusals count as one outcome.
+        """
         sums = self._sums[words.partition(":")[0]]
         for payment in step.payments:
             sums[payment.currency] += payment.amount

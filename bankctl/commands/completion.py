@@ -66,7 +66,7 @@ SCRIPTS: Final = {"bash": BASH, "zsh": ZSH, "fish": FISH}
 
 
 def completion(context: CommandContext, *, shell: str) -> Exit:
-    """`bankctl completion SHELL`."""
+    """Print the completion script for a shell."""
     context.printer.raw(SCRIPTS[shell])
     return Exit.OK
 

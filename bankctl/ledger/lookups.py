@@ -30,7 +30,9 @@ def if_known() -> Iterator[None]:
 
 
 class Lookups:
-    """`limit_s` is for one question, when --timeout does not say.
+    """Reads many accounts or transfers for a command.
+
+    `limit_s` is the timeout of one request, unless --timeout is given.
 
     `at_least` is for questions that name no index of their own.
     """

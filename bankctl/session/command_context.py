@@ -120,7 +120,7 @@ class CommandContext:
         return given.completed(self.options.given | ({"token"} if given.token else set()), target)
 
     def given_target(self) -> Target:
-        """The same, by flags and variables alone."""
+        """Return the target that flags and environment variables name, without any context."""
         options = self.options
         try:
             token = options.token and parse_token(options.token, TOKEN_VARIABLE)
@@ -239,7 +239,7 @@ class CommandContext:
 
 
 def make_client(target: Target, kind: Callable[..., T], **arguments: object) -> T:
-    """Raises CommandFailed (usage): a certificate cannot be used."""
+    """Create a client for the target. Raises CommandFailed (usage): a certificate cannot be used."""
     files = {name: getattr(target, name) or None for name in ("ca", "certificate", "key")}
     try:
         return kind(

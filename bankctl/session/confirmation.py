@@ -16,7 +16,10 @@ from bankd.base.terminal import terminal
 
 
 def wants_confirmation(context: CommandContext, *, confirm: bool | None, yes: bool) -> bool:
-    """`confirm` is None if neither the flag nor its variable is given. Raises as `context.target` does."""
+    """Return whether the command must ask before it writes.
+
+    `confirm` is None if neither the flag nor its variable is given. Raises as `context.target` does.
+    """
     if yes:
         return False
     if confirm is not None:

@@ -93,7 +93,7 @@ class ReconciledItem:
 
     @property
     def difference(self) -> int:
-        """`in_file` less `in_ledger`."""
+        """The sum in the file less the sum in the ledger."""
         return self.in_file - self.in_ledger
 
     @property

@@ -126,7 +126,7 @@ class SyncClock(_Clock):
 
 
 class Clock(_Clock):
-    """The same clock for async tests, where `advance` and `set` are awaited."""
+    """The bank's clock for async tests, where `advance` and `set` are awaited."""
 
     async def advance(self, duration: timedelta) -> None:
         await self.set(self._after(duration))

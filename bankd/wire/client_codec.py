@@ -193,7 +193,7 @@ def decode_get_balance(body: bytes) -> tuple[int, LogIndex, int, BalanceFound]:
 
 
 def decode_get_transfer_status(body: bytes, tx_id: str) -> tuple[TransferRecord, LogIndex, int]:
-    """`tx_id` is what was asked for: the answer does not repeat it."""
+    """Decode the response of GetTransferStatus. `tx_id` is what was asked for: the answer does not repeat it."""
     response = parse(bank_pb2.GetTransferStatusResponse, body)
     source: bank_pb2.AccountId = getattr(response, "from")  # the field's name is a keyword
     reversals = tuple(map(TxId, response.reversals))

@@ -187,7 +187,10 @@ def _carried_values(kept: Excerpt) -> Iterator[tuple[str, bytes]]:
 
 
 def _decode_carried(values: Mapping[str, bytes]) -> Excerpt:
-    """Raises ProtocolError: a value is not one that a node has written."""
+    """Decode the state that a dry run carries from one request to the next.
+
+    Raises ProtocolError if a value is not one that a node has written.
+    """
     currencies, totals = _decode_currencies(values[CURRENCIES_KEY]) if CURRENCIES_KEY in values else ((), Totals())
     codes = {"", *[currency.code for currency in currencies]}
     names = Names.of_keys(values)

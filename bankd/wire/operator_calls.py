@@ -62,7 +62,10 @@ class TriggerSnapshot:
 
 @attrs.frozen
 class ReadSnapshot:
-    """`offset` is any number: the node that has the file checks whether it reaches so far."""
+    """A request for one chunk of a snapshot.
+
+    `offset` is any number: the node that has the file checks whether it reaches so far.
+    """
 
     index: LogIndex  # 0: the newest one that is sound, whatever the term
     term: Term
@@ -75,7 +78,7 @@ def encode_change(add: Iterable[Newcomer], remove: Iterable[NodeId], *, is_dry: 
 
 
 def decode_node_status(body: bytes) -> NodeStatus:
-    """Raises ProtocolError."""
+    """Decode the status of a node. Raises ProtocolError."""
     message = parse(pb.NodeStatus, body)
     if any(one.exponent > EXPONENT_MAX for one in message.sums):
         raise ProtocolError("the sum of a currency is no amount")

@@ -44,7 +44,7 @@ def encode_token(query: ListTransfers, position: Position) -> str:
 
 
 def decode_token(query: ListTransfers, token: str) -> tuple[Position, Mark | None] | Refusal:
-    """`query`: all that the request says besides the token."""
+    """Decode a page token, or refuse it if it does not belong to `query`, the rest of the request."""
     bare, suffix = split_suffix(token)
     found = _TOKEN.fullmatch(bare)
     if found is None or found[4] != _checksum(query):

@@ -33,7 +33,7 @@ _ADDRESS: Final = re.compile(
 
 
 def parse(message_class: type[M], body: bytes) -> M:
-    """Raises ProtocolError: `body` is no such message."""
+    """Parse a protobuf message. Raises ProtocolError if `body` is no such message."""
     try:
         return message_class.FromString(body)
     except DecodeError:

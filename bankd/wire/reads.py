@@ -55,7 +55,7 @@ class Read:
 
 
 def decode_read_mode(options: bank_pb2.ReadOptions) -> ReadMode:
-    """Raises ProtocolError: a mode of a newer protocol. Guessing one could promise more than it gives."""
+    """Decode a read mode. Raises ProtocolError for an unknown one, since a guess could promise too much."""
     match options.mode:
         case bank_pb2.LINEARIZABLE | bank_pb2.LEASE:  # a quorum gives what a lease promises, and needs no clock
             return LINEARIZABLE

@@ -80,7 +80,7 @@ _GROUP_CONTROLS_MAX: Final = 10 * PATTERNS_MAX  # a group with one pattern has u
 
 @frozen
 class Write:
-    """`raw` is the request, already wrapped as an element of a log entry's body."""
+    """A decoded write. `raw` is the request, already wrapped as an element of a log entry's body."""
 
     method: Method
     command: Command

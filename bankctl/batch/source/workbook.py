@@ -119,7 +119,7 @@ def _csv_bytes_max(source: Source) -> int:
 
 
 def _header_of(sheet: Sheet, layout: Layout, source: Source) -> Header:
-    """Raises BatchInvalid."""
+    """Find the header among the first rows of a sheet. Raises BatchInvalid."""
     rows = ((row.number, _headings(row, source.naming)) for row in islice(sheet.rows(), TITLE_ROWS_MAX))
     text = _joined(rows, 0, _csv_bytes_max(source)).decode()
     try:
@@ -144,7 +144,7 @@ class _Converter:
     """Converts one sheet, and notes what its amounts say about their units."""
 
     def __init__(self, sheet: Sheet, source: Source, layout: Layout, warn: Warn) -> None:
-        """Raises BatchInvalid: the sheet has no header."""
+        """Prepare the conversion of a sheet. Raises BatchInvalid if the sheet has no header."""
         self.has_whole_amounts = False  # other than 0
         self.shows_decimals = False
         self.signs: dict[int, str] = {}  # of the currency that the format of an amount shows, by row
@@ -169,7 +169,7 @@ class _Converter:
         self._totals = Totals(sheet, self._read)
 
     def convert(self) -> bytes:
-        """Raises BatchInvalid, unless all faults are in `rows_in_0_3_0`."""
+        """Convert the sheet to CSV. Raises BatchInvalid, unless all faults are in `rows_in_0_3_0`."""
         rows = ((row.number, self._convert_row(row)) for row in self._sheet.rows())
         content = _joined(rows, self._width, self._bytes_max)
         self._check_merged_cells()

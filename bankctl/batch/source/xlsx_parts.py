@@ -35,7 +35,7 @@ class Parts:
     """The parts of one file. Each method raises ValueError, or an error of `zipfile`, `zlib` or `expat`."""
 
     def __init__(self, content: bytes) -> None:
-        """Raises Unreadable if the parts are too large."""
+        """Open a workbook's ZIP archive. Raises Unreadable if the parts are too large."""
         self._archive = ZipFile(BytesIO(content))
         self._names = frozenset(self._archive.namelist())
         if sum(part.file_size for part in self._archive.infolist()) > UNPACKED_BYTES_MAX:

@@ -210,7 +210,7 @@ class DatedMoment(PastMoment):
 
     @classmethod
     def of_day(cls, at: "datetime | None", at_index: int | None, timezone: "tzinfo") -> "DatedMoment":
-        """Raises CommandFailed (usage)."""
+        """Return the start of the day that --at names. Raises CommandFailed (usage)."""
         if (before := nanoseconds("--at", at, timezone)) is None:
             raise usage("--by value-date needs --at", "add the first day that does not count, such as --at 2026-12-01")
         check_whole_days(Period(before, None, timezone), "give --at as a day, such as 2026-12-01")

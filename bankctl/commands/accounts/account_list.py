@@ -291,7 +291,10 @@ def head_of(context: CommandContext, moment: PastMoment, index: int, *, provisio
 
 
 def conclude(context: CommandContext, moment: PastMoment, sums: Sequence[BalanceSum], *, is_whole: bool) -> Exit:
-    """Raises CommandFailed if these are the sums of all accounts, and one of them is not 0 (M1)."""
+    """Check the sums of a trial balance, and return the exit code.
+
+    Raises CommandFailed if these are the sums of all accounts, and one of them is not 0 (M1).
+    """
     if not sums:
         context.printer.note(f"no account matches {moment}")
     elif is_whole and [one.accounts for one in sums] == [1]:  # only `@opening`

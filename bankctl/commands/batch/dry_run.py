@@ -167,7 +167,7 @@ def sample(ids: Sequence[str]) -> Sequence[str]:
 
 
 def line_of(row: Row) -> str:
-    """`words` is the outcome with its cause."""
+    """Format a row of a dry run as one line, with its outcome and the cause."""
     amount = money_in(int(str(row["amount"])), row)
     group = f"  transaction {row['group']}" if row["group"] else ""
     return f"{row['row']}  {row['from']} -> {row['to']}  {amount}  {row['words']}  id {row['tx_id']}{group}"

@@ -60,7 +60,10 @@ class Latencies:
 
 @attrs.frozen
 class Plan:
-    """`name` is new for every run, and so are its accounts and ids. At least two accounts."""
+    """The settings of one benchmark run, which needs at least two accounts.
+
+    `name` is new for every run, and so are its accounts and ids.
+    """
 
     name: str
     accounts: int
@@ -76,7 +79,10 @@ class Plan:
 
 @attrs.frozen
 class Interval:
-    """`ops` and `latencies` are those of the interval, `errors` and `ops_total` those since the start."""
+    """The figures of one reporting interval.
+
+    `ops` and `latencies` are those of the interval, `errors` and `ops_total` those since the start.
+    """
 
     elapsed_s: float  # since the start
     length_s: float
@@ -88,7 +94,10 @@ class Interval:
 
 @attrs.frozen
 class Verdict:
-    """`wrong` counts accounts with a wrong balance; `changed` is the error of their sum."""
+    """The result of checking the ledger after a run.
+
+    `wrong` counts accounts with a wrong balance; `changed` is the error of their sum.
+    """
 
     changed: int
     lost: int
@@ -119,7 +128,7 @@ class Load:
         self._latencies = Latencies()  # since the last interval was reported
 
     async def open_accounts(self) -> None:
-        """Raises BankError: an account could not be opened."""
+        """Open the accounts of the run. Raises BankError if an account could not be opened."""
 
         async def open_one(account: str) -> None:
             await self._client.create_account(account, initial_balance=INITIAL_BALANCE)
@@ -201,7 +210,10 @@ class Load:
         return await self._client.try_transfer(row.source, row.target, row.amount, tx_id=row.tx_id, timeout_s=timeout_s)
 
     async def verify(self) -> Verdict:
-        """Raises BankError: an outcome could not be settled, or the cluster does not answer."""
+        """Check that no transfer was lost or paid twice.
+
+        Raises BankError if an outcome could not be settled, or the cluster does not answer.
+        """
         await for_each(self._unsettled, self._settle)
         lost: list[TransferRequest] = []
         doubled: list[TransferRequest] = []

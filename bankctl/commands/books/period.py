@@ -12,7 +12,10 @@ from bankd.types import TIME_NS_MAX
 def period_of_flags(
     report: str, month: datetime | None, since: datetime | None, until: datetime | None, timezone: tzinfo, by: str
 ) -> Period:
-    """Raises CommandFailed (usage). `report` says in the message what needs the period, such as "a statement"."""
+    """Return the period that --month, or --since and --until, name.
+
+    Raises CommandFailed (usage). `report` says in the message what needs the period, such as "a statement".
+    """
     if month is None and since is None:
         raise usage(f"{report} needs its period", "add --month 2026-11, or --since and perhaps --until")
     if month is not None and (since or until):

@@ -140,7 +140,7 @@ def node_columns(*, wide: bool) -> list[Column]:
 
 
 def ask_nodes(context: CommandContext) -> ClusterView:
-    """Raises BankError: no node answers."""
+    """Fetch the status of every node. Raises BankError if no node answers."""
     left_s = context.left_s()
     # A silent node must leave time for the rest.
     limit_s = NODE_S_MAX if left_s is None else min(left_s / 2, NODE_S_MAX)
@@ -148,7 +148,7 @@ def ask_nodes(context: CommandContext) -> ClusterView:
 
 
 def node_named(view: ClusterView, name: str, *, or_else: str = "") -> NodeView:
-    """Raises CommandFailed (not found): there is none in this cluster. `or_else`: a hint for the error."""
+    """Return the node with this name, or raise CommandFailed (not found). `or_else` is added to the error's hint."""
     for node in view.nodes:
         if node.name == name:
             return node
@@ -300,7 +300,10 @@ def health(context: CommandContext, *, wait: bool) -> Exit:
 
 
 def diagnose(context: CommandContext) -> Diagnosis:
-    """Raises BankError: no node answers, or nothing is wrong except that a node refuses the caller."""
+    """Run all health checks.
+
+    Raises BankError if no node answers, or nothing is wrong except that a node refuses the caller.
+    """
     view = ask_nodes(context)
     checks = [*checks_of(view), *security_checks(view)]
     refusals = {node.name: node.error for node in view.nodes if isinstance(node.error, NotAllowed)}

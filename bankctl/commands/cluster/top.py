@@ -43,7 +43,10 @@ Pause = Callable[[], bool]  # waits until the next sample is due; False: the use
 
 
 def top(context: CommandContext, *, interval: float, count: int | None) -> Exit:
-    """Raises BankError: no node answers at the start (later, this is shown), or the nodes refuse the caller."""
+    """Show the cluster's state, and refresh it at each interval.
+
+    Raises BankError if no node answers at the start (later, this is shown), or the nodes refuse the caller.
+    """
     printer = context.printer
 
     def pause() -> bool:
@@ -85,7 +88,7 @@ def ask_again(context: CommandContext, history: History) -> Changes:
 
 
 def take_sample(context: CommandContext) -> Sample:
-    """Raises BankError: no node answers."""
+    """Fetch the status of every node, and time one read. Raises BankError if no node answers."""
     time_ns, clock_s = time.time_ns(), time.monotonic()
     view = ask_nodes(context)
     return Sample(time_ns, clock_s, view, None if view.leader_id is None else time_read_us(context))

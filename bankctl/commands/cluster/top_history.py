@@ -46,7 +46,10 @@ class ClusterChange:
 
 
 class History:
-    """`latest` is the newest sample. `error` says why no node has answered since; empty: one has."""
+    """The recent samples that `cluster top` draws.
+
+    `latest` is the newest sample. `error` says why no node has responded since, or is empty.
+    """
 
     def __init__(self, first: Sample) -> None:
         self.latest = first

@@ -124,7 +124,7 @@ def pages(
 
 
 def row_of_change(change: Change, asked: str | None) -> Row:
-    """`asked`: the account that was asked for, if only its changes were. Then the row has its balance."""
+    """Return the output row of a change. If only the account `asked` is watched, the row has its balance."""
     if change.transfer is not None:
         kind = "reversal" if change.transfer.reverses else change.transfer.kind.value
         return {**row_of(change.transfer), "change": kind, "position": change.position}

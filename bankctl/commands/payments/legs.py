@@ -72,7 +72,10 @@ def parse_legs(texts: Sequence[str]) -> list[TypedLeg]:
 
 
 def make_legs(context: CommandContext, command: str, typed: Sequence[TypedLeg], tx_id: str | None) -> list[MadeLeg]:
-    """`tx_id` is the id that the user gave the transaction. Raises CommandFailed or BankError."""
+    """Build the legs that the user has typed.
+
+    `tx_id` is the id that the user gave the transaction. Raises CommandFailed or BankError.
+    """
     currencies = Currencies(context)
     currencies.prepare({one.values.get("source") or one.values.get("account") or "" for one in typed} - {""})
     maker = LegMaker(context, currencies, command, tx_id)

@@ -168,7 +168,7 @@ def split_list(text: str) -> object:
 
 
 def optional(kind: Kind[str]) -> Kind[str]:
-    """The same, or "" for none."""
+    """Return a kind that also accepts the empty string, which means no value."""
     return attrs.evolve(kind, parse=lambda value: "" if value == "" else kind.parse(value), unset="")
 
 

@@ -224,7 +224,10 @@ def suggestion(word: str, known: Collection[str]) -> str:
 
 
 def require_stdout() -> None:
-    """Raises OutputUnusable: stdout was closed before the start, so the result would be lost."""
+    """Check that stdout is open.
+
+    Raises OutputUnusable if stdout was closed before the start, so the result would be lost.
+    """
     if sys.__stdout__ is None:  # sys.stdout is the null device then
         raise OutputUnusable("stdout is closed (redirect it to /dev/null if only the exit code counts)")
 

@@ -81,7 +81,7 @@ class Parser(argparse.ArgumentParser):
 
 @attrs.frozen
 class Command:
-    """`declare` adds arguments and flags to the parser; `run` does it and returns the exit code."""
+    """A subcommand. `declare` adds its arguments to the parser, and `run` executes it and returns the exit code."""
 
     name: str
     summary: str

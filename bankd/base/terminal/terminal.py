@@ -105,7 +105,7 @@ class MembershipProgress:
     """Print each stage of a membership change, with a bar while a node receives a snapshot and then the log."""
 
     def __init__(self, new_bar: Callable[..., Progress], note: Callable[[str], object]) -> None:
-        """`new_bar` takes `in_bytes`."""
+        """Start with an empty bar. `new_bar` creates each bar, and takes the keyword `in_bytes`."""
         self._new_bar = new_bar
         self._note = note
         self._bar = new_bar()

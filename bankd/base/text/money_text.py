@@ -40,7 +40,10 @@ def parse_money(text: str, exponent: int = DEFAULT_CURRENCY.exponent, *, decimal
 
 
 def _magnitude(text: str, exponent: int, decimal_mark: str, sign: str | None) -> int:
-    """`sign` is the "-" or "" that stood before the text, or None if the amount cannot be negative."""
+    """Parse an amount without its sign, and return its minor units.
+
+    `sign` is the "-" or "" that stood before the text, or None if the amount cannot be negative.
+    """
     match = _DECIMAL.fullmatch(text)
     whole, fraction = (match[1], match[2] or "") if match else _digits_of(text, exponent, sign)
     if len(fraction) == 3 and (twofold := _TWO_MEANINGS.fullmatch(text)):

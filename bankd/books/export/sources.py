@@ -109,7 +109,10 @@ class NodeSource:
 
 
 def _decode_rows(row: int, body: bytes) -> list[HistoryBlock]:
-    """Raises ProtocolError: the answer has no blocks that lead past this row."""
+    """Decode the history blocks in a response.
+
+    Raises ProtocolError if the answer has no blocks that lead past this row.
+    """
     found, blocks = decode_blocks_found(body, False, row), list[HistoryBlock]()
     first_row = found.first
     try:

@@ -28,7 +28,7 @@ DAMAGE = "damage"
 
 @attrs.frozen
 class LogFileRow:
-    """`offset`: of the header, or of the batch that holds the record."""
+    """One line of `inspect wal`. `offset` is that of the header, or of the batch that holds the record."""
 
     sequence: int | None
     offset: int
@@ -46,7 +46,7 @@ class LogFileRow:
 
 
 def segment_rows(data: bytes, path: Path, sequence: int | None) -> Iterator[LogFileRow]:
-    """`sequence` as the file's name has it, None if that says nothing.
+    """Yield a row for each part of a log segment. `sequence` is the number in the file's name, if it has one.
 
     Raises:
       DataDirForeign: a newer program wrote this segment.

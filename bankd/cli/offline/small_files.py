@@ -47,7 +47,10 @@ class FileCheck(Generic[T]):
 
 
 def check_meta(data_dir: Path) -> FileCheck[Identity]:
-    """Raises FileUnusable: META cannot be read for lack of permission; DataDirForeign: a newer program wrote it."""
+    """Check the file META.
+
+    Raises FileUnusable if permission to read it is missing, and DataDirForeign if a newer release wrote it.
+    """
 
     def decode(data: bytes, path: Path) -> tuple[Identity | None, list[str]]:
         found = inspect_meta(data)
@@ -60,7 +63,7 @@ def check_meta(data_dir: Path) -> FileCheck[Identity]:
 
 
 def check_marker(data_dir: Path) -> FileCheck[RefillMarker]:
-    """Raises as `check_meta`."""
+    """Check the file REFILL. Raises the same errors as `check_meta`."""
 
     def decode(data: bytes, path: Path) -> tuple[RefillMarker, list[str]]:
         found = decode_marker(data[:REFILL_BYTES_MAX], path)
@@ -117,7 +120,10 @@ def _check(
     decode: Callable[[bytes, Path], tuple[T | None, Iterable[str]]],
     offset: int | None = 0,
 ) -> FileCheck[T]:
-    """`decode` returns the content, and what was expected of a damaged file."""
+    """Read and check a small file, which may be missing.
+
+    `decode` returns the content, and what was expected of a damaged file.
+    """
     path = data_dir / file
     if not path.exists():
         return FileCheck(file)

@@ -39,7 +39,10 @@ from bankd.wire.entries import decode_configuration
 
 @attrs.frozen
 class SnapshotCheck:
-    """`file`: its name in messages. A snapshot without damage has a header and, unless it lacks history, content."""
+    """The result of checking one snapshot.
+
+    `file` is its name in messages. A snapshot without damage has a header and, unless it lacks history, content.
+    """
 
     path: Path
     file: str
@@ -135,7 +138,7 @@ def as_start_uses_it(found: SnapshotCheck) -> SnapshotCheck:
 
 
 def newest_sound(snapshots: Sequence[SnapshotCheck]) -> SnapshotCheck | None:
-    """`snapshots`: the newest last."""
+    """Return the newest undamaged snapshot. `snapshots` is sorted with the newest last."""
     return next((found for found in reversed(snapshots) if found.damage is None), None)
 
 

@@ -49,7 +49,7 @@ class Outcome(Enum):
 
 @attrs.frozen
 class Start:
-    """`snapshot`: the one that it starts from, if any."""
+    """What a node would do at its start, and from which snapshot it would begin, if any."""
 
     outcome: Outcome
     snapshot: SnapshotCheck | None

@@ -80,7 +80,7 @@ def verify(data_dir: Path) -> Report:
 
 
 def examine(data_dir: Path) -> tuple[Report, Replay]:
-    """The same, with the replayed ledger. Raises as `run` does."""
+    """Check a data directory, and return the report with the replayed ledger. Raises the same errors as `run`."""
     meta = check_meta(data_dir)
     identity, owner = meta.content, None if meta.content is None else Owner.of(meta.content)
     segments, snapshot_files = _files(data_dir / WAL, sequence_in), _files(data_dir / SNAPSHOTS, place_in_log)

@@ -77,9 +77,11 @@ class Mesh:
         random: RandomSource,
         now_ns: int,
     ) -> None:
-        """`local`: what this node says about itself. The mesh chooses the incarnation and ignores the one given.
+        """Create a mesh that knows only this node.
 
-        `seeds`: addresses where members are expected; this node's own may be among them.
+        `local` is what this node says about itself. The mesh chooses the incarnation and ignores the one given.
+
+        `seeds` has addresses where members are expected; this node's own may be among them.
         """
         record = Record(attrs.evolve(local, incarnation=0), now_ns, now_ns)
         self._state = state = State(
@@ -187,7 +189,7 @@ class Mesh:
         self._unconfirmed.ping_next()
 
     def _handle_body(self, message: GossipMessage, sender: Record | None, was_unknown: bool) -> None:
-        """`sender`: None if it has not joined."""
+        """Dispatch a message by its kind. `sender` is None if that node has not joined."""
         state, claim = self._state, message.claims[0]
         match message.body:
             case Ping(sequence=sequence, target=target):

@@ -54,7 +54,7 @@ class Discovery:
             self._request_table()
 
     def handle_ack(self, sender: Claim, sequence: int, was_unknown: bool) -> None:
-        """`was_unknown`: the sender was dead here, or no member had mentioned it."""
+        """Note a seed's ack, and send it our table if it `was_unknown`: dead here, or not mentioned by any member."""
         if sequence == self._pinged_seed[0]:
             self._seeds[self._pinged_seed[1]] = sender.node_id
         if was_unknown:

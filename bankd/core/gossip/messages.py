@@ -125,7 +125,7 @@ Body = Ping | PingRequest | Ack | Nack | PushPull
 
 @attrs.frozen
 class GossipMessage:
-    """`claims`: first the sender's claim about itself, then broadcasts."""
+    """A message between members. `claims` has the sender's claim about itself, and then the broadcasts."""
 
     cluster_id: ClusterId
     sender: NodeId

@@ -21,7 +21,7 @@ class RandomSource(Protocol):
 
 @attrs.frozen(kw_only=True)
 class MeshOptions:
-    """Raises ValueError if the values contradict each other.
+    """The timing and the limits of the gossip protocol. Raises ValueError if the values contradict each other.
 
     Texts of simulator plans contain the names of these fields.
     """

@@ -81,7 +81,10 @@ class MemberForgotten:
 
 @attrs.frozen
 class GossipMessageIgnored:
-    """`sender` sent what no correct member sends, or what was meant for another cluster. It changed nothing."""
+    """An event for an invalid gossip message.
+
+    `sender` sent what no correct member sends, or what was meant for another cluster. It changed nothing.
+    """
 
     sender: NodeId
     reason: str  # snake_case: "wrong_cluster", "sender_unnamed", "incarnation_made_up", "mesh_full"

@@ -105,7 +105,7 @@ def _verify_currencies(currencies: Sequence[Currency]) -> None:
 
 
 def verify_accounts(rows: AccountRows, head: StateHead, last: Moment) -> None:
-    """`last`: when the previous account was opened."""
+    """Validate a block of accounts. `last` says when the previous account was opened."""
     columns = (rows.balances, rows.initial_balances, rows.created_indexes, rows.created_times)
     _require_equal_lengths(rows.ids, *columns)
     _require_ids(rows.ids)
@@ -159,7 +159,7 @@ def _verify_settings(settings: SettingsRows, rows: AccountRows, head: StateHead)
 
 
 def verify_requests(rows: RequestRows, head: StateHead, last_index: int, accounts: Accounts) -> None:
-    """`last_index`: of the previous request. `accounts`: those of the whole state."""
+    """Validate a block of requests against all `accounts`. `last_index` is that of the previous request."""
     _require_equal_lengths(rows.ids, rows.accounts, rows.initial_balances, rows.indexes, rows.answers)
     _require_ids(rows.ids)
     _require_ids(rows.accounts)
@@ -176,7 +176,9 @@ def verify_requests(rows: RequestRows, head: StateHead, last_index: int, account
 
 
 def verify_entries(rows: EntryRows, head: StateHead, last_first_row: int, last: Moment, filed_rows: int) -> None:
-    """`last_first_row` and `last` are those of the previous entry. `last_first_row` is -1 for the first one.
+    """Validate a block of log entries.
+
+    `last_first_row` and `last` are those of the previous entry. `last_first_row` is -1 for the first one.
 
     The first entry is that of the last of the `filed_rows` in history files, if there are any.
     """
@@ -188,7 +190,7 @@ def verify_entries(rows: EntryRows, head: StateHead, last_first_row: int, last: 
 
 
 def verify_transfers(rows: TransferRows, accounts: Accounts) -> None:
-    """`accounts`: those of the whole state."""
+    """Validate a block of transfers against all `accounts` of the state."""
     _require_equal_lengths(rows.ids, rows.sources, rows.targets, rows.amounts, rows.statuses)
     kinds = rows.optional.get("kind", {})
     expiries = {row for row, kind in kinds.items() if kind == LegKind.EXPIRE}
@@ -246,7 +248,7 @@ def _verify_captures_beyond(rows: TransferRows, kinds: Mapping[int, str]) -> Non
 
 
 def verify_holds(rows: HoldRows, head: StateHead, last_id: str, accounts: Accounts) -> None:
-    """`last_id`: of the previous hold. `accounts`: those of the whole state."""
+    """Validate a block of holds against all `accounts`. `last_id` is that of the previous hold."""
     ids, callers, expiries, numbers, sources, targets, _, _, _, times, parts, *_ = zip(*rows.holds, strict=True)
     _require_ids(ids)
     require(all(map(lt, (last_id, *ids), ids)), "holds out of order")
@@ -319,7 +321,10 @@ def _verify_unknown_accounts(rows: TransferRows, account_ids: Sequence[AccountId
 def _verify_names(
     names: Sequence[AccountId], numbers: Sequence[int], count: int, account_ids: Sequence[AccountId]
 ) -> None:
-    """`count` is how many accounts a row of this kind names."""
+    """Validate the account ids of a row against its account numbers.
+
+    `count` is how many accounts a row of this kind names.
+    """
     _require_ids(names[:count])
     _require_customers(names)
     require(

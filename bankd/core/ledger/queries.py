@@ -411,10 +411,12 @@ class AccountsPage:
 
 @attrs.frozen
 class TransfersPage:
-    """`balances` are those of the account after each transfer, or empty if none was asked for.
+    """One page of the history.
+
+    `balances` are those of the account after each transfer, or empty if none was asked for.
 
     `balance` is the one where the first page begins: before its first transfer if the oldest come first, otherwise
-    after it. None: there was no such account yet.
+    after it. It is None if there was no such account yet.
     """
 
     records: tuple[TransferRecord, ...]

@@ -63,7 +63,10 @@ class Configurations:
     __slots__ = ("_entries", "codec", "newest")
 
     def __init__(self, codec: ConfigurationCodec, index: LogIndex, body: bytes, entries: Iterable[Entry]) -> None:
-        """`body`: the configuration as of `index`, empty if none is known. `entries`: the log after `index`."""
+        """Collect the configurations of a log.
+
+        `body` is the configuration as of `index`, empty if none is known. `entries` is the log after `index`.
+        """
         self.codec = codec
         self.reset(index, body)
         for entry in entries:

@@ -125,7 +125,10 @@ class LeadershipTransferAborted:
 
 @frozen
 class MessageIgnored:
-    """`sender` sent what a correct peer never sends: its program or its disk is broken. Nothing changed here."""
+    """An event for an invalid Raft message.
+
+    `sender` sent what a correct peer never sends: its program or its disk is broken. Nothing changed here.
+    """
 
     sender: NodeId
     reason: str  # snake_case: "second_leader_in_term", "committed_entry_contradicted", "append_malformed" ...
@@ -169,7 +172,9 @@ class ConfigurationChanged:
 
 @frozen
 class Removed:
-    """`sender` knows that the configuration committed at `index` excludes this node. The driver stops the node.
+    """An event that says that this node was removed.
+
+    `sender` knows that the configuration committed at `index` excludes this node. The driver stops the node.
 
     This event repeats after every election timeout in which no leader is heard.
     """

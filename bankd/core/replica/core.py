@@ -113,9 +113,9 @@ class Replica:
         version_of_all: int = CLUSTER_VERSION_FIRST,
         past: Past = Past.UNKNOWN,
     ) -> None:
-        """`applied` belongs to `ledger`.
+        """Join Raft and a ledger. `applied` says how far that ledger has come.
 
-        `snapshot` is the newest durable one, as passed to `raft`. `version_of_all` and `past`: see `Upgrade`.
+        `snapshot` is the newest durable one, as passed to `raft`. `Upgrade` explains `version_of_all` and `past`.
         """
         self.raft = raft
         self.ledger = ledger

@@ -63,7 +63,10 @@ def overloaded() -> Refusal:
 
 
 def disk_full(nodes: Iterable[NodeId]) -> Refusal:
-    """`nodes`: the leader, or the members without which it could commit nothing."""
+    """Refuse a write for lack of disk space.
+
+    `nodes` has the leader, or the members without which it could commit nothing.
+    """
     return Refusal(
         Code.RESOURCE_EXHAUSTED,
         "DISK_FULL",
@@ -75,7 +78,7 @@ def disk_full(nodes: Iterable[NodeId]) -> Refusal:
 
 
 def out_of_memory(nodes: Iterable[NodeId]) -> Refusal:
-    """`nodes`: the same."""
+    """Refuse a write for lack of memory on `nodes`."""
     return Refusal(
         Code.RESOURCE_EXHAUSTED,
         "OUT_OF_MEMORY",
@@ -224,7 +227,7 @@ def _can_be_repeated(code: Code, reason: str, message: str, leader_id: NodeId | 
 
 
 def _change_refused(reason: str, message: str, nodes: Iterable[NodeId], *, passes: bool = False) -> Refusal:
-    """`passes`: a retry may succeed, because gossip can bring news soon."""
+    """Refuse a membership change. With `passes`, a retry may succeed, because gossip can bring news soon."""
     wait_ms = CHANGE_BACKOFF_MS if passes else 0
     metadata = {"nodes": ",".join(sorted(nodes))}
     return Refusal(Code.FAILED_PRECONDITION, reason, message, passes, metadata, retry_after_ms=wait_ms)

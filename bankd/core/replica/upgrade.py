@@ -40,7 +40,10 @@ class Upgrade(WaitingCalls[UpgradeCall]):
     """The calls that wait for a raise, and what the connected peers read."""
 
     def __init__(self, raft: Raft, version_max: int, version_of_all: int, past: Past) -> None:
-        """`version_of_all`: one that every node reads which can connect to this one. `past`: that of this node."""
+        """Start without any connected peer.
+
+        Every node that can connect to this one reads `version_of_all`. `past` says which releases this node has run.
+        """
         super().__init__()
         self._raft = raft
         self._version_max = version_max

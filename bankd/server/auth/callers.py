@@ -61,7 +61,7 @@ def name_for_log(name: str, *, has_token: bool) -> str:
 
 @attrs.frozen
 class Caller:
-    """`token` is a hash; empty for a caller that has only a certificate."""
+    """A person or program that may call the bank. `token` is a hash, or empty if the caller has only a certificate."""
 
     name: str
     rights: Rights

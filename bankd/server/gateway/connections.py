@@ -76,7 +76,10 @@ class CallerConnections:
     """The connections to the nodes, for use in an `async with` block. One event loop owns this object."""
 
     def __init__(self, options: ClientOptions, together: Together = lambda work: work()) -> None:
-        """`options` have no token and no certificate. `together` runs a function that answers several calls."""
+        """Create the client for calls without a token.
+
+        `options` have no token and no certificate. `together` runs a function that answers several calls.
+        """
         self._together = together
         self.without_token = AioDriver(options, together=together)
         self.sends_tokens = options.credentials is not None or all(map(is_loopback, options.endpoints))

@@ -122,7 +122,7 @@ class BankGateway:
     """Makes the calls of BankService and LedgerService. All their state is in the client."""
 
     def __init__(self, client: AioDriver, note_error: Callable[[BankError], None] = lambda error: None) -> None:
-        """`note_error` sees each error before it is reworded for the caller."""
+        """Serve calls through `client`. `note_error` sees each error before it is reworded for the caller."""
         self._client = client
         self._note_error = note_error
         self._id_prefix = ""  # the caller's id prefix, as the last denial has named it

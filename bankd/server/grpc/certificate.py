@@ -45,7 +45,10 @@ class ServerCertificate:
     def __init__(
         self, certificate: str, key: str, ca: str = "", *, protocols: tuple[str, ...] = (), warns: bool = True
     ) -> None:
-        """`warns` is false if another object logs when the same files expire. Raises CertificateUnusable."""
+        """Load the certificate and its key.
+
+        `warns` is false if another object logs when the same files expire. Raises CertificateUnusable.
+        """
         self._certificate, self._key, self._ca, self._protocols = certificate, key, ca, protocols
         self._failure = ""  # why the last reload failed, if it did
         self._contents = (b"", b"", b"")

@@ -25,7 +25,7 @@ def encode_present_trace() -> bytes:
 
 
 def traced(methods: Mapping[str, Method]) -> Mapping[str, Method]:
-    """The same methods, with a span for each call."""
+    """Wrap the methods so that each call gets a span."""
     tracer, propagator = make_tracer(), _propagator()
 
     def in_span(name: str, handle: Callable[[Call, bytes], None]) -> Callable[[Call, bytes], None]:

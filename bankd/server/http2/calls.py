@@ -80,7 +80,7 @@ class Status:
 
 @attrs.frozen
 class Method:
-    """`handle` gets each request. Usually there is one, and the client has sent nothing after it."""
+    """A gRPC method. `handle` gets each request. Usually there is one, and the client has sent nothing after it."""
 
     handle: Callable[["Call", bytes], None]
     takes_many: bool = False  # each as it comes; the call ends with the last one
@@ -120,7 +120,7 @@ class Service:
 
 
 class Call(Stream):
-    """`fields` is its metadata, until its last request is handled.
+    """One gRPC call. `fields` is its metadata, until its last request is handled.
 
     `timeout_s` is how long the client waits for the answer. `on_end` is called when the call has ended.
 
@@ -152,7 +152,7 @@ class Call(Stream):
     def __init__(
         self, service: Service, host: Host, is_readable: bool, connection: Http2Connection, number: int
     ) -> None:
-        """`is_readable`: on its way from that machine, anyone could read it."""
+        """Begin a call on a new stream. `is_readable` says that others could read it on its way here."""
         Stream.__init__(self, number, connection.age_s)
         self.connection = connection
         self.host = host

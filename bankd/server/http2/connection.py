@@ -89,7 +89,10 @@ class Http2Connection:
         on_output: Callable[[], None],
         find_standing: FindStanding = allow_all,
     ) -> None:
-        """`on_output` is called when output becomes available, and when the connection is finished."""
+        """Begin a connection without streams.
+
+        `on_output` is called when output becomes available, and when the connection is finished.
+        """
         self.output: list[bytes] = []
         self.streams: dict[int, Stream] = {}
         self.finished = False  # send what is in `output`, and close the connection
@@ -366,7 +369,7 @@ class Http2Connection:
         # Other frames are ignored: unknown ones, and GOAWAY, after which the client closes the connection.
 
     def _take_fields(self, flags: int, number: int, fields: Fields | None) -> None:
-        """`fields` is None if the request is malformed."""
+        """Handle the headers of a stream. `fields` is None if the request is malformed."""
         if number <= self._last_stream or not number & 1 or not self._takes_streams:
             self._take_later_fields(flags, number, fields)
             return

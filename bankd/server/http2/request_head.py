@@ -54,7 +54,7 @@ class RequestHead:
 
 @lru_cache(maxsize=HEADS_KEPT)
 def read_head(listed: Fields) -> RequestHead:
-    """Raises HeadTooLarge and Malformed."""
+    """Parse and validate the headers of a request. Raises HeadTooLarge and Malformed."""
     size = FIELD_EXTRA_BYTES * len(listed) + sum(map(len, chain.from_iterable(listed)))
     if size > FIELDS_BYTES_MAX:
         raise HeadTooLarge

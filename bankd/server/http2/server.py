@@ -51,7 +51,9 @@ AGE_VARIES: Final = 0.1  # so that clients that connected together do not connec
 
 @attrs.define(eq=False)
 class _Listener:
-    """`connections` are those that were accepted here and are still open, `by_host` how many each host has.
+    """A listening socket.
+
+    `connections` are those that were accepted here and are still open, `by_host` how many each host has.
 
     `refused` found no room since the last check.
     """
@@ -81,7 +83,9 @@ class _Listener:
 
 
 class GrpcServer:
-    """`connections_max` is for each address, and `tls_connections_max` may lower it for those with TLS.
+    """Accepts HTTP/2 connections, and serves a gRPC service on them.
+
+    `connections_max` is for each address, and `tls_connections_max` may lower it for those with TLS.
 
     Connections live for about `age_s_max`, and end without a failed call. `turns` is for a process that has other work.
     """

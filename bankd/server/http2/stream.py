@@ -41,11 +41,11 @@ class Stream:
         return self.missing_bytes == 0 if is_last else self.missing_bytes >= 0
 
     def begin(self, fields: Fields) -> None:
-        """Raises Malformed."""
+        """Handle the headers of the request. Raises Malformed."""
         raise NotImplementedError
 
     def receive(self, data: bytes) -> None:
-        """`client_ended` says whether more can come."""
+        """Handle a part of the request's body. `client_ended` says whether more can come."""
         raise NotImplementedError
 
     def cancel(self) -> None:
@@ -56,7 +56,7 @@ class Stream:
         """The client has taken everything that was sent, and the stream goes on."""
 
     def release(self) -> None:
-        """It is closed, and needs no memory any more."""
+        """Free the memory of a stream that has closed."""
 
     def check(self, age_s: int) -> None:
         """End the stream if its time is over. Called once a second; `age_s` may be up to a second too high."""

@@ -100,7 +100,7 @@ class HttpConnection:
 
 
 def _read_request(event: h11.Request) -> Request:
-    """Raises ValueError: the target is no path, or has too many fields."""
+    """Convert a request of h11 to ours. Raises ValueError if the target is no path, or has too many fields."""
     target = urlsplit(event.target.decode("ascii"))
     headers = dict(event.headers)
     authorization = headers.get(b"authorization", b"").decode("latin-1")

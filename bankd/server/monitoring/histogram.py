@@ -9,7 +9,7 @@ BOUNDS_S: Final = (
 
 
 class Histogram:
-    """`counts[i]` durations are at most BOUNDS_S[i] and longer than the bound before.
+    """Counts durations in buckets. `counts[i]` durations are at most BOUNDS_S[i] and longer than the bound before.
 
     The last count is of all that are longer.
     """

@@ -43,7 +43,7 @@ def metrics_page(collect: Callable[[], Iterable[Metric]]) -> Page:
 
 
 def histogram_family(name: str, help_text: str, histogram: Histogram) -> Metric:
-    """`name` ends in `_seconds`."""
+    """Convert a histogram to a metric for Prometheus. `name` ends in `_seconds`."""
     totals = accumulate(histogram.counts)
     buckets = [(str(bound), float(total)) for bound, total in zip([*BOUNDS_S, "+Inf"], totals, strict=True)]
     return HistogramMetricFamily(name, help_text, buckets=buckets, sum_value=histogram.sum_s)

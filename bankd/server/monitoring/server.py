@@ -56,7 +56,7 @@ FindRights = Callable[[str, CertificateName | None], Awaitable[Rights | None]]
 
 
 class HttpServer:
-    """`tls_context` returns the present one for new connections. If it returns None, they are plain text."""
+    """Serves the monitoring pages. `tls_context` returns the context for new connections, or None for plain text."""
 
     def __init__(
         self,

@@ -39,7 +39,10 @@ class SpareAppends:
         send: Callable[[Sequence[PeerMessage]], None],
         release_at: Callable[[int], None],
     ) -> None:
-        """`release_at` tells the driver when to call `release`. A new time replaces the old; NEVER_NS cancels it."""
+        """Start without any held append.
+
+        `release_at` tells the driver when to call `release`. A new time replaces the old; NEVER_NS cancels it.
+        """
         self._is_spare = is_spare
         self._send = send
         self._release_at = release_at

@@ -21,7 +21,10 @@ class Ticks:
     """
 
     def __init__(self, wake_at: Callable[[int], None]) -> None:
-        """`wake_at` asks the driver for a turn at the given time. The clock does not tick before `start`."""
+        """Create a stopped clock.
+
+        `wake_at` asks the driver for a turn at the given time. The clock does not tick before `start`.
+        """
         self.count = 0  # The number of ticks since the start.
         self.next_ns = NEVER_NS  # The time of the next tick.
         self.wakes_ns = NEVER_NS  # The time of the tick for which the timer is set.

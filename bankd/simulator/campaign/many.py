@@ -31,7 +31,7 @@ HOUR_S: Final = 3600
 
 @attrs.frozen
 class CampaignOptions:
-    """`count` and `hours` None: no limit."""
+    """The settings of a campaign. If `count` or `hours` is None, that limit does not apply."""
 
     first: int
     count: int | None

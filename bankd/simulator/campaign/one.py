@@ -39,7 +39,10 @@ class RunOptions:
 
 
 def run_drawn(seed: Seed, options: RunOptions) -> int:
-    """Raises FileUnusable: a file cannot be written, and nothing was run."""
+    """Draw the plan of a seed, run it, and return the exit code.
+
+    Raises FileUnusable if a file cannot be written, and nothing was run.
+    """
     if seed.mesh:
         return run(GOSSIP, GOSSIP.draw(seed), seed.command, seed.command, options)
     return run(CLUSTERS, CLUSTERS.draw(seed), seed.command, seed.command, options)
@@ -204,13 +207,15 @@ def transcript(plan: str, broken: Broken | None, origin: str, search: Search[P] 
 
 
 def save_plan(file: Path, text: str, command: str) -> None:
-    """Raises FileUnusable."""
+    """Save a plan, and print the command that runs it. Raises FileUnusable."""
     _save(file, text)
     tell(f"{file} written (to run it: {shell_command(command, file)})\n")
 
 
 def save_history(file: Path, history: Iterable[Record], drift_ppm_max: int) -> None:
-    """`drift_ppm_max`: of the clocks in the run. Without it correct answers look too old.
+    """Save a history, and print the command that checks it.
+
+    `drift_ppm_max` is the clock drift of the run. Without it, correct responses look too old.
 
     Raises FileUnusable.
     """

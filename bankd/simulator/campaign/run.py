@@ -111,7 +111,7 @@ class Simulator(Generic[P]):
     carry_out: Callable[[P, Any], Outcome]  # under all judges; with a trace or None
 
     def run(self, plan: P, *, trace: bool = False) -> Run:
-        """`trace`: also return all notes."""
+        """Run a plan. With `trace`, also return all notes."""
         notes = self.make_trace(plan.nodes, ALL_NOTES if trace else NOTES_KEPT)
         outcome = self.carry_out(plan, notes)
         return Run(_result(plan, outcome, notes), notes.lines() if trace else (), outcome.history)

@@ -46,7 +46,7 @@ class State:
 
 
 class WorkExhausted(Exception):
-    """`AllOrders` cannot say whether there is an order: its work is used up, or a time that matters is not known."""
+    """The search cannot say whether there is an order: its budget is used up, or a time that matters is not known."""
 
 
 @attrs.define(eq=False)

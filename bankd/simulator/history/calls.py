@@ -57,7 +57,10 @@ _OPENING_FIELDS: Final = ("", "account", "initial_balance")
 
 @attrs.frozen(eq=False)
 class HistoryCall:
-    """`number` is the record's place in the history. `result` is None, and `return_ns` too, for an unknown outcome."""
+    """One call of a history.
+
+    `number` is the record's index in the history. `result` and `return_ns` are None for an unknown outcome.
+    """
 
     number: int
     operation: Operation

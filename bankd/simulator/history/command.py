@@ -34,7 +34,7 @@ class Judgement:
 
 
 def judge(records: Sequence[Record], checker: str, *, drift_ppm_max: int) -> Judgement:
-    """`checker`: "witness", "search" or "both"; `drift_ppm_max`: for the witness."""
+    """Check a history with "witness", "search" or "both". Only the witness uses `drift_ppm_max`."""
     report = None if checker == "search" else examine(records, drift_ppm_max=drift_ppm_max)
     return Judgement(report, None if checker == "witness" else search(records))
 

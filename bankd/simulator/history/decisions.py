@@ -113,7 +113,7 @@ class Finding:
 
 @attrs.frozen
 class Report:
-    """`operations` were looked at, a batch counting as many as it has rows.
+    """The result of the witness. `operations` counts what it examined, with each row of a batch as one.
 
     `unjudged` of them could not be judged: their answer names no index, or too many writes of unknown outcome touch
     their accounts.

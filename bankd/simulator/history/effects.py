@@ -125,7 +125,7 @@ class IdAnswers:
 
 
 def effects_of(part: Part) -> list[Effect]:
-    """Raises Contradiction."""
+    """Derive what each call of a part must have done. Raises Contradiction."""
     _judge_accounts(part)
     ids: dict[Key, IdAnswers] = {}
     for call in part.calls:

@@ -101,7 +101,10 @@ class Contradiction:
 
 @attrs.define(eq=False)
 class Evidence:
-    """`drift_ppm_max`: by how much a node's clock may run apart from the history's, which matters to bounded reads."""
+    """What the responses of a history claim, sorted by log index.
+
+    `drift_ppm_max` says how far a node's clock may drift from the history's, which matters to bounded reads.
+    """
 
     drift_ppm_max: int
     findings: list[Finding] = attrs.field(factory=list)
@@ -124,7 +127,7 @@ class Evidence:
     _contradictions: list[Contradiction] = attrs.field(factory=list)
 
     def gather(self, records: Sequence[Record], left_out: Container[int] = ()) -> None:
-        """`left_out`: the numbers of records that share no account and no id with the others."""
+        """Collect the claims of the records. `left_out` numbers those that share no account and no id with the rest."""
         self._records = records
         for number, record in enumerate(records):
             if number in left_out:

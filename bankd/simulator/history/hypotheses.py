@@ -34,8 +34,9 @@ HYPOTHESES_MAX: Final = 32
 
 @attrs.frozen
 class Hypothesis:
-    """`added` are numbers of unknown writes; the rest follows: how they changed balances,
-    and which accounts they opened.
+    """An assumption about which writes of unknown outcome took effect.
+
+    `added` has their numbers. `deltas` says how they changed balances, and `opened` which accounts they opened.
     """
 
     added: frozenset[int] = frozenset()
@@ -45,8 +46,9 @@ class Hypothesis:
 
 @attrs.define(eq=False)
 class Hypotheses:
-    """`balances` is shared with the replay; hypotheses are kept relative to it, and what all of them added goes
-    into it.
+    """All hypotheses that still explain the history.
+
+    `balances` is shared with the replay; hypotheses are kept relative to it, and what all of them added goes into it.
 
     Invariant: `special` holds every account that was given up or is not the same in all hypotheses; with one hypothesis
     and nothing given up it is empty, and `balances` alone says what is true.

@@ -199,7 +199,7 @@ def _written(item: object) -> object:
 
 
 def record_of(line: str | bytes) -> Record:
-    """Raises FieldWrong if the line is not a record."""
+    """Parse one line of a history. Raises FieldWrong if the line is not a record."""
     fields = _typed(dict, _value_of(line), "the line")
     operation = _take(fields, "operation", dict, "")
     fields["operation"] = asked = _operation(operation)

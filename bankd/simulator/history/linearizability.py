@@ -51,7 +51,10 @@ class Verdict(Enum):
 
 @attrs.frozen
 class Searched:
-    """`window`: where no order goes on, in lines for people. `passed_over`: records that were not looked at."""
+    """The result of the search for a linearization.
+
+    `window` shows people where no order can continue. `passed_over` counts the records that were not examined.
+    """
 
     verdict: Verdict
     window: tuple[str, ...] = ()

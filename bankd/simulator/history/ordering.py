@@ -30,7 +30,10 @@ Order = tuple["Order", Effect, int] | None  # linked: what came before, the effe
 
 @attrs.define(eq=False)
 class Plan:
-    """`picks`: by read, which of its ways if not the first. `placed`: effects in order, as bits."""
+    """A partial order of the effects.
+
+    `picks` says for each read which of its ways it takes, if not the first. `placed` has a bit for each ordered effect.
+    """
 
     picks: dict[int, int] = attrs.field(factory=dict)
     placed: int = 0
@@ -61,7 +64,11 @@ class Plan:
 
 @attrs.define(eq=False)
 class Ordering:
-    """`ways`: by read, the sets of writes that it can pick, with costs; `readers`: by write, what overlaps it."""
+    """The search for an order that explains all reads.
+
+    `ways` has for each read the sets of writes that it can pick, with their costs. `readers` has for each write the
+    reads that overlap it.
+    """
 
     effects: Sequence[Effect]
     steps_left: int

@@ -34,7 +34,9 @@ Sum = tuple[int, int]  # what a set of writes moved, and the set: bits by number
 
 @attrs.define(eq=False)
 class Reading:
-    """`free`: writes in progress that may have come before, by return; `before`: those that certainly did, as bits.
+    """A read of one account, with the writes that were in progress.
+
+    `free` has those that may have come before it, sorted by return. `before` has a bit for each that certainly did.
 
     `moved` is the balance without all that certainly came before: what some of `free`, and writes of unknown outcome,
     moved.
@@ -182,7 +184,7 @@ def overlaps(account: AccountId, effects: Iterable[Effect]) -> Iterator[tuple[Ef
 
 
 def reading_of(effect: Effect, account: AccountId, in_progress: Iterable[Effect], moved: int) -> Reading:
-    """`moved`: by writes that had returned."""
+    """Sort the writes in progress by whether they came before a read. `moved` is the sum of those that had returned."""
     assert effect.seen is not None
     in_progress = sorted(in_progress, key=_returned)
     before, free = 0, list[Effect]()

@@ -118,7 +118,10 @@ def legs_by_id(transaction: Transact) -> Iterator[tuple[str, Leg]]:
 
 @attrs.frozen
 class Opened:
-    """`decided` is the index at which this answer was first given, None if the answer does not say."""
+    """The response to opening an account.
+
+    `decided` is the index at which this answer was first given, None if the answer does not say.
+    """
 
     success: bool
     decided: LogIndex | None = None

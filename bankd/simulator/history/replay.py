@@ -20,7 +20,10 @@ SHOWN_MAX: Final = 6  # decisions of one index in a finding
 
 @attrs.define(eq=False)
 class Replay:
-    """`balances` begin with `@opening` alone and are those that `hypotheses` knows."""
+    """Replays the decisions of a history in log order.
+
+    `balances` begin with `@opening` alone and are those that `hypotheses` knows.
+    """
 
     balances: dict[AccountId, int]
     hypotheses: Hypotheses

@@ -78,7 +78,7 @@ class AccountReads:
         return min(costs.get(level, other), best + (PARTLY if changed else CHANGE))
 
     def cost_as_it_is(self, place: int, level: int) -> float:
-        """The same, if the next read found this level."""
+        """Return the cost of the remaining reads, if the next one sees this level."""
         costs, other, _ = self._remaining[bisect_left(self.places, place)]
         return costs.get(level, other)
 
@@ -125,7 +125,10 @@ def _subsets(writes: Iterable[Effect], account: AccountId) -> list[tuple[int, tu
 
 @attrs.frozen(eq=False)
 class Guess:
-    """`read`: the next one, by number; `used`: writes that took effect, as bits; `levels`: what they moved."""
+    """A guess at which writes of unknown outcome took effect before the read with the number `read`.
+
+    `used` has a bit for each of these writes, and `levels` says what they moved.
+    """
 
     read: int = 0
     used: int = 0
@@ -137,7 +140,10 @@ class Guess:
 
 @attrs.define(eq=False)
 class Unknown:
-    """`writes` of unknown outcome, by call; `known` are all other effects in order."""
+    """The search for the writes of unknown outcome that took effect.
+
+    `writes` has them in the order of their calls, and `known` has all other effects in order.
+    """
 
     known: Sequence[Effect]
     writes: Sequence[Effect]
@@ -262,7 +268,10 @@ class Unknown:
         return sum(1 << place for number, place in self._places[account].items() if used >> number & 1)
 
     def _price(self, some: Sequence[Effect], account: AccountId, used: int) -> float:
-        """`used`: the places of the writes of this account that took effect before."""
+        """Return the cost of assuming these writes.
+
+        `used` has a bit for each write of the account that took effect before.
+        """
         places = self._places[account]
         after = used | sum(1 << places[write.number] for write in some)
         return self._write_cost * len(some) + self._run_cost * (_runs(after) - _runs(used))

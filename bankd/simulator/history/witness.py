@@ -39,9 +39,9 @@ def check(records: Sequence[Record], *, drift_ppm_max: int = DRIFT_PPM_MAX) -> l
 
 
 def examine(records: Sequence[Record], *, drift_ppm_max: int = DRIFT_PPM_MAX) -> Report:
-    """The same, and how much could be judged. The records may come in any order.
+    """Check a history, and report how much of it could be judged. The records may come in any order.
 
-    `drift_ppm_max`: how far a node's clock may run apart from the history's, which excuses bounded reads.
+    `drift_ppm_max` says how far a node's clock may run apart from the history's, which excuses bounded reads.
     """
     evidence = Evidence(drift_ppm_max)
     has_legs = not all(map(is_plain, records))

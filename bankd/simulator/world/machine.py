@@ -73,7 +73,10 @@ class Machine:
         *,
         is_upgraded: bool,
     ) -> None:
-        """`is_upgraded` says whether the new program runs anywhere in this run (`Plan.is_upgraded`)."""
+        """Create a machine with an empty disk.
+
+        `is_upgraded` says whether the new program runs anywhere in this run (`Plan.is_upgraded`).
+        """
         self.name: NodeId = config.node.id
         self.version_max = version_max  # The machine's program reads cluster versions up to this one.
         self.clock = Clock(traits)

@@ -79,7 +79,7 @@ class Catalog:
         return objects.decode_summary(name, (yield from self.get(name, objects.SUMMARY_BYTES_MAX)))
 
     def base_header(self, timeline: int, index: int) -> Work[SnapshotHeader]:
-        """Raises SnapshotTooNew, too."""
+        """Read the header of a base. Raises ArchiveDamaged or SnapshotTooNew."""
         name = objects.base_name(timeline, index)
         try:
             header, _ = decode_header((yield from self.get(name, HEADER_BYTES_MAX)), Path(name), None)

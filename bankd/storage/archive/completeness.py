@@ -63,7 +63,10 @@ def _require_log(catalog: Catalog, timeline: int, bases: Sequence[int], trusts_o
 def _require_no_hole(
     catalog: Catalog, timeline: int, older: LogSummary, between: Sequence[int], newer: LogSummary, trusts_old_log: bool
 ) -> Work[None]:
-    """`between` has the first indexes of the objects that are listed between the two."""
+    """Check that no log object is missing between two others.
+
+    `between` has the first indexes of the objects that are listed between the two.
+    """
     if not between:
         # A listing may miss an object that is stored meanwhile, and yet show a later one.
         while older.end.index < newer.before.index:

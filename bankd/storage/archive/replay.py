@@ -69,7 +69,10 @@ class Workplace:
         return run_blocking(self.catalog.get(name))
 
     def fetch_history(self, files: Sequence[HistoryFile]) -> None:
-        """Raises ArchiveDamaged: one of the files is missing or damaged."""
+        """Download the history files that are not here yet.
+
+        Raises ArchiveDamaged if one of the files is missing or damaged.
+        """
         for file in self._damaged.keys() & files:
             raise self._damaged[file]
         wanted = [file for file in files if file not in self._fetched]

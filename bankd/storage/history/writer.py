@@ -17,7 +17,10 @@ class HistoryWriter:
     """Writes one history file. `flush` and `seal` may raise DiskFull or DiskFailed; after that, call only `abandon`."""
 
     def __init__(self, store: HistoryStore, kind: RowKind, first_row: int, rows: int, format_: int = 1) -> None:
-        """`format_` must be the lowest one that the content fits (`AccountTable.format`)."""
+        """Start a draft of a history file.
+
+        `format_` must be the lowest one that the content fits (`AccountTable.format`).
+        """
         self._kind = kind
         self._store = store
         self._draft = store.create("writing")

@@ -120,7 +120,7 @@ def _total_bytes(reader: SnapshotReader) -> int:
 
 
 def open_read_only(path: Path) -> OsFile:
-    """Raises FileUnusable: there is no such file, or it is not for us to read."""
+    """Open a regular file for reading. Raises FileUnusable if there is no such file, or it is not for us to read."""
     try:
         if not stat.S_ISREG(os.stat(path).st_mode):  # asked before: to open a pipe would wait for its other end
             refuse_backup_folder(path)

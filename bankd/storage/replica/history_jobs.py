@@ -37,7 +37,10 @@ REFERENCE_SLICES: Final = 512  # the slices that indexing one file's references 
 
 @attrs.define(eq=False)
 class HistoryJobs:
-    """`_files`: those that the replica's state has. `post` and `log_event` are those of the `SnapshotManager`."""
+    """The background jobs on a replica's history files.
+
+    `_files` has the files of the replica's state. `post` and `log_event` are those of the `SnapshotManager`.
+    """
 
     store: HistoryStore
     _indexer: Indexer

@@ -186,7 +186,7 @@ class Indexer:
         return merged
 
     def _begin_merge(self, segments: Sequence[Segment], draft_name: str) -> Work[SegmentDraft]:
-        """Raises as a draft does.
+        """Start a merge. Raises DiskFull if writes need the space.
 
         It does not begin if it would take the room that writes need: it would be tried again and again.
         """

@@ -55,7 +55,7 @@ class StateBuilder:
     """
 
     def __init__(self, name: str, filed: Filed | None = None) -> None:
-        """`filed`: the history files that the snapshot's header lists."""
+        """Start with an empty ledger. `filed` has the history files that the snapshot's header lists."""
         self._name = name
         self._ledger = LedgerBuilder(filed)
 

@@ -30,7 +30,7 @@ class SegmentDraft:
     def begin(
         cls, store: HistoryStore, contents: Contents, sources: Sequence[MergeInput], name: str
     ) -> Work["SegmentDraft"]:
-        """`name` is the temporary one."""
+        """Start writing a segment under the temporary `name`."""
         file = yield from blocking(lambda: store.create(name))
         parts = encode_segment(contents, sources, 0 if contents.of_references else filter_bits(contents.files))
         return cls(contents, store, file, parts, parts_of(contents.records))

@@ -54,7 +54,10 @@ class Found:
 
 @attrs.frozen
 class Decision:
-    """`state_is_void`: the snapshots are replaced together with the log. `refusal`: why the start refuses."""
+    """What a start does with the data directory.
+
+    With `state_is_void`, the snapshots are replaced together with the log. `refusal` says why the start is refused.
+    """
 
     action: Action
     state_is_void: bool = False
@@ -77,7 +80,10 @@ def decide_start(found: Found) -> Decision:
 
 
 def _replace_log(found: Found, *, state_is_void: bool, needs_leader: bool) -> Decision:
-    """`needs_leader`: refuse if no leader can refill the node, since the log may be all that there is."""
+    """Decide to replace the log.
+
+    With `needs_leader`, refuse if no leader can refill the node, since the log may be the only copy.
+    """
     refusal = why_not_refillable(found.node_id, found.voters) if needs_leader else None
     if refusal is not None:
         return Decision(Action.REFUSE, refusal=refusal)

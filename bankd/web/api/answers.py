@@ -238,7 +238,10 @@ class DryRun(TypedDict):
 
 
 class Hold(_InCurrency, total=False):
-    """`amount` is the sum of what is still `held`, and of what was `captured`, `released` or has `expired`."""
+    """Money that is reserved for another account.
+
+    `amount` is the sum of what is still `held`, and of what was `captured`, `released` or has `expired`.
+    """
 
     id: Required[str]
     source: Required[Source]
@@ -394,7 +397,7 @@ class Rollback(TypedDict):
 
 
 class ChangesPage(_List):
-    """`next` is null when there are no more changes for now. Later ones begin after `position`."""
+    """One page of changes. `next` is null when there are no more changes for now. Later ones begin after `position`."""
 
     changes: list[Change]
     position: str

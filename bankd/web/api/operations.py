@@ -30,7 +30,10 @@ Function = TypeVar("Function", bound=Callable[..., Awaitable[Any]])
 
 @attrs.frozen
 class Operation:
-    """`function` takes an instance of `given`, and returns a result whose `to_dict` has the shape `answer`."""
+    """One route of the API.
+
+    `function` takes an instance of `given`, and returns a result whose `to_dict` has the shape `answer`.
+    """
 
     method: str
     path: str

@@ -23,7 +23,10 @@ T = TypeVar("T")
 
 @attrs.frozen
 class Found(Generic[T]):
-    """`next` is where the list goes on, or "" at its end. `is_cut` says that the time was up before it was full."""
+    """One page of search results.
+
+    `next` is where the list goes on, or "" at its end. `is_cut` says that the time was up before it was full.
+    """
 
     rows: Sequence[T]
     next: str

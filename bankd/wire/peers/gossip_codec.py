@@ -87,7 +87,10 @@ def encode_claim(claim: Claim) -> pb.Claim:
 
 
 def decode_gossip_message(body: bytes) -> GossipMessage:
-    """Raises ProtocolError: the bytes are not a message, or one that no correct member sends."""
+    """Decode a gossip message.
+
+    Raises ProtocolError if the bytes are not a message, or one that no correct member sends.
+    """
     message = parse(pb.Letter, body)
     claims = _claims(message.claims)
     if not claims:

@@ -108,7 +108,10 @@ def _encode_append(message: AppendRequest) -> bytes:
 
 
 def decode_message(body: bytes, *, sender: NodeId, to: NodeId) -> PeerMessage:
-    """Raises ProtocolError: the bytes are not a message of a node, or one that no correct peer sends."""
+    """Decode a Raft message.
+
+    Raises ProtocolError if the bytes are not a message of a node, or one that no correct peer sends.
+    """
     message = parse(pb.Message, body)
     name, term = message.WhichOneof("kind"), Term(message.term)
     if name == "append_request":
@@ -178,7 +181,7 @@ class _Kind:
     def __init__(
         self, name: str, message_class: type[Any], *counters: str, check: Callable[[Any], None] | None = None
     ) -> None:
-        """`name`: of its field in pb.Message. `counters`: the fields that are at most COUNTER_MAX."""
+        """Describe the message in the field `name` of pb.Message. Its `counters` are at most COUNTER_MAX."""
         _to, _sender, _term, *fields = (field.name for field in attrs.fields(message_class))
         self.name = name
         self.message_class = message_class

@@ -114,7 +114,7 @@ class ExpiryWarnings:
     _last: tuple[Certificate, int] | None = None  # The certificate of the last check, and the days that it had left.
 
     def check(self, first: Certificate | None, name: object) -> None:
-        """`name` says whose chain it is."""
+        """Warn once a day if a certificate expires soon. `name` says whose chain it is."""
         if first is None:
             return
         days = int((first.expires_s - time.time()) // SECONDS_PER_DAY)

@@ -44,7 +44,7 @@ class CertificateFiles:
 
 
 class Credentials:
-    """`dialing` and `accepting` are the contexts for new connections.
+    """The TLS certificates and keys of a process. `dialing` and `accepting` are the contexts for new connections.
 
     `name` is the one in the certificate, if there is any.
     """
@@ -55,7 +55,7 @@ class Credentials:
     accepting: SSLContext
 
     def __init__(self, files: CertificateFiles, owner: CertificateName | None = None) -> None:
-        """`owner`: the node that the certificate must be for.
+        """Load the files. `owner` is the node that the certificate must be for.
 
         Raises:
           CertificateUnusable: the message names the file and the cause.
@@ -144,7 +144,7 @@ def _do_handshake(dialing: SSLContext, accepting: SSLContext, *, verifies_accept
 
 
 def load_key_pair(context: SSLContext, certificate: str, key: str) -> None:
-    """Raises CertificateUnusable."""
+    """Load a certificate and its key into a context. Raises CertificateUnusable."""
     try:
         context.load_cert_chain(certificate, key, password=_no_password)
     except (OSError, ValueError) as error:
@@ -153,7 +153,7 @@ def load_key_pair(context: SSLContext, certificate: str, key: str) -> None:
 
 
 def read_file(path: str) -> bytes:
-    """Raises CertificateUnusable."""
+    """Read a certificate or a key. Raises CertificateUnusable."""
     try:
         with Path(path).open("rb") as file:
             return file.read(FILE_BYTES_MAX)

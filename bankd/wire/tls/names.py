@@ -28,7 +28,7 @@ class Holder(Enum):
 
 @attrs.frozen
 class CertificateName:
-    """`name` is the id of the node, or the name of the client."""
+    """The identity in a certificate. `name` is the id of the node, or the name of the client."""
 
     cluster: str
     holder: Holder

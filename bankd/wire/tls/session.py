@@ -58,13 +58,16 @@ def require_node(cluster: str = "") -> CheckPeer:
 
 
 class TlsSession:
-    """`peer` is the name in the other side's certificate.
+    """One TLS connection, without I/O. `peer` is the name in the other side's certificate.
 
     It is None before the handshake has ended, and for a client without a certificate.
     """
 
     def __init__(self, context: SSLContext, *, dials: bool, check_peer: CheckPeer = lambda peer: None) -> None:
-        """`check_peer` gets the other side's name before anything is sent, and raises TlsFailed if it is wrong."""
+        """Prepare the handshake.
+
+        `check_peer` gets the other side's name before anything is sent, and raises TlsFailed if it is wrong.
+        """
         self.established = False
         self.ended = False  # the other side sent close_notify
         self.carried_bytes = 0  # in both directions, with what TLS adds

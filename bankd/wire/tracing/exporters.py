@@ -21,7 +21,10 @@ LAST_SPANS_S_MAX: Final = 2.0  # the SDK itself would wait for a silent collecto
 
 
 def export_spans(service: str, names: Sequence[str]) -> None:
-    """Raises ValueError: an exporter is not installed, or a variable has an invalid value."""
+    """Set up the export of spans.
+
+    Raises ValueError if an exporter is not installed, or a variable has an invalid value.
+    """
     exporters = [_exporter(name) for name in names]
     named = Resource.create({SERVICE_NAME: service}).merge(OTELResourceDetector().detect())  # the user's name wins
     provider = TracerProvider(resource=named, shutdown_on_exit=False)

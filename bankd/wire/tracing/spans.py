@@ -61,7 +61,7 @@ def attributes_of(method: int) -> dict[str, str]:
 
 
 def set_outcome(span: Span, code: Code, reason: str, *, is_server: bool) -> None:
-    """`reason` is for errors."""
+    """Record a call's status in its span, and for an error also its `reason`."""
     span.set_attribute("rpc.status_code", code.name)
     if code is not Code.OK:
         span.set_attribute("error.type", reason)

@@ -105,7 +105,7 @@ def reconcile(
 
 
 def fees_of_flags(headings: Sequence[str], reference: str | None, flags: FileFlags) -> Fees:
-    """Raises CommandFailed (usage)."""
+    """Validate --fee-column and --fee-reference. Raises CommandFailed (usage)."""
     fees = Fees(tuple(dict.fromkeys(map(to_key, headings))), tidy(reference or ""))
     if fees.columns and not is_usable(fees.reference):
         advice = "name it, as in --fee-reference fees-2026-11"
@@ -170,7 +170,10 @@ def listing_of(result: Reconciliation, currency: Currency, *, only_open: bool) -
 
 
 def row_of(item: ReconciledItem, status: Status) -> Row:
-    """`line`, `tx_id` and `day` are those of the first row on each side."""
+    """Return the output row of a reconciled reference.
+
+    `line`, `tx_id` and `day` are those of the first row on each side.
+    """
     row: Row = {"status": status, "reference": item.reference or None, "difference": item.difference}
     row = {**row, "file_rows": len(item.rows), "ledger_rows": len(item.bookings)}
     if item.rows:

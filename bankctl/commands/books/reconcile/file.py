@@ -152,7 +152,10 @@ class FileReader:
         return entries, skipped
 
     def _is_skipped(self, row: Row) -> bool:
-        """Raises ValueError: the row has another currency, and such rows are not to be skipped."""
+        """Return whether a row is skipped for its currency.
+
+        Raises ValueError if the row has another currency, and such rows are not to be skipped.
+        """
         named = tidy(to_text("currency", row.cells.get("currency", "")))
         if not named or is_sign_of(named, self.currency.code):
             return False
@@ -162,7 +165,7 @@ class FileReader:
         raise ValueError(f"currency: {named} is not the account's currency, {name_of(self.currency)} ({advice})")
 
     def _entry(self, row: Row, source: Source, reading: Reading, amounts: Amounts) -> Entry:
-        """Raises ValueError: a cell is not what its column says."""
+        """Parse one row of the file. Raises ValueError if a cell is not what its column says."""
         cells, reference = row.cells, reference_of(row.cells, reading)
         entry = Entry(row.line, reference, is_total=TOTAL.fullmatch(reference) is not None)
         entry.is_only_fee = cells.keys().isdisjoint(MONEY)

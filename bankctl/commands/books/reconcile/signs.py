@@ -117,7 +117,10 @@ def _require_sides(column: str, cells: Sequence[tuple[int, str]]) -> None:
 
 
 def _check_signs_against_directions(entries: Sequence[Entry], warn: Warn) -> None:
-    """Raises BatchInvalid: the minus may be missing from some debits, which would then count as credits."""
+    """Compare the sign of each amount with its direction.
+
+    Raises BatchInvalid if the minus may be missing from some debits, which would then count as credits.
+    """
     directed = [(entry, side) for entry in entries if (side := side_of(entry.direction))]
     against = [entry for entry, side in directed if (entry.amount + entry.marked) * side < 0]
     if not against:

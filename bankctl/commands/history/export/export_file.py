@@ -53,7 +53,7 @@ class Lines:
 
     @property
     def narrow(self) -> "Lines":
-        """The same without these columns, as earlier programs wrote it."""
+        """Return this format without the rare columns, as earlier releases wrote it."""
         return attrs.evolve(self, columns=[column for column in self.columns if not column.rare])
 
     def as_in(self, stream: BinaryIO) -> "Lines | None":
@@ -77,7 +77,7 @@ class Lines:
         return "".join([f"{text}\n" for text in texts]).encode()
 
     def position_of(self, line: bytes) -> str:
-        """Raises NotContinuable: it is no line of an export."""
+        """Return the position in a line. Raises NotContinuable if the line is not from an export."""
         try:
             text = line.decode()
             position = next(csv.reader([text]))[0] if self.is_csv else json.loads(text)["position"]
@@ -86,7 +86,7 @@ class Lines:
         return str(position)
 
     def place_of(self, line: bytes) -> tuple[int, int]:
-        """Raises NotContinuable: it is no line of an export."""
+        """Return a line's log index, and its number within that entry. Raises NotContinuable if it has none."""
         index, _, place = without_suffix(self.position_of(line)).partition("_")
         if not (index.isdecimal() and place.isdecimal() and int(place)):
             raise NotContinuable("a line of it has no position")
@@ -104,7 +104,10 @@ def _csv_lines(rows: Iterable[Sequence[str]]) -> bytes:
 
 
 class ExportFile:
-    """`first_line` and `last_line` are whole ones that the file has already, empty if it has no change yet."""
+    """An export that is being written or continued.
+
+    `first_line` and `last_line` are whole lines that the file has already. They are empty if it has no change yet.
+    """
 
     def __init__(self, stream: BinaryIO, lines: Lines, *, replace: bool) -> None:
         """Find where the file ends. Nothing is changed before the first `write`.

@@ -140,7 +140,10 @@ class Run:
                 lacking = [one for one in lacking if one.key not in lost]
 
     def continue_narrow(self, name: str) -> None:
-        """Raises CommandFailed (usage) at a change in another currency, before the transaction that it is part of."""
+        """Append to an export that lacks the rare columns.
+
+        Raises CommandFailed (usage) at a change in another currency, before the transaction that it is part of.
+        """
         has_warned = False
         for changes in self._source.pages(self.position, self._until_ns):
             fitting = [one for one in changes if one.transfer is None or one.transfer.kind in PAYMENT_KINDS]

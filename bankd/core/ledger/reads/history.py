@@ -132,7 +132,7 @@ class History:
     def _wanted(
         self, query: ListTransfers, number: int | None, begin: int, end: int, earlier: Position | None
     ) -> PageWanted:
-        """`earlier`: the position that the caller has sent; None: this is the first page."""
+        """Describe the page to read. `earlier` is the position that the caller has sent, or None for the first page."""
         has_balance = number is not None and earlier is None and self._was_open(query, number)
         [opening] = (0,) if number is None else self._accounts.initial_balances(number, number + 1)
         opened_index, _ = self._accounts.created(number or 0)

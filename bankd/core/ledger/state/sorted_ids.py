@@ -29,7 +29,7 @@ RUN_IDS_MAX: Final = 16_384  # a run that has so many absorbs no other
 
 @attrs.define(eq=False)
 class SortedIds:
-    """`ids` belongs to `Accounts`, and only grows."""
+    """The account ids in sorted order. `ids` belongs to `Accounts`, and only grows."""
 
     _ids: Sequence[AccountId]
     count: int = 0

@@ -16,7 +16,10 @@ CHUNK_RECORDS_MAX: Final = 1024
 
 
 class SortedRecords:
-    """`key_is_prefix`: each record begins with its key, so that a search need not call `key_of`."""
+    """Records of bytes, sorted by key.
+
+    With `key_is_prefix`, each record begins with its key, so a search need not call `key_of`.
+    """
 
     def __init__(self, key_of: Callable[[bytes], bytes], *, key_is_prefix: bool = False) -> None:
         self._key_of = key_of

@@ -40,7 +40,7 @@ PresentRights = Callable[[], Rights | None]  # it returns None for an unknown ca
 
 class Access:
     def __init__(self, config: Config) -> None:
-        """Raises ConfigInvalid: the file of callers has faults."""
+        """Load the callers. Raises ConfigInvalid if the file of callers has faults."""
         self.audit = AuditLog(audit.log, trio.current_time)
         self._path = config.auth.tokens
         self._required = config.auth.required
@@ -66,7 +66,7 @@ class Access:
             self._load(before)
 
     def _read(self) -> str:
-        """Raises ConfigInvalid."""
+        """Return the text of the file of callers. Raises ConfigInvalid."""
         try:
             with Path(self._path).open("rb") as file:
                 content = file.read(FILE_BYTES_MAX + 1)
@@ -81,7 +81,7 @@ class Access:
             raise ConfigInvalid([f"{self._path} is not UTF-8"]) from None
 
     def _load(self, text: str) -> None:
-        """Raises ConfigInvalid."""
+        """Replace the callers with those in `text`. Raises ConfigInvalid."""
         self._callers = parse_callers(text, self._path)
         self._loaded = text
         log.info("callers_loaded count=%d", len(self._callers.by_name))

@@ -85,7 +85,7 @@ def forwarded_as_seen(within: Within, write: Request | None, answer: Frame) -> F
 
 
 def _decode_outcome(write: Write, answer: Frame) -> Outcome | Refusal:
-    """Raises ProtocolError."""
+    """Decode the response to a write. Raises ProtocolError."""
     command = write.command
     if answer.kind is not RESPONSE:
         if (refusal := decode_refusal(answer.body)).reason != ID_CONFLICT:

@@ -47,7 +47,9 @@ class Caller:
     def __init__(
         self, node: Node, name: str, host: str, rights: PresentRights | None, take: Take, balances: CallCount
     ) -> None:
-        """`take` gets the answers. `balances` counts the balances that wait in the bundles of all callers.
+        """Open a session for one gRPC caller.
+
+        `take` gets the answers. `balances` counts the balances that wait in the bundles of all callers.
 
         The gRPC server logs denials, because it also sees those that never reach the node.
         """

@@ -57,7 +57,10 @@ class NodeCalls:
     """The gRPC calls in progress. One event loop owns this object, and it outlasts a restart of the node."""
 
     def __init__(self, health: Health, together: Together) -> None:
-        """`health` knows the present node. `together` runs a function that answers several calls."""
+        """Start without any caller.
+
+        `health` knows the present node. `together` runs a function that answers several calls.
+        """
         self._health = health
         self._together = together
         self._node: Node | None = None

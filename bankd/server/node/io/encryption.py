@@ -67,7 +67,7 @@ def load_credentials(config: Config) -> Credentials | None:
 
 class Encryption:
     def __init__(self, config: Config, connect: Callable[[str], Awaitable[Transport | TlsStream]]) -> None:
-        """`connect` makes the plain connections. Raises CertificateUnusable."""
+        """Load the node's certificates. `connect` makes the plain connections. Raises CertificateUnusable."""
         self._credentials = load_credentials(config)
         self._dials_tls = config.tls.dials
         self._takes_plaintext = config.tls.takes_plaintext

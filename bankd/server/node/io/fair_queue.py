@@ -22,7 +22,7 @@ QueuedCall = Callable[[], None]
 
 class FairQueue:
     def __init__(self, end_slice: Callable[[], None], slice_s: float = SLICE_S) -> None:
-        """`end_slice` is called after each slice of work that waited."""
+        """Create an empty queue. `end_slice` is called after each slice of work that waited."""
         self._end_slice = end_slice
         self._slice_s = slice_s
         self.now_s = 0.0  # when the present slice began

@@ -38,7 +38,7 @@ class Receiver:
     """The connections of one node, and what they have received since the last `submit`."""
 
     def __init__(self, poller: Poller, submit: Callable[[list[Event], list[ReplicaCall]], None]) -> None:
-        """`submit` passes messages and calls to the loop."""
+        """Start without any connection. `submit` passes messages and calls to the loop."""
         self.poller = poller
         self.turns = FairQueue(self.submit)
         self.messages: list[Event] = []

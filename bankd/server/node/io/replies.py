@@ -22,7 +22,10 @@ class Replies(ABC):
     """
 
     def __init__(self, caller: str) -> None:
-        """`caller` names who gets the answers, for the limits per caller (bankd/server/auth/limits.py)."""
+        """Start without any pending response.
+
+        `caller` names who gets the answers, for the limits per caller (bankd/server/auth/limits.py).
+        """
         self.caller = caller
         self.note_refusal: Callable[[int, Refusal], None] | None = None  # gets each refusal and its method, for the log
         self.closed = False

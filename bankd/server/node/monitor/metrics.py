@@ -50,7 +50,10 @@ GAUGES: Final[tuple[tuple[str, str, Callable[[NodeStatus], float]], ...]] = (
 
 
 def node_metrics(node: Node, first_expiry: Certificate | None = None) -> Iterator[Metric]:
-    """`first_expiry` is the certificate that expires first in the chain of the node, if it has one."""
+    """Yield all metrics of a node.
+
+    `first_expiry` is the certificate that expires first in the chain of the node, if it has one.
+    """
     status = node_status(node)
     yield InfoMetricFamily(
         "bank_node",

@@ -56,7 +56,10 @@ class CachedImbalance:
 
 @attrs.define(eq=False)
 class Counters:
-    """`answered` and `refused` count calls by method. A forwarded call is counted on the node that answers it."""
+    """The counters behind a node's metrics.
+
+    `answered` and `refused` count calls by method. A forwarded call is counted on the node that answers it.
+    """
 
     answered: defaultdict[int, int] = attrs.field(factory=lambda: defaultdict(int))
     refused: defaultdict[tuple[int, str], int] = attrs.field(factory=lambda: defaultdict(int))  # and by reason

@@ -40,7 +40,7 @@ class TimelineEvent:
 
 
 class Timeline:
-    """`events` holds the latest EVENTS_MAX events, the oldest first."""
+    """The recent events that the dashboard shows. `events` holds the latest EVENTS_MAX events, the oldest first."""
 
     def __init__(self, node_id: NodeId, configuration: Configuration, wall_ns: Callable[[], int]) -> None:
         self.events: deque[TimelineEvent] = deque(maxlen=EVENTS_MAX)

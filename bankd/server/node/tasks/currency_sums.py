@@ -38,6 +38,9 @@ async def _add_up(ledger: Ledger) -> tuple[CurrencySum, ...] | None:
 
 
 def _reported(found: BalanceSum) -> CurrencySum:
-    """`@opening` has the default currency. It is not counted, as in the node's number of accounts."""
+    """Convert a sum for the node's status.
+
+    `@opening` has the default currency. It is not counted, as in the node's number of accounts.
+    """
     currency = found.currency
     return CurrencySum(currency.code, currency.exponent, found.balance, found.accounts - currency.is_default)

@@ -124,7 +124,10 @@ class _Periods:
 
 @attrs.define(eq=False)
 class _Accounts:
-    """`balances` follow from the claims. Other writes may have added up to `gains`, and taken up to `losses`."""
+    """The range in which each account's balance can lie.
+
+    `balances` follow from the claims. Other writes may have added up to `gains`, and taken up to `losses`.
+    """
 
     holds: Holds
     findings: dict[AccountId, Finding] = attrs.field(factory=dict)

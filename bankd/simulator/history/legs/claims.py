@@ -92,7 +92,10 @@ class Claims:
                 self._loose.append((call, call))
 
     def placed(self, bounds: Bounds) -> Placed:
-        """`bounds` must come from `real_time` after all parts have added to it."""
+        """Give each call the range of log positions at which it can have happened.
+
+        `bounds` must come from `real_time` after all parts have added to it.
+        """
         ranged: list[
             tuple[int, int | None, HistoryCall, HistoryCall]
         ]  # the first place, the last one, the call, the real call

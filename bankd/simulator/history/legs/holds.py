@@ -74,7 +74,10 @@ class _FollowedHold:
 
 @attrs.define(eq=False)
 class Holds:
-    """`least` and `most` are the sums for each account. There is at most one finding for each hold and each account."""
+    """Follows each hold through a history.
+
+    `least` and `most` are the sums for each account. There is at most one finding for each hold and each account.
+    """
 
     times: Times
     findings: dict[object, Finding] = attrs.field(factory=dict)

@@ -108,7 +108,7 @@ def partitions(draw: Draw) -> Iterator[Fault]:
 
 
 def flapping(draw: Draw) -> Iterator[Fault]:
-    """The same links break again and again, for one to three election timeouts each time (N12)."""
+    """Break the same links again and again, for one to three election timeouts each time (N12)."""
     links, at_ns = draw.links(), draw.stream.below(draw.safety_ns)
     for _ in range(draw.stream.between(3, 12)):
         for_ns = draw.stream.between(draw.timeout_ns, 3 * draw.timeout_ns)

@@ -60,7 +60,7 @@ class GossipCluster:
         self._limits = GossipLimits(plan.options, len(plan.nodes))
 
     def run(self) -> None:
-        """Raises Violation, and everything that the product raises."""
+        """Run the plan, and wait until the members agree. Raises Violation, and everything that the product raises."""
         queue = self.context.queue
         Faults(self._plan, self.hosts, self.context).schedule()
         for host in self.hosts.values():

@@ -53,7 +53,7 @@ RESTARTED_MAX: Final = 50  # members that restart at the same time
 
 @attrs.define(eq=False, kw_only=True)
 class Draw(replica_faults.Draw):
-    """`timeout_ns` is the period of the protocol."""
+    """What the faults of a mesh are drawn from. `timeout_ns` is the period of the protocol."""
 
     seeds: Sequence[NodeId]
 

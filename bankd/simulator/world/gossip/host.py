@@ -47,7 +47,7 @@ class Context:
 
 
 class Host:
-    """`mesh` is None while the process is down."""
+    """A simulated machine of the mesh. `mesh` is None while the process is down."""
 
     def __init__(self, name: NodeId, address: str, seed: int, drift_ppm_max: int, context: Context) -> None:
         self.name = name

@@ -90,7 +90,7 @@ class View:
 
 
 class GossipJudge(Watcher):
-    """Raises Violation."""
+    """Checks the invariants of gossip during a run. Raises Violation."""
 
     def __init__(self, plan: GossipPlan, hosts: Mapping[NodeId, Host]) -> None:
         self._limits = GossipLimits(plan.options, len(plan.nodes))

@@ -109,7 +109,7 @@ class Forged(Enum):
 
 @attrs.frozen
 class Forgery:
-    """`to` receives a forged message about `node`, which is alive."""
+    """A fault in which `to` receives a forged message about `node`, which is alive."""
 
     at_ns: int
     node: NodeId

@@ -31,7 +31,10 @@ class Shrinking(Generic[P]):
     """One search. `best` is the smallest plan so far, even if `breaks` has ended the search with an exception."""
 
     def __init__(self, plan: P, breaks: Callable[[P], bool]) -> None:
-        """`breaks` runs a plan, and returns whether the same invariant breaks. It gets no plan twice."""
+        """Start from a plan that breaks an invariant.
+
+        `breaks` runs a plan, and returns whether the same invariant breaks. It gets no plan twice.
+        """
         self.best: Any = plan
         self._breaks = breaks
         self._tried = {plan}
