@@ -32,7 +32,7 @@ from bankd.storage.files.lock import changed_meanwhile
 from bankd.storage.imported_data_dir import require_no_import
 from bankd.storage.install_data_dir import finish_replacement, read_identity
 from bankd.storage.log.wal import Wal, WalOptions
-from bankd.storage.snapshots.format import place_in_log
+from bankd.storage.snapshots.format import log_position_in
 from bankd.types import ClusterId, DirectoryId, NodeId
 
 __all__ = ["DataDir", "Identity"]
@@ -145,7 +145,7 @@ def _require_not_restoring(disk: Disk, path: Path) -> None:
 
 def _require_no_remains(disk: Disk, path: Path) -> None:
     """Refuse snapshots without META. `Wal.create` refuses a log without META."""
-    if SNAPSHOTS in disk.listdir(path) and any(map(place_in_log, disk.listdir(path / SNAPSHOTS))):
+    if SNAPSHOTS in disk.listdir(path) and any(map(log_position_in, disk.listdir(path / SNAPSHOTS))):
         raise DataDirUnusable(
             f"the data directory {path} holds snapshots, but no META: a part of it is missing "
             "(put back META and wal/, or move it away; `bankd restore` makes a new cluster of such a snapshot)"

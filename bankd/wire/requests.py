@@ -266,16 +266,16 @@ def _too_much_unknown() -> Refusal:
 
 def decode_change_members(_versions: Versions, body: bytes) -> ChangeMembers | Refusal:
     request = parse(cluster_pb2.ChangeMembersRequest, body)
-    add = tuple(Newcomer(NodeId(one.node_id), one.address, one.learner) for one in request.add)
+    add = tuple(Newcomer(NodeId(newcomer.node_id), newcomer.address, newcomer.learner) for newcomer in request.add)
     remove = frozenset(map(NodeId, request.remove))
-    names = [*(one.node_id for one in add), *remove]
+    names = [*(newcomer.node_id for newcomer in add), *remove]
     if not names or not all(names) or len(set(names)) < len(names):
         message = "a change names the nodes to add and to remove, each once"
         return Refusal(Code.INVALID_ARGUMENT, "CHANGE_MALFORMED", message)
-    for one in add:
+    for newcomer in add:
         # Refused here, or it would stand in the log, and be dialled by every member.
-        if one.address and not is_address(one.address):
-            message = f"{one.address[:ADDRESS_BYTES_MAX]!r} is not an address (host and port, as in 10.0.0.4:7401)"
+        if newcomer.address and not is_address(newcomer.address):
+            message = f"{newcomer.address[:ADDRESS_BYTES_MAX]!r} is not an address (host and port, as in 10.0.0.4:7401)"
             return Refusal(Code.INVALID_ARGUMENT, "ADDRESS_MALFORMED", message)
     return ChangeMembers(add, remove, request.dry_run)
 

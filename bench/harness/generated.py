@@ -127,7 +127,7 @@ def write_backup(directory: Path, history: History) -> Path:
         run_blocking(indexer.add(written, collected={written[-1]: ids}))
         if len(written) % 32 == 0:
             print(f"{len(written)} of {history.files} history files", file=sys.stderr)
-    while run_blocking(indexer.tidy(written)):
+    while run_blocking(indexer.compact(written)):
         pass
     run_blocking(ReferenceIndexer(store.history).update(written))
     members = encode_configuration(Configuration(frozenset({"n1"}), version=CLUSTER_VERSION_NEWEST), {"n1": "n1:1"})

@@ -109,6 +109,6 @@ def _shown(value: object) -> str:
         case list():
             return " ".join(value)
         case dict():
-            return " ".join(f"{key}={one}" for key, one in value.items())
+            return " ".join(f"{key}={item}" for key, item in value.items())
         case _:
             return str(value)

@@ -48,8 +48,8 @@ def check_files(data_dir: Path, listed: Collection[str]) -> tuple[list[FileLine]
         file, damage = f"{HISTORY}/{path.name}", None
         with closing(open_read_only(path)) as opened:
             try:
-                found = list(HistoryReader(path, BackupFile(path, opened)).content_id())[-1]
-                if found != content_id:
+                actual_id = list(HistoryReader(path, BackupFile(path, opened)).content_id())[-1]
+                if actual_id != content_id:
                     damage = Finding(file, 0, "expected the content that its name says")
             except SnapshotDamaged as error:
                 damage = Finding(file, error.offset, f"expected {error.expected}")
@@ -62,16 +62,18 @@ def check_files(data_dir: Path, listed: Collection[str]) -> tuple[list[FileLine]
     return lines, damages
 
 
-def with_ids_checked(found: SnapshotCheck) -> SnapshotCheck:
+def with_ids_checked(snapshot: SnapshotCheck) -> SnapshotCheck:
     """Return the check of a snapshot, with a damage if an id occurs twice in it and its history files."""
-    if found.damage is not None or not found.history_files:
-        return found
+    if snapshot.damage is not None or not snapshot.history_files:
+        return snapshot
     try:
-        repeated = find_repeated_id(*found.load())
+        repeated = find_repeated_id(*snapshot.load())
     except SnapshotDamaged as error:
-        repeated = Finding(found.file, error.offset, f"expected {error.expected}")
+        repeated = Finding(snapshot.file, error.offset, f"expected {error.expected}")
     return (
-        found if repeated is None else attrs.evolve(found, content=None, damage=attrs.evolve(repeated, file=found.file))
+        snapshot
+        if repeated is None
+        else attrs.evolve(snapshot, content=None, damage=attrs.evolve(repeated, file=snapshot.file))
     )
 
 
@@ -104,8 +106,8 @@ def _repeated(
         if len(set(map(id_in, rows))) < len(rows):
             return f"each {what} id once, not twice in rows {rows}"
     for ids in recent:
-        for id_, found in zip(ids, index.find(ids, end_row), strict=True):
-            for row in found.rows:
+        for id_, lookup in zip(ids, index.find(ids, end_row), strict=True):
+            for row in lookup.rows:
                 if id_in(row) == id_:
                     return f"a new id for each {what}, not again that of row {row}"
     return None
@@ -144,10 +146,12 @@ def _check_held(ledger: Ledger, state: FrozenState) -> None:
         incoming[ids[hold.target]] += hold.held
     page = AccountsPage((), more=True)
     while page.more:
-        found = ledger.read(ListAccounts(page.records[-1].account if page.records else "", PAGE_RECORDS_MAX))
-        assert isinstance(found, AccountsPage), f"{found!r} for a list of the present accounts"
-        page = found
-        for one in page.records:
-            if (one.held, one.incoming) != (held[one.account], incoming[one.account]):
-                sums = f"{held[one.account]} held and {incoming[one.account]} incoming"
-                raise StateInvalid(f"account {one.account!r} to have {sums}, not {one.held} and {one.incoming}")
+        listing = ledger.read(ListAccounts(page.records[-1].account if page.records else "", PAGE_RECORDS_MAX))
+        assert isinstance(listing, AccountsPage), f"{listing!r} for a list of the present accounts"
+        page = listing
+        for record in page.records:
+            if (record.held, record.incoming) != (held[record.account], incoming[record.account]):
+                sums = f"{held[record.account]} held and {incoming[record.account]} incoming"
+                raise StateInvalid(
+                    f"account {record.account!r} to have {sums}, not {record.held} and {record.incoming}"
+                )

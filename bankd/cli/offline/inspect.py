@@ -41,7 +41,7 @@ from bankd.storage.install_data_dir import read_identity
 from bankd.storage.log.segment import MAGIC, sequence_in
 from bankd.storage.replica.account_totals import CurrencyTotal
 from bankd.storage.snapshots.format import MAGIC as SNAPSHOT_MAGIC
-from bankd.storage.snapshots.format import place_in_log
+from bankd.storage.snapshots.format import log_position_in
 from bankd.types import ClusterId, LogIndex
 
 _HEADINGS: Final = ("SEG", "OFFSET", "BATCH", "INDEX", "TERM", "TYPE", "BYTES", "HOLDS")
@@ -108,19 +108,19 @@ def run_meta(path: Path, *, as_table: bool) -> int:
         data = read_file(path)
     except Unreadable as unreadable:
         raise FileUnusable(f"{path} cannot be read: {unreadable.reason} (the disk failed)") from unreadable
-    found = inspect_meta(data)
-    fields = _meta_fields(path, data, found)
+    meta = inspect_meta(data)
+    fields = _meta_fields(path, data, meta)
     print(fit("\n".join(field_lines(fields))) if as_table else json.dumps(fields))
     sys.stdout.flush()
-    return Exit.OK if found.damage is None else Exit.UNHEALTHY
+    return Exit.OK if meta.damage is None else Exit.UNHEALTHY
 
 
-def _meta_fields(path: Path, data: bytes, found: MetaFound) -> Json:
-    fields: Json = {"file": str(path), "bytes": len(data), "sound": found.damage is None}
-    if found.damage is not None:
-        fields["damage"] = f"expected {found.damage}"
-    if found.identity is not None:
-        fields |= {"format_version": found.format_version, **identity_json(found.identity)}
+def _meta_fields(path: Path, data: bytes, meta: MetaFound) -> Json:
+    fields: Json = {"file": str(path), "bytes": len(data), "sound": meta.damage is None}
+    if meta.damage is not None:
+        fields["damage"] = f"expected {meta.damage}"
+    if meta.identity is not None:
+        fields |= {"format_version": meta.format_version, **identity_json(meta.identity)}
     return fields
 
 
@@ -129,19 +129,19 @@ def _segments(path: Path) -> list[Path]:
     return _files_in(path, WAL, (SEGMENT_SUFFIX,), "log", "segment") if is_directory(path) else [path]
 
 
-def _files_in(path: Path, subdirectory: str, suffixes: tuple[str, ...], content: str, one: str) -> list[Path]:
+def _files_in(path: Path, subdirectory: str, suffixes: tuple[str, ...], content: str, singular: str) -> list[Path]:
     """The files with this suffix in a directory, or in that subdirectory of a data directory."""
     directory = path / subdirectory if is_directory(path / subdirectory) else path
     names = [name for name in list_names(directory) if name.endswith(suffixes) and not name.startswith(".")]
     if directory.name == subdirectory:  # A node ignores other names there. In a folder of backups any name will do.
-        names = [name for name in names if sequence_in(name) is not None or place_in_log(name) is not None]
-    found = [directory / name for name in names]
-    if not found:
+        names = [name for name in names if sequence_in(name) is not None or log_position_in(name) is not None]
+    paths = [directory / name for name in names]
+    if not paths:
         raise FileUnusable(
             f"{path} holds no {content}: there is no file that ends in {' or '.join(suffixes)} "
-            f"(name a data directory, its {subdirectory}/, or a {one})"
+            f"(name a data directory, its {subdirectory}/, or a {singular})"
         )
-    return found
+    return paths
 
 
 def _wal_rows(paths: list[Path]) -> Iterator[tuple[Path, LogFileRow]]:
@@ -206,10 +206,10 @@ def run_snapshots(path: Path, *, as_table: bool, show: Callable[[str], object]) 
       DataDirForeign: a newer program wrote it.
     """
     damaged = False
-    for position, found in enumerate(_snapshots(path)):
-        damaged = damaged or found.damage is not None
+    for position, snapshot in enumerate(_snapshots(path)):
+        damaged = damaged or snapshot.damage is not None
         gap = "\n" if position else ""
-        show(gap + "\n".join(_snapshot_lines(found)) if as_table else json.dumps(_snapshot_json(found)))
+        show(gap + "\n".join(_snapshot_lines(snapshot)) if as_table else json.dumps(_snapshot_json(snapshot)))
     return Exit.UNHEALTHY if damaged else Exit.OK
 
 
@@ -235,29 +235,29 @@ def _require_snapshot(path: Path) -> None:
         raise FileUnusable(f"{path} is not a snapshot: it does not begin with {SNAPSHOT_MAGIC.decode().strip()}")
 
 
-def _snapshot_lines(found: SnapshotCheck) -> Iterator[str]:
-    yield from field_lines(_snapshot_fields(found))
-    for total in _currencies(found):
+def _snapshot_lines(snapshot: SnapshotCheck) -> Iterator[str]:
+    yield from field_lines(_snapshot_fields(snapshot))
+    for total in _currencies(snapshot):
         yield from field_lines({"currency": currency_text(total)})
 
 
-def _snapshot_json(found: SnapshotCheck) -> Json:
+def _snapshot_json(snapshot: SnapshotCheck) -> Json:
     """The promise of `-o json`."""
-    currencies = [currency_json(total) for total in _currencies(found)]
-    return _snapshot_fields(found) | ({"currencies": currencies} if currencies else {})
+    currencies = [currency_json(total) for total in _currencies(snapshot)]
+    return _snapshot_fields(snapshot) | ({"currencies": currencies} if currencies else {})
 
 
-def _currencies(found: SnapshotCheck) -> Sequence[CurrencyTotal]:
-    return found.content.totals.currencies if found.content and found.content.totals.has_currencies else ()
+def _currencies(snapshot: SnapshotCheck) -> Sequence[CurrencyTotal]:
+    return snapshot.content.totals.currencies if snapshot.content and snapshot.content.totals.has_currencies else ()
 
 
-def _snapshot_fields(found: SnapshotCheck) -> Json:
+def _snapshot_fields(snapshot: SnapshotCheck) -> Json:
     """Return what JSON and the table both have. What a bank does not use is left out."""
-    fields: Json = {"file": found.file, "bytes": str(found.size), "sound": found.damage is None}
-    if found.damage is not None:
-        fields["damage"] = found.damage.message
-        fields["damage_offset"] = number_json(found.damage.offset)
-    if (header := found.header) is not None:
+    fields: Json = {"file": snapshot.file, "bytes": str(snapshot.size), "sound": snapshot.damage is None}
+    if snapshot.damage is not None:
+        fields["damage"] = snapshot.damage.message
+        fields["damage_offset"] = number_json(snapshot.damage.offset)
+    if (header := snapshot.header) is not None:
         fields |= {
             "cluster_id": f"{header.cluster_id:016x}",
             "index": str(header.index),
@@ -269,7 +269,7 @@ def _snapshot_fields(found: SnapshotCheck) -> Json:
         }
         if header.files:
             fields |= {"history_files": str(len(header.files)), "history_bytes": str(header.history_bytes)}
-    if (content := found.content) is not None:
+    if (content := snapshot.content) is not None:
         fields |= {
             **numbers_json(content, "accounts", "transfers", "openings", "chunks", "content_bytes"),
             "content_id": content.content_id.hex(),

@@ -32,7 +32,7 @@ from bankd.types import LogIndex
 class LogCheck(LogReader):
     """Reads a whole log, and notes damage instead of raising it.
 
-    `stops`: why a starting node ends at this log, if it does so before it finds damage. `places`: the file of each
+    `stops`: why a starting node ends at this log, if it does so before it finds damage. `locations`: the file of each
     entry, and the offset of its batch.
     """
 
@@ -42,7 +42,7 @@ class LogCheck(LogReader):
         self.notes: list[Finding] = []
         self.damages: list[Finding] = []
         self.stops: str | None = None
-        self.places: dict[LogIndex, tuple[str, int]] = {}
+        self.locations: dict[LogIndex, tuple[str, int]] = {}
         self._batches = 0  # of the present segment
         self._indexes: list[LogIndex] = []  # of its entries
 
@@ -71,13 +71,13 @@ class LogCheck(LogReader):
         elif self.end is not None and self.end.is_sealed:
             self.damaged(paths[-1], None, "a segment after this one, which is sealed")
 
-    def read_batch(self, path: Path, found: Sound) -> None:
+    def read_batch(self, path: Path, scanned: Sound) -> None:
         self._batches += 1
-        indexes = [record.index for record in found.batch.records if isinstance(record, Entry)]
+        indexes = [record.index for record in scanned.batch.records if isinstance(record, Entry)]
         self._indexes += indexes
         if self.is_readable:
-            self.places.update(dict.fromkeys(indexes, (f"{WAL}/{path.name}", found.place.offset)))
-        super().read_batch(path, found)
+            self.locations.update(dict.fromkeys(indexes, (f"{WAL}/{path.name}", scanned.position.offset)))
+        super().read_batch(path, scanned)
 
     def damaged(self, path: Path, offset: int | None, expected: str) -> None:
         self.is_readable = False
@@ -101,7 +101,7 @@ class LogCheck(LogReader):
             self._note(path, None, "a roll made this segment and was interrupted; the next start removes it")
         elif self.end is not None and self.end.is_sealed:
             state = "sealed"
-            self._check_after_seal(path, data, self.end.place.offset)
+            self._check_after_seal(path, data, self.end.position.offset)
         if self.torn is not None and self.torn is not torn:
             self._note(path, self.torn.offset, f"an unfinished write ({self.torn.reason}); the next start cuts it off")
         if len(self.damages) > damages:

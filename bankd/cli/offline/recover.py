@@ -45,7 +45,7 @@ from bankd.storage.files.lock import shared_lock
 from bankd.storage.install_data_dir import read_identity, set_aside_damaged
 from bankd.storage.log.recovery import FIRST_INDEX
 from bankd.storage.replica.start import as_joining
-from bankd.storage.snapshots.format import place_in_log
+from bankd.storage.snapshots.format import log_position_in
 
 LEADER_ELECTION_TIMEOUTS: Final = 10  # by then a quorum that is well has elected one (V1)
 STATUS_S: Final = 3.0
@@ -141,7 +141,7 @@ def find_earlier_attempt(disk: Disk, path: Path) -> Identity | None:
 
 def _is_blank(disk: Disk, path: Path) -> bool:
     """Whether the log holds nothing but the first entry of every new cluster."""
-    if SNAPSHOTS in disk.listdir(path) and any(map(place_in_log, disk.listdir(path / SNAPSHOTS))):
+    if SNAPSHOTS in disk.listdir(path) and any(map(log_position_in, disk.listdir(path / SNAPSHOTS))):
         return False
     report = verify(path)
     return report.is_sound and report.log.last_index <= FIRST_INDEX

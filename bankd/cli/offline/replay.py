@@ -84,13 +84,13 @@ class Replay:
             try:
                 self._apply(entry)
             except (ProtocolError, UnknownEntryVersion, SnapshotDamaged, SegmentUnusable) as error:
-                place = log.places[entry.index]
+                location = log.locations[entry.index]
                 if self._lacks_history and isinstance(error, SnapshotDamaged | SegmentUnusable):
                     needs = f"the entry at index {entry.index} needs a damaged history file"
-                    self.notes.append(Finding(*place, f"{needs}; the ledger is shown up to the entry before"))
+                    self.notes.append(Finding(*location, f"{needs}; the ledger is shown up to the entry before"))
                 else:
                     message = f"expected an entry at index {entry.index} that can be applied, not {error}"
-                    self.damages.append(Finding(*place, message))
+                    self.damages.append(Finding(*location, message))
                 return
             progress.advance(len(entry.body), "replayed")
             if due and due[0].index == entry.index:

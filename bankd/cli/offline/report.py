@@ -54,7 +54,7 @@ class LogSummary:
 class SnapshotLine:
     """One snapshot. `equal_from`: replaying the log from this index gave the same state; None: not compared."""
 
-    found: SnapshotCheck
+    snapshot: SnapshotCheck
     equal_from: LogIndex | None
 
 
@@ -154,18 +154,18 @@ def _end(log: LogSummary) -> str:
 
 
 def _snapshot(line: SnapshotLine) -> str:
-    found = line.found
-    if found.lacks_history:
-        return f"{found.index} of term {found.term}: a history file is damaged"
-    if found.header is None or found.content is None:
-        return f"{found.file} is damaged"
+    snapshot = line.snapshot
+    if snapshot.lacks_history:
+        return f"{snapshot.index} of term {snapshot.term}: a history file is damaged"
+    if snapshot.header is None or snapshot.content is None:
+        return f"{snapshot.file} is damaged"
     agrees = (
         ""
         if line.equal_from is None
         else f"; replaying the log gives the same state, from {line.equal_from or 'the first entry'}"
     )
-    held = holdings(found.content.accounts, found.content.transfers, found.content.other_rows.total())
-    return f"{found.index} of term {found.term}: {held}{agrees}"
+    held = holdings(snapshot.content.accounts, snapshot.content.transfers, snapshot.content.other_rows.total())
+    return f"{snapshot.index} of term {snapshot.term}: {held}{agrees}"
 
 
 def _doubt(report: Report) -> str:
@@ -178,11 +178,11 @@ def _verdict(report: Report) -> str:
     if report.is_sound:
         unknown = sum(line.state == NOT_CHECKED for line in report.files)
         return f"sound, with {counted(unknown, 'file')} not checked" if unknown else "sound"
-    found = counted(len(report.damages), "damage")
+    damages = counted(len(report.damages), "damage")
     if not report.log_damaged:
-        return f"DAMAGED, {found}"
+        return f"DAMAGED, {damages}"
     what = "log and ledger are" if report.ledger.index == report.log.last_index else "the log is"
-    return f"DAMAGED, {found}; {what} shown up to index {report.log.last_index}, before the first"
+    return f"DAMAGED, {damages}; {what} shown up to index {report.log.last_index}, before the first"
 
 
 def _table(files: Sequence[FileLine]) -> list[str]:
@@ -213,13 +213,13 @@ def _file_json(line: FileLine) -> Json:
 
 
 def _snapshot_json(line: SnapshotLine) -> Json:
-    found = line.found
+    snapshot = line.snapshot
     return {
-        "file": found.file,
-        "sound": found.damage is None and not found.lacks_history,
-        "index": str(found.index) if found.header else None,
-        "term": str(found.term) if found.header else None,
-        "digest": found.header.digest.hex() if found.header else None,
+        "file": snapshot.file,
+        "sound": snapshot.damage is None and not snapshot.lacks_history,
+        "index": str(snapshot.index) if snapshot.header else None,
+        "term": str(snapshot.term) if snapshot.header else None,
+        "digest": snapshot.header.digest.hex() if snapshot.header else None,
         "equal_from": number_json(line.equal_from),
     }
 

@@ -18,8 +18,16 @@ from bankd.core.ledger.commands import Command, CreateAccount, SubmitTransaction
 from bankd.core.raft.messages import Entry, EntryType, HardState
 from bankd.core.versions import CLUSTER_VERSION_FIRST, HOLDS_SINCE
 from bankd.errors import ProtocolError, UnknownEntryVersion
-from bankd.storage.log.records import SECTOR_BYTES, Base, Place, Record, Seal
-from bankd.storage.log.scan import Corruption, Found, Sound, TornWrite, first_place, first_place_without_header, scan
+from bankd.storage.log.records import SECTOR_BYTES, Base, BatchPosition, Record, Seal
+from bankd.storage.log.scan import (
+    Corruption,
+    Found,
+    Sound,
+    TornWrite,
+    first_position,
+    first_position_without_header,
+    scan,
+)
 from bankd.storage.log.segment import HeaderDamaged, Owner, SegmentHeader, cut_short, parse_header
 from bankd.wire.entries import decode_batch, decode_configuration
 
@@ -55,16 +63,16 @@ def segment_rows(data: bytes, path: Path, sequence: int | None) -> Iterator[LogF
         header, owner = parse_header(data, path)
     except HeaderDamaged as damage:
         yield damage_row(sequence, 0, str(damage))
-        place = first_place_without_header(data)
+        position = first_position_without_header(data)
     else:
         sequence = header.sequence
         yield _header_row(header, owner)
         if (expected := cut_short(header, len(data))) is not None:
             yield damage_row(sequence, len(data), expected)
-        place = first_place(data, header)
-    if place is not None:
-        for found in scan(data, place):
-            yield from _found_rows(sequence, found)
+        position = first_position(data, header)
+    if position is not None:
+        for scanned in scan(data, position):
+            yield from _found_rows(sequence, scanned)
 
 
 def _header_row(header: SegmentHeader, owner: Owner) -> LogFileRow:
@@ -80,19 +88,21 @@ def _header_row(header: SegmentHeader, owner: Owner) -> LogFileRow:
     return LogFileRow(header.sequence, 0, "header", text, holds, size=SECTOR_BYTES)
 
 
-def _found_rows(sequence: int | None, found: Found) -> Iterator[LogFileRow]:
-    place = found.place
-    match found:
+def _found_rows(sequence: int | None, scanned: Found) -> Iterator[LogFileRow]:
+    position = scanned.position
+    match scanned:
         case Sound():
-            yield from _record_rows(sequence, place, found.batch.records)
+            yield from _record_rows(sequence, position, scanned.batch.records)
         case TornWrite():
-            yield from _record_rows(sequence, place, found.records)
-            yield LogFileRow(sequence, place.offset, "unfinished", found.reason, {"reason": found.reason}, place.number)
+            yield from _record_rows(sequence, position, scanned.records)
+            yield LogFileRow(
+                sequence, position.offset, "unfinished", scanned.reason, {"reason": scanned.reason}, position.number
+            )
         case Corruption():
-            yield from _record_rows(sequence, place, found.records)
-            yield damage_row(sequence, place.offset, str(found), place.number)
+            yield from _record_rows(sequence, position, scanned.records)
+            yield damage_row(sequence, position.offset, str(scanned), position.number)
         case _:
-            assert_never(found)
+            assert_never(scanned)
 
 
 def damage_row(sequence: int | None, offset: int, expected: str, batch: int | None = None) -> LogFileRow:
@@ -100,9 +110,9 @@ def damage_row(sequence: int | None, offset: int, expected: str, batch: int | No
     return LogFileRow(sequence, offset, DAMAGE, message, {"message": message}, batch)
 
 
-def _record_rows(sequence: int | None, place: Place, records: tuple[Record, ...]) -> Iterator[LogFileRow]:
+def _record_rows(sequence: int | None, position: BatchPosition, records: tuple[Record, ...]) -> Iterator[LogFileRow]:
     for record in records:
-        yield attrs.evolve(_record_row(record), sequence=sequence, offset=place.offset, batch=place.number)
+        yield attrs.evolve(_record_row(record), sequence=sequence, offset=position.offset, batch=position.number)
 
 
 def _record_row(record: Record) -> LogFileRow:
@@ -168,11 +178,14 @@ def _callers(command: Command) -> Sequence[str]:
 def _held_transactions(commands: Sequence[Command]) -> tuple[list[str], Json]:
     """Return words and fields for the transactions among these commands. Both are empty if there are none."""
     transactions = [
-        one for command in commands if isinstance(command, SubmitTransactions) for one in command.transactions
+        transaction
+        for command in commands
+        if isinstance(command, SubmitTransactions)
+        for transaction in command.transactions
     ]
     if not transactions:
         return [], {}
-    legs = dict(sorted(Counter(leg.kind.value for one in transactions for leg in one.legs).items()))
+    legs = dict(sorted(Counter(leg.kind.value for transaction in transactions for leg in transaction.legs).items()))
     of_kinds = ", ".join([f"{count:,} {kind}" for kind, count in legs.items()])
     words = f"{counted(len(transactions), 'transaction')} (legs: {of_kinds or 'none'})"
     return [words], {"transactions": len(transactions), "legs": legs}

@@ -53,11 +53,11 @@ def check_meta(data_dir: Path) -> FileCheck[Identity]:
     """
 
     def decode(data: bytes, path: Path) -> tuple[Identity | None, list[str]]:
-        found = inspect_meta(data)
-        if found.damage is not None:
-            return None, [found.damage]
-        require_known(str(path), found)
-        return found.identity, []
+        meta = inspect_meta(data)
+        if meta.damage is not None:
+            return None, [meta.damage]
+        require_known(str(path), meta)
+        return meta.identity, []
 
     return _check(data_dir, META, decode)
 
@@ -66,9 +66,9 @@ def check_marker(data_dir: Path) -> FileCheck[RefillMarker]:
     """Check the file REFILL. Raises the same errors as `check_meta`."""
 
     def decode(data: bytes, path: Path) -> tuple[RefillMarker, list[str]]:
-        found = decode_marker(data[:REFILL_BYTES_MAX], path)
+        marker = decode_marker(data[:REFILL_BYTES_MAX], path)
         damage = marker_damage(data[:REFILL_BYTES_MAX])
-        return found, [] if damage is None else [damage]
+        return marker, [] if damage is None else [damage]
 
     return _check(data_dir, REFILL, decode)
 
@@ -97,19 +97,19 @@ def check_copy(data_dir: Path, identity: Identity | None) -> FileCheck[str]:
 def check_state(data_dir: Path, log: LogCheck, owner: Owner | None) -> FileCheck[StateFound]:
     """Compare the copy with the log. Directories of old versions have none. Raises as `check_meta`."""
 
-    def wrongs(found: StateFound) -> Iterator[str]:
-        if found.doubt is not None:
-            yield found.doubt
-        if found.newest is not None and owner not in (None, found.newest.owner):
-            yield f"a copy of {owner}, not of {found.newest.owner}"
-        lost = find_lost_vote(log.hard_state, found) if log.is_readable else None
+    def wrongs(state: StateFound) -> Iterator[str]:
+        if state.doubt is not None:
+            yield state.doubt
+        if state.newest is not None and owner not in (None, state.newest.owner):
+            yield f"a copy of {owner}, not of {state.newest.owner}"
+        lost = find_lost_vote(log.hard_state, state) if log.is_readable else None
         if lost is not None:
             log.is_readable = False  # a start sets such a log aside
             yield lost
 
     def decode(data: bytes, path: Path) -> tuple[StateFound, Iterable[str]]:
-        found = inspect_state(data, path)
-        return found, wrongs(found)
+        state = inspect_state(data, path)
+        return state, wrongs(state)
 
     return _check(data_dir, STATE_FILE, decode, offset=None)
 

@@ -32,7 +32,7 @@ from bankd.storage.replica.files import verify as verify_file
 from bankd.storage.replica.history_reads import HistoryFiles
 from bankd.storage.replica.indexing import Indexer
 from bankd.storage.replica.jobs import run_blocking
-from bankd.storage.snapshots.format import SnapshotHeader, file_name, place_in_log
+from bankd.storage.snapshots.format import SnapshotHeader, file_name, log_position_in
 from bankd.types import ClusterId, LogIndex, Term
 from bankd.wire.entries import decode_configuration
 
@@ -101,48 +101,48 @@ def check_snapshot(path: Path, file: str) -> SnapshotCheck:
       FileUnusable: there is no such file, or it is not for us to read.
       DataDirForeign: a newer program wrote it.
     """
-    found, damage = verify_file(path), None
-    if found.damage is not None:
-        damage = Finding(file, found.damage.offset, f"expected {found.damage.expected}")
-    return SnapshotCheck(path, file, found.size_bytes, found.header, found.content, damage)
+    verified, damage = verify_file(path), None
+    if verified.damage is not None:
+        damage = Finding(file, verified.damage.offset, f"expected {verified.damage.expected}")
+    return SnapshotCheck(path, file, verified.size_bytes, verified.header, verified.content, damage)
 
 
 def check_own_snapshot(path: Path, file: str, cluster_id: ClusterId | None) -> SnapshotCheck:
     """Read a snapshot of a data directory: its name and its cluster must be right, too. Raises as above."""
-    found = check_snapshot(path, file)
-    place, header = place_in_log(path.name), found.header
+    snapshot = check_snapshot(path, file)
+    log_position, header = log_position_in(path.name), snapshot.header
     if header is None:
-        return found
+        return snapshot
     # A start checks the owner of files with such a name before anything else.
-    is_foreign = place is not None and cluster_id not in (None, header.cluster_id)
+    is_foreign = log_position is not None and cluster_id not in (None, header.cluster_id)
     expected = None
-    if place != (found.index, found.term):
-        expected = f"snapshot {path.name}, not {file_name(found.index, found.term)} under another name"
+    if log_position != (snapshot.index, snapshot.term):
+        expected = f"snapshot {path.name}, not {file_name(snapshot.index, snapshot.term)} under another name"
     elif is_foreign:
         expected = f"a snapshot of cluster {cluster_id:016x}, not of {header.cluster_id:016x}"
     wrong = None if expected is None else Finding(file, 0, f"expected {expected}")
-    return attrs.evolve(found, damage=found.damage or wrong, is_foreign=is_foreign)
+    return attrs.evolve(snapshot, damage=snapshot.damage or wrong, is_foreign=is_foreign)
 
 
-def as_start_uses_it(found: SnapshotCheck) -> SnapshotCheck:
+def as_start_uses_it(snapshot: SnapshotCheck) -> SnapshotCheck:
     """Return the check of a snapshot that lists a damaged history file.
 
     It is no damage of the snapshot if a start needs only the ids of that file.
     """
-    if not found.is_foreign and place_in_log(found.path.name) == (found.index, found.term):
-        usable = attrs.evolve(found, damage=None, lacks_history=True)
+    if not snapshot.is_foreign and log_position_in(snapshot.path.name) == (snapshot.index, snapshot.term):
+        usable = attrs.evolve(snapshot, damage=None, lacks_history=True)
         with suppress(SnapshotDamaged):
             usable.load()
             return usable
-    return found
+    return snapshot
 
 
 def newest_sound(snapshots: Sequence[SnapshotCheck]) -> SnapshotCheck | None:
     """Return the newest undamaged snapshot. `snapshots` is sorted with the newest last."""
-    return next((found for found in reversed(snapshots) if found.damage is None), None)
+    return next((snapshot for snapshot in reversed(snapshots) if snapshot.damage is None), None)
 
 
-def difference(found: SnapshotCheck, ledger: Ledger, configuration: bytes | None, commands_bytes: int) -> str | None:
+def difference(snapshot: SnapshotCheck, ledger: Ledger, configuration: bytes | None, commands_bytes: int) -> str | None:
     """Compare a snapshot with this state, these members, and the bytes of commands in the log.
 
     Return None if they agree, and otherwise a description of what was expected.
@@ -152,16 +152,16 @@ def difference(found: SnapshotCheck, ledger: Ledger, configuration: bytes | None
 
     Raises SnapshotDamaged: the file has changed since it was checked.
     """
-    assert found.header is not None, f"{found.file} is compared, and it is damaged"
-    if found.header.digest != ledger.digest:
-        return f"digest {ledger.digest.hex()} from replaying the log, not {found.header.digest.hex()}"
-    if found.header.commands_bytes != commands_bytes:
-        return f"{commands_bytes} bytes of commands in the log up to there, not {found.header.commands_bytes}"
-    if configuration is not None and _members(found.header.configuration) != _members(configuration):
-        members, others = (held_configuration(body)[0] for body in (configuration, found.header.configuration))
+    assert snapshot.header is not None, f"{snapshot.file} is compared, and it is damaged"
+    if snapshot.header.digest != ledger.digest:
+        return f"digest {ledger.digest.hex()} from replaying the log, not {snapshot.header.digest.hex()}"
+    if snapshot.header.commands_bytes != commands_bytes:
+        return f"{commands_bytes} bytes of commands in the log up to there, not {snapshot.header.commands_bytes}"
+    if configuration is not None and _members(snapshot.header.configuration) != _members(configuration):
+        members, others = (held_configuration(body)[0] for body in (configuration, snapshot.header.configuration))
         return f"the configuration that the log has there, {members}, not {others}"
     state = ledger.freeze()
-    with closing(open_snapshot(found.path)) as reader, closing(BackupHistory(reader)) as history:
+    with closing(open_snapshot(snapshot.path)) as reader, closing(BackupHistory(reader)) as history:
         filed = history.filed()
         for own, other in zip_longest(state.blocks(filed), blocks_in(reader)):
             if own != other:

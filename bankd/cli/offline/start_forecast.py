@@ -32,7 +32,7 @@ from bankd.storage.files.identity import Identity
 from bankd.storage.log.damaged_log import RefillMarker
 from bankd.storage.log.segment import Owner
 from bankd.storage.log.state_file import StateFound
-from bankd.storage.replica.start_decision import Action, Found, decide_start
+from bankd.storage.replica.start_decision import Action, StartFacts, decide_start
 from bankd.types import LogIndex, NodeId
 from bankd.wire.entries import decode_configuration
 
@@ -88,7 +88,9 @@ class Evidence:
         """Why a start ends at the snapshots. It does not read them if it replaces them."""
         if self.unfinished is not None and self.unfinished.state_is_void:
             return None
-        return next((f"{one.file} belongs to another cluster" for one in self.snapshots if one.is_foreign), None)
+        return next(
+            (f"{snapshot.file} belongs to another cluster" for snapshot in self.snapshots if snapshot.is_foreign), None
+        )
 
     @property
     def log_stops(self) -> str | None:
@@ -126,67 +128,67 @@ def begins_too_late(log: LogCheck, newest: SnapshotCheck | None) -> bool:
     return log.begins_too_late(LogIndex(0) if newest is None else newest.index)
 
 
-def forecast_start(found: Evidence) -> Start:
+def forecast_start(evidence: Evidence) -> Start:
     """For a directory that is not new."""
-    if found.identity is None:
+    if evidence.identity is None:
         return _refused("META does not say which node's directory this is")
-    if found.original_address is not None:
+    if evidence.original_address is not None:
         return _refused(
-            f"this is a copy of the node that was found running at {found.original_address}; "
+            f"this is a copy of the node that was found running at {evidence.original_address}; "
             f"if this one is the real node, stop the other permanently and delete the file {COPY}"
         )
-    if found.marker.lines and found.marker.content is None:
-        return _refused(f"the disk cannot read {found.marker.file}")
-    if (stops := found.snapshots_stop or found.log_stops) is not None:
+    if evidence.marker.lines and evidence.marker.content is None:
+        return _refused(f"the disk cannot read {evidence.marker.file}")
+    if (stops := evidence.snapshots_stop or evidence.log_stops) is not None:
         return _refused(stops)
-    as_found = _as_start_finds_it(found, found.identity.node_id)
+    as_found = _as_start_finds_it(evidence, evidence.identity.node_id)
     decision = decide_start(as_found)
     if decision.action is Action.REFUSE:
-        return _refused(_with_advice(found, decision.refusal))
-    if found.state_stops is not None:
-        return _refused(found.state_stops)
+        return _refused(_with_advice(evidence, decision.refusal))
+    if evidence.state_stops is not None:
+        return _refused(evidence.state_stops)
     if decision.action is Action.REPLACE_LOG:
-        return _with_new_log(found, state_is_void=decision.state_is_void)
-    sentence = _describe_start(found, decision.action)
-    if not found.marker.lines:
-        return Start(Outcome.WHOLE, found.newest, f"{sentence}{_history_repair(as_found, found.newest)}")
-    return Start(Outcome.REFILLING, found.newest, f"{sentence}, {_refilled(found.marker)}")
+        return _with_new_log(evidence, state_is_void=decision.state_is_void)
+    sentence = _describe_start(evidence, decision.action)
+    if not evidence.marker.lines:
+        return Start(Outcome.WHOLE, evidence.newest, f"{sentence}{_history_repair(as_found, evidence.newest)}")
+    return Start(Outcome.REFILLING, evidence.newest, f"{sentence}, {_refilled(evidence.marker)}")
 
 
-def _as_start_finds_it(found: Evidence, node_id: NodeId) -> Found:
-    log, newest = found.log, found.newest
-    return Found(
+def _as_start_finds_it(evidence: Evidence, node_id: NodeId) -> StartFacts:
+    log, newest = evidence.log, evidence.newest
+    return StartFacts(
         node_id=node_id,
-        voters=_voters(found) | found.met,
-        unfinished=found.unfinished,
+        voters=_voters(evidence) | evidence.met,
+        unfinished=evidence.unfinished,
         snapshot=None if newest is None else (newest.index, newest.term),
         log=log.recovered if log.is_readable and not begins_too_late(log, newest) else None,
     )
 
 
-def _history_repair(found: Found, newest: SnapshotCheck | None) -> str:
+def _history_repair(facts: StartFacts, newest: SnapshotCheck | None) -> str:
     """Say where damaged history files of the snapshot come from."""
     if newest is None or not newest.lacks_history:
         return ""
-    if found.voters == {found.node_id}:
+    if facts.voters == {facts.node_id}:
         return "; copy each damaged history file from a backup: no other node has it"
     return "; the node gets each damaged history file from another one"
 
 
-def _with_advice(found: Evidence, refusal: str) -> str:
-    if found.unfinished is None:
+def _with_advice(evidence: Evidence, refusal: str) -> str:
+    if evidence.unfinished is None:
         # A sound log may only lack the snapshot before it. To restore a backup would lose the writes since then.
-        is_history = found.history_damaged and found.log.is_readable
+        is_history = evidence.history_damaged and evidence.log.is_readable
         return f"{refusal}; {'copy each damaged history file from' if is_history else 'restore'} a backup"
-    return f"{found.marker.file} is damaged, and {refusal}; if nothing else is wrong, move it away"
+    return f"{evidence.marker.file} is damaged, and {refusal}; if nothing else is wrong, move it away"
 
 
-def _with_new_log(found: Evidence, *, state_is_void: bool) -> Start:
-    if found.state_doubt is not None:
-        return _refused(f"term and vote are in doubt (expected {found.state_doubt}), and it could vote twice")
-    newest = None if state_is_void else found.newest
+def _with_new_log(evidence: Evidence, *, state_is_void: bool) -> Start:
+    if evidence.state_doubt is not None:
+        return _refused(f"term and vote are in doubt (expected {evidence.state_doubt}), and it could vote twice")
+    newest = None if state_is_void else evidence.newest
     after = "" if newest is None else f" after snapshot {newest.index}"
-    return Start(Outcome.REFILLING, newest, f"with an empty log{after}, {_refilled(found.marker)}")
+    return Start(Outcome.REFILLING, newest, f"with an empty log{after}, {_refilled(evidence.marker)}")
 
 
 def _refilled(marker: FileCheck[RefillMarker]) -> str:
@@ -198,11 +200,13 @@ def _refused(why: str) -> Start:
     return Start(Outcome.REFUSED, None, f"none: {why}")
 
 
-def _voters(found: Evidence) -> frozenset[NodeId]:
+def _voters(evidence: Evidence) -> frozenset[NodeId]:
     """Empty: not known."""
-    snapshots = (found.newest, *reversed(found.snapshots))
-    header = next((one.header for one in snapshots if one is not None and one.header is not None), None)
-    first = next((entry.body for entry in found.log.entries if entry.type is EntryType.CONFIG), b"")
+    snapshots = (evidence.newest, *reversed(evidence.snapshots))
+    header = next(
+        (snapshot.header for snapshot in snapshots if snapshot is not None and snapshot.header is not None), None
+    )
+    first = next((entry.body for entry in evidence.log.entries if entry.type is EntryType.CONFIG), b"")
     body = first if header is None else header.configuration
     try:
         return decode_configuration(body)[0].voters
@@ -210,9 +214,9 @@ def _voters(found: Evidence) -> frozenset[NodeId]:
         return frozenset()
 
 
-def _describe_start(found: Evidence, action: Action) -> str:
-    newest, last_index = found.newest, LogIndex(found.log.next_index - 1)
-    is_newest = not found.snapshots or newest is found.snapshots[-1]
+def _describe_start(evidence: Evidence, action: Action) -> str:
+    newest, last_index = evidence.newest, LogIndex(evidence.log.next_index - 1)
+    is_newest = not evidence.snapshots or newest is evidence.snapshots[-1]
     instead = "" if is_newest else ", since the newest snapshot is damaged: nothing is lost"
     if newest is None:
         return f"from {counted(last_index, 'entry', 'entries')} of the log{instead}"

@@ -49,7 +49,7 @@ from bankd.storage.files.lock import shared_lock
 from bankd.storage.imported_data_dir import require_no_import
 from bankd.storage.log.segment import Owner, sequence_in
 from bankd.storage.replica.files import refuse_backup_folder
-from bankd.storage.snapshots.format import place_in_log
+from bankd.storage.snapshots.format import log_position_in
 from bankd.types import LogIndex
 
 
@@ -83,16 +83,18 @@ def examine(data_dir: Path) -> tuple[Report, Replay]:
     """Check a data directory, and return the report with the replayed ledger. Raises the same errors as `run`."""
     meta = check_meta(data_dir)
     identity, owner = meta.content, None if meta.content is None else Owner.of(meta.content)
-    segments, snapshot_files = _files(data_dir / WAL, sequence_in), _files(data_dir / SNAPSHOTS, place_in_log)
+    segments, snapshot_files = _files(data_dir / WAL, sequence_in), _files(data_dir / SNAPSHOTS, log_position_in)
     # The log is read, and then replayed.
     total_bytes = sum(path.stat().st_size for path in (*segments, *segments, *snapshot_files))
     with Progress(sys.stderr, total_bytes, in_bytes=True) as progress:
         snapshots = _check_snapshots(snapshot_files, identity, progress)
         history_files, history_damages = check_files(
-            data_dir, {file for one in snapshots for file in one.history_files}
+            data_dir, {file for snapshot in snapshots for file in snapshot.history_files}
         )
         damaged = {damage.file for damage in history_damages}
-        snapshots = [as_start_uses_it(one) if one.history_files & damaged else one for one in snapshots]
+        snapshots = [
+            as_start_uses_it(snapshot) if snapshot.history_files & damaged else snapshot for snapshot in snapshots
+        ]
         log = LogCheck(owner)
         log.run(segments, progress)
         state = check_state(data_dir, log, owner)
@@ -124,7 +126,7 @@ def examine(data_dir: Path) -> tuple[Report, Replay]:
                 ),
             ),
         ],
-        snapshots=[SnapshotLine(found, replay.equal_from.get(found.file)) for found in snapshots],
+        snapshots=[SnapshotLine(snapshot, replay.equal_from.get(snapshot.file)) for snapshot in snapshots],
         log=_summary(log),
         start=NEW if is_new else forecast_start(evidence),
         ledger=ledger,
@@ -134,7 +136,7 @@ def examine(data_dir: Path) -> tuple[Report, Replay]:
             *log.damages,
             *state.damages,
             *_missing_entries(log, snapshots),
-            *(found.damage for found in snapshots if found.damage is not None),
+            *(snapshot.damage for snapshot in snapshots if snapshot.damage is not None),
             *history_damages,
             *replay.damages,
             *in_rows,
@@ -163,12 +165,12 @@ def _check_snapshots(paths: Sequence[Path], identity: Identity | None, progress:
 
 def _replay(replay: Replay, log: LogCheck, snapshots: Sequence[SnapshotCheck], progress: Progress) -> None:
     """Replay from the first entry or the oldest snapshot that the log continues; end with the newest state."""
-    sound = [found for found in snapshots if found.damage is None]
-    on_the_way = [found for found in sound if continues_snapshot(log, found)]
+    sound = [snapshot for snapshot in snapshots if snapshot.damage is None]
+    on_the_way = [snapshot for snapshot in sound if continues_snapshot(log, snapshot)]
     if log.base_index and on_the_way:
         replay.load_snapshot(on_the_way.pop(0))
     if not log.base_index or replay.ledger.applied_index:
-        replay.run(log, progress, [found for found in on_the_way if not found.lacks_history])
+        replay.run(log, progress, [snapshot for snapshot in on_the_way if not snapshot.lacks_history])
     if sound and not continues_snapshot(log, sound[-1]):
         replay.load_snapshot(sound[-1])  # a start would continue from it
 
@@ -221,10 +223,10 @@ def _summary(log: LogCheck) -> LogSummary:
     return LogSummary(log.entries_read, replaced, log.base_index, last_index, log.last_term, log.hard_state)
 
 
-def _snapshot_file(found: SnapshotCheck) -> FileLine:
-    state = SOUND if found.damage is None else DAMAGED
-    indexes = (LogIndex(1), found.index) if found.header else None
-    return FileLine(found.path.name, found.size, state, indexes=indexes)
+def _snapshot_file(snapshot: SnapshotCheck) -> FileLine:
+    state = SOUND if snapshot.damage is None else DAMAGED
+    indexes = (LogIndex(1), snapshot.index) if snapshot.header else None
+    return FileLine(snapshot.path.name, snapshot.size, state, indexes=indexes)
 
 
 def _others(data_dir: Path, checked: Collection[Path]) -> list[FileLine]:

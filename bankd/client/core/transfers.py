@@ -33,7 +33,9 @@ _OK: Final = TransferStatus.COMMITTED_OK
 _UNKNOWN: Final = TransferStatus.UNKNOWN
 _DETAILS: Final = ("index", "time_ns", "available", "missing", "repeated", "exceeded")  # of RowDetail and of Transfer
 _FIELD_BYTES_MAX: Final = 12  # the most that protobuf needs for a number, or for the tag and length of a text
-_ROW_BYTES_MAX: Final = sum(_FIELD_BYTES_MAX + (0 if one.kind.is_number else one.limit) for one in REQUIRED + OPTIONAL)
+_ROW_BYTES_MAX: Final = sum(
+    _FIELD_BYTES_MAX + (0 if column.kind.is_number else column.limit) for column in REQUIRED + OPTIONAL
+)
 _set: Final = object.__setattr__  # changes a result, which is frozen, before any caller has seen it
 
 

@@ -25,7 +25,11 @@ def apply_expiries(recorder: Recorder) -> None:
     rows = range(len(due))
     sources, targets = [hold.source for hold in due], [hold.target for hold in due]
     currency_of = accounts.settings.currencies
-    codes = {row: accounts.currency(one).code for row, one in enumerate(sources) if currency_of[one] != DEFAULT_NUMBER}
+    codes = {
+        row: accounts.currency(source).code
+        for row, source in enumerate(sources)
+        if currency_of[source] != DEFAULT_NUMBER
+    }
     recorded = TransferRows(
         ids=recorder.transfers.index.add_without_ids(len(due)),
         sources=array("I", sources),

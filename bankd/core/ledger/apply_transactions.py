@@ -169,26 +169,26 @@ class _Applier:
         if len(outcomes) < len(self._is_new):
             of_new = iter(outcomes)
             outcomes = [next(of_new) if is_new else _UNDECIDED for is_new in self._is_new]
-        for place, moment in moments.items():
-            outcomes[place] = self._recorded_answer(self._sent[place], self._is_new[place], moment)
+        for position, moment in moments.items():
+            outcomes[position] = self._recorded_answer(self._sent[position], self._is_new[position], moment)
         return outcomes
 
     # Deciding
 
     def _decide_all(self) -> dict[int, _Moment]:
         """Decide the new transactions. Return the `_Moment` of each retry and refusal, by its place in the run."""
-        fast_path, moments, place, decided = FastPath(self._recorder, self._rows), {}, 0, 0
+        fast_path, moments, position, decided = FastPath(self._recorder, self._rows), {}, 0, 0
         for is_new, group in groupby(self._is_new):
             count = len(list(group))
             if is_new:
                 new = range(decided, decided + count)
                 for at in fast_path.accept(new) if self._recorder.uses_fast_path else new:
                     if not self._decide(at):
-                        moments[place + at - decided] = self._moment(at + 1)
+                        moments[position + at - decided] = self._moment(at + 1)
                 decided += count
             else:
-                moments |= dict.fromkeys(range(place, place + count), self._moment(decided))
-            place += count
+                moments |= dict.fromkeys(range(position, position + count), self._moment(decided))
+            position += count
         return moments
 
     def _decide(self, at: int) -> bool:
@@ -264,7 +264,7 @@ class _Applier:
     def _refuse(self, rows: Sequence[_NewRow], cause: _NewRow, ids: Sequence[TxId]) -> None:
         """Undo a transaction, and make its rows say so."""
         self._rules.undo()
-        found = (cause.source, cause.target)
+        account_numbers = (cause.source, cause.target)
         number_of = self._accounts.numbers.get
         for row, tx_id in zip(rows, ids, strict=True):
             self._reversals.forget(tx_id)
@@ -276,26 +276,30 @@ class _Applier:
             if row is not cause:
                 row.reason = Reason.OTHER_LEG_REFUSED
                 row.values.pop("beyond", None)
-        if cause.reason is Reason.INVALID_ACCOUNT and found != (cause.source, cause.target):
-            cause.values["undone"] = 1 if found[0] != cause.source else 2
+        if cause.reason is Reason.INVALID_ACCOUNT and account_numbers != (cause.source, cause.target):
+            cause.values["undone"] = 1 if account_numbers[0] != cause.source else 2
 
     def _store(self, decided: Sequence[_NewRow]) -> None:
         """Write rows of the present transaction into the columns."""
         rows = self._rows
-        for place, row in enumerate(decided, self._first):
-            rows.sources[place], rows.targets[place], rows.amounts[place] = row.source, row.target, row.amount
-            rows.statuses[place], rows.values[place] = row.reason, row.values
-            rows.kinds[place] = row.values.get("kind", _TRANSFER)
+        for row_number, row in enumerate(decided, self._first):
+            rows.sources[row_number], rows.targets[row_number], rows.amounts[row_number] = (
+                row.source,
+                row.target,
+                row.amount,
+            )
+            rows.statuses[row_number], rows.values[row_number] = row.reason, row.values
+            rows.kinds[row_number] = row.values.get("kind", _TRANSFER)
 
-    def _new_original(self, place: int) -> Original | None:
-        if place >= self._first + len(self._present):
+    def _new_original(self, offset: int) -> Original | None:
+        if offset >= self._first + len(self._present):
             return None
-        if place >= self._first:
+        if offset >= self._first:
             self._store(self._present)
         rows = self._rows
-        if rows.statuses[place] != _OK or rows.amounts[place] == 0 or "reverses" in rows.values[place]:
+        if rows.statuses[offset] != _OK or rows.amounts[offset] == 0 or "reverses" in rows.values[offset]:
             return None
-        return Original(rows.sources[place], rows.targets[place], rows.amounts[place])
+        return Original(rows.sources[offset], rows.targets[offset], rows.amounts[offset])
 
     # Recording
 
@@ -305,16 +309,16 @@ class _Applier:
         sources, targets, statuses = rows.sources, rows.targets, bytes(rows.statuses)
         available, unknown_pairs, optional = array("q"), [], _optional_columns(rows)
         if refused:
-            available.extend([refused[place].available for place in places(statuses, *WITH_AVAILABLE)])
-            named = [refused[place].leg for place in named_rows(statuses, sources, targets)]
+            available.extend([refused[offset].available for offset in places(statuses, *WITH_AVAILABLE)])
+            named = [refused[offset].leg for offset in named_rows(statuses, sources, targets)]
             unknown_pairs = [(leg.source, leg.target) for leg in named]
         numbers = array("I", sources), array("I", targets), array("q", rows.amounts)
         recorded = TransferRows(rows.ids, *numbers, statuses, available, unknown_pairs, optional)
         self._recorder.record(recorded, sources, targets)
         self._recorder.trace.append(statuses)
-        for place, kind in optional.get("kind", {}).items():
+        for offset, kind in optional.get("kind", {}).items():
             if kind in _CHANGE_SETTINGS:
-                self._recorder.trace.append(self._accounts.settings.describe(sources[place]))
+                self._recorder.trace.append(self._accounts.settings.describe(sources[offset]))
         return optional
 
     # Answering
@@ -335,8 +339,8 @@ class _Applier:
     def _transactions_with(self, some_rows: Iterable[int]) -> list[tuple[int, slice]]:
         """Return the new transactions that have one of these rows, each with the rows of its legs."""
         starts, leg_counts = self._rows.starts, self._rows.sent.leg_counts
-        found = {bisect_right(starts, row) - 1 for row in some_rows}
-        return [(at, slice(starts[at + 1] - leg_counts[at], starts[at + 1])) for at in found]
+        positions = {bisect_right(starts, row) - 1 for row in some_rows}
+        return [(at, slice(starts[at + 1] - leg_counts[at], starts[at + 1])) for at in positions]
 
     def _moment(self, decided: int) -> _Moment:
         """Return the current state, after this many new transactions were decided."""
@@ -346,27 +350,27 @@ class _Applier:
     def _recorded_answer(self, transaction: Transaction, is_new: bool, moment: _Moment) -> TransactionDone:
         """Answer a retry from the recorded rows. A first refusal is answered from them, too, so both are equal (M3)."""
         transfers, records = self._transfers, list[TransferRecord]()
-        for place, (tx_id, sent) in enumerate(zip(transaction.row_ids, _rows_of(transaction), strict=True)):
+        for leg_number, (tx_id, sent) in enumerate(zip(transaction.row_ids, _rows_of(transaction), strict=True)):
             row = transfers.find_row(tx_id)
             if row is None or row >= moment.rows:
                 continue
             record = transfers.record_at(row)
-            if len(records) < place:  # its own id is free
+            if len(records) < leg_number:  # its own id is free
                 differs: tuple[str, ...] = ("client_tx_id",)
             else:
                 differs = differing_fields(
                     record, sent.leg.source, sent.leg.target, sent.amount, sent.values, moment.default_code
                 )
             if differs:
-                return TransactionDone(None, record.index, record.time_ns, leg=place, differs=differs)
+                return TransactionDone(None, record.index, record.time_ns, leg=leg_number, differs=differs)
             records.append(record)
         legs = records[-len(transaction.legs) :]
         index, time_ns, repeated = legs[0].index, legs[0].time_ns, not is_new
         beyond = _beyond([leg.optional for leg in legs])
-        for place, leg in enumerate(legs, 1):
+        for leg_number, leg in enumerate(legs, 1):
             if leg.reason not in (_OK, Reason.OTHER_LEG_REFUSED):
                 return TransactionDone(
-                    leg.reason, index, time_ns, place, leg.available, leg.missing,
+                    leg.reason, index, time_ns, leg_number, leg.available, leg.missing,
                     repeated=repeated, exceeded=exceeded_limit(leg.optional), beyond=beyond,
                 )  # fmt: skip
         has_open_amount = any(_OPEN_AMOUNT.intersection(leg.optional) for leg in legs)
@@ -383,19 +387,19 @@ def _beyond(legs: Iterable[Values]) -> tuple[int, ...]:
 def _optional_columns(rows: NewRows) -> dict[str, dict[int, Any]]:
     """Return the values of the rows by column, as they are recorded."""
     optional: defaultdict[str, dict[int, Any]] = defaultdict(dict)
-    kinds, values, place = rows.kinds, rows.values, 0
+    kinds, values, offset = rows.kinds, rows.values, 0
     for count, caller in zip(rows.sent.row_counts, rows.callers, strict=True):
         for leg in range(count):
-            if values[place]:
-                for name, value in values[place].items():
-                    optional[name][place] = value
-            if kinds[place] is not _TRANSFER:
-                optional["kind"][place] = kinds[place]
+            if values[offset]:
+                for name, value in values[offset].items():
+                    optional[name][offset] = value
+            if kinds[offset] is not _TRANSFER:
+                optional["kind"][offset] = kinds[offset]
             if leg:
-                optional["leg"][place] = leg
+                optional["leg"][offset] = leg
             if count > 1:
-                optional["legs"][place] = count - 1
+                optional["legs"][offset] = count - 1
             if caller:
-                optional["caller"][place] = caller
-            place += 1
+                optional["caller"][offset] = caller
+            offset += 1
     return dict(optional)

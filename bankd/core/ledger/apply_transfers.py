@@ -67,7 +67,7 @@ class Answers:
         outcomes = bytearray([fill]) * len(mask)
         for row, outcome in zip(rows, self.outcomes, strict=True):
             outcomes[row] = outcome
-        return Answers(outcomes, {rows[place]: detail for place, detail in self.details.items()})
+        return Answers(outcomes, {rows[offset]: detail for offset, detail in self.details.items()})
 
 
 def apply_transfers(recorder: Recorder, batches: Sequence[SubmitTransfers]) -> list[TransfersDone]:
@@ -140,7 +140,7 @@ def _decide_new(recorder: Recorder, rows: SubmitTransfers) -> Answers:
         amounts=amounts,
         statuses=bytes(answers.outcomes),
         available=array(
-            "q", [one.available for one in details.values() if one.available is not None] if details else ()
+            "q", [detail.available for detail in details.values() if detail.available is not None] if details else ()
         ),
         unknown_pairs=[(rows.sources[row], rows.targets[row]) for row in details if details[row].missing]
         if details
@@ -181,10 +181,13 @@ def _plain_sources(
     if len(currencies.by_number) > 1 or "currency" in rows.optional:
         named = map(currencies.numbers.get, rows.optional.get("currency", repeat("")))
         sides = zip(sources, targets, named, strict=False)
-        sources = [one if currency_of[one] == currency_of[other] == own else NO_ACCOUNT for one, other, own in sides]
+        sources = [
+            source if currency_of[source] == currency_of[other] == own else NO_ACCOUNT for source, other, own in sides
+        ]
     if "reverses" in rows.optional:
         sources = [
-            NO_ACCOUNT if reverses else one for one, reverses in zip(sources, rows.optional["reverses"], strict=True)
+            NO_ACCOUNT if reverses else source
+            for source, reverses in zip(sources, rows.optional["reverses"], strict=True)
         ]
     return sources
 

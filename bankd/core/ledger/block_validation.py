@@ -90,8 +90,13 @@ def _verify_closings(head: StateHead) -> None:
     days = [closing.last_day for closing in head.closings]
     require(all(map(is_day, days)) and days[0] >= FIRST_DAY, "a malformed day of a closed period")
     require(all(map(lt, days, days[1:])), "closed periods out of order")
-    _require_moments([one.index for one in head.closings], [one.time_ns for one in head.closings], head, NO_MOMENT)
-    require(all(ended_everywhere_ns(one.last_day) <= one.time_ns for one in head.closings), "a period closed early")
+    _require_moments(
+        [closing.index for closing in head.closings], [closing.time_ns for closing in head.closings], head, NO_MOMENT
+    )
+    require(
+        all(ended_everywhere_ns(closing.last_day) <= closing.time_ns for closing in head.closings),
+        "a period closed early",
+    )
 
 
 def _verify_currencies(currencies: Sequence[Currency]) -> None:
@@ -101,7 +106,10 @@ def _verify_currencies(currencies: Sequence[Currency]) -> None:
     require(values_well_formed(STORED["currency"], codes) and all(codes[1:]), "a malformed currency code")
     require(len(set(codes)) == len(codes), "a currency code twice")
     require(default.is_default and default.exponent == DEFAULT_CURRENCY.exponent, "no default currency")
-    require(all(0 <= one.exponent <= EXPONENT_MAX and not one.is_default for one in others), "a malformed currency")
+    require(
+        all(0 <= currency.exponent <= EXPONENT_MAX and not currency.is_default for currency in others),
+        "a malformed currency",
+    )
 
 
 def verify_accounts(rows: AccountRows, head: StateHead, last: Moment) -> None:
@@ -261,14 +269,20 @@ def verify_holds(rows: HoldRows, head: StateHead, last_id: str, accounts: Accoun
     _require_within([hold.extensions for hold in rows.holds], 0, HOLD_EXTENSIONS_MAX, "the extensions of a hold")
     require(
         all(
-            one.held > 0 <= one.captured and one.held + one.captured <= one.amount <= BALANCE_MAX for one in rows.holds
+            hold.held > 0 <= hold.captured and hold.held + hold.captured <= hold.amount <= BALANCE_MAX
+            for hold in rows.holds
         ),
         "a hold whose figures do not add up",  # M9
     )
     bounds, currencies = accounts.settings.bounds, accounts.settings.currencies
-    require(all(bounds[one].state != AccountState.CLOSED for one in {*sources, *targets}), "a closed account's hold")
     require(
-        all(one != other and currencies[one] == currencies[other] for one, other in zip(sources, targets, strict=True)),
+        all(bounds[account].state != AccountState.CLOSED for account in {*sources, *targets}), "a closed account's hold"
+    )
+    require(
+        all(
+            source != other and currencies[source] == currencies[other]
+            for source, other in zip(sources, targets, strict=True)
+        ),
         "a hold whose accounts do not fit",
     )
 
@@ -280,11 +294,11 @@ def _verify_available(rows: TransferRows) -> None:
         len(refused) == len(rows.available),
         f"{len(rows.available)} balances for {len(refused)} rows that were refused for funds",
     )
-    found, asked = zip(refused, rows.available, strict=True), rows.optional.get("asked", {})
+    available_by_row, asked = zip(refused, rows.available, strict=True), rows.optional.get("asked", {})
     require(
         all(
             0 <= figure < asked.get(row, rows.amounts[row]) or rows.statuses[row] == Reason.CHECK_FAILED
-            for row, figure in found
+            for row, figure in available_by_row
         ),
         "a refusal for funds, though the balance was enough",
     )

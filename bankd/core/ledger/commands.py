@@ -204,8 +204,8 @@ class TransactionColumns(Sequence[Transaction]):
     @overload
     def __getitem__(self, at: slice) -> list[Transaction]: ...
     def __getitem__(self, at: int | slice) -> Transaction | list[Transaction]:
-        places = range(len(self))
-        return list(map(self._object, places[at])) if isinstance(at, slice) else self._object(places[at])
+        positions = range(len(self))
+        return list(map(self._object, positions[at])) if isinstance(at, slice) else self._object(positions[at])
 
     def _object(self, at: int) -> Transaction:
         if at not in self._objects:
@@ -228,8 +228,8 @@ _COLUMNS: Final = attrgetter("tx_ids", "leg_counts", "notes", "kinds", "sources"
 def in_columns(transactions: Sequence[Transaction]) -> TransactionColumns:
     if type(transactions) is TransactionColumns:
         return transactions
-    own = [(one.tx_id, len(one.legs), one.values) for one in transactions]
-    legs = [_OF_LEG(leg) for one in transactions for leg in one.legs]
+    own = [(transaction.tx_id, len(transaction.legs), transaction.values) for transaction in transactions]
+    legs = [_OF_LEG(leg) for transaction in transactions for leg in transaction.legs]
     columns = [*(zip(*own, strict=True) if own else [()] * 3), *(zip(*legs, strict=True) if legs else [()] * 5)]
     return TransactionColumns(*columns, objects=dict(enumerate(transactions)))  # type: ignore[arg-type, misc]
 

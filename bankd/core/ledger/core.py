@@ -273,7 +273,7 @@ class Ledger:
         outcomes: list[Outcome] = []
         for applier, group in groupby(commands, _applier_of):
             run = list(group)
-            outcomes += applier(recorder, run) if applier else [self._apply_other(one, recorder) for one in run]
+            outcomes += applier(recorder, run) if applier else [self._apply_other(command, recorder) for command in run]
         self.digest = chained(self.digest, index, self.last_time_ns, recorder.trace)
         self.leg_work += recorder.leg_work
         self._finished_index = index
@@ -501,9 +501,9 @@ class Ledger:
         """
         if (wanted := self._unread_by_read((tx_id,), AS_FOR_ENTRY)) is not None:
             return wanted
-        if (found := self._transfers.find_with_sum(tx_id)) is None:
+        if (recorded := self._transfers.find_with_sum(tx_id)) is None:
             return NotFound()
-        values = found.optional
+        values = recorded.optional
         ids = row_ids(TxId(tx_id.rpartition("#")[0]) if "leg" in values else tx_id, values.get("legs", 1))
         if (wanted := self._unread_by_read(ids, AS_FOR_ENTRY)) is not None:
             return wanted
@@ -617,7 +617,9 @@ def _ids_in(commands: Sequence[Command]) -> tuple[Sequence[str], Sequence[str]]:
         if isinstance(command, SubmitTransactions):
             ids += command.transactions.row_ids
             ids += [values["reverses"] for values in command.transactions.values if "reverses" in values]
-    return ids, [one.request_id for one in commands if isinstance(one, CreateAccount) and one.request_id]
+    return ids, [
+        command.request_id for command in commands if isinstance(command, CreateAccount) and command.request_id
+    ]
 
 
 def _applier_of(command: Command) -> Callable[[Recorder, list[Any]], Sequence[Outcome]] | None:

@@ -125,11 +125,14 @@ class Excerpt:
         """Copy what a newer excerpt has under these names. Currencies that only this excerpt has are kept."""
         if newer.currencies:
             codes = {currency.code for currency in newer.currencies}
-            self.currencies = (*newer.currencies, *[one for one in self.currencies[1:] if one.code not in codes])
-        self.accounts |= {id_: one for id_, one in newer.accounts.items() if id_ in names.accounts}
-        self.rows |= {id_: one for id_, one in newer.rows.items() if id_ in names.rows}
-        self.requests |= {id_: one for id_, one in newer.requests.items() if id_ in names.requests}
-        self.holds |= {id_: one for id_, one in newer.holds.items() if id_ in names.holds}
+            self.currencies = (
+                *newer.currencies,
+                *[currency for currency in self.currencies[1:] if currency.code not in codes],
+            )
+        self.accounts |= {id_: account for id_, account in newer.accounts.items() if id_ in names.accounts}
+        self.rows |= {id_: row for id_, row in newer.rows.items() if id_ in names.rows}
+        self.requests |= {id_: request for id_, request in newer.requests.items() if id_ in names.requests}
+        self.holds |= {id_: hold for id_, hold in newer.holds.items() if id_ in names.holds}
         if newer.totals.time_ns:  # older programs carry none
             of_callers = {**self.totals.of_callers, **newer.totals.of_callers}
             time_ns = max(self.totals.time_ns, newer.totals.time_ns)

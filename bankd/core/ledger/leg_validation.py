@@ -96,8 +96,8 @@ def validate_transactions(command: SubmitTransactions, *, first_row: int = 0) ->
         return None
     for row, transaction in enumerate(command.transactions, first_row):
         if (refusal := validate_transaction(transaction)) is not None:
-            place = f"transaction {row}: " if row > 0 or len(command.transactions) > 1 else ""
-            return _placed(refusal, place, row=str(row), client_tx_id=cut_id(transaction.tx_id))
+            prefix = f"transaction {row}: " if row > 0 or len(command.transactions) > 1 else ""
+            return _placed(refusal, prefix, row=str(row), client_tx_id=cut_id(transaction.tx_id))
     return None
 
 
@@ -124,7 +124,7 @@ def check_together(commands: Sequence[Command]) -> None:
 
     If all are valid, `transactions_well_formed` has less to do. Its results stay the same.
     """
-    parts = [one.transactions for one in commands if type(one) is SubmitTransactions]
+    parts = [command.transactions for command in commands if type(command) is SubmitTransactions]
     unchecked = [part for part in parts if part.tx_ids and not part.is_checked]
     if len(unchecked) > 1 and _are_plain_and_valid(TransactionColumns.join(unchecked)):
         for part in unchecked:
@@ -146,7 +146,9 @@ def _are_plain_and_valid(sent: TransactionColumns) -> bool:
         return False
     # A leg with `rest` must have the amount 0. So it counts as 1 if it has, and else as the invalid 0.
     if values and "rest" in chain(*shapes):
-        amounts = [int(one == 0) if "rest" in own else one for one, own in zip(amounts, sent.values, strict=True)]
+        amounts = [
+            int(amount == 0) if "rest" in own else amount for amount, own in zip(amounts, sent.values, strict=True)
+        ]
     sent.is_checked = (
         texts_well_formed(sent.tx_ids, HEADER_ID_BYTES_MAX)
         and rows_well_formed(SubmitTransfers(sent.tx_ids, sent.sources, sent.targets, amounts))
@@ -237,7 +239,9 @@ def _accounts_of(leg: Leg) -> tuple[str, ...]:
 
 
 def _validate_accounts(leg: Leg) -> Refusal | None:
-    return next(filter(None, [validate_account_id(one, system_allowed=False) for one in _accounts_of(leg)]), None)
+    return next(
+        filter(None, [validate_account_id(account, system_allowed=False) for account in _accounts_of(leg)]), None
+    )
 
 
 def _validate_leg(leg: Leg) -> Refusal | None:
@@ -359,5 +363,5 @@ def _contradiction(kind: LegKind, values: Values) -> str:
     return ""
 
 
-def _placed(refusal: Refusal, place: str, **metadata: str) -> Refusal:
-    return attrs.evolve(refusal, message=place + refusal.message, metadata={**refusal.metadata, **metadata})
+def _placed(refusal: Refusal, prefix: str, **metadata: str) -> Refusal:
+    return attrs.evolve(refusal, message=prefix + refusal.message, metadata={**refusal.metadata, **metadata})

@@ -73,13 +73,13 @@ class Openings:
 
     def rows(self, begin: int, end: int) -> RequestRows:
         assert begin >= self.first_row, f"request {begin} is in a history file"
-        places = slice(begin - self.first_row, end - self.first_row)
+        span = slice(begin - self.first_row, end - self.first_row)
         return RequestRows(
-            ids=self._ids[places],
-            accounts=self._named[places],
-            initial_balances=self._initial_balances[places],
-            indexes=self._indexes[places],
-            answers=bytes(self._answers[places]),
+            ids=self._ids[span],
+            accounts=self._named[span],
+            initial_balances=self._initial_balances[span],
+            indexes=self._indexes[span],
+            answers=bytes(self._answers[span]),
         )
 
     def extend(self, rows: RequestRows) -> bool:

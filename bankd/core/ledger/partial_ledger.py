@@ -116,9 +116,9 @@ class State:
     def copy_requests(self, ids: Iterable[TxId], filed: ReadBack, until_index: int) -> Iterator[tuple[TxId, Opening]]:
         """Yield the requests with these ids that were recorded up to this log index."""
         for request_id in ids:
-            found = self.openings.find(request_id) or filed.requests.get(request_id)
-            if found is not None and found.index <= until_index:
-                yield request_id, (found.account, found.initial_balance, found.answer, found.index)
+            opening = self.openings.find(request_id) or filed.requests.get(request_id)
+            if opening is not None and opening.index <= until_index:
+                yield request_id, (opening.account, opening.initial_balance, opening.answer, opening.index)
 
 
 def decide(
@@ -253,8 +253,8 @@ def _join(parts: Sequence[Any]) -> Outcome:
     first: Outcome = parts[0]
     if len(parts) == 1:
         return first
-    currencies = tuple({one.code: one for part in parts for one in part.currencies}.values())
+    currencies = tuple({currency.code: currency for part in parts for currency in part.currencies}.values())
     if not isinstance(first, TransfersDone):
         return TransactionsDone(list(chain.from_iterable([part.outcomes for part in parts])), currencies)
-    details = {at * STEP_ROWS + row: one for at, part in enumerate(parts) for row, one in part.details.items()}
+    details = {at * STEP_ROWS + row: detail for at, part in enumerate(parts) for row, detail in part.details.items()}
     return TransfersDone(first.index, first.time_ns, b"".join([part.outcomes for part in parts]), details, currencies)

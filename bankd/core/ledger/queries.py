@@ -539,5 +539,5 @@ def selected_prefixes(prefix: str, within: tuple[str, ...]) -> tuple[str, ...]:
     """
     if not within or prefix.startswith(within):
         return (prefix,)
-    narrower = {one for one in within if one.startswith(prefix)}
-    return tuple(sorted(one for one in narrower if not one.startswith(tuple(narrower - {one}))))
+    narrower = {allowed for allowed in within if allowed.startswith(prefix)}
+    return tuple(sorted(allowed for allowed in narrower if not allowed.startswith(tuple(narrower - {allowed}))))

@@ -17,7 +17,7 @@ from bankd.core.ledger.state.transfers import Transfers
 from bankd.core.ledger.state.usages import describe
 from bankd.types import AccountId, LegKind, LogIndex, TimeNs
 
-_PLACES: Final = {name: place for place, name in enumerate(STORED)}  # The digest has the columns in this order.
+_PLACES: Final = {name: position for position, name in enumerate(STORED)}  # The digest has the columns in this order.
 
 
 @attrs.define(eq=False)  # not frozen, which would triple the cost: each log entry makes one

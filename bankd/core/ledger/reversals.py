@@ -28,8 +28,8 @@ class Reversals:
         """Return the transfer with this id, or None if there is none that can be reversed."""
         original = self._originals.get(tx_id)
         if original is None and (row := self._transfers.find_row(tx_id)) is not None:
-            place = row - len(self._transfers)
-            original = self._transfers.original(row) if place < 0 else self._new_original(place)
+            offset = row - len(self._transfers)
+            original = self._transfers.original(row) if offset < 0 else self._new_original(offset)
             if original is not None:
                 self._originals[tx_id] = original
         return original

@@ -509,9 +509,9 @@ class Rules:
         accounts = self._accounts
         balance, held, bounds = accounts.balances[number], accounts.held[number], accounts.settings.bounds[number]
         funds = 0 if has_ended(bounds.spend_until, self._time_ns) else available(balance, held, bounds.floor)
-        for name, found in (("balance", balance), ("available", funds)):
-            if not values.get(f"{name}_min", found) <= found <= values.get(f"{name}_max", found):
-                return Reason.CHECK_FAILED, found
+        for name, actual in (("balance", balance), ("available", funds)):
+            if not values.get(f"{name}_min", actual) <= actual <= values.get(f"{name}_max", actual):
+                return Reason.CHECK_FAILED, actual
         return Reason.OK, 0
 
     def _add_currency(self, values: Values) -> Reason:

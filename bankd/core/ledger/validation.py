@@ -279,13 +279,15 @@ def _refuse_row(command: SubmitTransfers, row: int, first_row: int) -> Refusal:
         or validate_account_id(target, system_allowed=False)
         or validate_amount(amount)
         or validate_pair(source, target)
-        or next(filter(None, [validate_value(one, optional.get(one.name, one.empty)) for one in OPTIONAL]), None)
+        or next(
+            filter(None, [validate_value(column, optional.get(column.name, column.empty)) for column in OPTIONAL]), None
+        )
     )
     assert refusal is not None, f"row {row} is malformed, but no rule refuses it"
     number = first_row + row
     ids = {"row": str(number), "client_tx_id": cut_id(tx_id), "from": cut_id(source), "to": cut_id(target)}
-    place = f"row {number}: " if number > 0 or len(command) > 1 else ""
-    return Refusal(refusal.code, refusal.reason, place + refusal.message, metadata={**refusal.metadata, **ids})
+    prefix = f"row {number}: " if number > 0 or len(command) > 1 else ""
+    return Refusal(refusal.code, refusal.reason, prefix + refusal.message, metadata={**refusal.metadata, **ids})
 
 
 def validate_amount(amount: int) -> Refusal | None:

@@ -103,8 +103,8 @@ class RaftLog:
         """
         if index <= self.base_index:
             return index
-        places = min(index, self.last_index) - self.base_index
-        return LogIndex(self.base_index + bisect_right(self._entries, term, 0, places, key=_term_of))
+        entry_count = min(index, self.last_index) - self.base_index
+        return LogIndex(self.base_index + bisect_right(self._entries, term, 0, entry_count, key=_term_of))
 
     def slice(self, first_index: LogIndex, bytes_max: int) -> tuple[tuple[Entry, ...], int]:
         """Return the entries from `first_index` on, at least one and as many as fit in `bytes_max`, and their size."""
@@ -137,13 +137,13 @@ class RaftLog:
         commit index. Entries that the log has already stay, with all that follows them: a late, old append must not
         shorten the log.
         """
-        for place, entry in enumerate(entries):
+        for offset, entry in enumerate(entries):
             if self.matches(entry.index, entry.term):
                 continue
             replaced_from = entry.index if entry.index <= self.last_index else None
             if replaced_from is not None:
                 self._truncate(replaced_from)
-            self._entries.extend(entries[place:])
+            self._entries.extend(entries[offset:])
             self.last_index = entries[-1].index
             return replaced_from
         return None

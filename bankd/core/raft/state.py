@@ -102,7 +102,7 @@ class State:
     def possible_voters(self) -> frozenset[NodeId]:
         """The voters of every configuration that some node may use. Each may campaign, and may have to lead."""
         possible = [members.configuration for members in self.configurations.possible(self.log.commit_index)]
-        return frozenset().union(*(one.voters | one.voters_outgoing for one in possible))
+        return frozenset().union(*(configuration.voters | configuration.voters_outgoing for configuration in possible))
 
     @property
     def is_voter(self) -> bool:

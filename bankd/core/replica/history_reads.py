@@ -39,7 +39,7 @@ class HistoryReads:
 
     def forget_all_but(self, wanted: Container[Wanted]) -> None:
         """Ask for nothing else of what clients are waiting for: the deadlines of the others have passed."""
-        self._waiting = {one: None for one in self._waiting if one in wanted}
+        self._waiting = {request: None for request in self._waiting if request in wanted}
 
     def take(self) -> tuple[Wanted, ...]:
         """Return what the driver shall read besides."""

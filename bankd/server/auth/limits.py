@@ -12,7 +12,7 @@ import attrs
 from bankd.core.replica import refusals
 from bankd.errors import Code, Refusal
 
-# A caller may hold up to this many times the number of free places. So one caller alone gets 8 of 9 places, two callers
+# A caller may hold up to this many times the number of free slots. So one caller alone gets 8 of 9 slots, two callers
 # get 8 of 17 each, and there is always room for another caller.
 TIMES_LEFT: Final = 8
 BURST_S: Final = 1.0  # a caller that was quiet may make this many seconds' worth of calls at once
@@ -22,26 +22,26 @@ TOO_MANY_OF_ONE: Final = attrs.evolve(
 )
 
 
-class Places:
-    """Places for calls that wait for an answer, shared by all callers."""
+class CallLimiter:
+    """Limits the calls that wait for a response. Each takes a slot, and all callers share the slots."""
 
-    def __init__(self, places_max: int) -> None:
-        self._left = places_max
+    def __init__(self, slots_max: int) -> None:
+        self._left = slots_max
         self._taken: dict[str, int] = {}
 
     def check(self, caller: str) -> Refusal | None:
-        """Return why there is no place for a call, or None if there is one."""
+        """Return why there is no slot for a call, or None if there is one."""
         if self._taken.get(caller, 0) < TIMES_LEFT * self._left:
             return None
         return TOO_MANY_OF_ONE if self._left > 0 else refusals.overloaded()
 
     def take(self, caller: str) -> None:
-        """Take a place for a call that begins to wait."""
+        """Take a slot for a call that begins to wait."""
         self._left -= 1
         self._taken[caller] = self._taken.get(caller, 0) + 1
 
     def give_back(self, caller: str) -> None:
-        """Free the place of a call that is answered."""
+        """Free the slot of a call that is answered."""
         self._left += 1
         if self._taken[caller] > 1:
             self._taken[caller] -= 1

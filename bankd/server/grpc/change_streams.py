@@ -11,7 +11,7 @@ from typing import Final
 
 from bankd.errors import Code, Refusal
 from bankd.pb import ledger_pb2
-from bankd.server.auth.limits import Places
+from bankd.server.auth.limits import CallLimiter
 from bankd.server.grpc.backend import Forget, nothing
 from bankd.server.grpc.errors import to_grpc
 from bankd.server.grpc.rpc_handlers import TIMEOUT_S_DEFAULT, BankCalls, token_of
@@ -33,7 +33,7 @@ class ChangeStreams:
     def __init__(self, bank: BankCalls, flush: Callable[[], None], *, streams_max: int) -> None:
         self._bank = bank
         self._flush = flush
-        self._places = Places(streams_max)  # by token, or else by host, so that one caller leaves room for others
+        self._limiter = CallLimiter(streams_max)  # by token, or else by host, so that one caller leaves room for others
 
     def methods(self) -> Mapping[str, calls.Method]:
         return {PATH: calls.Method(self._watch)}
@@ -43,16 +43,16 @@ class ChangeStreams:
         if token is None:
             return
         caller = token or call.host.address
-        refusal = self._places.check(caller)
+        refusal = self._limiter.check(caller)
         request = refusal or decode_request(Method.LIST_CHANGES, body)
         if isinstance(request, Refusal):
             call.fail(to_grpc(request))
             return
-        self._places.take(caller)
+        self._limiter.take(caller)
         stream = _Stream(self._bank, self._flush, call, token, ledger_pb2.ListChangesRequest.FromString(body))
 
         def end(_code: Code) -> None:
-            self._places.give_back(caller)
+            self._limiter.give_back(caller)
             stream.end()
 
         call.on_end = end

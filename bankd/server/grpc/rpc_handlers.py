@@ -18,7 +18,7 @@ import attrs
 from bankd.errors import Code, Refusal
 from bankd.pb import bank_pb2, ledger_pb2
 from bankd.server.auth.callers import TOKEN_START
-from bankd.server.auth.limits import Places
+from bankd.server.auth.limits import CallLimiter
 from bankd.server.auth.roles import UNAUTHENTICATED
 from bankd.server.grpc.backend import Answer, Forget, nothing, our_fault
 from bankd.server.grpc.errors import to_grpc
@@ -70,7 +70,7 @@ class _InFlight:
     kind: str
     calls_max: int
     held_bytes_max: int
-    places: Places  # by token, or else by host, so that one caller leaves room for others
+    limiter: CallLimiter  # by token, or else by host, so that one caller leaves room for others
     calls: int = 0
     held_bytes: int = 0
 
@@ -80,15 +80,15 @@ class _InFlight:
             return overloaded(f"{self.calls} {self.kind}", self.calls_max)
         if self.held_bytes > self.held_bytes_max:
             return overloaded(f"{self.held_bytes} bytes of {self.kind}", self.held_bytes_max)
-        if (refusal := self.places.check(caller)) is not None:
+        if (refusal := self.limiter.check(caller)) is not None:
             return refusal
-        self.places.take(caller)
+        self.limiter.take(caller)
         self.calls += 1
         self.held_bytes += body_bytes
         return None
 
     def release(self, caller: str, body_bytes: int) -> None:
-        self.places.give_back(caller)
+        self.limiter.give_back(caller)
         self.calls -= 1
         self.held_bytes -= body_bytes
 
@@ -102,8 +102,8 @@ class RpcHandlers:
         self.durations = Histogram()  # the durations of the answered calls
         self.bank = bank
         self.in_flight_max = in_flight_max
-        self._writes = _InFlight("writes", in_flight_max, held_bytes_max, Places(in_flight_max))
-        self._reads = _InFlight("reads", in_flight_max, held_bytes_max, Places(in_flight_max))
+        self._writes = _InFlight("writes", in_flight_max, held_bytes_max, CallLimiter(in_flight_max))
+        self._reads = _InFlight("reads", in_flight_max, held_bytes_max, CallLimiter(in_flight_max))
 
     def methods(self) -> Mapping[str, calls.Method]:
         return {

@@ -12,7 +12,7 @@ from bankd.core.replica import refusals
 from bankd.core.replica.core import Replica
 from bankd.core.versions import Versions
 from bankd.errors import Code, Refusal
-from bankd.server.auth.limits import Places
+from bankd.server.auth.limits import CallLimiter
 from bankd.wire.call_table import RPCS
 from bankd.wire.hello import Hello
 from bankd.wire.methods import WRITES, Method
@@ -72,7 +72,7 @@ class ForwardedCalls(Generic[F]):
 
     def __init__(self, calls_max: int, total: CallCount) -> None:
         self._total = total
-        self._places = Places(calls_max)
+        self._limiter = CallLimiter(calls_max)
         self._calls: dict[int, F] = {}
         self._last_id = 0
 
@@ -81,9 +81,9 @@ class ForwardedCalls(Generic[F]):
 
     def add(self, call: F) -> int | Refusal:
         """Return the id under which the call must be sent, or a refusal if too many calls wait."""
-        if (refusal := self._places.check(call.caller)) is not None:
+        if (refusal := self._limiter.check(call.caller)) is not None:
             return refusal
-        self._places.take(call.caller)
+        self._limiter.take(call.caller)
         self._total.waiting += 1
         self._last_id += 1
         self._calls[self._last_id] = call
@@ -93,7 +93,7 @@ class ForwardedCalls(Generic[F]):
         """Remove and return the call with this id, which the driver then answers. Return None if it has its answer."""
         call = self._calls.pop(call_id, None)
         if call is not None:
-            self._places.give_back(call.caller)
+            self._limiter.give_back(call.caller)
             self._total.waiting -= 1
         return call
 

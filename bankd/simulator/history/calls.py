@@ -163,7 +163,7 @@ def parts_of(records: Sequence[Record], *, all_reads: bool = False) -> tuple[lis
         calls = [attrs.evolve(call, names=call.names - shared) for call in calls]
     calls = sorted(_asked_again(calls), key=lambda call: (call.call_ns, call.number))
     times = Times.of(records)
-    parts = [Part([calls[place] for place in part], times) for part in connected([call.names for call in calls])]
+    parts = [Part([calls[number] for number in part], times) for part in connected([call.names for call in calls])]
     return parts, len(records) - len(calls)
 
 
@@ -185,7 +185,7 @@ def _call(number: int, record: Record, all_reads: bool) -> HistoryCall | None:
 
 def _some_rows(operation: Move, result: Moved, rows: Sequence[int]) -> tuple[Move, Moved]:
     def picked(by_row: Mapping[int, Any]) -> dict[int, Any]:
-        return {place: by_row[row] for place, row in enumerate(rows) if row in by_row}
+        return {new_row: by_row[row] for new_row, row in enumerate(rows) if row in by_row}
 
     columns = attrs.astuple(operation, recurse=False)
     move = Move(*[tuple([column[row] for row in rows]) if column else () for column in columns])
@@ -239,8 +239,10 @@ def _with_codes_of_their_ids(calls: Sequence[HistoryCall]) -> list[HistoryCall]:
     codes: dict[Name, set[Name]] = defaultdict(set)
     for call in calls:
         if isinstance(call.operation, Move | Transact):
-            for one in transactions_of(call.operation):
-                codes["transfer", one.tx_id].update(("currency", leg.currency) for leg in one.legs if leg.currency)
+            for transaction in transactions_of(call.operation):
+                codes["transfer", transaction.tx_id].update(
+                    ("currency", leg.currency) for leg in transaction.legs if leg.currency
+                )
     own = [frozenset[Name]().union(*[codes[name] for name in call.names if name in codes]) for call in calls]
     return [attrs.evolve(call, names=call.names | its, codes=its) for call, its in zip(calls, own, strict=True)]
 
@@ -262,7 +264,7 @@ def connected(names: Iterable[Collection[object]]) -> list[list[int]]:
     """Group the positions of items that share a name, directly or through others. This is a union-find by size."""
     parts: dict[object, list[int]] = {}
     names_of: dict[int, set[object]] = {}  # of a part, by its identity
-    for place, own in enumerate(names):
+    for call_number, own in enumerate(names):
         touched = sorted({id(parts[name]): parts[name] for name in own if name in parts}.values(), key=len)
         part = touched.pop() if touched else []
         known = names_of.setdefault(id(part), set())
@@ -271,7 +273,7 @@ def connected(names: Iterable[Collection[object]]) -> list[list[int]]:
             joined = names_of.pop(id(smaller))
             known |= joined
             parts.update(dict.fromkeys(joined, part))
-        part.append(place)
+        part.append(call_number)
         known.update(own)
         parts.update(dict.fromkeys(own, part))
     return [sorted(part) for part in {id(part): part for part in parts.values()}.values()]
@@ -331,5 +333,5 @@ def _fact_agrees(fact: Fact, answered: Fact, reason: Reason | None) -> bool:
 def _conflicts(fact: Fact, asked: tuple[str, str, int], differs: tuple[str, ...], fields: tuple[str, ...]) -> bool:
     if isinstance(fact, Outcome):  # what is recorded may be any kind of row, so the fields are not compared
         return fact.status == ROW_ID_CONFLICT
-    differing = {field for field, one, other in zip(fields, fact.asked, asked, strict=True) if one != other}
+    differing = {field for field, recorded, other in zip(fields, fact.asked, asked, strict=True) if recorded != other}
     return fact.status == ROW_ID_CONFLICT and differing == set(differs)

@@ -199,10 +199,10 @@ def _learn(call: HistoryCall, ids: dict[Key, IdAnswers]) -> None:
             ((_, key, asked),) = asked_by(call)
             refused = TransferStatus.COMMITTED_LIMIT_EXCEEDED if opened.limit_exceeded else ACCOUNT_EXISTED
             ids[key].add(call, (asked, OPENED if opened.success else refused), None, opened.decided)
-        case OutcomeOf(tx_id), OutcomeFound() as found:
-            asked = (found.source, found.target, found.amount)
+        case OutcomeOf(tx_id), OutcomeFound() as answer:
+            asked = (answer.source, answer.target, answer.amount)
             known = ids.setdefault(("transfer", tx_id), IdAnswers())
-            known.add(call, (asked, found.status), found.available, found.decided)
+            known.add(call, (asked, answer.status), answer.available, answer.decided)
             if asked not in known.carriers:
                 raise Contradiction("M3", "this answer names a transfer that no client asked for", call)
         case OutcomeOf(tx_id), _:
@@ -212,8 +212,8 @@ def _learn(call: HistoryCall, ids: dict[Key, IdAnswers]) -> None:
 
 
 def _read(number: int, call: HistoryCall, account: AccountId) -> Effect:
-    found = call.result.balance if isinstance(call.result, BalanceFound) else None
-    row = (account, account, found or 0, NO_ACCOUNT_READ if found is None else BALANCE_READ, None)
+    balance = call.result.balance if isinstance(call.result, BalanceFound) else None
+    row = (account, account, balance or 0, NO_ACCOUNT_READ if balance is None else BALANCE_READ, None)
     return Effect(number, call, (), (row,), call.call_ns, call.return_ns, call.index)
 
 
@@ -221,12 +221,12 @@ def _write(
     number: int, call: HistoryCall, rows: Sequence[tuple[int, Key, DecidedRow]], ids: dict[Key, IdAnswers]
 ) -> Effect:
     known = [ids[key] for _, key, _ in rows]
-    for one in known:
-        if one.first is not None and one.returned < call.call_ns:
-            raise Contradiction("M3", "an answer names an id before any client sent it", one.first, call)
-    called = max([call.call_ns, *(one.absent.call_ns for one in known if one.absent is not None)])
-    returned = min(one.returned for one in known)
-    index = next((one.index for one in known if one.index), None)
+    for id_answers in known:
+        if id_answers.first is not None and id_answers.returned < call.call_ns:
+            raise Contradiction("M3", "an answer names an id before any client sent it", id_answers.first, call)
+    called = max([call.call_ns, *(id_answers.absent.call_ns for id_answers in known if id_answers.absent is not None)])
+    returned = min(id_answers.returned for id_answers in known)
+    index = next((id_answers.index for id_answers in known if id_answers.index), None)
     keys = tuple(key for _, key, _ in rows)
     return Effect(number, call, keys, tuple(row for _, _, row in rows), called,
                   None if returned == NEVER else returned, index)  # fmt: skip

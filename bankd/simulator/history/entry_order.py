@@ -142,14 +142,14 @@ def _extended(
     """The smallest extensions of a hypothesis in which these fit in some order. None: too many to try."""
     before = rows_before(group)
     everything = (1 << len(group)) - 1
-    found: list[Hypothesis] = []
+    extended: list[Hypothesis] = []
     seen = {(0, hypothesis.added)}
     stack = [(0, hypothesis)]
     asked = 0
     while stack:
         placed, tried = stack.pop()
         if placed == everything:
-            found.append(tried)
+            extended.append(tried)
             continue
         view = _view_after(group, placed, hypotheses.view(tried))
         for number, decision in enumerate(group):
@@ -162,7 +162,7 @@ def _extended(
             fresh = [(placed | 1 << number, extension) for extension in extensions]
             stack += [state for state in fresh if (state[0], state[1].added) not in seen]
             seen |= {(state[0], state[1].added) for state in fresh}
-    return found
+    return extended
 
 
 def _view_after(group: Sequence[Decision], placed: int, balance_of: BalanceOf) -> BalanceOf:
@@ -183,7 +183,7 @@ def independent_parts(group: Sequence[Decision], hypotheses: Hypotheses) -> list
     names = [_ties(decision, hypotheses) for decision in group]
     if OPENING_LIMIT_EXCEEDED not in [decision[3] for decision in group]:
         names = [ties - {OPENING_ACCOUNT} for ties in names]  # it pays every opening, until it reaches its limit
-    return [[group[place] for place in part] for part in connected(names)]
+    return [[group[position] for position in part] for part in connected(names)]
 
 
 def _ties(decision: Decision, hypotheses: Hypotheses) -> set[object]:

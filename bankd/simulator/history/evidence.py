@@ -237,7 +237,7 @@ class Evidence:
         """Another answer mentions this id."""
         first = self._decided[key]
         if first[:4] != decision[:4] or first[6] != decision[6] or differ(first[4], decision[4]):
-            mentions = [f"{described(one)} at index {one[6]}" for one in (first, decision)]
+            mentions = [f"{described(answer)} at index {answer[6]}" for answer in (first, decision)]
             self._find("M3", f"{named(key)} has two outcomes: {mentions[0]}, and {mentions[1]}", first[5], decision[5])
 
     def _mention(self, key: Key, record: Record, number: int, *, carried: bool) -> None:
@@ -381,13 +381,13 @@ def _ids(record: Record) -> Sequence[TxId]:
     return record.operation.tx_ids if type(record.operation) is Move else ()
 
 
-def _differing(one: Asked, other: Asked, fields: tuple[str, ...]) -> set[str]:
-    return {field for field, mine, its in zip(fields, one, other, strict=True) if mine != its}
+def _differing(first: Asked, other: Asked, fields: tuple[str, ...]) -> set[str]:
+    return {field for field, mine, its in zip(fields, first, other, strict=True) if mine != its}
 
 
-def differ(one: int | None, other: int | None) -> bool:
+def differ(first: int | None, other: int | None) -> bool:
     """None: the answer does not say."""
-    return one is not None and other is not None and one != other
+    return first is not None and other is not None and first != other
 
 
 def named(key: Key) -> str:

@@ -91,13 +91,13 @@ class Hypotheses:
 
     def extend_all(self, extend: Callable[[Hypothesis], list[Hypothesis] | None]) -> bool | None:
         """Replace each hypothesis by its extensions, and say whether any is left. None: there are too many."""
-        found: list[Hypothesis] = []
+        fitting: list[Hypothesis] = []
         for hypothesis in self.hypotheses:
             extensions = extend(hypothesis)
             if extensions is None:
                 return None
-            found += extensions
-        return self.keep(found)
+            fitting += extensions
+        return self.keep(fitting)
 
     def keep(self, hypotheses: Iterable[Hypothesis]) -> bool | None:
         """Keep the smallest of these; False if there are none, None if there are too many."""
@@ -132,16 +132,16 @@ class Hypotheses:
 
         `view` is the hypothesis's, or what the caller made of it.
         """
-        found: list[Hypothesis] = []
+        fitting: list[Hypothesis] = []
         seen = {hypothesis.added}
         queue = deque([hypothesis])
         while queue:
             tried = queue.popleft()
-            if any(smaller.added <= tried.added for smaller in found):
+            if any(smaller.added <= tried.added for smaller in fitting):
                 continue
             misfitting = self._misfitting(tried, hypothesis, decisions, view)
             if not misfitting:
-                found.append(tried)
+                fitting.append(tried)
                 continue
             for number in self._candidates(tried, misfitting, index):
                 if (added := tried.added | {number}) not in seen:
@@ -149,7 +149,7 @@ class Hypotheses:
                     queue.append(self._extended(tried, number))
             if len(seen) > EXTENSIONS_MAX:
                 return None
-        return found
+        return fitting
 
     def _misfitting(
         self, tried: Hypothesis, hypothesis: Hypothesis, decisions: Sequence[Decision], view: BalanceOf
@@ -200,7 +200,9 @@ class Hypotheses:
             move_money(self.balances, *self.unknown[number].asked)
         self._settled |= common
         self._settled_keys |= {self.unknown[number].key for number in common}
-        self.hypotheses = [reduce(self._extended, sorted(one.added - common), Hypothesis()) for one in hypotheses]
+        self.hypotheses = [
+            reduce(self._extended, sorted(hypothesis.added - common), Hypothesis()) for hypothesis in hypotheses
+        ]
         self.special = self.given_up.union(*(hypothesis.deltas for hypothesis in self.hypotheses))
 
 

@@ -325,7 +325,9 @@ def _reader(type_: Any) -> Read:
     if type_ in (Leg, Limit):
         return lambda value, where: _made(type_, _typed(dict, value, where), f"{where}.")
     if isinstance(type_, type) and issubclass(type_, Enum):
-        return partial(_member, {one.value if isinstance(one, StrEnum) else one.name: one for one in type_})
+        return partial(
+            _member, {member.value if isinstance(member, StrEnum) else member.name: member for member in type_}
+        )
     plain_type = getattr(type_, "__supertype__", type_)  # of a NewType
     return partial(_typed, plain_type) if plain_type in KINDS else lambda value, where: value
 
@@ -384,12 +386,12 @@ def _column(read: Read, value: object, where: str) -> tuple[Any, ...]:
 
 def _by_row(read: Read, value: object, where: str) -> dict[int, Any]:
     """Read an object whose keys are row numbers, which JSON writes as texts."""
-    found = {}
+    by_row = {}
     for key, item in _typed(dict, value, where).items():
         if not re.fullmatch(r"0|[1-9][0-9]{0,8}", key):
             raise FieldWrong(f"{where} names {key!r}, which is none of the rows")
-        found[int(key)] = read(item, f"{where}.{key}")
-    return found
+        by_row[int(key)] = read(item, f"{where}.{key}")
+    return by_row
 
 
 def _value_of(line: str | bytes) -> object:

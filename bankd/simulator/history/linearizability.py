@@ -86,8 +86,8 @@ def _wrong(part: Part, work_max: int) -> Explanation | None:
     try:
         if _is_proposed(part, work_max // 2):
             return None
-    except Contradiction as found:
-        return contradicted(found)
+    except Contradiction as contradiction:
+        return contradicted(contradiction)
     orders = AllOrders(part, work_max)
     return None if orders.has_right_order() else explained(orders)
 
@@ -117,11 +117,11 @@ def explained(orders: AllOrders) -> Explanation:
     return tuple(lines), tuple(call.number for call in in_progress)
 
 
-def contradicted(found: Contradiction) -> Explanation:
-    began = min(call.call_ns for call in found.calls)
-    lines = [f"{found.text} (times from {began} ns)"]
-    lines += [f"   record {call.number}: {_times(call, began)}  {_text(call)}" for call in found.calls]
-    return tuple(lines), tuple(call.number for call in found.calls)
+def contradicted(contradiction: Contradiction) -> Explanation:
+    began = min(call.call_ns for call in contradiction.calls)
+    lines = [f"{contradiction.text} (times from {began} ns)"]
+    lines += [f"   record {call.number}: {_times(call, began)}  {_text(call)}" for call in contradiction.calls]
+    return tuple(lines), tuple(call.number for call in contradiction.calls)
 
 
 def _shown(balance: int | None) -> str:

@@ -81,7 +81,7 @@ class Ordering:
     def of(cls, effects: Iterable[Effect], steps_max: int) -> "Ordering":
         ordering = cls(in_order(effects), steps_max)
         for account, ones in accounts_of(ordering.effects).items():
-            ordering.writes[account] = [one.number for one in ones if account in one.changes]
+            ordering.writes[account] = [effect.number for effect in ones if account in effect.changes]
             for effect, in_progress, moved in overlaps(account, ones):
                 if effect.seen is not None:
                     if effect.seen[0] != account:
@@ -153,14 +153,14 @@ class Ordering:
         """A write that changes this balance as it must; one that no read holds back, if there is one."""
         writes = self.writes.get(account, [])
         begin = bisect_left(writes, first.number)
-        found = None
+        candidate = None
         for write in [self.effects[number] for number in writes[begin : begin + HELPERS_MAX]]:
             fits = write.called <= first.due and write.changes[account] * sign >= 0
             if fits and not plan.placed >> write.number & 1 and write not in waiting:
                 if not any(read.number in self.ways for read in self._held_back_by(write, plan)):
                     return write
-                found = found or write
-        return found or waiting[0]
+                candidate = candidate or write
+        return candidate or waiting[0]
 
     def _misfit(self, effect: Effect, plan: Plan) -> tuple[AccountId, int] | None:
         """The account whose balance does not fit yet, and whether it must rise (1) or fall (-1)."""
@@ -192,12 +192,12 @@ class Ordering:
 
     def _alternatives(self, circle: Sequence[Effect], plan: Plan) -> Iterator[Plan]:
         """Plans in which one of the reads has picked another set, so that the circle is broken there."""
-        for place, read in enumerate(circle):
+        for position, read in enumerate(circle):
             if read.number not in self.ways:
                 continue
             ways, pick = self.ways[read.number], plan.picks.get(read.number, 0)
             now = ways[pick][1]
-            awaited, waiting = 1 << circle[(place + 1) % len(circle)].number, 1 << circle[place - 1].number
+            awaited, waiting = 1 << circle[(position + 1) % len(circle)].number, 1 << circle[position - 1].number
             waiting &= self.overlapping[read.number] & ~now
             for other in range(pick + 1, len(ways)):
                 cost, some = ways[other]

@@ -71,21 +71,21 @@ def _all_calls(part: Part, order: Order) -> list[HistoryCall]:
         steps.append((effect, moment))
     steps.reverse()
     moments = [moment for _, moment in steps]
-    decided: dict[Key, int] = {key: place for place, (effect, _) in enumerate(steps) for key in effect.keys}
+    decided: dict[Key, int] = {key: position for position, (effect, _) in enumerate(steps) for key in effect.keys}
     placed = {effect.call.number for effect, _ in steps}
-    calls = [(place, 1, 0, effect.call) for place, (effect, _) in enumerate(steps)]
+    calls = [(position, 1, 0, effect.call) for position, (effect, _) in enumerate(steps)]
     for call in part.returns:
         if call.number not in placed:
             calls.append((_slot(call, moments, decided), 0, call.call_ns, call))
-    return [call for _, _, _, call in sorted(calls, key=lambda one: one[:3])]
+    return [call for _, _, _, call in sorted(calls, key=lambda slotted: slotted[:3])]
 
 
 def _slot(call: HistoryCall, moments: list[int], decided: dict[Key, int]) -> int:
     """Before which effect this call comes, which has none itself."""
     slot = bisect_right(moments, call.call_ns)
     if isinstance(call.operation, OutcomeOf):
-        place = decided.get(("transfer", call.operation.tx_id))
+        position = decided.get(("transfer", call.operation.tx_id))
         if isinstance(call.result, NotFound):
-            return slot if place is None else min(slot, place)
-        return slot if place is None else max(slot, place + 1)
+            return slot if position is None else min(slot, position)
+        return slot if position is None else max(slot, position + 1)
     return max([slot, *(decided[key] + 1 for _, key, _ in asked_by(call) if key in decided)])

@@ -65,16 +65,16 @@ class Reading:
         levels: dict[int, float] = {}
         for count, at, start in self._moments:
             changes = [write.changes[self.account] for write in self.free]
-            found = {self.moved - sum(changes[:count]): start}
+            cost_by_level = {self.moved - sum(changes[:count]): start}
             flips = [0.3 + _apart(_returned(write), at) for write in self.free]
-            for place in sorted(range(len(flips)), key=flips.__getitem__):
-                change = changes[place] if place < count else -changes[place]
-                for sum_, cost in list(found.items()):
-                    if cost + flips[place] < found.get(sum_ + change, MISREAD):
-                        found[sum_ + change] = cost + flips[place]
-                if len(found) > LEVELS_MAX:
-                    found = dict(heapq.nsmallest(LEVELS_MAX, found.items(), key=lambda one: one[1]))
-            for sum_, cost in found.items():
+            for position in sorted(range(len(flips)), key=flips.__getitem__):
+                change = changes[position] if position < count else -changes[position]
+                for sum_, cost in list(cost_by_level.items()):
+                    if cost + flips[position] < cost_by_level.get(sum_ + change, MISREAD):
+                        cost_by_level[sum_ + change] = cost + flips[position]
+                if len(cost_by_level) > LEVELS_MAX:
+                    cost_by_level = dict(heapq.nsmallest(LEVELS_MAX, cost_by_level.items(), key=lambda item: item[1]))
+            for sum_, cost in cost_by_level.items():
                 levels[sum_] = min(cost, levels.get(sum_, MISREAD))
         return levels
 
@@ -84,8 +84,8 @@ class Reading:
         by_sum: dict[int, list[int]] = defaultdict(list)
         for moved, some in second:
             by_sum[moved].append(some)
-        found = [some | others for moved, some in first for others in by_sum.get(self.moved - level - moved, ())]
-        return heapq.nsmallest(WAYS_MAX, [(self._cost(some), some | self.before) for some in found])
+        subsets = [some | others for moved, some in first for others in by_sum.get(self.moved - level - moved, ())]
+        return heapq.nsmallest(WAYS_MAX, [(self._cost(some), some | self.before) for some in subsets])
 
     def possible(self, level: int) -> bool:
         first, second = self._sums
@@ -115,7 +115,7 @@ class Reading:
         return min(
             start + sum(
                 0.3 + _apart(_returned(write), at)
-                for place, write in enumerate(self.free) if (place < count) != (some >> write.number & 1)
+                for position, write in enumerate(self.free) if (position < count) != (some >> write.number & 1)
             )
             for count, at, start in self._moments
         )  # fmt: skip
@@ -126,8 +126,8 @@ def _returned(effect: Effect) -> int:
     return effect.returned
 
 
-def _apart(one: int, other: int) -> float:
-    return log1p(abs(one - other) / 1_000_000)
+def _apart(first: int, other: int) -> float:
+    return log1p(abs(first - other) / 1_000_000)
 
 
 def in_order(effects: Iterable[Effect]) -> list[Effect]:
@@ -139,20 +139,23 @@ def in_order(effects: Iterable[Effect]) -> list[Effect]:
     effects = list(effects)
     due = [_returned(effect) for effect in effects]
     later = 2**100
-    indexed = sorted([place for place, one in enumerate(effects) if one.index is not None],
-                     key=lambda place: log_place(effects[place]), reverse=True)  # fmt: skip
-    for _, group in groupby(indexed, key=lambda place: log_place(effects[place])):
-        places = list(group)
-        for place in places:
-            due[place] = min(due[place], later)
-        later = min(due[place] for place in places)
-    places = sorted(
-        range(len(effects)), key=lambda place: (due[place], log_place(effects[place]), effects[place].returned)
+    indexed = sorted([position for position, effect in enumerate(effects) if effect.index is not None],
+                     key=lambda position: log_position(effects[position]), reverse=True)  # fmt: skip
+    for _, group in groupby(indexed, key=lambda position: log_position(effects[position])):
+        positions = list(group)
+        for position in positions:
+            due[position] = min(due[position], later)
+        later = min(due[position] for position in positions)
+    positions = sorted(
+        range(len(effects)),
+        key=lambda position: (due[position], log_position(effects[position]), effects[position].returned),
     )
-    return [attrs.evolve(effects[place], number=number, due=due[place]) for number, place in enumerate(places)]
+    return [
+        attrs.evolve(effects[position], number=number, due=due[position]) for number, position in enumerate(positions)
+    ]
 
 
-def log_place(effect: Effect) -> tuple[int, bool]:
+def log_position(effect: Effect) -> tuple[int, bool]:
     """A state is read after all that its index holds."""
     return effect.index or 0, effect.reads
 

@@ -78,7 +78,7 @@ class Replay:
         """Whether these could be judged, right or wrong."""
         fit = self.hypotheses.judge(reads, index)
         if fit is False:
-            self._refute(index, [one for one in reads if not fits(one, self.balances.get)] or reads)
+            self._refute(index, [read for read in reads if not fits(read, self.balances.get)] or reads)
         return fit is not None
 
     def _as_told(self, group: Sequence[Decision]) -> bool:

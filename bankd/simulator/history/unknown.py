@@ -43,15 +43,17 @@ class AccountReads:
     `remaining`: by the level at a read, the least cost of it and those that follow; of others, and the best.
     """
 
-    places: list[int]  # in the order of all effects
+    positions: list[int]  # in the order of all effects
     readings: list[Reading]
     levels: list[dict[int, float]]
     _remaining: list[tuple[dict[int, float], float, float]] = attrs.field(factory=list)
 
     @classmethod
     def of(cls, readings: Iterable[Reading]) -> "AccountReads":
-        readings = sorted(readings, key=lambda one: one.effect.number)
-        line = cls([one.effect.number for one in readings], readings, [one.levels() for one in readings])
+        readings = sorted(readings, key=lambda reading: reading.effect.number)
+        line = cls(
+            [reading.effect.number for reading in readings], readings, [reading.levels() for reading in readings]
+        )
         after, other, best = dict[int, float](), 0.0, 0.0
         for levels in reversed(line.levels):
             changed = best + CHANGE
@@ -66,36 +68,38 @@ class AccountReads:
         line._remaining.reverse()
         return line
 
-    def cost(self, place: int, level: int, changed: bool) -> float:
+    def cost(self, position: int, level: int, changed: bool) -> float:
         """Of all reads from here on.
 
         `changed`: writes took effect since the last read, maybe not all of them are known yet.
         """
-        at = bisect_left(self.places, place)
-        if at == len(self.places):
+        at = bisect_left(self.positions, position)
+        if at == len(self.positions):
             return 0.0
         costs, other, best = self._remaining[at]
         return min(costs.get(level, other), best + (PARTLY if changed else CHANGE))
 
-    def cost_as_it_is(self, place: int, level: int) -> float:
+    def cost_as_it_is(self, position: int, level: int) -> float:
         """Return the cost of the remaining reads, if the next one sees this level."""
-        costs, other, _ = self._remaining[bisect_left(self.places, place)]
+        costs, other, _ = self._remaining[bisect_left(self.positions, position)]
         return costs.get(level, other)
 
-    def targets(self, place: int, level: int, changed: bool) -> list[int]:
+    def targets(self, position: int, level: int, changed: bool) -> list[int]:
         """The levels that the next read probably found, the likeliest first: this one if that is well possible."""
-        at = bisect_left(self.places, place)
-        if at == len(self.places):
+        at = bisect_left(self.positions, position)
+        if at == len(self.positions):
             return []
         costs, other, best = self._remaining[at]
         here = costs.get(level, other)
         if here <= best + (PARTLY if changed else CHANGE):
             return [level]
-        return heapq.nsmallest(TARGETS_MAX, [one for one, cost in costs.items() if cost < here], key=costs.__getitem__)
+        return heapq.nsmallest(
+            TARGETS_MAX, [target for target, cost in costs.items() if cost < here], key=costs.__getitem__
+        )
 
-    def called_before(self, place: int) -> int:
-        """The call of the last read before this place."""
-        at = bisect_left(self.places, place)
+    def called_before(self, position: int) -> int:
+        """The call of the last read before this position."""
+        at = bisect_left(self.positions, position)
         return self.readings[at - 1].effect.called if at else 0
 
 
@@ -118,8 +122,8 @@ class Subsets:
 
 def _subsets(writes: Iterable[Effect], account: AccountId) -> list[tuple[int, tuple[Effect, ...]]]:
     subsets: list[tuple[int, tuple[Effect, ...]]] = [(0, ())]
-    for one in writes:
-        subsets += [(moved + one.changes[account], (*others, one)) for moved, others in subsets]
+    for write in writes:
+        subsets += [(moved + write.changes[account], (*others, write)) for moved, others in subsets]
     return subsets
 
 
@@ -149,7 +153,7 @@ class Unknown:
     writes: Sequence[Effect]
     lines: dict[AccountId, AccountReads]
     _reads: list[tuple[Reading, dict[int, float]]]
-    _places: dict[AccountId, dict[int, int]]  # of the writes that touch an account, among themselves
+    _positions: dict[AccountId, dict[int, int]]  # of the writes that touch an account, among themselves
     _run_cost: float = 0.0
     _write_cost: float = 0.0
 
@@ -167,13 +171,13 @@ class Unknown:
             )
             for account, ones in accounts_of(known).items()
         }
-        reads = [one for line in lines.values() for one in zip(line.readings, line.levels, strict=True)]
-        reads.sort(key=lambda one: one[0].effect.number)
-        places: dict[AccountId, dict[int, int]] = defaultdict(dict)
+        reads = [pair for line in lines.values() for pair in zip(line.readings, line.levels, strict=True)]
+        reads.sort(key=lambda pair: pair[0].effect.number)
+        positions: dict[AccountId, dict[int, int]] = defaultdict(dict)
         for write in writes:
             for account in write.changes:
-                places[account][write.number] = len(places[account])
-        return cls(known, writes, lines, reads, places)
+                positions[account][write.number] = len(positions[account])
+        return cls(known, writes, lines, reads, positions)
 
     def guesses(self, tries_max: int, losses: tuple[float, float] = OUTAGES) -> Iterator[list[Effect]]:
         """All effects, with a time by which each write of unknown outcome took effect; without those that did not.
@@ -214,28 +218,32 @@ class Unknown:
     def _ways(self, guess: Guess) -> Iterator[Guess]:
         """Past the next read, as if it were misread; and before it, with writes that explain it."""
         reading, _ = self._reads[guess.read]
-        account, place = reading.account, reading.effect.number
+        account, position = reading.account, reading.effect.number
         level = guess.levels.get(account, 0)
         if reading.possible(level) or self._in_doubt(guess, reading):
             line = self.lines[account]
-            cost = line.cost_as_it_is(place, level) - line.cost(place, level, account in guess.changed)
+            cost = line.cost_as_it_is(position, level) - line.cost(position, level, account in guess.changed)
             yield attrs.evolve(guess, read=guess.read + 1, cost=guess.cost + cost, changed=guess.changed - {account})
         for cost, some in self._explanations(guess, reading):
             levels, used = dict(guess.levels), guess.used
             for write in some:
                 used |= 1 << write.number
-                for one, change in write.changes.items():
-                    levels[one] = levels.get(one, 0) + change
-            changes = {one for one in levels.keys() & self.lines.keys() if levels[one] != guess.levels.get(one, 0)}
-            cost += sum(self._change(guess, one, levels[one], place) for one in changes)
+                for touched, change in write.changes.items():
+                    levels[touched] = levels.get(touched, 0) + change
+            changes = {
+                touched
+                for touched in levels.keys() & self.lines.keys()
+                if levels[touched] != guess.levels.get(touched, 0)
+            }
+            cost += sum(self._change(guess, touched, levels[touched], position) for touched in changes)
             steps = guess.steps, reading, tuple([write.number for write in some])
             yield Guess(guess.read, used, levels, guess.changed | changes, guess.cost + cost, steps)
 
-    def _change(self, guess: Guess, account: AccountId, level: int, place: int) -> float:
+    def _change(self, guess: Guess, account: AccountId, level: int, position: int) -> float:
         """What it costs that this account has another level now."""
         line, known = self.lines[account], account in guess.changed
-        before = line.cost(place, guess.levels.get(account, 0), known)
-        return line.cost(place, level, True) - before + (0.0 if known else CHANGE)
+        before = line.cost(position, guess.levels.get(account, 0), known)
+        return line.cost(position, level, True) - before + (0.0 if known else CHANGE)
 
     def _in_doubt(self, guess: Guess, reading: Reading) -> bool:
         """Whether writes took effect before a read that overlaps this one: they may have come between the two."""
@@ -250,30 +258,35 @@ class Unknown:
 
     def _explanations(self, guess: Guess, reading: Reading) -> list[tuple[float, tuple[Effect, ...]]]:
         """The cheapest sets of writes that bring this account to a level that its next reads found."""
-        account, place = reading.account, reading.effect.number
+        account, position = reading.account, reading.effect.number
         line, level = self.lines[account], guess.levels.get(account, 0)
         near = [
             write for write in reversed(self.writes)
             if account in write.changes and not guess.used >> write.number & 1 and write.called <= reading.effect.due
         ]  # fmt: skip
-        subsets, used = Subsets(near[:NEAR_MAX], account), self._in_place(account, guess.used)
-        found = [
-            (line.cost(place, target, True), self._price(some, account, used), some)
-            for target in line.targets(place, level, account in guess.changed)
+        subsets, used = Subsets(near[:NEAR_MAX], account), self._as_positions(account, guess.used)
+        candidates = [
+            (line.cost(position, target, True), self._price(some, account, used), some)
+            for target in line.targets(position, level, account in guess.changed)
             for some in subsets.with_sum(target - level) if some
         ]  # fmt: skip
-        return [(price, some) for _, price, some in heapq.nsmallest(KEPT_MAX, found, key=lambda one: one[0] + one[1])]
+        return [
+            (price, some)
+            for _, price, some in heapq.nsmallest(
+                KEPT_MAX, candidates, key=lambda candidate: candidate[0] + candidate[1]
+            )
+        ]
 
-    def _in_place(self, account: AccountId, used: int) -> int:
-        return sum(1 << place for number, place in self._places[account].items() if used >> number & 1)
+    def _as_positions(self, account: AccountId, used: int) -> int:
+        return sum(1 << position for number, position in self._positions[account].items() if used >> number & 1)
 
     def _price(self, some: Sequence[Effect], account: AccountId, used: int) -> float:
         """Return the cost of assuming these writes.
 
         `used` has a bit for each write of the account that took effect before.
         """
-        places = self._places[account]
-        after = used | sum(1 << places[write.number] for write in some)
+        positions = self._positions[account]
+        after = used | sum(1 << positions[write.number] for write in some)
         return self._write_cost * len(some) + self._run_cost * (_runs(after) - _runs(used))
 
     def _effects(self, guess: Guess) -> list[Effect]:

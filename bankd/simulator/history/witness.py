@@ -86,8 +86,10 @@ def _judged_by_time(records: Sequence[Record], left_out: Container[int]) -> tupl
                 unjudged += possible is None and effect.index is None
                 if possible is False:
                     findings.append(Finding("R1", UNEXPLAINED, (effect.call.number,)))
-        except Contradiction as found:
-            findings.append(Finding(found.promise, found.text, tuple([call.number for call in found.calls])))
+        except Contradiction as contradiction:
+            findings.append(
+                Finding(contradiction.promise, contradiction.text, tuple([call.number for call in contradiction.calls]))
+            )
     return findings, unjudged
 
 

@@ -160,11 +160,11 @@ def decode_marker(data: bytes, path: Path) -> RefillMarker:
 
     Raises DataDirForeign: a newer program wrote it.
     """
-    found = storage_pb2.Refill()
-    if read_framed(data, found) is not None:
+    message = storage_pb2.Refill()
+    if read_framed(data, message) is not None:
         return RefillMarker(UNKNOWN_REASON, state_is_void=True, first_sequence=0, copied=True)
-    require_format(path, found.format_version, FORMAT_VERSION)
-    return RefillMarker(found.reason, found.state_is_void, found.first_sequence, found.copied)
+    require_format(path, message.format_version, FORMAT_VERSION)
+    return RefillMarker(message.reason, message.state_is_void, message.first_sequence, message.copied)
 
 
 def marker_damage(data: bytes) -> str | None:
@@ -178,15 +178,15 @@ def _legible(reason: str) -> str:
 
 
 def _certain_hard_state(disk: Disk, directory: Path, identity: Identity, reason: str) -> HardState:
-    found = read_state(disk, directory / WAL, identity)
-    if found.newest is None or found.doubt is not None:
+    state = read_state(disk, directory / WAL, identity)
+    if state.newest is None or state.doubt is not None:
         raise LogDamaged(
             f"this node lost a part of what it wrote ({reason}), and its term and vote with it: expected "
-            f"{found.doubt}; it must not start again as it is, for it could vote twice in one term; everything is left "
+            f"{state.doubt}; it must not start again as it is, for it could vote twice in one term; everything is left "
             f"in place, look at it with `{shell_command('bankd verify', directory)}`. "
             "The others continue without this node while they are a majority"
         )
-    return found.newest.hard_state
+    return state.newest.hard_state
 
 
 def _last_sequence(disk: Disk, directory: Path) -> int:

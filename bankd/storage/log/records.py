@@ -94,7 +94,7 @@ _ENTRY_TYPES: Final = {int(entry_type): entry_type for entry_type in EntryType}
 
 
 @frozen
-class Place:
+class BatchPosition:
     """The position of a batch in the log, with the values that its header must have there."""
 
     nonce: int
@@ -109,7 +109,7 @@ class Place:
 
 @frozen
 class BatchHeader:
-    place: Place
+    position: BatchPosition
     data_bytes: int  # header and records, without edges and padding
     crc: int
 
@@ -155,17 +155,19 @@ def data_size(writes: Sequence[Write]) -> int:
     return size
 
 
-def encode_batch(place: Place, writes: Sequence[Write], data_bytes: int | None = None) -> tuple[bytearray, int]:
+def encode_batch(
+    position: BatchPosition, writes: Sequence[Write], data_bytes: int | None = None
+) -> tuple[bytearray, int]:
     """Return the batch's bytes and the running CRC after it. Bodies are copied only once.
 
     A caller that already knows `data_size(writes)` may pass it as `data_bytes`.
     """
-    return _encode(place, data_size(writes) if data_bytes is None else data_bytes, _rows(writes))
+    return _encode(position, data_size(writes) if data_bytes is None else data_bytes, _rows(writes))
 
 
-def encode_seal(place: Place, next_index: LogIndex) -> tuple[bytearray, int]:
+def encode_seal(position: BatchPosition, next_index: LogIndex) -> tuple[bytearray, int]:
     """Return the batch that ends a segment, one sector, and the running CRC after it."""
-    return _encode(place, BATCH_HEADER_BYTES + RECORD_HEADER_BYTES, [(next_index, 0, RecordType.SEAL, b"")])
+    return _encode(position, BATCH_HEADER_BYTES + RECORD_HEADER_BYTES, [(next_index, 0, RecordType.SEAL, b"")])
 
 
 def read_header(data: bytes, offset: int) -> BatchHeader | None:
@@ -178,53 +180,53 @@ def read_header(data: bytes, offset: int) -> BatchHeader | None:
     if crc32c(covered) != crc:
         return None
     data_bytes, sector, nonce, number, running_crc = _BATCH_HEADER.unpack(covered)
-    return BatchHeader(Place(nonce, sector, number, running_crc), data_bytes, crc)
+    return BatchHeader(BatchPosition(nonce, sector, number, running_crc), data_bytes, crc)
 
 
-def read_batch(data: bytes, place: Place) -> Batch:
-    """Return the batch that belongs at `place` of the segment whose bytes are `data`.
+def read_batch(data: bytes, position: BatchPosition) -> Batch:
+    """Return the batch that belongs at `position` of the segment whose bytes are `data`.
 
     Lengths are checked against the batch, and the batch against the file, before any bytes are sliced.
 
     Raises:
       BatchDamaged: other bytes are there; the message says what was expected.
     """
-    offset = place.offset
+    offset = position.offset
     header = read_header(data, offset)
     if header is None:
-        raise BatchDamaged(f"the header of batch {place.number}, not {shown(data, offset)}")
-    if header.place != place:
-        raise BatchDamaged(f"{_described(place, place)}, not {_described(header.place, place)}")
+        raise BatchDamaged(f"the header of batch {position.number}, not {shown(data, offset)}")
+    if header.position != position:
+        raise BatchDamaged(f"{_described(position, position)}, not {_described(header.position, position)}")
     size = header.size
     if offset + size > len(data):
-        raise BatchDamaged(f"{size} bytes of batch {place.number}, not the end of the file")
+        raise BatchDamaged(f"{size} bytes of batch {position.number}, not the end of the file")
     batch = data[offset : offset + size]
     data_end = DATA_AT + header.data_bytes
     content, after = _undo_edges(batch, data_end)
     records, running_crc = _read_records(content, DATA_AT + BATCH_HEADER_BYTES, data_end, header.crc)
     if edges(batch).strip(EDGE):
         raise BatchDamaged(
-            f"an edge of ff around every sector of batch {place.number}, not {_wrong_edge(batch)}", records
+            f"an edge of ff around every sector of batch {position.number}, not {_wrong_edge(batch)}", records
         )
     if after != bytes(len(after)):
         raise BatchDamaged(
-            f"zeros after the records of batch {place.number}, not {shown(after.lstrip(ZERO), 0)}", records
+            f"zeros after the records of batch {position.number}, not {shown(after.lstrip(ZERO), 0)}", records
         )
     return Batch(records, size, running_crc)
 
 
 def shown(data: bytes, offset: int) -> str:
     """Describe the unexpected bytes at `offset` for an error message."""
-    found = data[offset : offset + _SHOWN_BYTES]
-    if not found:
+    excerpt = data[offset : offset + _SHOWN_BYTES]
+    if not excerpt:
         return "the end of the file"
-    return f"{found.hex()}..." if any(found) else "zeros"
+    return f"{excerpt.hex()}..." if any(excerpt) else "zeros"
 
 
-def _described(place: Place, expected: Place) -> str:
+def _described(position: BatchPosition, expected: BatchPosition) -> str:
     """Describe a place for an error message. The nonce is left out, because it must stay secret (see scan.py)."""
-    whose = "" if place.nonce == expected.nonce else " of another segment"
-    return f"batch {place.number}{whose} in sector {place.sector} after checksum {place.running_crc:08x}"
+    whose = "" if position.nonce == expected.nonce else " of another segment"
+    return f"batch {position.number}{whose} in sector {position.sector} after checksum {position.running_crc:08x}"
 
 
 def _wrong_edge(batch: bytes) -> str:
@@ -258,10 +260,10 @@ def _ballot(hard_state: HardState) -> bytes:
     return (hard_state.voted_for or "").encode()
 
 
-def _encode(place: Place, data_bytes: int, rows: Iterable[_Row]) -> tuple[bytearray, int]:
+def _encode(position: BatchPosition, data_bytes: int, rows: Iterable[_Row]) -> tuple[bytearray, int]:
     assert data_bytes < BATCH_BYTES_MAX, f"batch of {data_bytes} bytes"
     batch = bytearray(padded_size(data_bytes))
-    covered = _BATCH_HEADER.pack(data_bytes, place.sector, place.nonce, place.number, place.running_crc)
+    covered = _BATCH_HEADER.pack(data_bytes, position.sector, position.nonce, position.number, position.running_crc)
     crc = crc32c(covered)
     at = DATA_AT + BATCH_HEADER_BYTES
     batch[DATA_AT:at] = covered + _CRC.pack(crc)

@@ -31,8 +31,16 @@ from bankd.core.raft.messages import Entry, HardState
 from bankd.errors import DataDirForeign
 from bankd.storage.files.disk import Disk
 from bankd.storage.files.identity import Identity
-from bankd.storage.log.records import SECTOR_BYTES, Base, Place, Record, Seal
-from bankd.storage.log.scan import Corruption, Sound, TornWrite, first_place, first_place_without_header, is_zero, scan
+from bankd.storage.log.records import SECTOR_BYTES, Base, BatchPosition, Record, Seal
+from bankd.storage.log.scan import (
+    Corruption,
+    Sound,
+    TornWrite,
+    first_position,
+    first_position_without_header,
+    is_zero,
+    scan,
+)
 from bankd.storage.log.segment import (
     HeaderDamaged,
     Owner,
@@ -92,7 +100,7 @@ class SegmentEnd:
 
     path: Path
     header: SegmentHeader | None
-    place: Place
+    position: BatchPosition
     is_sealed: bool
 
 
@@ -163,16 +171,16 @@ class LogReader:
             if is_last and header is not None and is_zero(data, SECTOR_BYTES):
                 self.unused = path  # a roll makes the next segment first, and seals second
                 return
-            self.damaged(self.end.path, self.end.place.offset, f"a seal: {path.name} follows")
+            self.damaged(self.end.path, self.end.position.offset, f"a seal: {path.name} follows")
         if header is not None and self.is_readable:
             self._check_continues(path, header)
-        place = first_place_without_header(data) if header is None else first_place(data, header)
-        self.end = None if place is None else self._read_batches(path, data, header, place)
+        position = first_position_without_header(data) if header is None else first_position(data, header)
+        self.end = None if position is None else self._read_batches(path, data, header, position)
 
-    def read_batch(self, path: Path, found: Sound) -> None:
-        for record in found.batch.records:
+    def read_batch(self, path: Path, scanned: Sound) -> None:
+        for record in scanned.batch.records:
             if self.is_readable and (expected := self._apply(record)) is not None:
-                self.damaged(path, found.place.offset, expected)
+                self.damaged(path, scanned.position.offset, expected)
 
     def check_name(self, path: Path) -> None:
         sequence = sequence_in(path.name)
@@ -207,36 +215,38 @@ class LogReader:
     def _check_continues(self, path: Path, header: SegmentHeader) -> None:
         number, running_crc = 1, 0
         if self.end is not None:
-            number, running_crc = self.end.place.number, self.end.place.running_crc
+            number, running_crc = self.end.position.number, self.end.position.running_crc
         elif header.sequence > 1:  # the earlier segments were deleted
             number, running_crc = header.first_batch, header.running_crc
-        found = (header.first_index, header.first_batch, header.running_crc)
-        if found != (self.next_index, number, running_crc):
+        actual = (header.first_index, header.first_batch, header.running_crc)
+        if actual != (self.next_index, number, running_crc):
             expected = (
                 f"a segment that continues at index {self.next_index}, batch {number}, checksum {running_crc:08x}"
             )
-            self.damaged(path, 0, f"{expected}, not at {found[0]}, {found[1]}, {found[2]:08x}")
+            self.damaged(path, 0, f"{expected}, not at {actual[0]}, {actual[1]}, {actual[2]:08x}")
 
-    def _read_batches(self, path: Path, data: bytes, header: SegmentHeader | None, first: Place) -> SegmentEnd | None:
-        place: Place | None = first
+    def _read_batches(
+        self, path: Path, data: bytes, header: SegmentHeader | None, first: BatchPosition
+    ) -> SegmentEnd | None:
+        position: BatchPosition | None = first
         last_at, is_sealed = 0, False
-        for found in scan(data, first):
-            match found:
+        for scanned in scan(data, first):
+            match scanned:
                 case Sound():
-                    self.read_batch(path, found)
-                    place, last_at, is_sealed = found.after, found.place.offset, found.is_seal
+                    self.read_batch(path, scanned)
+                    position, last_at, is_sealed = scanned.after, scanned.position.offset, scanned.is_seal
                 case TornWrite():
-                    self.torn = TornTail(path.name, found.place.offset, found.reason)
+                    self.torn = TornTail(path.name, scanned.position.offset, scanned.reason)
                 case Corruption():
-                    self.damaged(path, found.place.offset, str(found))
-                    place = None
+                    self.damaged(path, scanned.position.offset, str(scanned))
+                    position = None
                 case _:
-                    assert_never(found)
-        if place is None:
+                    assert_never(scanned)
+        if position is None:
             return None
         if last_at:
-            self.last_batch = LastBatch(path, last_at, data[last_at : place.offset])
-        return SegmentEnd(path, header, place, is_sealed)
+            self.last_batch = LastBatch(path, last_at, data[last_at : position.offset])
+        return SegmentEnd(path, header, position, is_sealed)
 
     def _apply(self, record: Record) -> str | None:
         """Apply one record. If it cannot follow the earlier ones, return a description of what was expected instead."""

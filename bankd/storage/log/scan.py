@@ -4,7 +4,7 @@ The scan continues after corruption where it can: the header of a later intact b
 starting node stops at the first corruption; only tools that inspect a log continue. Nothing is skipped silently:
 bytes that the scan does not report are zeros, or follow a seal.
 
-Invariant: the places that it yields follow each other, and only the last can be a torn write.
+Invariant: the positions that it yields follow each other, and only the last can be a torn write.
 
 What a crash can leave: segments are filled with zeros before use, and a disk writes a sector in one direction, from its
 front or from its back, but may stop in the middle. If a write has several sectors, any of them may be missing. That is
@@ -30,7 +30,7 @@ from bankd.storage.log.records import (
     SECTOR_BYTES,
     Batch,
     BatchDamaged,
-    Place,
+    BatchPosition,
     Record,
     Seal,
     edges,
@@ -45,11 +45,11 @@ _ZEROS: Final = bytes(1 << 20)  # `is_zero` compares in pieces of this size
 
 @frozen
 class Sound:
-    """An intact batch. `after` is the place of the next batch in this segment."""
+    """An intact batch. `after` is the position of the next batch in this segment."""
 
-    place: Place
+    position: BatchPosition
     batch: Batch
-    after: Place
+    after: BatchPosition
 
     @property
     def is_seal(self) -> bool:
@@ -60,19 +60,19 @@ class Sound:
 class TornWrite:
     """A last write that never became durable. The next start cuts it off."""
 
-    place: Place
+    position: BatchPosition
     reason: str
     records: tuple[Record, ...]
 
 
 @attrs.frozen
 class Corruption:
-    """Damage that a torn write cannot explain. `later` is the place of the next intact batch, if there is one."""
+    """Damage that a torn write cannot explain. `later` is the position of the next intact batch, if there is one."""
 
-    place: Place
+    position: BatchPosition
     expected: str
     records: tuple[Record, ...]  # the records before the damage whose checksums are correct
-    later: Place | None
+    later: BatchPosition | None
 
     def __str__(self) -> str:
         if self.later is None:
@@ -83,44 +83,46 @@ class Corruption:
 Found = Sound | TornWrite | Corruption
 
 
-def first_place(data: bytes, header: SegmentHeader) -> Place:
-    """The place of the first batch in the segment that begins with `header`."""
-    return Place(header.nonce, 1, header.first_batch, header_crc(data))
+def first_position(data: bytes, header: SegmentHeader) -> BatchPosition:
+    """The position of the first batch in the segment that begins with `header`."""
+    return BatchPosition(header.nonce, 1, header.first_batch, header_crc(data))
 
 
-def first_place_without_header(data: bytes) -> Place | None:
+def first_position_without_header(data: bytes) -> BatchPosition | None:
     """Find where to scan a segment whose header is unreadable: at the first batch header that names its own sector."""
-    return next(_places_from(data, 1), None)
+    return next(_positions_from(data, 1), None)
 
 
-def _places_from(data: bytes, first_sector: int) -> Iterator[Place]:
-    """Yield the place of each sound batch header that names its own sector, from this sector on."""
+def _positions_from(data: bytes, first_sector: int) -> Iterator[BatchPosition]:
+    """Yield the position of each sound batch header that names its own sector, from this sector on."""
     for sector in range(first_sector, len(data) // SECTOR_BYTES):
         header = read_header(data, sector * SECTOR_BYTES)
-        if header is not None and header.place.sector == sector:
-            yield header.place
+        if header is not None and header.position.sector == sector:
+            yield header.position
 
 
-def scan(data: bytes, place: Place) -> Iterator[Found]:
-    """Yield what a segment holds from `place` on.
+def scan(data: bytes, position: BatchPosition) -> Iterator[Found]:
+    """Yield what a segment holds from `position` on.
 
     The scan ends at the seal, at the zeros after the last batch, or at damage that no intact batch follows.
     """
-    while not _is_unwritten(data, place.offset):
+    while not _is_unwritten(data, position.offset):
         try:
-            batch = read_batch(data, place)
+            batch = read_batch(data, position)
         except BatchDamaged as damage:
-            explained = _explain_damage(data, place, damage)
+            explained = _explain_damage(data, position, damage)
             yield explained
             if not isinstance(explained, Corruption) or explained.later is None:
                 return
-            place = explained.later
+            position = explained.later
         else:
-            after = Place(place.nonce, place.sector + batch.size // SECTOR_BYTES, place.number + 1, batch.running_crc)
-            yield (found := Sound(place, batch, after))
-            if found.is_seal:
+            after = BatchPosition(
+                position.nonce, position.sector + batch.size // SECTOR_BYTES, position.number + 1, batch.running_crc
+            )
+            yield (intact := Sound(position, batch, after))
+            if intact.is_seal:
                 return
-            place = after
+            position = after
 
 
 def is_zero(data: bytes, start: int) -> bool:
@@ -133,31 +135,38 @@ def _is_unwritten(data: bytes, offset: int) -> bool:
     return not any(data[offset : offset + SECTOR_BYTES]) and is_zero(data, offset)
 
 
-def _explain_damage(data: bytes, place: Place, damage: BatchDamaged) -> TornWrite | Corruption:
-    if (later := later_batch(data, place)) is not None:
-        return Corruption(place, str(damage), damage.records, later)
-    reason = unfinished(data, place)
+def _explain_damage(data: bytes, position: BatchPosition, damage: BatchDamaged) -> TornWrite | Corruption:
+    if (later := later_batch(data, position)) is not None:
+        return Corruption(position, str(damage), damage.records, later)
+    reason = unfinished(data, position)
     if reason is None:
-        return Corruption(place, str(damage), damage.records, None)
-    return TornWrite(place, reason, damage.records)
+        return Corruption(position, str(damage), damage.records, None)
+    return TornWrite(position, reason, damage.records)
 
 
-def later_batch(data: bytes, place: Place) -> Place | None:
-    """Return the place of a sound batch that follows the one at `place` and was written after it, or None."""
-    following = _places_from(data, place.sector + 1)
-    return next((found for found in following if found.nonce == place.nonce and found.number > place.number), None)
+def later_batch(data: bytes, position: BatchPosition) -> BatchPosition | None:
+    """Return the position of a sound batch that follows the one at `position` and was written after it, or None."""
+    following = _positions_from(data, position.sector + 1)
+    return next(
+        (
+            candidate
+            for candidate in following
+            if candidate.nonce == position.nonce and candidate.number > position.number
+        ),
+        None,
+    )
 
 
-def unfinished(data: bytes, place: Place) -> str | None:
-    """Return the evidence that the batch at `place` is a torn write, or None if it is corrupted.
+def unfinished(data: bytes, position: BatchPosition) -> str | None:
+    """Return the evidence that the batch at `position` is a torn write, or None if it is corrupted.
 
     The caller has made sure that there is no later batch after it.
     """
-    offset = place.sector * SECTOR_BYTES
+    offset = position.sector * SECTOR_BYTES
     header = read_header(data, offset)
     if header is None:
         return "its first sector was not written whole" if _has_gap(data, offset, SECTOR_BYTES) else None
-    if header.place == place and _has_gap(data, offset, header.size):
+    if header.position == position and _has_gap(data, offset, header.size):
         return "some of its sectors were not written whole"
     return None
 

@@ -37,7 +37,7 @@ from bankd.storage.files.disk import Disk, DiskFile
 from bankd.storage.files.file_names import LOG_SEGMENT
 from bankd.storage.files.framed_file import require_format
 from bankd.storage.files.identity import Identity
-from bankd.storage.log.records import SECTOR_BYTES, Place, encode_batch
+from bankd.storage.log.records import SECTOR_BYTES, BatchPosition, encode_batch
 from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId
 
 VERSION: Final = 2  # version 1 had batches with a trailer instead of edges, and was never released
@@ -170,8 +170,8 @@ def begin(
     sector = encode_header(header, identity)
     batch = b""
     if hard_state is not None:
-        place = Place(header.nonce, 1, header.first_batch, header_crc(sector))
-        batch = bytes(encode_batch(place, [(hard_state, ())])[0])
+        position = BatchPosition(header.nonce, 1, header.first_batch, header_crc(sector))
+        batch = bytes(encode_batch(position, [(hard_state, ())])[0])
     path = prepared.parent / header.name
     with closing(disk.open(prepared)) as file:
         file.pwrite(sector + batch, 0)

@@ -114,17 +114,17 @@ class StateFile:
         disk: Disk,
         directory: Path,
         identity: Identity,
-        found: StateFound,
+        stored: StateFound,
         hard_state: HardState,
         start: NewStart,
     ) -> "StateFile":
-        """Durably replace the file with the `hard_state` of an intact log, and with one more start than was `found`.
+        """Durably replace the file with the `hard_state` of an intact log, and with one more start than was `stored`.
 
         Raises:
           DiskFailed, DiskFull.
         """
         path = directory / STATE
-        before = NO_STARTS if found.newest is None else found.newest.starts
+        before = NO_STARTS if stored.newest is None else stored.newest.starts
         nonces = (start.nonce, *(() if start.refilling else before.nonces))[:STARTS_MAX]
         starts = Starts(max(before.boots, start.boots_seen) + 1, nonces)
         first = Slot(Owner.of(identity), 0, starts, hard_state)
@@ -166,12 +166,12 @@ def read_state(disk: Disk, directory: Path, identity: Identity) -> StateFound:
     data = read_if_there(disk, path, STATE_BYTES + 1)
     if data is None:
         return StateFound(None, f"{path}, which is missing")
-    found = inspect_state(data, path)
-    if found.newest is not None and found.newest.owner != Owner.of(identity):
+    stored = inspect_state(data, path)
+    if stored.newest is not None and stored.newest.owner != Owner.of(identity):
         raise DataDirForeign(
-            f"{path} belongs to {found.newest.owner}, this is {Owner.of(identity)}: put back its own log"
+            f"{path} belongs to {stored.newest.owner}, this is {Owner.of(identity)}: put back its own log"
         )
-    return found
+    return stored
 
 
 def inspect_state(data: bytes, path: Path) -> StateFound:
@@ -195,14 +195,14 @@ def inspect_state(data: bytes, path: Path) -> StateFound:
     return StateFound(newest, None)
 
 
-def find_lost_vote(logged: HardState, found: StateFound) -> str | None:
+def find_lost_vote(logged: HardState, stored: StateFound) -> str | None:
     """Check that the log has not lost a term or a vote that the copy has.
 
     Return None if it has not, and otherwise a description of what was expected.
     """
-    if found.newest is None:
+    if stored.newest is None:
         return None
-    copied = found.newest.hard_state
+    copied = stored.newest.hard_state
     if logged == copied or _rank(logged) > _rank(copied):
         return None
     return f"a log with {_said(copied)}, as {STATE} has it, not one with {_said(logged)}"

@@ -43,7 +43,7 @@ from bankd.storage.log.records import (
     EDGE,
     SECTOR_BYTES,
     Base,
-    Place,
+    BatchPosition,
     Write,
     data_size,
     encode_batch,
@@ -122,7 +122,7 @@ class Wal:
         self._options = options
         self._file = disk.open(read.end.path)
         self._capacity = read.header.capacity
-        self._place = read.end.place
+        self._position = read.end.position
         self._first_batch = read.header.first_batch  # of the segment being written
         self._next_index = LogIndex(read.recovered.last_index + 1)
         self._hard_state = read.recovered.hard_state
@@ -181,11 +181,11 @@ class Wal:
         """
         read = read_log(disk, directory, identity, covered_index, report, first_needed)
         hard_state = read.recovered.hard_state
-        found = read_state(disk, directory, identity)
-        if (expected := find_lost_vote(hard_state, found)) is not None:
+        stored = read_state(disk, directory, identity)
+        if (expected := find_lost_vote(hard_state, stored)) is not None:
             raise damaged(directory, 0, expected)
         _repair(disk, read)
-        state = StateFile.begin(disk, directory, identity, found, hard_state, start)
+        state = StateFile.begin(disk, directory, identity, stored, hard_state, start)
         wal = cls(disk, directory, identity, options, read, state)
         return wal, attrs.evolve(read.recovered, starts=state.starts)
 
@@ -202,7 +202,7 @@ class Wal:
         if self.write_here(writes, BATCH_BYTES_MAX):
             return
         self._next = _Next.NONE
-        if self._place.sector > 1:  # an empty segment is kept, and grows to hold an oversized batch
+        if self._position.sector > 1:  # an empty segment is kept, and grows to hold an oversized batch
             self._roll()
             writes = [(self._hard_state, ()), *writes]
         self._write(writes, data_size(writes))
@@ -223,7 +223,7 @@ class Wal:
 
     def _write(self, writes: Sequence[Write], data_bytes: int) -> None:
         self._next = _Next.NONE
-        batch, running_crc = encode_batch(self._place, writes, data_bytes)
+        batch, running_crc = encode_batch(self._position, writes, data_bytes)
         self._note(writes)
         self._append(batch, running_crc)
         self._next = _Next.SYNC
@@ -302,8 +302,8 @@ class Wal:
 
     def has_room(self, data_bytes: int) -> bool:
         """Whether a batch with `data_bytes` of header and records needs no new segment."""
-        seal_at = self._place.sector * SECTOR_BYTES + padded_size(data_bytes)
-        if self._place.number - self._first_batch >= SEGMENT_BATCHES_MAX and self.has_preallocated:
+        seal_at = self._position.sector * SECTOR_BYTES + padded_size(data_bytes)
+        if self._position.number - self._first_batch >= SEGMENT_BATCHES_MAX and self.has_preallocated:
             return False
         return seal_at + SECTOR_BYTES <= self._capacity
 
@@ -338,22 +338,22 @@ class Wal:
         return min(max(FILL_PER_BYTE_WRITTEN * written, FILL_STEP_BYTES_MIN), FILL_STEP_BYTES_MAX)
 
     def _append(self, batch: bytearray, running_crc: int) -> None:
-        place = self._place
-        self._file.pwrite(batch, place.sector * SECTOR_BYTES)
+        position = self._position
+        self._file.pwrite(batch, position.sector * SECTOR_BYTES)
         self._bytes_written += len(batch)
-        sector = place.sector + len(batch) // SECTOR_BYTES
-        self._place = Place(place.nonce, sector, place.number + 1, running_crc)
+        sector = position.sector + len(batch) // SECTOR_BYTES
+        self._position = BatchPosition(position.nonce, sector, position.number + 1, running_crc)
         if sector * SECTOR_BYTES > self._capacity:  # a batch that was too large has made the file grow
             self._sizes[self._name] = max(self._sizes[self._name], sector * SECTOR_BYTES)
 
     def _roll(self) -> None:
-        seal, running_crc = encode_seal(self._place, self._next_index)
+        seal, running_crc = encode_seal(self._position, self._next_index)
         spare = (
             self._preallocated
             if self.has_preallocated
             else _preallocate_short(self._disk, self._directory, self._options)
         )
-        nonce, number = self._options.new_nonce(), self._place.number + 1
+        nonce, number = self._options.new_nonce(), self._position.number + 1
         header = SegmentHeader(self.sequence + 1, self._next_index, number, nonce, spare.capacity, running_crc)
         file, first_crc = begin(self._disk, spare.path, header, self._identity)
         spare.renamed()
@@ -362,7 +362,7 @@ class Wal:
         self._file.close()
         self._file, self._capacity, self.sequence = file, spare.capacity, header.sequence
         self._name, self._sizes[header.name] = header.name, spare.capacity
-        self._place, self._first_batch = Place(nonce, 1, number, first_crc), number
+        self._position, self._first_batch = BatchPosition(nonce, 1, number, first_crc), number
 
 
 def create_log(

@@ -111,12 +111,12 @@ class BackupFolder:
 
 
 def _content_id(path: Path) -> bytes:
-    found, offset = content_hash(), 0
+    hasher, offset = content_hash(), 0
     with closing(open_read_only(path)) as file:
         while data := file.pread(PIECE_BYTES, offset):
-            found.update(data)
+            hasher.update(data)
             offset += len(data)
-    return found.digest()
+    return hasher.digest()
 
 
 @attrs.frozen

@@ -36,7 +36,7 @@ def find_history(open_file: OpenFile, snapshot: Path, file: HistoryFile) -> Disk
     """
     name = file_name(file)
     path = next(
-        (one for one in (snapshot.with_name(name), snapshot.parent.parent / HISTORY / name) if one.exists()), None
+        (path for path in (snapshot.with_name(name), snapshot.parent.parent / HISTORY / name) if path.exists()), None
     )
     if path is None:
         for packed in filter(Path.is_file, snapshot.parent.glob(f"{name}.*")):
@@ -44,15 +44,15 @@ def find_history(open_file: OpenFile, snapshot: Path, file: HistoryFile) -> Disk
                 refuse_packed(packed, pread_or_damaged(opened, packed, HEAD_BYTES, 0))
         raise damaged(snapshot, 0, f"the history file {name} next to it")
     try:
-        found = open_file(path)
+        history_file = open_file(path)
     except FileUnusable as error:
         if isinstance(error.__cause__, PermissionError):  # The backup may well be sound.
             raise
         raise damaged(path, 0, f"to be readable ({error})") from error
-    if (size_bytes := found.size()) != file.size_bytes:
-        found.close()
+    if (size_bytes := history_file.size()) != file.size_bytes:
+        history_file.close()
         raise damaged(path, 0, f"{file.size_bytes} bytes, not {size_bytes}")
-    return found
+    return history_file
 
 
 class AnyIds:

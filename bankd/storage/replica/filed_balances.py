@@ -49,7 +49,9 @@ def _move(reader: HistoryReader, rows: range, balances: "array[int]", sign: int)
 
 def joined(columns: Sequence[Numbers], kind: type[np.integer[Any]] = np.int64) -> npt.NDArray[Any]:
     """Return the values of these columns as one array."""
-    steps = [np.zeros(len(one), np.uint8) if one.steps is None else np.asarray(one.steps) for one in columns]
-    leasts = np.repeat(np.array([one.least for one in columns], kind), list(map(len, columns)))
+    steps = [
+        np.zeros(len(column), np.uint8) if column.steps is None else np.asarray(column.steps) for column in columns
+    ]
+    leasts = np.repeat(np.array([column.least for column in columns], kind), list(map(len, columns)))
     leasts += np.concatenate(steps, dtype=kind, casting="unsafe")
     return leasts

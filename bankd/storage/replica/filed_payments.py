@@ -67,16 +67,16 @@ def _payments(blocks: Sequence[HistoryBlock], wanted: PaymentsWanted, stop: int)
 
 def _value_dates(columns: Mapping[int, SparseColumn]) -> dict[str, npt.NDArray[Any]]:
     """Return the `dated_rows` and their `days`. `columns` has the value dates of blocks, by the offset of each."""
-    bits, days, places, first_days = 0, list[int](), list[Numbers](), list[int]()
+    bits, days, offsets, first_days = 0, list[int](), list[Numbers](), list[int]()
     for offset, column in columns.items():
         assert isinstance(column.places, Bitmap), "value dates are a numbered column"
         assert isinstance(column.values, RepeatedTexts), "value dates are texts"
         bits |= column.places.bits << offset
-        places.append(column.values.places)
+        offsets.append(column.values.places)
         first_days.append(len(days))
         days += map(day_number, column.values.distinct.values())
     is_dated = np.unpackbits(
         np.frombuffer(bits.to_bytes(bits.bit_length() // 8 + 1, "little"), np.uint8), bitorder="little"
     )
-    day_of_row = joined(places) + np.repeat(first_days, list(map(len, places)))
+    day_of_row = joined(offsets) + np.repeat(first_days, list(map(len, offsets)))
     return {"dated_rows": np.flatnonzero(is_dated), "days": np.array(days)[day_of_row]}

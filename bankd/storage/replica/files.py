@@ -80,15 +80,15 @@ def verify(path: Path, watch: Watch = lambda _size, _total: None) -> Found:
       SnapshotTooNew: a newer program wrote it.
     """
     with closing(open_read_only(path)) as file:
-        found = _read_header(path, file)
+        checked = _read_header(path, file)
         try:
             reader = _reader(path, file)
             state = read_state(reader, watch)
             with closing(BackupHistory(reader)) as history:
                 other_rows = history.check(state.ledger.freeze(), lambda size: watch(size, _total_bytes(reader)))
         except SnapshotDamaged as damage:
-            return attrs.evolve(found, damage=damage)
-        return attrs.evolve(found, content=_content(reader, state, other_rows))
+            return attrs.evolve(checked, damage=damage)
+        return attrs.evolve(checked, content=_content(reader, state, other_rows))
 
 
 def open_snapshot(path: Path) -> SnapshotReader:
@@ -242,13 +242,13 @@ def create(path: Path) -> PendingFile:
 
 def _read_header(path: Path, file: OsFile) -> Found:
     """Return what can be read of the header, even if the file is damaged."""
-    found = Found(file.size())
+    checked = Found(file.size())
     try:
         header, _ = decode_header(file.pread(HEADER_BYTES_MAX, 0), path, None)
-        found = attrs.evolve(found, header=header)
-        return attrs.evolve(found, configuration=decode_configuration(header.configuration)[0])
+        checked = attrs.evolve(checked, header=header)
+        return attrs.evolve(checked, configuration=decode_configuration(header.configuration)[0])
     except (SnapshotDamaged, DiskFailed, ProtocolError):
-        return found
+        return checked
 
 
 def _content(reader: SnapshotReader, state: State, other_rows: Counter[str]) -> Content:

@@ -73,7 +73,9 @@ def extend_history(
         for first in firsts:
             file, ids = yield from write(range(first, first + firsts.step))
             files[kind] += (file,)
-            filed = yield from indexer.add([one for listed in files.values() for one in listed], collected={file: ids})
+            filed = yield from indexer.add(
+                [file for listed in files.values() for file in listed], collected={file: ids}
+            )
             done += firsts.step
             report("rows written to history files", done, total)
     return filed

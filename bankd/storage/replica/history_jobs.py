@@ -74,7 +74,7 @@ class HistoryJobs:
         """
         if len(files) > len(self._files):
             self._files = files
-            self.tidying.put(self._tidy)
+            self.tidying.put(self._compact)
             self.indexing_references.put(self._index_references)
 
     def read_later(self, wanted: Wanted) -> None:
@@ -116,7 +116,7 @@ class HistoryJobs:
             yield from blocking(partial(self._indexer.check, following))
         except SegmentUnusable as error:
             self._note_failed_segment(error)
-        self.tidying.put(self._tidy)  # it may have lacked room, or a history file
+        self.tidying.put(self._compact)  # it may have lacked room, or a history file
         with suppress(SegmentUnusable):  # The job that follows reports it.
             yield from blocking(partial(self._references.check, following))
         self.indexing_references.put(self._index_references)
@@ -128,9 +128,9 @@ class HistoryJobs:
             yield None
         self.unusable.pop(file_name(file), None)
 
-    def _tidy(self) -> Work[None]:
+    def _compact(self) -> Work[None]:
         try:
-            yield from self._indexer.tidy(self._files)
+            yield from self._indexer.compact(self._files)
         except (SnapshotDamaged, HistoryUnreadable) as error:
             if error.path is not None and error.path.name in map(file_name, self._files):
                 self.note_unusable(error)
@@ -172,4 +172,4 @@ class HistoryJobs:
         if not self._index_has_failed:
             self._index_has_failed = True
             self._log_event(SnapshotEvent.INDEX_DAMAGED, LogIndex(0), f"{error}; the node makes it again")
-            self.tidying.put(self._tidy)
+            self.tidying.put(self._compact)

@@ -78,9 +78,9 @@ class HoldCheck:
             packed = self._open.pop(hold.hold_id, None)
             if packed is None:
                 raise _fault(hold.hold_id, "not to be open, because its rows have ended it or never placed it")
-            if (expected := _PACKED.unpack(packed)) != (found := _FIGURES_OF(hold)):
-                at = next(at for at, figure in enumerate(expected) if figure != found[at])
-                difference = f"`{_HoldFigures._fields[at]}` {expected[at]}, not {found[at]}"
+            if (expected := _PACKED.unpack(packed)) != (actual := _FIGURES_OF(hold)):
+                at = next(at for at, figure in enumerate(expected) if figure != actual[at])
+                difference = f"`{_HoldFigures._fields[at]}` {expected[at]}, not {actual[at]}"
                 raise _fault(hold.hold_id, f"as its rows leave it, with {difference}")
         if self._open:
             raise _fault(next(iter(self._open)), "to be open, because no row has ended it")

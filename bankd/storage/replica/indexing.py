@@ -1,11 +1,12 @@
 """Maintain a node's id index (storage/history/id_index.py): add files, merge segments, and rebuild damaged ones.
 
 Two kinds of work run beside each other. `add` appends segments, for a snapshot that is taken, received or restored at a
-start; one call waits for another. `tidy` replaces segments that are there already.
+start; one call waits for another. `compact` replaces segments that are there already.
 So a merge that takes a minute delays no snapshot.
 
-A long merge would slow down the node while it lasts. So it is spread: each new history file, and each further `tidy`,
-does a share of it. Short merges go on meanwhile, and other long ones wait. After a restart a merge begins again.
+A long merge would slow down the node while it lasts. So it is spread: each new history file, and each further
+`compact`, does a share of it. Short merges go on meanwhile, and other long ones wait. After a restart a merge begins
+again.
 
 A segment is complete and durable once it has its name, and says which history files it has the ids of. Those that it
 replaces are deleted later. So after a crash there may be too many, and a start takes the longest ones that fit
@@ -66,7 +67,7 @@ class Indexer:
         self.files_read = 0
         self._is_adding = False
         self._long_merge: _LongMerge | None = None
-        self._files_tidied = 0  # so many were listed at the last `tidy`
+        self._files_compacted = 0  # so many were listed at the last `compact`
 
     # Adding
 
@@ -101,7 +102,7 @@ class Indexer:
         if not _fits(index.files, files):
             # One of two states is wrong, and will be replaced. Until then its ledger keeps the old index, whose
             # look-ups may fail.
-            fitting = takewhile(lambda one: _fits(one.contents.files, files), index.segments)
+            fitting = takewhile(lambda segment: _fits(segment.contents.files, files), index.segments)
             index = self._indexes[kind] = IdIndex(tuple(fitting))
         number, end_row, added = len(index.files), index.end_row, list[Segment]()
         if number >= len(files):
@@ -194,17 +195,17 @@ class Indexer:
         yield from blocking(lambda: self._store.require_room_for(sum(segment.size_bytes for segment in segments)))
         return (yield from SegmentDraft.begin(self._store, contents, segments, draft_name))
 
-    # Tidying
+    # Compaction
 
-    def tidy(self, listed: Sequence[HistoryFile]) -> Work[bool]:
+    def compact(self, listed: Sequence[HistoryFile]) -> Work[bool]:
         """Rebuild damaged segments, merge those of the files in a durable snapshot, and delete unused ones.
 
-        Return whether a long merge had its share, so that another call may find more to do.
+        Return True if a long merge has advanced by one part, so that another call may find more to do.
 
         Raises SegmentUnusable: a merge found a damaged one, which the next call makes again.
         """
-        shares = max(len(listed) - self._files_tidied, 1) if self._files_tidied else 1
-        self._files_tidied = len(listed)
+        shares = max(len(listed) - self._files_compacted, 1) if self._files_compacted else 1
+        self._files_compacted = len(listed)
         for kind, index in [*self._indexes.items()]:
             for segment in [segment for segment in index.segments if segment.has_failed]:
                 yield from self._repair(index, segment)
@@ -236,7 +237,9 @@ class Indexer:
         last = group[-1].contents.files[-1].number
         short = group
         if last - group[0].contents.files[0].number + 1 >= LONG_MERGE_FILES_MIN:
-            short = [one for one in group if last - one.contents.files[0].number < LONG_MERGE_FILES_MIN // 2]
+            short = [
+                segment for segment in group if last - segment.contents.files[0].number < LONG_MERGE_FILES_MIN // 2
+            ]
         if len(short) > 1:
             draft = yield from self._begin_merge(short, _TIDYING)
             yield from draft.write(len(draft.contents.files))
@@ -333,5 +336,5 @@ def _replace(index: IdIndex, old: Sequence[Segment], new: Sequence[Segment]) -> 
 def _load_filters(segments: Sequence[Segment]) -> None:
     for segment in segments:
         if segment.filter is None:
-            with suppress(SegmentUnusable):  # it works without, until `tidy` makes it again
+            with suppress(SegmentUnusable):  # it works without, until `compact` makes it again
                 segment.load_filter()

@@ -283,7 +283,9 @@ class SnapshotManager:
         if not asked.index:
             return next(iter(self._store.snapshots), None)
         known = (*self._store.snapshots, *self._readers)
-        return next((one for one in known if (one.index, one.term) == (asked.index, asked.term)), None)
+        return next(
+            (snapshot for snapshot in known if (snapshot.index, snapshot.term) == (asked.index, asked.term)), None
+        )
 
     def _read_part(self, snapshot: SnapshotRef, size: int, offset: int) -> Work[bytes]:
         """Read up to `size` bytes of a snapshot's file.

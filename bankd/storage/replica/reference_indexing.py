@@ -73,7 +73,10 @@ class ReferenceIndexer:
 
     def _match_folder(self, groups: Sequence[tuple[HistoryFile, ...]]) -> None:
         """Forget the segments that are damaged, gone or outdated, open those that fit, and delete all others."""
-        names, listed = set(self._store.segment_names(of_references=True)), {file for one in groups for file in one}
+        names, listed = (
+            set(self._store.segment_names(of_references=True)),
+            {file for file_group in groups for file in file_group},
+        )
         unusable = [
             segment
             for segment in self.index.segments

@@ -76,9 +76,9 @@ class StateBuilder:
         with _as_damage(self._name, _ROWS):
             ledger = self._ledger.finish()
         said = (header.index, header.time_ns, header.digest)
-        found = (ledger.applied_index, ledger.last_time_ns, ledger.digest)
-        if said != found:
-            raise _damaged(self._name, f"rows of index, time and digest {_shown(*said)}, not {_shown(*found)}")
+        actual = (ledger.applied_index, ledger.last_time_ns, ledger.digest)
+        if said != actual:
+            raise _damaged(self._name, f"rows of index, time and digest {_shown(*said)}, not {_shown(*actual)}")
         with _as_damage(self._name, "a configuration"):
             configuration, addresses = decode_configuration(header.configuration)
         return State(header, ledger, configuration, addresses)

@@ -38,8 +38,8 @@ class _Transaction:
     took_effect: bool
     leg: int = 1
 
-    def fault(self, found: str) -> str:
-        return f"transaction {self.tx_id!r} as a whole, but its leg {self.leg} of {self.legs} {found}"
+    def fault(self, actual: str) -> str:
+        return f"transaction {self.tx_id!r} as a whole, but its leg {self.leg} of {self.legs} {actual}"
 
 
 class RowCheck:
@@ -84,8 +84,8 @@ class RowCheck:
             raise StateInvalid(self._unfinished.fault("is missing"))
         self._holds.finish(self._state.holds, self._state.head.holds_placed)
         require(self._balances == self._final_balances, _BALANCES)
-        expected, found = self._state.head.other_rows, self.other_rows.total()
-        require(found == expected, f"{expected} rows that are not transfers, not {found}")
+        expected, actual = self._state.head.other_rows, self.other_rows.total()
+        require(actual == expected, f"{expected} rows that are not transfers, not {actual}")
 
     def _add_leg(self, transaction: _Transaction, tx_id: str, index: int, status: int, leg: int | None) -> None:
         if (tx_id, leg) != (f"{transaction.tx_id}#{transaction.leg}", transaction.leg):

@@ -35,7 +35,7 @@ class Action(Enum):
 
 
 @attrs.frozen(kw_only=True)
-class Found:
+class StartFacts:
     """What is known of a data directory.
 
     `voters`: all nodes that may be voters, known peers included; empty: not known. `loss`: what the node noticed while
@@ -64,27 +64,27 @@ class Decision:
     refusal: str = ""
 
 
-def decide_start(found: Found) -> Decision:
+def decide_start(facts: StartFacts) -> Decision:
     """Return what a start does next."""
-    if found.loss is not None:
+    if facts.loss is not None:
         # A directory that was made after the cluster began holds nothing worth keeping.
-        return _replace_log(found, state_is_void=found.loss.state_is_void, needs_leader=not found.loss.began_anew)
-    if found.unfinished is not None:
-        marker = found.unfinished
-        return _replace_log(found, state_is_void=marker.state_is_void, needs_leader=marker.is_damaged)
-    if found.log is None:
-        return _replace_log(found, state_is_void=False, needs_leader=True)
-    if found.snapshot is None or found.log.continues(*found.snapshot):
+        return _replace_log(facts, state_is_void=facts.loss.state_is_void, needs_leader=not facts.loss.began_anew)
+    if facts.unfinished is not None:
+        marker = facts.unfinished
+        return _replace_log(facts, state_is_void=marker.state_is_void, needs_leader=marker.is_damaged)
+    if facts.log is None:
+        return _replace_log(facts, state_is_void=False, needs_leader=True)
+    if facts.snapshot is None or facts.log.continues(*facts.snapshot):
         return Decision(Action.CONTINUE_LOG)
     return Decision(Action.BEGIN_LOG_AFTER_SNAPSHOT)
 
 
-def _replace_log(found: Found, *, state_is_void: bool, needs_leader: bool) -> Decision:
+def _replace_log(facts: StartFacts, *, state_is_void: bool, needs_leader: bool) -> Decision:
     """Decide to replace the log.
 
     With `needs_leader`, refuse if no leader can refill the node, since the log may be the only copy.
     """
-    refusal = why_not_refillable(found.node_id, found.voters) if needs_leader else None
+    refusal = why_not_refillable(facts.node_id, facts.voters) if needs_leader else None
     if refusal is not None:
         return Decision(Action.REFUSE, refusal=refusal)
     return Decision(Action.REPLACE_LOG, state_is_void)

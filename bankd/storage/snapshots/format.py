@@ -360,7 +360,7 @@ def file_name(index: LogIndex, term: Term, cluster_version: int = CLUSTER_VERSIO
     return f"{index:020}-{term:020}{STATE_SUFFIX if cluster_version >= HISTORY_SINCE else SNAPSHOT_SUFFIX}"
 
 
-def place_in_log(name: str) -> tuple[LogIndex, Term] | None:
+def log_position_in(name: str) -> tuple[LogIndex, Term] | None:
     """Return the index and the term in a snapshot's name, or None if it is not the name of a snapshot."""
     match = SNAPSHOT.fullmatch(name)
     return None if match is None else (LogIndex(int(match[1])), Term(int(match[2])))

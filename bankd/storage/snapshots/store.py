@@ -33,7 +33,7 @@ from bankd.storage.files.file_names import DRAFT, HISTORY, TEMPORARY_SUFFIX
 from bankd.storage.files.pending_file import PendingFile, require_room
 from bankd.storage.history.store import HistoryStore
 from bankd.storage.install_data_dir import refuse_older_programs
-from bankd.storage.snapshots.format import SnapshotHeader, check_version, file_name, place_in_log
+from bankd.storage.snapshots.format import SnapshotHeader, check_version, file_name, log_position_in
 from bankd.storage.snapshots.reader import SnapshotReader
 from bankd.storage.snapshots.writer import IncomingHistory, IncomingSnapshot, SnapshotWriter
 from bankd.types import ClusterId, LogIndex, Term
@@ -118,7 +118,7 @@ class SnapshotStore:
         for name in disk.listdir(directory):
             if DRAFT.fullmatch(name):
                 disk.unlink(directory / name)
-            elif place_in_log(name) is not None:
+            elif log_position_in(name) is not None:
                 store._list(name)
         return store
 
@@ -264,7 +264,7 @@ class SnapshotStore:
         self._add(_Stored(snapshot, name, header.files))
         self._damaged = [other for other in self._damaged if other.name != name]  # it has been replaced
         self._delete_older()
-        places = map(place_in_log, self._disk.listdir(self._directory))
+        places = map(log_position_in, self._disk.listdir(self._directory))
         if max(place for place in places if place is not None) == _place(snapshot):
             self._delete_history()
 
@@ -275,7 +275,7 @@ class SnapshotStore:
         older = [
             name
             for name in self._disk.listdir(self._directory)
-            if (place := place_in_log(name)) is not None and place < newest and name not in kept
+            if (place := log_position_in(name)) is not None and place < newest and name not in kept
         ]
         for name in older:
             self._disk.unlink(self._directory / name)

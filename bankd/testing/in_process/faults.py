@@ -11,7 +11,7 @@ from collections.abc import Sequence
 import trio
 
 from bankd.errors import DiskFailed
-from bankd.server.auth.limits import Places
+from bankd.server.auth.limits import CallLimiter
 from bankd.testing.in_process.host import FREE_BYTES
 from bankd.testing.in_process.network import Path
 from bankd.testing.in_process.world import World
@@ -31,7 +31,7 @@ class Faults:
         self._delayed: list[Path] = []
         self._standing: list[NodeId] = []
         self._hanging: list[NodeId] = []
-        self._places: list[tuple[Places, str]] = []
+        self._taken_slots: list[tuple[CallLimiter, str]] = []
         self._failing: list[NodeId] = []  # nodes given to `fail_disk`, whose failure may still be pending
 
     # Links
@@ -128,17 +128,17 @@ class Faults:
     def overload(self, *node_ids: NodeId) -> None:
         """Take all places for waiting calls, so that these nodes refuse reads and writes as overloaded."""
         for node_id in node_ids:
-            for places in map(
-                self._world.node(node_id).places_for, (Method.TRANSFER, Method.GET_BALANCE, Method.DRY_RUN)
+            for limiter in map(
+                self._world.node(node_id).limiter_for, (Method.TRANSFER, Method.GET_BALANCE, Method.DRY_RUN)
             ):
-                while places.check(caller := f"other {len(self._places)}") is None:
-                    places.take(caller)
-                    self._places.append((places, caller))
+                while limiter.check(caller := f"other {len(self._taken_slots)}") is None:
+                    limiter.take(caller)
+                    self._taken_slots.append((limiter, caller))
 
     def end_overload(self) -> None:
-        while self._places:
-            places, caller = self._places.pop()
-            places.give_back(caller)
+        while self._taken_slots:
+            limiter, caller = self._taken_slots.pop()
+            limiter.give_back(caller)
 
     # Disks
 

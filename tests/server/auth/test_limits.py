@@ -1,37 +1,37 @@
 """How many calls a caller may have waiting, and how many it may make in a second."""
 
 from bankd.errors import Code
-from bankd.server.auth.limits import BURST_S, Places, Rates
+from bankd.server.auth.limits import BURST_S, CallLimiter, Rates
 
 PLACES = 1000
 RATE = 100
 
 
-def fill(places, caller):
+def fill(limiter, caller):
     """Take what a caller gets, and return how many that are."""
     count = 0
-    while places.check(caller) is None:
-        places.take(caller)
+    while limiter.check(caller) is None:
+        limiter.take(caller)
         count += 1
     return count
 
 
 def test_one_caller_gets_nearly_all_places_and_never_the_last():  # X05
-    places = Places(PLACES)
-    assert fill(places, "greedy") == 8 * PLACES // 9 + 1
-    refusal = places.check("greedy")
+    limiter = CallLimiter(PLACES)
+    assert fill(limiter, "greedy") == 8 * PLACES // 9 + 1
+    refusal = limiter.check("greedy")
     assert (refusal.code, refusal.reason, refusal.retryable) == (Code.RESOURCE_EXHAUSTED, "OVERLOADED", True)
     assert refusal.retry_after_ms > 0
     for another in "abc":
-        assert fill(places, another) > 0
+        assert fill(limiter, another) > 0
 
 
 def test_place_is_free_again_after_the_answer():
-    places = Places(1)
-    assert fill(places, "a") == 1
-    assert places.check("b") is not None
-    places.give_back("a")
-    assert fill(places, "b") == 1
+    limiter = CallLimiter(1)
+    assert fill(limiter, "a") == 1
+    assert limiter.check("b") is not None
+    limiter.give_back("a")
+    assert fill(limiter, "b") == 1
 
 
 def test_calls_that_come_together_are_counted_as_if_they_came_one_by_one():

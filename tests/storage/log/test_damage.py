@@ -7,7 +7,7 @@ looks like one that was never written in full.
 import pytest
 
 from bankd.errors import LogDamaged
-from bankd.storage.log.records import SECTOR_BYTES, Place, encode_batch
+from bankd.storage.log.records import SECTOR_BYTES, BatchPosition, encode_batch
 from bankd.storage.log.scan import later_batch
 from tests.markers import BITS_APART, BYTES_APART
 from tests.storage.histories import (
@@ -210,13 +210,16 @@ def test_segment_of_another_history_of_this_node_is_refused(log):
 @pytest.mark.parametrize(
     ("place", "proof"),
     [
-        (Place(nonce=5, sector=3, number=8, running_crc=0), True),
-        (Place(nonce=5, sector=3, number=7, running_crc=0), False),  # not written after it
-        (Place(nonce=5, sector=2, number=8, running_crc=0), False),  # not in its own place
-        (Place(nonce=6, sector=3, number=8, running_crc=0), False),  # not of this segment: a body that poses as one
+        (BatchPosition(nonce=5, sector=3, number=8, running_crc=0), True),
+        (BatchPosition(nonce=5, sector=3, number=7, running_crc=0), False),  # not written after it
+        (BatchPosition(nonce=5, sector=2, number=8, running_crc=0), False),  # not in its own place
+        (
+            BatchPosition(nonce=6, sector=3, number=8, running_crc=0),
+            False,
+        ),  # not of this segment: a body that poses as one
     ],
 )
 def test_only_a_later_batch_in_its_own_place_proves_that_an_earlier_one_was_durable(place, proof):
     batch, _ = encode_batch(place, append(entry(1)))
     data = bytes(3 * SECTOR_BYTES) + bytes(batch)
-    assert later_batch(data, Place(nonce=5, sector=1, number=7, running_crc=0)) == (place if proof else None)
+    assert later_batch(data, BatchPosition(nonce=5, sector=1, number=7, running_crc=0)) == (place if proof else None)

@@ -28,7 +28,7 @@ class StoredFiles:
 
     def take(self, state):
         self.written = run_blocking(extend_history(self.store, self.indexer, state, self.file_rows))
-        run_blocking(self.indexer.tidy(self.written.files if self.written else ()))
+        run_blocking(self.indexer.compact(self.written.files if self.written else ()))
         return self.written
 
     def filed(self, *_):

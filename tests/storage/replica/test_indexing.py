@@ -62,14 +62,14 @@ class History:
         for _ in range(files):
             self.write(**content)
             filed = self.add()
-            self.tidy()
+            self.compact()
         return filed.ids
 
     def add(self, files=None):
         return run_blocking(self.indexer.add(self.files[:files]))
 
-    def tidy(self):
-        run_blocking(self.indexer.tidy(self.files))
+    def compact(self):
+        run_blocking(self.indexer.compact(self.files))
 
     def restarted(self):
         return History(self.disk, self.files, self.ids)
@@ -134,7 +134,7 @@ def test_only_merges_that_nothing_waits_for_rest():
     history.grow()
     history.write()
     assert rests(history.indexer.add(history.files)) == 0
-    assert rests(history.indexer.tidy(history.files)) > 1
+    assert rests(history.indexer.compact(history.files)) > 1
     history.store.delete_segments(history.store.segment_names())
     assert rests(history.restarted().indexer.add(history.files)) == 0
 
@@ -143,19 +143,19 @@ def test_only_merges_that_nothing_waits_for_rest():
 def test_a_long_merge_ends_without_new_files_and_keeps_up_with_many_at_once(merging_long):
     history = merging_long
     for _ in range(3):
-        history.tidy()
+        history.compact()
     assert history.segments() == [(0, 7)]
     for _ in range(8):
         history.write()
     history.add()
-    history.tidy()
+    history.compact()
     assert history.segments() == [(0, 15)]
 
 
 def test_a_long_merge_begins_again_after_a_start(merging_long):
     again = merging_long.restarted()
     index = again.add().ids
-    while run_blocking(again.indexer.tidy(again.files)):
+    while run_blocking(again.indexer.compact(again.files)):
         again.require_all_found(index)
     assert (again.segments(), drafts(again)) == ([(0, 7)], [])
 
@@ -167,8 +167,8 @@ def test_a_long_merge_begins_again_when_one_of_its_segments_is_lost(merging_long
     index = history.add().ids
     history.store.delete_segments(history.store.segment_names()[:1])
     with pytest.raises(SegmentUnusable):
-        history.tidy() if finder == "merge" else index.find(history.ids, len(history.ids))
-    while run_blocking(history.indexer.tidy(history.files)):
+        history.compact() if finder == "merge" else index.find(history.ids, len(history.ids))
+    while run_blocking(history.indexer.compact(history.files)):
         history.require_all_found(index)
     assert (history.segments(), drafts(history)) == ([(0, 7)], [])
 
@@ -181,7 +181,7 @@ def test_a_long_merge_that_finds_no_room_leaves_nothing_and_is_tried_again(mergi
 
     with monkeypatch.context() as patch:
         patch.setattr("bankd.storage.files.pending_file.require_room", no_room)
-        history.tidy()
+        history.compact()
     assert drafts(history) == []
     history.require_all_found(history.grow(4))
     assert history.segments() == [(0, 7), (8, 11)]
@@ -300,7 +300,7 @@ def test_a_merge_does_not_begin_if_it_would_leave_too_little_room_for_writes(mon
     history.add()
     history.store._reserve_bytes = 10_000
     monkeypatch.setattr(history.disk, "free_bytes", lambda _path: 20_100)
-    history.tidy()
+    history.compact()
     assert history.segments() == [(0, 0), (1, 1)]
 
 
@@ -340,7 +340,7 @@ def test_no_flipped_bit_in_a_segment_makes_a_recorded_id_count_as_new(monkeypatc
             history.require_all_found(index)
         except SegmentUnusable:
             found_late += 1
-            again.tidy()
+            again.compact()
             history.require_all_found(index)
         assert history.disk.copy() == sound
     assert found_late
@@ -354,8 +354,8 @@ def test_damage_in_a_large_segment_is_found_without_a_look_up_and_repaired(finde
     history.write()
     history.add()
     with pytest.raises(SegmentUnusable, match=r"0000000000-0000000001\.rows\.ids: a wrong checksum"):
-        history.tidy() if finder == "merge" else [history.indexer.check(file) for file in history.files]
-    history.tidy()
+        history.compact() if finder == "merge" else [history.indexer.check(file) for file in history.files]
+    history.compact()
     assert history.segments() == [(0, 3)]
     history.require_all_found(index)
 
@@ -367,7 +367,7 @@ def test_an_index_that_is_deleted_under_a_node_is_made_again():
     for _ in index.segments:
         with pytest.raises(SegmentUnusable):
             index.find(history.ids, 3 * ROWS)
-        history.tidy()
+        history.compact()
     history.require_all_found(index)
 
 
@@ -382,10 +382,10 @@ def test_without_room_the_index_is_in_memory_until_there_is_some(monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr("bankd.storage.files.pending_file.require_room", no_room)
         index = history.add().ids
-        history.tidy()
+        history.compact()
     history.require_all_found(index)
     assert [name for name in history.disk.listdir(HIST) if not name.endswith(".rows")] == []
-    history.tidy()
+    history.compact()
     assert history.segments() == [(0, 3)]
 
 
@@ -401,7 +401,7 @@ def test_files_are_added_twice_at_once_and_during_a_merge(seed):
     for _ in range(4):
         history.write()
     indexer = history.indexer
-    works = [indexer.tidy(history.files[:4]), indexer.add(history.files[:6]), indexer.add(history.files)]
+    works = [indexer.compact(history.files[:4]), indexer.add(history.files[:6]), indexer.add(history.files)]
     while works:
         work = draw.choice(works)
         try:
@@ -410,7 +410,7 @@ def test_files_are_added_twice_at_once_and_during_a_merge(seed):
             works.remove(work)
         assert all(found.rows for found in index.find(known, len(known)))
     history.require_all_found(index)
-    history.tidy()
+    history.compact()
     assert history.segments() == [(0, 7)]
 
 
@@ -430,7 +430,7 @@ def test_a_crash_at_any_point_of_a_merge_leaves_an_index_that_needs_no_history_f
     def merge(disk):
         node = History(disk, history.files)
         node.add()
-        node.tidy()
+        node.compact()
 
     found = set()
     for stopped in every_interruption(begin, merge):

@@ -250,7 +250,7 @@ def test_the_id_index_leaves_these_segments_alone(bank):
     node.update()
     files.store.delete_segments(files.store.segment_names())
     run_blocking(files.indexer.add(node.files))
-    run_blocking(files.indexer.tidy(node.files))
+    run_blocking(files.indexer.compact(node.files))
     assert len(node.segments()) == 3
 
 

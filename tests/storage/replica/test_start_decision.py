@@ -9,13 +9,13 @@ from bankd.core.raft.messages import Entry, EntryType, HardState
 from bankd.errors import MustRefill
 from bankd.storage.log.damaged_log import RefillMarker
 from bankd.storage.log.recovery import Recovered
-from bankd.storage.replica.start_decision import Action, Decision, Found, decide_start
+from bankd.storage.replica.start_decision import Action, Decision, StartFacts, decide_start
 from bankd.types import LogIndex, NodeId, Term
 
 N1 = NodeId("n1")
 THREE = frozenset(map(NodeId, ("n1", "n2", "n3")))
 LOG = Recovered(HardState(Term(2)), tuple(Entry(LogIndex(at), Term(2), EntryType.NOOP, b"") for at in (1, 2, 3)))
-SOUND = Found(node_id=N1, voters=THREE, log=LOG)
+SOUND = StartFacts(node_id=N1, voters=THREE, log=LOG)
 REPLACE, REPLACE_ALL = Decision(Action.REPLACE_LOG), Decision(Action.REPLACE_LOG, state_is_void=True)
 ALONE = Decision(Action.REFUSE, refusal="n1 is the only voter, so no leader can refill it")
 FORGOT = MustRefill("it forgot", state_is_void=True)
@@ -44,5 +44,5 @@ def test_log_is_replaced_only_if_a_leader_can_refill_the_node(found, decision, a
 
 
 def test_one_of_two_voters_cannot_be_refilled():
-    found = Found(node_id=N1, voters=frozenset({N1, NodeId("n2")}))
+    found = StartFacts(node_id=N1, voters=frozenset({N1, NodeId("n2")}))
     assert decide_start(found).refusal == "n1 is one of only 2 voters, so no leader can refill it"

@@ -94,7 +94,7 @@ def _describe(method: int, body: bytes) -> tuple[str, bool]:
         return f"a request of {len(body)} bytes", False
     match decode_request(method, body):
         case ChangeMembers(add, remove, is_dry):
-            changes = [f"add {one.node_id}{' as a learner' if one.is_learner else ''}" for one in add]
+            changes = [f"add {newcomer.node_id}{' as a learner' if newcomer.is_learner else ''}" for newcomer in add]
             changes += [f"remove {node_id}" for node_id in sorted(remove)]
             return ("try to " if is_dry else "") + ", ".join(changes), True
         case ReadSnapshot(index, term, offset):

@@ -129,7 +129,7 @@ class Supplies:
     def catches_up(self) -> bool:
         """Whether this node has room to store what a new leader needs, even if it stores no other writes."""
         supplies = (self.disk, self.memory)
-        return all(one.left_bytes >= CATCH_UP_SHARE * one.used_up * one.min_bytes for one in supplies)
+        return all(supply.left_bytes >= CATCH_UP_SHARE * supply.used_up * supply.min_bytes for supply in supplies)
 
     def fit(self, rows: int) -> Fit:
         """Return whether a state of `rows` rows fits into memory beside the current one, or only instead of it.

@@ -42,13 +42,13 @@ def with_rights(request: Request, rights: Rights | None) -> Request:
     assert isinstance(request, Read), f"{request} is no read"
     query = request.query
     assert isinstance(query, DryRun), f"{query} is no dry run"
-    if rights is None or any(check_call(rights, METHODS[type(one)], one) for one in query.commands):
+    if rights is None or any(check_call(rights, METHODS[type(command)], command) for command in query.commands):
         return attrs.evolve(request, query=attrs.evolve(query, is_denied=True))
     commands = [
-        attrs.evolve(one, caller=rights.caller, unforced=frozenset(unforced_accounts(rights, one)))
-        if isinstance(one, SubmitTransactions)
-        else one
-        for one in query.commands
+        attrs.evolve(command, caller=rights.caller, unforced=frozenset(unforced_accounts(rights, command)))
+        if isinstance(command, SubmitTransactions)
+        else command
+        for command in query.commands
     ]
     return attrs.evolve(request, query=attrs.evolve(query, commands=commands))
 

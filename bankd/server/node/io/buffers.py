@@ -66,7 +66,10 @@ class Buffers:
             by_caller[connection.sender.caller] += _held_bytes(connection)
         sizes = {connection: size for connection in self._counted if (size := _held_bytes(connection))}
         self._counted, self._sum_bytes = sizes, sum(sizes.values())
-        order = sorted(sizes, key=lambda one: (one.idle_checks > 0, by_caller[one.sender.caller], sizes[one]))
+        order = sorted(
+            sizes,
+            key=lambda candidate: (candidate.idle_checks > 0, by_caller[candidate.sender.caller], sizes[candidate]),
+        )
         while order and self._sum_bytes > RELIEVED * self.bytes_max:
             connection = order[-1]
             if not (connection.is_client and connection.decoder.skip_request()):

@@ -34,7 +34,7 @@ def only_error(failure: BaseException, *kinds: type[E]) -> E | None:
     ours, others = group.split(kinds)
     if ours is None or others is not None:
         return None
-    first = next(found for kind in kinds if (found := ours.subgroup(kind)) is not None)
+    first = next(matching for kind in kinds if (matching := ours.subgroup(kind)) is not None)
     error = innermost(first)
     assert isinstance(error, kinds), f"{error!r} passed a split by its kind"
     return error

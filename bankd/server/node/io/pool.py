@@ -218,18 +218,18 @@ class Connections:
 
 
 @contextmanager
-def own_time(place: trio.CancelScope) -> Iterator[None]:
+def own_time(handshake_scope: trio.CancelScope) -> Iterator[None]:
     """Stop the timeout of a handshake during the block, in which this node does its own part.
 
     All clients may connect at the same moment. If those that wait for this node were closed, they would only come
     again.
     """
-    left_s = place.deadline - trio.current_time()
-    place.deadline = math.inf
+    left_s = handshake_scope.deadline - trio.current_time()
+    handshake_scope.deadline = math.inf
     try:
         yield
     finally:
-        place.deadline = trio.current_time() + left_s
+        handshake_scope.deadline = trio.current_time() + left_s
 
 
 def _replace(connection: AcceptedConnection, tls: TlsSession) -> None:

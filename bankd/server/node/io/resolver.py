@@ -30,7 +30,7 @@ Question = tuple[object, ...]  # its arguments
 class _Lookup:
     ended: trio.Event = attrs.field(factory=trio.Event)
     ended_s: float = 0.0
-    places: list[Any] = attrs.field(factory=list)
+    addresses: list[Any] = attrs.field(factory=list)
     failure: Exception | None = None
 
 
@@ -66,7 +66,7 @@ class Resolver(trio.abc.HostnameResolver):
             del self._lookups[question]  # the next caller starts a new look-up
         if lookup.failure is not None:
             raise lookup.failure
-        return lookup.places
+        return lookup.addresses
 
     async def getnameinfo(self, sockaddr: object, flags: int) -> tuple[str, str]:
         raise NotImplementedError("a node asks for no names of addresses")
@@ -81,7 +81,7 @@ class Resolver(trio.abc.HostnameResolver):
     def _run(self, question: Question, lookup: _Lookup) -> None:
         """Do the look-up. This runs in a thread."""
         try:
-            lookup.places = self._look_up(*question)
+            lookup.addresses = self._look_up(*question)
         except Exception as error:
             lookup.failure = error
         with suppress(trio.RunFinishedError):

@@ -19,7 +19,7 @@ LISTEN_BACKLOG: Final = 128
 KEEPALIVE_OPTIONS: Final = {"TCP_KEEPIDLE": 60, "TCP_KEEPINTVL": 10, "TCP_KEEPCNT": 3}
 
 MakeSocket = Callable[[int, int, int], socket.socket]
-Place = tuple[Any, ...]  # an item of what socket.getaddrinfo returns
+AddressInfo = tuple[Any, ...]  # an item of what socket.getaddrinfo returns
 
 ABSENT: Final = frozenset({errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL})  # "localhost" names ::1 even without IPv6
 
@@ -35,11 +35,11 @@ async def listen_tcp(address: str, make_socket: MakeSocket = socket.socket) -> l
     host, port = split_address(address)
     try:
         try:
-            sockets = _listening(await _places(host, port), make_socket)
+            sockets = _listening(await _resolve(host, port), make_socket)
         except OSError as error:
             if host != "::" or error.errno != errno.EAFNOSUPPORT:
                 raise
-            sockets = _listening(await _places("0.0.0.0", port), make_socket)
+            sockets = _listening(await _resolve("0.0.0.0", port), make_socket)
     except OSError as error:
         if error.errno == errno.EADDRINUSE:
             raise AddressUnusable(
@@ -48,7 +48,7 @@ async def listen_tcp(address: str, make_socket: MakeSocket = socket.socket) -> l
         raise AddressUnusable(
             f"cannot listen on {address}: {os_error_text(error)} (correct [listen] address)"
         ) from None
-    return [TcpListener(trio.SocketListener(trio.socket.from_stdlib_socket(one))) for one in sockets]
+    return [TcpListener(trio.SocketListener(trio.socket.from_stdlib_socket(listening))) for listening in sockets]
 
 
 async def connect_tcp(address: str) -> TcpTransport:
@@ -67,15 +67,15 @@ def is_refused(error: OSError) -> bool:
     """Whether the dialled machine runs but no process listens there: each of its IP addresses refused."""
     group = error.__cause__
     errors = group.exceptions if isinstance(group, ExceptionGroup) else (error,)
-    numbers = {one.errno for one in errors if isinstance(one, OSError)} - ABSENT
+    numbers = {cause.errno for cause in errors if isinstance(cause, OSError)} - ABSENT
     return numbers == {errno.ECONNREFUSED}
 
 
-async def _places(host: str, port: int) -> list[Place]:
+async def _resolve(host: str, port: int) -> list[AddressInfo]:
     return list(await trio.socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE))
 
 
-def _listening(places: Iterable[Place], make_socket: MakeSocket) -> list[socket.socket]:
+def _listening(addresses: Iterable[AddressInfo], make_socket: MakeSocket) -> list[socket.socket]:
     """Return a listening socket for each of the places that this machine has.
 
     Raises:
@@ -83,13 +83,13 @@ def _listening(places: Iterable[Place], make_socket: MakeSocket) -> list[socket.
     """
     sockets: list[socket.socket] = []
     absent: OSError | None = None
-    for family, kind, protocol, _, place in places:
+    for family, kind, protocol, _, address in addresses:
         try:
-            sockets.append(_listen_at(make_socket(family, kind, protocol), place))
+            sockets.append(_listen_at(make_socket(family, kind, protocol), address))
         except OSError as error:
             if error.errno not in ABSENT:
-                for one in sockets:
-                    one.close()
+                for opened in sockets:
+                    opened.close()
                 raise
             absent = absent or error
     if not sockets and absent is not None:
@@ -97,7 +97,7 @@ def _listening(places: Iterable[Place], make_socket: MakeSocket) -> list[socket.
     return sockets
 
 
-def _listen_at(listening: socket.socket, place: Any) -> socket.socket:
+def _listen_at(listening: socket.socket, address: Any) -> socket.socket:
     try:
         allow_rebinding(listening)
         if listening.family == socket.AF_INET6:
@@ -106,7 +106,7 @@ def _listen_at(listening: socket.socket, place: Any) -> socket.socket:
         for name, value in KEEPALIVE_OPTIONS.items():
             if hasattr(socket, name):  # otherwise the system's default applies
                 listening.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
-        listening.bind(place)
+        listening.bind(address)
         listening.listen(LISTEN_BACKLOG)
     except BaseException:
         listening.close()

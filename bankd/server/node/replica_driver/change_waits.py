@@ -95,7 +95,11 @@ class ChangeWaits:
             return self._take(self._waits)
         concerned = {None, *changed} if changed else ()  # a watch without an account asks for every change
         return self._take(
-            [one for one in self._waits if one.until_ns <= now_ns or one.is_behind or one.query.account in concerned]
+            [
+                wait
+                for wait in self._waits
+                if wait.until_ns <= now_ns or wait.is_behind or wait.query.account in concerned
+            ]
         )
 
     def take_all(self) -> list[ReadCall]:

@@ -88,7 +88,11 @@ class Counters:
         """Count the refusals that a write has recorded. A transaction counts once, and a retry not at all."""
         reasons: list[Reason | None]
         if isinstance(result, TransactionsDone):
-            reasons = [one.reason for one in result.outcomes if one.reason is not Reason.OK and not one.repeated]
+            reasons = [
+                outcome.reason
+                for outcome in result.outcomes
+                if outcome.reason is not Reason.OK and not outcome.repeated
+            ]
         elif isinstance(result, TransfersDone) and result.details:
             rows = [(result.outcomes[row], detail) for row, detail in result.details.items() if not detail.repeated]
             reasons = [detail.reason or Reason(status) for status, detail in rows if status < ROW_MALFORMED]

@@ -146,8 +146,8 @@ def _mesh_state(node: Node, node_id: NodeId) -> str:
 
 def _role(node: Node) -> str:
     raft = node.replica.raft
-    role, place = raft.role, role_in(raft.configuration, raft.node_id)
-    return (role if role is not Role.FOLLOWER or place is MemberRole.VOTER else place).name.lower()
+    role, membership = raft.role, role_in(raft.configuration, raft.node_id)
+    return (role if role is not Role.FOLLOWER or membership is MemberRole.VOTER else membership).name.lower()
 
 
 def _member_status(node: Node, node_id: NodeId) -> MemberStatus:

@@ -32,15 +32,15 @@ async def _add_up(ledger: Ledger) -> tuple[CurrencySum, ...] | None:
     if ledger.currencies == (DEFAULT_CURRENCY,):
         return None
     job = ledger.begin_sum(SumBalances(system=True))
-    while (found := job.step()) is None:
+    while (result := job.step()) is None:
         await trio.lowlevel.checkpoint()
-    return tuple(map(_reported, found.sums))
+    return tuple(map(_reported, result.sums))
 
 
-def _reported(found: BalanceSum) -> CurrencySum:
+def _reported(total: BalanceSum) -> CurrencySum:
     """Convert a sum for the node's status.
 
     `@opening` has the default currency. It is not counted, as in the node's number of accounts.
     """
-    currency = found.currency
-    return CurrencySum(currency.code, currency.exponent, found.balance, found.accounts - currency.is_default)
+    currency = total.currency
+    return CurrencySum(currency.code, currency.exponent, total.balance, total.accounts - currency.is_default)

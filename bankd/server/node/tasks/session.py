@@ -19,7 +19,7 @@ from bankd.core.replica import refusals
 from bankd.core.replica.events import DigestCall, ReadCall, SnapshotCall, TransferLeadershipCall, UpgradeCall, WriteCall
 from bankd.core.versions import TRANSACTIONS_SINCE, versions_under
 from bankd.errors import Refusal
-from bankd.server.auth.limits import Places
+from bankd.server.auth.limits import CallLimiter
 from bankd.server.auth.roles import UNAUTHENTICATED, Rights, check_call
 from bankd.server.node.admission.access import PresentRights
 from bankd.server.node.admission.audit import FOLLOWED, AuditTrail, Note
@@ -119,14 +119,14 @@ class Session:
             self.refuse(call, node.rates.refusal)
         elif call.method in LEADER_ONLY and not node.replica.leads:
             self._forward(call, origin, request, within)
-        elif (refusal := (places := node.places_for(call.method)).check(replies.caller)) is not None:
+        elif (refusal := (limiter := node.limiter_for(call.method)).check(replies.caller)) is not None:
             self.refuse(call, refusal)
         elif isinstance(
             request := request or decode_request(call.method, call.body, node.replica.versions, origin), Refusal
         ):
             self.refuse(call, request)
         else:
-            self._submit(self._admit(call, request, places, within), int((now_s + _deadline_s(call)) * 1e9))
+            self._submit(self._admit(call, request, limiter, within), int((now_s + _deadline_s(call)) * 1e9))
 
     def refuse(self, call: IncomingCall, refusal: Refusal) -> None:
         """Refuse a call, and record that in the audit log, the trace and the counters."""
@@ -181,12 +181,12 @@ class Session:
         if refusal is not None:
             self._refuse(call, refusal, note)
 
-    def _admit(self, call: IncomingCall, request: Request, places: Places, within: Within) -> PendingCall:
+    def _admit(self, call: IncomingCall, request: Request, limiter: CallLimiter, within: Within) -> PendingCall:
         """Reserve a place for the call and room for its answer. `Node.answer` gives both back."""
         replies, method, room = self.replies, call.method, RPCS[call.method].estimate_answer_bytes(request)
         note = None if call.trace is None and method not in FOLLOWED else self._follow(call)[0]
         replies.expect_answer(room, method in WRITES)
-        places.take(replies.caller)
+        limiter.take(replies.caller)
         # A call that may have changed something always gets its outcome: a refusal would say that it had no effect.
         rights = None if method in LEADER_ONLY else self._rights
         if rights is not None and method == DRY_RUN:

@@ -109,14 +109,14 @@ class FullBank:
         """Every change adds an id or an account."""
         return len(self._decided) + len(self._requests) + len(self._timed.books.accounts)
 
-    def waited_for(self, name: AccountId, found: BalanceFound, latest_ns: int) -> "FullBank":
+    def waited_for(self, name: AccountId, answer: BalanceFound, latest_ns: int) -> "FullBank":
         """Return the bank after the fewest expiries that bring `held` and `incoming` down to what a read has found.
 
         A read has no time, so it may come after any expiry up to `latest_ns`. The clock of its account then refuses
         writes with an earlier time.
         """
         timed = self._timed
-        while (now := timed.books.accounts.get(name)) and (now.held > found.held or now.incoming > found.incoming):
+        while (now := timed.books.accounts.get(name)) and (now.held > answer.held or now.incoming > answer.incoming):
             if (due := timed.clock(name).due) is None or due.due_ns > latest_ns:
                 break
             timed = timed.copy() if timed is self._timed else timed
@@ -157,8 +157,8 @@ class FullBank:
             outcome = Outcome(asked, TransferStatus.COMMITTED_OK, amounts=amounts)
         except Refusal as refusal:
             outcome = Outcome(asked, refusal.reason.status, refusal.available, refusal.reason, refusal.leg)
-        for place, id_ in enumerate(ids):
-            self._decided[id_] = _Decided(legs, place, outcome)
+        for row_number, id_ in enumerate(ids):
+            self._decided[id_] = _Decided(legs, row_number, outcome)
         return outcome
 
     def _are_same(self, recorded: Sequence[Leg], legs: Sequence[Leg]) -> bool:

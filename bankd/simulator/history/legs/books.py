@@ -91,10 +91,10 @@ class _Due(NamedTuple):
     right: "_Due | None" = None
 
 
-def _merged(one: _Due | None, other: _Due | None) -> _Due | None:
-    if one is None or other is None:
-        return one or other
-    first, second = (one, other) if one.due_ns <= other.due_ns else (other, one)
+def _merged(due: _Due | None, other: _Due | None) -> _Due | None:
+    if due is None or other is None:
+        return due or other
+    first, second = (due, other) if due.due_ns <= other.due_ns else (other, due)
     low, high = sorted([first.left, _merged(first.right, second)], key=lambda heap: heap.rank if heap else 0)
     return _Due(first.due_ns, first.hold, low.rank + 1 if low else 1, high, low)
 
@@ -157,4 +157,4 @@ class TimedBooks:
             due = _merged(due.left, due.right)
         self.clocks[name] = Clock(time_ns, due)
         if (account := books.accounts.get(name)) and account.velocity:
-            books.accounts[name] = account._replace(velocity=tuple([one.at(time_ns) for one in account.velocity]))
+            books.accounts[name] = account._replace(velocity=tuple([usage.at(time_ns) for usage in account.velocity]))

@@ -43,7 +43,7 @@ def broken_bounds(placed: Placed) -> list[Finding]:
     """Return at most one finding for each account, one for periods, and those of `holds`."""
     accounts, sizes = _Accounts(Holds(placed.part.times)), _sizes_of_holds(placed.part.calls)
     periods = _Periods(placed.part.times)
-    for place, group in groupby(placed.part.calls, key=lambda call: call.call_ns):
+    for position, group in groupby(placed.part.calls, key=lambda call: call.call_ns):
         calls, steps = list(group), dict[str, Step]()
         for call in calls:
             for id_, leg in _legs(call):
@@ -51,15 +51,15 @@ def broken_bounds(placed: Placed) -> list[Finding]:
                     steps.setdefault(id_, Step(id_, leg, placed.origins[call.number].number))
                 else:
                     accounts.doubt(id_, attrs.evolve(leg, amount=sizes[leg.hold]) if leg.rest else leg)
-        accounts.apply(place // 2, list(steps.values()))
-        periods.apply(place // 2, list(steps.values()))
+        accounts.apply(position // 2, list(steps.values()))
+        periods.apply(position // 2, list(steps.values()))
         for call in calls:
-            if call.return_ns == place:
-                accounts.read(place // 2, call, placed.origins[call.number].number)
+            if call.return_ns == position:
+                accounts.read(position // 2, call, placed.origins[call.number].number)
                 for read in call.together:
-                    accounts.read(place // 2, read, read.number)
+                    accounts.read(position // 2, read, read.number)
             if call.number in placed.claims and (refused := _found_no_hold(call)) is not None:
-                accounts.holds.not_open(place // 2, refused, placed.origins[call.number].number)
+                accounts.holds.not_open(position // 2, refused, placed.origins[call.number].number)
     return [*accounts.holds.findings.values(), *accounts.findings.values(), *periods.findings[:1]]
 
 
@@ -69,9 +69,9 @@ def _legs(call: HistoryCall) -> Iterator[tuple[str, Leg]]:
         case Open(account, balance), None | Opened(success=True):
             yield f"\0{account}", Leg(LegKind.TRANSFER, OPENING_ACCOUNT, account, balance, force=True)  # no row's id
         case Move() as move, None | Moved() as result:
-            for row, one in enumerate(transactions_of(move)):
+            for row, sent in enumerate(transactions_of(move)):
                 if result is None or result.statuses[row] == TransferStatus.COMMITTED_OK:
-                    yield one.tx_id, one.legs[0]
+                    yield sent.tx_id, sent.legs[0]
         case Transact() as transaction, None | Transacted(reason=Reason.OK) as result:
             for number, (id_, leg) in enumerate(legs_by_id(transaction)):
                 yield id_, attrs.evolve(leg, amount=result.amounts[number]) if result and leg.has_open_amount else leg
@@ -162,10 +162,10 @@ class _Accounts:
 
     def read(self, index: int, call: HistoryCall, record: int) -> None:
         if isinstance(call.operation, Balance) and isinstance(call.result, BalanceFound):
-            account, found = call.operation.account, call.result.balance
+            account, seen_balance = call.operation.account, call.result.balance
             self.holds.read(index, account, call.result, record)
-            if not -self.losses[account] <= found - self.balances[account] <= self.gains[account]:
-                text = f"has {found} at index {index}, but the writes up to there leave {self.balances[account]}"
+            if not -self.losses[account] <= seen_balance - self.balances[account] <= self.gains[account]:
+                text = f"has {seen_balance} at index {index}, but the writes up to there leave {self.balances[account]}"
                 self._find("R1", account, text, record)
 
     def _move(self, index: int, steps: Sequence[Step]) -> None:

@@ -99,19 +99,19 @@ class Claims:
         ranged: list[
             tuple[int, int | None, HistoryCall, HistoryCall]
         ]  # the first place, the last one, the call, the real call
-        ranged = [(place, place, call, origin) for place, call, origin in _with_reads_joined(self._exact)]
+        ranged = [(position, position, call, origin) for position, call, origin in _with_reads_joined(self._exact)]
         for call, origin in self._loose:
             if call.return_ns is None:
                 ranged.append((2 * bounds.write_min(call.call_ns), None, call, origin))
             else:
-                first = bounds.place_min(call.call_ns)
-                ranged.append((first, max(first, bounds.place_max(call.return_ns)), call, origin))
-        ranged.sort(key=lambda one: one[0])
+                first = bounds.position_min(call.call_ns)
+                ranged.append((first, max(first, bounds.position_max(call.return_ns)), call, origin))
+        ranged.sort(key=lambda span: span[0])
         calls = [
             attrs.evolve(call, number=number, call_ns=first, return_ns=last)
             for number, (first, last, call, _) in enumerate(ranged)
         ]
-        claims = frozenset(number for number, one in enumerate(ranged) if one[2] in self._claims)
+        claims = frozenset(number for number, span in enumerate(ranged) if span[2] in self._claims)
         return Placed(Part(calls, self.part.times), [origin for _, _, _, origin in ranged], claims)
 
     # Writes
@@ -120,27 +120,30 @@ class Claims:
         if call.index is not None:
             self.real_time.add(2 * call.index, call.call_ns, call.return_ns, call.number)
         new: list[tuple[int, int, HistoryCall]] = []  # the row, where it was decided, the row as a call
-        for row, (key, (index, one)) in enumerate(zip(_keys(call), _answers(call), strict=True)):
+        for row, (key, (index, single)) in enumerate(zip(_keys(call), _answers(call), strict=True)):
             if index == UNDECIDED:
-                self._add(one, call)
+                self._add(single, call)
                 continue
             self._decide(key, index, call, self._carriers[key][0].call.call_ns)
-            if _differ_in_codes(one, self._carriers[key]):
-                self._add(one, call)
+            if _differ_in_codes(single, self._carriers[key]):
+                self._add(single, call)
                 continue
             known = self._claimed.setdefault(key, [])
-            if not any((one.operation, one.result) == (other.operation, other.result) for other in known):
-                known.append(one)
-                new.append((row, index, one))
+            if not any((single.operation, single.result) == (other.operation, other.result) for other in known):
+                known.append(single)
+                new.append((row, index, single))
         self._claim(call, new)
 
     def _claim(self, call: HistoryCall, new: Sequence[tuple[int, int, HistoryCall]]) -> None:
         """The rows of a batch stay together, unless another call may have decided some of them."""
-        carriers = [self._carriers[key] for _, _, one in new for key in _keys(one)]
+        carriers = [self._carriers[key] for _, _, single in new for key in _keys(single)]
         if len(new) > 1 and len({index for _, index, _ in new}) == 1 and all(len(ones) == 1 for ones in carriers):
             claims = [(new[0][1], rows_of(call, [row for row, _, _ in new]), carriers[0][0].call)]
         else:
-            claims = [(index, one, _first_with(one, ones)) for (_, index, one), ones in zip(new, carriers, strict=True)]
+            claims = [
+                (index, single, _first_with(single, ones))
+                for (_, index, single), ones in zip(new, carriers, strict=True)
+            ]
         for index, claim, origin in claims:
             self._claims.add(claim)
             self._exact.append((2 * index, claim, origin))
@@ -247,10 +250,14 @@ def _units(operation: Operation) -> list[Operation]:
 def _with_reads_joined(
     exact: Sequence[tuple[int, HistoryCall, HistoryCall]],
 ) -> Iterator[tuple[int, HistoryCall, HistoryCall]]:
-    for place, group in groupby(sorted(exact, key=lambda one: one[0]), key=lambda one: one[0]):
-        if place % 2 == 0:
+    for position, group in groupby(sorted(exact, key=lambda claim: claim[0]), key=lambda claim: claim[0]):
+        if position % 2 == 0:
             yield from group
             continue
         (_, first, origin), *others = group
         reads = tuple([call for _, call, _ in others])
-        yield place, attrs.evolve(first, together=reads, names=first.names.union(*[one.names for one in reads])), origin
+        yield (
+            position,
+            attrs.evolve(first, together=reads, names=first.names.union(*[read.names for read in reads])),
+            origin,
+        )

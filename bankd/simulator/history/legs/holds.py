@@ -141,8 +141,8 @@ class Holds:
             if not (others or leg.exist_ok or account in self._doubtful_limits):
                 self._limits[account] = [_Used(limit) for limit in leg.velocity or ()]
 
-    def read(self, index: int, account: AccountId, found: BalanceFound, record: int) -> None:
-        for name, amount in ("held", found.held), ("incoming", found.incoming):
+    def read(self, index: int, account: AccountId, answer: BalanceFound, record: int) -> None:
+        for name, amount in ("held", answer.held), ("incoming", answer.incoming):
             least, most = self.least[account, name], self.most[account, name]
             if not least <= amount <= most:
                 left = f"at least {least}" if amount < least else f"at most {most}"
@@ -237,7 +237,8 @@ class Holds:
         for account, direction in (leg.source, "out"), (leg.target, "in"):
             limits = self._limits.get(account, [])
             limits[:] = [
-                _Used(one.limit, period_end_ns(one.limit, time_ns)) if one.end_ns <= time_ns else one for one in limits
+                _Used(usage.limit, period_end_ns(usage.limit, time_ns)) if usage.end_ns <= time_ns else usage
+                for usage in limits
             ]
             counting += [used for used in limits if used.limit.direction == direction]
         return counting

@@ -46,7 +46,7 @@ class LogOrders(AllOrders):
         super().__init__(placed.part, work_max, WORK_EACH)
         self._claims = placed.claims
         self._refusals = {number for number in placed.claims if _is_refusal(placed.part.calls[number])}
-        self._certain = set(_certain_places(placed.part))
+        self._certain = set(_certain_positions(placed.part))
 
     def _latest_ns(self) -> int:
         return self.part.times.at_index((self.part.returns[self.farthest].return_ns or 0) // 2)[1]
@@ -60,8 +60,8 @@ class LogOrders(AllOrders):
     def _ways(self, number: int, state: State) -> Iterator[State]:
         """Do not go back before an entry if every order leaves the same bank there."""
         yield from super()._ways(number, state)
-        before, place = (self.part.returns[at].return_ns or 0 for at in (max(number - 1, 0), number))
-        if before < place and place in self._certain:
+        before, position = (self.part.returns[at].return_ns or 0 for at in (max(number - 1, 0), number))
+        if before < position and position in self._certain:
             raise _NoOrder
 
     def _idle_ordered(self, state: State, in_progress: Sequence[HistoryCall]) -> State:
@@ -85,7 +85,7 @@ def _is_refusal(call: HistoryCall) -> bool:
     return isinstance(call.result, Opened) and not call.result.success
 
 
-def _certain_places(part: Part) -> Iterator[int]:
+def _certain_positions(part: Part) -> Iterator[int]:
     """Yield the places of the entries before which every order leaves the same state.
 
     They end at the first write whose place is only known as a range. They also end at an entry in which two calls
@@ -94,18 +94,20 @@ def _certain_places(part: Part) -> Iterator[int]:
     """
     in_progress_until, configured = -1, Counter[tuple[int, str]]()
     reads = OutcomeOf if part.times.matter else Balance | OutcomeOf
-    for place, group in groupby(part.calls, key=lambda call: call.call_ns):
-        if place % 2 == 0 and place > in_progress_until:
-            yield place
+    for position, group in groupby(part.calls, key=lambda call: call.call_ns):
+        if position % 2 == 0 and position > in_progress_until:
+            yield position
         calls = list(group)
         if _limits_or_holds_depend_on_order(calls):
             return
         for call in calls:
-            if call.return_ns != place and not isinstance(call.operation, reads):
+            if call.return_ns != position and not isinstance(call.operation, reads):
                 return
             in_progress_until = max(in_progress_until, call.return_ns or 0)
             if isinstance(call.operation, Transact) and not _is_refusal(call):
-                own = {(place, leg.source) for leg in call.operation.legs if leg.kind in (LegKind.OPEN, LegKind.UPDATE)}
+                own = {
+                    (position, leg.source) for leg in call.operation.legs if leg.kind in (LegKind.OPEN, LegKind.UPDATE)
+                }
                 configured.update(own)
                 if any(configured[key] > 1 for key in own):
                     return
@@ -135,14 +137,16 @@ def _finding(placed: Placed, number: int) -> Finding:
     """Describe the calls of the place at which every order fails. The call that did not fit comes first."""
     stuck = placed.part.returns[number]
     calls = [stuck] + [
-        one for one in placed.part.related(number) if one is not stuck and one.call_ns == stuck.return_ns
+        related
+        for related in placed.part.related(number)
+        if related is not stuck and related.call_ns == stuck.return_ns
     ]
     records = [placed.origins[call.number].number for call in calls] + [read.number for read in stuck.together]
     calls += stuck.together
     texts = [
-        f"{operation_text(one.operation)[:TEXT_MAX]} -> {result_text(one.result)[:TEXT_MAX]}"
-        for one in calls[:SHOWN_MAX]
-        if one.result
+        f"{operation_text(related.operation)[:TEXT_MAX]} -> {result_text(related.result)[:TEXT_MAX]}"
+        for related in calls[:SHOWN_MAX]
+        if related.result
     ]
     more = f" and {len(calls) - SHOWN_MAX} more" if len(calls) > SHOWN_MAX else ""
     where = f"at index {stuck.call_ns // 2}" if stuck.call_ns == stuck.return_ns else "at any index"
@@ -198,4 +202,4 @@ def _with_other_calls(part: Part, writes: Sequence[HistoryCall]) -> Iterator[His
 def _decided_ns(write: HistoryCall, part: Part) -> int:
     """Return the time of the log at which a write decided its last id, or 0 if that is not known."""
     transactions = transactions_of(write.operation) if isinstance(write.operation, Move | Transact) else ()
-    return max([part.times.of_transaction(one) or 0 for one in transactions], default=0)
+    return max([part.times.of_transaction(transaction) or 0 for transaction in transactions], default=0)

@@ -76,13 +76,16 @@ class Times:
         return min(later, default=NEVER)
 
     def _gather_entries(self, records: Sequence[Record]) -> None:
-        said = {(index, time): number for number, one in enumerate(records) for index, time in one.times.items()}
+        said = {(index, time): number for number, record in enumerate(records) for index, time in record.times.items()}
         entries = sorted(said)
         self._indexes, self._times = [index for index, _ in entries], [time for _, time in entries]
-        for one, other in pairwise(entries):
-            if one[0] == other[0] or one[1] >= other[1]:
-                text = f"the entry at index {one[0]} has the time {one[1]}, and that at index {other[0]} has {other[1]}"
-                self.findings.append(Finding("K15", text, (said[one], said[other])))
+        for earlier, other in pairwise(entries):
+            if earlier[0] == other[0] or earlier[1] >= other[1]:
+                text = (
+                    f"the entry at index {earlier[0]} has the time {earlier[1]}, "
+                    f"and that at index {other[0]} has {other[1]}"
+                )
+                self.findings.append(Finding("K15", text, (said[earlier], said[other])))
 
     def _gather_ids(self, records: Sequence[Record]) -> None:
         for record in records:
@@ -90,9 +93,11 @@ class Times:
                 if index is not None and index in record.times:
                     self.decided.setdefault(id_, record.times[index])
             if isinstance(record.operation, Move | Transact):
-                for one in transactions_of(record.operation):
-                    self._first_calls[one.tx_id] = min(self._first_calls.get(one.tx_id, NEVER), record.call_ns)
-        answers = sorted((one.return_ns or 0, max(one.times.values())) for one in records if one.times)
+                for transaction in transactions_of(record.operation):
+                    self._first_calls[transaction.tx_id] = min(
+                        self._first_calls.get(transaction.tx_id, NEVER), record.call_ns
+                    )
+        answers = sorted((record.return_ns or 0, max(record.times.values())) for record in records if record.times)
         latest = [0, *accumulate([time for _, time in answers], max)]
         self.earliest = {id_: latest[bisect_left(answers, (called, 0))] for id_, called in self._first_calls.items()}
 
