@@ -169,6 +169,13 @@ def modules():
     return [Module(file.relative_to(ROOT), file.read_text()) for file in files if file.parent.name != "pb"]
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _drop_syntax_trees():
+    """They have millions of objects, which would slow down each later garbage collection by seconds."""
+    yield
+    modules.cache_clear()
+
+
 def innermost(place, parts):
     """The longest of these names that is `place` or a package around it, or None."""
     return max((part for part in parts if f"{place}.".startswith(f"{part}.")), key=len, default=None)
@@ -370,6 +377,17 @@ PERMITTED = [
 @pytest.mark.parametrize(("package", "source"), PERMITTED)
 def test_permitted_import_passes(package, source):
     assert violations(planted(package, source)) == []
+
+
+def test_every_docstring_begins_with_what_the_thing_does():
+    unclear = [
+        f"{module.path}:{node.lineno}"
+        for module in modules()
+        for node in module.nodes
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef)
+        and (ast.get_docstring(node) or "").startswith(("`", "Raises", "It ", "The same"))
+    ]
+    assert unclear == [], "put arguments and errors after the first sentence"
 
 
 def test_no_test_file_is_imported():

@@ -38,7 +38,7 @@ def authorize_write(
 
 
 def with_rights(request: Request, rights: Rights | None) -> Request:
-    """Return a dry run with what follows from its caller: a denial, or its name and the accounts it cannot force."""
+    """Apply the caller's permissions to a dry run: deny it, or add its name and the accounts it cannot force."""
     assert isinstance(request, Read), f"{request} is no read"
     query = request.query
     assert isinstance(query, DryRun), f"{query} is no dry run"
