@@ -94,10 +94,8 @@ def batch(
             raise usage(f"{given[0]} is for copying an export, and {file} is none", "leave it out")
         days = {payment.value_date for payment in payments if payment.value_date}
         warn_of_value_dates(context.printer, map(date.fromisoformat, days))
-        if run and payments and all(payment.tx_id for payment in payments):
-            raise usage(f"every row of {file} has an id, so --run changes nothing", "to pay again, write new ids")
-        if run and len(f"{context.id_prefix}{run}".encode()) > NAMES_BYTES_MAX:
-            raise usage(f"the id prefix and --run together may have {NAMES_BYTES_MAX} bytes", "choose a shorter run")
+        if run:
+            check_run(context, file, payments, run)
         if dry_run:
             as_of = dry.choose_index(context, read) if payments else dry.AsOf(0, read)
             # Not linearizable reads, which need a quorum: any node that has applied the index can answer.
@@ -118,6 +116,14 @@ def batch(
             dry.confirm_batch(context, source, prepared.plan, prepared.last_index)
             prepared = attrs.evolve(prepared, last_index=context.last_index())  # A colleague may have sent it since.
     return send(context, file, prepared, run)
+
+
+def check_run(context: CommandContext, file: str, payments: Sequence[Payment], run: str) -> None:
+    """Refuse a --run that would change no id, or make the ids too long."""
+    if payments and all(payment.tx_id for payment in payments):
+        raise usage(f"every row of {file} has an id, so --run changes nothing", "to pay again, write new ids")
+    if len(f"{context.id_prefix}{run}".encode()) > NAMES_BYTES_MAX:
+        raise usage(f"the id prefix and --run together may have {NAMES_BYTES_MAX} bytes", "choose a shorter run")
 
 
 def keep_or_warn(

@@ -149,16 +149,6 @@ def reverse(
 ) -> Exit:
     bank, minor_units = context.bank, None
 
-    def find_currency() -> Currency:
-        if found:
-            paid = found if isinstance(found, Transfer) else first_payment(original, found)
-            return Currency(paid.currency, paid.exponent)
-        with before_sending("transfer", tx_id):
-            only = Currencies(context).only()
-        if only is None:
-            raise not_recorded(original, "nothing was sent")
-        return only
-
     def send_all(sent_id: str) -> Transaction:
         try:
             return bank.reverse_transaction(
@@ -175,7 +165,8 @@ def reverse(
         except InvalidReversal as error:
             if was_sent(error) or not error.left:
                 raise
-            left = format_money(error.left, (currency := find_currency()).exponent, currency.code)
+            currency = currency_to_reverse(context, original, recorded, tx_id)
+            left = format_money(error.left, currency.exponent, currency.code)
             message = f"only {left} of transaction {original} is left to reverse"
             raise CommandFailed(attrs.evolve(failure_of(error), message=message, hint="nothing was sent")) from None
 
@@ -200,16 +191,31 @@ def reverse(
 
     warn_of_value_dates(context.printer, [value_date])
     with before_sending("transfer", tx_id):
-        found = find(context, original, LINEARIZABLE)
+        recorded = find(context, original, LINEARIZABLE)
     if amount is not None:
-        minor_units = read_amount("--amount", amount, parse_amount, find_currency(), command="reverse")
-    if not isinstance(found, Transaction):
+        currency = currency_to_reverse(context, original, recorded, tx_id)
+        minor_units = read_amount("--amount", amount, parse_amount, currency, command="reverse")
+    if not isinstance(recorded, Transaction):
         return send_once(context, tx_id, send)
-    if any(leg.tx_id == original and leg.kind is LegKind.HOLD for leg in found.legs):
+    if any(leg.tx_id == original and leg.kind is LegKind.HOLD for leg in recorded.legs):
         show = shell_command("bankctl hold show", original)
         hint = f"end it with bankctl hold release, or reverse one of its captures; see: {show}"
         raise usage(f"{original} is a hold, which moves no money", hint)
     return transactions.send_transaction(context, tx_id, send_all)
+
+
+def currency_to_reverse(
+    context: CommandContext, original: str, recorded: Transfer | Transaction | None, tx_id: str | None
+) -> Currency:
+    """Return the currency of the recorded payment, or else the only currency of the bank."""
+    if recorded:
+        paid = recorded if isinstance(recorded, Transfer) else first_payment(original, recorded)
+        return Currency(paid.currency, paid.exponent)
+    with before_sending("transfer", tx_id):
+        only = Currencies(context).only()
+    if only is None:
+        raise not_recorded(original, "nothing was sent")
+    return only
 
 
 def first_payment(original: str, found: Transaction) -> Transfer:

@@ -155,6 +155,12 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
         upgraded=upgraded,
         old_version=TRANSACTIONS_SINCE - 1 if transacts else CLUSTER_VERSION_FIRST,
     )
+    return _with_calls_of_features(plan, count_max)
+
+
+def _with_calls_of_features(plan: Plan, count_max: int | None) -> Plan:
+    """Add the calls of the features that the plan's range of seeds tests."""
+    seed = plan.seed
     if has_spending(seed):
         return with_spending(plan, count_max, LoanTeller if has_waterfalls(seed) else SpendTeller)
     if has_cards(seed):
