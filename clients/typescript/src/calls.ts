@@ -11,7 +11,8 @@ import { Metadata, status, type ServiceError } from '@grpc/grpc-js';
 import { withFields } from './arguments.js';
 import { Failure, outcomeUnknown, toError, type BankError, type Code } from './errors.js';
 import { Gateways } from './gateways.js';
-import { CLIENT_FIELDS, parseAddresses, parseCredentials, parseIdPrefix, parseSignal, parseTimeout, parseToken, TIMEOUT_MS, type BankClientOptions, type CallOptions } from './options.js';
+import { CLIENT_FIELDS, parseAddresses, parseCredentials, parseIdPrefix, parseLogger, parseSignal, parseTimeout, parseToken, TIMEOUT_MS, type BankClientOptions, type CallOptions } from './options.js';
+import { OutageLog } from './outages.js';
 import { hasToken, refuseNewWrites } from './own_token.js';
 import { ReadMode } from './pb/bankd/pb/bank_pb.js';
 import { LedgerService, ListCurrenciesRequestSchema } from './pb/bankd/pb/ledger_pb.js';
@@ -35,6 +36,7 @@ const PROBE = create(ListCurrenciesRequestSchema, { read: { mode: ReadMode.STALE
 
 export class Caller {
   readonly #gateways: Gateways;
+  readonly #outages: OutageLog;
   /** Of a call, unless it has its own. */
   readonly timeoutMs: number;
   readonly idPrefix: string;
@@ -49,7 +51,8 @@ export class Caller {
     this.timeoutMs = parseTimeout(options.timeoutMs ?? TIMEOUT_MS);
     this.idPrefix = parseIdPrefix(options.idPrefix ?? '');
     this.#token = options.token;
-    this.#gateways = new Gateways(parsed, parseCredentials(parsed, options));
+    this.#outages = new OutageLog(parseLogger(options.logger));
+    this.#gateways = new Gateways(parsed, parseCredentials(parsed, options), this.#outages);
   }
 
   async close(): Promise<void> {
@@ -83,6 +86,7 @@ export class Caller {
     parseSignal(signal);
     if (this.#closed) throw closed();
     let unknown = false;
+    let mayRenewToken = typeof this.#token === 'function';
     let last: Failure | undefined;
     for (let tries = 1; ; tries++) {
       if (signal?.aborted) throw aborted(signal, unknown ? id : undefined);
@@ -97,14 +101,22 @@ export class Caller {
         metadata instanceof Failure ? metadata : gateway.call(called, message, metadata.clone(), { timeoutMs: this.#tryMs(end - performance.now()), signal });
       const probe = hasNewCondition ? await ask(LedgerService.method.listCurrencies, PROBE) : undefined;
       const answer = probe instanceof Failure ? probe : await ask(method, request);
+      if (!(answer instanceof Failure)) this.#outages.end(gateway.address);
       if (!(answer instanceof Failure)) return unknown ? withoutRepeats(answer) : answer;
       unknown ||= id !== undefined && answer.mayBeDone;
       if (signal?.aborted) continue;
+      if (mayRenewToken && answer.refusal.reason === 'UNAUTHENTICATED') {
+        mayRenewToken = false;
+        continue;
+      }
       if (!answer.refusal.retryable) throw final(answer, unknown, id);
       if (last === undefined || !isTimeout(answer)) last = answer; // the last try may only say that its time was short
       this.#gateways.leave(gateway);
       const delayMs = answer.retryAfterMs + Math.random() * Math.min(DELAY_MS_MAX, DELAY_MS_FIRST * 2 ** (tries - 1));
-      if (performance.now() + delayMs >= end) throw final(last, unknown, id);
+      if (performance.now() + delayMs >= end) {
+        if (last.refusal.code === 'UNAVAILABLE' || isTimeout(last)) this.#outages.begin(last.refusal.message);
+        throw final(last, unknown, id);
+      }
       await sleep(delayMs, undefined, signal && { signal }).catch(() => {}); // an abort is looked for above
     }
   }

@@ -1,9 +1,10 @@
 /** Connections to the gateways, and single tries of calls on them. */
 
 import { fromBinary, toBinary, type DescMessage, type DescMethodUnary, type MessageShape } from '@bufbuild/protobuf';
-import { Client, connectivityState, Metadata, status, type ServiceError } from '@grpc/grpc-js';
+import { Client, connectivityState, Metadata, status, type ChannelOptions, type ServiceError } from '@grpc/grpc-js';
 import { Failure, readFailure } from './errors.js';
 import { isLoopback } from './options.js';
+import { SilenceWatch, type OutageLog } from './outages.js';
 import { secure, type Tls } from './tls.js';
 
 export interface Limits {
@@ -22,6 +23,7 @@ const CHANNEL_OPTIONS = {
 // Any answer will do: it is asked because asking it moves no money.
 const HEALTH_CHECK = '/grpc.health.v1.Health/Check';
 const EMPTY = Buffer.alloc(0);
+const SILENT = 'the server did not answer';
 
 /** A question that opens the connection, for all calls that began without one. */
 interface Attempt {
@@ -33,20 +35,57 @@ interface Attempt {
 
 /** One gateway, with a connection of its own that gRPC opens when it is needed. */
 export class Gateway {
-  readonly #client: Client;
+  readonly #newClient: (options?: ChannelOptions) => Client;
+  #client: Client;
   #attempt: Attempt | undefined;
+  /** For each request that waits for its response, a function that ends it with an error. */
+  readonly #waiting = new Set<(error: ServiceError) => void>();
+  readonly #silence: SilenceWatch;
+  #wasSilent = false;
 
   constructor(
     readonly address: string,
     tls: Tls,
+    onSilent: (gateway: Gateway) => void,
   ) {
     // gRPC would use a proxy for this machine too, and a token may go there in plain text.
     const proxy = { 'grpc.enable_http_proxy': isLoopback(address) ? 0 : 1 };
     const [credentials, serverName] = secure(address, tls);
-    this.#client = new Client(`dns:${address}`, credentials, { ...CHANNEL_OPTIONS, ...proxy, ...serverName });
+    this.#newClient = (options) => new Client(`dns:${address}`, credentials, { ...CHANNEL_OPTIONS, ...proxy, ...serverName, ...options });
+    this.#client = this.#newClient();
+    this.#silence = new SilenceWatch(
+      () => this.#ping(),
+      () => {
+        this.#replaceConnection();
+        onSilent(this);
+      },
+    );
   }
 
   close(): void {
+    this.#disconnect('the client is closed');
+  }
+
+  /** Returns false if it was silent, and has not accepted a connection since. Asking starts one in the background. */
+  seemsAlive(): boolean {
+    return !this.#wasSilent || this.#client.getChannel().getConnectivityState(true) === connectivityState.READY;
+  }
+
+  #ping(): void {
+    void this.#send(HEALTH_CHECK, EMPTY, new Metadata(), { timeoutMs: Infinity, signal: undefined });
+  }
+
+  /** A new channel tries all addresses of the name. With gRPC's global pool, it could get the silent connection again. */
+  #replaceConnection(): void {
+    this.#disconnect(SILENT);
+    this.#client = this.#newClient({ 'grpc.use_local_subchannel_pool': 1 });
+    this.#wasSilent = true;
+  }
+
+  #disconnect(why: string): void {
+    this.#silence.stop();
+    for (const fail of this.#waiting) fail(serviceError(status.UNAVAILABLE, why));
+    this.#waiting.clear();
     this.#client.close();
   }
 
@@ -64,6 +103,10 @@ export class Gateway {
       timeoutMs: limits.timeoutMs - (performance.now() - began),
       signal: limits.signal,
     });
+    if (!(answer instanceof Error)) {
+      this.#wasSilent = false;
+      this.#silence.resetLimit();
+    }
     try {
       return answer instanceof Error ? readFailure(answer) : fromBinary(method.output, answer);
     } catch (error) {
@@ -80,9 +123,8 @@ export class Gateway {
     if (this.#isConnected()) return undefined;
     const answer = await this.#ask(limits);
     if (!(answer instanceof Error)) return undefined;
-    // These are our own: the call was aborted, or its time is over. Nothing may be sent after them.
-    const over = answer.code === status.CANCELLED || answer.code === status.DEADLINE_EXCEEDED;
-    if (!over && this.#isConnected()) return undefined;
+    // Nothing may be sent for a caller that has given up.
+    if (!isGivenUp(answer) && this.#isConnected()) return undefined;
     const message = `${this.address}: ${answer.details || answer.message}`;
     return new Failure({ code: 'UNAVAILABLE', reason: 'NO_ENDPOINT', message, retryable: true, metadata: {} }, false, answer);
   }
@@ -112,10 +154,17 @@ export class Gateway {
   #send(path: string, body: Buffer, metadata: Metadata, { timeoutMs, signal }: Limits): Promise<Buffer | ServiceError> {
     return new Promise((resolve) => {
       const cancel = () => call.cancel();
+      const fail = (error: ServiceError) => {
+        resolve(error);
+        cancel();
+      };
       const call = this.#client.makeUnaryRequest(path, asIs, asIs, body, metadata, { deadline: Date.now() + timeoutMs }, (error, answer) => {
         signal?.removeEventListener('abort', cancel);
+        if (this.#waiting.delete(fail) && !(error && isGivenUp(error))) this.#silence.heard(this.#waiting.size > 0);
         resolve(error ?? answer ?? EMPTY);
       });
+      this.#waiting.add(fail);
+      this.#silence.expect();
       signal?.addEventListener('abort', cancel);
     });
   }
@@ -129,12 +178,21 @@ function within(answer: Promise<Buffer | ServiceError>, { timeoutMs, signal }: L
       signal?.removeEventListener('abort', cancel);
       resolve(result);
     };
-    const fail = (code: status, details: string) => end(Object.assign(new Error(details), { code, details, metadata: new Metadata() }));
+    const fail = (code: status, details: string) => end(serviceError(code, details));
     const cancel = () => fail(status.CANCELLED, 'the call was aborted');
     const timer = setTimeout(() => fail(status.DEADLINE_EXCEEDED, 'no connection in time'), timeoutMs);
     signal?.addEventListener('abort', cancel);
     void answer.then(end);
   });
+}
+
+function serviceError(code: status, details: string): ServiceError {
+  return Object.assign(new Error(details), { code, details, metadata: new Metadata() });
+}
+
+/** Returns whether the call was aborted, or its time is over. gRPC makes these errors without a word from the server. */
+function isGivenUp({ code }: ServiceError): boolean {
+  return code === status.CANCELLED || code === status.DEADLINE_EXCEEDED;
 }
 
 function asIs(bytes: Buffer): Buffer {
@@ -147,8 +205,12 @@ export class Gateways {
   readonly #gateways: readonly Gateway[];
   #current: number;
 
-  constructor(addresses: readonly string[], tls: Tls) {
-    this.#gateways = addresses.map((address) => new Gateway(address, tls));
+  constructor(addresses: readonly string[], tls: Tls, outages: OutageLog) {
+    const onSilent = (gateway: Gateway) => {
+      if (gateway === this.current) outages.begin(`${gateway.address}: ${SILENT}`);
+      this.leave(gateway);
+    };
+    this.#gateways = addresses.map((address) => new Gateway(address, tls, onSilent));
     this.count = addresses.length;
     this.#current = Math.floor(Math.random() * this.count);
   }
@@ -159,7 +221,10 @@ export class Gateways {
 
   /** `gateway` failed. Many calls may report the same one, which moves on only once. */
   leave(gateway: Gateway): void {
-    if (gateway === this.current) this.#current = (this.#current + 1) % this.count;
+    if (gateway !== this.current) return;
+    // During an election all gateways refuse calls. Going round must not lead back to the frozen leader.
+    const following = this.#gateways.map((_, step) => (this.#current + 1 + step) % this.count);
+    this.#current = following.find((number) => this.#gateways[number]!.seemsAlive()) ?? following[0]!;
   }
 
   close(): void {

@@ -15,6 +15,8 @@ export interface BankClientOptions {
    * prefix. Your own ids are sent as they are.
    */
   idPrefix?: string | undefined;
+  /** Gets one warning when an outage begins, and one line when it ends. Pass `console`, or the logger of your program. */
+  logger?: { warn(message: string): void; info(message: string): void } | undefined;
 }
 
 export interface CallOptions {
@@ -25,7 +27,7 @@ export interface CallOptions {
 }
 
 export const CALL_FIELDS: Fields<CallOptions> = { timeoutMs: true, signal: true };
-export const CLIENT_FIELDS: Fields<BankClientOptions> = { timeoutMs: true, tls: true, token: true, idPrefix: true };
+export const CLIENT_FIELDS: Fields<BankClientOptions> = { timeoutMs: true, tls: true, token: true, idPrefix: true, logger: true };
 export const TIMEOUT_MS = 5000;
 const TIMEOUT_MS_MAX = 2 ** 31 - 1; // of a timer in Node.js; a longer one would fire at once
 const PORT = 50051;
@@ -54,6 +56,13 @@ function parseAddress(text: string): string {
 export function parseTimeout(timeoutMs: number): number {
   if (typeof timeoutMs !== 'number' || !(timeoutMs > 0)) throw new TypeError(`timeoutMs must be a number above 0, not ${shown(timeoutMs)}`);
   return Math.min(timeoutMs, TIMEOUT_MS_MAX);
+}
+
+export function parseLogger(logger: BankClientOptions['logger']): BankClientOptions['logger'] {
+  if (logger !== undefined && (typeof logger?.warn !== 'function' || typeof logger.info !== 'function')) {
+    throw new TypeError('logger must have the methods warn and info, as console has');
+  }
+  return logger;
 }
 
 export function parseIdPrefix(value: unknown): string {

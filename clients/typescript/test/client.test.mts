@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { createServer } from 'node:http';
 import { createRequire } from 'node:module';
-import type { AddressInfo } from 'node:net';
+import { connect, createServer as createTcpServer, type AddressInfo, type Socket } from 'node:net';
 import { afterEach, beforeEach, test } from 'node:test';
 import { inspect } from 'node:util';
 import {
@@ -232,6 +232,65 @@ test('a gateway that hangs leaves time for another', async () => {
   assert.deepEqual([gateway.arrived.get('bill'), other.arrived.get('bill')], [1, 1]);
   other.stop();
   await both.close();
+});
+
+/** Forward connections to the gateway. After `freeze`, those that exist stay open and pass nothing on. */
+async function startRelay() {
+  const sockets: Socket[] = [];
+  const server = createTcpServer((near) => {
+    const far = connect(Number(gateway.address.split(':')[1]), '127.0.0.1');
+    for (const socket of [near, far]) sockets.push(socket.on('error', () => {}));
+    near.pipe(far).pipe(near);
+  });
+  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+  return {
+    address: `127.0.0.1:${(server.address() as AddressInfo).port}`,
+    freeze: () => sockets.forEach((socket) => socket.unpipe()),
+    stop: () => {
+      sockets.forEach((socket) => socket.destroy());
+      server.close();
+    },
+  };
+}
+
+test('a silent connection is left, whether calls are short, aborted or long, and the outage is logged once', async (context) => {
+  const limits = [
+    { tries: 50, options: () => ({ timeoutMs: 200 }) },
+    { tries: 50, options: () => ({ signal: AbortSignal.timeout(200) }) },
+    { tries: 1, options: () => ({ timeoutMs: 20_000 }) },
+  ];
+  const check = async ({ tries, options }: (typeof limits)[number]) => {
+    const [relay, lines] = [await startRelay(), [] as string[]];
+    context.after(relay.stop);
+    const client = new BankClient(relay.address, { timeoutMs: 60_000, logger: { warn: () => lines.push('warn'), info: () => lines.push('info') } });
+    await client.transfer(BILL);
+    lines.length = 0;
+    relay.freeze();
+    let paid;
+    while (!paid && tries-- > 0) paid = await client.transfer(BILL, options()).catch(() => undefined);
+    await client.close();
+    assert.deepEqual([paid?.status, lines], ['COMMITTED_OK', ['warn', 'info']]);
+  };
+  await Promise.all(limits.map(check));
+});
+
+test('a gateway that answers pings may take its time', async () => {
+  const abort = new AbortController();
+  let checks = 0;
+  gateway.onHealthCheck = () => ++checks === 5 && abort.abort();
+  gateway.script.push('silence');
+  await failure(bank.transfer(BILL, { signal: abort.signal }), OutcomeUnknownError);
+  assert.deepEqual([checks, gateway.calls], [5, 1]);
+});
+
+test('the token function is called once more when its token is refused', async () => {
+  let count = 0;
+  const client = new BankClient(gateway.address, { token: () => String(++count), timeoutMs: 60_000 });
+  gateway.script.push(...Array<Step>(3).fill({ refuse: 'UNAUTHENTICATED' }));
+  await failure(client.transfer(BILL), NotAllowedError);
+  await client.transfer(BILL);
+  assert.deepEqual(gateway.tokens, ['Bearer 1', 'Bearer 2', 'Bearer 3', 'Bearer 4']);
+  await client.close();
 });
 
 test('an aborted transfer that was sent has an unknown outcome, and one that was not is aborted', async () => {
