@@ -7,16 +7,58 @@ disk. So the child closes them right after the fork.
 Hold `guard` from before you open a resource until `close_in_children` has registered it.
 """
 
+import _thread
 import threading
-from typing import Final
+from collections.abc import Callable
+from typing import Final, TypeVar
 
 from bankd.base.system.inherited import close_in_children
 from bankd.base.system.os_process import around_forks
+from bankd.base.system.signal_errors import raise_if_from_signal_handler
 
-__all__ = ["close_in_children", "guard"]
+__all__ = ["close_in_children", "guard", "holds_guard", "run_uninterrupted"]
+
+T = TypeVar("T")
 
 # A fork waits for this lock, so a child never finds a descriptor that is open and not registered yet. It is the only
 # lock of this package that a child takes. It is reentrant because a signal handler may make calls.
 guard: Final = threading.RLock()
 
 around_forks(before=guard.acquire, in_parent=guard.release, in_child=guard.release)
+
+
+def holds_guard() -> bool:
+    """Return whether this thread holds `guard`. A node can neither accept a connection nor end meanwhile."""
+    return guard._is_owned()  # type: ignore[attr-defined, no-any-return]
+
+
+def run_uninterrupted(step: Callable[[], T]) -> T:
+    """Run a short step of a call where no signal handler can interrupt it, which is any thread but the main one.
+
+    A handler that pays while its own thread holds `guard` would wait for a node that waits for `guard`. And code that
+    looks at files, also in the standard library, takes a handler's TimeoutError for a missing file.
+    """
+    if threading.get_ident() != threading.main_thread().ident or holds_guard():
+        return step()
+    results: list[T] = []
+    errors: list[BaseException] = []
+    running = threading.Lock()
+    running.acquire()
+
+    def run() -> None:
+        try:
+            results.append(step())
+        except BaseException as error:
+            errors.append(error)
+        finally:
+            running.release()
+
+    try:
+        _thread.start_new_thread(run, ())  # `Thread.start` takes locks, and so must not be interrupted itself.
+    except RuntimeError as error:  # No thread is left, or Python is ending.
+        raise_if_from_signal_handler(error)
+        return step()
+    running.acquire()
+    if errors:
+        raise errors.pop()
+    return results.pop()

@@ -126,6 +126,9 @@ class EmbeddedNode(ManagedNode):
         self._serving()
 
     def connect(self) -> socket:
+        return forks.run_uninterrupted(self._connect)
+
+    def _connect(self) -> socket:
         with forks.guard:
             return self._serving().listener.connect()
 

@@ -168,7 +168,8 @@ class Run:
                     self._token.run_sync_soon(self._stop_asked.set)
 
     def wait_ended(self) -> None:
-        if self.is_ours:
+        # A signal handler may close the bank in the middle of `stop`. The interrupted `close` then does the waiting.
+        if self.is_ours and not forks.holds_guard():
             self._ended.wait()
 
     def _end(self, failure: BaseException | None) -> None:

@@ -149,8 +149,8 @@ class SharedNode(ManagedNode):
     def stop(self) -> Run | None:
         with forks.guard:
             run = self._stop_hosting()
-            if isinstance(self._bank, KnownBank):
-                self._bank.close()
+            if isinstance(bank := self._bank, KnownBank):  # A signal handler may close it meanwhile.
+                bank.close()
             self._bank = _NotOpen.CLOSED  # This comes last, so that a `stop` after Ctrl-C still finds the bank.
             return run
 
@@ -220,6 +220,9 @@ class SharedNode(ManagedNode):
 
     def connect(self) -> socket:
         """Connect to the node of this process, or else to that of another process, or else take the folder over."""
+        return forks.run_uninterrupted(self._connect)
+
+    def _connect(self) -> socket:
         with forks.guard:
             bank = self._open_bank()
             self.on_connect()

@@ -6,6 +6,7 @@ from itertools import count
 
 import pytest
 
+from bankd import open_bank
 from bankd.base.system.signal_errors import SuppressOwn
 from bankd.client import SyncBankClient, TransferRequest
 from bankd.errors import OutcomeUnknown, Unavailable
@@ -94,3 +95,35 @@ def test_handler_may_pay_and_close_the_client(server, call, is_connected):
                 break
             server.wait_unused()
     assert moment > 50
+
+
+@pytest.fixture(params=[False, True], ids=["embedded", "shared"])
+def embedded(request, tmp_path):
+    """A closed bank, which a `with` block opens."""
+    with open_bank(tmp_path, shared=request.param, timeout_s=60) as bank:
+        for account in ("a", "b", "shop"):
+            bank.create_account(account, initial_balance=10_000)
+    return bank
+
+
+@pytest.mark.seeds
+@pytest.mark.filterwarnings("ignore::ResourceWarning")  # for a socket that was made at the moment of the exception
+def test_handler_may_raise_or_pay_and_close_in_the_first_call_of_an_embedded_bank(embedded):
+    for moment in count(1, 11):  # Each opening takes a while.
+        with embedded:
+            outcome, has_run = call_with_handler(partial(CALLS["one"], embedded), ring, moment)
+            assert isinstance(outcome, Alarm) == has_run, moment
+            if not pay_and_close_at(moment, embedded, "one"):
+                break
+    assert moment > 50
+
+
+@pytest.mark.seeds
+def test_handler_may_close_a_bank_that_is_being_closed(embedded):
+    for moment in count(1):
+        with embedded:
+            outcome, has_run = call_with_handler(embedded.close, embedded.close, moment)
+        assert outcome is None, moment
+        if not has_run:
+            break
+    assert moment > 15
