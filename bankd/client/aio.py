@@ -73,7 +73,11 @@ class BankClient:
             endpoints, cluster, timeout_s, retry, read, max_in_flight, ca, certificate, key, token, local_node,
             id_prefix=id_prefix,
         )  # fmt: skip
-        self._driver = AioDriver(options, environment)
+        self._environment = environment
+        self._set_up(options)
+
+    def _set_up(self, options: ClientOptions) -> None:
+        self._driver = AioDriver(options, self._environment)
         self._options = options
         self.cluster = ClusterAdmin(self._driver, options)
         self.backup = Backup(options)

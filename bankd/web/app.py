@@ -10,6 +10,7 @@ from bankd import __version__
 from bankd.base.text.address import host_name
 from bankd.books import Chart
 from bankd.client.toolkit.options import FilePath
+from bankd.client.toolkit.tokens import hide_token_in
 from bankd.web.api.routes import add_routes
 from bankd.web.clients import Anonymous, Clients
 from bankd.web.console import add_console
@@ -49,6 +50,7 @@ def create_app(
       ValueError: an argument is invalid, or a folder is given without `anonymous`.
       NodeError: the folder belongs to another user, or does not hold a bank of one node.
     """
+    hide_token_in(options)
     if isinstance(allowed_hosts, str):
         raise ValueError(f"allowed_hosts must be a list of names, such as [{allowed_hosts!r}]")
     names = [name if name == "*" else host_name(name) for name in allowed_hosts]

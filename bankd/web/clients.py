@@ -24,6 +24,7 @@ from anyio.lowlevel import RunVar
 from starlette.requests import Request
 
 from bankd.client import BankClient
+from bankd.client.toolkit.caller_clients import with_token
 from bankd.client.toolkit.options import TIMEOUT_S, FilePath, parse_url
 from bankd.embedded import MEMORY, is_url, make_node, make_shared_node
 from bankd.errors import Code, NodeError, NotAllowed, Overloaded, Refusal, Unavailable
@@ -100,8 +101,7 @@ class Clients:
                 raise ValueError("ca is for a server, and this bank is a folder (leave it out, or give a URL)")
             self._node = _node_of(where, anonymous, options, create)
             options = {**options, "endpoints": self._node.address, "local_node": self._node}
-        self._new_client = partial(BankClient, **options)
-        self._new_client()  # checks the options
+        self._new_client = partial(with_token, BankClient(**options))
         # A client belongs to one event loop, and the test client of Starlette may run each request in a new one.
         self._pools = RunVar[_Pool]("pool")
 

@@ -83,6 +83,9 @@ def app_of_worker() -> ASGIApp:
         Thread(target=_end_with, args=(parent,), daemon=True).start()
     for name in ("uvicorn.error", "asyncio"):
         logging.getLogger(name).addFilter(_concerns_operator)
+    outages = logging.getLogger("bankd.client.outages")
+    outages.handlers = list(logging.getLogger("uvicorn").handlers)
+    outages.setLevel(logging.INFO)  # for the end of an outage
     app = create_app(**json.loads(os.environ[ARGUMENTS_VARIABLE]))
 
     async def answer_even_if_stopped(scope: Scope, receive: Receive, send: Send) -> None:
