@@ -65,7 +65,7 @@ CERT: Final = Command(
 
 
 def declare_token(parser: Parser) -> None:
-    parser.arguments.add_argument("action", choices=("add", "list", "revoke"), help="what to do")
+    parser.arguments.add_argument("action", choices=("add", "list", "revoke", "rotate"), help="what to do")
     parser.arguments.add_argument("name", metavar="NAME", nargs="?", help="the caller; not for list")
     declare_output(parser)
     flags = parser.flags
@@ -103,11 +103,14 @@ def declare_token(parser: Parser) -> None:
         "--token-file", metavar="FILE", type=Path, help="write the new token to this file, which only you can read"
     )
     flags.add_argument("--no-token", action="store_true", help="the new caller has a client certificate instead")
+    flags.add_argument("--finish", action="store_true", help="for rotate: revoke the old token, which works until then")
 
 
 def token(options: argparse.Namespace) -> int:
     from bankd.cli.provision import tokens
 
+    if options.finish and options.action != "rotate":  # `revoke --finish` would remove the new token, too.
+        raise UsageError("--finish is for rotate (to revoke only the old token, run: bankd token rotate NAME --finish)")
     warn_of_unused_flags(options)
     if options.action == "list":
         return tokens.show(options.file, as_table=options.output == "table")
@@ -115,6 +118,10 @@ def token(options: argparse.Namespace) -> int:
         raise UsageError(f"{options.action} needs the name of a caller (see bankd token --help)")
     if options.action == "revoke":
         return tokens.revoke(options.file, options.name)
+    if options.action == "rotate" and options.finish:
+        return tokens.finish_rotation(options.file, options.name)
+    if options.action == "rotate":
+        return tokens.rotate(options.file, options.name, options.token_file)
     if options.role is None:
         raise UsageError("--role is missing: reader, teller, manager, operator or admin (see bankd token --help)")
     return tokens.add(
@@ -132,7 +139,7 @@ def token(options: argparse.Namespace) -> int:
 
 
 def warn_of_unused_flags(options: argparse.Namespace) -> None:
-    """The three actions of `bankd token` share one set of flags."""
+    """The actions of `bankd token` share one set of flags."""
     if options.output == "json" and options.action != "list":
         warn_ignored("-o json", "only list has a JSON form")
     if options.action == "add":
@@ -148,6 +155,10 @@ def warn_of_unused_flags(options: argparse.Namespace) -> None:
         "--no-token": options.no_token,
     }
     effect = "list shows all callers" if options.action == "list" else "revoke removes the caller with all its rights"
+    if options.action == "rotate":
+        effect = "--finish only revokes the old token" if options.finish else "rotate keeps the caller's permissions"
+        if not options.finish:
+            del of_add["--token-file"]
     for flag in filter(of_add.get, of_add):
         warn_ignored(flag, f"it is for add, and {effect}")
     if options.action == "list" and options.name is not None:
@@ -156,8 +167,8 @@ def warn_of_unused_flags(options: argparse.Namespace) -> None:
 
 TOKEN: Final = Command(
     "token",
-    "Add, list and revoke callers and their permissions.",
-    ("bankd token add web --role teller --account fees", "bankd token revoke web"),
+    "Add, list and revoke callers, and rotate tokens.",
+    ("bankd token add web --role teller --account fees", "bankd token rotate web"),
     declare_token,
     token,
 )

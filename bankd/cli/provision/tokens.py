@@ -1,4 +1,4 @@
-"""Add, list and revoke the callers of a cluster: `bankd token`.
+"""Add, list and revoke the callers of a cluster, and rotate their tokens: `bankd token`.
 
 The command edits the file that `auth.tokens` names (bankd/server/auth/callers.py). Every node needs a copy, and reloads
 it when it changes. Comments and callers that were written by hand are preserved.
@@ -9,19 +9,24 @@ import os
 import re
 import sys
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
+
+import attrs
 
 from bankd.base.system.file_errors import read_small_file
 from bankd.base.system.temporary import replace_files, replacing, write_new_files
 from bankd.base.terminal.output import OutputUnusable, discard_output, fit, tell
 from bankd.base.terminal.parser import UsageError
+from bankd.base.text.shell import shell_word
 from bankd.core.versions import TRANSACTIONS_SINCE
-from bankd.errors import Exit, FileUnusable
+from bankd.errors import ConfigInvalid, Exit, FileUnusable
 from bankd.server.auth.callers import (
     FILE_BYTES_MAX,
     NAME,
     TOKEN_BYTES,
+    Caller,
     Callers,
     fault_of_prefixes,
     hash_token,
@@ -36,6 +41,9 @@ MANAGER_NOTE: Final = (
     "note: a manager can create money, by lowering a floor or forcing a transfer\n"
     f"note: a bankd from before cluster version {TRANSACTIONS_SINCE} refuses the whole file now "
     "(if the cluster is older, run bankctl cluster upgrade before you copy it)\n"
+)
+ROTATION_NOTE: Final = (
+    "note: until --finish, a bankd before 0.6.0 refuses the whole file (upgrade every node before you copy it)\n"
 )
 _FLAGS: Final = {"read_prefixes": "--read-prefix", "id_prefixes": "--id-prefix", "target_prefixes": "--target-prefix"}
 
@@ -86,10 +94,8 @@ def add(
     entry = "\n".join([_header(name), *lines, ""])
     # The caller is added only if its token has reached the user, because it cannot be shown again.
     with replacing({file: (f"{text or HEAD}\n{entry}".encode(), None)}):
-        if token_file is not None:
-            write_new_files({str(token_file): f"{token}\n"}, mode=0o600)
-        elif token:
-            _print_token(token, name)
+        if token:
+            _hand_out(token, token_file, f"{name} was not added")
     tell(f"{file}: {name} added as {role} (copy the file to every node)\n")
     if Role(role) in WITH_ACCOUNTS and not (accounts or prefixes):
         tell(f"warning: {name} has no accounts, so it can pay from none (revoke it, and add it with --prefix)\n")
@@ -127,7 +133,11 @@ def _notes_on_tenant(rights: Rights, others: Callers) -> Iterator[str]:
     yield "an older bankd refuses the whole file now (upgrade every node before you copy it)"
 
 
-def _print_token(token: str, name: str) -> None:
+def _hand_out(token: str, token_file: Path | None, not_done: str) -> None:
+    """Write a new token to its file, or to stdout. `not_done` begins the error if stdout does not take it."""
+    if token_file is not None:
+        write_new_files({str(token_file): f"{token}\n"}, mode=0o600)
+        return
     try:
         if sys.__stdout__ is None:
             raise OutputUnusable("stdout is closed")
@@ -135,14 +145,81 @@ def _print_token(token: str, name: str) -> None:
     except (OutputUnusable, BrokenPipeError) as error:
         discard_output(sys.stdout)
         why = "the reader of stdout has left" if isinstance(error, BrokenPipeError) else error
-        raise OutputUnusable(f"{name} was not added, because its token cannot be shown: {why}") from None
+        raise OutputUnusable(f"{not_done}, because its token cannot be shown: {why}") from None
+
+
+def rotate(file: Path, name: str, token_file: Path | None = None) -> int:
+    """Give a caller a new token, and write it to `token_file` or stdout. The old one works until `finish_rotation`.
+
+    Raises:
+      UsageError: there is no such caller, it has no token, or its last rotation is not finished.
+      ConfigInvalid, FileUnusable: the file is invalid, or cannot be written.
+    """
+    text, callers = _read(file)
+    caller = _find(file, callers, name)
+    finish = f"bankd token rotate {name} --finish --file {shell_word(file)}"
+    if not caller.token:
+        raise UsageError(f"{name} has a certificate and no token (bankd cert client --replace renews a certificate)")
+    if caller.old_token:  # A third token would push out one that programs may still use.
+        raise UsageError(f"{name} has two tokens already (once no program uses the old one, run: {finish})")
+    token = make_token(os.urandom(TOKEN_BYTES))
+    rotated = attrs.evolve(caller, token=hash_token(token), old_token=caller.token)
+    lines = rf'\g<indent>token = "{rotated.token}"\g<comment>\n\g<indent>old_token = "{rotated.old_token}"\n'
+    text = _line_of("token", caller.token).sub(lines, text)
+    _check_edit(file, text, rotated)
+    with replacing({file: (text.encode(), None)}):
+        _hand_out(token, token_file, f"{name} was not changed")
+    tell(
+        f"{file}: {name} has a new token, and the old one still works\n"
+        "  1. copy the file to every node, and wait until each logs callers_loaded\n"
+        "  2. give the programs the new token\n"
+        f"  3. run: {finish}\n{ROTATION_NOTE}"
+    )
+    return Exit.OK
+
+
+def finish_rotation(file: Path, name: str) -> int:
+    """Remove the old token of a caller, if it has one. Raises UsageError, ConfigInvalid, FileUnusable."""
+    text, callers = _read(file)
+    caller = _find(file, callers, name)
+    if not caller.old_token:
+        tell(f"{file}: {name} has no old token, so nothing was changed\n")
+        return Exit.OK
+    text = _line_of("old_token", caller.old_token).sub("", text)
+    _check_edit(file, text, attrs.evolve(caller, old_token=""))
+    replace_files({file: (text.encode(), None)})
+    tell(f"{file}: old token of {name} revoked (copy the file to every node)\n")
+    return Exit.OK
+
+
+def _line_of(key: str, token_hash: str) -> re.Pattern[str]:
+    """Return a pattern for the line with this hash. No other caller can have the same one."""
+    return re.compile(rf"""^(?P<indent>[ \t]*){key}\s*=\s*["']{token_hash}["'](?P<comment>.*)\n?""", re.MULTILINE)
+
+
+def _check_edit(file: Path, text: str, expected: Caller) -> None:
+    """Raise FileUnusable unless nodes would read this caller from the edited text. TOML has other spellings."""
+    if len(text.encode()) > FILE_BYTES_MAX:
+        raise FileUnusable(f"{file} would have more than {FILE_BYTES_MAX >> 20} MiB (revoke callers)")
+    with suppress(ConfigInvalid):
+        if parse_callers(text, str(file)).by_name.get(expected.name) == expected:
+            return
+    raise FileUnusable(
+        f"{file} was written by hand in a way that this command cannot change "
+        f"(put each key on a line of its own, below {_header(expected.name)})"
+    )
+
+
+def _find(file: Path, callers: Callers, name: str) -> Caller:
+    if name not in callers.by_name:
+        raise UsageError(f"{file} has no caller {name} (bankd token list shows them)")
+    return callers.by_name[name]
 
 
 def revoke(file: Path, name: str) -> int:
     """Remove a caller. Raises UsageError, ConfigInvalid, FileUnusable."""
     text, callers = _read(file)
-    if name not in callers.by_name:
-        raise UsageError(f"{file} has no caller {name} (bankd token list shows them)")
+    _find(file, callers, name)
     until_next = r"(?=^\s*(?:#[^\n]*\n\s*)*\[|\Z)"  # comments above the next caller belong to that caller
     rest = re.sub(rf"^{re.escape(_header(name))}[^\n]*\n.*?{until_next}", "", text, flags=re.DOTALL | re.MULTILINE)
     if parse_callers(rest, str(file)).by_name.keys() != callers.by_name.keys() - {name}:
@@ -165,6 +242,7 @@ def show(file: Path, *, as_table: bool) -> int:
             "prefixes": list(caller.rights.prefixes),
             **{key: list(getattr(caller.rights, key)) for key in _FLAGS if getattr(caller.rights, key)},
             "token": bool(caller.token),
+            **({"old_token": True} if caller.old_token else {}),
         }
         for caller in callers.by_name.values()
     ]
@@ -180,7 +258,7 @@ def show(file: Path, *, as_table: bool) -> int:
             f"ids {', '.join(_with_dots(rights.id_prefixes))}" if rights.id_prefixes else "",
             f"pays only {', '.join(_with_dots(rights.target_prefixes))}" if rights.target_prefixes else "",
         ]
-        proof = "token" if caller.token else "certificate"
+        proof = ("certificate", "token", "two tokens")[len(caller.tokens)]
         line = f"{caller.name:<{width}}  {rights.role.value:<8}  {proof:<11}  {'; '.join(filter(None, parts))}"
         print(fit(line.rstrip()))
     return Exit.OK

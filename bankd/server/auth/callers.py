@@ -8,6 +8,7 @@
     id_prefixes = ["shop-"]                # it may use only such ids; absent: any
     target_prefixes = ["shop-", "bank-"]   # it may pay and hold only for such accounts; absent: for all
     token = "sha256:9f86d08..."            # the hash of its token
+    old_token = "sha256:60303ae..."        # during a rotation: the hash of its former token, which still works
 
 A caller proves its name by its token, or by a client certificate for bankd://CLUSTER/client/NAME. Without a `token`
 only the certificate counts. The file holds no secret: a token is 32 random bytes, and cannot be computed from its hash.
@@ -38,7 +39,8 @@ _PREFIX_BYTES_MAX: Final = {
     "target_prefixes": ID_BYTES_MAX,
 }
 _LISTS: Final = ("accounts", "prefixes", *_PREFIX_BYTES_MAX)
-_KEYS: Final = ("role", *_LISTS, "token")
+_TOKENS: Final = ("token", "old_token")
+_KEYS: Final = ("role", *_LISTS, *_TOKENS)
 
 LogDenial = Callable[[str, str, str, str, str], None]  # takes the caller's name and host, the call, why, and the reason
 
@@ -61,17 +63,22 @@ def name_for_log(name: str, *, has_token: bool) -> str:
 
 @attrs.frozen
 class Caller:
-    """A person or program that may call the bank. `token` is a hash, or empty if the caller has only a certificate."""
+    """A person or program that may call the bank. Its tokens are hashes, or empty if it has only a certificate."""
 
     name: str
     rights: Rights
     token: str = ""
+    old_token: str = ""
+
+    @property
+    def tokens(self) -> list[str]:
+        return [token for token in (self.token, self.old_token) if token]
 
 
 class Callers:
     def __init__(self, callers: Mapping[str, Caller]) -> None:
         self.by_name = callers
-        self._by_token = {caller.token: caller for caller in callers.values() if caller.token}
+        self._by_token = {token: caller for caller in callers.values() for token in caller.tokens}
 
     def with_hash(self, token_hash: str) -> Caller | None:
         """Return the caller whose token has this hash.
@@ -95,10 +102,9 @@ def parse_callers(text: str, path: str) -> Callers:
     callers = {} if faults else {name: _caller(name, body) for name, body in table.items()}
     owners: dict[str, str] = {}
     for caller in callers.values():
-        if caller.token and owners.setdefault(caller.token, caller.name) != caller.name:
-            faults.append(
-                f"{path} [{caller.name}]: has the token of {owners[caller.token]} (each caller needs its own)"
-            )
+        for token in caller.tokens:
+            if owners.setdefault(token, caller.name) != caller.name:
+                faults.append(f"{path} [{caller.name}]: has the token of {owners[token]} (each caller needs its own)")
     if faults:
         raise ConfigInvalid(faults)
     return Callers(callers)
@@ -122,8 +128,11 @@ def _faults(name: str, body: object) -> Iterator[str]:
     for key in filter(body.__contains__, _PREFIX_BYTES_MAX):
         if fault := fault_of_prefixes(key, body[key], body.get("role")):
             yield f"[{name}] {key}: {fault}"
-    if not isinstance(token := body.get("token", ""), str) or (token and not _HASH.fullmatch(token)):
-        yield f"[{name}] token: is no hash of a token (bankd token add makes one)"
+    for key in _TOKENS:
+        if not isinstance(token := body.get(key, ""), str) or (token and not _HASH.fullmatch(token)):
+            yield f"[{name}] {key}: is no hash of a token (bankd token add makes one)"
+    if body.get("old_token") and not body.get("token"):
+        yield f"[{name}] old_token: needs a token beside it (remove it, or rename it to token)"
     for key in body.keys() - set(_KEYS):
         yield f"[{name}] {key}: is not a known key (one of {', '.join(_KEYS)})"
 
@@ -152,7 +161,7 @@ def _caller(name: str, body: Mapping[str, object]) -> Caller:
     """Of a body without faults."""
     accounts, prefixes, *limits = (tuple(map(str, _list(body.get(key)))) for key in _LISTS)
     rights = Rights(Role(body["role"]), frozenset(map(AccountId, accounts)), prefixes, name, *limits)
-    return Caller(name, rights, str(body.get("token", "")))
+    return Caller(name, rights, str(body.get("token", "")), str(body.get("old_token", "")))
 
 
 def _list(value: object) -> list[object]:

@@ -89,6 +89,7 @@ TABLE = [
     ("bankd init out/n1.toml", "out", OUTPUT),
     ("bankd cert ca main --dir out", "out", {"read-only": DENIED, "file": "is not a folder"}),
     ("bankd token add ann --role admin --token-file out/t", "out", OUTPUT),
+    ("bankd token rotate web --token-file out/t", "out", OUTPUT),
     ("bankd sim --seed 1 --history out/h", "out", OUTPUT),
     ("bankctl snapshot save out/b.snap", "out", OUTPUT),
     ("bankctl snapshot save --to-dir out", "out", {"read-only": DENIED, "unsearchable": "Permission denied"}),

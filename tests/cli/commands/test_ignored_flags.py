@@ -16,6 +16,8 @@ IGNORED = [
     ("token list web", "the name web", 0),
     ("token revoke web --account fees", "--account", 0),
     ("token revoke web --prefix f", "--prefix", 0),
+    ("token rotate web --role admin", "--role", 0),
+    ("token rotate web --finish --token-file t", "--token-file", 0),
     ("token revoke web -o json", "-o json", 0),
     ("token add ann --role admin -o json", "-o json", 0),
     ("token add ann --role admin --role reader", "--role admin", 0),

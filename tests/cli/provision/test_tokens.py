@@ -187,3 +187,44 @@ def test_target_prefixes_are_written_and_listed(capsys):
     assert "an older bankd refuses the whole file" in notes
     assert main(["token", "list"]) == 0
     assert capsys.readouterr().out == "a  teller    token        a:...; pays only bank:..., fees...\n"
+
+
+def names_of(*tokens):
+    callers = parse_callers(FILE.read_text(), "")
+    return [getattr(callers.with_hash(hash_token(token)), "name", None) for token in tokens]
+
+
+@pytest.mark.parametrize("end", ["", "  # by hand\r\n\r\n[other]\r\nrole = 'admin'\r\n"])
+def test_old_token_works_until_the_rotation_is_finished(capsys, end):
+    FILE.write_text(f"[web]\nrole = 'reader'\n  token='{hash_token('old')}'{end}")
+    assert main(["token", "rotate", "web"]) == 0
+    new = capsys.readouterr().out.strip()
+    assert main(["token", "rotate", "web"]) == main(["token", "revoke", "web", "--finish"]) == 2
+    assert names_of("old", new) == ["web", "web"]
+    assert main(["token", "list"]) == 0
+    assert "two tokens" in capsys.readouterr().out
+    for _ in range(2):
+        assert main(["token", "rotate", "web", "--finish"]) == 0
+        assert names_of("old", new) == [None, "web"]
+    assert FILE.read_text().rstrip().endswith(end.replace("\r", "").rstrip())
+    assert "old_token" not in FILE.read_text(), "older nodes read the file again"
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("", "has no caller web"),
+        ("[web]\nrole = 'reader'", "has a certificate"),
+        ("web = {role = 'reader', token = HASH}", "written by hand"),
+        ("[web]\nrole = 'reader'\nold_token = HASH", "needs a token"),
+        ("[web]\nrole = 'reader'\ntoken = HASH\nold_token = 'plain'", "no hash"),
+        (f"[web]\nrole='reader'\ntoken=HASH\n[b]\nrole='admin'\ntoken='{hash_token('b')}'\nold_token=HASH", "its own"),
+        ("[web]\nrole = 'reader'\ntoken = HASH", "in-use.token"),
+    ],
+)
+def test_rotation_that_fails_changes_nothing(capsys, text, message):
+    FILE.write_text(text := text.replace("HASH", repr(hash_token("old"))))
+    Path("in-use.token").write_text("old")
+    assert main(["token", "rotate", "web", "--token-file", "in-use.token"]) != 0
+    assert message in capsys.readouterr().err
+    assert (FILE.read_text(), Path("in-use.token").read_text()) == (text, "old")

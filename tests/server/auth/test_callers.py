@@ -49,7 +49,7 @@ FAULTS = [
     (
         "[a]\nrole = 'admin'\ntokn = 'x'",
         "f [a] tokn: is not a known key "
-        "(one of role, accounts, prefixes, read_prefixes, id_prefixes, target_prefixes, token)",
+        "(one of role, accounts, prefixes, read_prefixes, id_prefixes, target_prefixes, token, old_token)",
     ),
     *[
         (
