@@ -1,12 +1,12 @@
 """Define the methods for accounts, once for both clients (see operations.py)."""
 
 from collections.abc import AsyncIterator, Iterable, Mapping
-from contextlib import suppress
 from datetime import UTC, tzinfo
 from typing import Literal, Protocol
 
 import attrs
 
+from bankd.base.system.signal_errors import SuppressOwn
 from bankd.client import legs
 from bankd.client.core import calls
 from bankd.client.core.arguments import NEVER, Never, read_mode
@@ -205,7 +205,7 @@ class AccountOperations(Client, Protocol):
         if (error := done.error) is None:
             return done
         if isinstance(error, AccountNotEmpty):
-            with suppress(BankError):  # the refusal is raised even if this read fails
+            with SuppressOwn(BankError):  # the refusal is raised even if this read fails
                 error = _with_holds(error, await run(self, calls.get_balance(account, LINEARIZABLE), left_s()))
         raise error
 

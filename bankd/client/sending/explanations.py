@@ -7,11 +7,11 @@ error stays as it is.
 
 from collections import Counter
 from collections.abc import Container, Mapping, Sequence
-from contextlib import suppress
 from typing import Final
 
 import attrs
 
+from bankd.base.system.signal_errors import SuppressOwn
 from bankd.base.text.times import rfc3339
 from bankd.client.core.records import mark_as_write
 from bankd.client.core.refusals import (
@@ -58,7 +58,7 @@ async def explain(
     earlier = [one for one in legs if one.leg < chain[0].leg]
     reader = PastAccounts(client, leg, earlier, applied or leg.index, countdown(client, min(left_s, LOOK_S_MAX)))
     is_waterfall = chain[0].to_ceiling
-    with suppress(BankError):
+    with SuppressOwn(BankError):
         if done.reason in _BY_STATE:
             await _name_account(reader, done)
         elif done.reason is Reason.CURRENCY_MISMATCH:
