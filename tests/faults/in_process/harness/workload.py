@@ -1,6 +1,7 @@
 """What the clients of a drawn run do all the time: move money between a few accounts, and look."""
 
 from functools import partial
+from math import inf
 
 import trio
 
@@ -16,6 +17,8 @@ AT_ONCE_PPM = 150_000
 AT_ONCE_MAX = 6
 TIMEOUTS_S = (0.3, 1.0, 4.0)
 UNEQUAL_TIMEOUTS_S = (0.02, 0.1, 4.0)  # The short ones end while a refused request waits for its next try.
+CANCELLED_PPM = 100_000
+CANCELLED_AFTER_S = (0.002, 0.2, 1.0)
 TRIES_MAX = 5
 IDS_KEPT = 8
 
@@ -48,7 +51,8 @@ class Workload:
 
     async def _call(self):
         calls = (self._move, self._move, self._move, self._move_many, self._look, self._look, self._ask, self._repeat)
-        await self._stream.pick(calls)()
+        with trio.move_on_after(self._stream.pick(CANCELLED_AFTER_S) if self._stream.chance(CANCELLED_PPM) else inf):
+            await self._stream.pick(calls)()
 
     async def _call_at_once(self):
         """Several, which share the client's connection and its batches.
