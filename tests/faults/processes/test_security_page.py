@@ -119,9 +119,17 @@ def test_three_new_machines_are_secured_and_get_new_certificates_while_clients_p
         machines.type("", f"bankctl account create {account} --initial 1000.00")
     follow(machines, "Who may do what")
     follow(machines, "Tenants")
-    shop = connect(machines, "shop.token", ca=ca)
+    shop = SyncBankClient(machines.endpoints, token=(machines.home() / "shop.token").read_text, timeout_s=20.0, ca=ca)
     wait_until("shop is known", lambda: refusal(connect(machines, "shop.token", ca=ca)) == "")
     with paying(shop, "shop-1"):
+        begin, hand_out, finish = blocks_of("Rotate a token")
+        with connect(machines, "shop.token", ca=ca) as outdated:
+            type_all(machines, begin)
+            wait_until("the new token works", lambda: refusal(connect(machines, "shop-new.token", ca=ca)) == "")
+            assert not is_refused(outdated)
+            type_all(machines, hand_out)
+            type_all(machines, finish)
+            wait_until("the old token is refused", partial(is_refused, outdated))
         follow(machines, "Renew a certificate")
         wait_until("n1 has it", partial(has_loaded, machines, "n1", 1))
         for block in blocks_of("Replace the CA"):
