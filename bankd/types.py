@@ -151,7 +151,7 @@ class Reason(IntEnum):
     @property
     def status(self) -> TransferStatus:
         if self <= Reason.INVALID_REVERSAL:
-            return TransferStatus(self)
+            return TransferStatus(self._value_)
         if self is Reason.ACCOUNT_CLOSED or self is Reason.CURRENCY_MISMATCH:
             return TransferStatus.COMMITTED_INVALID_ACCOUNT
         return TransferStatus.COMMITTED_LIMIT_EXCEEDED

@@ -29,13 +29,13 @@ from bankd.types import (
 )
 from bankd.wire.refusal_codec import to_error
 
-_WITH_NEEDED: Final = (
+_WITH_NEEDED: Final = {
     Reason.INSUFFICIENT_FUNDS,
     Reason.INVALID_REVERSAL,
     Reason.CEILING_EXCEEDED,
     Reason.HOLD_EXCEEDED,
     Reason.ACCOUNT_EXPIRED,
-)
+}
 
 
 def recorded_error(row: Transfer, reason: Reason, legs: Sequence[Transfer] = (), cause: str = "") -> BankError:

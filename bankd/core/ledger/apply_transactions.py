@@ -368,7 +368,7 @@ class _Applier:
         index, time_ns, repeated = legs[0].index, legs[0].time_ns, not is_new
         beyond = _beyond([leg.optional for leg in legs])
         for leg_number, leg in enumerate(legs, 1):
-            if leg.reason not in (_OK, Reason.OTHER_LEG_REFUSED):
+            if leg.reason is not _OK and leg.reason is not Reason.OTHER_LEG_REFUSED:
                 return TransactionDone(
                     leg.reason, index, time_ns, leg_number, leg.available, leg.missing,
                     repeated=repeated, exceeded=exceeded_limit(leg.optional), beyond=beyond,
