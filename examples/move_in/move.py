@@ -181,8 +181,8 @@ def catch_up(old: Connection, bank: SyncBankClient, since: date) -> None:
     for event in events(old, start_without_gap(old, bank, since)):
         copy(old, bank, event)
     for hold in list(bank.iter_holds()):  # A change of a hold has no time of its own.
-        if hold.id.startswith("hold:"):
-            copy(old, bank, Event(hold.created_at, "hold", int(hold.id.removeprefix("hold:"))))
+        if hold.tx_id.startswith("hold:"):
+            copy(old, bank, Event(hold.created_at, "hold", int(hold.tx_id.removeprefix("hold:"))))
 
 
 def start_without_gap(old: Connection, bank: SyncBankClient, since: date) -> date:

@@ -86,7 +86,7 @@ def test_reference_of_python_is_what_the_docstrings_say():
         assert path.read_text().splitlines() == page.splitlines(), "run `make docs`"
 
 
-@pytest.mark.parametrize("module_name", [name for name in MODULES if name != "bankd.node_errors"])
+@pytest.mark.parametrize("module_name", MODULES)
 def test_reference_of_python_has_every_public_name(module_name):
     module = importlib.import_module(module_name)
     reference = "".join(page.read_text() for page in FOLDER.glob("python-*.md"))
@@ -95,7 +95,7 @@ def test_reference_of_python_has_every_public_name(module_name):
     assert [text for text in expected if text not in reference] == [], "see tests/project/python_page.txt"
 
 
-@pytest.mark.parametrize("module_name", ["bankd.errors", "bankd.status"])
+@pytest.mark.parametrize("module_name", ["bankd.errors", "bankd.node_errors", "bankd.status"])
 def test_no_error_or_status_is_missing_from_all(module_name):
     module = importlib.import_module(module_name)
     homes = (module_name, ALSO_OFFERS.get(module_name))
