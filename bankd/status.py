@@ -32,6 +32,7 @@ class MemberStatus:
     mesh_state: str = ""  # alive, suspect, dead, left; empty: the mesh has not heard of it
     identity: Incarnation = Incarnation(0)  # of the data directory with which it is a member; 0: not known
     change: str = ""  # arriving, leaving: its vote begins or ends with a change that is not finished
+    stalled: bool = False  # it responds, but does not store the log; only that member and the leader know
 
 
 @json_result
@@ -90,7 +91,7 @@ class SecurityStatus:
 class Shortage:
     """What a node is running out of."""
 
-    resource: str  # disk, memory, connections, history
+    resource: str  # disk, memory, connections, history, log
     text: str  # in words that follow the node's name: has 1.0 GiB left on its disk ...
     refuses_writes: bool  # while the node leads
 

@@ -202,6 +202,8 @@ def problem_of(node: NodeView) -> str:
         return refusing
     if node.status.catches_up:
         return f"applies its log, and answers no calls yet (applied {node.status.applied_index})"
+    if node.member is not None and node.member.stalled:
+        return "does not store what the others commit (check its disk and its network)"
     if not node.status.disk_nearly_full:  # all that nodes of version 0.1 report
         return ""
     free = byte_size(node.status.disk_free_bytes)

@@ -157,7 +157,7 @@ class Security(_message.Message):
     def __init__(self, tls_mode: _Optional[str] = ..., auth: _Optional[str] = ..., remote_plaintext: bool = ..., plaintext_peers: _Optional[_Iterable[str]] = ..., plaintext_clients: _Optional[int] = ...) -> None: ...
 
 class Member(_message.Message):
-    __slots__ = ("node_id", "address", "voter", "match_index", "rtt_us", "last_heard_ms", "connected", "refilling", "mesh_state", "outside", "identity", "change")
+    __slots__ = ("node_id", "address", "voter", "match_index", "rtt_us", "last_heard_ms", "connected", "refilling", "mesh_state", "outside", "identity", "change", "stalled")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     VOTER_FIELD_NUMBER: _ClassVar[int]
@@ -170,6 +170,7 @@ class Member(_message.Message):
     OUTSIDE_FIELD_NUMBER: _ClassVar[int]
     IDENTITY_FIELD_NUMBER: _ClassVar[int]
     CHANGE_FIELD_NUMBER: _ClassVar[int]
+    STALLED_FIELD_NUMBER: _ClassVar[int]
     node_id: str
     address: str
     voter: bool
@@ -182,7 +183,8 @@ class Member(_message.Message):
     outside: str
     identity: int
     change: str
-    def __init__(self, node_id: _Optional[str] = ..., address: _Optional[str] = ..., voter: bool = ..., match_index: _Optional[int] = ..., rtt_us: _Optional[int] = ..., last_heard_ms: _Optional[int] = ..., connected: bool = ..., refilling: bool = ..., mesh_state: _Optional[str] = ..., outside: _Optional[str] = ..., identity: _Optional[int] = ..., change: _Optional[str] = ...) -> None: ...
+    stalled: bool
+    def __init__(self, node_id: _Optional[str] = ..., address: _Optional[str] = ..., voter: bool = ..., match_index: _Optional[int] = ..., rtt_us: _Optional[int] = ..., last_heard_ms: _Optional[int] = ..., connected: bool = ..., refilling: bool = ..., mesh_state: _Optional[str] = ..., outside: _Optional[str] = ..., identity: _Optional[int] = ..., change: _Optional[str] = ..., stalled: bool = ...) -> None: ...
 
 class GetMembersRequest(_message.Message):
     __slots__ = ()

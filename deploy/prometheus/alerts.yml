@@ -58,6 +58,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: No other node is connected to {{ $labels.peer }}
+      - alert: BankNodeStalls
+        expr: max by (job, member) (bank_member_stalled) == 1
+        for: 15s
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.member }} responds but does not store the log, so restart no other node"
       - alert: BankFollowerLags
         expr: max by (job, peer) (bank_peer_lag_entries) > 1000 and max by (job, peer) (bank_peer_connected) == 1
         for: 2m

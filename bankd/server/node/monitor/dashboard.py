@@ -201,6 +201,7 @@ def _warnings(view: ClusterView) -> Iterator[Check]:
             behind = view.leader.last_index - member.match_index
             if (
                 member.connected
+                and not member.stalled  # That is reported as a failure.
                 and member.match_index
                 and member.node_id != view.leader.node_id
                 and behind > LAG_ENTRIES_MAX

@@ -18,7 +18,6 @@ from bankd.server.node.replica_driver.node import Node
 from bankd.server.node.tasks.progress import LongSteps
 from bankd.server.process.service_manager import SIGNS_PER_WATCHDOG, WORKS, ServiceManager
 from bankd.storage.replica.start import tick_s
-from bankd.types import NodeId
 from bankd.wire.tls.chain import why_expired
 
 STARTING: Final = Refusal(Code.UNAVAILABLE, "STARTING", "the node reads its data (try again later)", retryable=True)
@@ -72,15 +71,10 @@ class Health:
             return "the node is not connected to the leader"
         if not node.has_caught_up:
             return "the node applies its log"
-        if not node.supplies.takes_writes and _is_behind(node):
+        if not node.supplies.takes_writes and node.stalls.leader_applied_index > node.replica.ledger.applied_index:
             return "the node has no room for new writes, so its data is old"
-        return self.why_stuck()
-
-
-def _is_behind(node: Node) -> bool:
-    """Whether the leader has said by gossip that it has applied more."""
-    leader = node.mesh.members.get(node.replica.raft.leader_id or NodeId(""))
-    return leader is not None and leader.claim.applied_index > node.replica.ledger.applied_index
+        stall = node.stalls.own
+        return self.why_stuck() or ("" if stall is None else f"the node {stall.text}")
 
 
 @asynccontextmanager

@@ -96,6 +96,7 @@ def node_metrics(node: Node, first_expiry: Certificate | None = None) -> Iterato
     mesh = mesh_status(node)
     yield from _peers(status, mesh)
     yield _members(mesh)
+    yield _stalls(status)
     yield from _counted(node.counters)
     yield histogram_family(
         "bank_log_write_seconds", "Duration of writes to the log, with fsync.", node.loop.disk.writes
@@ -167,6 +168,17 @@ def _peers(status: NodeStatus, mesh: MeshStatus) -> Iterator[Metric]:
             stored = max(member.match_index, applied.get(member.node_id, 0))
             lag.add_metric([member.node_id], max(0, status.last_index - stored))
     yield from (connected, rtt, lag)
+
+
+def _stalls(status: NodeStatus) -> Metric:
+    family = GaugeMetricFamily(
+        "bank_member_stalled",
+        "Whether a member responds, but does not store the log. Only that member and the leader know.",
+        labels=["member"],
+    )
+    for member in status.members:
+        family.add_metric([member.node_id], member.stalled)
+    return family
 
 
 def _members(mesh: MeshStatus) -> Metric:

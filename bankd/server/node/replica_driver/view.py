@@ -111,6 +111,7 @@ def _unseen(node: Node, node_id: NodeId) -> MeshMember:
 
 def _shortages(node: Node) -> tuple[Shortage, ...]:
     others = (
+        node.stalls.own,
         clients_shortage(*node.connections.clients),
         history_shortage(list(node.snapshot_manager.history.unusable), refuses_writes=node.replica.is_stuck),
     )
@@ -156,6 +157,11 @@ def _member_status(node: Node, node_id: NodeId) -> MemberStatus:
     progress = raft.progress.get(node_id) if node.replica.leads else None
     match_index = progress.match_index if progress is not None else LogIndex(0)
     refilling = raft.is_refilling if link is None else progress is not None and progress.refilling
+    if link is None:
+        stalled = node.stalls.own is not None
+    else:
+        should_keep_up = progress is not None and link.connected and voter and not refilling
+        stalled = should_keep_up and node.stalls.is_overdue(match_index)
     heard_s = None if link is None else link.last_heard_s
     return MemberStatus(
         node_id=node_id,
@@ -170,6 +176,7 @@ def _member_status(node: Node, node_id: NodeId) -> MemberStatus:
         mesh_state=_mesh_state(node, node_id),
         identity=_directory_id_of(node, node_id),
         change=change_of(raft.configuration, node_id),
+        stalled=stalled,
     )
 
 

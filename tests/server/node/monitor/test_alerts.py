@@ -244,7 +244,7 @@ FAULTS = [
     (memory_is_used_up, 105, {"BankMemoryNearlyFull": 3, "BankRefusesCalls": 1}),
     (many_clients_come, 75, {"BankClientsNearlyTooMany": 1}),
     (disk_is_slow, 150, {"BankDiskSlow": 1}),
-    (disk_of_a_follower_hangs, 150, {"BankFollowerLags": 1}),
+    (disk_of_a_follower_hangs, 150, {"BankFollowerLags": 1, "BankNodeStalls": 1}),
     (leaders_change, 30, {"BankLeaderChangesOften": 1}),
     (memory_of_a_follower_is_wrong, 15, {"BankStateDiffers": 3}),  # the follower too, after its restart
     (balances_of_all_nodes_are_wrong, 15, {"BankImbalance": 3}),

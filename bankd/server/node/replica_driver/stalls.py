@@ -1,0 +1,79 @@
+"""Notice a member that responds, but no longer stores the log.
+
+Such a member looks alive, because heartbeats need no disk. But it counts for no commit, so restarting another node may
+stop all writes. A number of entries cannot tell: a busy follower is thousands behind for a moment, and a hung one on a
+quiet day only three. So a member *stalls* if it lacks an entry that was committed STALL_S ago.
+
+Each node judges itself, and learns by gossip how far the leader is. The leader also judges its followers, because they
+may run an older release, or their acknowledgements may be lost.
+"""
+
+import logging
+from collections import deque
+from typing import Final
+
+from bankd.core.gossip.core import Mesh
+from bankd.core.raft.core import Raft
+from bankd.status import Shortage
+from bankd.types import LogIndex, Term
+
+log = logging.getLogger("bankd.node.stalls")
+
+STALL_S: Final = 5  # A follower that works is milliseconds behind, or about a second during an election.
+SAMPLE_INTERVAL_S: Final = 1
+
+# These are shortages, so that `cluster health` of older releases fails for them, too.
+DISK_HANGS: Final = Shortage(
+    "log", f"has stopped storing: its disk has not finished a write for {STALL_S} s", refuses_writes=True
+)
+FALLS_BEHIND: Final = Shortage("log", f"has not stored writes that were committed {STALL_S} s ago", refuses_writes=True)
+
+
+class Stalls:
+    """Remembers how far the log was committed during the last STALL_S. `tick_s` is the length of Raft's tick."""
+
+    def __init__(self, raft: Raft, mesh: Mesh, tick_s: float) -> None:
+        self._raft, self._mesh = raft, mesh
+        self._stall_ticks = max(2, round(STALL_S / tick_s))  # One tick may pass right after a write has begun.
+        # Samples are counted, not timed. So a node that was suspended does not blame others for its own pause.
+        count = STALL_S // SAMPLE_INTERVAL_S + 1
+        self._samples = deque([(Term(0), LogIndex(0))] * count, maxlen=count)
+        self._next_sample_s = float("-inf")
+        self._logged: Shortage | None = None
+
+    def tick(self, now_s: float) -> None:
+        """Take a sample if one is due, and log when this node begins or ceases to stall."""
+        if now_s < self._next_sample_s:
+            return
+        self._next_sample_s = now_s + SAMPLE_INTERVAL_S
+        self._samples.append((self._raft.term, max(self._raft.commit_index, self.leader_applied_index)))
+        if (stall := self.own) is self._logged:
+            return
+        self._logged = stall
+        if stall is None:
+            log.info("log_resumed node=%s", self._raft.node_id)
+        else:
+            log.warning("log_stalled node=%s why=%r", self._raft.node_id, f"this node {stall.text}")
+
+    @property
+    def leader_applied_index(self) -> LogIndex:
+        """The index that the leader has applied according to gossip, or 0 if that is not known."""
+        leader_id = self._raft.leader_id
+        leader = None if leader_id is None else self._mesh.members.get(leader_id)
+        return LogIndex(0) if leader is None else leader.claim.applied_index
+
+    @property
+    def own(self) -> Shortage | None:
+        """Why this node stalls, or None. Only a voter is expected to keep up with the leader."""
+        raft = self._raft
+        if raft.is_disk_stalled(self._stall_ticks):
+            return DISK_HANGS
+        _, due_index = self._samples[0]
+        votes = raft.node_id in raft.configuration.voters and not raft.is_refilling
+        # Entries beyond the commit index may be those of a former leader.
+        return FALLS_BEHIND if votes and min(raft.stable_index, raft.commit_index) < due_index else None
+
+    def is_overdue(self, match_index: LogIndex) -> bool:
+        """Return whether a follower that has acknowledged this index to this leader stalls."""
+        term, due_index = self._samples[0]
+        return term == self._raft.term and match_index < due_index  # A new leader has yet to learn the match indexes.

@@ -1,0 +1,75 @@
+"""A cluster is healthy only if another node may be restarted: every voter stores what the others commit."""
+
+import attrs
+import pytest
+import trio
+
+from bankd.base.cluster_view import checks_of, view_of
+from bankd.core.raft.messages import AppendRequest
+from bankd.server.node.monitor.health import Health
+from bankd.server.node.peers.members import Members
+from bankd.server.node.replica_driver.stalls import STALL_S
+from tests.faults.in_process.harness.client import open_two
+
+pytestmark = pytest.mark.faults
+
+
+async def failed_checks(client, **changes):
+    """Return the failed checks of `cluster health` by name. `changes` are applied to the status of each node."""
+    answers = [(address, attrs.evolve(status, **changes)) for address, status in await client.bank.cluster.statuses()]
+    return {check.name: check.detail for check in checks_of(view_of(answers)) if not check.good}
+
+
+def not_ready(cluster):
+    reasons = {node_id: Health(host.config, host.node).why_not_ready() for node_id, host in cluster.hosts.items()}
+    return {node_id: reason for node_id, reason in reasons.items() if reason}
+
+
+@pytest.mark.parametrize("role", ["follower", "leader"])
+async def test_node_whose_disk_hangs_is_unhealthy_until_it_stores_again(cluster, client, faults, caplog, role):
+    victim = cluster.followers()[0] if role == "follower" else await cluster.wait_leader()
+    faults.hang_disk(victim)
+    await client.open("a", timeout_s=10)
+    await trio.sleep(2 * STALL_S)
+    why = "has stopped storing: its disk has not finished a write for 5 s"
+    assert await failed_checks(client) == {victim: why}
+    assert not_ready(cluster) == {victim: f"the node {why}"}
+    assert caplog.text.count("log_stalled") == 1
+    assert list(await failed_checks(client, shortages=())) == [victim], "the leader also notices an old release"
+    await faults.release_disk()
+    await trio.sleep(2)
+    assert (await failed_checks(client), not_ready(cluster)) == ({}, {})
+
+
+async def test_voter_that_gets_only_heartbeats_is_unhealthy(cluster, client, monkeypatch):
+    victim, send = cluster.followers()[0], Members.send
+
+    def lose_appends(members, messages):
+        send(members, [sent for sent in messages if sent.to != victim or not isinstance(sent, AppendRequest)])
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Members, "send", lose_appends)
+        await open_two(client)
+        await trio.sleep(3 * STALL_S)
+        assert await failed_checks(client) == {victim: "has not stored writes that were committed 5 s ago"}
+        assert list(not_ready(cluster)) == [victim]
+
+
+async def test_follower_that_is_always_a_little_behind_stays_healthy(cluster, client, faults):
+    await open_two(client)
+    leader, slow = await cluster.wait_leader(), cluster.followers()[0]
+    faults.slow_disk(slow, by_s=0.3)
+    for _ in range(4 * STALL_S):
+        await client.move("a", "b", 1)
+        assert cluster.node(slow).replica.raft.stable_index < cluster.node(leader).replica.raft.commit_index
+        assert (await failed_checks(client), not_ready(cluster)) == ({}, {})
+        await trio.sleep(0.5)
+
+
+async def test_new_leader_does_not_blame_a_follower_that_has_yet_to_acknowledge(cluster, client, faults):
+    successor, slow = cluster.followers()
+    await trio.sleep(2 * STALL_S)
+    faults.slow_disk(slow, by_s=0.3)
+    await client.bank.cluster.transfer_leader(successor)
+    assert cluster.node(successor).replica.raft.progress[slow].match_index == 0
+    assert slow not in await failed_checks(client)
