@@ -78,7 +78,15 @@ services:
       - --listen=0.0.0.0:7480
       - --tls-certificate=certs/gateway.pem
       - --tls-key=certs/gateway.key
-    healthcheck: {test: ["CMD", "python3", "-c", "import socket; socket.create_connection(('127.0.0.1', 7480))"]}
+    healthcheck:
+      test:
+        - CMD
+        - python3
+        - -c
+        - |
+          import ssl, urllib.request
+          trust = ssl.create_default_context(cafile="certs/ca.pem")
+          urllib.request.urlopen("https://localhost:7480/readyz", context=trust, timeout=5)
     ports: ["127.0.0.1:7480:7480"]
 
   backup: # A volume on the same disk only shows how it works. Name an s3:// URL, and add the variables AWS_*.

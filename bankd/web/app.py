@@ -15,6 +15,7 @@ from bankd.web.api.routes import add_routes
 from bankd.web.clients import Anonymous, Clients
 from bankd.web.console import add_console
 from bankd.web.guard import Guard
+from bankd.web.probes import add_probes
 
 
 def create_app(
@@ -67,5 +68,6 @@ def create_app(
     app.state.clients = clients
     app.add_middleware(Guard, allowed_hosts=names)
     add_routes(app)
+    add_probes(app)
     add_console(app, chart if chart is None or isinstance(chart, Chart) else Chart.load(chart), session_key)
     return app

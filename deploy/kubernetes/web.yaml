@@ -50,8 +50,12 @@ spec:
           ports:
             - {name: https, containerPort: 7480}
           readinessProbe:
-            httpGet: {path: /v1/openapi.json, port: https, scheme: HTTPS}
+            httpGet: {path: /readyz, port: https, scheme: HTTPS}
             timeoutSeconds: 5
+          livenessProbe:
+            httpGet: {path: /livez, port: https, scheme: HTTPS}
+            timeoutSeconds: 5
+            failureThreshold: 6
           resources:
             requests: {cpu: 500m, memory: 256Mi}
           securityContext:
