@@ -6,12 +6,14 @@ node was killed, the cluster is wrong.
 
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Final
 
 import attrs
 
 from bankd.base.text.units import format_money
 from bankd.client import SyncBankClient, Transfer
+from bankd.errors import AccountExists
 from bankd.types import PAYMENT_KINDS, LegKind
 
 # Opening balances in minor units. Fixed request ids make it harmless to open the accounts again.
@@ -29,7 +31,8 @@ class ExpectedBalances:
     def opened(cls, client: SyncBankClient) -> "ExpectedBalances":
         """Open the sample accounts where they do not exist, and begin with the balances that all accounts have."""
         for account, balance in SAMPLE_ACCOUNTS.items():
-            client.create_account(account, initial_balance=balance, request_id=f"demo-{account}")
+            with suppress(AccountExists):  # The marketplace has opened it.
+                client.create_account(account, initial_balance=balance, request_id=f"demo-{account}")
         return cls({account.account: account.balance for account in client.iter_accounts(system=True)})
 
     def record(self, *rows: Transfer) -> None:

@@ -9,6 +9,7 @@ from datetime import UTC, date, datetime, timedelta
 from random import Random
 from typing import Final
 
+from bankd.cli.demo.expected_balances import SAMPLE_ACCOUNTS
 from bankd.client import NO_FLOOR, Limit, SyncBankClient, legs
 from bankd.errors import TransferRefused
 
@@ -62,6 +63,14 @@ class Marketplace:
             self.record_past(set_clock=lambda time: None)
         if self._bank.get_transaction("top-up-ann") is None:
             self._special_cases()
+
+    def open_samples(self) -> None:
+        """Open the demo's sample accounts with deposits. Opening balances would be debts that no asset covers."""
+        existing = {account.account for account in self._bank.iter_accounts()}
+        for name, balance in SAMPLE_ACCOUNTS.items():
+            if name not in existing:
+                deposits = [legs.transfer("ext:bank", name, balance)] if balance else []
+                self._bank.submit([legs.open(name), *deposits], tx_id=f"welcome-{name}", memo="New customer")
 
     def record_past(self, set_clock: Callable[[datetime], None]) -> None:
         self._open_accounts()

@@ -27,11 +27,12 @@ def play(cluster: LocalCluster, *, kept: bool, web: bool = False) -> None:
       BankError: the sample accounts could not be opened within CALL_S_MAX each.
     """
     with cluster.client(timeout_s=CALL_S_MAX) as client:
-        accounts = sample_balances(ExpectedBalances.opened(client))
         market = Marketplace(client) if web else None
         if market is not None:
             market.open()
+            market.open_samples()
             cluster.start_web(CHART)
+        accounts = sample_balances(ExpectedBalances.opened(client))
         said = invitation(cluster, accounts, kept=kept)
         try:  # from here on the user may press Ctrl-C
             print(fit(said), flush=True)

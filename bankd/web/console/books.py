@@ -18,7 +18,7 @@ from bankd.books.reading import read_balance_sheet, read_income_statement
 from bankd.books.reports import BOTH_SIDES, EARNINGS, NET_INCOME, OUTSIDE, UNMAPPED, unmapped_warning
 from bankd.client import BalanceSum, TurnoverLine
 from bankd.web.charts import visible_chart
-from bankd.web.console.days import Days
+from bankd.web.console.days import Days, name_moment
 from bankd.web.console.downloads import LINES_MAX, csv_file
 from bankd.web.console.finding import SIFTED, fill, first_of
 from bankd.web.console.page import HISTORY_S, NotFound, Values, Visit
@@ -69,7 +69,8 @@ async def turnover(visit: Visit) -> Values:
 
     sums = whole.totals if group is None else [one for one in (*whole.groups, *whole.unmatched) if one.name == group]
     found = await fill(read_lines, visit.text("page"), LINES)
-    return {"days": days, "turnover": whole, "sums": _in_currency(sums, code), "found": found}
+    moment = await name_moment(visit, days.at_index)
+    return {"days": days, "moment": moment, "turnover": whole, "sums": _in_currency(sums, code), "found": found}
 
 
 async def turnover_file(visit: Visit) -> Response:
@@ -100,14 +101,14 @@ def _in_currency(lines: Sequence[TurnoverLine], code: str) -> list[TurnoverLine]
 async def balance_sheet(visit: Visit, *, as_file: bool = False) -> Values | Response:
     days, code, chart = Days.of(visit), _code(visit), await _chart(visit)
     report = await read_balance_sheet(visit.bank, chart, None, currency=code, compare=True, **days.options)
-    return await _report_file(report, days) if as_file else _report_values(report, days, None)
+    return await _report_file(report, days) if as_file else await _report_values(visit, report, days, None)
 
 
 async def income_statement(visit: Visit, *, as_file: bool = False) -> Values | Response:
     days, code, chart = Days.of(visit), _code(visit), await _chart(visit)
     before = days.before() if days.has_end else None
     report = await read_income_statement(visit.bank, chart, None, currency=code, compare=days.has_end, **days.options)
-    return await _report_file(report, days) if as_file else _report_values(report, days, before)
+    return await _report_file(report, days) if as_file else await _report_values(visit, report, days, before)
 
 
 async def _report_file(report: Report, days: Days) -> Response:
@@ -120,9 +121,10 @@ async def _report_file(report: Report, days: Days) -> Response:
     return await csv_file(f"{report.title.lower()}_{days.first}_{days.last}", records)
 
 
-def _report_values(report: Report, days: Days, before: Days | None) -> Values:
+async def _report_values(visit: Visit, report: Report, days: Days, before: Days | None) -> Values:
     warning = unmapped_warning(report.turnover)
-    return {"report": report, "days": days, "before": before, "warning": warning, "outside": OUTSIDE}
+    moment = await name_moment(visit, days.at_index)
+    return {"report": report, "days": days, "moment": moment, "before": before, "warning": warning, "outside": OUTSIDE}
 
 
 def _code(visit: Visit) -> str:

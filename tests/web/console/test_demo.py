@@ -28,6 +28,8 @@ def test_demo_serves_a_marketplace_that_goes_on():
 
             assert "Card processor" in read("balance-sheet")
             assert "Unmapped" not in read("balance-sheet")
+            [equity] = re.findall(r"^Equity,total,([^,]+)", read("balance-sheet.csv"), re.MULTILINE)
+            assert float(equity) > 0
             oldest = json.loads(read("v1/transactions/marketplace"))
             assert datetime.now(UTC) - datetime.fromisoformat(oldest["time"]) > timedelta(days=90)
             first_live = marketplace.FIRST_ORDER + marketplace.PAST_DAYS * marketplace.ORDERS_A_DAY + 9

@@ -13,12 +13,14 @@ import pytest
 from fastapi import FastAPI
 from starlette.testclient import TestClient
 
+from bankd import SyncBankClient
 from bankd.books import Chart
 from bankd.cli.demo.local_cluster import free_ports
 from bankd.client import BankClient, PaymentsPage, Transfer, TransfersPage
 from bankd.types import TransferStatus
 from bankd.web import create_app, places
 from bankd.web.console import books, finding, notation, page, session, statement
+from bankd.web.console.notation import moment_utc
 from bankd.web.console.pictures import balance_chart
 from tests.web.conftest import TOKENS
 from tests.web.console.browsing import HOME, console, follow, lines, links, read, sign_in, text_of
@@ -453,3 +455,12 @@ def test_mounted_console_keeps_its_cookie_below_its_path_and_under_tls(bank_url)
         assert "Latest payments" in read(web, "/bank")
         assert web.get("/bank/static/console.css").status_code == 200
         web.portal.call(inner.state.clients.aclose)
+
+
+@pytest.mark.slow
+def test_a_report_names_its_moment_by_the_time_and_a_refund_its_largest_payer(bank_url):
+    with SyncBankClient.from_url(bank_url, token=TOKENS["admin"]) as bank, console(bank_url, "admin") as web:
+        paid = bank.get_transaction("yen")
+        assert f"as of {moment_utc(paid.time_ns)}" in read(web, "/turnover", at_index=paid.index)
+        assert re.search(r"as of [^:]+:\d\d:\d\d UTC", read(web, "/statement", id="fees"))
+        assert re.search(r"shop:\w+ and 2 more →", read(web, "/search", q="Refund"))
