@@ -204,7 +204,7 @@ performance: $(STAMP)  ## measure the figures of docs/reference/performance.md a
 	$(PY) -m bench.compare.grpc_load $(FIGURES)
 	$(PY) -m bench --rounds 2 $(FIGURES)
 	$(PY) -m bench --tls --rounds 2 $(FIGURES)
-	$(PY) -m bench.readme
+	$(PY) -m bench.readme $(FIGURES) README.md --chart docs/reference/performance.svg
 
 # Seeds are drawn unless FROM says where to begin; SEEDS and HOURS both end it, whichever comes first. IN_PROCESS ignores HOURS.
 # A seed that fails becomes a test: docs/internals/testing.md, "Keep a regression".

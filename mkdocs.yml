@@ -6,8 +6,8 @@ hooks: [docs/mkdocs_hooks.py] # With it, paths begin at the top of the repositor
 theme:
   name: material
   font: false # The site loads nothing from other hosts.
-  icon:
-    logo: material/bank
+  logo: bankd/web/console/static/logo.svg
+  favicon: bankd/web/console/static/logo.svg
   features: [content.code.copy, navigation.footer, navigation.sections, search.highlight, toc.follow]
   palette:
     - { media: "(prefers-color-scheme: light)", scheme: default }

@@ -14,11 +14,12 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from bench.compare.peers import bank, etcd, goals, plot, postgres
+from bench.compare.peers import bank, etcd, goals, postgres
 from bench.compare.peers.comparison import OURS, ROWS, Comparison, Row
 from bench.compare.peers.system import System, SystemFailed
 from bench.harness import page
 
+ACCOUNTS: Final = 100_000
 SYSTEMS: Final[Mapping[str, Callable[[Path, int], AbstractContextManager[System]]]] = {
     OURS: bank.running,
     "PostgreSQL": postgres.running,
@@ -73,6 +74,25 @@ def end(_number: int, _frame: object) -> None:
     signal.raise_signal(signal.SIGINT)
 
 
+@contextmanager
+def running(names: Sequence[str], accounts: int) -> Iterator[dict[str, System]]:
+    """Start these systems, and stop them at the end. One that does not start is left out."""
+    signal.signal(signal.SIGTERM, end)
+    signal.signal(signal.SIGHUP, end)
+    with (
+        tempfile.TemporaryDirectory(prefix="bank-bench-", dir=os.environ.get("BENCH_DIR")) as name,
+        ExitStack() as stack,
+    ):
+        Path(name).chmod(0o711)  # PostgreSQL has its folder inside, and another user
+        systems: dict[str, System] = {}
+        for system in names:
+            tell(f"starting {system}")
+            with leaving_out(system, systems):
+                systems[system] = stack.enter_context(SYSTEMS[system](Path(name) / system, accounts))
+            stack.callback(signal.signal, signal.SIGINT, signal.SIG_IGN)  # a second Ctrl-C would leave servers
+        yield systems
+
+
 def main(argv: Sequence[str] | None = None) -> int:
     keys, names = [row.key for row in ROWS if not row.needs_history], list(SYSTEMS)
     parser = argparse.ArgumentParser(
@@ -82,7 +102,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--systems", type=partial(named, names), default=names, help=f"some of {','.join(names)}")
     parser.add_argument("--rounds", type=int, default=5, help="how often everything is measured (5)")
     parser.add_argument("--seconds", type=int, default=2, help="how long each system does each work in a round (2)")
-    parser.add_argument("--accounts", type=int, default=100_000, help="how many there are (100,000)")
+    parser.add_argument("--accounts", type=int, default=ACCOUNTS, help="how many there are (100,000)")
     parser.add_argument(
         "--history",
         type=float,
@@ -92,19 +112,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     )
     page.add_option(parser)
     options = parser.parse_args(argv)
-    signal.signal(signal.SIGTERM, end)
-    signal.signal(signal.SIGHUP, end)
-    with (
-        tempfile.TemporaryDirectory(prefix="bank-bench-", dir=os.environ.get("BENCH_DIR")) as name,
-        ExitStack() as stack,
-    ):
-        Path(name).chmod(0o711)  # PostgreSQL has its folder inside, and another user
-        systems: dict[str, System] = {}
-        for system in options.systems:
-            tell(f"starting {system}")
-            with leaving_out(system, systems):
-                systems[system] = stack.enter_context(SYSTEMS[system](Path(name) / system, options.accounts))
-            stack.callback(signal.signal, signal.SIGINT, signal.SIG_IGN)  # a second Ctrl-C would leave servers
+    with running(options.systems, options.accounts) as systems:
         comparison = Comparison(list(systems))
         described = [f"- {name}: {system.description}" for name, system in systems.items()]
         compare(comparison, systems, [row for row in ROWS if row.key in options.rows], options.rounds, options.seconds)
@@ -115,8 +123,6 @@ def main(argv: Sequence[str] | None = None) -> int:
     page.publish(options.page, "make bench-peers", text)
     processors = len(os.sched_getaffinity(0))
     print("", goals.goals_table(comparison), goals.allowance_table(comparison, processors), sep="\n\n")
-    if options.page:
-        options.page[0].with_suffix(".svg").write_text(plot.svg(comparison))
     return 0
 
 

@@ -1,7 +1,7 @@
-"""The comparison as a picture: for each kind of work a bar for each system, the longer the faster."""
+"""Draw some rates of the comparison: a bar for each kind of work and each system, all on one scale."""
 
 import statistics
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 from xml.sax.saxutils import escape
 
@@ -28,11 +28,12 @@ text { font: 13px system-ui, sans-serif; fill: #1f2328 }
 """
 
 
-def svg(comparison: Comparison) -> str:
+def svg(comparison: Comparison, rows: Sequence[Row]) -> str:
     parts, top = [*_legend(comparison)], TOP
-    for row in comparison.rows:
+    best = max(rate for row in rows for rate in _medians(comparison, row).values())
+    for row in rows:
         medians = _medians(comparison, row)
-        parts += [_text(0, top + BAR * len(medians) / 2 + 3, row.name), *_bars(row, medians, top)]
+        parts += [_text(0, top + BAR * len(medians) / 2 + 3, row.name), *_bars(medians, best, top)]
         top += BAR * len(medians) + GAP
     head = f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="-12 0 {WIDTH + 24} {top}" role="img">'
     title = f"<title>Speed of {escape(', '.join(comparison.systems))}: longer bars are faster</title>"
@@ -46,7 +47,7 @@ def _legend(comparison: Comparison) -> Iterator[str]:
         yield f'<rect class="s{place}" x="{left}" y="12" width="12" height="12"/>'
         yield _text(left + 18, 23, system)
         left += 130
-    yield _text(0, 23, "longer is faster")
+    yield _text(0, 23, "payments a second")
 
 
 def _medians(comparison: Comparison, row: Row) -> dict[int, float]:
@@ -55,13 +56,12 @@ def _medians(comparison: Comparison, row: Row) -> dict[int, float]:
     return {place: statistics.median(one.value for one in values) for place, values in enumerate(found) if values}
 
 
-def _bars(row: Row, medians: dict[int, float], top: int) -> Iterator[str]:
-    best = max(medians.values()) if row.unit == "/s" else min(medians.values())
+def _bars(medians: dict[int, float], best: float, top: int) -> Iterator[str]:
     for line, (place, median) in enumerate(medians.items()):
-        width = BARS / row.times_as_fast(best, median)
+        width = BARS * median / best
         y = top + line * BAR
         yield f'<rect class="s{place}" x="{LABELS}" y="{y}" width="{width:.0f}" height="{BAR - 3}"/>'
-        yield _text(LABELS + width + 6, y + 11, f"{number(median)} {row.unit}")
+        yield _text(LABELS + width + 6, y + 11, number(median))
 
 
 def _text(x: float, y: float, words: str) -> str:

@@ -6,7 +6,6 @@ import pytest
 
 from bench.harness.page import END, publish, start, with_figures
 from bench.harness.table import markdown, number
-from bench.readme import renewed
 from tests import ROOT
 
 PAGE = """\
@@ -62,10 +61,11 @@ def test_no_page_changes_if_a_place_or_a_column_is_missing(tmp_path, command, se
     assert {page: page.read_text() for page in pages} == pages
 
 
-def test_the_readme_has_the_figures_that_were_measured():
+def test_the_readme_has_the_same_figures_as_the_manual():
     readme = (ROOT / "README.md").read_text()
     performance = (ROOT / "docs/reference/performance.md").read_text()
-    assert readme == renewed(readme, performance), "run `python -m bench.readme`"
+    figures = readme[readme.index(start("python -m bench.readme")) :].partition(END)[0]
+    assert figures in performance
 
 
 def test_every_command_of_make_performance_has_a_place_in_the_pages_that_it_is_given():

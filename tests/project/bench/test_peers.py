@@ -8,12 +8,15 @@ from xml.etree import ElementTree
 
 import pytest
 
+from bench import readme
 from bench.compare.grpc_load import client, services
 from bench.compare.peers import etcd, goals, plot, postgres
 from bench.compare.peers.__main__ import compare
 from bench.compare.peers.books import check_card_payments
 from bench.compare.peers.comparison import OURS, ROWS, Comparison
 from bench.compare.peers.system import Measured, SystemFailed
+from bench.harness.page import with_figures
+from tests import ROOT
 from tests.requirements import lacks
 
 PROGRESS = """\
@@ -137,15 +140,17 @@ def test_no_goal_is_set_against_the_slower_way_of_a_peer():
     assert not goals.GOALS.keys() & {row.key for row in ROWS if row.our_key}
 
 
-def test_longest_bar_of_the_plot_is_the_fastest():
-    for row, slower, faster in ((RATE, 100.0, 400.0), (LATENCY, 8.0, 2.0)):
-        picture = ElementTree.fromstring(plot.svg(comparison_of(row, (slower, faster))))
-        widths = {
-            bar.get("class"): int(bar.get("width")) for bar in picture.findall("{*}rect")
-        }  # the legend comes first
-        ours, other = widths["s0"], widths["s1"]
-        assert other == plot.BARS
-        assert ours == pytest.approx(plot.BARS / 4, abs=1)
+def test_the_main_rates_are_drawn_on_one_scale_and_fit_the_table_of_the_readme():
+    comparison = Comparison([OURS, readme.PEER])
+    comparison.begin_round()
+    for factor, row in enumerate([*readme.RATES, *readme.ONE_CALLER], 1):
+        comparison.add(row, OURS, Measured(200.0 * factor))
+        comparison.add(row, readme.PEER, Measured(100.0 * factor))
+    picture = ElementTree.fromstring(plot.svg(comparison, readme.RATES[:2]))
+    widths = [int(bar.get("width")) / plot.BARS for bar in picture.findall("{*}rect")[-4:]]
+    assert widths == pytest.approx([0.5, 0.25, 1, 0.5], abs=0.01)
+    page = with_figures((ROOT / "README.md").read_text(), readme.COMMAND, readme.figures(comparison))
+    assert f"| {readme.RATES[0].name} | 200 | 100 | 2.00" in page
 
 
 class Broken:

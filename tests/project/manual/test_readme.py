@@ -1,0 +1,28 @@
+"""A new user pastes the README's commands for a cluster into a shell."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from bankd.cli.demo.local_cluster import free_ports
+from tests import ROOT
+from tests.project.pages import blocks
+
+pytestmark = [pytest.mark.processes, pytest.mark.tools]
+
+
+def test_one_node_serves_a_balance_and_gets_a_second_voter(tmp_path):
+    script = "".join(block for block in blocks(ROOT / "README.md", "sh") if "bankd serve" in block)
+    first, second = (f"127.0.0.1:{port}" for port in free_ports(2))
+    script = script.replace("127.0.0.1:7401", first).replace("127.0.0.1:7411", second)
+    environ = {name: value for name, value in os.environ.items() if not name.startswith("BANK")}
+    environ |= {"BANKCTL_ENDPOINTS": first, "BANKCTL_TIMEOUT": "60s", "XDG_CONFIG_HOME": str(tmp_path)}
+    environ["PATH"] = f"{Path(sys.executable).parent}:{environ['PATH']}"
+    command = ["bash", "-e", "-c", f"trap 'kill $(jobs -p); wait' EXIT\n{script}"]
+    ran = subprocess.run(command, cwd=tmp_path, env=environ, capture_output=True, text=True, timeout=300)
+    assert ran.returncode == 0, (ran.stderr, [log.read_text() for log in tmp_path.glob("*.log")])
+    assert "acct1  12.50   index" in ran.stdout
+    assert "n2 votes   voters n1,n2" in ran.stdout
