@@ -23,7 +23,7 @@ from bankd.books.matching import (
 from bankd.books.reading import Month, PeriodOptions
 from bankd.client.toolkit.arguments import money, one_of, text, whole
 from bankd.client.toolkit.periods import Period, period_of, time_zone
-from bankd.client.toolkit.reads import Client, PaymentReader, read_account, read_statement
+from bankd.client.toolkit.reads import Client, NodeReads, PaymentReader, read_account, read_statement
 from bankd.errors import AccountNotFound, BankError, Code, InvalidArgument, Refusal
 from bankd.types import LINEARIZABLE, AtLeast, LogIndex
 from bankd.values.json_result import Json, fields_json, json_result
@@ -92,7 +92,8 @@ class Books:
             for line in statement.lines
             if line.amount and line.transfer is not None and line.transfer.index <= self.index
         ]
-        reader = PaymentReader(self.client, mode, lambda: self.timeout_s, {row.tx_id: row for _, row in paid})
+        node = NodeReads(self.client, mode, lambda: self.timeout_s)
+        reader = PaymentReader(node, [row for _, row in paid], with_originals=False)
         await reader.read_rows([row.reverses for _, row in paid if row.reverses])
         originals = [reader.rows.get(row.reverses, row) for _, row in paid]
         await reader.read([row for row in originals if not row.reference and (row.hold or row.legs)])

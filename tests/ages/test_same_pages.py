@@ -138,6 +138,13 @@ def pages_of(sizes, query, within):
     return pages
 
 
+@pytest.mark.slow
+def test_listed_row_is_not_sent_again_but_the_next_reader_gets_it(sizes, within):
+    ids = ("first#2",)
+    assert same_answer(sizes, queries.GetRows(ids, listed=ids), within).rows == ()
+    assert [row.tx_id for row in same_answer(sizes, queries.GetRows(ids), within).rows] == [*ids]
+
+
 def is_wanted(query, row):
     values, day = row.optional, row.optional.get("value_date", "")
     has_dates = query.value_date_min or query.value_date_max

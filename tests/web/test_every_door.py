@@ -115,7 +115,7 @@ def test_tenant_finds_and_undoes_nothing_by_what_it_does_not_see(url):
 def test_undo_of_a_tenant_is_whole_even_if_each_step_of_its_scan_runs_out_of_time(url, monkeypatch):
     monkeypatch.setattr("bankd.client.payments.undo.PROGRESS_S", 0)
     monkeypatch.setattr("bankd.client.payments.search.STEP_LEGS_MAX", 2)
-    monkeypatch.setattr("bankd.client.payments.search.PAGE_RECORDS_MAX", 5)
+    monkeypatch.setattr("bankd.client.payments.row_source.PAGE_RECORDS_MAX", 5)
     steps = []
     with client(url, "acme") as bank:
         plan = bank.plan_undo(
@@ -148,6 +148,19 @@ def test_pages_of_a_tenant_by_label_have_each_payment_once(url, prefix):
         while token := pages[-1].next_page_token:
             pages.append(bank.list_payments(labels={"job": "7"}, prefix=prefix, limit=1, page_token=token))
     assert sorted(totals(one for page in pages for one in page.payments)) == sorted(TOTALS.items())
+
+
+def test_tenant_lists_its_held_payments_and_several_states(url):
+    with client(url, "acme") as bank:
+        assert totals(bank.iter_payments(prefix="ac", state="held")) == [("open", TOTALS["open"])]
+    with console(url) as web:
+        web.headers["authorization"] = f"Bearer {TOKENS['acme']}"
+        lines = web.get("/v1/payments?prefix=acme:ann&state=held&state=captured").json()["payments"]
+    assert [(line["tx_id"], *line["net_amounts"].values(), line["counterparty"]) for line in lines] == [
+        ("room", "-4000", "acme:shop"),
+        ("bill", "-5300", "acme:card"),
+        ("open", "-2600", "acme:shop"),
+    ]
 
 
 def test_reader_may_plan_but_not_undo(url):

@@ -139,13 +139,17 @@ def _warnings(plan: UndoPlan, *, holds: bool, keep_dates: bool) -> Iterator[str]
     if others := sorted({leg.kind for one in plan.payments for leg in one.transaction.legs} - _UNDONE_OR_HARMLESS):
         yield f"legs that moved no money are not undone: {', '.join(others)}"
     if count := len(plan.left_out):
-        hint = "their captures are after the period" if holds else "--holds releases or refunds them"
+        hint = "their captures came after the period, or after the end of the hold: reverse these by id"
+        if not holds:
+            hint = "--holds releases or refunds them"
         yield f"{_payments(count)} with a matching hold left out: {_ids(plan.left_out)} ({hint})"
     if holds and (joint := [*filter(_is_joint_settlement, plan.payments)]):
         hint = "to refund only one capture, reverse its leg by id"
         yield f"payments that captured holds of several accounts are paid back whole: {_ids(joint)} ({hint})"
     if plan.other_months:
-        hint = "their days are closed" if keep_dates else "--keep-dates gives each the value date of its payment"
+        hint = "--keep-dates gives each the value date of its payment"
+        if keep_dates:
+            hint = "their days are closed, or they were refunded earlier"
         yield f"some payments count in {', '.join(plan.other_months)}, but their reversals in another month ({hint})"
 
 

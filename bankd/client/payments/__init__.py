@@ -1,11 +1,14 @@
-"""Payments: the transactions of the history as people see them, each as one line (docs/guide/history.md).
+"""Payments: the transactions of the history as people see them, line by line (docs/guide/history.md).
 
 | module | its job |
 |---|---|
-| `results` | a payment and a page; toolkit/payments.py decides its amount, state and texts |
+| `results` | defines a payment and a page; toolkit/payments.py decides the amount and the state |
+| `links` | relates a transaction to the holds that it captured and the payments that it refunded, for their texts |
 | `reader` | reads the other legs, the refunds and the holds that belong to some rows |
 | `selection` | decides whether a payment meets the conditions of a list |
+| `cursor` | says where a list continues, and makes the page token |
+| `row_source`, `open_holds` | list the rows that may lead to payments, by the cheapest method |
 | `search` | fills the pages of a list |
-| `undo`, `undo_results` | pays a selection back |
-| `operations` | the methods of both clients |
+| `undo`, `undo_leftovers`, `undo_results` | pay a selection back, and name what stays |
+| `operations` | defines the methods of both clients |
 """

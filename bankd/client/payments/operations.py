@@ -39,23 +39,25 @@ class PaymentOperations(Client, Protocol):
         """Return a page of at most `limit` payments (1 to 1,000), of one account or of all, the newest first.
 
         A transaction is one payment, whatever its number of legs. So is each capture. A hold is listed while it is
-        open, or if it ended without a capture.
+        open, or if it ended without a capture. Holds that were placed beside a payment have a line of their own.
 
         For the next page, pass this page's `next_page_token` and the same conditions. Later pages have no payment that
         was recorded after the first page was read, but each page shows the states of its own moment.
 
         A payment must meet all conditions:
 
-        - `reference`, `labels` and `text` match the transaction, any of its legs, or a hold that it captured. Each word
-          of `text` must be part of a memo or a reference, in upper or lower case. Without an `account`, a capture that
-          matches only through its hold may come on the page on which that hold would be.
+        - `reference`, `labels` and `text` match the transaction, any of its legs, a hold that it captured, or a payment
+          that it refunded. Each word of `text` must be part of a memo or a reference, in upper or lower case. Without
+          an `account`, a capture or a refund that matches only through an earlier row may come on that row's page.
         - `caller` sent the payment, or placed its hold at `since` or later.
-        - `state` is a `PaymentState`, such as "refunded". "captured" selects the captures among the paid ones.
-          "refused" also selects refused transactions that were no payments, such as an opening.
+        - `state` is a `PaymentState`, such as "refunded", or a list of states. "captured" selects the captures among
+          the paid ones. "refused" also selects refused transactions that were no payments, such as an opening.
         - `amount` is the total, the amount of a leg, or what one account paid or got, in any currency. It may be a list
           of amounts. `leg_amount` compares only what single legs moved, and is much faster.
         - `where` is a function of yours that says whether to keep a payment.
         - `prefix`, `since`, `until`, `until_index`, `newest_first`, `read` and `at_least` work as in `list_transfers`.
+
+        If you give two of `account`, `prefix` and `leg_amount`, the same leg must meet both.
 
         The call reads until the page is full, and each of its requests has `timeout_s` seconds. With a rare text, state
         or amount, it may read the whole history. Pass `search_s` to stop after about so many seconds.
@@ -100,12 +102,14 @@ class PaymentOperations(Client, Protocol):
         """Return the payment with the id of this transaction or leg, or None if none is committed so far.
 
         With `account`, return the payment as that account's list shows it, but without a `balance`. The result is then
-        also None if no leg names the account.
+        also None if no leg names the account. If a transaction both paid and placed holds, the id of a hold returns the
+        line of the holds.
 
         This finds any transaction, also one that lists leave out, such as a hold that was captured. As in
         `get_transaction`, the read is linearizable unless `read` or `at_least` is given.
         """
-        from bankd.client.payments.reader import PaymentReader
+        from bankd.client.payments.reader import NodeReads, PaymentReader
+        from bankd.client.toolkit.payments import Party
 
         mode, left_s = read_mode(read, at_least, LINEARIZABLE), countdown(self, timeout_s)
         name = "" if account is None else text("account", account)
@@ -115,10 +119,11 @@ class PaymentOperations(Client, Protocol):
             return None
         if account is not None and not (name and any(name in (row.source, row.target) for row in rows)):
             return None
-        reader = PaymentReader(self, AtLeast(index), left_s)
+        reader = PaymentReader(NodeReads(self, AtLeast(index), left_s))
         reader.add_transaction(rows)
         await reader.read(rows[-1:])
-        return reader.payment(rows[-1], name)
+        lines = reader.lines(rows[-1], Party(name))
+        return lines[-1] if text("tx_id", tx_id) in lines[-1].holds else lines[0]
 
     async def plan_undo(
         self,
@@ -147,7 +152,7 @@ class PaymentOperations(Client, Protocol):
           holds: also release the open holds that match, and refund the captures that match only through their holds.
           memo: the memo of each reversal.
           value_date: the day on which the reversals count. By default, they count when they are recorded.
-          keep_dates: let each reversal count on the day of its payment, unless that day is closed.
+          keep_dates: pay each leg back on the day on which it counts, unless that day is closed.
           timezone: the zone in which days and months begin.
           force: pay back in spite of a floor, a ceiling, a freeze or a velocity limit.
           timeout_s: the time limit for the whole call. By default only each request has one.
@@ -185,7 +190,7 @@ class PaymentOperations(Client, Protocol):
         conditions = PaymentConditions(reference=reference or "", labels=labels, caller=caller or "", prefix=prefix)
         conditions["since"] = moment("since", start_of_day(since, zone))
         conditions["until"] = None if until is None else moment("until", start_of_day(until, zone))
-        return await planner.plan(await Search.begin(self, None, conditions, left_s))
+        return await planner.plan(await Search.begin(self, None, conditions, left_s, for_undo=True))
 
     async def undo(
         self, plan: UndoPlan, *, timeout_s: float | None = None, on_progress: Callable[[int, int], object] | None = None

@@ -12,129 +12,256 @@ from typing import TypeVar
 import attrs
 
 from bankd.client.core import calls
+from bankd.client.core.pending import ClientCall
 from bankd.client.core.records import hold_of, transaction_of, transfer_of
 from bankd.client.hold_results import Hold
 from bankd.client.operations import Client, run
+from bankd.client.payments.links import LinkedTransaction, captured_ids, refunded_ids
 from bankd.client.payments.results import Payment
 from bankd.client.results import Transfer
-from bankd.client.toolkit.payments import captures_of, counted_legs, make_payment, rows_with_merchant
+from bankd.client.toolkit.payments import (
+    WHOLE_BANK,
+    Party,
+    captures_of,
+    counted_legs,
+    is_plain_transfer,
+    make_lines,
+    plain_payment,
+)
 from bankd.client.toolkit.rows import transaction_id
 from bankd.client.toolkit.totals import has_moved
 from bankd.core.ledger.commands import row_ids
 from bankd.core.ledger.queries import GET_HOLDS_MAX, GET_ROWS_MAX, GetRows
 from bankd.errors import HoldNotFound, TransferNotFound
-from bankd.types import LegKind, ReadMode, TxId
+from bankd.types import AtLeast, LegKind, LogIndex, ReadMode, TxId
 
 T = TypeVar("T")
 Ids = tuple[str, ...]  # of rows that go into one call. A tenant gets a header only if it asks for all legs, too.
 
 
 @attrs.define
-class PaymentReader:
-    """Reads rows and holds by id, and keeps them. `mode` must be at least as fresh as the rows that it is given."""
+class NodeReads:
+    """Makes the calls of one operation. `mode` ensures that no response is older than the rows that were listed."""
 
     client: Client
     mode: ReadMode
-    left_s: Callable[[], float | None]  # returns the timeout of the next call
-    rows: dict[str, Transfer] = attrs.Factory(dict)
-    _holds: dict[str, Hold] = attrs.field(init=False, factory=dict)
-    _asked: set[Ids] = attrs.field(init=False, factory=set)
+    _left_s: Callable[[], float | None]  # returns the timeout of the next call
 
-    async def read(self, rows: Sequence[Transfer], *, with_headers_of_holds: bool = False) -> None:
-        """Read all that `payment` needs for these rows. Only a search needs the headers of captured holds."""
-        wholes = [*map(_ids_of_transaction, rows)]
-        # The given rows usually name all holds. The later steps then have nothing left to ask for.
-        await self._fetch([*wholes, *self._unread_captured(rows)], _placed(rows))
-        legs = self._at_hand(chain.from_iterable(wholes))
-        await self._fetch(self._unread_captured(legs), _placed(legs))
-        later: list[Ids] = [(row.tx_id,) for row in self.captures()]  # A hold's rows lack their refunds.
-        if with_headers_of_holds:
-            later += [_ids_of_transaction(row) for row in self.captured_by(legs) if row.leg]
-        await self._fetch(later)
+    async def run(self, call: ClientCall[T]) -> T:
+        """Make one call. Raises BankError."""
+        return await run(self.client, call, self._left_s())
+
+    def note_index(self, index: int) -> None:
+        """Let only nodes that have applied this log index answer the further calls."""
+        self.mode = AtLeast(LogIndex(index))
+
+    async def read_prefixes(self) -> tuple[str, ...] | None:
+        """Return the caller's read prefixes, which are empty unless it is a tenant, or None if the node is too old.
+
+        Asking is better than trying, because a node logs each call that it denies to a tenant.
+        """
+        response, _ = await self.run(calls.get_rows(GetRows(), self.mode))
+        return None if response is None else response.read_prefixes
+
+
+class PaymentReader:
+    """Reads rows and holds by id, and keeps them.
+
+    Args:
+      listed: rows that the caller has already.
+      with_originals: also read the payments that were refunded, whose texts their refunds inherit.
+      with_hold_headers: also read the headers of captured holds. Only a search needs them.
+    """
+
+    def __init__(
+        self,
+        node: NodeReads,
+        listed: Iterable[Transfer] = (),
+        *,
+        with_originals: bool = True,
+        with_hold_headers: bool = False,
+    ) -> None:
+        self.rows: dict[str, Transfer] = {}
+        self._node = node
+        self._with_originals = with_originals
+        self._with_hold_headers = with_hold_headers
+        self._holds: dict[str, Hold] = {}
+        self._refunds: dict[str, dict[str, Transfer]] = {}  # by the id of the original, and then by their own
+        self._asked: set[Ids] = set()
+        self._ids_by_transaction: dict[str, Ids] = {}
+        self._linked: dict[tuple[str, bool], LinkedTransaction] = {}
+        self._keep(listed)
+
+    # Reading
+
+    async def read(self, rows: Sequence[Transfer]) -> None:
+        """Read all that `lines` and `linked` need for these rows."""
+        transactions = [*dict.fromkeys(map(self._ids_of_transaction, rows))]
+        # The given rows usually name all holds and originals. The later steps then have nothing left to ask for.
+        await self._fetch([*transactions, *self._unread_links(rows)], _placed_ids(rows))
+        legs = self._known(chain.from_iterable(transactions))
+        await self._fetch(self._unread_links(legs), _placed_ids(legs))
+        # The rows of a hold do not say how much of each capture was refunded.
+        await self._fetch([(capture.tx_id,) for capture in captures_of(self._holds)])
+        if self._with_originals and (originals := self._known(refunded_ids(legs))):
+            legs += await self._read_other_legs(originals)
+            await self.read_rows(captured_ids(legs))
+        if self._with_hold_headers:
+            await self._read_other_legs(self._known(captured_ids(legs)))
+
+    async def read_with_followers(self, rows: Sequence[Transfer]) -> None:
+        """Read these rows as `read` does, and also their `followers`."""
+        await self.read(rows)
+        captures = [capture for row in _one_per_transaction(rows) for capture in self._later_captures(row)]
+        await self.read(captures)
+        if self._with_originals:
+            refunded = [leg for leg in self._rows_of_all([*rows, *captures]) if leg.reversed]
+            await self.read_refunds(refunded)
+            await self.read([refund for leg in refunded for refund in self.refunds_of(leg)])
+
+    async def read_refunds(self, legs: Sequence[Transfer]) -> None:
+        """Read all that `refunds_of` needs for these legs, whose `reversed` is set.
+
+        A node names the refunds of only one leg in a call. But one refund often pays back all legs of a transaction.
+        So each round asks for one leg of each transaction, and reads its refunds whole.
+        """
+        while legs := [leg for leg in legs if sum(row.amount for row in self.refunds_of(leg)) < leg.reversed]:
+            asked = {leg.tx_id for leg in _one_per_transaction(legs)}
+            refund_ids: list[str] = []
+            for leg_id in sorted(asked):
+                refund_ids += (await self._node.run(calls.get_transfer_status(leg_id, self._node.mode))).reversals
+            await self.read_rows(refund_ids)
+            await self._read_other_legs(self._known(refund_ids))
+            legs = [leg for leg in legs if leg.tx_id not in asked]
 
     async def read_rows(self, ids: Iterable[str]) -> None:
-        await self._fetch([(id_,) for id_ in ids if id_ not in self.rows])
+        """Read those of these rows that are not known yet."""
+        await self._fetch([(row_id,) for row_id in ids if row_id not in self.rows])
 
     def add_transaction(self, rows: Sequence[Transfer]) -> None:
         """Keep all rows of a transaction, which were read with their refunds."""
-        self.rows.update({row.tx_id: row for row in rows})
-        self._asked.add(_ids_of_transaction(rows[-1]))
+        self._keep(rows)
+        self._asked.add(self._ids_of_transaction(rows[-1]))
 
-    def payment(self, row: Transfer, account: str = "", balance: int | None = None) -> Payment:
-        """Return the payment of a row that `read` was given. `balance` is that of the account after this row."""
-        transaction = transaction_of(self.rows_of(row))
-        legs = counted_legs(transaction, account)
+    # What has been read
+
+    def lines(self, row: Transfer, party: Party = WHOLE_BANK, balance: int | None = None) -> list[Payment]:
+        """Return the one or two lines of a row's transaction. `balance` is that of the account after this row."""
+        if not row.legs and is_plain_transfer(transfer := self.rows[row.tx_id]):
+            return [plain_payment(transfer, party, balance)]
+        linked = self.linked(row)
+        legs = counted_legs(linked.transaction, party.account)
         if balance is not None:
             later = [leg for leg in legs if leg.leg > row.leg and has_moved(leg)]
-            balance += sum([leg.amount if leg.target == account else -leg.amount for leg in later])
-        holds = {id_: self._with_refunds(self._holds[id_]) for id_ in _placed(legs) if id_ in self._holds}
-        return make_payment(transaction, legs, holds, self.captured_by(transaction.legs), account, balance)
+            balance += sum([leg.amount if leg.target == party.account else -leg.amount for leg in later])
+        return make_lines(linked.transaction, legs, self._holds_placed_by(legs), party, balance, linked.shown_texts)
 
-    def rows_of(self, row: Transfer) -> list[Transfer]:
-        """Return the header and the legs of a row's transaction."""
-        return self._at_hand(_ids_of_transaction(row))
+    def linked(self, row: Transfer, *, is_original: bool = False) -> LinkedTransaction:
+        """Return the transaction of a row. An original has no originals, because texts pass through only one refund."""
+        key = transaction_id(row), is_original
+        if key not in self._linked:
+            rows = self._known(self._ids_of_transaction(row))
+            refunded = self._known(refunded_ids(rows)) if self._with_originals and not is_original else []
+            originals = {leg.tx_id: self.linked(leg, is_original=True) for leg in refunded}
+            self._linked[key] = LinkedTransaction(transaction_of(rows), rows, self.rows, originals)
+        return self._linked[key]
 
-    def captures(self) -> list[Transfer]:
-        """Return the captures of all holds that were read."""
-        return captures_of(self._holds)
+    def followers(self, row: Transfer) -> list[Transfer]:
+        """Return one row of each later transaction that may inherit the texts of this row's, the oldest first.
 
-    def captured_by(self, legs: Iterable[Transfer]) -> list[Transfer]:
-        """Return the rows that placed the holds which these legs captured."""
-        return self._at_hand(_captured(legs))
+        These are the captures of its holds, and the refunds of itself and of these captures.
+        """
+        later = self._later_captures(row)
+        if self._with_originals:
+            later += [
+                refund for leg in self._rows_of_all([row, *later]) if leg.reversed for refund in self.refunds_of(leg)
+            ]
+        others = [other for other in _one_per_transaction(later) if transaction_id(other) != transaction_id(row)]
+        return sorted(others, key=lambda other: (other.index, transaction_id(other)))
 
-    def searched_rows(self, payment: Payment) -> list[Transfer]:
-        """Return the rows whose texts find a payment: its own, the holds that it captured, and their headers."""
-        own = self.rows_of(payment.transaction.legs[0])
-        holds = self.captured_by(own)
-        return own + holds + self._at_hand([transaction_id(row) for row in holds if row.leg])
+    def refunds_of(self, leg: Transfer) -> Iterable[Transfer]:
+        """Return the known rows that paid a leg back."""
+        return self._refunds.get(leg.tx_id, {}).values()
 
     def reference_of(self, leg: Transfer) -> str:
-        """Return the reference of a leg, or else that of the hold whose texts its payment shows."""
-        if leg.reference:
-            return leg.reference
-        legs = [leg] if leg.hold else self.rows_of(leg)
-        inherited = rows_with_merchant([leg], legs, self.captured_by(legs))
-        return next((row.reference for row in inherited if row.kind is LegKind.HOLD), "")
+        """Return the reference of a leg, or else that of the hold which it settles."""
+        return leg.reference or self.linked(leg).reference_of(leg)
 
-    def _at_hand(self, ids: Iterable[str]) -> list[Transfer]:
-        return [self.rows[id_] for id_ in ids if id_ in self.rows]
+    def _later_captures(self, row: Transfer) -> list[Transfer]:
+        return captures_of(self._holds_placed_by(self._rows_of_all([row])))
 
-    def _unread_captured(self, legs: Iterable[Transfer]) -> list[Ids]:
-        return [(id_,) for id_ in _captured(legs) if id_ not in self.rows]
+    def _holds_placed_by(self, legs: Iterable[Transfer]) -> dict[str, Hold]:
+        return {
+            hold_id: self._with_refunds(self._holds[hold_id]) for hold_id in _placed_ids(legs) if hold_id in self._holds
+        }
 
     def _with_refunds(self, hold: Hold) -> Hold:
+        if not any(map(has_moved, hold.rows)):
+            return hold
         return attrs.evolve(hold, rows=tuple([self.rows[row.tx_id] if has_moved(row) else row for row in hold.rows]))
 
+    def _known(self, ids: Iterable[str]) -> list[Transfer]:
+        return [self.rows[row_id] for row_id in ids if row_id in self.rows]
+
+    def _rows_of_all(self, rows: Iterable[Transfer]) -> list[Transfer]:
+        """Return the headers and the legs of the transactions of these rows."""
+        return self._known(chain.from_iterable(map(self._ids_of_transaction, _one_per_transaction(rows))))
+
+    def _ids_of_transaction(self, row: Transfer) -> Ids:
+        if row.legs <= 1:
+            return (row.tx_id,)
+        if (tx_id := transaction_id(row)) not in self._ids_by_transaction:
+            self._ids_by_transaction[tx_id] = tuple(row_ids(TxId(tx_id), row.legs))
+        return self._ids_by_transaction[tx_id]
+
+    def _unread_links(self, legs: Sequence[Transfer]) -> list[Ids]:
+        ids = captured_ids(legs) + (refunded_ids(legs) if self._with_originals else [])
+        return [(row_id,) for row_id in ids if row_id not in self.rows]
+
+    # The calls
+
+    async def _read_other_legs(self, rows: Sequence[Transfer]) -> list[Transfer]:
+        """Read the rest of the transactions of these rows, and return all their rows."""
+        await self._fetch([self._ids_of_transaction(row) for row in _one_per_transaction(rows) if row.leg])
+        return self._rows_of_all(rows)
+
     async def _fetch(self, groups: Iterable[Ids], hold_ids: Iterable[str] = ()) -> None:
-        new = [ids for ids in dict.fromkeys(groups) if ids not in self._asked]
-        self._asked.update(new)
-        batches = [*in_batches(new, len, GET_ROWS_MAX)]
-        holds = [id_ for id_ in hold_ids if id_ not in self._holds]
+        """Ask for the groups of rows and the holds that were not asked for yet, in as few calls as possible."""
+        new_groups = [ids for ids in dict.fromkeys(groups) if ids not in self._asked]
+        self._asked.update(new_groups)
+        batches = [*in_batches(new_groups, len, GET_ROWS_MAX)]
+        holds = [hold_id for hold_id in hold_ids if hold_id not in self._holds]
         while batches or holds:
             answered = await self._ask(batches.pop() if batches else (), holds[:GET_HOLDS_MAX])
             del holds[: max(answered, 1)]
 
     async def _ask(self, groups: Sequence[Ids], hold_ids: Sequence[str]) -> int:
         """Make one call. Return how many of the holds the node has answered for."""
-        ids = [*map(TxId, chain.from_iterable(groups))]
-        query = GetRows(tuple(ids), tuple([id_ for id_ in ids if id_ in self.rows]), tuple(map(TxId, hold_ids)))
-        found, index = await run(self.client, calls.get_rows(query, self.mode), self.left_s())
-        if found is None:
+        ids = tuple(map(TxId, chain.from_iterable(groups)))
+        query = GetRows(ids, tuple([row_id for row_id in ids if row_id in self.rows]), tuple(map(TxId, hold_ids)))
+        response, index = await self._node.run(calls.get_rows(query, self._node.mode))
+        if response is None:
             await self._ask_one_by_one(groups, hold_ids)
             return len(hold_ids)
-        self.rows.update({row.tx_id: transfer_of(row) for row in found.rows})
-        for one in found.holds:
-            self._holds[one.record.hold_id] = hold_of(one.record, index, one.rows)
-        return len(found.holds)
+        self._keep(map(transfer_of, response.rows))
+        for hold in response.holds:
+            self._holds[hold.record.hold_id] = hold_of(hold.record, index, hold.rows)
+        return len(response.holds)
 
     async def _ask_one_by_one(self, groups: Sequence[Ids], hold_ids: Sequence[str]) -> None:
         for ids in groups:
             with suppress(TransferNotFound):
-                rows, _ = await run(self.client, calls.get_transaction_rows(ids[0], self.mode), self.left_s())
+                rows, _ = await self._node.run(calls.get_transaction_rows(ids[0], self._node.mode))
                 self.add_transaction(rows)
         for hold_id in hold_ids:
             with suppress(HoldNotFound):
-                self._holds[hold_id] = await run(self.client, calls.get_hold(hold_id, self.mode), self.left_s())
+                self._holds[hold_id] = await self._node.run(calls.get_hold(hold_id, self._node.mode))
+
+    def _keep(self, rows: Iterable[Transfer]) -> None:
+        for row in rows:
+            self.rows[row.tx_id] = row
+            if row.reverses and has_moved(row):
+                self._refunds.setdefault(row.reverses, {})[row.tx_id] = row
 
 
 def in_batches(items: Sequence[T], size_of: Callable[[T], int], size_max: int) -> Iterator[Sequence[T]]:
@@ -149,14 +276,10 @@ def in_batches(items: Sequence[T], size_of: Callable[[T], int], size_max: int) -
         yield items[first:]
 
 
-def _ids_of_transaction(row: Transfer) -> Ids:
-    return tuple(row_ids(TxId(transaction_id(row)), row.legs)) if row.legs > 1 else (row.tx_id,)
+def _one_per_transaction(rows: Iterable[Transfer]) -> list[Transfer]:
+    return [*{transaction_id(row): row for row in rows}.values()]
 
 
-def _placed(legs: Iterable[Transfer]) -> list[str]:
+def _placed_ids(legs: Iterable[Transfer]) -> list[str]:
+    """Return the ids of the holds that these legs opened."""
     return [leg.tx_id for leg in legs if leg.held and leg.kind is LegKind.HOLD]
-
-
-def _captured(legs: Iterable[Transfer]) -> list[str]:
-    """A refused capture may name any hold, so it has none."""
-    return [leg.hold for leg in legs if leg.hold and has_moved(leg)]

@@ -47,8 +47,16 @@ class Payment:
     For an open hold, `amount` is what is still held. For a refused payment or an ended hold, it is what would have
     moved. So add up only the payments that have `moved`. A refund is a payment of its own, and changes no `amount`.
 
-    `memo`, `reference` and `labels` are those of the transaction, or else of a hold that it captured. If only legs have
-    a memo or a reference, it is that of the first one.
+    A transaction that both pays and places holds has two lines. The line of the holds has the id of the first hold,
+    such as "rental-1#2". Both have the same `transaction` and `holds`.
+
+    With an account or a prefix, `net_amounts` has what these accounts got less what they paid, by the code of the
+    currency. `counterparty` is the other account with which they exchanged the most, and is empty if the money stayed
+    among them. In a list of the whole bank, `counterparty` is the account that got the most.
+
+    `memo`, `reference` and `labels` are those of the legs that the amount comes from. The transaction's own text comes
+    first if one of these legs has it, or if they are all its legs. A capture without a text shows that of its hold, and
+    a refund that of its payment. `value_date` is that of these legs if they agree, and else that of the transaction.
     """
 
     tx_id: str
@@ -60,7 +68,7 @@ class Payment:
     totals: Mapping[str, int] = attrs.field(repr=False)  # without a sign, by the code of the currency
     transaction: Transaction = attrs.field(repr=False)
     legs: tuple[Transfer, ...] = attrs.field(repr=False)  # those that count for the amount
-    holds: Mapping[str, Hold] = attrs.field(repr=False)  # those that these legs placed, by id
+    holds: Mapping[str, Hold] = attrs.field(repr=False)  # those that the transaction placed for the account, by id
     currency: str = ""  # of `amount`; empty for a default currency without a code
     exponent: int = EXPONENT
     memo: str = ""
@@ -71,6 +79,9 @@ class Payment:
     account: str = ""
     passed_on: int = 0  # what the account both got and paid, as a card does whose `amount` is 0
     balance: int | None = None  # in the list of an account, its balance after this payment
+    # Comparisons ignore these two, which follow from the legs and from the list's account or prefix.
+    net_amounts: Mapping[str, int] = attrs.field(default=NO_FIELDS, eq=False, repr=False)
+    counterparty: str = attrs.field(default="", eq=False)
 
     @property
     def time(self) -> datetime:
@@ -97,6 +108,8 @@ class Payment:
                 "account": self.account or None,
                 "passed_on": str(self.passed_on) if self.passed_on else None,
                 "balance": None if self.balance is None else str(self.balance),
+                "net_amounts": {code: str(amount) for code, amount in self.net_amounts.items()} or None,
+                "counterparty": self.counterparty or None,
                 "legs": [leg.to_dict() for leg in self.legs],
             }
         )
@@ -135,7 +148,7 @@ class PaymentConditions(TypedDict, total=False):
     since: TimeLike | None
     until: TimeLike | None
     until_index: int
-    state: str
+    state: str | Collection[str]
     amount: IntLike | Collection[IntLike] | None
     leg_amount: IntLike | None
     text: str

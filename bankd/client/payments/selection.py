@@ -5,6 +5,7 @@ the cheapest to the most expensive: conditions for the node, `may_fit` for the r
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import cached_property
 from typing import Self
 
 import attrs
@@ -12,20 +13,21 @@ import attrs
 from bankd.client.core.arguments import packed_labels
 from bankd.client.core.records import labels_of
 from bankd.client.history_operations import history_call
+from bankd.client.payments.links import LinkedTransaction
 from bankd.client.payments.results import Payment, PaymentConditions, PaymentState
 from bankd.client.result_parts import NO_FIELDS
 from bankd.client.results import Transfer
 from bankd.client.toolkit.argument_types import Conditions, TextLike
 from bankd.client.toolkit.arguments import flag, moment, money, one_of, text
-from bankd.client.toolkit.payments import KINDS_BY_STATE, LISTED_KINDS, REFUSALS, amounts_in, captures_of
+from bankd.client.toolkit.payments import KINDS_BY_STATE, LISTED_KINDS, REFUSALS, Party, amounts_in, captures_of
 from bankd.client.toolkit.totals import figure
 from bankd.client.transaction_results import Transaction
 from bankd.types import LegKind
 
 
-@attrs.frozen
+@attrs.frozen(slots=False)
 class Texts:
-    """The conditions that any row of a payment can meet, and also a hold that it captured."""
+    """The conditions that any row of a payment can meet, and also a row whose texts it inherits (links.py)."""
 
     reference: str = ""
     labels: Mapping[str, str] = NO_FIELDS
@@ -37,6 +39,11 @@ class Texts:
         return bool(self.reference or self.labels or self.words or self.caller)
 
     @property
+    def are_indexed(self) -> bool:
+        """Whether nodes have an index for `rarest`."""
+        return bool(self.reference or self.labels)
+
+    @cached_property
     def rarest(self) -> "Texts":
         """The one condition that a node is asked for. Each of the others may be met by a different row."""
         if self.reference:
@@ -49,27 +56,38 @@ class Texts:
     def conditions(self) -> Conditions:
         return Conditions(reference=self.reference, labels=self.labels, text=" ".join(self.words), caller=self.caller)
 
-    def are_in(self, rows: Sequence[Transfer | Transaction]) -> bool:
+    def match(self, linked: LinkedTransaction) -> bool:
+        """Whether a transaction meets all these conditions."""
+        return self.are_in(linked.rows_with_holds, linked.rows_of_originals)
+
+    def lead_of(self, linked: LinkedTransaction) -> Transfer | None:
+        """Return the first row through which a transaction meets the `rarest` condition."""
+        of_originals = () if self.rarest.caller else linked.rows_of_originals
+        return next((row for row in (*linked.rows_with_holds, *of_originals) if self.rarest.are_in([row])), None)
+
+    def are_in(self, rows: Sequence[Transfer | Transaction], originals: Sequence[Transfer] = ()) -> bool:
+        """Whether each condition is met by one of the rows. Refunded `originals` count for all but the caller."""
+        if self.caller and not any(row.caller == self.caller and row.time_ns >= self.caller_since_ns for row in rows):
+            return False
+        rows = [*rows, *originals]
         if self.reference and not any(row.reference == self.reference for row in rows):
             return False
         if self.labels and not any(self.labels.items() <= row.labels.items() for row in rows):
-            return False
-        if self.caller and not any(row.caller == self.caller and row.time_ns >= self.caller_since_ns for row in rows):
             return False
         written = " ".join(f"{row.memo} {row.reference}" for row in rows).casefold() if self.words else ""
         return all(word.casefold() in written for word in self.words)
 
 
-@attrs.frozen
+@attrs.frozen(slots=False)
 class Selection:
-    """The conditions of `list_payments`. Its repr goes into the checksum of a page token."""
+    """The conditions of `list_payments`. Its repr goes into the checksum of a page token, and must not change."""
 
     texts: Texts
     account: str = ""
     prefix: str = ""
     since_ns: int = 0
     until_ns: int | None = None
-    state: str = ""
+    state: str = ""  # or several, with commas between them
     amounts: tuple[int, ...] | None = None
     leg_amount: int | None = None
     newest_first: bool = True
@@ -96,7 +114,7 @@ class Selection:
             prefix=text("prefix", given.get("prefix", "")),
             since_ns=since_ns,
             until_ns=None if until is None else moment("until", until),
-            state=one_of("state", str(state), [*map(str, KINDS_BY_STATE)]) if state else "",
+            state=",".join(_valid_states(state)),
             amounts=None if amount is None else tuple(sorted(abs(money("amount", one)) for one in amounts)),
             leg_amount=None if leg_amount is None else money("leg_amount", leg_amount),
             newest_first=flag("newest_first", given.get("newest_first", True)),
@@ -112,9 +130,23 @@ class Selection:
         """Whether many of the rows that a node lists may not fit."""
         return bool(self.texts or self.state or self.amounts is not None or self.where)
 
+    @cached_property
+    def party(self) -> Party:
+        """The accounts for which the lines are made."""
+        return Party(self.account, self.prefix)
+
+    @cached_property
+    def states(self) -> Sequence[str]:
+        """The selected states. Without any, all states fit."""
+        return self.state.split(",") if self.state else ()
+
     @property
     def kinds(self) -> Sequence[LegKind]:
-        return KINDS_BY_STATE.get(self.state, LISTED_KINDS)
+        """The kinds of rows that lead to payments in the selected states."""
+        kinds = {kind for state in self.states for kind in KINDS_BY_STATE[state]}
+        if LegKind.CAPTURE in kinds and (self.prefix or self.leg_amount is not None):
+            kinds.add(LegKind.TRANSFER)  # The leg that has the prefix or the amount need not be the capture.
+        return sorted(kinds) or LISTED_KINDS
 
     @property
     def conditions(self) -> Conditions:
@@ -135,27 +167,43 @@ class Selection:
 
     def may_fit(self, row: Transfer) -> bool:
         """Whether a row is worth looking up. A lone transfer can be judged without that."""
-        if row.legs or row.kind is not LegKind.TRANSFER:
+        if row.legs or row.reverses or row.kind is not LegKind.TRANSFER:
             return True
-        if self.state == PaymentState.REFUND and not row.reverses:
+        if self.state == PaymentState.REFUND:
             return False
         return (self.amounts is None or figure(row) in self.amounts) and self.texts.are_in([row])
 
-    def fits(self, payment: Payment) -> bool:
-        """Whether a payment meets all conditions other than `texts`."""
-        if not self.is_in_period(payment.time_ns):
+    def fits(self, payment: Payment, legs: Sequence[Transfer]) -> bool:
+        """Whether a payment meets all conditions other than `texts`. One of `legs` must meet those on a leg."""
+        if not self.is_in_period(payment.time_ns) or not self._has_state(payment):
             return False
-        # A captured hold is listed as its captures, which are paid.
-        state = PaymentState.PAID if self.state == PaymentState.CAPTURED else self.state
-        if state not in ("", payment.state) or not any(map(self._selects, payment.transaction.legs)):
+        if not any(map(self._selects, legs)):
             return False
         if self.amounts is not None and not any(amount in self.amounts for _, amount in amounts_in(payment)):
             return False
         return self.where is None or self.where(payment)
 
+    def _has_state(self, payment: Payment) -> bool:
+        if not self.states:
+            return True
+        # A captured hold is listed as its captures, which are paid.
+        is_capture = payment.state is PaymentState.PAID and any(leg.kind is LegKind.CAPTURE for leg in payment.legs)
+        if is_capture and PaymentState.CAPTURED in self.states:
+            return True
+        return payment.state in self.states and payment.state is not PaymentState.CAPTURED
+
     def _selects(self, leg: Transfer) -> bool:
         has_prefix = leg.source.startswith(self.prefix) or leg.target.startswith(self.prefix)
-        return has_prefix and leg.kind in self.kinds and self.leg_amount in (None, leg.amount)
+        is_listed = leg.kind in LISTED_KINDS or (not leg.ok and PaymentState.REFUSED in self.states)
+        return has_prefix and is_listed and self.leg_amount in (None, leg.amount)
+
+
+def _valid_states(given: object) -> list[str]:
+    """Return a state or a collection of states as a sorted list. Raises ValueError."""
+    if not given:
+        return []
+    states = given if isinstance(given, Collection) and not isinstance(given, str | bytes) else [given]
+    return sorted({one_of("state", str(state), [*map(str, KINDS_BY_STATE)]) for state in states})
 
 
 def is_replaced_by_captures(payment: Payment, index: int) -> bool:

@@ -22,9 +22,10 @@ from bankd.client import legs
 from bankd.client.dry_run_operations import DryRunOperations
 from bankd.client.operations import Client, wall_ns
 from bankd.client.payments.reader import in_batches
-from bankd.client.payments.results import Payment, PaymentState
+from bankd.client.payments.results import Payment
 from bankd.client.payments.search import Search
 from bankd.client.payments.selection import Texts
+from bankd.client.payments.undo_leftovers import booking_day, late_captures, months_of_earlier_refunds
 from bankd.client.payments.undo_results import Reversal, UndoOutcome, UndoPlan, UndoResult, with_outcome
 from bankd.client.results import Transfer
 from bankd.client.toolkit.payments import captures_of
@@ -58,22 +59,29 @@ class Planner:
     on_progress: Callable[[str, int, int], object]
 
     async def plan(self, search: Search) -> UndoPlan:
-        found, texts = await self._select(search), search.selection.texts
-        chosen = [payment for payment in found if self._is_chosen(payment, texts)]
-        reversals, denied = await self._rehearse([*map(self._reversal, chosen)])
-        selected = {leg.tx_id for payment in found for leg in payment.legs}
+        """Select the payments of a search, and make the dry run of their reversals."""
+        matches, texts = await self._select(search), search.selection.texts
+        chosen = [payment for payment in matches if self._is_chosen(payment, texts)]
+        matched_legs = {leg.tx_id: leg for payment in matches for leg in payment.legs}
         # The reversals of an earlier run match, too. They are no news.
-        refunds = [one for one in found if any(leg.reverses and leg.reverses not in selected for leg in one.legs)]
+        refunds = [payment for payment in matches if _refunds_other_payments(payment, matched_legs)]
         left_out = [
-            one for one in found if _has_other_captures(one, selected) or (not self.holds and _needs_holds(one, texts))
+            payment
+            for payment in matches
+            if _has_other_captures(payment, matched_legs) or (not self.holds and _needs_holds(payment, texts))
         ]
-        return UndoPlan(tuple(reversals), tuple(left_out), tuple(refunds), self._other_months(reversals), denied)
+        late = await late_captures(search.node, matches)
+        left_out += [payment for payment in late if payment.legs[0].tx_id not in matched_legs]
+        reversals, denied = await self._rehearse([*map(self._reversal, chosen)])
+        months = self._months_left_by_reversals(reversals)
+        if self.keeps_days_after != date.max:
+            months |= await months_of_earlier_refunds(search.node, chosen, matched_legs.values(), self.zone)
+        return UndoPlan(tuple(reversals), tuple(left_out), tuple(refunds), tuple(sorted(months)), denied)
 
     async def _select(self, search: Search) -> list[Payment]:
         """Return the matching payments that took effect, the newest first."""
         found: list[Payment] = []
         sizes = Counter[str]()  # Refunds and holds count apart, so that they do not push a job over the limit.
-        search.lists_captured_holds = True
         while not search.is_done:
             page = await search.next_page(PAGE_RECORDS_MAX, PROGRESS_S)
             for payment in [one for one in page.payments if one.transaction.ok]:
@@ -90,21 +98,24 @@ class Planner:
         has_paid = any(map(is_charge, payment.legs))
         if self.holds:
             has_ended_unpaid = bool(payment.holds) and not captures_of(payment.holds)
-            return has_paid or has_ended_unpaid or payment.state is PaymentState.HELD
+            return has_paid or has_ended_unpaid or _has_open_hold(payment)
         return has_paid and _matches_by_itself(payment, texts)
 
     def _reversal(self, payment: Payment) -> Reversal:
         """Return the reversal of what is left of a payment. It is refused if it cannot take the whole transaction."""
         undone = [
-            leg for leg in reversed(payment.legs) if has_moved(leg) or (self.holds and leg.tx_id in payment.holds)
+            leg
+            for leg in reversed(payment.transaction.legs)
+            if has_moved(leg) or (self.holds and leg.tx_id in payment.holds)
         ]
         parts = tuple([(leg, left) for leg in undone if (left := _left_of(payment, leg))])
-        day = self._day_of(payment)
+        days = {self._reversal_day(leg) for leg, _ in parts}
+        has_one_day = len(days) == 1  # Otherwise the transaction gets none, because a leg without one would inherit it.
         request = TransactionRequest(
-            [self._leg(leg, amount) for leg, amount in parts],
+            [self._leg(leg, amount, None if has_one_day else self._reversal_day(leg)) for leg, amount in parts],
             f"{self.client._options.id_prefix}undo-{sha256(payment.tx_id.encode()).hexdigest()[:HASH_DIGITS]}-1",
             self.memo,
-            value_date=day if day > self.keeps_days_after else self.value_date,
+            value_date=days.pop() if has_one_day else None,
             labels=payment.labels,  # so that a search finds both
         )
         if not parts:
@@ -114,7 +125,8 @@ class Planner:
             return Reversal(payment, UndoOutcome.REFUSED, parts, request, error=_denial("you do not see all its legs"))
         return Reversal(payment, UndoOutcome.PLANNED, parts, request)
 
-    def _leg(self, leg: Transfer, amount: int) -> Leg:
+    def _leg(self, leg: Transfer, amount: int, value_date: date | str | None) -> Leg:
+        """Return the leg that releases a hold, or pays `amount` of another leg back."""
         if leg.kind is LegKind.HOLD:
             return legs.release(leg.tx_id, source=leg.source, target=leg.target, currency=leg.currency)
         return legs.transfer(
@@ -124,6 +136,7 @@ class Planner:
             currency=leg.currency,
             reverses=leg.tx_id,
             reference=leg.reference,
+            value_date=value_date,
             force=self.force,
         )
 
@@ -148,14 +161,21 @@ class Planner:
             for place in used_up:
                 planned[place] = _with_next_id(planned[place])
 
-    def _day_of(self, payment: Payment) -> date:
-        return payment.value_date or payment.time.astimezone(self.zone).date()
+    def _reversal_day(self, leg: Transfer) -> date | str | None:
+        """Return the value date with which a leg is paid back."""
+        day = booking_day(leg, self.zone)
+        return day if day > self.keeps_days_after else self.value_date
 
-    def _other_months(self, reversals: Sequence[Reversal]) -> tuple[str, ...]:
+    def _months_left_by_reversals(self, reversals: Sequence[Reversal]) -> set[str]:
+        """Return the months in which a leg counts, while its reversal would count in another month."""
         today = to_datetime(wall_ns(self.client)).astimezone(self.zone).date()
-        paid = [one for one in with_outcome(reversals, UndoOutcome.PLANNED) if one.payment.moved]
-        pairs = {(f"{self._day_of(one.payment):%Y-%m}", str(one.request.value_date or today)) for one in paid}
-        return tuple(sorted({month for month, reversed_on in pairs if not reversed_on.startswith(month)}))
+        months = set()
+        for reversal in with_outcome(reversals, UndoOutcome.PLANNED):
+            for leg, _ in reversal.parts:
+                month = f"{booking_day(leg, self.zone):%Y-%m}"
+                if has_moved(leg) and not str(self._reversal_day(leg) or today).startswith(month):
+                    months.add(month)
+        return months
 
 
 async def send(
@@ -184,9 +204,17 @@ def _matches_by_itself(payment: Payment, texts: Texts) -> bool:
     return texts.are_in([payment.transaction, *payment.transaction.legs])
 
 
+def _has_open_hold(payment: Payment) -> bool:
+    return any(hold.state is HoldState.OPEN for hold in payment.holds.values())
+
+
+def _refunds_other_payments(payment: Payment, selected: Container[str]) -> bool:
+    return any(leg.reverses and leg.reverses not in selected for leg in payment.legs)
+
+
 def _needs_holds(payment: Payment, texts: Texts) -> bool:
     """Whether something is left of a payment that only `holds=True` undoes."""
-    if payment.state is PaymentState.HELD:
+    if _has_open_hold(payment):
         return True
     is_unrefunded = any(is_charge(leg) and leg.reversed < leg.amount for leg in payment.legs)
     return is_unrefunded and not _matches_by_itself(payment, texts)

@@ -55,13 +55,17 @@ class UndoPlan:
     """What `undo` would do. `reversals` has one item for each selected payment, the newest first.
 
     `left_out` has the open holds that match, and the captures that match only through their holds, unless the plan was
-    made with `holds=True`. It always has the matching holds that were captured after `until`.
+    made with `holds=True`. It always has the matching holds that were captured after `until`, and the captures with
+    `beyond_hold` that came after the end of a matching hold.
+
+    `other_months` has the months, such as "2026-11", in which a leg counts while its reversal would not. With
+    `keep_dates` it also has both months if a leg and an earlier refund of it count in different ones.
     """
 
     reversals: tuple[Reversal, ...]
     left_out: tuple[Payment, ...]
     refunds: tuple[Payment, ...]  # matching refunds of other payments; a refund cannot be reversed
-    other_months: tuple[str, ...]  # such as "2026-11": some payments count in these, and their reversals would not
+    other_months: tuple[str, ...]
     denied: bool  # the caller lacks the permissions for some reversals, so `undo` would raise NotAllowed
 
     @property

@@ -40,6 +40,11 @@ def has_moved(leg: Transfer) -> bool:
     return leg.kind in PAYMENT_KINDS and leg.ok
 
 
+def is_reserving(leg: Transfer) -> bool:
+    """Whether a leg is about money on hold, and would move none."""
+    return leg.kind in _RESERVING
+
+
 def is_charge(leg: Transfer) -> bool:
     """Whether a leg moved money that can be refunded."""
     return has_moved(leg) and not leg.reverses
@@ -63,7 +68,7 @@ def add_up(legs: Sequence[Transfer], amount_of: Callable[[Transfer], int] = figu
     for leg in legs:
         if leg.continues and not leg.ok and leg.leg - 1 in numbers:
             continue  # Each leg of a refused chain has the whole amount, which counts only once.
-        key = leg.currency, leg.kind in _RESERVING
+        key = leg.currency, is_reserving(leg)
         if key not in sums:
             sums[key] = Sum(leg.currency, leg.exponent, key[1], {}, {})
         paid, got, amount = sums[key].paid, sums[key].got, amount_of(leg)

@@ -197,7 +197,7 @@ class Transaction(_Outcome, total=False):
 
 
 class Payment(_InCurrency, total=False):
-    """A transaction as one line.
+    """A transaction as one line. Holds beside a payment have a second line, with the id of the first hold.
 
     With an `account`, `amount` is what that account got less what it paid. Otherwise it is the total. For an open hold
     it is what is still held, and for a refusal or an ended hold what would have moved.
@@ -218,6 +218,10 @@ class Payment(_InCurrency, total=False):
     account: str
     passed_on: Annotated[Money, Field(description="What the account both got and paid.")]
     balance: Annotated[Money, Field(description="In the list of an account, its balance after this payment.")]
+    net_amounts: Annotated[
+        dict[str, Money], Field(description="What the account or the prefix got less what it paid, by currency.")
+    ]
+    counterparty: Annotated[str, Field(description="The main other party. In a list of the whole bank, the payee.")]
     legs: Required[Annotated[list[Transfer], Field(description="The legs that count for the amount.")]]
 
 

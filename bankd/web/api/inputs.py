@@ -497,7 +497,10 @@ class PaymentsQuery(PaymentQuery, total=False):
     since: Time
     until: Time
     until_index: Index
-    state: Annotated[str, Field(min_length=1), _about("The state that it has now.", enum=[*map(str, KINDS_BY_STATE)])]
+    state: Annotated[
+        list[Annotated[str, Field(min_length=1), _about("A state.", enum=[*map(str, KINDS_BY_STATE)])]],
+        _about("It has one of these states now."),
+    ]
     amount: Annotated[int, *_number(_amount, "Minor units: the total, a leg, or what one account paid or got.")]
     text: Annotated[str, _about("Words of its memos or references, in upper or lower case.")]
     reference: Annotated[str, Field(min_length=1, description="Exactly this reference.")]

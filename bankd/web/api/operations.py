@@ -236,8 +236,8 @@ async def list_payments(bank: BankClient, given: inputs.PaymentsQuery) -> object
     """List payments, as an activity screen shows them.
 
     The newest come first. A transaction is one payment, and so is each capture. A hold is listed while it is open, or
-    if it ended without a capture. `text`, `reference` and `labels` match the transaction, any leg, or a captured hold.
-    A page that is not full after 2 seconds has `stopped_early`.
+    if it ended without a capture. `text`, `reference` and `labels` match the transaction, any leg, a captured hold, or
+    a refunded payment. A page that is not full after 2 seconds has `stopped_early`.
     """
     return await bank.list_payments(**given, search_s=SEARCH_S, timeout_s=HISTORY_S)
 

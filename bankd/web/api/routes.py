@@ -29,7 +29,7 @@ from bankd.web.clients import clients_of
 from bankd.web.places import LONG_POLLS, while_connected
 from bankd.web.problems import invalid, problem, status_of
 
-_REPEATABLE: Final = frozenset({"labels", "statuses", "kinds"})  # parameters of a query
+_REPEATABLE: Final = frozenset({"labels", "statuses", "kinds", "state"})  # parameters of a query
 # The fields of answers that lead to rows. Others, such as `labels`, have keys that users choose.
 _WITH_ROWS: Final = frozenset(
     {"changes", "holds", "legs", "lines", "parts", "payments", "results", "rows", "transfer", "transfers"}

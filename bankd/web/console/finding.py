@@ -11,7 +11,7 @@ import anyio
 import attrs
 
 from bankd.client import Account, BankClient, Hold
-from bankd.client.toolkit.reads import PaymentReader
+from bankd.client.toolkit.reads import NodeReads, PaymentReader
 from bankd.types import AtLeast, LogIndex
 
 ROWS: Final = 25
@@ -82,7 +82,7 @@ async def find_holds(
 
     async def read(after: str, count: int) -> tuple[Sequence[tuple[Hold, str]], str]:
         page = await bank.list_holds(account, after=after, limit=count)
-        reader = PaymentReader(bank, AtLeast(LogIndex(page.index)), lambda: None)
+        reader = PaymentReader(NodeReads(bank, AtLeast(LogIndex(page.index)), lambda: None))
         await reader.read_rows([hold.id for hold in page.holds])
         return [(hold, reader.rows[hold.id].memo) for hold in page.holds], page.next_after
 

@@ -6,7 +6,7 @@ from itertools import pairwise
 import attrs
 
 from bankd.client import Payment, PaymentState, Transfer
-from bankd.client.toolkit.payments import captures_of, charges_of, make_payment, sums_of
+from bankd.client.toolkit.payments import captures_of, charges_of, holds_of, state_of, sums_of
 from bankd.client.toolkit.totals import Sum, add_up
 from bankd.types import Reason
 from bankd.web.console.notation import money
@@ -21,9 +21,9 @@ def total_text(totals: Sequence[Sum]) -> str:
     return ", ".join(money(one, one.total) + (" on hold" if one.is_reserved and is_mixed else "") for one in totals)
 
 
-def part(payment: Payment, leg: Transfer) -> Payment:
-    """Return one of the legs as a payment of its own."""
-    return make_payment(payment.transaction, [leg], payment.holds)
+def leg_state(payment: Payment, leg: Transfer) -> PaymentState:
+    """Return the state of one leg that took effect."""
+    return state_of([leg], holds_of([leg], payment.holds))
 
 
 def stopped_leg(payment: Payment) -> Transfer | None:
@@ -35,9 +35,10 @@ def stopped_leg(payment: Payment) -> Transfer | None:
 def notes(payment: Payment) -> list[str]:
     """Return the figures that the total and the state leave open, such as `46.00 EUR captured`."""
     found = []
-    if captures := captures_of(payment.holds):
+    holds = holds_of(payment.legs, payment.holds)
+    if captures := captures_of(holds):
         found.append(f"{total_text(add_up(captures))} captured")
-    refunded = [row for row in charges_of(payment.legs, payment.holds) if row.reversed]
+    refunded = [row for row in charges_of(payment.legs, holds) if row.reversed]
     if refunded and payment.state is not PaymentState.REFUNDED:
         found.append(f"{total_text(add_up(refunded, lambda row: row.reversed))} refunded")
     return found

@@ -88,7 +88,7 @@ async def _has_few_rows(bank: BankClient, account: str, conditions: Conditions) 
 
 def _saved_conditions(account: str | None, wanted: PaymentConditions, *, is_of_rows: bool) -> Conditions:
     """A node accepts a page token only with the conditions that it was made for."""
-    state, words = wanted["state"], wanted["text"].split()
+    state, words = str(wanted["state"]), wanted["text"].split()
     kinds = {LegKind.HOLD} if state == PaymentState.CAPTURED else {*KINDS_BY_STATE.get(state, LISTED_KINDS)}
     if is_of_rows and account:
         kinds = {*LISTED_KINDS, LegKind.RELEASE, LegKind.EXPIRE}

@@ -9,7 +9,7 @@ import attrs
 from bankd.base.text.shell import shell_command
 from bankd.client import Account, BankClient, Payment, PaymentState, Transfer
 from bankd.client.toolkit.causes import BY_SETTINGS, NOTHING_KNOWN, Background
-from bankd.client.toolkit.payments import PaymentConditions, captures_of, charges_of, counted_legs, make_payment
+from bankd.client.toolkit.payments import PaymentConditions, captures_of, charges_of, counted_legs
 from bankd.client.toolkit.totals import is_charge
 from bankd.errors import AccountNotFound, NotAllowed
 from bankd.types import NO_FLOOR, LegKind, Reason
@@ -25,7 +25,7 @@ FOLLOWERS_MAX: Final = 50  # Each takes a call. The legs and the holds link to a
 
 async def transaction(visit: Visit) -> Values:
     bank = visit.bank
-    payment = await bank.get_payment(visit.id())
+    payment = await _whole_payment(bank, visit.id())
     if payment is None:
         raise NotFound(f"no transaction that you may see has the id {visit.id()}")
     found, stopped, skipped = payment.transaction, stopped_leg(payment), visit.whole("page") or 0
@@ -34,7 +34,7 @@ async def transaction(visit: Visit) -> Values:
     holds = [payment.holds.get(hold_id) or await bank.get_hold(hold_id) for hold_id in hold_ids if hold_id]
     followers, has_more = await _followers(bank, payment)
     refusals = await _refused_followers(bank, payment, visit.text("refusals"))
-    refused = [make_payment(one.transaction, counted_legs(one.transaction, ""), {}) for one in refusals.rows]
+    refused = [*map(_with_all_legs, refusals.rows)]
     chains = chains_of(found.legs)
     if stopped is not None and stopped.tx_id in chains and chains[stopped.tx_id].is_waterfall:
         # The last leg lacks this flag, so its cause would be worded as that of several sources.
@@ -57,6 +57,19 @@ async def transaction(visit: Visit) -> Values:
         "commands": [shell_command("bankctl reverse", tx_id) for tx_id in _ids_to_refund(payment)],
         "accounts": await _accounts(bank, [leg.source for leg in legs if leg.source and not leg.target]),
     }
+
+
+async def _whole_payment(bank: BankClient, tx_id: str) -> Payment | None:
+    """Return the first line of the transaction with this id or this leg, but with the legs of both its lines."""
+    payment = await bank.get_payment(tx_id)
+    if payment is not None and payment.tx_id != payment.transaction.tx_id:
+        payment = await bank.get_payment(payment.transaction.tx_id)
+    return None if payment is None else _with_all_legs(payment)
+
+
+def _with_all_legs(payment: Payment) -> Payment:
+    """Let a page show the totals and the parties of the whole transaction. It takes both from the legs."""
+    return attrs.evolve(payment, account="", legs=tuple(counted_legs(payment.transaction, "")))
 
 
 async def _followers(bank: BankClient, payment: Payment) -> tuple[Sequence[Payment], bool]:

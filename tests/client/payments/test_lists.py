@@ -7,11 +7,13 @@ from random import Random
 import pytest
 
 from bankd.client import NO_FLOOR, SyncBankClient, TransferRequest, legs
-from bankd.client.payments import search
+from bankd.client.payments.cursor import Cursor, Stage
+from bankd.client.payments.selection import Selection
 from bankd.core.versions import CARDS_SINCE
 from bankd.errors import AccountNotFound, InvalidArgument
 from bankd.wire.methods import Method
 from tests.client.fake_server import FakeServer
+from tests.client.payments.histories import random_history
 from tests.client.payments.shop import TOTALS, run_job
 
 
@@ -23,17 +25,6 @@ def shop(age, bank):
 
 def ids(payments):
     return [payment.tx_id for payment in payments]
-
-
-def in_pages(bank, account, limit, **conditions):
-    found, token = [], ""
-    while True:
-        page = bank.list_payments(account, limit=limit, page_token=token, **conditions)
-        found += page.payments
-        if not (token := page.next_page_token):
-            return found
-        assert page.stopped_early == (len(page.payments) != limit)
-        assert "search_s" in conditions or not page.stopped_early
 
 
 def test_account_has_one_line_for_each_payment(shop):
@@ -92,6 +83,9 @@ def test_exchange_has_a_total_in_each_currency(shop):
     shop.submit([legs.transfer("ann", "shop", 1_00), legs.transfer("desk", "yen", 160, currency="JPY")], tx_id="fx")
     assert shop.get_payment("fx").totals == {"": 1_00, "JPY": 160}
     assert [(one.amount, one.currency, one.exponent) for one in shop.iter_payments("yen")] == [(160, "JPY", 0)]
+    shop.submit([legs.open("ann:yen", currency="JPY")])
+    shop.submit([legs.transfer("ann", "shop", 1_00), legs.transfer("desk", "ann:yen", 160, currency="JPY")])
+    assert shop.list_payments(prefix="ann", limit=1).payments[0].net_amounts == {"": -1_00, "JPY": 160}
 
 
 @pytest.mark.parametrize("conditions", [{}, {"reference": "run-7"}])
@@ -108,62 +102,40 @@ def test_search_of_an_account_by_reference_reads_no_rows_outside_its_period(shop
     assert (ids(page.payments), page.reached_ns) == (["order"], order.time_ns)
 
 
-def random_history(bank, random):
-    """Return the ids of all transactions."""
-    accounts, holds, made = ["a:1", "a:2", "b:1"], [], []
-    bank.submit([legs.open(name, floor=NO_FLOOR) for name in accounts])
-
-    def texts():
-        return {"memo": random.choice(["", "", "red", "tea"]), "reference": random.choice(["", "", "R", "S"])}
-
-    def leg():
-        if holds and random.random() < 0.45:
-            hold = random.choice(holds[-4:])
-            of_hold = {"source": hold.source, "target": hold.target}
-            if random.random() < 0.15:
-                return legs.release(hold.tx_id, **of_hold)
-            return legs.capture(hold.tx_id, 1, final=random.random() < 0.3, **of_hold, **texts())
-        return random.choice([legs.transfer, legs.hold])(*random.sample(accounts, 2), 9, **texts())
-
-    for number in range(40):
-        labels = random.choice([None, None, {"job": "7"}])
-        done = bank.try_submit(
-            [leg() for _ in range(random.choice([1, 1, 3]))], tx_id=f"t#{number}", labels=labels, **texts()
-        )
-        holds += [one for one in done.legs if one.ok and one.kind == "hold"]
-        made.append(done.tx_id)
-    return made
+def test_price_and_deposit_have_a_line_each(shop):
+    price, deposit = legs.transfer("ann", "shop", 100_00), legs.hold("ann", "shop", 300_00, memo="Deposit")
+    shop.submit([price, deposit], tx_id="rental", memo="Car")
+    lines = shop.list_payments("ann", limit=2).payments
+    assert [(line.tx_id, line.state, line.amount, line.memo) for line in lines] == [
+        ("rental#2", "held", -300_00, "Deposit"),
+        ("rental", "paid", -100_00, "Car"),
+    ]
+    assert [shop.get_payment(tx_id).state for tx_id in ("rental", "rental#1", "rental#2")] == ["paid", "paid", "held"]
 
 
-def texts_of(bank, payment):
-    """Read with single calls all that a search must match."""
-    rows = [payment.transaction, *payment.transaction.legs]
-    for hold_id in [leg.hold for leg in rows[1:] if leg.ok and leg.kind == "capture"]:
-        rows += [bank.get_hold(hold_id).rows[0], bank.get_transaction(hold_id)]
-    return {text for row in rows for text in (row.memo, row.reference, *row.labels)}
+def test_refund_has_the_texts_of_its_own_order_and_not_of_others_in_the_batch(shop):
+    shop.reverse("split#2", tx_id="back")
+    shop.reverse("room#1", tx_id="night-back", memo="Noise")
+    lines = shop.list_payments("ann", limit=2).payments
+    assert [(line.memo, line.reference, line.labels) for line in lines] == [
+        ("Noise", "N-1", {"job": "7"}),
+        ("part", "INV-fees", {"job": "7"}),
+    ]
+    assert ids(shop.iter_payments(reference="INV-fees")) == ["back", "split"]
+    assert ids(shop.iter_payments(reference="INV-shop")) == ["split"]
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", [0, *[pytest.param(seed, marks=pytest.mark.seeds) for seed in (1, 2)]])
-def test_every_search_finds_each_payment_once_whatever_the_size_of_its_pages(age, bank, seed, monkeypatch):
-    made = random_history(bank, random := Random(seed))
-    monkeypatch.setattr(search, "STEP_PAYMENTS", random.choice([2, 100]))
-    since, until = (bank.get_transaction(made[number]).time_ns for number in (15, 33))
-    searches = {
-        "": {},
-        "R": {"reference": "R"},
-        "red tea": {"text": "RED tea"},
-        "job red": {"labels": {"job": "7"}, "text": "red"},
-    }
-    for account, scope in (None, {}), ("a:1", {}), (None, {"prefix": "b:"}), (None, {"since": since, "until": until}):
-        everything = {one: texts_of(bank, one) for one in bank.iter_payments(account, **scope)}
-        assert account or all(one == bank.get_payment(one.tx_id) for one in everything)
-        for words, conditions in searches.items():
-            expected = [one for one, texts in everything.items() if texts.issuperset(words.split())]
-            assert [*bank.iter_payments(account, **scope, **conditions)] == expected
-            how = random.choice([{}, {"newest_first": False}, {"search_s": 0}])
-            paged = in_pages(bank, account, random.randint(1, 4), **scope, **conditions, **how)
-            assert sorted(paged, key=lambda one: -one.index) == expected
+def test_line_names_the_party_with_the_largest_amount(shop):
+    shop.reverse_transaction("order", tx_id="back")
+    assert [shop.get_payment("back", name).counterparty for name in ("ann", "shop", None)] == ["shop", "ann", "ann"]
+    assert shop.get_payment("order").counterparty == "shop"
+
+
+def test_page_token_of_release_0_5_0_is_still_read():
+    selection = Selection.of("ann", {"state": "paid", "reference": "R"})
+    assert Cursor.decode("p_0_9_0_0_3_0_1.a_74_caa87141", selection) == Cursor(
+        Stage.SCAN, 9, rows_done=3, token="1.a", last_id="t"
+    )
 
 
 @pytest.mark.seeds
@@ -202,6 +174,7 @@ def test_bad_arguments_are_refused(shop):
         (InvalidArgument, {"account": "shop", "page_token": token}),
         (InvalidArgument, {"account": "ann", "page_token": token[:-1]}),
         (ValueError, {"state": "payed"}),
+        (ValueError, {"state": ["paid", "held,refund"]}),
         (TypeError, {"search_s": "1"}),
         (TypeError, {"amount": 1.5}),
         (TypeError, {"amount": ""}),

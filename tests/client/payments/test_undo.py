@@ -1,6 +1,6 @@
 """`plan_undo` and `undo`. tests/bankctl/commands/test_undo.py has reruns, races and interruptions."""
 
-from datetime import UTC, date, datetime
+from datetime import UTC, date, datetime, timedelta
 
 import pytest
 
@@ -78,3 +78,23 @@ def test_undo_stops_at_a_lost_answer_and_the_same_plan_pays_back_the_rest(bank, 
     assert bank.get_balance("ann").balance == before + TOTALS["order"]
     assert ids(one.payment for one in bank.undo(plan).reversed) == ["split", "lone"]
     assert bank.get_balance("ann").balance == before + plan.totals[""]
+
+
+def test_capture_after_the_end_of_its_hold_is_named_until_it_is_refunded(bank):
+    bank.submit([legs.open("ann", floor=NO_FLOOR), legs.open("gym"), legs.open("cafe")])
+    bank.hold("ann", "gym", 40_00, tx_id="auth", reference="job")
+    bank.clock.advance(timedelta(days=8))
+    bank.capture("auth", 40_00, beyond_hold=True, tx_id="late")
+    bank.submit([legs.capture("auth", 1, source="ann", target="cafe", beyond_hold=True)])
+    assert ids(bank.plan_undo(reference="job", holds=True).left_out) == ["late"]
+    bank.reverse("late")
+    assert bank.plan_undo(reference="job", holds=True).left_out == ()
+
+
+@pytest.mark.bank(start=datetime(2030, 3, 15, tzinfo=UTC))
+def test_earlier_refund_names_its_months_and_does_not_select_a_new_charge_beside_it(bank):
+    bank.submit([legs.open("ann", floor=NO_FLOOR), legs.open("fees")])
+    bank.transfer("ann", "fees", 9_00, tx_id="fee", value_date="2030-01-31", reference="job")
+    bank.submit([legs.transfer("fees", "ann", 2_00, reverses="fee"), legs.transfer("ann", "fees", 5_00)])
+    plan = bank.plan_undo(reference="job", keep_dates=True)
+    assert (len(plan.reversals), plan.totals, plan.other_months) == (1, {"": 7_00}, ("2030-01", "2030-03"))

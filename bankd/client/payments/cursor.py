@@ -1,0 +1,78 @@
+"""Say where a list of payments continues, and convert that from and to a page token.
+
+People save addresses with page tokens. So a stage keeps its number, and the conditions with which it lists rows.
+"""
+
+import re
+from enum import IntEnum
+from typing import Final, Self
+from zlib import crc32
+
+import attrs
+
+from bankd.client.payments.selection import Selection
+from bankd.errors import Code, InvalidArgument, Refusal
+
+_TOKEN: Final = re.compile(
+    r"""(?P<body>
+        p_(?P<numbers>[0-8](?:_[0-9]{1,19}){5})
+        _(?P<token>[0-9a-z.-]{0,99})
+        _(?P<last_id>(?:[0-9a-f]{2}){0,999})
+        (?:_(?P<rival_token>[0-9a-z.-]{1,99}))?
+    )_(?P<checksum>[0-9a-f]{8})""",
+    re.VERBOSE,
+)
+
+
+class Stage(IntEnum):
+    """Which rows a list is reading. row_source.py explains the stages."""
+
+    SCAN = 0
+    BY_TEXT = 1
+    EARLIER_HOLDS = 2
+    BY_LABELS_IN_PREFIX = 3
+    EARLIER_MATCHES = 4
+    LINKS_IN_PERIOD = 5
+    MEASURE_EARLIER = 6
+    MEASURE_PERIOD = 7
+    OPEN_HOLDS = 8
+
+
+@attrs.define
+class Cursor:
+    """Where a list continues. That may be in the middle of a node's page."""
+
+    stage: Stage = Stage.SCAN
+    until_index: int = 0  # 0: none. The node's token is valid only with the same one.
+    since_ns: int = 0  # If `until_ns` is set, a scan covers only this period.
+    until_ns: int = 0
+    rows_done: int = 0  # after the node's token
+    payments_done: int = 0  # of those that the next row leads to
+    token: str = ""  # of the node
+    last_id: str = ""  # of the last transaction that is done. The node's next page may have more of its legs.
+    rival_token: str = ""  # while two lists are measured in turns, the node's token for the other list
+
+    def encode(self, selection: Selection) -> str:
+        """Return the page token, which is valid only with this selection."""
+        numbers = [self.stage.value, self.until_index, self.since_ns, self.until_ns, self.rows_done, self.payments_done]
+        body = "_".join(["p", *map(str, numbers), self.token, self.last_id.encode().hex()])
+        if self.rival_token:
+            body += f"_{self.rival_token}"
+        return f"{body}_{_checksum(body, selection)}"
+
+    @classmethod
+    def decode(cls, token: str, selection: Selection) -> Self:
+        """Return the cursor of a page token. Raises InvalidArgument."""
+        parts = _TOKEN.fullmatch(token)
+        if parts is None or parts["checksum"] != _checksum(parts["body"], selection):
+            message = "this page token is incomplete, or belongs to other conditions: repeat them, or begin without it"
+            raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "PAGE_TOKEN_INVALID", message))
+        stage, until_index, since_ns, until_ns, rows_done, payments_done = map(int, parts["numbers"].split("_"))
+        cursor = cls(Stage(stage), until_index, since_ns, until_ns, rows_done, payments_done, parts["token"])
+        cursor.last_id = bytes.fromhex(parts["last_id"]).decode(errors="replace")
+        cursor.rival_token = parts["rival_token"] or ""
+        return cursor
+
+
+def _checksum(body: str, selection: Selection) -> str:
+    return f"{crc32(f'{body}{selection!a}'.encode()):08x}"

@@ -1,0 +1,160 @@
+"""Decide which texts a payment shows, and which texts find it. This module reads nothing.
+
+The texts are the memo, the reference and the labels. A capture often has none, because the merchant's name is on its
+hold. A refund often has none, because the order's number is on the original payment. So both inherit texts.
+
+One transaction may pay a thousand people, and none of them may see another's memo. So texts are inherited leg by leg.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
+from typing import Any, Literal
+
+import attrs
+
+from bankd.client.results import Transfer
+from bankd.client.toolkit.payments import LISTED_KINDS, Party, ShownTexts
+from bankd.client.toolkit.rows import transaction_id
+from bankd.client.toolkit.totals import figure, has_moved
+from bankd.client.transaction_results import Transaction
+from bankd.types import LegKind
+
+TextField = Literal["memo", "reference", "labels"]
+
+
+@attrs.define(eq=False, slots=False)
+class LinkedTransaction:
+    """A transaction, together with the earlier rows that its legs name."""
+
+    transaction: Transaction
+    rows: Sequence[Transfer]  # its header, if it has several legs, and then its legs
+    earlier_rows: Mapping[str, Transfer]  # by id; they include the captured holds, and in a search their headers
+    originals: Mapping[str, "LinkedTransaction"]  # the transaction of each refunded leg, by the id of that leg
+
+    # What a payment shows
+
+    def shown_texts(self, legs: Sequence[Transfer], party: Party) -> ShownTexts:
+        """Return the texts of a line whose amount comes from these legs."""
+        return ShownTexts(
+            self._shown("memo", legs, party), self._shown("reference", legs, party), self._shown("labels", legs, party)
+        )
+
+    def reference_of(self, leg: Transfer) -> str:
+        """Return the reference of a leg, or else that of its hold, or of the one purchase that it helps to settle."""
+        holds = self._captured_holds([leg] if leg.hold else self._captures_of_purchase)
+        return leg.reference or (holds[0].reference if holds else "")
+
+    def _shown(self, field: TextField, legs: Sequence[Transfer], party: Party) -> Any:
+        """Return the transaction's text if it describes these legs, and else the first text that they have."""
+        of_header = getattr(self.transaction, field)
+        if of_header and (any(getattr(leg, field) == of_header for leg in legs) or self._are_all_amounts(legs)):
+            return of_header
+        return next(filter(None, self._texts_by_rank(field, legs, party)), of_header)
+
+    def _are_all_amounts(self, legs: Sequence[Transfer]) -> bool:
+        """Whether the transaction pays and reserves nothing besides these legs."""
+        numbers = {leg.leg for leg in legs}
+        return all(leg.leg in numbers for leg in self.transaction.legs if leg.kind in LISTED_KINDS and figure(leg))
+
+    def _texts_by_rank(self, field: TextField, legs: Sequence[Transfer], party: Party) -> Iterator[Any]:
+        """Yield the texts that these legs could show, the best first. Many are empty."""
+        # The memo of a fee must not hide the merchant's name, which is on the capture or on its hold.
+        if captures := [leg for leg in legs if leg.kind is LegKind.CAPTURE]:
+            for row in (*captures, *self._captured_holds(captures)):
+                yield getattr(row, field)
+        for leg in legs:
+            # An undo copies each leg's reference, last leg first. It must show the same one as its original.
+            original = self.earlier_rows[leg.reverses] if leg.reverses in self.originals else None
+            if original is None or getattr(leg, field) != getattr(original, field):
+                yield getattr(leg, field)
+        for linked, refunded in self._refunded_legs(legs):
+            yield linked._shown(field, refunded, party)
+            if not linked._are_separate_orders(refunded):
+                yield linked._shown(field, party.legs_of(filter(has_moved, linked.transaction.legs)), party)
+        if not captures:
+            for row in self._purchase_settled_by(legs):
+                yield getattr(row, field)
+
+    # What finds a payment
+
+    @cached_property
+    def rows_with_holds(self) -> list[Transfer]:
+        """Its own rows, the holds that it captured, and their headers."""
+        return self._with_holds(self.rows)
+
+    @cached_property
+    def rows_of_originals(self) -> list[Transfer]:
+        """The rows of the payments that it refunded, as far as their texts find this refund."""
+        refunded_legs = self._refunded_legs(self.transaction.legs)
+        return [row for linked, refunded in refunded_legs for row in linked._rows_that_find_refunds_of(refunded)]
+
+    def _rows_that_find_refunds_of(self, legs: Sequence[Transfer]) -> list[Transfer]:
+        """Return all searched rows, except those of other orders. Such an order would seem to have been refunded."""
+        if not self._are_separate_orders(legs):
+            return self.rows_with_holds
+        without_money = [row for row in self.rows if not has_moved(row)]
+        return self._with_holds([*without_money, *legs, *self._purchase_settled_by(legs)])
+
+    def _with_holds(self, rows: Sequence[Transfer]) -> list[Transfer]:
+        holds = self._captured_holds(rows)
+        return [*rows, *holds, *self._known([transaction_id(hold) for hold in holds if hold.leg])]
+
+    # How rows are related
+
+    def _captured_holds(self, legs: Iterable[Transfer]) -> list[Transfer]:
+        return self._known(captured_ids(legs))
+
+    def _known(self, ids: Iterable[str]) -> list[Transfer]:
+        return [self.earlier_rows[row_id] for row_id in ids if row_id in self.earlier_rows]
+
+    def _refunded_legs(self, legs: Sequence[Transfer]) -> list[tuple["LinkedTransaction", list[Transfer]]]:
+        """Return each transaction that these legs refunded, with its refunded legs in their original order."""
+        if not self.originals:
+            return []
+        by_transaction = defaultdict[LinkedTransaction, list[Transfer]](list)
+        for leg in legs:
+            if leg.reverses in self.originals:
+                by_transaction[self.originals[leg.reverses]].append(self.earlier_rows[leg.reverses])
+        return [(linked, sorted(refunded, key=lambda leg: leg.leg)) for linked, refunded in by_transaction.items()]
+
+    def _are_separate_orders(self, legs: Sequence[Transfer]) -> bool:
+        """Whether each of these legs has a reference that is not the transaction's, as in a batch of invoices."""
+        return all(
+            any(row.reference not in ("", self.transaction.reference) for row in (leg, *self._captured_holds([leg])))
+            for leg in legs
+        )
+
+    @cached_property
+    def _captures_of_purchase(self) -> list[Transfer]:
+        """Its captures, if they and their holds agree in their texts. Otherwise they are of several purchases."""
+        captures = [leg for leg in self.transaction.legs if leg.kind is LegKind.CAPTURE]
+        if len(captures) > 1:
+            for rows in captures, self._captured_holds(captures):
+                if len({(row.memo, row.reference) for row in rows}) > 1:
+                    return []
+        return captures
+
+    def _purchase_settled_by(self, legs: Sequence[Transfer]) -> list[Transfer]:
+        """Return the captures and holds of the one purchase, if one of these legs passes its money on."""
+        if not (captures := self._captures_of_purchase):
+            return []
+        numbers = {leg.leg for leg in legs}
+        involved = {account for capture in captures for account in (capture.source, capture.target)}
+        for leg in self.transaction.legs:
+            # The two sides of an exchange have no account in common.
+            if leg.kind is LegKind.TRANSFER and (leg.source in involved or leg.currency != captures[0].currency):
+                if leg.leg in numbers:
+                    return [*captures, *self._captured_holds(captures)]
+                involved.add(leg.target)
+        return []
+
+
+def captured_ids(legs: Iterable[Transfer]) -> list[str]:
+    """Return the ids of the holds that these legs captured. A refused capture may name any hold, and does not count."""
+    return [leg.hold for leg in legs if leg.hold and has_moved(leg)]
+
+
+def refunded_ids(legs: Iterable[Transfer]) -> list[str]:
+    """Return the ids of the rows that these legs paid back."""
+    return [leg.reverses for leg in legs if leg.reverses and has_moved(leg)]

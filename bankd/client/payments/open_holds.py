@@ -1,0 +1,90 @@
+"""Learn when the open holds of a selection were placed, so that a list of held payments can skip all other rows.
+
+A node lists open holds from memory, but in the order of their ids. So no row can be skipped before all are known. There
+may be a million, and then a plain scan fills its page sooner. So they are read in steps, in turns with that scan.
+"""
+
+from bisect import bisect_left, bisect_right
+from typing import Final
+
+import attrs
+
+from bankd.client.core import calls
+from bankd.client.payments.reader import NodeReads
+from bankd.client.payments.selection import Selection
+from bankd.client.toolkit.payments import Party
+from bankd.core.ledger.queries import PAGE_RECORDS_MAX
+
+STEP_CALLS_MAX: Final = 20  # enough for the accounts of one customer
+
+
+@attrs.define
+class OpenHolds:
+    """The open holds of a selection's account, prefix or bank, as far as they have been read."""
+
+    _node: NodeReads
+    _selection: Selection
+    ids: set[str] = attrs.field(init=False, factory=set)
+    index: int = attrs.field(init=False, default=0)  # A hold that was placed after this log index may be missing.
+    _times_ns: list[int] = attrs.field(init=False, factory=list)  # ascending once all are read
+    _accounts_left: list[str | None] = attrs.field(init=False, factory=list)  # None stands for the whole bank.
+    _after_hold: str = attrs.field(init=False, default="")  # in the list of the last of these accounts
+    _after_account: str | None = attrs.field(init=False, default="")  # None: no further accounts are to be listed
+
+    def __attrs_post_init__(self) -> None:
+        if self._selection.account or not self._selection.prefix:
+            self._accounts_left, self._after_account = [self._selection.account or None], None
+
+    @property
+    def are_known(self) -> bool:
+        """Whether all of them have been read."""
+        return not self._accounts_left and self._after_account is None
+
+    async def read_some(self) -> None:
+        """Read about one full page of holds or accounts, unless all are known."""
+        calls_made = records_read = 0
+        while not self.are_known and calls_made < STEP_CALLS_MAX and records_read < PAGE_RECORDS_MAX:
+            records_read += await (self._read_holds() if self._accounts_left else self._read_accounts())
+            calls_made += 1
+            if self.are_known:
+                self._times_ns.sort()
+
+    def period_left(self, reached_ns: int | None) -> range:
+        """Return the shortest period with all holds that a list has not passed yet. It may include `reached_ns`."""
+        times_ns = self._times_ns
+        begin, end = 0, len(times_ns)
+        if reached_ns is not None and self._selection.newest_first:
+            end = bisect_right(times_ns, reached_ns)
+        elif reached_ns is not None:
+            begin = bisect_left(times_ns, reached_ns)
+        return range(times_ns[begin], times_ns[end - 1] + 1) if begin < end else range(0)
+
+    async def _read_accounts(self) -> int:
+        """Find those accounts of the prefix that have open holds. Return how many accounts were read."""
+        after, prefix = self._after_account or "", self._selection.prefix
+        page = await self._node.run(calls.list_accounts(after, PAGE_RECORDS_MAX, False, self._node.mode, prefix=prefix))
+        self._note_index(page.index)
+        if page.more and await self._node.read_prefixes() == ():  # A tenant may not list the holds of the bank.
+            self._accounts_left, self._after_account = [None], None
+            return 0
+        self._accounts_left = [account.account for account in page.accounts if account.held or account.incoming]
+        self._after_account = page.next_after if page.more else None
+        return len(page.accounts)
+
+    async def _read_holds(self) -> int:
+        """Read the next page of holds, and return its length."""
+        account, party = self._accounts_left[-1], Party(prefix=self._selection.prefix)
+        page = await self._node.run(calls.list_holds(account, self._after_hold, PAGE_RECORDS_MAX, self._node.mode))
+        self._note_index(page.index)
+        for hold in page.holds:
+            if (party.owns(hold.source) or party.owns(hold.target)) and self._selection.is_in_period(hold.created_ns):
+                self.ids.add(hold.id)
+                self._times_ns.append(hold.created_ns)
+        self._after_hold = page.next_after
+        if not page.next_after:
+            self._accounts_left.pop()
+        return len(page.holds)
+
+    def _note_index(self, index: int) -> None:
+        self.index = self.index or index
+        self._node.note_index(index)

@@ -1,0 +1,230 @@
+"""List the rows that may lead to the payments of a selection. There are three methods.
+
+A *scan* lists the rows of the account, the prefix or the bank, and the client compares the texts. The node cannot do
+that, because the text may be on a header, on the leg of another account, on a hold, or on a refunded payment.
+
+A scan for held payments jumps from one open hold to the next (OPEN_HOLDS).
+
+A *search by text* asks the node for the rows of the whole bank that have the text, whatever their kind. A match leads
+to its captures and refunds. This is much faster than a scan, but it has no balances.
+
+With `since`, a capture or a refund in the period may match only through a row before the period. Either of two lists
+finds these: the matches before the period (EARLIER_MATCHES), or the captures and refunds in it (LINKS_IN_PERIOD). Each
+can have millions of rows while the other has none. So they are measured page by page in turns, and the one that ends
+first is used. The cost is then bounded by the size of the period, however old the bank is.
+
+A tenant may search only the rows of a prefix (K49), and no header is among them. That is enough for labels, which each
+leg inherits. But the prefix must cover all accounts of the tenant, or a matching hold could be outside it.
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+import attrs
+
+from bankd.client.history_operations import history_call
+from bankd.client.payments.cursor import Cursor, Stage
+from bankd.client.payments.open_holds import OpenHolds
+from bankd.client.payments.reader import NodeReads, PaymentReader
+from bankd.client.payments.results import PaymentState
+from bankd.client.payments.selection import Selection
+from bankd.client.results import Transfer, TransfersPage
+from bankd.client.toolkit.argument_types import Conditions
+from bankd.client.toolkit.payments import LISTED_KINDS
+from bankd.client.toolkit.rows import transaction_id
+from bankd.core.ledger.queries import PAGE_RECORDS_MAX
+from bankd.types import PAYMENT_KINDS, LegKind
+
+KINDS_WITH_TEXTS: Final = sorted(set(LegKind) - {LegKind.EXPIRE})
+FEW_MATCHES: Final = 100  # A reference or a label that no more rows of the bank have is rare.
+# The rows of one turn of measuring. An earlier match must be read whole, so it costs more than a row of the period.
+TURN_PERIOD_ROWS: Final = PAGE_RECORDS_MAX
+TURN_EARLIER_ROWS: Final = 250
+FIRST_TURN_EARLIER_ROWS: Final = 10  # enough for one order
+ROWS_PER_OPEN_HOLD: Final = 4  # If open holds are further apart, each gets a call of its own.
+
+
+@attrs.define
+class RowSource:
+    """The pages of rows for one list of payments. The caller notes in `cursor` how much of a page it has used."""
+
+    node: NodeReads
+    selection: Selection
+    cursor: Cursor
+    with_refunds: bool  # whether a refund matches through its original
+    is_done: bool = False
+    index: int = 0  # Payments that were recorded after this log index are not listed.
+    _open_holds: OpenHolds | None = attrs.field(init=False, default=None)
+    _rows_near_holds: int = attrs.field(init=False, default=ROWS_PER_OPEN_HOLD)  # the next page's size in OPEN_HOLDS
+
+    def __attrs_post_init__(self) -> None:
+        if self.selection.state == PaymentState.HELD:
+            self._open_holds = OpenHolds(self.node, self.selection)
+
+    @property
+    def is_scan(self) -> bool:
+        """Whether each payment of the selection has a row of its own among the listed rows."""
+        return self.cursor.stage in (Stage.SCAN, Stage.OPEN_HOLDS)
+
+    @property
+    def lists_matches(self) -> bool:
+        """Whether the listed rows have the searched text, and lead to their captures and refunds."""
+        return not self.is_scan and self.cursor.stage is not Stage.LINKS_IN_PERIOD
+
+    def is_relevant(self, row: Transfer) -> bool:
+        """Whether a listed row is one that this stage is looking for."""
+        if self.cursor.stage is Stage.LINKS_IN_PERIOD:
+            return bool(row.hold or row.reverses)
+        if self._open_holds is not None and self.is_scan:
+            return row.tx_id in self._open_holds.ids if self._open_holds.are_known else row.kind is LegKind.HOLD
+        return row.kind is not LegKind.EXPIRE  # An expiry belongs to no transaction.
+
+    # The first stage
+
+    async def choose_method(self) -> None:
+        """Set the cursor of a new list to the cheapest method."""
+        selection = self.selection
+        if selection.texts.are_indexed and (selection.account or self._open_holds is not None):
+            matches = await self._list_rare_matches()
+            if matches is not None and selection.account:
+                await self._narrow_period(matches)
+            if matches is not None:
+                self._open_holds = None
+        if self._open_holds is not None:
+            await self._open_holds.read_some()
+            self._fix_index(self._open_holds.index)
+            if self._open_holds.are_known:
+                self._jump_to(self._open_holds.period_left(None))
+                return
+        if selection.texts and not selection.account:
+            self.cursor.stage = await self._stage_for_texts()
+
+    async def _stage_for_texts(self) -> Stage:
+        """Choose how to find texts in the bank or in a prefix."""
+        selection = self.selection
+        readable = await self.node.read_prefixes() if selection.prefix else ()
+        if readable == ():
+            return Stage.BY_TEXT
+        covers_tenant = readable is not None and all(prefix.startswith(selection.prefix) for prefix in readable)
+        # With `since`, the node would have to scan all of the earlier history for holds, however short the period.
+        if covers_tenant and selection.texts.rarest.labels and not selection.since_ns:
+            return Stage.BY_LABELS_IN_PREFIX
+        return Stage.SCAN
+
+    async def _list_rare_matches(self) -> Sequence[Transfer] | None:
+        """Return the rows of the bank with the reference or the labels, if they are few and the caller is no tenant."""
+        if await self.node.read_prefixes() != ():
+            return None
+        conditions = self.selection.texts.rarest.conditions | Conditions(kinds=KINDS_WITH_TEXTS, newest_first=True)
+        page = await self._list(None, FEW_MATCHES, conditions)
+        return None if page.next_page_token else page.transfers
+
+    async def _narrow_period(self, matches: Sequence[Transfer]) -> None:
+        """Scan the account only from the first to the last of these matches, their captures and their refunds."""
+        reader = PaymentReader(self.node, matches, with_originals=self.with_refunds)
+        await reader.read_with_followers(matches)
+        times_ns = [row.time_ns for row in reader.rows.values() if self.selection.is_in_period(row.time_ns)] or [0]
+        self._fix_index(self.index)
+        self.cursor.since_ns, self.cursor.until_ns = min(times_ns), max(times_ns) + 1
+
+    # Pages
+
+    async def list_rows(self, count: int) -> TransfersPage | None:
+        """Return the page at the cursor, with about `count` unused rows. Return None after a turn of measuring."""
+        stage = self.cursor.stage
+        if stage in (Stage.MEASURE_EARLIER, Stage.MEASURE_PERIOD):
+            return await self._measure()
+        if self._open_holds is not None and self.is_scan and (self.cursor.token or stage is Stage.OPEN_HOLDS):
+            await self._open_holds.read_some()
+            if self._open_holds.are_known and stage is Stage.OPEN_HOLDS:
+                count = min(count, self._rows_near_holds)
+        return await self._list(self.selection.account or None, self.cursor.rows_done + count, self._conditions(stage))
+
+    def stay_on_page(self) -> None:
+        """Prepare the cursor to list the same page again. New payments must not shift the rows that are done."""
+        if not self.cursor.token:
+            self._fix_index(self.index)
+
+    def turn_page(self, page: TransfersPage) -> None:
+        """Move the cursor behind a page whose rows are all done."""
+        cursor, texts = self.cursor, self.selection.texts
+        relevant = [*filter(self.is_relevant, page.transfers[cursor.rows_done :])]
+        if relevant:
+            cursor.last_id = transaction_id(relevant[-1])
+        cursor.token, cursor.rows_done = page.next_page_token, max(cursor.rows_done - len(page.transfers), 0)
+        if cursor.token:
+            self._skip_to_open_hold(page.transfers, len(relevant))
+        elif cursor.stage is Stage.BY_TEXT and self.selection.since_ns and not texts.rarest.caller:
+            # Without an index, even one page of earlier matches may make the node scan 100,000 rows.
+            self.cursor = Cursor(Stage.MEASURE_EARLIER if texts.are_indexed else Stage.MEASURE_PERIOD, self.index)
+        else:
+            self.is_done = True
+
+    def _skip_to_open_hold(self, rows_done: Sequence[Transfer], open_count: int) -> None:
+        """Skip the rows up to the next open hold, if that is known. `open_count` of the last page's rows were open."""
+        holds = self._open_holds
+        if holds is None or not holds.are_known or not self.is_scan or not rows_done or self.cursor.rows_done:
+            return
+        reached_ns = rows_done[-1].time_ns
+        period = holds.period_left(reached_ns)
+        self._rows_near_holds = ROWS_PER_OPEN_HOLD * max(open_count, 1)
+        if reached_ns in period:  # All rows of a log entry have one time, so only the node's token can go on there.
+            self._rows_near_holds = max(self._rows_near_holds, 2 * len(rows_done))
+        else:
+            self._jump_to(period)
+
+    def _jump_to(self, period: range) -> None:
+        self.cursor = Cursor(Stage.OPEN_HOLDS, self.index, period.start, period.stop)
+        self.is_done = not period
+
+    async def _measure(self) -> TransfersPage | None:
+        """Read one page of one of the two rival lists. If the list ends, begin its stage, and else let the other go on.
+
+        Return the page if it is the whole list, so that it is not read twice.
+        """
+        cursor = self.cursor
+        if cursor.stage is Stage.MEASURE_PERIOD:
+            stage, rival, count = Stage.LINKS_IN_PERIOD, Stage.MEASURE_EARLIER, TURN_PERIOD_ROWS
+        else:
+            stage, rival = Stage.EARLIER_MATCHES if self.with_refunds else Stage.EARLIER_HOLDS, Stage.MEASURE_PERIOD
+            count = TURN_EARLIER_ROWS if cursor.rival_token else FIRST_TURN_EARLIER_ROWS
+        page = await self._list(None, count, self._conditions(stage))
+        if page.next_page_token:
+            self.cursor = Cursor(rival, cursor.until_index, token=cursor.rival_token, rival_token=page.next_page_token)
+            return None
+        self.cursor = Cursor(stage, cursor.until_index)
+        return None if cursor.token else page
+
+    def _conditions(self, stage: Stage) -> Conditions:
+        """Return the conditions with which the node lists the rows of a stage."""
+        selection, cursor = self.selection, self.cursor
+        conditions = selection.conditions
+        if cursor.until_ns:
+            conditions |= Conditions(since=cursor.since_ns or None, until=cursor.until_ns)
+        if stage is Stage.SCAN:
+            return conditions
+        if stage is Stage.OPEN_HOLDS:  # To fill a page with holds alone, the node might scan far beyond the open one.
+            return conditions | Conditions(kinds=LISTED_KINDS)
+        prefix = selection.prefix if stage is Stage.BY_LABELS_IN_PREFIX else ""
+        conditions |= Conditions(prefix=prefix, amount_min=None, amount_max=None)
+        if stage is Stage.LINKS_IN_PERIOD:
+            return conditions | Conditions(kinds=PAYMENT_KINDS if self.with_refunds else [LegKind.CAPTURE])
+        conditions |= selection.texts.rarest.conditions | Conditions(kinds=KINDS_WITH_TEXTS)
+        if stage in (Stage.EARLIER_MATCHES, Stage.EARLIER_HOLDS):
+            conditions |= Conditions(since=None, until=selection.since_ns)
+        if stage is Stage.EARLIER_HOLDS:
+            headers = [] if conditions["labels"] else [LegKind.TRANSACTION]  # Each leg has the labels of its header.
+            conditions |= Conditions(kinds=[LegKind.HOLD, *headers])
+        return conditions
+
+    async def _list(self, account: str | None, count: int, conditions: Conditions) -> TransfersPage:
+        cursor = self.cursor
+        conditions |= Conditions(until_index=cursor.until_index, read=self.node.mode)
+        page = await self.node.run(history_call(account, min(count, PAGE_RECORDS_MAX), cursor.token, conditions))
+        self.index = min(cursor.until_index or page.index, page.index)
+        self.node.note_index(page.index)
+        return page
+
+    def _fix_index(self, index: int) -> None:
+        """End the list at this log index, unless it ends earlier."""
+        self.index = self.cursor.until_index = min(self.cursor.until_index or index, index)
