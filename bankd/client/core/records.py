@@ -127,9 +127,9 @@ def mark_as_write(error: BankError | None) -> None:
 def transaction_of(rows: Sequence[Transfer]) -> Transaction:
     """Return the result for all rows of a transaction: its header, if it has several legs, and then each leg."""
     first, legs = rows[0], tuple(rows[1:] or rows)
-    causes = [leg for leg in legs if leg.reason not in (Reason.OK, Reason.OTHER_LEG_REFUSED)]
+    causes = [leg for leg in legs if not leg.ok and leg.reason is not Reason.OTHER_LEG_REFUSED]
     decisive, number = (causes[0], causes[0].leg or 1) if causes else (first, 0)
-    if decisive.reason is Reason.INSUFFICIENT_FUNDS:
+    if causes and decisive.reason is Reason.INSUFFICIENT_FUNDS:
         with_refusal(decisive, decisive.reason, legs)
     return new_transaction(
         first.tx_id, decisive.status, first.index, first.time_ns, legs, decisive.error, number, first.memo,

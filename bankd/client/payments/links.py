@@ -9,10 +9,12 @@ One transaction may pay a thousand people, and none of them may see another's me
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
+from operator import attrgetter
 from typing import Any, Literal
 
 import attrs
 
+from bankd.client.result_parts import NO_FIELDS
 from bankd.client.results import Transfer
 from bankd.client.toolkit.payments import LISTED_KINDS, Party, ShownTexts
 from bankd.client.toolkit.rows import transaction_id
@@ -21,6 +23,7 @@ from bankd.client.transaction_results import Transaction
 from bankd.types import LegKind
 
 TextField = Literal["memo", "reference", "labels"]
+_MEMO, _REFERENCE, _LABELS = attrgetter("memo"), attrgetter("reference"), attrgetter("labels")
 
 
 @attrs.define(eq=False, slots=False)
@@ -36,8 +39,12 @@ class LinkedTransaction:
 
     def shown_texts(self, legs: Sequence[Transfer], party: Party) -> ShownTexts:
         """Return the texts of a line whose amount comes from these legs."""
+        rows = [*self.rows, *self._captured_holds(self.rows), *(self.rows_of_originals if self.originals else ())]
+        # To rank the texts takes much longer than to see that there are none.
         return ShownTexts(
-            self._shown("memo", legs, party), self._shown("reference", legs, party), self._shown("labels", legs, party)
+            self._shown("memo", legs, party) if any(map(_MEMO, rows)) else "",
+            self._shown("reference", legs, party) if any(map(_REFERENCE, rows)) else "",
+            self._shown("labels", legs, party) if any(map(_LABELS, rows)) else NO_FIELDS,
         )
 
     def reference_of(self, leg: Transfer) -> str:

@@ -22,11 +22,12 @@ from bankd.client.results import Transfer
 from bankd.client.toolkit.payments import (
     WHOLE_BANK,
     Party,
+    ShownTexts,
     captures_of,
     counted_legs,
-    is_plain_transfer,
+    is_plain_charge,
     make_lines,
-    plain_payment,
+    plain_line,
 )
 from bankd.client.toolkit.rows import transaction_id
 from bankd.client.toolkit.totals import has_moved
@@ -147,13 +148,16 @@ class PaymentReader:
 
     def lines(self, row: Transfer, party: Party = WHOLE_BANK, balance: int | None = None) -> list[Payment]:
         """Return the one or two lines of a row's transaction. `balance` is that of the account after this row."""
-        if not row.legs and is_plain_transfer(transfer := self.rows[row.tx_id]):
-            return [plain_payment(transfer, party, balance)]
+        if not (row.legs or row.hold) and is_plain_charge(charge := self.rows[row.tx_id]):  # It inherits no texts.
+            texts = ShownTexts(charge.memo, charge.reference, charge.labels)
+            return [plain_line(transaction_of([charge]), charge, party, balance, texts)]
         linked = self.linked(row)
         legs = counted_legs(linked.transaction, party.account)
         if balance is not None:
             later = [leg for leg in legs if leg.leg > row.leg and has_moved(leg)]
             balance += sum([leg.amount if leg.target == party.account else -leg.amount for leg in later])
+        if len(legs) == 1 and is_plain_charge(legs[0]):
+            return [plain_line(linked.transaction, legs[0], party, balance, linked.shown_texts(legs, party))]
         return make_lines(linked.transaction, legs, self._holds_placed_by(legs), party, balance, linked.shown_texts)
 
     def linked(self, row: Transfer, *, is_original: bool = False) -> LinkedTransaction:

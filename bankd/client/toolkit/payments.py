@@ -11,7 +11,7 @@ from bankd.client.payments.results import PaymentConditions as PaymentConditions
 from bankd.client.result_parts import EXPONENT, NO_FIELDS, Fields, fast_maker
 from bankd.client.results import Transfer
 from bankd.client.toolkit.totals import Sum, add_up, figure, has_moved, is_charge, is_reserving, totals_of
-from bankd.client.transaction_results import Transaction, new_transaction
+from bankd.client.transaction_results import Transaction
 from bankd.types import PAYMENT_KINDS, HoldState, LegKind, TransferStatus
 
 LISTED_KINDS: Final = (*PAYMENT_KINDS, LegKind.HOLD)
@@ -137,13 +137,15 @@ def _make_line(
     )
 
 
-def is_plain_transfer(row: Transfer) -> bool:
-    """Whether a row is a single transfer that took effect, and has nothing to do with a refund."""
-    return row.kind is LegKind.TRANSFER and row.ok and not (row.legs or row.reverses or row.reversed)
+def is_plain_charge(leg: Transfer) -> bool:
+    """Whether a leg moved money, and has nothing to do with a refund."""
+    return leg.amount > 0 and not leg.reversed and is_charge(leg)
 
 
-def plain_payment(row: Transfer, party: Party, balance: int | None) -> Payment:
-    """Return the line that `make_lines` makes of a plain transfer. Most lines are such, and this is much faster."""
+def plain_line(
+    transaction: Transaction, row: Transfer, party: Party, balance: int | None, texts: ShownTexts
+) -> Payment:
+    """Return the line that `make_lines` makes of a single plain charge. Most lines are such, and this is faster."""
     pays, gets = party.owns(row.source), party.owns(row.target)
     net_amount = (row.amount if gets else 0) - (row.amount if pays else 0)
     if party == WHOLE_BANK:
@@ -151,15 +153,10 @@ def plain_payment(row: Transfer, party: Party, balance: int | None) -> Payment:
     else:
         net_amounts = Fields({row.currency: net_amount})
         counterparty = "" if pays and gets else row.target if pays else row.source
-    legs = (row,)
-    transaction = new_transaction(
-        row.tx_id, row.status, row.index, row.time_ns, legs, None, 0, row.memo, row.reference, row.value_date,
-        row.labels, row.caller,
-    )  # fmt: skip
     return _new_payment(
-        row.tx_id, PaymentState.PAID, net_amount if party.account else row.amount, True, row.index, row.time_ns,
-        Fields({row.currency: row.amount}), transaction, legs, NO_FIELDS, row.currency, row.exponent, row.memo,
-        row.reference, row.labels, row.value_date, 0, party.account, 0, balance, net_amounts, counterparty,
+        transaction.tx_id, PaymentState.PAID, net_amount if party.account else row.amount, True, row.index, row.time_ns,
+        Fields({row.currency: row.amount}), transaction, (row,), NO_FIELDS, row.currency, row.exponent, *texts,
+        row.value_date, 0, party.account, 0, balance, net_amounts, counterparty,
     )  # fmt: skip
 
 

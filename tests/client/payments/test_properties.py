@@ -104,14 +104,14 @@ def test_line_shows_the_texts_and_the_day_of_its_legs(bank, random):
         assert len(own) > 1 or line.value_date == own[0].value_date
 
 
-def test_shortcut_for_plain_transfers_changes_no_field(bank, random, monkeypatch):
+def test_shortcut_for_plain_charges_changes_no_field(bank, random, monkeypatch):
     def fields():
         lists = bank.iter_payments(), bank.iter_payments("a:1"), bank.iter_payments(prefix="a:")
         return [attrs.astuple(line, recurse=False) for lines in lists for line in lines]
 
     random_history(bank, random)
     with_shortcut = fields()
-    monkeypatch.setattr(reader, "is_plain_transfer", lambda _: False)
+    monkeypatch.setattr(reader, "is_plain_charge", lambda _: False)
     assert fields() == with_shortcut
 
 
