@@ -269,12 +269,12 @@ class PaymentReader:
 
 
 def in_batches(items: Sequence[T], size_of: Callable[[T], int], size_max: int) -> Iterator[Sequence[T]]:
-    """Cut items into runs whose sizes add up to at most `size_max`, which no single item exceeds."""
+    """Cut items into batches whose sizes add up to at most `size_max`, which no single item exceeds."""
     first = size = 0
-    for place, item in enumerate(items):
+    for offset, item in enumerate(items):
         if size + size_of(item) > size_max:
-            yield items[first:place]
-            first, size = place, 0
+            yield items[first:offset]
+            first, size = offset, 0
         size += size_of(item)
     if items:
         yield items[first:]

@@ -54,6 +54,7 @@ class Texts:
 
     @property
     def conditions(self) -> Conditions:
+        """These texts as conditions of `list_transfers`."""
         return Conditions(reference=self.reference, labels=self.labels, text=" ".join(self.words), caller=self.caller)
 
     def match(self, linked: LinkedTransaction) -> bool:
@@ -95,7 +96,7 @@ class Selection:
 
     @classmethod
     def of(cls, account: TextLike | None, given: PaymentConditions) -> Self:
-        """Raises TypeError, ValueError or InvalidArgument if a condition is invalid."""
+        """Return the selection with these conditions. Raises TypeError, ValueError or InvalidArgument."""
         if unknown := given.keys() - PaymentConditions.__annotations__.keys():
             raise TypeError(f"a list of payments has no condition {min(unknown)!r}")
         since_ns, until, state = moment("since", given.get("since")), given.get("until"), given.get("state")
@@ -115,7 +116,7 @@ class Selection:
             since_ns=since_ns,
             until_ns=None if until is None else moment("until", until),
             state=",".join(_valid_states(state)),
-            amounts=None if amount is None else tuple(sorted(abs(money("amount", one)) for one in amounts)),
+            amounts=None if amount is None else tuple(sorted(abs(money("amount", value)) for value in amounts)),
             leg_amount=None if leg_amount is None else money("leg_amount", leg_amount),
             newest_first=flag("newest_first", given.get("newest_first", True)),
             where=given.get("where"),
@@ -150,7 +151,7 @@ class Selection:
 
     @property
     def conditions(self) -> Conditions:
-        """Those that some row of each fitting payment meets by itself."""
+        """The conditions for the node. Each fitting payment has a row that meets them all."""
         return Conditions(
             kinds=self.kinds,
             statuses=REFUSALS if self.state == PaymentState.REFUSED else (),
@@ -166,7 +167,7 @@ class Selection:
         return time_ns >= self.since_ns and (self.until_ns is None or time_ns < self.until_ns)
 
     def may_fit(self, row: Transfer) -> bool:
-        """Whether a row is worth looking up. A lone transfer can be judged without that."""
+        """Whether a row is worth looking up. A single transfer can be judged without that."""
         if row.legs or row.reverses or row.kind is not LegKind.TRANSFER:
             return True
         if self.state == PaymentState.REFUND:
@@ -213,4 +214,5 @@ def is_replaced_by_captures(payment: Payment, index: int) -> bool:
     """
     if payment.moved or not captures_of(payment.holds):
         return False
-    return payment.state is not PaymentState.HELD and all(one.rows[-1].index <= index for one in payment.holds.values())
+    is_unchanged_since = all(hold.rows[-1].index <= index for hold in payment.holds.values())
+    return is_unchanged_since and payment.state is not PaymentState.HELD

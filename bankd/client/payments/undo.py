@@ -72,7 +72,7 @@ class Planner:
         ]
         late = await late_captures(search.node, matches)
         left_out += [payment for payment in late if payment.legs[0].tx_id not in matched_legs]
-        reversals, denied = await self._rehearse([*map(self._reversal, chosen)])
+        reversals, denied = await self._dry_run([*map(self._reversal, chosen)])
         months = self._months_left_by_reversals(reversals)
         if self.keeps_days_after != date.max:
             months |= await months_of_earlier_refunds(search.node, chosen, matched_legs.values(), self.zone)
@@ -80,21 +80,23 @@ class Planner:
 
     async def _select(self, search: Search) -> list[Payment]:
         """Return the matching payments that took effect, the newest first."""
-        found: list[Payment] = []
+        payments: list[Payment] = []
         sizes = Counter[str]()  # Refunds and holds count apart, so that they do not push a job over the limit.
         while not search.is_done:
             page = await search.next_page(PAGE_RECORDS_MAX, PROGRESS_S)
-            for payment in [one for one in page.payments if one.transaction.ok]:
-                found.append(payment)
-                kind = "charges" if any(map(is_charge, payment.legs)) else "refunds" if payment.moved else "holds"
-                sizes[kind] += len(payment.transaction.legs)
+            for payment in page.payments:
+                if not payment.transaction.ok:
+                    continue
+                payments.append(payment)
+                sizes[_category(payment)] += len(payment.transaction.legs)
             if max(sizes.values(), default=0) > LEGS_SELECTED_MAX:
                 message = f"the selection has more than {LEGS_SELECTED_MAX:,} legs, which is the limit for one run"
                 raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "SELECTION_TOO_LARGE", message))
-            self.on_progress("search", page.index - found[-1].index if found else 0, page.index)
-        return sorted(found, key=lambda payment: payment.index, reverse=True)
+            self.on_progress("search", page.index - payments[-1].index if payments else 0, page.index)
+        return sorted(payments, key=lambda payment: payment.index, reverse=True)
 
     def _is_chosen(self, payment: Payment, texts: Texts) -> bool:
+        """Whether a matching payment gets a reversal, even if nothing is left of it."""
         has_paid = any(map(is_charge, payment.legs))
         if self.holds:
             has_ended_unpaid = bool(payment.holds) and not captures_of(payment.holds)
@@ -121,7 +123,8 @@ class Planner:
         if not parts:
             whole = tuple([(leg, leg.amount or payment.holds[leg.tx_id].amount) for leg in undone])
             return Reversal(payment, UndoOutcome.ALREADY, whole, request)
-        if len(payment.transaction.legs) < payment.legs[0].legs:
+        has_hidden_legs = len(payment.transaction.legs) < payment.legs[0].legs
+        if has_hidden_legs:
             return Reversal(payment, UndoOutcome.REFUSED, parts, request, error=_denial("you do not see all its legs"))
         return Reversal(payment, UndoOutcome.PLANNED, parts, request)
 
@@ -140,8 +143,11 @@ class Planner:
             force=self.force,
         )
 
-    async def _rehearse(self, reversals: Sequence[Reversal]) -> tuple[list[Reversal], bool]:
-        """Find a free id for each reversal, and mark those that would be refused. Also return if rights are missing."""
+    async def _dry_run(self, reversals: Sequence[Reversal]) -> tuple[list[Reversal], bool]:
+        """Find a free id for each reversal, and mark those that would be refused.
+
+        Also return whether the caller lacks a permission.
+        """
         planned = [*with_outcome(reversals, UndoOutcome.PLANNED)]
         if not planned:
             return [*reversals], False
@@ -149,17 +155,17 @@ class Planner:
             self.on_progress("dry run", 0, len(planned))
             dry = await DryRunOperations.dry_run(
                 self.client,
-                [one.request for one in planned],
+                [reversal.request for reversal in planned],
                 timeout_s=self.dry_run_s(),
                 on_progress=lambda count: self.on_progress("dry run", count, len(planned)),
             )
             results = [result for result in dry.results if isinstance(result, Transaction)]
-            used_up = [place for place, result in enumerate(results) if _is_id_used_up(result)]
+            used_up = [number for number, result in enumerate(results) if _is_id_used_up(result)]
             if not used_up:
                 decided = [_decided(*pair, UndoOutcome.PLANNED) for pair in zip(planned, results, strict=True)]
                 return _replace_planned(reversals, decided), dry.denied
-            for place in used_up:
-                planned[place] = _with_next_id(planned[place])
+            for number in used_up:
+                planned[number] = _with_next_id(planned[number])
 
     def _reversal_day(self, leg: Transfer) -> date | str | None:
         """Return the value date with which a leg is paid back."""
@@ -181,18 +187,19 @@ class Planner:
 async def send(
     client: Client, plan: UndoPlan, left_s: Callable[[], float | None], on_progress: Callable[[int, int], object]
 ) -> UndoResult:
-    """Send one request at a time, so that a retry cannot change the order."""
+    """Send the planned reversals, one request at a time, so that a retry cannot change the order."""
     if plan.denied:
         raise _denial(DENIED)
     decided: list[Reversal] = []
-    count = 0
-    for some in in_batches(with_outcome(plan.reversals, UndoOutcome.PLANNED), lambda one: len(one.parts), LEGS_MAX):
-        on_progress(count, len(some))
-        requests = [one.request for one in some]
+    reversed_count = 0
+    planned = with_outcome(plan.reversals, UndoOutcome.PLANNED)
+    for batch in in_batches(planned, lambda reversal: len(reversal.parts), LEGS_MAX):
+        on_progress(reversed_count, len(batch))
+        requests = [reversal.request for reversal in batch]
         results = await TransactionOperations.submit_many(client, requests, batch_size=LEGS_MAX, timeout_s=left_s())
-        count += sum(result.ok for result in results)
-        on_progress(count, sum(isinstance(result.error, OutcomeUnknown) for result in results))
-        for reversal, result in zip(some, results, strict=True):
+        reversed_count += sum(result.ok for result in results)
+        on_progress(reversed_count, sum(isinstance(result.error, OutcomeUnknown) for result in results))
+        for reversal, result in zip(batch, results, strict=True):
             is_recorded = result.reason is not None
             if not is_recorded and result.error is not None and not isinstance(result.error, IdConflict):
                 raise result.error
@@ -200,7 +207,15 @@ async def send(
     return UndoResult(tuple(_replace_planned(plan.reversals, decided)))
 
 
+def _category(payment: Payment) -> str:
+    """Return the category of a payment. The limit on legs applies to each category by itself."""
+    if any(map(is_charge, payment.legs)):
+        return "charges"
+    return "refunds" if payment.moved else "holds"
+
+
 def _matches_by_itself(payment: Payment, texts: Texts) -> bool:
+    """Whether a payment matches without the texts of a hold that it captured."""
     return texts.are_in([payment.transaction, *payment.transaction.legs])
 
 
@@ -226,12 +241,14 @@ def _has_other_captures(payment: Payment, selected: Container[str]) -> bool:
 
 
 def _left_of(payment: Payment, leg: Transfer) -> int:
+    """Return how much of a leg can still be released or paid back."""
     if (hold := payment.holds.get(leg.tx_id)) is not None:
         return hold.held if hold.state is HoldState.OPEN else 0
     return leg.amount - leg.reversed
 
 
 def _is_id_used_up(result: Transaction) -> bool:
+    """Whether an earlier run has recorded another reversal, or a refusal, under this id."""
     return isinstance(result.error, IdConflict) or (result.repeated and not result.ok)
 
 
@@ -242,13 +259,18 @@ def _with_next_id(reversal: Reversal) -> Reversal:
 
 def _decided(reversal: Reversal, result: Transaction, if_ok: UndoOutcome, tx_id: str = "") -> Reversal:
     """Return a reversal with what the ledger, or a dry run, has answered."""
-    outcome = UndoOutcome.REFUSED if result.error else UndoOutcome.ALREADY if result.repeated else if_ok
+    if result.error is not None:
+        outcome = UndoOutcome.REFUSED
+    elif result.repeated:
+        outcome = UndoOutcome.ALREADY
+    else:
+        outcome = if_ok
     return attrs.evolve(reversal, outcome=outcome, result=result, error=result.error, tx_id=tx_id)
 
 
 def _replace_planned(reversals: Sequence[Reversal], decided: Sequence[Reversal]) -> list[Reversal]:
     replacements = iter(decided)
-    return [next(replacements) if one.outcome is UndoOutcome.PLANNED else one for one in reversals]
+    return [next(replacements) if reversal.outcome is UndoOutcome.PLANNED else reversal for reversal in reversals]
 
 
 def _denial(message: str) -> NotAllowed:

@@ -71,7 +71,7 @@ class UndoPlan:
     @property
     def payments(self) -> tuple[Payment, ...]:
         """The payments that `undo` would pay back or release."""
-        return tuple([one.payment for one in with_outcome(self.reversals, UndoOutcome.PLANNED)])
+        return tuple([reversal.payment for reversal in with_outcome(self.reversals, UndoOutcome.PLANNED)])
 
     @property
     def totals(self) -> Mapping[str, int]:
@@ -114,4 +114,5 @@ class UndoResult:
 
 
 def with_outcome(reversals: Iterable[Reversal], outcome: UndoOutcome) -> tuple[Reversal, ...]:
-    return tuple([one for one in reversals if one.outcome is outcome])
+    """Return those of the reversals that have this outcome."""
+    return tuple([reversal for reversal in reversals if reversal.outcome is outcome])

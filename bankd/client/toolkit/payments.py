@@ -209,11 +209,12 @@ def amounts_in(payment: Payment) -> set[tuple[str, int]]:
 
     These are the amount of a leg, the total of all, and what one account paid or got.
     """
-    found = {(leg.currency, figure(leg)) for leg in payment.legs}
-    for one in (*add_up(payment.legs), *sums_of(payment.legs, payment.holds)):
-        changes = [abs(change) for account in one.got if (change := one.change(account))]
-        found.update((one.currency, amount) for amount in (one.total, *one.paid.values(), *one.got.values(), *changes))
-    return found
+    amounts = {(leg.currency, figure(leg)) for leg in payment.legs}
+    for of_currency in (*add_up(payment.legs), *sums_of(payment.legs, payment.holds)):
+        changes = [abs(change) for account in of_currency.got if (change := of_currency.change(account))]
+        figures = [of_currency.total, *of_currency.paid.values(), *of_currency.got.values(), *changes]
+        amounts.update((of_currency.currency, amount) for amount in figures)
+    return amounts
 
 
 def captures_of(holds: Mapping[str, Hold]) -> list[Transfer]:

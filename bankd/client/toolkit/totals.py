@@ -23,7 +23,7 @@ class Sum(NamedTuple):
 
     @property
     def total(self) -> int:
-        """Money that an account passes on counts once: a price of 100 from which the shop pays a fee of 3 is 100.
+        """The total, in which money that is passed on counts once: a price of 100 with a fee of 3 out of it is 100.
 
         If all money returns to where it came from, this is the most that one account paid.
         """
@@ -74,12 +74,12 @@ def add_up(legs: Sequence[Transfer], amount_of: Callable[[Transfer], int] = figu
         paid, got, amount = sums[key].paid, sums[key].got, amount_of(leg)
         paid[leg.source] = paid.get(leg.source, 0) + amount
         got[leg.target] = got.get(leg.target, 0) + amount
-    return sorted(sums.values(), key=lambda one: (not any(one.paid.values()), one.is_reserved))
+    return sorted(sums.values(), key=lambda of_currency: (not any(of_currency.paid.values()), of_currency.is_reserved))
 
 
 def totals_of(sums: Iterable[Sum]) -> dict[str, int]:
     """Return a total for each code of a currency: what was paid, or else what was reserved."""
     totals: dict[str, int] = {}
-    for one in sums:
-        totals.setdefault(one.currency, one.total)
+    for of_currency in sums:
+        totals.setdefault(of_currency.currency, of_currency.total)
     return totals
