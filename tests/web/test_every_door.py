@@ -75,7 +75,9 @@ def test_every_door_has_the_same_payments_and_totals(url, caller, conditions, qu
         doors["console"] = [(id_, int(re.sub(r"\D", "", text))) for id_, text in shown]
         web.headers["authorization"] = f"Bearer {TOKENS[caller]}"
         listed = web.get(f"/v1/payments?prefix=acme:&{query}").json()["payments"]
-        assert listed == [web.get(f"/v1/payments/{id_}").json() for id_ in expected]
+        of_prefix = {"net_amounts": None, "counterparty": None}
+        singles = [web.get(f"/v1/payments/{id_}").json() for id_ in expected]
+        assert [line | of_prefix for line in listed] == [line | of_prefix for line in singles]
         doors["http"] = [(one["tx_id"], int(one["amount"])) for one in listed]
         if flags:
             plan, total = bank.plan_undo(prefix="acme:", holds=True, **conditions), sum(expected.values())

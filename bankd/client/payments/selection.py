@@ -19,7 +19,15 @@ from bankd.client.result_parts import NO_FIELDS
 from bankd.client.results import Transfer
 from bankd.client.toolkit.argument_types import Conditions, TextLike
 from bankd.client.toolkit.arguments import flag, moment, money, one_of, text
-from bankd.client.toolkit.payments import KINDS_BY_STATE, LISTED_KINDS, REFUSALS, Party, amounts_in, captures_of
+from bankd.client.toolkit.payments import (
+    KINDS_BY_STATE,
+    LISTED_KINDS,
+    REFUSALS,
+    Party,
+    amounts_in,
+    captures_of,
+    holds_of,
+)
 from bankd.client.toolkit.totals import figure
 from bankd.client.transaction_results import Transaction
 from bankd.types import LegKind
@@ -212,7 +220,8 @@ def is_replaced_by_captures(payment: Payment, index: int) -> bool:
 
     A list has no capture that came after its first page. So the hold stays in that list, or the money would be missing.
     """
-    if payment.moved or not captures_of(payment.holds):
+    holds = holds_of(payment.legs, payment.holds)
+    if payment.moved or not captures_of(holds):
         return False
-    is_unchanged_since = all(hold.rows[-1].index <= index for hold in payment.holds.values())
+    is_unchanged_since = all(hold.rows[-1].index <= index for hold in holds.values())
     return is_unchanged_since and payment.state is not PaymentState.HELD

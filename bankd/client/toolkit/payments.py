@@ -98,6 +98,8 @@ def _make_line(
     balance: int | None,
     texts_of: TextsOf,
 ) -> Payment:
+    if party.prefix and _is_held_only_for_others(legs, holds, party):
+        legs = party.legs_of(legs)
     own_holds = holds_of(legs, holds)
     amount_of = _amount_function(own_holds)
     sums = add_up(legs, amount_of)
@@ -135,6 +137,12 @@ def _make_line(
         net_amounts=_net_amounts(sums, party),
         counterparty=_counterparty(with_amounts, amount_of, party) if legs else "",
     )
+
+
+def _is_held_only_for_others(legs: Sequence[Transfer], holds: Mapping[str, Hold], party: Party) -> bool:
+    """Whether the party's holds have ended, while these legs also placed holds of others that are open."""
+    open_legs = [leg for leg in legs if leg.tx_id in holds and holds[leg.tx_id].state is HoldState.OPEN]
+    return bool(open_legs and party.legs_of(legs)) and not party.legs_of(open_legs)
 
 
 def is_plain_charge(leg: Transfer) -> bool:

@@ -125,6 +125,13 @@ def test_refund_has_the_texts_of_its_own_order_and_not_of_others_in_the_batch(sh
     assert ids(shop.iter_payments(reference="INV-shop")) == ["split"]
 
 
+def test_open_hold_of_another_customer_does_not_keep_a_line_held(shop):
+    shop.submit([legs.hold("fees", "card", 1), legs.hold("ann", "card", 2)], tx_id="both")
+    shop.release("both#1")
+    [line] = shop.list_payments(prefix="fees", limit=1)
+    assert (line.state, line.net_amounts) == ("released", {"": -1})
+
+
 def test_line_names_the_party_with_the_largest_amount(shop):
     shop.reverse_transaction("order", tx_id="back")
     assert [shop.get_payment("back", name).counterparty for name in ("ann", "shop", None)] == ["shop", "ann", "ann"]

@@ -9,7 +9,7 @@ from datetime import date, timedelta
 import pytest
 
 from bankd.client import NO_FLOOR, TransferRequest, legs
-from bankd.client.payments import search
+from bankd.client.payments import row_source, search
 from bankd.embedded import open_bank
 from bankd.errors import TransferRefused
 from bankd.types import Currency
@@ -100,7 +100,7 @@ def ids(found):
 
 
 def take_small_steps(monkeypatch):
-    monkeypatch.setattr(search, "PAGE_RECORDS_MAX", 3)
+    monkeypatch.setattr(row_source, "PAGE_RECORDS_MAX", 3)
     monkeypatch.setattr(search, "STEP_PAYMENTS", 1)
     monkeypatch.setattr(finding, "SEARCH_S", 0)
 
@@ -156,7 +156,7 @@ def test_filter_finds_each_payment_once(web, steps, address, found):
         ("amount=97", "passed-on"),
         ("amount=103", ""),
         ("amount=49.90&prefix=fees", "paid partly refunded all-back"),
-        ("words=SHOES", "paid partly"),
+        ("words=SHOES", "paid partly fee-back"),
         ("words=shoes inv red", "paid"),
         ("to=2020-01-01", ""),
         ("from=2200-01-01", ""),
