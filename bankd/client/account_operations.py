@@ -251,7 +251,7 @@ class AccountOperations(Client, Protocol):
         return await run(self, calls.get_balance(account, mode_of(self, read, at_least)), timeout_s)
 
     async def list_accounts(
-        self,
+        self: Client,
         *,
         after: TextLike = "",
         limit: IntLike = 100,

@@ -25,7 +25,7 @@ class HistoryOperations(Client, Protocol):
     """The methods that read the history."""
 
     async def list_transfers(
-        self,
+        self: Client,
         account: TextLike | None = None,
         *,
         limit: IntLike = 100,
@@ -134,7 +134,7 @@ class HistoryOperations(Client, Protocol):
         return attrs.evolve(found, provisional=is_future, currency=known.currency, exponent=known.exponent)
 
     async def list_changes(
-        self,
+        self: Client,
         account: TextLike | None = None,
         *,
         after: str | int | None = None,

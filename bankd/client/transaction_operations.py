@@ -163,10 +163,7 @@ class TransactionOperations(Client, Protocol):
             raise InvalidArgument(refusal)
 
         async def send() -> Transaction:
-            steps = [
-                make_leg.transfer(leg.target, leg.source, part, currency=leg.currency, reverses=leg.tx_id, force=force)
-                for leg, part in await _to_pay_back(self, original, total, tx_id, left_s)
-            ]
+            steps = await reversing_legs(self, original, total, force, tx_id, left_s)
             return await TransactionOperations.try_submit(
                 self,
                 steps,
@@ -245,6 +242,16 @@ async def whole_transaction(client: Client, tx_id: str, advice: str, timeout_s: 
         message = f"{tx_id} is one leg of the transaction {found.tx_id} ({advice.format(found.tx_id)})"
         raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "NOT_A_TRANSACTION", message))
     return found
+
+
+async def reversing_legs(
+    client: Client, original: str, amount: int | None, force: bool, tx_id: TextLike | None, left_s: Callable[[], float]
+) -> list[Leg]:
+    """Return the legs that `reverse_transaction` sends. This only reads."""
+    return [
+        make_leg.transfer(leg.target, leg.source, part, currency=leg.currency, reverses=leg.tx_id, force=force)
+        for leg, part in await _to_pay_back(client, original, amount, tx_id, left_s)
+    ]
 
 
 async def _to_pay_back(

@@ -215,7 +215,7 @@ class SpendingOperations(Client, Protocol):
         left_s, amount, force = countdown(self, timeout_s), money("amount", amount), flag("force", force)
         if amount < 0:
             raise InvalidArgument(refuse("AMOUNT_OUT_OF_RANGE", "amount must be 0 or more minor units"))
-        placed, tx_id = await _recorded_reservation(self, reservation, left_s()), id_or_new(self, tx_id)
+        placed, tx_id = await recorded_reservation(self, reservation, left_s()), id_or_new(self, tx_id)
 
         async def read_reserved(hold_id: str) -> int:
             return (await run(self, calls.get_hold(hold_id, LINEARIZABLE), left_s())).amount
@@ -266,8 +266,8 @@ async def _pay(
         return await send(sources)
     check_id(tx_id)
     try:
-        accounts = await _list(client, sources.prefix, left_s)
-        code = currency or await _default_code(client, accounts, left_s)
+        accounts = await list_sources(client, sources.prefix, left_s)
+        code = currency or await default_code(client, accounts, left_s)
         limited = {one.account for one in accounts if one.velocity}
         try:
             done = await send(choose(sources.prefix, accounts, target, amount, code), limited)
@@ -289,7 +289,7 @@ async def _pay(
     return done
 
 
-async def _list(client: Client, prefix: str, left_s: Callable[[], float]) -> list[AccountRecord]:
+async def list_sources(client: Client, prefix: str, left_s: Callable[[], float]) -> list[AccountRecord]:
     """Return all accounts with the prefix. The read is linearizable, so it has every grant that was confirmed."""
     page = await run(client, calls.list_sources(prefix, ""), left_s())
     accounts = list(page.records)
@@ -299,7 +299,7 @@ async def _list(client: Client, prefix: str, left_s: Callable[[], float]) -> lis
     return accounts
 
 
-async def _default_code(client: Client, accounts: Iterable[AccountRecord], left_s: Callable[[], float]) -> str:
+async def default_code(client: Client, accounts: Iterable[AccountRecord], left_s: Callable[[], float]) -> str:
     """Return the code of the default currency. If all accounts have one code, the ledger checks that code."""
     codes = {one.currency.code for one in accounts}
     if len(codes) <= 1 or "" in codes:
@@ -307,7 +307,7 @@ async def _default_code(client: Client, accounts: Iterable[AccountRecord], left_
     return (await run(client, calls.list_currencies(LINEARIZABLE), left_s()))[0].code
 
 
-async def _recorded_reservation(client: Client, given: Transaction | TextLike, timeout_s: float) -> Transaction:
+async def recorded_reservation(client: Client, given: Transaction | TextLike, timeout_s: float) -> Transaction:
     """Return the reservation as it is recorded. A result that is not `ok` may only mean that its answer was lost."""
     if isinstance(given, Transaction):
         if given.ok:
