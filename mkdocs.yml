@@ -43,6 +43,7 @@ nav:
       - Holds: docs/guide/holds.md
       - Spending: docs/guide/spending.md
       - History and payments: docs/guide/history.md
+      - Your own database: docs/guide/database.md
       - Test your code: docs/guide/testing.md
       - HTTP API: docs/guide/http.md
       - gRPC: docs/guide/grpc.md

@@ -11,6 +11,7 @@ from bankd.types import LABELS_BYTES_MAX, LABELS_MAX
 
 PAIR_END: Final = "\x1e"
 KEY_END: Final = "\x1f"
+OUTBOX_LABEL: Final = "bankd.outbox"  # Each payment of an outbox (bankd.sql) has this label, with the outbox's name.
 
 
 def pack_labels(labels: Mapping[str, str]) -> str:

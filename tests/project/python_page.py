@@ -184,7 +184,8 @@ def class_parts(title, cls, choice):
 
 def title_of(thing):
     """Return the name of a function or a class, with its module where the guides write it, or where names collide."""
-    module = next((name for name in ("legs", "money", "temporal") if name in thing.__module__.split(".")), "")
+    qualified = ("calls", "django", "legs", "money", "temporal")
+    module = next((name for name in qualified if name in thing.__module__.split(".")), "")
     is_qualified = module and not (module == "legs" and inspect.isclass(thing))
     return f"{module}.{thing.__name__}" if is_qualified else thing.__name__
 

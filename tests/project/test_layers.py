@@ -21,7 +21,7 @@ LAYERS = (
     "cli",
     "web testing backup",
     "embedded simulator",
-    "server books temporal money",
+    "server books temporal sql money",
     "client storage",
     "wire",
     "core",
@@ -83,6 +83,7 @@ ONLY = {
     "books": f"{CORE_VALUES} base.system base.text client core.ledger.reads.patterns wire.turnover",
     "books.export": f"{CORE_VALUES} base.system client core.ledger storage wire",
     "books.seal": f"{CORE_VALUES} base.system base.text books.export.sources core.ledger storage.history",
+    "sql": f"{CORE_VALUES} client core.ledger.validation pb wire.transactions",
     "temporal": f"{CORE_VALUES} client core.ledger.validation wire.refusal_codec",
     # The reference bank takes values and their texts from the ledger, but no rule and no calendar.
     "simulator.reference": "types core.ledger.commands core.ledger.queries core.labels.pack_labels "
@@ -271,7 +272,7 @@ def test_the_map_shows_every_entry_of_bankd_in_its_layer():
         shown |= {name: len(LAYERS) - layer for name in re.findall(r"`(\w+)(?:/|\.py)`", names)}
     assert shown == ROW_OF
     assert {path.stem for path in ROOT.glob("bankd/*.py")} | set(folders_of_bankd()) == {*ROW_OF, "__init__"}
-    assert len(folders_of_bankd()) <= 17
+    assert len(folders_of_bankd()) <= 18
 
 
 def folders_of_bankd():

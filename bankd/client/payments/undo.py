@@ -32,6 +32,7 @@ from bankd.client.toolkit.payments import captures_of
 from bankd.client.toolkit.totals import has_moved, is_charge
 from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.transaction_results import Transaction, TransactionRequest
+from bankd.core.labels import OUTBOX_LABEL
 from bankd.core.ledger.commands import Leg
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX
 from bankd.errors import Code, IdConflict, InvalidArgument, NotAllowed, OutcomeUnknown, Refusal
@@ -118,7 +119,8 @@ class Planner:
             f"{self.client._options.id_prefix}undo-{sha256(payment.tx_id.encode()).hexdigest()[:HASH_DIGITS]}-1",
             self.memo,
             value_date=days.pop() if has_one_day else None,
-            labels=payment.labels,  # so that a search finds both
+            # A search should find both. But an outbox would report a reversal with its label as a lost entry.
+            labels={key: value for key, value in payment.labels.items() if key != OUTBOX_LABEL},
         )
         if not parts:
             whole = tuple([(leg, leg.amount or payment.holds[leg.tx_id].amount) for leg in undone])

@@ -39,6 +39,10 @@ MODULES = (
     "bankd.local",
     "bankd.money",
     "bankd.node_errors",
+    "bankd.sql",
+    "bankd.sql.calls",
+    "bankd.sql.django",
+    "bankd.sql.sqlalchemy",
     "bankd.status",
     "bankd.temporal",
     "bankd.testing",
@@ -103,7 +107,7 @@ def public_names(module):
 
 
 def members(full_name, cls):
-    bases = [base.__name__ for base in cls.__mro__[1:-1] if base.__name__[0] != "_"]
+    bases = [base.__name__ for base in cls.__mro__[1:-1] if base.__name__[0] != "_" and "sql.core" not in str(base)]
     yield full_name, " ".join(["class", *bases])
     if issubclass(cls, enum.Enum):
         yield from ((f"{full_name}.{member.name}", f"= {member.value!r}") for member in cls)

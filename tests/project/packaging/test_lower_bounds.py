@@ -17,6 +17,7 @@ from tests.temporal.processes import needs_temporal
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
 EXTRAS = PROJECT["project"]["optional-dependencies"]
 TOOLS = (
+    "aiosqlite<0.22",  # The oldest SQLAlchemy cannot stop the threads of newer ones.
     "duckdb",
     "httpx",
     "hypothesis",
@@ -36,8 +37,10 @@ def named(file, *beginnings):
     return [f"{file}::{re.search(rf'def (test_{words}[a-z0-9_]*)', source)[1]}" for words in beginnings]
 
 
+SQL_TESTS = (*(f"tests/sql/test_{of}.py" for of in ("outbox", "mirror", "adapters")), "-m", "not seeds")
 # The tests of each use that an extra makes of its libraries. Those that only vary our own logic are left out.
 TRIALS = {
+    "django": (*SQL_TESTS, "-k", "django-sqlite"),
     "otel": (
         *("tests/wire/tracing", "tests/faults/in_process/test_tracing.py", "tests/server/gateway/test_tracing.py"),
         *named("tests/faults/processes/test_tracing.py", "program_and_trace_of_the_page"),
@@ -56,6 +59,7 @@ TRIALS = {
         *(f"tests/bankctl/commands/test_batch_{of}.py" for of in ("parquet", "from_duckdb")),
     ),
     "s3": named("tests/server/shipper/test_stores.py", "only_one_of", "both_stores", "a_wrong_url"),
+    "sqlalchemy": (*SQL_TESTS, "-k", "blocking-sqlite or async-sqlite"),
     "temporal": ("tests/temporal/test_workflows.py", "-k", "not test_example and not capture and not test_signal"),
     "tls": ("tests/cli/provision/test_certificates.py",),
     "web": (

@@ -1,8 +1,7 @@
 """Take the recipes from their pages, and deliver events to them as the outside world does."""
 
 import re
-import sqlite3
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, contextmanager
 from datetime import date
 from types import SimpleNamespace
 from typing import Any, NamedTuple
@@ -84,8 +83,7 @@ def copied(title, bank=None):
     """Run the beginning of the page and a recipe without its examples, by default in a new bank with a still clock."""
     with ExitStack() as stack:
         bank = bank or stack.enter_context(open_memory_bank(start=START, seed=1))
-        db = stack.enter_context(closing(sqlite3.connect(":memory:")))
-        with patch("bankd.open_bank", lambda _: bank), patch("sqlite3.connect", lambda _: db):
+        with patch("bankd.open_bank", lambda _: bank):
             exec(BEGINNING + code_to_copy(title), names := {})
         recipe = Recipe(**names, lossy=LossyBank(bank))
         names["bank"] = recipe.lossy

@@ -1,8 +1,7 @@
 """The examples print what their comments say, and move money once wherever their program crashes."""
 
-import sqlite3
 import tempfile
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, suppress
 
 import pytest
 
@@ -48,8 +47,6 @@ def begin(tmp_path, monkeypatch):
         return names
 
     with ExitStack() as stack:
-        connect = sqlite3.connect
-        monkeypatch.setattr(sqlite3, "connect", lambda path: stack.enter_context(closing(connect(path))))
         yield begin
 
 

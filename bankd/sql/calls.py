@@ -1,0 +1,75 @@
+"""Describe a call whose legs depend on what the bank holds. Give it to the outbox's `add` in place of legs.
+
+    outbox.add(session, calls.settle("job-7", 1_00), tx_id="job-7:settled")
+
+Each function takes the arguments of the client's method with the same name, and sends nothing. The first sender of the
+entry works out the legs, and commits them before it sends them. So every retry sends the same legs.
+
+If the call builds on another entry, as a refund does on its payment, give both entries the same key.
+"""
+
+from collections.abc import Mapping
+from datetime import timedelta
+from typing import Any
+
+import attrs
+
+from bankd.client import Leg, Prefix, legs
+from bankd.client.core.arguments import EXPIRES_IN_DEFAULT, Never, lifetime
+from bankd.client.toolkit.argument_types import IntLike, TextLike
+from bankd.client.toolkit.arguments import flag, money, text
+from bankd.sql.core.arguments import identifier
+from bankd.types import EXPIRES_IN_MS_DEFAULT
+
+__all__ = ["Call", "reserve", "reverse_transaction", "settle", "spend"]
+
+
+@attrs.frozen
+class Call:
+    """A call that a function of this module has described."""
+
+    _arguments: Mapping[str, Any]  # as they are stored
+    _sample: list[Leg] = attrs.field(repr=False)  # legs that `add` validates in place of the real ones
+
+
+def spend(sources: Prefix, target: TextLike, amount: IntLike, *, currency: str = "") -> Call:
+    """Pay `amount` minor units to `target` from the accounts with a prefix. For a list, use `legs.spend`."""
+    if not isinstance(sources, Prefix):
+        raise TypeError(f"sources must be a Prefix, not {type(sources).__name__} (for a list, use the module legs)")
+    target, amount, currency = text("target", target), money("amount", amount), text("currency", currency)
+    prefix = identifier("prefix", sources.prefix)
+    arguments = {"name": "spend", "prefix": prefix, "target": target, "amount": amount, "currency": currency}
+    return Call(arguments, _sample(amount, target, currency))
+
+
+def reserve(
+    sources: Prefix,
+    target: TextLike,
+    amount: IntLike,
+    *,
+    currency: str = "",
+    expires_in: timedelta | Never = EXPIRES_IN_DEFAULT,
+) -> Call:
+    """Reserve `amount` minor units of the accounts with a prefix. `expires_in` counts from the bank's decision."""
+    payment, expiry = spend(sources, target, amount, currency=currency), lifetime(expires_in)
+    expires_in_ms = None if "never_expires" in expiry else expiry.get("expires_in_ms", EXPIRES_IN_MS_DEFAULT)
+    return Call({**payment._arguments, "name": "reserve", "expires_in_ms": expires_in_ms}, payment._sample)
+
+
+def settle(reservation: TextLike, amount: IntLike, *, force: bool = False) -> Call:
+    """Charge `amount` minor units of the reservation with this id, and release the rest. The amount 0 releases all."""
+    reservation, amount = identifier("reservation", reservation), money("amount", amount)
+    arguments = {"name": "settle", "reservation": reservation, "amount": amount, "force": flag("force", force)}
+    return Call(arguments, _sample(amount or 1))
+
+
+def reverse_transaction(original: TextLike, *, amount: IntLike | None = None, force: bool = False) -> Call:
+    """Pay back what is left of the transaction with the id `original`, or only `amount` minor units of it."""
+    original, total = identifier("original", original), None if amount is None else money("amount", amount)
+    arguments = {"name": "reverse_transaction", "original": original, "amount": total, "force": flag("force", force)}
+    return Call(arguments, _sample(1 if total is None else total))
+
+
+def _sample(amount: int, target: str = "target", currency: str = "") -> list[Leg]:
+    """Return legs that are valid if the arguments are. There are several, since that lowers the limit of the id."""
+    return legs.spend([source for source in ("a", "b", "c") if source != target], target, amount, currency=currency)

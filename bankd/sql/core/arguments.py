@@ -1,0 +1,41 @@
+"""Check the ids, keys and data that programs pass, before any of them reaches the database."""
+
+from collections.abc import Collection
+from typing import Final
+
+from bankd.client.toolkit.arguments import text
+from bankd.core.ledger.validation import ids_well_formed, refuse
+from bankd.errors import InvalidArgument
+from bankd.sql.core.database import to_json
+from bankd.types import ID_BYTES_MAX
+
+KEYS_MAX: Final = 100  # of one entry; each costs three statements
+DATA_BYTES_MAX: Final = 65_536  # A worker reads a batch of entries at once.
+
+
+def identifier(name: str, value: object) -> str:
+    """Return an id, a key or a name. All follow the bank's rule for ids. Raises TypeError or InvalidArgument."""
+    if not ids_well_formed((checked := text(name, value),)):
+        message = f"{name} must be 1 to {ID_BYTES_MAX} bytes of UTF-8 without control characters"
+        raise InvalidArgument(refuse("ENTRY_INVALID", message, limit=str(ID_BYTES_MAX)))
+    return checked
+
+
+def key_set(keys: Collection[object]) -> frozenset[str]:
+    if len(keys) > KEYS_MAX:
+        message = f"an entry has at most {KEYS_MAX} keys, not {len(keys)}"
+        raise InvalidArgument(refuse("ENTRY_INVALID", message, limit=str(KEYS_MAX)))
+    return frozenset(identifier("key", key) for key in keys)
+
+
+def data_json(data: object) -> str:
+    try:
+        stored = to_json(data)
+    except TypeError as error:
+        raise TypeError(f"data must be made of JSON's types: {error}") from None
+    except (ValueError, RecursionError) as error:
+        raise InvalidArgument(refuse("ENTRY_INVALID", f"data cannot be stored as JSON: {error}")) from None
+    if len(stored) > DATA_BYTES_MAX:
+        message = f"data has {len(stored)} bytes as JSON, and the limit is {DATA_BYTES_MAX} (pass the id of a row)"
+        raise InvalidArgument(refuse("ENTRY_INVALID", message, limit=str(DATA_BYTES_MAX)))
+    return stored

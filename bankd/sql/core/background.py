@@ -1,0 +1,51 @@
+"""Repeat the background work of an outbox or a mirror, through outages of the database and of the bank."""
+
+import logging
+import threading
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+import anyio
+
+from bankd.errors import BankError
+from bankd.sql.core.database import Database, Misconfigured, S
+
+log: Final = logging.getLogger("bankd.sql")
+
+RETRY_S_MIN: Final = 0.5
+RETRY_S_MAX: Final = 10.0  # the longest time that work stays undone after an outage has ended
+
+
+async def repeat(
+    name: str, step: Callable[[], Awaitable[float]], database: Database[S], stop: threading.Event | None
+) -> None:
+    """Run `step` again and again. It returns the seconds to wait before the next one.
+
+    A blocking caller passes `stop`. An async caller passes None, and cancels the task.
+    """
+    retry_s = 0.0
+    while stop is None or not stop.is_set():
+        try:
+            wait_s = await step()
+        except Exception as error:
+            if is_permanent(error):
+                raise
+            needs_traceback = not retry_s and not isinstance(error, BankError)
+            wait_s = retry_s = min(max(2 * retry_s, RETRY_S_MIN), RETRY_S_MAX)
+            log.error("the %s failed, and tries again in %g s: %s", name, wait_s, error, exc_info=needs_traceback)
+            database.recover()
+        else:
+            if retry_s:
+                log.warning("the %s works again", name)
+            retry_s = 0.0
+        if stop is None:
+            await anyio.sleep(wait_s)
+        else:
+            stop.wait(wait_s)
+
+
+def is_permanent(error: Exception) -> bool:
+    """Whether only a restart can help. A client stays with its first cluster, and a restore makes a new one."""
+    if isinstance(error, BankError):
+        return error.reason in ("WRONG_CLUSTER", "CLIENT_CLOSED")
+    return isinstance(error, Misconfigured)

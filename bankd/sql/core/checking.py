@@ -1,0 +1,107 @@
+"""Find the payments that only the database has, and those that only the bank has.
+
+Concurrent senders cause no false alarm. An entry is committed before it is sent, so a payment without an entry is never
+just early. And an entry is recorded as done after it is paid, so a linearizable read must find its payment.
+"""
+
+import time
+from collections.abc import Callable
+from typing import Any, Final
+
+from bankd.client.history_operations import HistoryOperations
+from bankd.client.toolkit.argument_types import Conditions
+from bankd.client.toolkit.rows import transaction_id
+from bankd.core.labels import OUTBOX_LABEL
+from bankd.sql.core import requests
+from bankd.sql.core.database import BATCH_ROWS, S
+from bankd.sql.core.entries import State
+from bankd.sql.core.results import Findings
+from bankd.sql.core.sender import Sender, id_conflict
+from bankd.types import INDEX_STEP, LegKind, TransferStatus
+
+STUCK_AFTER_NS: Final = 60 * 10**9  # well beyond an election, and the restart of a worker
+_PAID_AFTER_ALL: Final = requests.encode_error(id_conflict("the entry was refused, but the bank has paid its id"))
+
+
+async def findings(sender: Sender[S]) -> Findings:
+    """Return what needs an operator. Call `scan_bank` first."""
+    entries = sender.entries
+    lost = []
+    for low, high in reversed(await lost_ranges(sender)):
+        lost += await entries.ids_done_between(low, high)
+    lost += await entries.ids_in(State.LOST)
+    stuck = await entries.ids_in(State.PENDING, time.time_ns() - STUCK_AFTER_NS) + await entries.ids_in(State.CONFLICT)
+    return Findings(tuple(lost), tuple(await entries.ids_in(State.UNKNOWN)), tuple(stuck))
+
+
+async def lost_ranges(sender: Sender[S]) -> list[tuple[int, int]]:
+    """Return the first and last log index of each range whose recorded payments the bank lacks, the newest first.
+
+    Each restore begins a new *generation* of the log, at a multiple of INDEX_STEP. The bank has the beginning of each
+    generation, so one read for each shows whether anything is lost. The older generations matter, too: a slow process
+    may record a payment of the old bank after the restored bank has made newer ones.
+    """
+    ranges, high = [], 2**63 - 1
+    while (newest := await sender.entries.newest_done_between(0, high)) is not None:
+        start = newest.bank_index // INDEX_STEP * INDEX_STEP
+        if await sender.surviving_payment(newest) is None:
+            ranges.append((await _first_lost_index(sender, start, newest.bank_index), newest.bank_index))
+        high = start - 1
+    return ranges
+
+
+async def _first_lost_index(sender: Sender[S], low: int, lost: int) -> int:
+    """Bisect one generation. Its payments before the index `low` have survived, and the one at `lost` has not."""
+    while low < lost:
+        middle = (low + lost) // 2
+        entry = await sender.entries.newest_done_between(low, middle)
+        if entry is not None and await sender.surviving_payment(entry) is None:
+            lost = entry.bank_index
+        else:
+            low = middle + 1
+    return lost
+
+
+async def scan_bank(sender: Sender[S], name: str, prefix: str, should_yield: Callable[[], bool]) -> bool:
+    """Read the outbox's payments since the last scan, and note those that have no entry.
+
+    The checkpoint is in the database. So a restore of the database also takes it back, to before all that was lost.
+
+    Returns False if the scan is not complete, because `should_yield` said so or another scan was faster.
+    """
+    database, checkpoint_name = sender.entries.database, f"check:{name}:{prefix}"
+    checkpoint = await _valid_checkpoint(sender, checkpoint_name)
+    since_ns = checkpoint["time_ns"] if checkpoint else 0
+    conditions = Conditions(
+        labels={OUTBOX_LABEL: name},
+        prefix=prefix,
+        since=since_ns or None,  # This includes the checkpoint's log entry, in which a page may have ended.
+        kinds=[kind for kind in LegKind if kind is not LegKind.EXPIRE],
+        statuses=[TransferStatus.COMMITTED_OK],
+    )
+    token = ""
+    while True:
+        page = await HistoryOperations.list_transfers(sender.bank, limit=BATCH_ROWS, page_token=token, **conditions)
+        if page.transfers:
+            tx_ids = list(dict.fromkeys(map(transaction_id, page.transfers)))
+            reached = {"tx_id": tx_ids[-1], "time_ns": page.transfers[-1].time_ns}
+            async with database.transaction() as session:
+                if not await database.advance_checkpoint(session, checkpoint_name, checkpoint, reached):
+                    return False
+                await sender.entries.note_paid(session, tx_ids, _PAID_AFTER_ALL)
+            checkpoint = reached
+        if not (token := page.next_page_token):
+            return True
+        if checkpoint and checkpoint["time_ns"] > since_ns and should_yield():
+            return False
+
+
+async def _valid_checkpoint(sender: Sender[S], name: str) -> dict[str, Any] | None:
+    """Return the checkpoint, unless the bank has lost its payment. Then all that was read is in doubt."""
+    if (checkpoint := await sender.entries.database.read_checkpoint(name)) is None:
+        return None
+    payment = await sender.look_up(checkpoint["tx_id"])
+    if payment is not None and payment.time_ns == checkpoint["time_ns"]:
+        return checkpoint
+    await sender.entries.forget_checks()
+    return None

@@ -1,0 +1,135 @@
+"""Say what an adapter must offer, and define the SQL that the outbox and the mirror share.
+
+Every statement is a constant, and all values travel as parameters. No statement leaves state on its connection, so a
+pooler may give each transaction another one. A transaction that writes begins with a write: SQLite then waits for its
+lock, whereas it fails at once when a reader tries to become a writer.
+"""
+
+import json
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
+from typing import Any, ClassVar, Final, Generic, TypeVar
+
+from bankd.client import BankClient, SyncBankClient
+from bankd.client.operations import Client
+
+S = TypeVar("S")  # a session of SQLAlchemy, or a connection of Django
+Statement = str | Mapping[str, str]  # SQL with parameters such as `:name`, or such SQL for each dialect
+Rows = Sequence[Sequence[Any]]
+Handler = Callable[..., object]
+
+# The version of what the tables hold. Each entry and each checkpoint has it. Raise it if an older release would
+# misread a row, and keep reading the older versions.
+FORMAT: Final = 1
+BATCH_ROWS: Final = 1000  # keeps statements small and transactions short
+
+_PUT_CHECKPOINT: Final = """
+    INSERT INTO bankd_checkpoints (name, value) VALUES (:name, :new)
+    ON CONFLICT (name) DO UPDATE SET value = excluded.value"""
+_FIRST_CHECKPOINT: Final = """
+    INSERT INTO bankd_checkpoints (name, value) VALUES (:name, :new) ON CONFLICT (name) DO NOTHING RETURNING name"""
+_NEXT_CHECKPOINT: Final = "UPDATE bankd_checkpoints SET value = :new WHERE name = :name AND value = :old RETURNING name"
+
+
+class Misconfigured(ValueError):
+    """The outbox or the mirror cannot work as it is set up, so a retry cannot help."""
+
+
+class Database(ABC, Generic[S]):
+    """The user's database, as an adapter presents it. The coroutines of a blocking adapter never suspend."""
+
+    client_class: ClassVar[type[BankClient] | type[SyncBankClient]]
+    errors: ClassVar[tuple[type[Exception], ...]]  # what the library raises when the database fails
+
+    @abstractmethod
+    def transaction(self) -> AbstractAsyncContextManager[S]:
+        """Open a transaction that is part of no other one, so that it sees only committed entries."""
+
+    @abstractmethod
+    async def execute(self, session: S, statement: Statement, /, **parameters: object) -> Rows:
+        """Run a statement, and return its rows, if it has any."""
+
+    @abstractmethod
+    async def call_handler(self, session: S, handler: Handler, outcome: object, data: object) -> None:
+        """Call a user's handler. Raise an error if the handler ends the transaction."""
+
+    def recover(self) -> None:
+        """Drop a connection that has failed, unless the library does that by itself."""
+
+    async def execute_alone(self, statement: Statement, /, **parameters: object) -> Rows:
+        """Run a statement in a transaction of its own."""
+        async with self.transaction() as session:
+            return await self.execute(session, statement, **parameters)
+
+    async def read_checkpoint(self, name: str) -> dict[str, Any] | None:
+        """Return how far the mirror or a check has read the bank, or None if it has not begun."""
+        rows = await self.execute_alone("SELECT value FROM bankd_checkpoints WHERE name = :name", name=name)
+        if not rows:
+            return None
+        checkpoint: dict[str, Any] = json.loads(rows[0][0])
+        if checkpoint.pop("format") > FORMAT:
+            raise Misconfigured(f"a newer release of bank-cluster has written the checkpoint {name!r}: upgrade")
+        return checkpoint
+
+    async def put_checkpoint(self, session: S, name: str, new: Mapping[str, object]) -> None:
+        await self.execute(session, _PUT_CHECKPOINT, name=name, new=_stored(new))
+
+    async def advance_checkpoint(
+        self, session: S, name: str, old: Mapping[str, object] | None, new: Mapping[str, object]
+    ) -> bool:
+        """Compare and swap. Return False if another process has changed the checkpoint since `old` was read."""
+        if old is None:
+            return bool(await self.execute(session, _FIRST_CHECKPOINT, name=name, new=_stored(new)))
+        return bool(await self.execute(session, _NEXT_CHECKPOINT, name=name, old=_stored(old), new=_stored(new)))
+
+
+def _stored(checkpoint: Mapping[str, object]) -> str:
+    return to_json({**checkpoint, "format": FORMAT})
+
+
+def to_json(value: object) -> str:
+    """Return canonical JSON: equal values give equal strings. It is ASCII, so every database can store it."""
+    return json.dumps(value, sort_keys=True, separators=(",", ":"), allow_nan=False)
+
+
+def check_dialect(dialect: str) -> None:
+    if dialect not in ("postgresql", "sqlite"):
+        raise Misconfigured(f"bankd.sql supports PostgreSQL and SQLite, and this database is {dialect}")
+
+
+def in_dialect(statement: Statement, dialect: str) -> str:
+    check_dialect(dialect)
+    return statement if isinstance(statement, str) else statement[dialect]
+
+
+def with_rows(template: str, /, **columns: str) -> Statement:
+    """Return a statement in which `{rows}` is the table `given`, with these columns and PostgreSQL types.
+
+    Its content is the parameter `rows`, a JSON array of arrays. So many rows take one round trip with every driver.
+    """
+    casts, extracts = [], []
+    for number, (name, kind) in enumerate(columns.items()):
+        zone = " AT TIME ZONE 'UTC'" if kind == "timestamp" else ""
+        casts.append(f"CAST(value ->> {number} AS {kind}){zone} AS {name}")
+        extracts.append(f"json_extract(value, '$[{number}]') AS {name}")
+    queries = {
+        "postgresql": f"SELECT {', '.join(casts)} FROM jsonb_array_elements(CAST(CAST(:rows AS text) AS jsonb))",
+        "sqlite": f"SELECT {', '.join(extracts)} FROM json_each(:rows)",
+    }
+    return {dialect: template.format(rows=f"({query}) AS given") for dialect, query in queries.items()}
+
+
+def client_getter(bank: object, database: Database[S]) -> Callable[[], Client]:
+    """Return a function that gives the client. `bank` is a client, or such a function."""
+
+    def get_client() -> Client:
+        client = bank() if callable(bank) else bank
+        if not isinstance(client, database.client_class):
+            wanted = database.client_class.__name__
+            raise Misconfigured(f"bank must be a {wanted} or a function that returns one, not {type(client).__name__}")
+        return client
+
+    if not callable(bank):
+        get_client()
+    return get_client

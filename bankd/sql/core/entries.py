@@ -1,0 +1,271 @@
+"""Read and change the tables of the outbox. All SQL on its entries and keys is here.
+
+`bankd_outbox` has a row for each entry. Its state changes only in these ways:
+
+    from                      to          when
+    (no row), unknown         pending     `add`
+    pending                   done        the bank has paid; the handler commits together with this change
+    pending                   refused     the bank has refused, or `cancel`; the handler commits with it, too
+    pending, refused          conflict    the bank has another transaction under the id
+    done                      lost        `resend` finds that a restored bank lacks the payment
+    lost                      done        `resend` has paid it again
+    (no row)                  unknown     `check` finds a payment that a restored database lacks
+    conflict, lost, unknown   dismissed   `dismiss`
+
+Each UPDATE names the state that it expects, so of two racing processes only one changes the row. No entry that has left
+"pending" returns there, and none is deleted. That is why a handler commits only once.
+
+`bankd_queue` has a row for each key of each pending entry. The rows of `bankd_keys` exist only to be locked.
+"""
+
+import json
+import time
+from collections.abc import Collection, Sequence
+from enum import StrEnum
+from typing import Any, Final, Generic
+
+import attrs
+
+from bankd.sql.core.database import BATCH_ROWS, FORMAT, Database, S, to_json, with_rows
+
+
+class State(StrEnum):
+    PENDING = "pending"
+    DONE = "done"
+    REFUSED = "refused"
+    CONFLICT = "conflict"
+    LOST = "lost"
+    UNKNOWN = "unknown"
+    DISMISSED = "dismissed"
+
+
+@attrs.frozen
+class Content:
+    """What `add` stores. `prune` empties `request`, `data` and `keys`."""
+
+    tx_id: str
+    request: str  # JSON (requests.py)
+    handler: str  # its name, or ""
+    data: str  # JSON
+    keys: str  # a JSON array
+    digest: str  # of the arguments of `add`; it recognizes a repeated call after `request` has changed
+
+
+@attrs.frozen
+class Entry(Content):
+    """A row of `bankd_outbox`."""
+
+    id: int  # orders the entries of a key
+    format: int
+    state: str
+    outcome: str  # JSON: the amount of each leg, or the error
+    added_ns: int  # This time and the next are by the application's clock.
+    ended_ns: int
+    bank_index: int  # the log entry that paid it, or 0; in a lost entry, only its rank for `resend`
+    bank_ns: int  # the time of that log entry
+
+    @property
+    def key_set(self) -> frozenset[str]:
+        return frozenset(json.loads(self.keys))
+
+
+@attrs.frozen
+class Situation:
+    """An entry, with all that decides whether it may be sent now."""
+
+    entry: Entry
+    ahead: str | None  # the id of a pending entry that shares a key with it, and must go first
+    witness: Entry | None  # a lost payment if there is one, and otherwise the newest recorded payment
+
+
+_COLUMNS: Final = ", ".join(attrs.fields_dict(Entry))
+_SELECT: Final = f"SELECT {_COLUMNS} FROM bankd_outbox"
+_INSERT: Final = """
+    INSERT INTO bankd_outbox (
+        tx_id, request, handler, data, keys, digest, format, state, outcome, added_ns, ended_ns, bank_index, bank_ns)"""
+_FIRST_OF_ITS_KEYS: Final = """
+    SELECT min((SELECT min(entry) FROM bankd_queue WHERE key = own.key))
+    FROM bankd_queue AS own WHERE own.entry = bankd_outbox.id"""
+
+# An advisory lock would be cheaper. But under REPEATABLE READ, a transaction that has waited for one would go on with
+# its old snapshot, and miss the entry of the previous holder. This write makes that transaction fail instead.
+_LOCK: Final = """
+    INSERT INTO bankd_keys (key, used_ns) VALUES (:key, :now)
+    ON CONFLICT (key) DO UPDATE SET used_ns = excluded.used_ns"""
+_ADD: Final = f"""{_INSERT}
+    VALUES (:tx_id, :request, :handler, :data, :keys, :digest, {FORMAT}, 'pending', '', :now, 0, 0, 0)
+    ON CONFLICT (tx_id) DO NOTHING RETURNING id"""
+_LAST_OF_KEY: Final = "SELECT tx_id FROM bankd_outbox WHERE id = (SELECT max(entry) FROM bankd_queue WHERE key = :key)"
+_SITUATION: Final = f"""
+    SELECT 'entry', ({_FIRST_OF_ITS_KEYS}), {_COLUMNS} FROM bankd_outbox WHERE tx_id = :tx_id AND state <> 'unknown'
+    UNION ALL
+    SELECT 'witness', NULL, {_COLUMNS} FROM bankd_outbox WHERE id = coalesce(
+        (SELECT id FROM bankd_outbox WHERE state = 'lost' ORDER BY bank_index LIMIT 1),
+        (SELECT id FROM bankd_outbox WHERE state = 'done' ORDER BY bank_index DESC LIMIT 1))"""
+# The request is compared, too. A sender that fails to work out the legs of a call must not record a refusal if another
+# sender has stored legs meanwhile, because those may be paid.
+_IF_UNCHANGED: Final = "WHERE id = :id AND state = :was AND request = :request RETURNING id"
+_SET_OUTCOME: Final = f"""
+    UPDATE bankd_outbox SET state = :state, outcome = :outcome, bank_index = :index, bank_ns = :ns, ended_ns = :now
+    {_IF_UNCHANGED}"""
+_PENDING: Final = f"""
+    {_SELECT} WHERE state = 'pending' AND bank_index = 0 AND id > :after ORDER BY id LIMIT {BATCH_ROWS}"""
+_SENDABLE: Final = f"""
+    {_SELECT} WHERE state = 'pending' AND added_ns <= :ns AND id = coalesce(({_FIRST_OF_ITS_KEYS}), id)
+    ORDER BY bank_index, id LIMIT :count"""
+_DONE_BETWEEN: Final = "WHERE state = 'done' AND bank_index BETWEEN :low AND :high"
+_FIRST_LOST_INDEX: Final = "SELECT min(bank_index) FROM bankd_outbox WHERE state = 'lost'"
+_NOT_RECORDED_AS_PAID: Final = with_rows(
+    """SELECT tx_id FROM {rows}
+    WHERE coalesce((SELECT state FROM bankd_outbox WHERE tx_id = given.tx_id), 'refused') = 'refused'""",
+    tx_id="text",
+)
+_NOTE_PAID: Final = f"""{_INSERT}
+    VALUES (:tx_id, '', '', '', '[]', '', {FORMAT}, 'unknown', '', 0, 0, 0, 0)
+    ON CONFLICT (tx_id) DO UPDATE SET state = 'conflict', outcome = :conflict WHERE bankd_outbox.state = 'refused'"""
+_DISMISS: Final = """
+    UPDATE bankd_outbox
+    SET state = 'dismissed', ended_ns = :now, outcome = CASE state WHEN 'conflict' THEN outcome ELSE :outcome END
+    WHERE tx_id = :tx_id AND state IN ('conflict', 'lost', 'unknown') RETURNING id"""
+_PRUNABLE: Final = "state IN ('done', 'refused', 'dismissed') AND ended_ns <= :ns AND request <> ''"
+_PRUNE: Final = f"""
+    UPDATE bankd_outbox SET request = '', data = '', keys = '[]' WHERE {_PRUNABLE} AND id IN (
+        SELECT id FROM bankd_outbox WHERE id > :after AND {_PRUNABLE} ORDER BY id LIMIT {BATCH_ROWS})
+    RETURNING id"""
+_OLD_KEYS: Final = f"SELECT key FROM bankd_keys WHERE used_ns <= :ns LIMIT {BATCH_ROWS}"
+_PRUNE_KEYS: Final = {  # Waiting for a key could deadlock with a transaction that locks several.
+    "postgresql": f"DELETE FROM bankd_keys WHERE key IN ({_OLD_KEYS} FOR UPDATE SKIP LOCKED) RETURNING key",
+    "sqlite": f"DELETE FROM bankd_keys WHERE key IN ({_OLD_KEYS}) RETURNING key",
+}
+
+
+class Entries(Generic[S]):
+    """The tables of the outbox. A method without a `session` runs in transactions of its own."""
+
+    def __init__(self, database: Database[S]) -> None:
+        self.database = database
+
+    # Adding
+
+    async def lock(self, session: S, keys: Collection[str]) -> None:
+        """Lock keys until the transaction ends. The fixed order prevents a deadlock between two such calls."""
+        for key in sorted(keys):
+            await self.database.execute(session, _LOCK, key=key, now=time.time_ns())
+
+    async def digest_of(self, session: S, tx_id: str) -> str | None:
+        query = "SELECT digest FROM bankd_outbox WHERE tx_id = :tx_id AND state <> 'unknown'"
+        rows = await self.database.execute(session, query, tx_id=tx_id)
+        return rows[0][0] if rows else None
+
+    async def insert(self, session: S, content: Content) -> str | None:
+        """Add a pending entry. If the id has an entry already, return its digest instead."""
+        while not (added := await self.database.execute(session, _ADD, **attrs.asdict(content), now=time.time_ns())):
+            if (digest := await self.digest_of(session, content.tx_id)) is not None:
+                return digest
+            forget = "DELETE FROM bankd_outbox WHERE tx_id = :tx_id AND state = 'unknown'"
+            await self.database.execute(session, forget, tx_id=content.tx_id)
+        for key in json.loads(content.keys):
+            enqueue = "INSERT INTO bankd_queue (entry, key) VALUES (:entry, :key)"
+            await self.database.execute(session, enqueue, entry=added[0][0], key=key)
+        return None
+
+    # Sending
+
+    async def last_pending(self, session: S, keys: Collection[str]) -> list[str]:
+        """Return the id of the last pending entry of each key that has one."""
+        return sorted({row[0] for key in keys for row in await self.database.execute(session, _LAST_OF_KEY, key=key)})
+
+    async def situation(self, session: S, tx_id: str) -> Situation:
+        """Read an entry, its place in the queue, and the witness. Raises LookupError if the id has no entry."""
+        rows = {role: row for role, *row in await self.database.execute(session, _SITUATION, tx_id=tx_id)}
+        if "entry" not in rows:
+            raise LookupError(f"the outbox has no entry {tx_id} (commit the transaction that adds it first)")
+        first, *columns = rows["entry"]
+        entry, ahead = Entry(*columns), None
+        if first not in (None, entry.id):
+            [(ahead,)] = await self.database.execute(session, "SELECT tx_id FROM bankd_outbox WHERE id = :id", id=first)
+        return Situation(entry, ahead, Entry(*rows["witness"][1:]) if "witness" in rows else None)
+
+    async def set_request(self, entry: Entry, request: str) -> bool:
+        """Replace a call by its legs. Return False if another process has changed the entry since it was read."""
+        update = f"UPDATE bankd_outbox SET request = :new {_IF_UNCHANGED}"
+        return bool(await self.database.execute_alone(update, new=request, **_unchanged(entry)))
+
+    async def set_outcome(
+        self, session: S, entry: Entry, state: State, outcome: str, index: int = 0, time_ns: int = 0
+    ) -> bool:
+        """Record an outcome. Return False if another process has changed the entry since it was read."""
+        values = {"state": state.value, "outcome": outcome, "index": index, "ns": time_ns, "now": time.time_ns()}
+        return bool(await self.database.execute(session, _SET_OUTCOME, **values, **_unchanged(entry)))
+
+    async def dequeue(self, session: S, entry: Entry) -> None:
+        await self.database.execute(session, "DELETE FROM bankd_queue WHERE entry = :id", id=entry.id)
+
+    async def pending_after(self, after: int) -> list[Entry]:
+        """Return the next batch of pending entries, in the order of their `id`."""
+        return await self._select(_PENDING, after=after)
+
+    # Checks and restores
+
+    async def ids_in(self, state: State, added_before_ns: int = 2**63 - 1) -> list[str]:
+        query = "SELECT tx_id FROM bankd_outbox WHERE state = :state AND added_ns < :ns ORDER BY bank_index, id"
+        return [row[0] for row in await self.database.execute_alone(query, state=state.value, ns=added_before_ns)]
+
+    async def ids_done_between(self, low: int, high: int) -> list[str]:
+        query = f"SELECT tx_id FROM bankd_outbox {_DONE_BETWEEN} ORDER BY bank_index, id"
+        return [row[0] for row in await self.database.execute_alone(query, low=low, high=high)]
+
+    async def newest_done_between(self, low: int, high: int) -> Entry | None:
+        newest = await self._select(f"{_SELECT} {_DONE_BETWEEN} ORDER BY bank_index DESC LIMIT 1", low=low, high=high)
+        return newest[0] if newest else None
+
+    async def mark_lost(self, low: int, high: int) -> None:
+        """Mark the payments of these log indexes as lost, and rank them before all that are marked already.
+
+        If a second restore interrupts a `resend`, the payments that were resent have the highest indexes. Yet they
+        must go first again.
+        """
+        [(first,)] = await self.database.execute_alone(_FIRST_LOST_INDEX)
+        shift = 0 if first is None else max(high - first + 1, 0)
+        update = f"UPDATE bankd_outbox SET state = 'lost', bank_index = bank_index - :shift {_DONE_BETWEEN}"
+        await self.database.execute_alone(update, shift=shift, low=low, high=high)
+
+    async def first_lost(self) -> list[Entry]:
+        """Return the lost payments of the earliest log entry that has any."""
+        return await self._select(f"{_SELECT} WHERE state = 'lost' AND bank_index = ({_FIRST_LOST_INDEX}) ORDER BY id")
+
+    async def sendable(self, added_until_ns: int, count: int) -> list[Entry]:
+        """Return the oldest pending entries that have no pending entry ahead of them."""
+        return await self._select(_SENDABLE, ns=added_until_ns, count=count)
+
+    async def note_paid(self, session: S, tx_ids: Sequence[str], conflict: str) -> None:
+        """Note that the bank has paid these ids. An entry that is recorded as refused gets the outcome `conflict`."""
+        rows = to_json([[tx_id] for tx_id in tx_ids])
+        for (tx_id,) in await self.database.execute(session, _NOT_RECORDED_AS_PAID, rows=rows):
+            await self.database.execute(session, _NOTE_PAID, tx_id=tx_id, conflict=conflict)
+
+    async def forget_checks(self) -> None:
+        """Forget the payments that only the bank had, and how far the checks have read."""
+        async with self.database.transaction() as session:
+            await self.database.execute(
+                session, "DELETE FROM bankd_checkpoints WHERE name LIKE :names", names="check:%"
+            )
+            await self.database.execute(session, "DELETE FROM bankd_outbox WHERE state = 'unknown'")
+
+    async def dismiss(self, tx_id: str, outcome: str) -> bool:
+        return bool(await self.database.execute_alone(_DISMISS, tx_id=tx_id, outcome=outcome, now=time.time_ns()))
+
+    async def prune(self, until_ns: int) -> int:
+        count = after = 0
+        while rows := await self.database.execute_alone(_PRUNE, ns=until_ns, after=after):
+            count, after = count + len(rows), max(row[0] for row in rows)
+        while await self.database.execute_alone(_PRUNE_KEYS, ns=until_ns):
+            pass
+        return count
+
+    async def _select(self, query: str, /, **parameters: object) -> list[Entry]:
+        return [Entry(*row) for row in await self.database.execute_alone(query, **parameters)]
+
+
+def _unchanged(entry: Entry) -> dict[str, Any]:
+    return {"id": entry.id, "was": entry.state, "request": entry.request}

@@ -1,0 +1,255 @@
+"""Copy the bank's balances into the database, and optionally the rows that moved money.
+
+The tables always show the bank right after one log entry, so no reader sees half a transaction. Each step commits its
+changes together with its new position in the bank's feed, and only if the old position is still stored. So a change is
+applied once, whichever process crashes, and however many mirrors run.
+
+A mirror of balances begins with a list of all accounts. A mirror with transfers replays the feed from its start.
+"""
+
+import json
+import threading
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, Generic
+
+import attrs
+
+from bankd.client import Change, ChangesPage, Rollback, Transfer
+from bankd.client.account_operations import AccountOperations
+from bankd.client.history_operations import HistoryOperations
+from bankd.client.operations import Client
+from bankd.client.toolkit.arguments import flag
+from bankd.client.toolkit.blocking import blocking, run_blocking
+from bankd.client.toolkit.rows import transaction_id
+from bankd.errors import BankError
+from bankd.sql.core.background import log, repeat
+from bankd.sql.core.database import BATCH_ROWS, Database, Misconfigured, Rows, S, Statement, client_getter, with_rows
+from bankd.types import BALANCE_MAX, LINEARIZABLE, PAYMENT_KINDS, LegKind
+from bankd.values.times import to_datetime
+
+POLL_S: Final = 0.2  # A busy bank's changes of this time share one commit.
+CHECKPOINT: Final = "mirror"
+_KINDS: Final = (*PAYMENT_KINDS, LegKind.CURRENCY)
+
+_OPEN: Final = with_rows(
+    "INSERT INTO bankd_balances (account, currency, balance) SELECT * FROM {rows}",
+    account="text", currency="text", balance="bigint",
+)  # fmt: skip
+_MOVE: Final = with_rows(
+    "UPDATE bankd_balances SET balance = balance + delta FROM {rows} WHERE bankd_balances.account = given.account",
+    account="text", delta="bigint",
+)  # fmt: skip
+_TRANSFER_COLUMNS: Final = {
+    "number": "bigint", "id": "text", "tx_id": "text", "bank_index": "bigint", "time": "timestamp",
+    "source": "text", "target": "text", "amount": "bigint", "currency": "text",
+    "memo": "text", "reference": "text", "reverses": "text",
+}  # fmt: skip
+_APPEND: Final = with_rows(
+    f"INSERT INTO bankd_transfers ({', '.join(_TRANSFER_COLUMNS)}) SELECT * FROM {{rows}}", **_TRANSFER_COLUMNS
+)
+
+
+@attrs.frozen
+class _Batch:
+    """The changes of whole log entries, up to the one with this `index`."""
+
+    changes: Sequence[Change]
+    position: str
+    index: int
+    is_last: bool  # The bank had no more changes.
+
+
+@attrs.frozen
+class _Start:
+    """The balances from which the mirror follows the feed."""
+
+    position: str
+    balances: Rows = ()
+    kept_index: int = 0  # Transfers up to this log index stay in their table.
+
+
+class MirrorBase(Generic[S]):
+    """The state and the steps of a mirror."""
+
+    def __init__(self, bank: object, database: Database[S], transfers: bool) -> None:
+        self._get_client = client_getter(bank, database)
+        self._database = database
+        self._with_transfers = flag("transfers", transfers)
+
+    async def _run(self, stop: threading.Event | None) -> None:
+        async def step() -> float:
+            batch = await self._step(self._get_client())
+            return POLL_S if batch is None or batch.is_last else 0.0
+
+        await repeat("mirror", step, self._database, stop)
+
+    async def _step(self, bank: Client) -> _Batch | None:
+        """Copy the next changes, and return them. Return None after a new start, or if another mirror was faster."""
+        checkpoint = await self._database.read_checkpoint(CHECKPOINT)
+        if checkpoint is None:
+            await self._commit(None, await self._read_start(bank, None))
+            return None
+        if checkpoint["transfers"] != self._with_transfers:
+            raise Misconfigured(f"the mirror has transfers={checkpoint['transfers']}: pass that, or call rebuild")
+        page = await _read_page(bank, checkpoint["position"])
+        if page.rollback is not None:
+            log.warning("the bank was restored, so the mirror reloads its balances, and drops the lost transfers")
+            await self._commit(checkpoint, await self._read_start(bank, page.rollback))
+            return None
+        batch = await _whole_entries(bank, page)
+        is_idle = not batch.changes and _index_of(batch.position) == _index_of(checkpoint["position"])
+        return batch if is_idle or await self._commit(checkpoint, batch) else None
+
+    async def _read_start(self, bank: Client, rollback: Rollback | None) -> _Start:
+        if not self._with_transfers:
+            now = await _read_page(bank, None)
+            return _Start(now.position, await _read_balances(bank, now.index))
+        if rollback is None or rollback.may_have_missed or not (index := _index_of(rollback.last_position)):
+            return _Start("0")
+        return _Start(rollback.last_position, await _read_balances(bank, index), index)
+
+    def _checkpoint_at(self, position: str) -> dict[str, Any]:
+        return {"position": position, "transfers": self._with_transfers}
+
+    async def _commit(self, old: dict[str, Any] | None, update: _Start | _Batch) -> bool:
+        new = self._checkpoint_at(update.position)
+        async with self._database.transaction() as session:
+            if not await self._database.advance_checkpoint(session, CHECKPOINT, old, new):
+                return False
+            if isinstance(update, _Start):
+                await self._write_start(session, update)
+            else:
+                await self._write_changes(session, update.changes)
+        return True
+
+    async def _write_start(self, session: S, start: _Start) -> None:
+        execute = self._database.execute
+        await execute(session, "DELETE FROM bankd_transfers WHERE bank_index > :index", index=start.kept_index)
+        await execute(session, "DELETE FROM bankd_balances")
+        await self._write_rows(session, _OPEN, start.balances)
+
+    async def _write_changes(self, session: S, changes: Sequence[Change]) -> None:
+        execute = self._database.execute
+        opened = [change.account for change in changes if change.account is not None]
+        rows = [change.transfer for change in changes if change.transfer is not None and change.transfer.ok]
+        payments = [row for row in rows if row.kind in PAYMENT_KINDS]
+        await self._write_rows(session, _OPEN, [(new.account, new.currency, new.balance) for new in opened])
+        for deltas in _balance_deltas(payments):
+            await self._write_rows(session, _MOVE, deltas)
+        if self._with_transfers and payments:
+            [(last,)] = await execute(session, "SELECT coalesce(max(number), 0) FROM bankd_transfers")
+            numbered = [_transfer_row(number, payment) for number, payment in enumerate(payments, last + 1)]
+            await self._write_rows(session, _APPEND, numbered)
+        for code in {row.currency for row in rows if row.kind is LegKind.CURRENCY and row.settings.get("is_default")}:
+            # The default currency has got a code, which the bank now shows for older accounts and rows, too.
+            await execute(session, "UPDATE bankd_balances SET currency = :code WHERE currency = ''", code=code)
+            await execute(session, "UPDATE bankd_transfers SET currency = :code WHERE currency = ''", code=code)
+
+    async def _write_rows(self, session: S, statement: Statement, rows: Rows) -> None:
+        for first in range(0, len(rows), BATCH_ROWS):
+            await self._database.execute(session, statement, rows=json.dumps(rows[first : first + BATCH_ROWS]))
+
+
+class MirrorOperations(MirrorBase[S]):
+    """The methods that wait. The blocking classes borrow them, so they may use only what `MirrorBase` has."""
+
+    async def catch_up(self) -> None:
+        """Copy what is missing. Afterwards the tables have every write that was acknowledged before this call.
+
+        Raises:
+          BankError: the tables were filled from another bank (reason "POSITION_UNKNOWN"). Call `rebuild`.
+          NotAllowed: the caller is a tenant, and so may not read the whole bank.
+          ValueError: the tables were filled with another value of `transfers`. Call `rebuild`.
+        """
+        bank = self._get_client()
+        goal = (await _read_page(bank, None)).index
+        while (batch := await self._step(bank)) is None or batch.index < goal:
+            pass
+
+    async def rebuild(self) -> None:
+        """Replace the content of the tables, and catch up. With `transfers`, they show past balances meanwhile."""
+        start = await self._read_start(self._get_client(), None)
+        async with self._database.transaction() as session:
+            await self._database.put_checkpoint(session, CHECKPOINT, self._checkpoint_at(start.position))
+            await self._write_start(session, start)
+        await MirrorOperations.catch_up(self)
+
+
+class BlockingMirror(MirrorBase[S]):
+    """The methods that both blocking adapters have."""
+
+    catch_up = blocking(MirrorOperations.catch_up)
+    rebuild = blocking(MirrorOperations.rebuild)
+
+    def run(self, *, stop: threading.Event | None = None) -> None:
+        """Copy new changes five times a second, until `stop` is set.
+
+        It outlasts outages of the database and the bank, and logs them to "bankd.sql". Several processes may run it.
+
+        Raises:
+          BankError: the client is closed, or the bank was restored (reason "WRONG_CLUSTER"). Restart the process.
+          ValueError: the tables were filled with another value of `transfers`. Call `rebuild`.
+        """
+        run_blocking(self._run(stop or threading.Event()))
+
+
+async def _read_page(bank: Client, after: str | None) -> ChangesPage:
+    try:
+        return await HistoryOperations.list_changes(
+            bank, after=after, limit=BATCH_ROWS, kinds=_KINDS, read=LINEARIZABLE
+        )
+    except BankError as error:
+        if error.reason != "POSITION_UNKNOWN":
+            raise
+        message = f"the mirror cannot continue: {error} (if this is the right bank, call rebuild)"
+        raise type(error)(attrs.evolve(error.refusal, message=message)) from None
+
+
+async def _whole_entries(bank: Client, page: ChangesPage) -> _Batch:
+    """Return the complete log entries of a page. If the page has none, read on until one is complete."""
+    changes = list(page.changes)
+    while page.more:
+        if changes and changes[0].index != (last_index := changes[-1].index):
+            complete = [change for change in changes if change.index != last_index]
+            return _Batch(complete, complete[-1].position, complete[-1].index, is_last=False)
+        page = await _read_page(bank, page.position)
+        changes += page.changes
+    return _Batch(changes, page.position, page.index, is_last=True)
+
+
+async def _read_balances(bank: Client, index: int) -> Rows:
+    balances, after = [], ""
+    while True:
+        page = await AccountOperations.list_accounts(
+            bank, after=after, limit=BATCH_ROWS, at_index=index, balances_only=True, read=LINEARIZABLE
+        )
+        balances += [(account.account, account.currency, account.balance) for account in page.accounts]
+        if not page.more:
+            return balances
+        after = page.next_after
+
+
+def _index_of(position: str) -> int:
+    return int(position.partition("-")[0].partition("_")[0])
+
+
+def _balance_deltas(payments: Sequence[Transfer]) -> Iterator[Rows]:
+    """Yield what to add to each balance. The difference of two balances may exceed 64 bits, and then comes in parts."""
+    deltas = Counter[str]()
+    for payment in payments:
+        deltas[payment.source] -= payment.amount
+        deltas[payment.target] += payment.amount
+    while parts := {account: max(-BALANCE_MAX, min(delta, BALANCE_MAX)) for account, delta in deltas.items() if delta}:
+        yield list(parts.items())
+        deltas.subtract(parts)
+
+
+def _transfer_row(number: int, row: Transfer) -> Sequence[object]:
+    # SQLAlchemy and Django both store times in SQLite in this form.
+    utc_time = to_datetime(row.time_ns).isoformat(" ", "microseconds").removesuffix("+00:00")
+    return (
+        number, row.tx_id, transaction_id(row), row.index, utc_time,
+        row.source, row.target, row.amount, row.currency,
+        row.memo, row.reference, row.reverses,
+    )  # fmt: skip

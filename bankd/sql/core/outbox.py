@@ -1,0 +1,329 @@
+"""Define the methods of an outbox, once for all adapters."""
+
+import hashlib
+import threading
+import time
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager
+from datetime import date, timedelta
+from inspect import iscoroutinefunction
+from typing import Generic, TypeVar
+
+import attrs
+
+from bankd.client import Leg, SyncBankClient, Transaction
+from bankd.client.toolkit.argument_types import TextLike
+from bankd.client.toolkit.blocking import blocking, run_blocking
+from bankd.core.labels import OUTBOX_LABEL
+from bankd.errors import BankError, Unavailable
+from bankd.sql.calls import Call
+from bankd.sql.core import checking, requests, resending, worker
+from bankd.sql.core.arguments import data_json, identifier, key_set
+from bankd.sql.core.background import repeat
+from bankd.sql.core.database import Database, Handler, S, client_getter, to_json
+from bankd.sql.core.entries import Content, Entries, State
+from bankd.sql.core.results import Findings, Pending
+from bankd.sql.core.sender import Handlers, Sender, failure, id_conflict
+
+H = TypeVar("H", bound=Handler)
+
+
+class OutboxBase(Generic[S]):
+    """The state of an outbox, and the methods that blocking and async programs call in the same way."""
+
+    def __init__(self, bank: object, database: Database[S], name: str) -> None:
+        self._get_client = client_getter(bank, database)
+        self._database = database
+        self._name = identifier("name", name)
+        self._entries = Entries(database)
+        self._handlers = Handlers[S]()
+        self._begun: dict[S, frozenset[str]] = {}  # the keys of each session that is in a block of `begin`
+
+    def on_done(self, name: str) -> Callable[[H], H]:
+        """Return a decorator that registers the handler for paid entries with `then=name`.
+
+        The handler gets the session (except in Django), the `Transaction`, and the entry's `data`. It runs in the
+        transaction that records the outcome, so its changes commit exactly once. It may run again after a rollback or
+        a crash, so it must change only the database. It must not commit or roll back. It may `add` entries.
+
+        If the handler raises an error, the entry stays pending and is retried. Later entries of its keys wait.
+        """
+        return self._decorator(name, State.DONE)
+
+    def on_refused(self, name: str) -> Callable[[H], H]:
+        """Return a decorator that registers the handler for refused or cancelled entries with `then=name`.
+
+        It works as in `on_done`, but the handler gets the `BankError` in place of the transaction.
+        """
+        return self._decorator(name, State.REFUSED)
+
+    def _decorator(self, name: str, state: State) -> Callable[[H], H]:
+        name = identifier("the name of a handler", name)
+
+        def register(handler: H) -> H:
+            if iscoroutinefunction(handler) and self._database.client_class is SyncBankClient:
+                raise TypeError(f"the handler {name!r} is async, and a blocking outbox cannot await it")
+            if self._handlers.by_name.setdefault(name, {}).setdefault(state, handler) is not handler:
+                raise ValueError(f"{name!r} already has an on_{state} handler")
+            return handler
+
+        return register
+
+    def _sender(self) -> Sender[S]:
+        return Sender(self._entries, self._handlers, self._get_client)
+
+    @asynccontextmanager
+    async def _begin(self, keys: frozenset[str]) -> AsyncIterator[S]:
+        sender = self._sender()
+        while True:
+            async with self._database.transaction() as session:
+                await self._entries.lock(session, keys)
+                ahead = await self._entries.last_pending(session, keys)
+                if len(ahead) == 1:
+                    # Keep the lock meanwhile. On a busy key, a caller that released it would always find a new entry.
+                    # This is not repeated, because the handler may add an entry, which must commit before it is sent.
+                    with _as_unavailable():
+                        await sender.finish_within(session, ahead[0])
+                    ahead = await self._entries.last_pending(session, keys)
+                if not ahead:
+                    self._begun[session] = keys
+                    try:
+                        yield session
+                    finally:
+                        del self._begun[session]
+                    return
+            with _as_unavailable():
+                for tx_id in ahead:
+                    await sender.finish(tx_id)
+
+    async def _lock_for_add(self, session: S, key: TextLike | Sequence[TextLike] | None) -> frozenset[str]:
+        """Return the keys of a new entry, once the session has them to itself."""
+        begun = self._begun.get(session, frozenset())
+        if key is None:
+            return begun
+        keys = key_set(key if isinstance(key, list | tuple) else [key])
+        if begun and not keys <= begun:
+            raise ValueError(f"begin has not locked the key {min(keys - begun)!r}: pass all keys to begin")
+        # A handler needs no lock for the keys of its own entry, since every `begin` waits for that entry. Such a
+        # `begin` may hold the lock while it waits, so asking for the lock could deadlock.
+        handled = self._handlers.running.get(session)
+        await self._entries.lock(session, keys - (begun if handled is None else handled.key_set))
+        return keys
+
+    async def _run(self, prefix: str, stop: threading.Event | None) -> None:
+        def is_stopped() -> bool:
+            return stop is not None and stop.is_set()
+
+        work = worker.Worker(self._sender, self._name, prefix and identifier("prefix", prefix), is_stopped)
+        await repeat("outbox", work.step, self._database, stop)
+
+
+@contextmanager
+def _as_unavailable() -> Iterator[None]:
+    """Say that `begin` had no effect. The entry that is pending belongs to another caller."""
+    try:
+        yield
+    except Pending as error:
+        message = f"an earlier entry has the key, so nothing was added: {error}"
+        raise Unavailable(attrs.evolve(error.refusal, message=message, metadata={"ahead": error.tx_id})) from error
+
+
+class OutboxOperations(OutboxBase[S]):
+    """The methods that wait. The blocking classes borrow them, so they may use only what `OutboxBase` has."""
+
+    async def add(
+        self,
+        session: S,
+        legs: Iterable[Leg] | Call,
+        *,
+        tx_id: TextLike,
+        then: str | None = None,
+        data: object = None,
+        key: TextLike | Sequence[TextLike] | None = None,
+        memo: TextLike = "",
+        reference: TextLike = "",
+        value_date: date | str | None = None,
+        labels: Mapping[str, TextLike] | None = None,
+    ) -> bool:
+        """Add an entry in the caller's transaction. If that commits, the entry will be sent. Nothing is sent now.
+
+        Returns False, and changes nothing, if the same entry was added before. The arguments that are not listed here
+        are those of `submit`. The outbox adds the label `bankd.outbox`, which counts towards the limits of labels.
+
+        Args:
+          legs: the legs, or a call from `bankd.sql.calls`.
+          tx_id: the idempotency key, in the outbox and in the bank.
+          then: the name of the handlers that get the outcome.
+          data: a value for the handlers. It is stored as JSON, with at most 65,536 bytes.
+          key: a key of at most 128 bytes, or a list of up to 100. Entries that share a key are sent in the order in
+            which they were added. The keys stay locked until the transaction ends. In a block of `begin`, the default
+            is the keys of that block.
+
+        Raises:
+          InvalidArgument: the transaction, a key or `data` is invalid.
+          IdConflict: the id was added with other arguments. Keys are not compared.
+          ValueError: no handler has the name `then`, or `begin` has locked other keys.
+        """
+        if then is not None and then not in self._handlers.by_name:
+            raise ValueError(f"no handler has the name {then!r}: register one with on_done or on_refused")
+        all_labels = {OUTBOX_LABEL: self._name, **(labels or {})}
+        if all_labels[OUTBOX_LABEL] != self._name:
+            raise ValueError(f"the outbox sets the label {OUTBOX_LABEL} itself")
+        tx_id, handler, stored_data = identifier("tx_id", tx_id), then or "", data_json(data)
+        request = requests.encode(legs, tx_id, memo, reference, value_date, all_labels)
+        digest = hashlib.sha256(f"{request}\n{handler}\n{stored_data}".encode()).hexdigest()[:32]
+        keys = to_json(sorted(await self._lock_for_add(session, key)))
+        first_digest = await self._entries.insert(session, Content(tx_id, request, handler, stored_data, keys, digest))
+        if first_digest not in (None, digest):
+            raise id_conflict(f"the outbox already has the id {tx_id}, with other arguments", tx_id)
+        return first_digest is None
+
+    async def has(self, session: S, tx_id: TextLike) -> bool:
+        """Return whether an entry with this id was added, whatever its outcome is.
+
+        Ask this first if the legs depend on your rows, because a retry would find other rows and make other legs.
+        """
+        return await self._entries.digest_of(session, identifier("tx_id", tx_id)) is not None
+
+    async def send(self, tx_id: TextLike) -> Transaction:
+        """Send a committed entry, and return its transaction once the handler has committed.
+
+        Earlier entries of its keys are finished first. A repeated call gives the same outcome, and runs no handler.
+
+        Raises:
+          TransferRefused: the bank refused the entry, or it was cancelled. An entry with a call can also end with the
+            other errors of that call, such as `TransferNotFound`.
+          IdConflict: the bank has the id with other arguments, so it may be paid. No handler has run, and `check` lists
+            the entry until you `dismiss` it.
+          Pending: there is no recorded outcome yet, and the money may have moved.
+          LookupError: no entry with this id is committed.
+          BankError: an operator has dismissed the payment (reason "DISMISSED").
+        """
+        outcome = await self._sender().finish(identifier("tx_id", tx_id))
+        if isinstance(outcome, BankError):
+            raise outcome
+        return outcome
+
+    async def flush(self, key: TextLike | None = None) -> bool:
+        """Finish the pending entries of one key, or all of them. Return whether they all have an outcome now.
+
+        A refusal is an outcome. Why an entry stays pending is logged to "bankd.sql".
+        """
+        sender = self._sender()
+        try:
+            if key is None:
+                return not await worker.flush(sender, is_due=lambda entry: True)
+            async with self._database.transaction() as session:
+                last = await self._entries.last_pending(session, key_set([key]))
+            for tx_id in last:
+                await sender.finish(tx_id)
+        except Pending as error:
+            worker.log_pending(error)
+            return False
+        return True
+
+    async def check(self, *, prefix: str = "") -> Findings:
+        """Compare the database with the bank, and return the ids that need an operator. No money moves.
+
+        It reads only the payments since the last check, but lists each finding until that is resolved. It is safe while
+        other processes send. A tenant must pass the `prefix` of its accounts.
+        """
+        sender, prefix = self._sender(), prefix and identifier("prefix", prefix)
+        while not await checking.scan_bank(sender, self._name, prefix, should_yield=lambda: False):
+            pass
+        return await checking.findings(sender)
+
+    async def resend(self) -> int:
+        """Make the payments again that a restored bank has lost, and return their number.
+
+        They go in their first order, and get a new time. No handler runs, and refused entries stay refused. Keep other
+        clients from writing meanwhile. After an error or a crash, call it again.
+
+        Raises:
+          BankError: a payment would be refused, would move other amounts, or was pruned (reason "RESEND_DIFFERS").
+            `metadata["client_tx_id"]` has its id. Fix the cause, or `dismiss` the id.
+        """
+        return await resending.resend(self._sender())
+
+    async def cancel(self, tx_id: TextLike) -> bool:
+        """Refuse a pending entry, unless the bank has decided it. Return whether the entry is cancelled.
+
+        A sender may be on its way, so this uses the id up in the bank. The `on_refused` handler then gets a
+        `TransferRefused` with the reason "CANCELLED".
+
+        Raises:
+          Pending: the bank, the database or the handler failed. Call again.
+          LookupError: no entry with this id is committed.
+        """
+        return await self._sender().cancel(identifier("tx_id", tx_id))
+
+    async def dismiss(self, tx_id: TextLike) -> None:
+        """Record that an operator has dealt with an id. It is then never listed, sent or handled again.
+
+        Raises:
+          LookupError: the id is not in `only_in_bank`, not in conflict, and not left over from a `resend`.
+        """
+        tx_id = identifier("tx_id", tx_id)
+        outcome = failure("DISMISSED", f"an operator has dismissed {tx_id} after a restore", client_tx_id=tx_id)
+        if not await self._entries.dismiss(tx_id, requests.encode_error(outcome)):
+            raise LookupError(
+                f"{tx_id} is not only in the bank, not in conflict, and not left over from a resend "
+                "(to end a pending entry, call cancel)"
+            )
+
+    async def prune(self, *, keep: timedelta) -> int:
+        """Erase the legs, keys and data of entries that ended more than `keep` ago, and return their number.
+
+        `resend` needs the legs, so keep them as long as the backups of the bank. Ids and outcomes stay forever, or a
+        late retry would run its handler again.
+        """
+        if not isinstance(keep, timedelta):
+            raise TypeError(f"keep must be a timedelta, not {type(keep).__name__}")
+        if keep < timedelta(0):
+            raise ValueError(f"keep must not be negative, and is {keep}")
+        return await self._entries.prune(max(time.time_ns() - keep // timedelta(microseconds=1) * 1000, 0))
+
+
+class BlockingOutbox(OutboxBase[S]):
+    """The methods that both blocking adapters have."""
+
+    send = blocking(OutboxOperations.send)
+    flush = blocking(OutboxOperations.flush)
+    check = blocking(OutboxOperations.check)
+    resend = blocking(OutboxOperations.resend)
+    cancel = blocking(OutboxOperations.cancel)
+    dismiss = blocking(OutboxOperations.dismiss)
+    prune = blocking(OutboxOperations.prune)
+
+    @contextmanager
+    def begin(self, key: TextLike, *more_keys: TextLike) -> Iterator[S]:
+        """Open a transaction that has these keys to itself, after all their earlier entries have ended.
+
+        So the block sees what the handlers of those entries have changed. Entries that it adds get the keys. The
+        transaction commits at the end of the block, and rolls back after an error. Within the block, call only `add`
+        and `has`.
+
+        Raises:
+          Unavailable: an earlier entry cannot be finished now, and the block has not run. `metadata["ahead"]` has the
+            id of that entry, and `reason` is as in `Pending`.
+        """
+        block = self._begin(key_set([key, *more_keys]))
+        session = run_blocking(block.__aenter__())
+        try:
+            yield session
+        except BaseException as error:
+            run_blocking(block.__aexit__(type(error), error, error.__traceback__))
+            raise
+        run_blocking(block.__aexit__(None, None, None))
+
+    def run(self, *, prefix: str = "", stop: threading.Event | None = None) -> None:
+        """Finish pending entries every second, and `check` every minute, until `stop` is set.
+
+        It outlasts outages of the database and the bank. A failing entry is retried after pauses that grow to 5
+        minutes. Failures and findings are logged to "bankd.sql" as errors. Several processes may run it at once.
+        `prefix` is passed to `check`.
+
+        Raises:
+          BankError: the client is closed, or the bank was restored (reason "WRONG_CLUSTER"). Restart the process.
+        """
+        run_blocking(self._run(prefix, stop or threading.Event()))

@@ -1,0 +1,148 @@
+"""Store the request and the outcome of an entry as JSON, and work out the legs of a call.
+
+A request is the protocol's message `Transaction` in protobuf's JSON. So it names no code of the application, and no
+deploy changes what a pending entry pays. A call (sql/calls.py) has the field `call` in place of `legs`.
+"""
+
+import json
+from collections.abc import Iterable, Mapping
+from datetime import timedelta
+from typing import Any
+
+from google.protobuf.json_format import MessageToDict, ParseDict, ParseError
+
+from bankd import errors
+from bankd.client import NEVER, Leg, Transaction, TransactionRequest, legs
+from bankd.client.core.calls import get_hold
+from bankd.client.core.transactions import transaction_row
+from bankd.client.operations import Client, countdown, run
+from bankd.client.sending.writes import send_row
+from bankd.client.spending.operations import default_code, list_sources, recorded_reservation
+from bankd.client.spending.settlements import recorded_legs, settling_legs
+from bankd.client.spending.sources import choose, recorded_sources
+from bankd.client.transaction_operations import reversing_legs
+from bankd.errors import BankError, Code, Refusal, TransferRefused
+from bankd.pb import ledger_pb2 as pb
+from bankd.sql.calls import Call
+from bankd.sql.core.database import FORMAT, to_json
+from bankd.sql.core.entries import Entry
+from bankd.types import LINEARIZABLE, LegKind
+from bankd.wire.transactions import decode_transaction
+
+
+def encode(
+    payment: Iterable[Leg] | Call,
+    tx_id: str,
+    memo: Any = "",
+    reference: Any = "",
+    value_date: object = None,
+    labels: object = None,
+) -> str:
+    """Return a request as it is stored. Raises what `submit` raises for an invalid one."""
+    steps = payment._sample if isinstance(payment, Call) else payment
+    row = transaction_row(steps, tx_id, memo, reference, value_date, labels)
+    [message] = pb.SubmitTransactionsRequest.FromString(row.body).transactions
+    fields = MessageToDict(message, preserving_proto_field_name=True)
+    if isinstance(payment, Call):
+        del fields["legs"]
+        fields["call"] = payment._arguments
+    return to_json(fields)
+
+
+def has_legs(entry: Entry) -> bool:
+    """Whether the entry has its legs. If not, it is a call, and no sender has sent it."""
+    return "legs" in _load(entry, entry.request)
+
+
+def decode(entry: Entry) -> TransactionRequest:
+    """Return the request of an entry that has its legs."""
+    fields = _load(entry, entry.request)
+    try:
+        fields["legs"] = decode_transaction(ParseDict(fields, pb.Transaction())).legs
+    except ParseError as error:  # To skip an unknown field would be to make another payment.
+        raise _too_new(entry) from error
+    return TransactionRequest(**fields)
+
+
+async def submit(bank: Client, request: TransactionRequest) -> Transaction:
+    """Return what the bank has decided: a success, a refusal or an id conflict.
+
+    Any other error is raised. Even a denied permission is no outcome, because an earlier try may have paid.
+    """
+    assert request.tx_id is not None, "every entry has an id"
+    notes = request.memo, request.reference, request.value_date, request.labels
+    transaction = await send_row(bank, transaction_row(request.legs, request.tx_id, *notes), None)
+    if transaction.error is None or isinstance(transaction.error, TransferRefused | errors.IdConflict):
+        return transaction
+    raise transaction.error
+
+
+def encode_amounts(transaction: Transaction) -> str:
+    """Return what each leg has moved or reserved. With `up_to`, for example, the request does not say that."""
+    return to_json([leg.held if leg.kind is LegKind.HOLD else leg.amount for leg in transaction.legs])
+
+
+def encode_error(error: BankError) -> str:
+    return to_json([type(error).__name__, *error.args])
+
+
+def decode_error(entry: Entry) -> BankError:
+    name, message, fields = _load(entry, entry.outcome)
+    kind = getattr(errors, name, None)
+    if isinstance(kind, type) and issubclass(kind, BankError):
+        return kind(message, fields)
+    return TransferRefused(message, fields)  # a refusal that a newer release has added
+
+
+def _load(entry: Entry, column: str) -> Any:
+    if entry.format > FORMAT:
+        raise _too_new(entry)
+    return json.loads(column)
+
+
+def _too_new(entry: Entry) -> BankError:
+    message = f"a newer release of bank-cluster has stored {entry.tx_id} (upgrade this process)"
+    return BankError(Refusal(Code.FAILED_PRECONDITION, "ENTRY_TOO_NEW", message))
+
+
+async def plan(bank: Client, entry: Entry, recorded: Transaction | None) -> str:
+    """Return the request of an entry with legs in place of its call. This only reads the bank.
+
+    `recorded` is what the bank has under the id. A restored database may have lost the first legs, and the same legs
+    are then worked out from that transaction.
+    """
+    fields = _load(entry, entry.request)
+    call = fields.pop("call")
+    match call["name"]:
+        case "spend" | "reserve":
+            steps = await _spending_legs(bank, call, recorded)
+        case "settle":
+            steps = await _settling_legs(bank, call, recorded)
+        case "reverse_transaction":
+            left_s = countdown(bank, None)
+            steps = await reversing_legs(bank, call["original"], call["amount"], call["force"], entry.tx_id, left_s)
+        case _:
+            raise _too_new(entry)
+    return encode(steps, **fields)
+
+
+async def _spending_legs(bank: Client, call: Mapping[str, Any], recorded: Transaction | None) -> list[Leg]:
+    prefix, target, amount, currency = call["prefix"], call["target"], call["amount"], call["currency"]
+    sources = None if recorded is None else recorded_sources(prefix, target, recorded)
+    if not sources:
+        left_s = countdown(bank, None)
+        accounts = await list_sources(bank, prefix, left_s)
+        sources = choose(prefix, accounts, target, amount, currency or await default_code(bank, accounts, left_s))
+    if call["name"] == "spend":
+        return legs.spend(sources, target, amount, currency=currency)
+    expires_in = NEVER if call["expires_in_ms"] is None else timedelta(milliseconds=call["expires_in_ms"])
+    return legs.reserve(sources, target, amount, currency=currency, expires_in=expires_in)
+
+
+async def _settling_legs(bank: Client, call: Mapping[str, Any], recorded: Transaction | None) -> list[Leg]:
+    async def read_reserved(hold_id: str) -> int:
+        return (await run(bank, get_hold(hold_id, LINEARIZABLE), None)).amount
+
+    reservation = await recorded_reservation(bank, call["reservation"], countdown(bank, None)())
+    first_legs = [] if recorded is None else recorded_legs(reservation, call["amount"], call["force"], recorded)
+    return first_legs or await settling_legs(reservation, call["amount"], call["force"], read_reserved)

@@ -1,0 +1,66 @@
+"""Define the result of a check, and the error for an entry that has no outcome yet."""
+
+from typing import Final
+
+import attrs
+
+from bankd.client.toolkit.answers import warn_of_truth
+from bankd.errors import Code, OutcomeUnknown, Refusal
+from bankd.values.json_result import json_result
+
+IDS_SHOWN_MAX: Final = 10  # of each kind, so that a line of a log stays readable
+
+
+class Pending(OutcomeUnknown):
+    """The outbox cannot give the outcome of an entry yet, and the money may have moved.
+
+    The entry stays in the outbox, and `run` or another `send` finishes it. `tx_id` is the id of the entry. `reason` is
+    that of the failed call to the bank, or one of these:
+
+    - `BANK_BEHIND`: the bank lacks a recorded payment. It was restored, or it is another bank.
+    - `NOT_RECORDED`: the bank has decided, but the handler or its transaction failed.
+    - `DATABASE_FAILED`: the outbox could not use its tables.
+    - `HANDLER_UNKNOWN`: this process has not registered the handler of the entry, so it has sent nothing.
+    - `ENTRY_TOO_NEW`: a newer release has stored the entry, and this one cannot read it.
+    """
+
+
+def pending(tx_id: str, reason: str, cause: object) -> Pending:
+    message = f"{tx_id} is pending: {cause}"
+    return Pending(Refusal(Code.UNAVAILABLE, reason, message, retryable=True, metadata={"client_tx_id": tx_id}))
+
+
+@json_result
+@attrs.frozen
+class Findings:
+    """The ids that `check` has found, which need an operator.
+
+    Attributes:
+      only_in_sql: payments that the database has recorded, and that the bank has lost. Call `resend`.
+      only_in_bank: payments of this outbox that the database has lost. Add each one again, or `dismiss` it.
+      stuck: entries that have been pending for over a minute, and entries whose id the bank has with other arguments.
+        `send` raises the cause.
+    """
+
+    only_in_sql: tuple[str, ...] = ()
+    only_in_bank: tuple[str, ...] = ()
+    stuck: tuple[str, ...] = ()
+
+    @property
+    def ok(self) -> bool:
+        """Whether nothing was found."""
+        return not (self.only_in_sql or self.only_in_bank or self.stuck)
+
+    def __bool__(self) -> bool:
+        """Return True, with a RuntimeWarning if something was found."""
+        if not self.ok:
+            warn_of_truth("this check has findings", "`.ok`")
+        return True
+
+    def __str__(self) -> str:
+        kinds = [
+            f"{len(ids)} {kind} ({', '.join(ids[:IDS_SHOWN_MAX])}{', ...' if len(ids) > IDS_SHOWN_MAX else ''})"
+            for kind, ids in attrs.asdict(self).items()
+            if ids
+        ]
+        return "; ".join(kinds) or "the database and the bank agree"

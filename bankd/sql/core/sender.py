@@ -1,0 +1,232 @@
+"""Take a committed entry to its outcome.
+
+No transaction covers both the database and the bank. So an entry goes through three steps, and any process may repeat
+them after a crash, or run them at the same time as another one:
+
+1. Read the entry in a new transaction. So an entry that is rolled back pays nothing.
+2. Send its legs. The bank decides an id once, and gives every sender the same outcome.
+3. Record the outcome and run the handler, in one transaction. A conditional UPDATE lets only one sender do that.
+
+Step 2 relies on a bank that never forgets, but a restored bank has. New payments could then spend the money of the lost
+ones. So a sender first asks the bank for the *witness*, the newest recorded payment. A restore drops only the end of
+the log, so a bank that has the witness has all earlier payments, too.
+"""
+
+import json
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext
+from typing import Final, Generic
+
+import attrs
+
+from bankd.client import Transaction, TransactionRequest, legs
+from bankd.client.operations import Client
+from bankd.client.transaction_operations import TransactionOperations
+from bankd.errors import BankError, Code, IdConflict, InvalidArgument, NotAllowed, NotFound, Refusal, TransferRefused
+from bankd.sql.core import requests
+from bankd.sql.core.database import Handler, S
+from bankd.sql.core.entries import Entries, Entry, Situation, State
+from bankd.sql.core.results import pending
+from bankd.types import BALANCE_MAX
+
+Outcome = Transaction | BankError
+
+TOMBSTONE_LABEL: Final = "bankd.cancelled"  # marks the refused transaction with which `cancel` uses an id up
+
+
+@attrs.define(eq=False)
+class Handlers(Generic[S]):
+    """The handlers of an outbox."""
+
+    by_name: dict[str, dict[State, Handler]] = attrs.field(factory=dict)
+    running: dict[S, Entry] = attrs.field(factory=dict)  # the entry that each session is handling
+
+
+@attrs.define(eq=False)
+class Sender(Generic[S]):
+    """Sends entries during one call of the outbox."""
+
+    entries: Entries[S]
+    _handlers: Handlers[S]
+    _get_client: Callable[[], Client]
+    _client: Client | None = None
+
+    @property
+    def bank(self) -> Client:
+        """The client. It stays the same, so a payment goes to the very bank that had the witness."""
+        if self._client is None:
+            self._client = self._get_client()
+        return self._client
+
+    async def finish(self, tx_id: str) -> Outcome:
+        """Finish an entry and all that are ahead of it, and return its recorded outcome. Raises Pending."""
+        with self._as_pending(tx_id):
+            while True:
+                situation = await self._read(tx_id)
+                if situation.entry.state != State.PENDING:
+                    return await self._recorded_outcome(situation.entry)
+                while situation.ahead is not None:
+                    situation = await self._read(situation.ahead)
+                outcome = await self._advance(situation, None)
+                if outcome is not None and situation.entry.tx_id == tx_id:
+                    return outcome
+
+    async def finish_within(self, session: S, tx_id: str) -> None:
+        """Finish a committed entry in the caller's transaction, unless that needs a commit first. Raises Pending."""
+        with self._as_pending(tx_id):
+            situation = await self.entries.situation(session, tx_id)
+            entry = situation.entry
+            if entry.state == State.PENDING and situation.ahead is None and requests.has_legs(entry):
+                await self._advance(situation, session)
+
+    async def cancel(self, tx_id: str) -> bool:
+        """Refuse a pending entry unless the bank has decided it. Return whether it is cancelled. Raises Pending."""
+        with self._as_pending(tx_id):
+            while (situation := await self._read(tx_id)).entry.state == State.PENDING:
+                await self._check_may_send(situation)
+                if requests.has_legs(situation.entry):
+                    await self._send_tombstone(situation.entry)
+                recorded = await self.look_up(tx_id)
+                if recorded is not None and not _is_tombstone(recorded):
+                    return False
+                await self._record(situation.entry, _cancelled(tx_id), None)
+            entry = situation.entry
+            return entry.state == State.REFUSED and requests.decode_error(entry).reason == "CANCELLED"
+
+    async def look_up(self, tx_id: str) -> Transaction | None:
+        """Return what the bank has under an id. The read is linearizable, whatever the client's read mode is."""
+        return await TransactionOperations.get_transaction(self.bank, tx_id)
+
+    async def surviving_payment(self, entry: Entry) -> Transaction | None:
+        """Return the payment of an entry, or None unless the bank has it in the log entry that was recorded."""
+        if entry.state == State.LOST or (payment := await self.look_up(entry.tx_id)) is None:
+            return None
+        return payment if payment.ok and (payment.index, payment.time_ns) == (entry.bank_index, entry.bank_ns) else None
+
+    @contextmanager
+    def _as_pending(self, tx_id: str) -> Iterator[None]:
+        """Turn a failure into Pending. An error such as Unavailable would wrongly say that no money will move."""
+        try:
+            yield
+        except BankError as error:
+            raise pending(tx_id, error.reason, error) from error
+        except self.entries.database.errors as error:
+            raise pending(tx_id, "DATABASE_FAILED", f"the database failed with {type(error).__name__}") from error
+
+    async def _read(self, tx_id: str) -> Situation:
+        async with self.entries.database.transaction() as session:
+            return await self.entries.situation(session, tx_id)
+
+    async def _recorded_outcome(self, entry: Entry) -> Outcome:
+        if entry.state in (State.DONE, State.LOST):
+            return attrs.evolve(await self._require_payment(entry), repeated=True)
+        return requests.decode_error(entry)
+
+    async def _require_payment(self, entry: Entry) -> Transaction:
+        if (payment := await self.surviving_payment(entry)) is None:
+            message = f"the bank lacks the payment {entry.tx_id}: it was restored (call resend), or it is another bank"
+            raise failure("BANK_BEHIND", message)
+        return payment
+
+    async def _check_may_send(self, situation: Situation) -> None:
+        entry = situation.entry
+        if entry.handler and entry.handler not in self._handlers.by_name:
+            message = f"this process lacks the handler {entry.handler!r} of {entry.tx_id} (import its module)"
+            raise failure("HANDLER_UNKNOWN", message)
+        if situation.witness is not None:
+            await self._require_payment(situation.witness)
+
+    async def _advance(self, situation: Situation, session: S | None) -> Outcome | None:
+        """Send an entry that has none ahead, and record its outcome. Return None if another sender was faster."""
+        entry = situation.entry
+        if entry.state != State.PENDING:
+            return None
+        await self._check_may_send(situation)
+        if not requests.has_legs(entry):
+            planned = await self._plan(entry)
+            if isinstance(planned, BankError):
+                return await self._record(entry, planned, session)
+            # Two senders may work out different legs. Only the legs that are committed here are ever sent.
+            if not await self.entries.set_request(entry, planned):
+                return None
+            entry = attrs.evolve(entry, request=planned)
+        return await self._record(entry, await self._submit(entry), session)
+
+    async def _plan(self, entry: Entry) -> str | BankError:
+        """Return the request with the legs of its call, or the error that ends the entry."""
+        recorded = await self.look_up(entry.tx_id)
+        if _is_tombstone(recorded):
+            return _cancelled(entry.tx_id)
+        try:
+            return await requests.plan(self.bank, entry, recorded)
+        except (TransferRefused, IdConflict, NotFound, InvalidArgument) as error:
+            if recorded is None:
+                return error
+            return id_conflict(f"the bank has another transaction with the id {entry.tx_id}", entry.tx_id)
+
+    async def _submit(self, entry: Entry) -> Outcome:
+        transaction = await requests.submit(self.bank, requests.decode(entry))
+        if isinstance(transaction.error, IdConflict) and _is_tombstone(await self.look_up(entry.tx_id)):
+            return _cancelled(entry.tx_id)  # `cancel` has reached the bank, but not yet the database.
+        return transaction if transaction.error is None else transaction.error
+
+    async def _send_tombstone(self, entry: Entry) -> None:
+        """Use the id up with a check that fails. A payment that is still on its way can then no longer succeed."""
+        named = [account for leg in requests.decode(entry).legs for account in (leg.source, leg.target) if account]
+        accounts: list[str] = list(dict.fromkeys(named)) or ["none"]
+        for account in accounts:
+            check = legs.check(account, balance_min=BALANCE_MAX)
+            tombstone = TransactionRequest([check], entry.tx_id, "cancelled", labels={TOMBSTONE_LABEL: "true"})
+            try:
+                await requests.submit(self.bank, tombstone)
+                return
+            except NotAllowed:  # A tenant may check only its own accounts.
+                if account == accounts[-1]:
+                    raise
+
+    async def _record(self, entry: Entry, outcome: Outcome, outer: S | None) -> Outcome | None:
+        """Store an outcome, and run its handler. Return None if another sender was faster."""
+        if isinstance(outcome, Transaction):
+            state, stored, paid_at = State.DONE, requests.encode_amounts(outcome), (outcome.index, outcome.time_ns)
+        else:
+            # After a conflict the id may be paid. So it has a state of its own, for which there is no handler.
+            state = State.CONFLICT if isinstance(outcome, IdConflict) else State.REFUSED
+            stored, paid_at = requests.encode_error(outcome), (0, 0)
+        try:
+            async with self.entries.database.transaction() if outer is None else nullcontext(outer) as session:
+                if not await self.entries.set_outcome(session, entry, state, stored, *paid_at):
+                    return None
+                if handler := self._handlers.by_name.get(entry.handler, {}).get(state):
+                    await self._call_handler(session, handler, entry, outcome)
+                # This comes last, and also for an entry without keys. If the handler has swallowed an error of
+                # PostgreSQL, this statement fails, whereas COMMIT would roll back without an error.
+                await self.entries.dequeue(session, entry)
+        except Exception as error:
+            # The text of the error may quote rows, and applications show this message to their users.
+            message = f"the handler of {entry.tx_id} or its transaction failed with {type(error).__name__}"
+            raise failure("NOT_RECORDED", message) from error
+        return outcome
+
+    async def _call_handler(self, session: S, handler: Handler, entry: Entry, outcome: Outcome) -> None:
+        self._handlers.running[session] = entry
+        try:
+            await self.entries.database.call_handler(session, handler, outcome, json.loads(entry.data))
+        finally:
+            del self._handlers.running[session]
+
+
+def failure(reason: str, message: str, **metadata: str) -> BankError:
+    return BankError(Refusal(Code.FAILED_PRECONDITION, reason, message, metadata=metadata))
+
+
+def id_conflict(message: str, tx_id: str = "") -> IdConflict:
+    metadata = {"client_tx_id": tx_id} if tx_id else {}
+    return IdConflict(Refusal(Code.ALREADY_EXISTS, "ID_CONFLICT", message, metadata=metadata))
+
+
+def _cancelled(tx_id: str) -> TransferRefused:
+    return TransferRefused(failure("CANCELLED", f"{tx_id} was cancelled", client_tx_id=tx_id).refusal)
+
+
+def _is_tombstone(transaction: Transaction | None) -> bool:
+    return transaction is not None and TOMBSTONE_LABEL in transaction.labels

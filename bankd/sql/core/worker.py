@@ -1,0 +1,111 @@
+"""Finish the entries that their own processes have left, and check the outbox regularly."""
+
+import time
+from collections.abc import Callable
+from typing import Final, Generic
+
+import attrs
+
+from bankd.errors import TRY_LATER, BankError, Code
+from bankd.sql.core.background import is_permanent, log
+from bankd.sql.core.checking import findings, scan_bank
+from bankd.sql.core.database import BATCH_ROWS, S
+from bankd.sql.core.entries import Entry
+from bankd.sql.core.results import Pending
+from bankd.sql.core.sender import Sender
+
+POLL_S: Final = 1.0
+HEAD_START_NS: Final = 10**9  # The process that has added an entry usually sends it within this time.
+PAUSE_S_MAX: Final = 300.0  # A failing entry is retried after 1, 2, 4 and so on seconds, up to this.
+CHECK_INTERVAL_S: Final = 60.0
+
+
+async def flush(
+    sender: Sender[S], is_due: Callable[[Entry], bool], on_failure: Callable[[Entry], None] | None = None
+) -> set[str]:
+    """Try each pending entry that is due, and return the ids that stay pending.
+
+    Raises Pending for a failure that the other entries would meet, too.
+    """
+    waiting_keys: set[str] = set()
+    unfinished, after = set(), 0
+    while True:
+        batch = await sender.entries.pending_after(after)
+        for entry in batch:
+            if waiting_keys.isdisjoint(entry.key_set) and is_due(entry):
+                if await _try_to_finish(sender, entry):
+                    continue
+                if on_failure is not None:
+                    on_failure(entry)
+            waiting_keys |= entry.key_set
+            unfinished.add(entry.tx_id)
+        if len(batch) < BATCH_ROWS:
+            return unfinished
+        after = batch[-1].id
+
+
+async def _try_to_finish(sender: Sender[S], entry: Entry) -> bool:
+    try:
+        outcome = await sender.finish(entry.tx_id)
+    except Pending as error:
+        if _affects_all_entries(error):
+            raise
+        log_pending(error)
+        return False
+    if isinstance(outcome, BankError):
+        log.warning("%s has ended with %s: %s", entry.tx_id, outcome.reason, outcome)
+    return True
+
+
+def _affects_all_entries(error: Pending) -> bool:
+    cause = error.__cause__
+    is_outage = not isinstance(cause, BankError) or isinstance(cause, TRY_LATER) or cause.code is Code.UNAUTHENTICATED
+    return is_outage or error.reason == "BANK_BEHIND" or is_permanent(error)
+
+
+def log_pending(error: Pending) -> None:
+    log.error("%s: %s", error.reason, error, exc_info=error if error.reason == "NOT_RECORDED" else None)
+
+
+@attrs.frozen
+class _Pause:
+    duration_s: float
+    ends_s: float
+
+
+@attrs.define(eq=False)
+class Worker(Generic[S]):
+    """The state of one `run`. Pauses are kept in memory, so a deploy with a fixed handler retries at once."""
+
+    _new_sender: Callable[[], Sender[S]]
+    _name: str
+    _prefix: str
+    _is_stopped: Callable[[], bool]
+    _pauses: dict[str, _Pause] = attrs.field(factory=dict)
+    _check_at_s: float = 0.0
+
+    async def step(self) -> float:
+        """Do the work that is due, and return the seconds until the next step."""
+        sender = self._new_sender()
+        unfinished = await flush(sender, self._is_due, self._pause)
+        self._pauses = {tx_id: pause for tx_id, pause in self._pauses.items() if tx_id in unfinished}
+        if time.monotonic() < self._check_at_s or self._is_stopped():
+            return POLL_S
+        self._check_at_s = time.monotonic() + CHECK_INTERVAL_S  # A check that fails must not slow the sending.
+        yield_at_s = time.monotonic() + POLL_S
+        if not await scan_bank(sender, self._name, self._prefix, lambda: time.monotonic() > yield_at_s):
+            self._check_at_s = 0.0
+            return 0.0
+        if not (result := await findings(sender)).ok:
+            log.error("the outbox %s needs an operator: %s", self._name, result)
+        return POLL_S
+
+    def _is_due(self, entry: Entry) -> bool:
+        is_new = 0 <= time.time_ns() - entry.added_ns < HEAD_START_NS
+        is_paused = entry.tx_id in self._pauses and time.monotonic() < self._pauses[entry.tx_id].ends_s
+        return not (is_new or is_paused or self._is_stopped())
+
+    def _pause(self, entry: Entry) -> None:
+        last = self._pauses.get(entry.tx_id)
+        duration_s = POLL_S if last is None else min(2 * last.duration_s, PAUSE_S_MAX)
+        self._pauses[entry.tx_id] = _Pause(duration_s, time.monotonic() + duration_s)

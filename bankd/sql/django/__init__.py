@@ -1,0 +1,128 @@
+"""The outbox and the mirror for Django. Add "bankd.sql.django" to INSTALLED_APPS, and run `migrate`.
+
+The classes have the methods of those for SQLAlchemy, but no method or handler takes a session.
+"""
+
+import re
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
+from contextlib import ExitStack, asynccontextmanager, nullcontext
+from datetime import date
+from functools import cache
+from typing import Any
+
+from bankd.base.text.shell import install_command
+from bankd.client import Leg, SyncBankClient
+from bankd.client.toolkit.argument_types import TextLike
+from bankd.client.toolkit.blocking import blocking
+from bankd.sql.calls import Call
+from bankd.sql.core.database import Database, Handler, Misconfigured, Rows, Statement, in_dialect
+from bankd.sql.core.mirror import BlockingMirror
+from bankd.sql.core.outbox import BlockingOutbox, OutboxOperations
+
+try:
+    from django.db import Error, connections, transaction
+except ImportError as error:
+    raise ImportError(f"{__name__} needs Django ({install_command('django')})") from error
+
+__all__ = ["Mirror", "Outbox"]
+
+
+class Outbox(BlockingOutbox[Any]):
+    """Makes each payment that the database has committed to, and records its outcome, exactly once.
+
+    Inside `atomic`, only `add` and `has` work. The other methods must commit, so there they raise RuntimeError. With
+    ATOMIC_REQUESTS, call them from `transaction.on_commit`, or mark the view with `non_atomic_requests`. The
+    transaction of a `TestCase` does not count.
+
+    Args:
+      bank: a client, or a function that returns the client of this process. The function is called for every use.
+      name: marks the payments of this outbox in the bank. Give each database its own name, and never change it.
+      using: the alias of the database, which must be PostgreSQL or SQLite.
+    """
+
+    def __init__(
+        self, bank: SyncBankClient | Callable[[], SyncBankClient], *, name: str, using: str = "default"
+    ) -> None:
+        super().__init__(bank, _DjangoDatabase(using), name)
+        self._using = using
+
+    _add = blocking(OutboxOperations[Any].add)
+    _has = blocking(OutboxOperations[Any].has)
+
+    def add(
+        self,
+        legs: Iterable[Leg] | Call,
+        *,
+        tx_id: TextLike,
+        then: str | None = None,
+        data: object = None,
+        key: TextLike | Sequence[TextLike] | None = None,
+        memo: TextLike = "",
+        reference: TextLike = "",
+        value_date: date | str | None = None,
+        labels: Mapping[str, TextLike] | None = None,
+    ) -> bool:
+        """Add an entry in the current transaction, as SQLAlchemy's `Outbox.add` does. Outside of one, commit it."""
+        connection = connections[self._using]
+        with nullcontext() if connection.in_atomic_block else transaction.atomic(self._using):
+            return self._add(
+                connection, legs, tx_id=tx_id, then=then, data=data, key=key,
+                memo=memo, reference=reference, value_date=value_date, labels=labels,
+            )  # fmt: skip
+
+    def has(self, tx_id: TextLike) -> bool:
+        """Return whether an entry with this id was added, whatever its outcome is."""
+        return self._has(connections[self._using], tx_id)
+
+
+class Mirror(BlockingMirror[Any]):
+    """Copies the bank's balances into the model `Balance` of `bankd.sql.django.models`.
+
+    With `transfers`, it also copies every row that has moved money into the model `Transfer`. `bank` and `using` are as
+    for `Outbox`. Inside `atomic`, its methods raise RuntimeError.
+    """
+
+    def __init__(
+        self, bank: SyncBankClient | Callable[[], SyncBankClient], *, transfers: bool = False, using: str = "default"
+    ) -> None:
+        super().__init__(bank, _DjangoDatabase(using), transfers)
+
+
+class _DjangoDatabase(Database[Any]):
+    """Its session is Django's connection, of which each thread has its own."""
+
+    client_class = SyncBankClient
+    errors = (Error,)
+
+    def __init__(self, using: str) -> None:
+        self._using = using
+
+    @asynccontextmanager
+    async def transaction(self) -> AsyncIterator[Any]:
+        connection = connections[self._using]
+        if not connection.in_atomic_block and not connection.get_autocommit():  # Then `atomic` would not commit.
+            raise Misconfigured("bankd.sql must commit its transactions, so it needs Django's setting AUTOCOMMIT")
+        with ExitStack() as stack:
+            try:
+                stack.enter_context(transaction.atomic(self._using, durable=True))
+            except RuntimeError as error:
+                advice = "call it after the block, from transaction.on_commit, or in a view with non_atomic_requests"
+                raise RuntimeError(f"this call must commit, so it cannot run inside atomic ({advice})") from error
+            yield connection
+
+    async def execute(self, session: Any, statement: Statement, /, **parameters: object) -> Rows:
+        with session.cursor() as cursor:
+            cursor.execute(_in_pyformat(in_dialect(statement, session.vendor)), parameters or None)
+            return list(cursor.fetchall()) if cursor.description else []
+
+    async def call_handler(self, session: Any, handler: Handler, outcome: object, data: object) -> None:
+        handler(outcome, data)  # Inside `atomic`, Django itself refuses a commit, and any query after a rollback.
+
+    def recover(self) -> None:
+        if not (connection := connections[self._using]).in_atomic_block:
+            connection.close()
+
+
+@cache
+def _in_pyformat(sql: str) -> str:
+    return re.sub(r":(\w+)", r"%(\1)s", sql)

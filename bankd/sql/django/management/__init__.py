@@ -1,0 +1,41 @@
+"""What the management commands share. They find the outbox and the mirror through two settings."""
+
+from typing import Any, TypeVar
+
+from django.conf import settings
+from django.core.management.base import BaseCommand, CommandError
+from django.db import Error
+from django.utils.module_loading import import_string
+
+from bankd.errors import BankError, NodeError
+from bankd.sql.core.database import Misconfigured
+
+T = TypeVar("T")
+
+
+class BankCommand(BaseCommand):
+    """A command that reports a failure of the bank or the database without a traceback."""
+
+    def execute(self, *args: Any, **options: Any) -> Any:
+        try:
+            return super().execute(*args, **options)
+        except BankError as error:
+            raise CommandError(f"{error.reason}: {error}") from error
+        except Error as error:
+            raise CommandError(f"DATABASE_FAILED: {error}") from error
+        except (NodeError, Misconfigured) as error:
+            raise CommandError(error) from error
+
+
+def from_setting(name: str, kind: type[T]) -> T:
+    """Import the object whose dotted path is in this setting."""
+    advice = f'set {name} to the path of your {kind.__name__}, such as "shop.ledger.{kind.__name__.lower()}"'
+    if not isinstance(path := getattr(settings, name, None), str):
+        raise CommandError(advice)
+    try:
+        named = import_string(path)
+    except ImportError as error:
+        raise CommandError(f"{path} cannot be imported: {error} ({advice})") from error
+    if not isinstance(named, kind):
+        raise CommandError(f"{path} is a {type(named).__name__} ({advice})")
+    return named

@@ -1,0 +1,27 @@
+"""Compare the database with the bank: `manage.py bankd_check`."""
+
+from typing import Any, Final
+
+import attrs
+from django.core.management.base import CommandError, CommandParser
+
+from bankd.sql.django import Outbox
+from bankd.sql.django.management import BankCommand, from_setting
+
+CHECK_FAILED: Final = 8  # the exit code, as in bankctl
+
+
+class Command(BankCommand):
+    help = "List the payments that only the database or only the bank has, and stuck entries. Exits with 8 for any."
+
+    def add_arguments(self, parser: CommandParser) -> None:
+        parser.add_argument("--prefix", default="", help="the prefix of your accounts, if you are a tenant")
+
+    def handle(self, *args: Any, prefix: str, **options: Any) -> None:
+        findings = from_setting("BANKD_OUTBOX", Outbox).check(prefix=prefix)
+        for kind, tx_ids in attrs.asdict(findings).items():
+            for tx_id in tx_ids:
+                self.stdout.write(f"{kind} {tx_id}")
+        if not findings.ok:
+            raise CommandError(f"the outbox needs an operator: {findings}", returncode=CHECK_FAILED)
+        self.stdout.write(str(findings))

@@ -1,0 +1,1 @@
+"""The migrations of the tables. A released migration never changes."""

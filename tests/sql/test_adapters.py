@@ -1,0 +1,138 @@
+"""What is particular to SQLAlchemy or to a database."""
+
+import asyncio
+import re
+from unittest.mock import Mock
+
+import pytest
+import sqlalchemy as sa
+from sqlalchemy.orm import scoped_session, sessionmaker
+
+from bankd import legs
+from bankd.sql.sqlalchemy import Mirror, Outbox, add_tables
+from tests.sql.apps import TABLES, balances_of, engine_for, on
+
+PAYMENT = [legs.transfer("ann", "bob", 10)]
+
+
+@on("blocking-sqlite")
+def test_wrong_setup_is_refused_at_once(app, bank, async_bank):
+    async def handler(session, tx, data): ...
+
+    with pytest.raises(ValueError, match="supports PostgreSQL and SQLite, and this database is mysql"):
+        Outbox(bank, sessionmaker(sa.create_mock_engine("mysql://", Mock())), name="shop")
+    with pytest.raises(ValueError, match="bank must be a SyncBankClient"):
+        Mirror(async_bank, app.sessions)
+    with pytest.raises(TypeError, match="must be made by sessionmaker"):
+        Outbox(bank, scoped_session(app.sessions), name="shop")
+    with pytest.raises(TypeError, match="is async"):
+        app.on("done", "new", handler)
+    with pytest.raises(ValueError, match="already has an on_done handler"):
+        app.on("done", "note", print)
+
+
+@on("blocking-sqlite", "async-sqlite", "blocking-psycopg", "blocking-psycopg2", "async-asyncpg", "async-psycopg")
+def test_autocommit_is_refused(app):
+    app.sessions.configure(bind=app.sessions.kw["bind"].execution_options(isolation_level="AUTOCOMMIT"))
+    with pytest.raises(ValueError, match="AUTOCOMMIT"):
+        app.promise("a", key="k")
+    assert not any(app.dump().values())
+
+
+@on("blocking-sqlite")
+def test_it_works_within_the_transaction_that_a_test_rolls_back(app, ledger):
+    def handler(session, tx, data):
+        with session.begin_nested():
+            app.note(session, "saved")
+
+    engine = engine_for(app.url)
+    app.callback(engine.dispose)
+    sa.event.listen(engine, "connect", lambda driver, _: setattr(driver, "isolation_level", None))
+    sa.event.listen(engine, "begin", lambda connection: connection.exec_driver_sql("BEGIN"))
+    app.on("done", "savepoint", handler)
+    with engine.connect() as connection:
+        connection.begin()
+        app.sessions.configure(bind=connection, join_transaction_mode="create_savepoint")
+        app.pay("a", then="savepoint")
+        assert connection.scalar(sa.text("SELECT note FROM notes")) == "saved"
+    assert (app.notes(), balances_of(ledger)["bob"]) == ([], 10)
+
+
+@on("async-sqlite")
+def test_task_that_began_in_a_block_may_send_after_the_block(app, ledger):
+    async def send_later():
+        await committed.wait()
+        return await outbox.send("a")
+
+    async def trade():
+        async with outbox.begin("k") as session:
+            await outbox.add(session, PAYMENT, tx_id="a")
+            sending = asyncio.create_task(send_later())
+            with pytest.raises(LookupError, match="only add and has"):
+                await outbox.send("a")
+        committed.set()
+        return await sending
+
+    outbox, committed = app.outbox.inner, asyncio.Event()
+    assert app.portal.call(trade).ok
+
+
+@on("blocking-psycopg")
+def test_begin_fails_under_repeatable_read_if_its_snapshot_lacks_an_entry(app, ledger):
+    def begin_with_an_old_snapshot(session, transaction, connection):
+        connection.exec_driver_sql("SELECT 1")
+        app.pay("a", key="k")
+
+    sessions = sessionmaker(app.observer.execution_options(isolation_level="REPEATABLE READ"))
+    sa.event.listen(sessions, "after_begin", begin_with_an_old_snapshot)
+    outbox = Outbox(ledger, sessions, name="shop")
+    with pytest.raises(sa.exc.OperationalError, match="could not serialize"), outbox.begin("k"):
+        pytest.fail("the block would not see what the handler has changed")
+
+
+@pytest.mark.tools
+def test_alembic_generates_the_tables_and_then_finds_no_change():
+    from alembic import autogenerate, migration, operations  # The trial of the oldest SQLAlchemy lacks it.
+
+    add_tables(metadata := sa.MetaData(naming_convention={"pk": "pk_%(table_name)s"}))
+    with sa.create_engine("sqlite://", poolclass=sa.NullPool).begin() as connection:
+        context = migration.MigrationContext.configure(connection)
+        script = autogenerate.render_python_code(autogenerate.produce_migrations(context, metadata).upgrade_ops)
+        exec(f"if True:\n    {script}", {"sa": sa, "op": operations.Operations(context)})
+        assert len(sa.inspect(connection).get_table_names()) == 6
+        assert autogenerate.compare_metadata(context, metadata) == []
+
+
+@pytest.mark.slow
+@on("blocking-sqlite", "blocking-psycopg")
+def test_top_ten_newest_twenty_and_a_trade_scan_no_long_table(app, ledger):
+    def note(connection, cursor, statement, parameters, context, is_many):
+        statements.append((statement, parameters))
+
+    app.pay("witness")
+    numbers = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 5000)"
+    for table, values in {
+        "bankd_balances": "'a' || i, '', i",
+        "bankd_transfers": "i, i, i, i, CURRENT_TIMESTAMP, 'a' || (i / 5), 'a' || (i / 4), 1, '', '', '', ''",
+        "bankd_outbox": "-i, 'old' || i, 1, 'done', '', '', '', '[]', '', '[1]', 0, 0, 1, 1",
+    }.items():
+        app.query(f"{numbers} INSERT INTO {table} SELECT {values} FROM n")
+    is_sqlite, statements = app.url.drivername == "sqlite", []
+    if not is_sqlite:
+        app.query("ANALYZE bankd_balances, bankd_transfers, bankd_outbox")
+    sa.event.listen(app.sessions.kw["bind"], "before_cursor_execute", note)
+    balances, transfers = TABLES
+    with app.begin("k") as session:
+        session.execute(balances.select().order_by(balances.c.balance.desc()).limit(10)).all()
+        of_customer = (transfers.c.source == "a7") | (transfers.c.target == "a7")
+        session.execute(transfers.select().where(of_customer).order_by(transfers.c.number.desc()).limit(20)).all()
+        app.add(session, PAYMENT, tx_id="a")
+    assert (app.outbox.flush(), app.outbox.check().ok) == (True, True)
+    with app.observer.connect() as connection:
+        explain = "EXPLAIN QUERY PLAN" if is_sqlite else "EXPLAIN"
+        plans = [
+            row[-1] for sql, values in statements for row in connection.exec_driver_sql(f"{explain} {sql}", values)
+        ]
+    assert [step for step in plans if re.search(r"SCAN bankd_\w+$|Seq Scan on bankd_(outbox|bal|trans)", step)] == []
+    for index in ("bankd_balances_balance", "bankd_transfers_source", "bankd_transfers_target"):
+        assert index in " ".join(plans)

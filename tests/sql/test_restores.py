@@ -1,0 +1,220 @@
+"""Restores of a real bank and of the database."""
+
+from contextlib import ExitStack, suppress
+from datetime import timedelta
+from itertools import count
+
+import pytest
+
+from bankd import Prefix, TransactionRequest, errors, legs, open_bank
+from bankd.backup import Archive
+from bankd.sql import Findings, Pending, calls
+from bankd.sql.core import requests
+from tests.sql.apps import WAIT_S, assert_mirrored, balances_of, on_each_adapter, once, open_accounts
+from tests.sql.steps import killed_at, overtaken
+
+pytestmark = pytest.mark.clusters
+
+
+class Site(ExitStack):
+    """An embedded bank. Each restored bank gets a new archive, so two of them may use the same log indexes."""
+
+    def __init__(self, app, folder):
+        super().__init__()
+        self._app, self._folders = app, (folder / f"bank{number}" for number in count())
+        self.restore(next(self._folders))
+        open_accounts(self.bank)
+
+    def backup(self):
+        self.bank.backup.wait()
+        Archive(self._archive).restore(folder := next(self._folders))
+        return folder
+
+    def restore(self, folder):
+        self.close()
+        self._archive = f"{folder}-archive"
+        self.bank = self.enter_context(open_bank(folder, backup=self._archive, shared=True, timeout_s=WAIT_S))
+        self._app.client = self.enter_context(self._app.open_bank(folder, shared=True))
+
+
+@pytest.fixture
+def site(app, tmp_path):
+    with Site(app, tmp_path) as site:
+        yield site
+
+
+def move(source, target, amount=100, **options):
+    return [legs.transfer(source, target, amount, **options)]
+
+
+def pay_unrecorded(app, bank, payments):
+    """Add entries in the order of their ids, and pay them in one log entry in the given order, as racing senders do."""
+    for tx_id in sorted(payments):
+        app.promise(tx_id, payments[tx_id])
+    labels = {"bankd.outbox": "shop"}
+    paid = bank.submit_many([TransactionRequest(steps, tx_id, labels=labels) for tx_id, steps in payments.items()])
+    assert {(tx.ok, tx.index) for tx in paid} == {(True, paid[0].index)}
+
+
+def assert_stopped(app, tx_id):
+    with pytest.raises(Pending) as caught:
+        app.outbox.send(tx_id)
+    assert caught.value.reason == "BANK_BEHIND"
+
+
+def assert_differs(app, tx_id, message):
+    with pytest.raises(errors.BankError, match=message) as caught:
+        app.outbox.resend()
+    assert (caught.value.reason, caught.value.metadata["client_tx_id"]) == ("RESEND_DIFFERS", tx_id)
+
+
+@on_each_adapter
+def test_restored_bank_stops_the_senders_and_resend_brings_every_balance_back_twice(app, site):
+    mirror = app.mirror(transfers=True)
+    app.pay("kept")
+    backups = [site.backup()]
+    with suppress(errors.InsufficientFunds):
+        app.pay("refused", move("bob", "cy", 20))
+    app.pay("reserve", calls.reserve(Prefix("an"), "bob", 50))
+    app.pay("settle", calls.settle("reserve", 20))
+    pay_unrecorded(app, site.bank, {"z-unrecorded": move("ann", "cy", 5)})
+    app.pay("spent", move("cy", "bob", 5))
+    lost = ("reserve", "settle", "spent")
+    for new in ("new1", "new2"):
+        mirror.catch_up()
+        assert not app.outbox.check().only_in_sql
+        balances, notes = balances_of(site.bank), app.notes()
+        site.restore(backups.pop())
+        backups.append(site.backup())
+        app.promise(new, 1)
+        assert_stopped(app, new)
+        assert_stopped(app, "spent")
+        assert app.outbox.check().only_in_sql == lost
+        assert [app.outbox.resend(), app.outbox.resend()] == [len(lost), 0]
+        assert (balances_of(site.bank), app.notes()) == (balances, notes)
+        assert app.outbox.flush()
+        assert app.outbox.check() == Findings()
+        mirror.catch_up()
+        assert_mirrored(app, site.bank)
+        lost = ("reserve", "settle", "z-unrecorded", "spent", new)
+
+
+@once
+def test_resend_finds_the_order_within_a_log_entry(app, site):
+    backup = site.backup()
+    circle = {"e": move("ann", "bob"), "d": move("bob", "cy"), "c": move("cy", "ann")}
+    pay_unrecorded(app, site.bank, circle | {"b": move("ann", "bob", 30), "a": move("ann", "cy", up_to=True)})
+    app.promise("never-sent", 1)
+    for tx_id in "abce":
+        app.outbox.send(tx_id)
+    app.mirror().catch_up()
+    site.restore(backup)
+    app.mirror().catch_up()
+    assert app.balances() == {"ann": 100, "bob": 0, "cy": 0}
+    assert app.outbox.resend() == 4
+    assert balances_of(site.bank) == {"ann": 0, "bob": 30, "cy": 70}
+    assert site.bank.get_transaction("never-sent") is None
+
+
+@once
+def test_resend_may_die_at_every_step_and_meet_a_second_restore(app, site):
+    backups = [site.backup(), site.backup()]
+    for number in range(12):
+        app.pay(f"t{number}", [legs.open(f"a{number}"), *move(f"a{number - 1}" if number else "ann", f"a{number}")])
+    site.restore(backups.pop())
+    app.promise("new", move("a11", "bob"))
+    for step in count():
+        with killed_at(step):
+            app.outbox.resend()
+            break
+        if site.bank.get_transaction("t11") is None:
+            assert_stopped(app, "new")
+        if backups and site.bank.get_transaction("t3") is not None:
+            site.restore(backups.pop())
+    assert app.outbox.send("new").ok
+    assert (backups, len(app.notes()), app.outbox.check()) == ([], 13, Findings())
+
+
+@once
+def test_resend_names_the_first_payment_that_it_cannot_make_and_uses_up_no_id(app, site):
+    backup = site.backup()
+    app.pay("pruned", 1)
+    app.outbox.prune(keep=timedelta(0))
+    site.bank.transfer("ann", "cy", 20)  # The outbox does not know this one.
+    app.pay("unfunded", move("cy", "bob", 5))
+    app.pay("sweep", move("cy", "bob", up_to=True))
+    site.restore(backup)
+    assert_differs(app, "pruned", "prune has erased its legs")
+    app.outbox.dismiss("pruned")
+    assert_differs(app, "unfunded", "cy had 0")
+    site.bank.transfer("ann", "cy", 6)
+    assert_differs(app, "sweep", r"amounts \[1\], and first had \[15\]")
+    site.bank.transfer("ann", "cy", 14)
+    assert (app.outbox.resend(), balances_of(site.bank)["bob"], app.outbox.check().ok) == (1, 20, True)
+    with pytest.raises(errors.BankError, match="has dismissed pruned"):
+        app.pay("pruned", 1)
+
+
+@once
+def test_resend_to_the_wrong_bank_is_repaired_by_one_to_the_right_bank(app, site, tmp_path):
+    app.pay("pruned")
+    app.outbox.prune(keep=timedelta(0))
+    app.pay("whole")
+    right = site.backup()
+    site.restore(tmp_path / "empty")
+    assert_differs(app, "pruned", "prune")
+    site.restore(right)
+    app.outbox.resend()
+    assert (balances_of(site.bank)["bob"], app.outbox.check().ok) == (20, True)
+
+
+@once
+def test_check_finds_a_payment_of_the_old_bank_that_was_recorded_late(app, site):
+    def restore_and_go_on():
+        site.restore(backup)
+        app.pay("newer")
+
+    app.pay("kept")
+    backup = site.backup()
+    with overtaken(app, requests, "submit", restore_and_go_on, after=True):
+        app.pay("late")
+    assert app.outbox.check() == Findings(only_in_sql=("late",))
+    assert (app.outbox.resend(), balances_of(site.bank)["bob"]) == (1, 30)
+
+
+@once
+def test_payment_that_both_restores_have_lost_is_no_finding(app, site):
+    dump = app.dump()
+    app.pay("a")
+    backup = site.backup()
+    app.pay("b")
+    app.restore(dump)
+    assert app.outbox.check() == Findings(only_in_bank=("a", "b"))
+    site.restore(backup)
+    assert app.outbox.check() == Findings(only_in_bank=("a",))
+
+
+@on_each_adapter
+def test_check_lists_exactly_what_a_restored_database_lacks_twice(app, age, ledger):
+    spend = calls.spend(Prefix("a"), "bob", 1)
+    app.pay("kept")
+    assert app.outbox.check().ok
+    app.promise("pending")
+    app.promise("cancelled")
+    dump = app.dump()
+    app.outbox.cancel("cancelled")
+    app.promise("refused", 1000)
+    app.promise("spend", spend)
+    app.promise("open#1", [legs.open("amy"), legs.open("abe")])
+    ledger.transfer("ann", "bob", 1, labels={"bankd.outbox": "another"})
+    assert app.outbox.flush()
+    assert app.outbox.check().ok
+    balances = balances_of(ledger)
+    for _ in range(2):
+        app.restore(dump)
+        assert app.outbox.flush()
+        assert app.outbox.check() == app.outbox.check() == Findings(only_in_bank=("spend", "open#1"))
+        assert app.pay("spend", spend).repeated  # although the prefix has more accounts by now
+        app.outbox.dismiss("open#1")
+        assert app.outbox.check().ok
+        assert (app.notes(), balances_of(ledger)) == (["CANCELLED", "kept", "pending", "spend"], balances)

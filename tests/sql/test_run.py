@@ -1,0 +1,77 @@
+"""The background work outlasts outages, pauses failing entries, logs what is stuck, and stops."""
+
+import time
+from types import SimpleNamespace
+
+import pytest
+
+from bankd.errors import BankError, Code, Refusal
+from bankd.sql import Pending
+from bankd.sql.core import background, checking, mirror, worker
+from tests.sql.apps import on, on_each_adapter
+from tests.waiting import wait_until
+
+
+@pytest.fixture
+def hurried(monkeypatch):
+    for module, name in [(worker, "POLL_S"), (mirror, "POLL_S"), (background, "RETRY_S_MAX")]:
+        monkeypatch.setattr(module, name, 0.02)
+    monkeypatch.setattr(worker, "HEAD_START_NS", 0)
+
+
+@pytest.mark.faults
+@pytest.mark.usefixtures("hurried")
+@on_each_adapter
+def test_run_outlasts_an_outage_of_each_store(app, faulty_ledger, caplog):
+    app.promise("a")
+    app.client.faults.lose_quorum(reads=True)
+    app.query("ALTER TABLE bankd_outbox RENAME TO away")
+    with pytest.raises(Pending) as caught:
+        app.outbox.send("a")
+    assert caught.value.reason == "DATABASE_FAILED"
+    with app.running(app.outbox) as sending, app.running(app.mirror()) as copying:
+        wait_until("both fail", lambda: "the outbox failed" in caplog.text and "the mirror failed" in caplog.text)
+        app.client.faults.lose_answer()
+        app.query("ALTER TABLE away RENAME TO bankd_outbox")
+        wait_until("a is paid", lambda: app.notes() == ["a"] and app.balances().get("bob") == 10)
+        app.promise("b")
+        if app.url.drivername != "sqlite":
+            others = "pg_stat_activity WHERE usename = 'bench' AND pid <> pg_backend_pid()"
+            app.query(f"SELECT pg_terminate_backend(pid) FROM {others}")
+        wait_until("b is paid", lambda: app.notes() == ["a", "b"] and app.balances()["bob"] == 20)
+        assert (sending.done(), copying.done()) == (False, False)
+    assert "the outbox works again" in caplog.text
+
+
+@on("blocking-sqlite")
+def test_failing_entry_is_paused_ever_longer_and_logged_as_stuck(app, ledger, monkeypatch, caplog):
+    def fail(session, tx, data):
+        tries.append(clock.now)
+        raise KeyError
+
+    def wait(seconds):
+        clock.now += seconds
+
+    tries, clock = [], SimpleNamespace(now=0, monotonic=lambda: clock.now, time_ns=time.time_ns)
+    for module, name, value in [(worker, "time", clock), (worker, "HEAD_START_NS", 0), (checking, "STUCK_AFTER_NS", 0)]:
+        monkeypatch.setattr(module, name, value)
+    app.on("done", "broken", fail)
+    app.promise("a", then="broken", key="k")
+    app.promise("behind", key="k")
+    app.promise("other")
+    app.outbox.run(stop=SimpleNamespace(is_set=lambda: clock.now > 10, wait=wait))
+    assert (tries, app.notes()) == ([0, 1, 3, 7], ["other"])
+    assert caplog.text.count("the outbox shop needs an operator: 2 stuck (a, behind)") == 1
+
+
+@on("blocking-sqlite")
+@pytest.mark.usefixtures("hurried")
+def test_run_ends_if_only_a_new_client_can_go_on(app, ledger, monkeypatch):
+    async def refuse(*args, **kwargs):
+        raise BankError(Refusal(Code.FAILED_PRECONDITION, "WRONG_CLUSTER", "restart this client"))
+
+    app.promise("a")
+    monkeypatch.setattr(type(app.client._driver), "_call", refuse)
+    for job in (app.outbox, app.mirror()):
+        with pytest.raises(BankError, match="restart this client"):
+            job.run()
