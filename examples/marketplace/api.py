@@ -1,6 +1,5 @@
 """The HTTP API. It has no login, so every caller may do everything (see README.md)."""
 
-import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from datetime import UTC
@@ -37,11 +36,9 @@ STATUS_CODES: dict[type[Exception], int] = {
 def create_app(bank: BankClient, reports: Reports) -> FastAPI:
     @asynccontextmanager
     async def lifespan(app: FastAPI) -> AsyncIterator[dict[str, object]]:
-        async with bank, asyncio.TaskGroup() as tasks:
+        async with bank, reports.following():
             await payments.set_up(bank)
-            feeding = tasks.create_task(reports.feed(bank))
             yield {"bank": bank, "reports": reports}
-            feeding.cancel()
 
     app = FastAPI(title="Marketplace", lifespan=lifespan, exception_handlers=dict.fromkeys(STATUS_CODES, answer_error))
     app.exception_handler(RequestValidationError)(answer_invalid)
@@ -155,9 +152,9 @@ async def cancel(bank: Bank, key: Key, authorisation_id: Name) -> None:
 
 
 @router.get("/reports/{month}")
-def get_report(request: Request, month: Month) -> list[schemas.Total]:  # FastAPI runs a plain function in a thread.
+async def get_report(request: Request, month: Month) -> list[schemas.Total]:
     reports: Reports = request.state.reports
     return [
         schemas.Total(currency=currency, kind=kind, amount=text(amount, currency), refunded=text(refunded, currency))
-        for currency, kind, amount, refunded in reports.totals(month)
+        for currency, kind, amount, refunded in await reports.totals(month)
     ]

@@ -9,4 +9,4 @@ from .reports import Reports
 
 # Only the default folder becomes a new bank, so a wrong BANK is an error.
 bank = open_bank_async(os.environ.get("BANK", "my-bank"), create="BANK" not in os.environ)
-app = create_app(bank, Reports(os.environ.get("REPORTS", "reports.db")))
+app = create_app(bank, Reports(bank, os.environ.get("REPORTS", "reports.db")))

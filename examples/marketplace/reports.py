@@ -1,90 +1,65 @@
-"""Copy every payment into a table of SQLite, exactly once, so that SQL can answer questions that the ledger cannot.
-
-A page of the watch and its position are stored in one transaction of SQLite. After a crash the watch continues at the
-stored position, so no payment is missed and none comes again. Several workers may share the file: they all get the same
-payments, and the primary key keeps one of each. A deleted file is filled again from the beginning of the bank.
-"""
+"""Answer with SQL what the ledger cannot. A mirror copies every payment into SQLite, exactly once."""
 
 import asyncio
-import logging
-import sqlite3
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 
-from bankd.client import BankClient, ChangesPage, Transfer
-from bankd.errors import BankError
+from sqlalchemy import URL, MetaData, text
+from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+
+from bankd.client import BankClient
+from bankd.sql.sqlalchemy import AsyncMirror, add_tables
 
 from .payments import DECIMALS
 
-SCHEMA = """
-CREATE TABLE IF NOT EXISTS payments (
-    id TEXT PRIMARY KEY, day TEXT, kind TEXT, is_refund INTEGER, source TEXT, target TEXT, currency TEXT, amount INTEGER
-);
-CREATE INDEX IF NOT EXISTS payments_by_day ON payments (day);
-CREATE TABLE IF NOT EXISTS progress (id INTEGER PRIMARY KEY, position TEXT);
-INSERT OR IGNORE INTO progress VALUES (1, '0');
-"""
-TOTALS = """
-SELECT currency, kind, SUM(amount * NOT is_refund), SUM(amount * is_refund) FROM payments
-WHERE day BETWEEN :month || '-01' AND :month || '-31' GROUP BY currency, kind ORDER BY currency, kind
-"""
-KINDS = {  # by how the ids of the two accounts begin
-    ("external", "user"): "top-ups",
-    ("user", "external"): "withdrawals",
-    ("user", "user"): "sales",
-    ("user", "fees"): "fees",
-    ("user", "tax"): "tax",
-}
-RETRY_S = 5.0
+metadata = MetaData()
+add_tables(metadata)
 
-log = logging.getLogger(__name__)
+# The kind of a payment follows from its two accounts. A refund has the kind of the payment that it reverses.
+TOTALS = text("""
+WITH payments AS (
+    SELECT currency, amount, reverses <> '' AS is_refund,
+        iif(reverses = '', source, target) AS payer, iif(reverses = '', target, source) AS payee
+    FROM bankd_transfers WHERE time BETWEEN :month || '-01' AND :month || '-32'
+)
+SELECT currency,
+    CASE
+        WHEN payer GLOB 'external:*' AND payee GLOB 'user:*' THEN 'top-ups'
+        WHEN payer GLOB 'user:*' AND payee GLOB 'external:*' THEN 'withdrawals'
+        WHEN payer GLOB 'user:*' AND payee GLOB 'user:*' THEN 'sales'
+        WHEN payer GLOB 'user:*' AND payee GLOB 'fees:*' THEN 'fees'
+        WHEN payer GLOB 'user:*' AND payee GLOB 'tax:*' THEN 'tax'
+        ELSE 'other'
+    END AS kind,
+    sum(amount * NOT is_refund), sum(amount * is_refund)
+FROM payments GROUP BY currency, kind ORDER BY currency, kind
+""")
 
 
 class Reports:
-    """The SQLite file at `path`. Each use has a connection of its own, so any thread may call these methods."""
+    """The SQLite file at `path`. Several workers may share it."""
 
-    def __init__(self, path: str) -> None:
-        self._path = path
-        with self._transaction() as db:
-            db.executescript(SCHEMA)
+    def __init__(self, bank: BankClient, path: str) -> None:
+        self._engine = create_async_engine(URL.create("sqlite+aiosqlite", database=path))
+        self._mirror = AsyncMirror(bank, async_sessionmaker(self._engine), transfers=True)
 
-    async def feed(self, bank: BankClient) -> None:
-        """Follow the bank until the task is cancelled. A failure only makes the reports late, and stops no payment."""
-        while True:
-            try:
-                position = await asyncio.to_thread(self.position)
-                async for page in bank.watch_pages(after=position, on_error=log.warning):
-                    await asyncio.to_thread(self.store, page)
-            except (BankError, sqlite3.Error) as error:
-                log.error("the reports are not up to date, trying again in %.0f s: %s", RETRY_S, error)
-                await asyncio.sleep(RETRY_S)
+    @asynccontextmanager
+    async def following(self) -> AsyncIterator[None]:
+        """Create the tables, and keep them up to date during the block."""
+        try:
+            async with self._engine.begin() as connection:
+                await connection.execute(text("BEGIN IMMEDIATE"))  # Workers that start together take turns.
+                await connection.run_sync(metadata.create_all)
+            async with asyncio.TaskGroup() as tasks:
+                copying = tasks.create_task(self._mirror.run())
+                yield
+                copying.cancel()
+        finally:
+            await self._engine.dispose()
 
-    def position(self) -> str:
-        with self._transaction() as db:
-            return str(db.execute("SELECT position FROM progress").fetchone()[0])
-
-    def store(self, page: ChangesPage) -> None:
-        if page.rollback is not None:
-            log.error("the bank was restored, so the reports may be wrong: stop the shop, and delete %s", self._path)
-        # A watch also has opened accounts, refused transfers, and the transfers of other programs.
-        transfers = [change.transfer for change in page.changes if change.transfer is not None]
-        paid = [transfer for transfer in transfers if transfer.ok and transfer.currency in DECIMALS]
-        with self._transaction() as db:
-            db.executemany("INSERT OR IGNORE INTO payments VALUES (?, ?, ?, ?, ?, ?, ?, ?)", map(_row, paid))
-            db.execute("UPDATE progress SET position = ?", [page.position])
-
-    def totals(self, month: str) -> list[tuple[str, str, int, int]]:
+    async def totals(self, month: str) -> list[tuple[str, str, int, int]]:
         """Return currency, kind, amount and refunded amount for a month in UTC, such as "2026-11"."""
-        with self._transaction() as db:
-            return db.execute(TOTALS, {"month": month}).fetchall()
-
-    @contextmanager
-    def _transaction(self) -> Iterator[sqlite3.Connection]:
-        with closing(sqlite3.connect(self._path)) as db, db:
-            yield db
-
-
-def _row(paid: Transfer) -> tuple[object, ...]:
-    source, target, is_refund = paid.source.partition(":")[0], paid.target.partition(":")[0], bool(paid.reverses)
-    kind = KINDS.get((target, source) if is_refund else (source, target), "other")
-    return paid.tx_id, f"{paid.time:%Y-%m-%d}", kind, is_refund, paid.source, paid.target, paid.currency, paid.amount
+        await self._mirror.catch_up()  # so that the report has the payment of a moment ago
+        async with self._engine.connect() as connection:
+            rows = await connection.execute(TOTALS, {"month": month})
+        return [tuple(row) for row in rows if row.currency in DECIMALS]  # Other programs may share the bank.

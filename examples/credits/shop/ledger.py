@@ -12,25 +12,32 @@ No function reads a balance to decide whether a customer can pay. The bank decid
 the same credit.
 """
 
+import logging
 from collections.abc import Iterator
 from datetime import datetime, timedelta
 from functools import cache
 
 from django.conf import settings
 
-from bankd import open_bank
-from bankd.client import NO_FLOOR, Account, Limit, PaymentsPage, Prefix, SyncBankClient, Transaction, legs
-from bankd.errors import CheckFailed
+from bankd import NO_FLOOR, Limit, Prefix, SyncBankClient, legs, open_bank
+from bankd.client import Account, PaymentsPage
+from bankd.errors import BankError, CheckFailed
+from bankd.sql import calls
+from bankd.sql.django import Outbox
 
 WELCOME_GRANT = 5_00
 DAILY_CAP = 20_00
 RESERVATION_LIFETIME = timedelta(hours=1)
+log = logging.getLogger(__name__)
 
 
 @cache
 def bank() -> SyncBankClient:
     """Return this process's client. All processes of the shop share one folder, and any of them may die."""
     return open_bank(settings.BANK, shared=True, create=False)
+
+
+outbox = Outbox(lambda: bank(), name="shop")  # The lambda lets a test replace `bank`.
 
 
 def create_bank() -> None:
@@ -43,43 +50,53 @@ def set_up() -> None:
     bank().submit([legs.currency("USD", exponent=2, default=True), *outside], tx_id="set-up")
 
 
-# The outbox makes the next four calls, maybe several times. So each sends only what its arguments say.
+# The next six functions only add an entry to the outbox, in the caller's transaction. The customer is the entry's key,
+# so the bank gets the entries of one customer in their order: a refund never overtakes its purchase.
 
 
-def open_customer(tx_id: str, customer: str, grant: int, grant_ends: str, daily_cap: int) -> None:
+def open_customer(tx_id: str, customer: str, grant_ends: datetime) -> None:
     welcome = f"credit:{customer}:welcome"
     steps = [
-        legs.open(welcome, spend_until=datetime.fromisoformat(grant_ends)),
+        legs.open(welcome, spend_until=grant_ends),
         legs.open(f"credit:{customer}:paid"),
         # The cap is on the account that receives, so it counts all kinds of credit together.
-        legs.open(f"usage:{customer}", velocity=[Limit("in", "day", amount=daily_cap)]),
-        legs.transfer("promotions", welcome, grant, memo="welcome grant"),
+        legs.open(f"usage:{customer}", velocity=[Limit("in", "day", amount=DAILY_CAP)]),
+        legs.transfer("promotions", welcome, WELCOME_GRANT, memo="welcome grant"),
     ]
-    bank().submit(steps, tx_id=tx_id)
+    outbox.add(steps, tx_id=tx_id, key=customer, then="owed", data=tx_id)
 
 
 def add_purchase(tx_id: str, customer: str, amount: int) -> None:
-    bank().transfer("provider", f"credit:{customer}:paid", amount, tx_id=tx_id, memo="purchase")
+    purchase = legs.transfer("provider", f"credit:{customer}:paid", amount)
+    outbox.add([purchase], tx_id=tx_id, key=customer, memo="purchase", then="owed", data=tx_id)
 
 
-def take_purchase_back(tx_id: str, purchase: str, amount: int) -> None:
+def take_purchase_back(tx_id: str, customer: str, purchase: str, amount: int) -> None:
     """Book a refund that the provider has paid already. If the credit is spent, the account goes below 0."""
-    bank().reverse(purchase, amount, force=True, tx_id=tx_id, memo="purchase refunded")
-
-
-def settle_job(tx_id: str, job: str, cost: int) -> None:
-    bank().settle(job, cost, tx_id=tx_id, memo="job")
+    reversal = calls.reverse_transaction(purchase, amount=amount, force=True)
+    outbox.add(reversal, tx_id=tx_id, key=customer, memo="purchase refunded", then="owed", data=tx_id)
 
 
 def reserve_for_job(job: str, customer: str, cost_max: int) -> None:
     """Reserve the credit that ends first, then the next. If the job never ends, the bank releases the reservation."""
     credit = Prefix(f"credit:{customer}:")
-    bank().reserve(credit, f"usage:{customer}", cost_max, tx_id=job, expires_in=RESERVATION_LIFETIME)
+    reservation = calls.reserve(credit, f"usage:{customer}", cost_max, expires_in=RESERVATION_LIFETIME)
+    outbox.add(reservation, tx_id=job, key=customer)
 
 
-def refund_job(tx_id: str, settlement: str, amount: int) -> Transaction:
+def settle_job(tx_id: str, customer: str, job: str, cost: int) -> None:
+    outbox.add(calls.settle(job, cost), tx_id=tx_id, key=customer, memo="job", then="owed", data=tx_id)
+
+
+def refund_job(tx_id: str, customer: str, settlement: str, amount: int) -> None:
     """Return paid credit first, and then granted credit. Neither account gets more than it gave."""
-    return bank().reverse_transaction(settlement, amount=amount, tx_id=tx_id, memo="job refunded")
+    outbox.add(calls.reverse_transaction(settlement, amount=amount), tx_id=tx_id, key=customer, memo="job refunded")
+
+
+@outbox.on_refused("owed")
+def report_refusal(error: BankError, tx_id: str) -> None:
+    """Tell the operator of a payment that should have been booked. No caller waits for its outcome."""
+    log.error("the bank refused %s: %s", tx_id, error)
 
 
 def credit_of(customer: str) -> Iterator[Account]:

@@ -7,7 +7,8 @@ from django.utils import timezone
 
 from bankd.client import Transaction
 
-from . import ledger, outbox
+from . import ledger
+from .ledger import outbox
 from .models import Customer, Job
 
 WELCOME_LIFETIME = timedelta(days=14)
@@ -18,16 +19,12 @@ class Conflict(Exception):
     """The request cannot be carried out under its key."""
 
 
-class BankIsBehind(Exception):
-    """Earlier messages have not reached the bank yet. The same request can be sent again."""
-
-
 def sign_up(name: str) -> None:
     with transaction.atomic():
-        Customer.objects.get_or_create(name=name)
-        ends = (timezone.now() + WELCOME_LIFETIME).isoformat()
-        outbox.add(ledger.open_customer, f"sign-up:{name}", name, ledger.WELCOME_GRANT, ends, ledger.DAILY_CAP)
-    outbox.deliver()
+        _, is_new = Customer.objects.get_or_create(name=name)
+        if is_new:
+            ledger.open_customer(f"sign-up:{name}", name, timezone.now() + WELCOME_LIFETIME)
+    outbox.flush(name)  # If the bank is down, the background process sends the entry later.
 
 
 def record_payment(customer: Customer, payment: str, amount: int, refund: str = "", refunded: int = 0) -> None:
@@ -38,10 +35,10 @@ def record_payment(customer: Customer, payment: str, amount: int, refund: str = 
     """
     purchase = f"purchase:{payment}"
     with transaction.atomic():
-        outbox.add(ledger.add_purchase, purchase, customer.name, amount)
+        ledger.add_purchase(purchase, customer.name, amount)
         if refund:
-            outbox.add(ledger.take_purchase_back, f"purchase-refund:{refund}", purchase, refunded)
-    outbox.deliver()
+            ledger.take_purchase_back(f"purchase-refund:{refund}", customer.name, purchase, refunded)
+    outbox.flush(customer.name)
 
 
 def run_job(customer: Customer, key: str, text: str) -> Job:
@@ -52,15 +49,15 @@ def run_job(customer: Customer, key: str, text: str) -> Job:
     if job.result is None:
         if timezone.now() - job.started > ledger.RESERVATION_LIFETIME / 2:
             raise Conflict(f"the job {key} was not done, and is too old to be resumed; use a new key")
-        catch_up()
-        # This call needs no outbox. If we die after it, a retry finds the reservation, or the reservation expires.
-        ledger.reserve_for_job(job.id, customer.name, len(text.split()) * PRICE_PER_WORD)
+        if not outbox.has(job.id):  # A retry keeps its first reservation, even if the price has changed.
+            ledger.reserve_for_job(job.id, customer.name, len(text.split()) * PRICE_PER_WORD)
+        outbox.send(job.id)  # This raises the bank's refusal, so no work is done without credit.
         try:
             result = remove_repeated_words(text)
         except Exception:
-            _end_job(job, "")  # An empty result costs nothing, so the whole reservation is released.
+            _end_job(customer, job, "")  # An empty result costs nothing, so the whole reservation is released.
             raise
-        _end_job(job, result)
+        _end_job(customer, job, result)
         job.refresh_from_db()
     return job
 
@@ -70,22 +67,17 @@ def remove_repeated_words(text: str) -> str:
     return " ".join(dict.fromkeys(text.split()))
 
 
-def _end_job(job: Job, result: str) -> None:
+def _end_job(customer: Customer, job: Job, result: str) -> None:
     cost = len(result.split()) * PRICE_PER_WORD
     with transaction.atomic():
         # If a retry runs at the same time, only the first result counts.
         if Job.objects.filter(id=job.id, result=None).update(result=result, cost=cost):
-            outbox.add(ledger.settle_job, f"{job.id}:settled", job.id, cost)
-    outbox.deliver()
+            ledger.settle_job(f"{job.id}:settled", customer.name, job.id, cost)
+    outbox.flush(customer.name)
 
 
 def refund_job(customer: Customer, key: str, job_key: str, amount: int) -> Transaction:
-    """Give a part of a job's cost back. The database does not change, so this needs no outbox."""
-    catch_up()
-    return ledger.refund_job(f"refund:{customer.name}:{key}", f"job:{customer.name}:{job_key}:settled", amount)
-
-
-def catch_up() -> None:
-    """Make sure that the bank has all that the database has promised, such as a purchase of a moment ago."""
-    if not outbox.deliver():
-        raise BankIsBehind("the bank cannot be reached")
+    """Give a part of a job's cost back."""
+    tx_id = f"refund:{customer.name}:{key}"
+    ledger.refund_job(tx_id, customer.name, f"job:{customer.name}:{job_key}:settled", amount)
+    return outbox.send(tx_id)

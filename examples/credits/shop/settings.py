@@ -16,7 +16,8 @@ DATABASES = {
     }
 }
 DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
-INSTALLED_APPS = ["shop"]
+INSTALLED_APPS = ["bankd.sql.django", "shop"]
+BANKD_OUTBOX = "shop.ledger.outbox"
 MIDDLEWARE = ["django.middleware.common.CommonMiddleware", "shop.views.ErrorsAsJson"]
 ROOT_URLCONF = "shop.urls"
 ALLOWED_HOSTS = ["127.0.0.1", "localhost"]

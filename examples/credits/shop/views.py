@@ -24,7 +24,7 @@ STATUS_OF_ERROR = {  # The first class that fits counts.
     TransferRefused: 402,
     (Http404, TransferNotFound): 404,
     (services.Conflict, IdConflict): 409,
-    (services.BankIsBehind, BankError): 503,
+    BankError: 503,
 }
 
 

@@ -45,8 +45,8 @@ def open_shop(bank, reports):
 
 
 @pytest.fixture
-def reports(tmp_path):
-    return Reports(str(tmp_path / "reports.db"))
+def reports(async_bank, tmp_path):
+    return Reports(async_bank, str(tmp_path / "reports.db"))
 
 
 @pytest.fixture

@@ -11,19 +11,15 @@ from bankd import open_bank
 
 BEGINNING = """
 import os, signal
-from shop import ledger, outbox, services
-from shop.models import Customer, Job, Message
+from shop import ledger, services
+from shop.ledger import outbox
+from shop.models import Customer
 
-def die_at_settlement(after_the_call):
-    settle = ledger.settle_job
-    def settle_job(*arguments):
-        if after_the_call:
-            settle(*arguments)
-        os.kill(os.getpid(), signal.SIGKILL)
-    ledger.settle_job = settle_job
+def die(*arguments):
+    os.kill(os.getpid(), signal.SIGKILL)
 
-def run_job(key):
-    services.run_job(Customer(name="ann"), key, "to be or not to be")
+def run_job():
+    return services.run_job(Customer(name="ann"), "j1", "to be or not to be")
 """
 SET_UP = """
 from django.core.management import call_command
@@ -32,7 +28,6 @@ ledger.create_bank()
 ledger.set_up()
 services.sign_up("ann")
 """
-REPORT = "print(sum(job.cost for job in Job.objects.all()), Message.objects.exclude(state='done').count())"
 
 
 class Crash(TestCase):
@@ -50,14 +45,14 @@ class Crash(TestCase):
         return usage.balance, usage.incoming
 
     def test_database_and_bank_agree_after_a_kill_before_the_call_and_one_after_it(self):
-        killed = self.run_process(f"{SET_UP}\ndie_at_settlement(after_the_call=False); run_job('j1')")
+        killed = self.run_process(f"{SET_UP}\noutbox.flush = die; run_job()")
         self.assertEqual(killed.returncode, -signal.SIGKILL)
         self.assertEqual(self.earned_and_reserved(), (0, 1_50))
 
-        killed = self.run_process("die_at_settlement(after_the_call=True); outbox.deliver()")
+        killed = self.run_process("outbox.on_done('owed')(die); outbox.flush()")
         self.assertEqual(killed.returncode, -signal.SIGKILL)
         self.assertEqual(self.earned_and_reserved(), (1_00, 0))
 
-        recovered = self.run_process(f"{REPORT}\noutbox.deliver()\n{REPORT}")
-        self.assertEqual(recovered.stdout.splitlines(), ["100 1", "100 0"])
+        recovered = self.run_process("print(outbox.flush(), run_job().cost, outbox.check())")
+        self.assertEqual(recovered.stdout, "True 100 the database and the bank agree\n")
         self.assertEqual(self.earned_and_reserved(), (1_00, 0))

@@ -12,8 +12,9 @@ from django.utils import timezone
 
 from bankd.books import Chart, balance_sheet
 from bankd.testing import open_faulty_bank
-from shop import ledger, outbox, services
-from shop.models import Job, Message
+from shop import ledger, services
+from shop.ledger import outbox
+from shop.models import Job
 
 PAYMENT = {"type": "payment.succeeded", "customer": "ann", "payment": "p1", "amount": 30_00}
 REFUND = {**PAYMENT, "type": "payment.refunded", "refund": "r1", "refunded": 10_00}
@@ -158,10 +159,12 @@ class Grant(ShopTest):
     def test_sweep_takes_an_ended_grant_once_and_leaves_what_a_job_has_reserved(self):
         self.bank.clock.advance(services.WELCOME_LIFETIME - timedelta(minutes=10))
         ledger.reserve_for_job("job:ann:slow", "ann", 2_00)
+        outbox.flush()
         self.assertEqual(ledger.sweep_ended_grants(), 0)
         self.bank.clock.advance(timedelta(minutes=20))
         self.assertEqual([ledger.sweep_ended_grants() for _ in range(2)], [3_00, 0])
-        ledger.settle_job("job:ann:slow:settled", "job:ann:slow", 2_00)
+        ledger.settle_job("job:ann:slow:settled", "ann", "job:ann:slow", 2_00)
+        outbox.flush()
         self.assertEqual(self.bank.get_balance("credit:ann:welcome").balance, 0)
 
     def test_sweep_with_an_old_reading_takes_nothing(self):
@@ -177,13 +180,15 @@ class Outbox(ShopTest):
         self.bank.faults.lose_quorum()
         self.assertEqual(self.send_event(REFUND).status_code, 200)
         self.assert_credit(welcome=5_00, paid=0)
-        self.assertTrue(outbox.deliver())
+        self.assertTrue(outbox.flush())
         self.assert_credit(welcome=5_00, paid=20_00)
 
-    def test_refused_message_is_kept_and_stops_no_other(self):
-        self.send_event({**REFUND, "refunded": 30_01})
+    def test_refused_entry_is_logged_and_stops_no_other(self):
+        logging.disable(logging.NOTSET)
+        with self.assertLogs("shop", "ERROR") as logs:
+            self.send_event({**REFUND, "refunded": 30_01})
+        self.assertIn("the bank refused purchase-refund:r1", logs.output[0])
         self.send_event({**PAYMENT, "payment": "p2"})
-        self.assertEqual(Message.objects.get(state="refused").tx_id, "purchase-refund:r1")
         self.assert_credit(welcome=5_00, paid=60_00)
 
 

@@ -1,4 +1,4 @@
-"""Run the whole shop in one terminal. In production, a service manager runs the same three programs."""
+"""Run the whole shop in one terminal. In production, a service manager runs the same four programs."""
 
 import os
 import signal
@@ -37,7 +37,8 @@ class Command(BaseCommand):
             raise CommandError(error) from None
         run_together(
             ["-m", "gunicorn", "--workers", "2", "--bind", listen, "django.core.wsgi:get_wsgi_application()"],
-            ["manage.py", "work"],
+            ["manage.py", "bankd_run"],
+            ["manage.py", "sweep"],
             ["-m", "bankd", "web", settings.BANK, "--listen", console, "--chart", "chart.toml"],
         )
 

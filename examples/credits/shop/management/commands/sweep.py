@@ -1,0 +1,29 @@
+"""Tidy the books in the background."""
+
+import logging
+import time
+from contextlib import suppress
+from typing import Any
+
+from django.core.management.base import BaseCommand
+
+from bankd.errors import BankError
+from shop import ledger
+
+SWEEP_INTERVAL_S = 3600
+log = logging.getLogger(__name__)
+
+
+class Command(BaseCommand):
+    help = "Sweep ended grants every hour."
+
+    def handle(self, *args: Any, **options: Any) -> None:
+        with suppress(KeyboardInterrupt):
+            while True:
+                try:
+                    # After a restore of the bank, a sweep could take money that a lost payment needs.
+                    if not ledger.outbox.check().only_in_sql:
+                        ledger.sweep_ended_grants()
+                except BankError as error:
+                    log.warning("the sweep failed, and is tried again in an hour: %s", error)
+                time.sleep(SWEEP_INTERVAL_S)
