@@ -35,7 +35,10 @@ def missing(released, now):
 
 
 def takes(now, word):
-    """Whether a command has an argument or a flag still. An argument may have become optional."""
+    """Whether a command has an argument or a flag still. An argument may have become optional, or gained choices."""
+    if word.startswith("{"):
+        choices = set(word.strip("{}").split(","))
+        return any(choices <= set(offered.split(",")) for offered in re.findall(r"\{(.*?)\}", now))
     return not {word, f"[{word}]"}.isdisjoint(now.split())
 
 
@@ -150,6 +153,11 @@ def test_configuration_with_every_released_key_and_its_value_is_accepted(tmp_pat
 )
 def test_change_of_a_call_is_noticed_exactly_if_it_breaks_a_caller(was, now, works):
     assert still_callable(was, now) is works
+
+
+def test_argument_may_gain_choices_but_not_lose_one():
+    assert takes("command {add,list,rotate}", "{add,list}")
+    assert not takes("command {add,rotate}", "{add,list}")
 
 
 def test_what_disappeared_is_named():
