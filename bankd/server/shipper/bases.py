@@ -74,7 +74,7 @@ class BaseSaver:
         elif not shipment.is_audited:
             yield from self._audit(shipment, bases or [shipment.base])
         elif shipment.at_base is None:
-            yield from self._measure(shipment)
+            yield from self._measure(shipment, (yield from self._catalog.log_objects(shipment.timeline, shipment.base)))
         else:
             yield from self._fetch(shipment)
         return True
@@ -85,17 +85,18 @@ class BaseSaver:
         Raises ArchiveDamaged for a cold object. That is left to a person, because a rule of the store has caused it.
         """
         try:
-            yield from require_complete(self._catalog, shipment.timeline, bases, trusts_old_log=True)
+            later = yield from require_complete(self._catalog, shipment.timeline, bases, trusts_old_log=True)
         except ObjectCold as cold:
             raise ArchiveDamaged(f"{cold}; {objects.REPAIR}") from cold
         except ArchiveDamaged as damage:
             shipment.damage = damage
         else:
             shipment.is_audited = True
+            if bases[-1] == shipment.base:  # This saves a second listing.
+                yield from self._measure(shipment, later)
 
-    def _measure(self, shipment: Shipment) -> Work[None]:
-        """Look up how much has happened since the base, so that restarts of the shipper do not put the next one off."""
-        later = yield from self._catalog.log_objects(shipment.timeline, shipment.base)
+    def _measure(self, shipment: Shipment, later: list[int]) -> Work[None]:
+        """Count the log objects after the base, so that restarts of the shipper do not put the next base off."""
         shipment.objects_since_base = len(later)
         try:
             first = (yield from self._catalog.summary(shipment.timeline, later[0])) if later else None

@@ -55,7 +55,7 @@ class Health:
         failure = self.failure
         error = self._core.joiner.conflict or (None if isinstance(failure, BankError) else failure)
         problem = self._why_behind() if error is None else describe(error)
-        return Progress(self._core.covered, problem, self._clocks.wall_ns())
+        return Progress(self._core.covered, problem, self._clocks.wall_ns(), self._core.lost_ns)
 
     def _why_behind(self) -> str | None:
         now_s, failure, covered = self._clocks.monotonic_s(), self.failure, self._core.covered
@@ -63,7 +63,7 @@ class Health:
             return describe(failure)
         if now_s >= self.asked_at_s + HANG_S:
             return f"a request for {self._location} has had no answer for over {HANG_S:g} s"
-        age_s = inf if covered is None else (self._clocks.wall_ns() - covered.seen_ns) / 1e9
+        age_s = (self._clocks.wall_ns() - (self._core.lost_ns if covered is None else covered.seen_ns)) / 1e9
         behind_s = min(age_s, now_s - self.working_since_s)
         if behind_s <= self._interval_s + BEHIND_S:
             return None

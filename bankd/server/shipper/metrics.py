@@ -21,7 +21,8 @@ class ShipperMetrics(Collector):
     def collect(self) -> Iterator[Metric]:
         core = self._shipper.core
         restorable, shipment, counters = core.restorable, core.shipment, core.counters
-        age_s = (time.time_ns() - (self._started_ns if restorable is None else restorable.seen_ns)) / 1e9
+        since_ns = max(self._started_ns, core.lost_ns) if restorable is None else restorable.seen_ns
+        age_s = (time.time_ns() - since_ns) / 1e9
         index = 0 if restorable is None else restorable.index
         timeline, buffered = (0, 0) if shipment is None else (shipment.timeline, shipment.buffer.size_bytes)
         yield GaugeMetricFamily("bank_backup_age_seconds", "Writes that are older can be restored.", age_s)

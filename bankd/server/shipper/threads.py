@@ -6,6 +6,7 @@ they do in the simulation. The threads are daemons: a store that hangs must not 
 
 import threading
 import time
+import traceback
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -133,6 +134,7 @@ class RunningShipper:
                     has_more, failure = self._run_round(job), None
                 except Exception as error:  # Even a bug must not end the backup without a word.
                     has_more, failure = False, error
+                    _release_frames(error)
                 if self.is_stopped:
                     break
                 self.health.note_round(job.__name__, failure)
@@ -191,3 +193,10 @@ class RunningShipper:
         if gist != self._noted[0] or now_s >= self._noted[1] + NOTE_PROGRESS_S:
             self._noted = gist, now_s
             self._notes.note_progress(progress)
+
+
+def _release_frames(error: BaseException | None) -> None:
+    """Free the variables of a failed round. They may hold megabytes, in a cycle that is collected only rarely."""
+    while error is not None:
+        traceback.clear_frames(error.__traceback__)
+        error = error.__context__

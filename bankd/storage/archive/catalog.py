@@ -33,9 +33,11 @@ from bankd.storage.archive.together import together
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.history.format import content_hash
 from bankd.storage.replica.jobs import Work, blocking
-from bankd.storage.snapshots.format import HEADER_BYTES_MAX, SnapshotHeader, decode_header
+from bankd.storage.snapshots.format import FOOTER_BYTES, HEADER_BYTES_MAX, SnapshotHeader, decode_header, sealed_bytes
 
 T = TypeVar("T")
+
+FOLLOWED_OBJECTS_MAX: Final = 1000  # With more log objects after CURRENT, a listing finds the last one.
 
 _OUR_NAMES: Final = (objects.BANK, objects.PROBE, objects.FORKS, objects.CHOICE, objects.FILES, objects.TIMELINES)
 _HARMLESS: Final = (".", "lost+found")  # how other names may begin in a place that counts as empty
@@ -65,14 +67,32 @@ class Catalog:
 
     # These raise ArchiveDamaged if the object is damaged, and its subclass ObjectMissing if there is none.
 
-    def get(self, name: str, bytes_max: int | None = None) -> Work[bytes]:
+    def get(self, name: str, bytes_max: int) -> Work[bytes]:
+        """Return an object, or its first bytes."""
         data = yield from blocking(partial(self.store.get, name, bytes_max))
         if data is None:
             raise objects.missing(name)
         return data
 
+    def _whole(self, name: str, bytes_max: int) -> Work[bytes]:
+        """Return an object that must not be longer than this. A damaged disk can give a file any length."""
+        data = yield from self.get(name, bytes_max + 1)
+        if len(data) > bytes_max:
+            raise objects.damaged(name, f"at most {bytes_max} bytes")
+        return data
+
     def read(self, kind: type[Framed], name: str) -> Work[Framed]:
-        return objects.decode(kind, name, (yield from self.get(name)))
+        return objects.decode(kind, name, (yield from self._whole(name, objects.SMALL_BYTES_MAX)))
+
+    def log_object(self, name: str) -> Work[bytes]:
+        return self._whole(name, objects.LOG_BYTES_MAX)
+
+    def base(self, name: str) -> Work[bytes]:
+        """Return a base. It grows with the bank, so its limit is the size in its own footer."""
+        footer = yield from blocking(partial(self.store.get_end, name, FOOTER_BYTES))
+        if (size_bytes := sealed_bytes(footer or b"")) is None:  # The reader of the snapshot names the damage.
+            return (yield from self.get(name, objects.LOG_BYTES_MAX))
+        return (yield from self._whole(name, size_bytes))
 
     def summary(self, timeline: int, first_index: int) -> Work[LogSummary]:
         name = objects.log_name(timeline, first_index)
@@ -91,7 +111,7 @@ class Catalog:
 
     def history_file(self, file: HistoryFile) -> Work[bytes]:
         name, found = objects.history_name(file), content_hash()
-        content = yield from self.get(name)
+        content = yield from self._whole(name, file.size_bytes)
         found.update(content)
         if found.digest() != file.content_id:
             raise objects.damaged(name, f"the hash in its name, not {found.hexdigest()}")
@@ -160,6 +180,13 @@ class Catalog:
         """Return the first indexes of the log objects, if they are greater than `after`."""
         return objects.numbers_in((yield from self.names(f"{objects.folder_of(timeline)}/log", f"{after:020}")))
 
+    def log_until(self, timeline: int, index: int) -> Work[list[int]]:
+        """Return the first indexes of the log objects that begin at this index or before it."""
+        names = yield from blocking(
+            partial(self.store.listing, f"{objects.folder_of(timeline)}/log", "", f"{index:020}")
+        )
+        return [first for first in objects.numbers_in(names) if first <= index]
+
     def log_from(self, timeline: int, base: int, bases: Sequence[int]) -> Work[dict[int, bool]]:
         """List the log from the object that may have the entry after a base. Say of each first index if it is cold.
 
@@ -173,11 +200,14 @@ class Catalog:
                 break
         return {first: is_cold[f"{first:020}"] for first in firsts[max(bisect_right(firsts, base + 1) - 1, 0) :]}
 
-    def timeline(self, number: int) -> Work[Timeline]:
+    def timeline(self, number: int, *, may_stop_at_hole: bool = False) -> Work[Timeline]:
         """Read both ends of a timeline, with a number of requests that does not grow with its length. It has no marks.
 
         A shipper writes the log, then a base, then CURRENT. This reads them in the opposite order, so that nothing
         seems to be missing while a shipper is at work.
+
+        `may_stop_at_hole` saves the listing of a folder with a long log. It is for a caller that knows how far it has
+        shipped, and so notices by itself if an object after CURRENT is lost.
         """
         damages: list[str] = []
         origin, current = yield from together(
@@ -186,7 +216,7 @@ class Catalog:
         )
         bases = yield from self.bases(number)
         start, (last_object, last) = yield from together(
-            self._start(number, bases, origin, damages), self._last_object(number, current, damages)
+            self._start(number, bases, origin, damages), self._last_object(number, current, damages, may_stop_at_hole)
         )
 
         stored = [Point(last_object, UNKNOWN_DIGEST) if last is None else last.end]
@@ -213,9 +243,13 @@ class Catalog:
             return None
 
     def _last_object(
-        self, number: int, current: Current | None, damages: list[str]
+        self, number: int, current: Current | None, damages: list[str], may_stop_at_hole: bool
     ) -> Work[tuple[int, LogSummary | None]]:
         """Return the first index of the last log object or 0, and its head if that is sound."""
+        if may_stop_at_hole and current is not None and not self.store.lists_ranges:
+            last = yield from _or_noted(self._follow_log(number, current.last_object or current.end.index + 1), [])
+            if last is not None and last.end.index >= current.end.index:
+                return last.before.index + 1, last
         hint = 0 if current is None else max(current.last_object - 1, 0)
         firsts = yield from self.log_objects(number, hint)
         if hint and not firsts:
@@ -223,6 +257,16 @@ class Catalog:
         if not firsts:
             return 0, None
         return firsts[-1], (yield from _or_noted(self.summary(number, firsts[-1]), damages))
+
+    def _follow_log(self, number: int, first_index: int) -> Work[LogSummary | None]:
+        """Go from each log object to the next, and return the head of the last one. Return None if that is too far."""
+        summary = yield from self.summary(number, first_index)
+        for _ in range(FOLLOWED_OBJECTS_MAX):
+            try:
+                summary = yield from self.summary(number, summary.end.index + 1)
+            except ObjectMissing:
+                return summary
+        return None
 
     def _start(self, number: int, bases: list[int], origin: Origin | None, damages: list[str]) -> Work[Point | None]:
         """Return the moment of the oldest sound base.

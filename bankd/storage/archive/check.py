@@ -82,7 +82,7 @@ def require_sound_base(catalog: Catalog, timeline: int, index: int, in_place_of:
     """
     name = objects.base_name(timeline, index)
     try:
-        header = check_bytes(name, run_blocking(catalog.get(name)))
+        header = check_bytes(name, run_blocking(catalog.base(name)))
     except SnapshotDamaged as damage:
         raise objects.damaged(name, damage.expected) from damage
     run_blocking(require_files(catalog, header.files))

@@ -21,14 +21,16 @@ from bankd.storage.replica.jobs import Work
 
 def require_complete(
     catalog: Catalog, timeline: int, bases: Sequence[int], *, trusts_old_log: bool = False
-) -> Work[None]:
+) -> Work[list[int]]:
     """Raise ArchiveDamaged if the newest base, a history file of it, or a log object after it is missing or cold.
 
+    Return the first indexes of the log objects that begin after that base.
     With `trusts_old_log`, holes between the objects of version 0.4 are not searched for.
     """
-    yield from together(
+    _, firsts = yield from together(
         _require_base(catalog, timeline, bases[-1]), _require_log(catalog, timeline, bases, trusts_old_log)
     )
+    return [first for first in firsts if first > bases[-1]]
 
 
 def require_files(catalog: Catalog, files: Sequence[HistoryFile]) -> Work[None]:
@@ -46,11 +48,11 @@ def _require_base(catalog: Catalog, timeline: int, base: int) -> Work[None]:
     yield from require_files(catalog, header.files)
 
 
-def _require_log(catalog: Catalog, timeline: int, bases: Sequence[int], trusts_old_log: bool) -> Work[None]:
+def _require_log(catalog: Catalog, timeline: int, bases: Sequence[int], trusts_old_log: bool) -> Work[list[int]]:
     is_cold = yield from catalog.log_from(timeline, bases[-1], bases)
     firsts = list(is_cold)
     if not firsts:
-        return
+        return []
     if firsts[0] > bases[-1] + 1:
         raise objects.missing_entry(timeline, bases[-1] + 1)
     for first in firsts:
@@ -58,6 +60,7 @@ def _require_log(catalog: Catalog, timeline: int, bases: Sequence[int], trusts_o
             raise cold(objects.log_name(timeline, first))
     oldest, newest = yield from together(catalog.summary(timeline, firsts[0]), catalog.summary(timeline, firsts[-1]))
     yield from _require_no_hole(catalog, timeline, oldest, firsts[1:-1], newest, trusts_old_log)
+    return firsts
 
 
 def _require_no_hole(

@@ -6,28 +6,39 @@ name exists, where rename(2) would replace the file.
 
 import errno
 import os
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
 from bankd.base.system.file_errors import explain
 from bankd.base.system.os_files import sync_directory
+from bankd.base.system.os_process import user_id
 from bankd.base.system.temporary import temporary_path, write_new
 from bankd.errors import ArchiveUnreachable, ArchiveUnusable
+from bankd.storage.archive.objects import BANK
+from bankd.storage.files.file_names import META
 
 DRAFTS: Final = ".drafts"
 
 _WRONG_PLACE: Final = (errno.EACCES, errno.EPERM, errno.ENOENT, errno.ENOTDIR, errno.EEXIST, errno.ENAMETOOLONG)
-_NO_LINKS: Final = (errno.EPERM, errno.ENOTSUP)
+_NO_LINKS: Final = (errno.EPERM, errno.ENOTSUP, errno.ENOSYS, errno.EINVAL)  # The last one is that of Windows.
 
 
 class FolderStore:
-    """A `Store`. The folder is made at the first write, but its parent is not: that may be a disk to be mounted."""
+    """A `Store`. The folder is made at the first write, but its parent is not: that may be a disk to be mounted.
 
-    def __init__(self, root: Path) -> None:
+    The constructor does not touch that disk, which may hang. It raises ArchiveUnusable if the archive is in
+    `bank_folder`. If only a symbolic link leads there, the first write raises.
+    """
+
+    lists_ranges = False
+
+    def __init__(self, root: Path, bank_folder: Path | None = None) -> None:
         self.location = str(root)
         self.root = root
+        self._bank_folder = bank_folder
+        self._require_outside_bank(os.path.abspath)
         self._durable_folders: set[Path] = set()
 
     def create(self, name: str, data: bytes) -> bool:
@@ -48,14 +59,18 @@ class FolderStore:
             draft.replace(self.root / name)
 
     def get(self, name: str, bytes_max: int | None = None) -> bytes | None:
-        with self._using():
-            try:
-                with open(self.root / name, "rb") as file:
-                    return file.read(bytes_max)
-            except FileNotFoundError:
-                return None
+        with self._using(), suppress(FileNotFoundError), open(self.root / name, "rb") as file:
+            size_bytes = os.fstat(file.fileno()).st_size  # `read` allocates all that it is asked for.
+            return file.read(size_bytes if bytes_max is None else min(size_bytes, bytes_max))
+        return None
 
-    def listing(self, folder: str, after: str = "") -> dict[str, bool]:
+    def get_end(self, name: str, bytes_max: int) -> bytes | None:
+        with self._using(), suppress(FileNotFoundError), open(self.root / name, "rb") as file:
+            file.seek(max(os.fstat(file.fileno()).st_size - bytes_max, 0))
+            return file.read(bytes_max)
+        return None
+
+    def listing(self, folder: str, after: str = "", until: str = "") -> dict[str, bool]:
         with self._using():
             try:
                 with os.scandir(self.root / folder) as found:
@@ -80,17 +95,40 @@ class FolderStore:
             self._make_folder(self.root / DRAFTS)
             with temporary_path(self.root / DRAFTS / "object") as draft:
                 write_new(draft, data, 0o600)
+                self._give_to_owner(draft)
                 yield draft
             sync_directory(folder)
 
     def _make_folder(self, folder: Path) -> None:
         if folder in self._durable_folders and folder.is_dir():
             return
-        if folder != self.root:
+        if folder == self.root:
+            self._require_outside_bank(os.path.realpath)
+        else:
             self._make_folder(folder.parent)
-        folder.mkdir(mode=0o700, exist_ok=True)  # It holds every balance.
+        if not folder.is_dir():
+            folder.mkdir(mode=0o700, exist_ok=True)  # It holds every balance.
+            self._give_to_owner(folder)
         sync_directory(folder.parent)
         self._durable_folders.add(folder)
+
+    def _require_outside_bank(self, resolve: Callable[[Path], str]) -> None:
+        if self._bank_folder is not None and Path(resolve(self.root)).is_relative_to(resolve(self._bank_folder)):
+            raise ArchiveUnusable(
+                f"{self.root} is in the bank's own folder, and would be lost with it (choose another disk)"
+            )
+
+    def _give_to_owner(self, path: Path) -> None:
+        """Give what root has made to the user of the archive. Otherwise a command under sudo would stop the backup."""
+        if not hasattr(os, "lchown") or user_id() != 0:
+            return
+        # The archive's folder comes last, because it may be a mount point that belongs to root.
+        bank_files = [] if self._bank_folder is None else [self._bank_folder / META]
+        for model in (self.root / BANK, *bank_files, self.root):
+            with suppress(OSError):  # It is missing, or the file system has no owners.
+                owner = model.stat()
+                os.lchown(path, owner.st_uid, owner.st_gid)
+                return
 
     @contextmanager
     def _using(self) -> Iterator[None]:

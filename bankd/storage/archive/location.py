@@ -42,10 +42,7 @@ def open_store(location: str, *, outside_of: Path | str | None = None, patience:
         raise ArchiveUnusable("the name of the archive is empty, or has a variable that was not expanded (correct it)")
     if _is_url(location):
         return _open_bucket(location, patience)
-    folder = Path(os.path.expanduser(location)).absolute()
-    if outside_of is not None and Path(os.path.realpath(folder)).is_relative_to(os.path.realpath(outside_of)):
-        raise ArchiveUnusable(f"{folder} is in the bank's own folder, and would be lost with it (choose another disk)")
-    return FolderStore(folder)
+    return FolderStore(Path(os.path.expanduser(location)).absolute(), None if outside_of is None else Path(outside_of))
 
 
 def _open_bucket(location: str, patience: Patience | None) -> Store:

@@ -24,7 +24,7 @@ def probe(catalog: Catalog) -> Work[None]:
         )
     yield from catalog.replace(PROBE, _CONTENT)  # A policy may allow only conditional puts, and CURRENT needs others.
     try:
-        stored = yield from catalog.get(PROBE)  # With KMS, reading needs another right than writing.
+        stored = yield from catalog.get(PROBE, len(_CONTENT) + 1)  # With KMS, reading needs its own permission.
     except ObjectMissing:
         stored = None
     # S3 answers 403 instead of 404 for a missing name, if the key may not list that name.

@@ -8,7 +8,6 @@ History files are never deleted, because every later base needs them. Neither is
 indexes of its timeline from being used again.
 """
 
-from bisect import bisect_right
 from collections.abc import Sequence
 
 import attrs
@@ -94,7 +93,6 @@ def _plan_cut(catalog: Catalog, timeline: Timeline, cutoff_ns: int) -> Work[Dele
         kept = index
     if kept is None:
         return Deletion(timeline.number, timeline.bases[0], (), ())
-    log_objects = yield from catalog.log_objects(timeline.number)
     # The object with the base's own entry stays, because it may also have the entries after it.
-    needless = log_objects[: max(bisect_right(log_objects, kept) - 1, 0)]
+    needless = (yield from catalog.log_until(timeline.number, kept))[:-1]
     return Deletion(timeline.number, kept, [index for index in timeline.bases if index < kept], needless)

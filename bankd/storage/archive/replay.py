@@ -65,8 +65,8 @@ class Workplace:
         self._fetched: set[HistoryFile] = set()
         self._damaged: dict[HistoryFile, ArchiveDamaged] = {}
 
-    def get(self, name: str) -> bytes:
-        return run_blocking(self.catalog.get(name))
+    def log_object(self, name: str) -> bytes:
+        return run_blocking(self.catalog.log_object(name))
 
     def fetch_history(self, files: Sequence[HistoryFile]) -> None:
         """Download the history files that are not here yet.
@@ -124,7 +124,7 @@ class Replay:
     def _load(self, base: int) -> tuple[SnapshotHeader, Applier]:
         name = objects.base_name(self._timeline.number, base)
         try:
-            reader = SnapshotReader(Path(name), BytesFile(self._place.get(name)), None)
+            reader = SnapshotReader(Path(name), BytesFile(run_blocking(self._place.catalog.base(name))), None)
             header = reader.header
             if header.index != base:
                 raise objects.damaged(name, f"the state of this name, not that after index {header.index}")
@@ -155,7 +155,7 @@ class Replay:
         if self.proven.time_ns == target.until_ns:
             return
         names = log_names(self._timeline, log_objects, first, last)
-        with closing(parallel_map(self._place.get, names)) as contents:
+        with closing(parallel_map(self._place.log_object, names)) as contents:
             for name, content in zip(names, contents, strict=True):
                 summary, entries = objects.decode_log(name, content)
                 self.bases_named.add(summary.base)

@@ -67,7 +67,7 @@ def _check_sums(place: Workplace, timeline: Timeline, names: Sequence[str], find
 
     def damage_of(name: str) -> ArchiveDamaged | None:
         try:
-            objects.decode_log(name, place.get(name))
+            objects.decode_log(name, place.log_object(name))
         except ArchiveDamaged as damage:
             return damage
         return None

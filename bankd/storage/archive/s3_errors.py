@@ -45,7 +45,7 @@ _OUTAGES: Final = {
     "CredentialRetrievalError": "check the role or the program that supplies the key",
     **dict.fromkeys(("ConditionalRequestConflict", "OperationAborted"), "another put of this name is in progress"),
     **dict.fromkeys(("ThrottlingException", "KMS.ThrottlingException"), "raise the request quota of the store or KMS"),
-    **dict.fromkeys(("RequestTimeout", "IncompleteBody", "BadDigest"), _NETWORK),
+    **dict.fromkeys(("RequestTimeout", "IncompleteBody", "IncompleteResponse", "BadDigest"), _NETWORK),
 }
 _PASSING_STATUSES: Final = (408, 409, 429)
 _PASSING_ERRORS: Final = (
@@ -75,7 +75,10 @@ def translate(error: Exception, location: str) -> ArchiveUnreachable | ArchiveUn
 def code_of(error: Any) -> str:
     """Return the code that the store gave, or a name for what failed on this side."""
     if isinstance(error, exceptions.ClientError):
-        return str(error.response.get("Error", {}).get("Code", "an unknown error"))
+        code = str(error.response.get("Error", {}).get("Code", "an unknown error"))
+        content_type = error.response.get("ResponseMetadata", {}).get("HTTPHeaders", {}).get("content-type", "")
+        # boto3 gives the status in place of the code if the XML was cut.
+        return "IncompleteResponse" if code.isdigit() and "/xml" in content_type else code
     if isinstance(error, RuntimeError) and "expired" in str(error):  # boto3 has no class for this.
         return "ExpiredToken"
     if isinstance(error, exceptions.SSLError):

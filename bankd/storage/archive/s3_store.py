@@ -4,8 +4,10 @@ Keys, region and endpoint come from where boto3 looks for them: the environment 
 are ours, because those of boto3 end once the headers of an answer have come, and never read a renewed profile.
 """
 
+import os
 from base64 import b64encode
 from collections.abc import Callable
+from contextlib import closing, suppress
 from functools import partial
 from hashlib import md5
 from math import inf
@@ -17,6 +19,8 @@ from typing import Any, Final, TypeVar
 import boto3
 from botocore import exceptions
 from botocore.config import Config
+from botocore.loaders import create_loader
+from botocore.session import get_session
 
 from bankd.errors import ArchiveUnreachable
 from bankd.storage.archive.s3_errors import KeyRefused, code_of, translate
@@ -30,10 +34,16 @@ TRIES: Final = 3  # of a request without `Patience`
 PAUSE_S_MIN: Final = 0.5  # The pause between two tries grows by this, up to the maximum.
 PAUSE_S_MAX: Final = 4.0
 COLD_CLASSES: Final = ("GLACIER", "DEEP_ARCHIVE")  # GLACIER_IR can be read at once.
+NEW_KEY_S: Final = 30.0  # how often to ask a role or a program for a new key, while the store refuses the present one
+
+_MODELS: Final = create_loader()  # All clients share the description of the S3 API, which takes megabytes.
+_KEY_FILES: Final = {"AWS_SHARED_CREDENTIALS_FILE": "~/.aws/credentials", "AWS_CONFIG_FILE": "~/.aws/config"}
 
 
 class S3Store:
     """A `Store` below a prefix of a bucket."""
+
+    lists_ranges = True
 
     def __init__(self, bucket: str, prefix: str, patience: Patience | None = None) -> None:
         self.location = f"s3://{bucket}/{prefix}".rstrip("/")
@@ -41,6 +51,7 @@ class S3Store:
         self._prefix = f"{prefix}/" if prefix else ""
         self._patience = patience
         self._client: Any = None
+        self._renewed: tuple[int, float] = 0, -inf  # `_key_sources` when a client was last replaced, and that time
         self._warned_at_s = -inf
         self._has_connected = False  # Until then the endpoint may be mistyped, which a user wants to know at once.
         self._lock = Lock()
@@ -54,9 +65,12 @@ class S3Store:
 
     def get(self, name: str, bytes_max: int | None = None) -> bytes | None:
         part = {} if bytes_max is None else {"Range": f"bytes=0-{bytes_max - 1}"}
-        return self._request(partial(self._get, name, **part))
+        return self._request(partial(self._get, name, bytes_max, **part))
 
-    def listing(self, folder: str, after: str = "") -> dict[str, bool]:
+    def get_end(self, name: str, bytes_max: int) -> bytes | None:
+        return self._request(partial(self._get, name, bytes_max, Range=f"bytes=-{bytes_max}"))
+
+    def listing(self, folder: str, after: str = "", until: str = "") -> dict[str, bool]:
         prefix = f"{self._prefix}{folder}/" if folder else self._prefix
         query = {"Prefix": prefix, "Delimiter": "/"} | ({"StartAfter": prefix + after} if after else {})
         found: dict[str, bool] = {}
@@ -66,7 +80,7 @@ class S3Store:
                 found[one["Key"].removeprefix(prefix)] = one.get("StorageClass") in COLD_CLASSES
             for one in page.get("CommonPrefixes", ()):
                 found[one["Prefix"].removeprefix(prefix).rstrip("/")] = False
-            if not page.get("IsTruncated"):
+            if not page.get("IsTruncated") or (until and next(reversed(found), "") >= until):
                 found.pop("", None)  # Consoles mark a folder by an object with the folder's own name.
                 return found
             if page.get("NextContinuationToken") in (None, query.get("ContinuationToken")):
@@ -92,9 +106,9 @@ class S3Store:
             raise
         return True
 
-    def _get(self, name: str, client: Any, **part: str) -> bytes | None:
+    def _get(self, name: str, bytes_max: int | None, client: Any, **part: str) -> bytes | None:
         try:
-            return bytes(client.get_object(Bucket=self._bucket, Key=self._prefix + name, **part)["Body"].read())
+            response = client.get_object(Bucket=self._bucket, Key=self._prefix + name, **part)
         except exceptions.ClientError as error:
             match code_of(error):
                 case "NoSuchKey":
@@ -104,6 +118,10 @@ class S3Store:
                 case "InvalidObjectState":
                     raise cold(name) from None
             raise
+        if bytes_max is None or response.get("ContentLength", inf) <= bytes_max:
+            return bytes(response["Body"].read())  # Only a read of everything notices a response that was cut.
+        with closing(response["Body"]) as body:  # A proxy has ignored the range, or does not tell the length.
+            return bytes(body.read(bytes_max))
 
     def _request(self, send: Callable[[Any], T]) -> T:
         """Call `send` with a client, and again after failures that may pass."""
@@ -148,11 +166,28 @@ class S3Store:
 
     def _shared_client(self, renew: bool) -> Any:
         with self._lock:  # Threads may share a client, but not the session that makes it.
-            if self._client is None or renew:
+            if self._client is None or (renew and self._is_renewal_due()):
                 old, self._client = self._client, _new_client()
                 if old is not None:
                     old.close()
             return self._client
+
+    def _is_renewal_due(self) -> bool:
+        """Return whether a new client may find another key. One for each refused request would fill the memory."""
+        sources, now_s = _key_sources(), monotonic()
+        if sources == self._renewed[0] and now_s < self._renewed[1] + NEW_KEY_S:
+            return False
+        self._renewed = sources, now_s
+        return True
+
+
+def _key_sources() -> int:
+    """Return a number that changes when a variable or a profile of AWS does."""
+    sources: list[object] = [os.environ.get(name) for name in os.environ if name.startswith("AWS_")]
+    for variable, default in _KEY_FILES.items():
+        with suppress(OSError):
+            sources.append(os.stat(os.path.expanduser(os.environ.get(variable, default))).st_mtime_ns)
+    return hash(tuple(sources))
 
 
 def _new_client() -> Any:
@@ -163,4 +198,7 @@ def _new_client() -> Any:
         request_checksum_calculation="when_required",
         response_checksum_validation="when_required",  # Each object of an archive has its own checksum.
     )
-    return boto3.Session().client("s3", config=config)
+    session = get_session()
+    boto_session = boto3.Session(botocore_session=session)  # This adds a search path, so the shared loader comes later.
+    session.register_component("data_loader", _MODELS)
+    return boto_session.client("s3", config=config)

@@ -34,6 +34,7 @@ class Store(Protocol):
     """
 
     location: str  # for messages; it has no secret
+    lists_ranges: bool  # A listing costs only as much as the names that it returns, however many others there are.
 
     def create(self, name: str, data: bytes) -> bool:
         """Store an object durably, unless one has this name. Return whether it was stored."""
@@ -44,10 +45,14 @@ class Store(Protocol):
     def get(self, name: str, bytes_max: int | None = None) -> bytes | None:
         """Return an object or its first bytes, or None if there is none. Raises ObjectCold, too."""
 
-    def listing(self, folder: str, after: str = "") -> dict[str, bool]:
+    def get_end(self, name: str, bytes_max: int) -> bytes | None:
+        """Return the last bytes of an object, as `get` does with its first bytes."""
+
+    def listing(self, folder: str, after: str = "", until: str = "") -> dict[str, bool]:
         """Return the last parts of the names right below a folder, in any order, if they sort after `after`.
 
-        The value of a name says whether its object is in a cold storage class.
+        The value of a name says whether its object is in a cold storage class. With `until`, the names that sort after
+        that one may be left out.
         """
 
     def delete(self, name: str) -> None:

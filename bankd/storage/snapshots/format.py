@@ -241,6 +241,13 @@ def ends_with_footer(data: bytes) -> bool:
     return data.startswith(_FOOTER_MAGIC)
 
 
+def sealed_bytes(data: bytes) -> int | None:
+    """Return the size of the file that ends with this footer, or None if these bytes are no intact footer."""
+    if not ends_with_footer(data) or len(data) != FOOTER_BYTES or not _crc_is_right(data):
+        return None
+    return Footer(*_FOOTER.unpack_from(data)[1:]).file_bytes
+
+
 def decode_footer(data: bytes, path: Path, file_bytes: int) -> Footer:
     """Decode the footer in `data`, the last bytes of the snapshot `path`.
 

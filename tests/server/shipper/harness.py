@@ -9,11 +9,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
+from bankd import open_bank
 from bankd.errors import ArchiveUnusable, BankError
 from bankd.local import Process
 from bankd.storage.archive.location import open_catalog
 from bankd.storage.replica.jobs import run_blocking
-from tests.waiting import POLL_S, wait_until
+from tests.waiting import GIVE_UP_S, POLL_S, wait_until
 
 HOUR_S = 3600  # With this interval, only a wait or closing ships the last write.
 
@@ -26,6 +27,16 @@ def open_accounts(bank):
 def pay(bank, tx_id=None):
     """Return the log index of a new payment."""
     return bank.transfer("ann", "bob", 1, tx_id=tx_id).index
+
+
+def opened(folder, archive, **options):
+    return open_bank(folder, backup=archive, timeout_s=GIVE_UP_S, **options)
+
+
+def run(folder, archive):
+    """Open the bank, pay, and close it, as a short program does. Return the payment's index."""
+    with opened(folder, archive) as bank:
+        return pay(bank)
 
 
 class Payment(NamedTuple):

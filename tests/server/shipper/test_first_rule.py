@@ -28,6 +28,7 @@ class History:
     def __init__(self, seed):
         self.world = world = World(seed)
         world.expected_errors = ArchiveDamaged, ArchiveUnusable, BankReplaced
+        world.store.lists_ranges = bool(seed % 2)
         self.random, self.bank = world.random, world.bank
         self.notes = self.random.choice([None, new_notes()])  # The shippers of a folder share theirs.
         self.shippers = [world.start_shipper(notes=self.notes) for _ in range(self.random.choice([1, 2]))]

@@ -66,6 +66,20 @@ def test_a_conflict_a_renewed_key_and_cut_answers_pass(store, proxy):
     assert not proxy.next_requests
 
 
+def test_a_cut_response_for_a_missing_object_passes(store, proxy):
+    proxy.next_requests += ["cut"]
+    assert (store.get("a", 1), list(proxy.next_requests)) == (None, [])
+
+
+def test_a_key_that_stays_refused_gets_a_new_client_only_after_a_pause(store, proxy):
+    proxy.fault, clients = Error(400, "ExpiredToken"), set()
+    for _ in range(int(s3_store.NEW_KEY_S) + 1):
+        with pytest.raises(ArchiveUnusable):
+            store.get("a")
+        clients.add(store._client)
+    assert len(clients) == 2
+
+
 def test_patience_outlasts_a_minute_with_one_warning_but_has_an_end(store, proxy):
     warnings = []
     with closing(open_store(store.location, patience=Patience(warnings.append))) as patient:
@@ -105,6 +119,7 @@ def test_cold_objects_show_on_every_page_of_a_listing_and_cannot_be_read(store, 
     assert store.listing("") == {"a": False, "b": True, "c": False}
     with pytest.raises(ObjectCold, match="b is in a cold storage class"):
         store.get("b")
+    assert list(store.listing("", until="b")) == ["a", "b"]
 
 
 @pytest.mark.parametrize("allowed", range(5))

@@ -54,6 +54,7 @@ def test_both_stores_answer_alike(archive):
         for _ in range(2):
             store.delete("a/4")
         assert [store.get("a/1", 9), store.get("a/2", 2), store.get("a/2", 9)] == [b"", b"ne", b"new"]
+        assert [store.get_end(name, 2) for name in ("a/1", "a/2", "a/3/x", "a/4")] == [b"", b"ew", b"x", None]
         assert sorted(store.listing("a", after="1")) == ["2", "3"]
 
 

@@ -40,6 +40,7 @@ PAGE_ENTRIES = 4
 
 class MemoryStore:
     location = "the store"
+    lists_ranges = True
 
     def __init__(self):
         self.objects = {}
@@ -59,7 +60,7 @@ class MemoryStore:
     def get(self, name, bytes_max=None):
         return self.objects[name][:bytes_max] if name in self.objects else None
 
-    def listing(self, folder, after=""):
+    def listing(self, folder, after="", until=""):
         prefix = f"{folder}/" if folder else ""
         below = {name.removeprefix(prefix).partition("/")[0] for name in self.objects if name.startswith(prefix)}
         return {name: False for name in sorted(below, reverse=True) if name > after}

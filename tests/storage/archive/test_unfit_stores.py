@@ -16,6 +16,7 @@ from bankd.storage.replica.jobs import run_blocking
     ("number", "error", "words"),
     [
         (errno.ENOTSUP, ArchiveUnusable, "no hard links"),
+        (errno.EINVAL, ArchiveUnusable, "no hard links"),  # exFAT on Windows
         (errno.EACCES, ArchiveUnusable, "cannot be used"),
         (errno.EIO, ArchiveUnreachable, "cannot be used"),
     ],

@@ -32,7 +32,7 @@ def cold_names(monkeypatch):
             raise cold(name)
         return get(store, name, bytes_max)
 
-    def listing_with_classes(store, folder, after=""):
+    def listing_with_classes(store, folder, after="", until=""):
         return {name: f"{folder}/{name}" in names for name in listing(store, folder, after)}
 
     monkeypatch.setattr(FolderStore, "get", get_unless_cold)
