@@ -231,7 +231,7 @@ def hint_of(error: BankError, code: Exit, noun: str) -> str:
         )
     if isinstance(error, errors.AccountExists) and "account" in error.metadata:
         return f"see: {shell_command('bankctl account show', error.metadata['account'])}"
-    if error.reason == "CLUSTER_VERSION_TOO_LOW":  # the node's message says what to do
+    if error.reason in ("CLUSTER_VERSION_TOO_LOW", "BANK_REPLACED"):  # the node's message says what to do
         return ""
     return HINTS_BY_REASON.get(error.reason) or HINTS.get(code, "")
 

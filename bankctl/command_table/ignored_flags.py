@@ -23,6 +23,8 @@ def ignored_flags(asked: Invocation) -> Iterator[str]:
             yield f"{word} is ignored: {command.typed} has no use for it"
         elif "backup" in typed and word in REMOTE and word != "--timeout":
             yield f"{word} is ignored: --backup reads no cluster"
+        elif command.path == ("backup", "keep") and asked.values.get("timeline") is not None and word in REMOTE:
+            yield f"{word} is ignored: {command.typed} has no use for it beside a NUMBER"
         elif len(set(texts)) > 1 and name not in repeatable:
             yield f"{word} is given {len(texts)} times, and all but the last are ignored"
     of_url = url_settings(typed["endpoints"][-1]) if "endpoints" in typed else {}

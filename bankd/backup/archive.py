@@ -30,8 +30,8 @@ class Archive:
     Args:
       location: a folder, or a URL such as "s3://acme/bank".
       report: is called during long work with the name of a stage, how much of it is done, and its total.
-      warn: is called, from any thread, when a replay waits for a store that is down, or `keep` gets a timeline that
-        its bank has left. By default the logger "bankd.backup" warns. All other warnings are in the results.
+      warn: is called, from any thread, when a replay waits for a store that is down, or when `keep` or
+        `keep_folder` gives up writes. By default the logger "bankd.backup" warns. Other warnings are in the results.
     """
 
     def __init__(
@@ -137,7 +137,8 @@ class Archive:
     def keep(self, timeline: int) -> None:
         """Say which timeline is the bank, and mark all others as replaced. This deletes nothing, and can be repeated.
 
-        It ends a fork, and undoes a `BankReplaced`. Stop the other banks, because those that run only warn.
+        It ends a fork, and undoes a `BankReplaced`. Another folder that is open takes no more writes once its
+        shipper has seen the choice. A cluster only warns, so stop it yourself.
 
         Raises:
           ValueError: there is no such timeline, or it has no base.
@@ -146,6 +147,22 @@ class Archive:
         with open_catalog(self.location) as catalog:
             for warning in keep_timeline(catalog, number, time.time_ns()):
                 self._warn(warning)
+
+    def keep_folder(self, folder: FilePath, *, timeout_s: float | None = None) -> int:
+        """Say that a folder is the bank: ship it, `keep` its timeline, and let it take writes again.
+
+        Return the number of that timeline. `warn` gets the newest writes of other banks that the folder lacks. The
+        folder must be closed, or open with `shared=True`.
+
+        Raises:
+          TimeoutError: `timeout_s` has passed. Call it again, or the archive may stay forked.
+          ArchiveForeign: the archive belongs to another bank.
+          NodeError: the folder cannot be opened.
+        """
+        from bankd.backup.keeping import keep_folder
+        from bankd.embedded.folder_name import folder_of
+
+        return keep_folder(self.location, folder_of(os.fspath(folder)), timeout_s, self._report, self._warn)
 
     def drop(self, timeline: int, *, dry_run: bool = False, confirm: Callable[[str], None] | None = None) -> Pruned:
         """Delete a timeline, with all writes that only it has.

@@ -13,7 +13,7 @@ class TimelineInfo:
 
     number: int
     state: str  # current, superseded, fork, replaced, or no base
-    reason: str | None  # why it began: first, gap, restore, fork or damage
+    reason: str | None  # why it began: first, gap, restart, restore, fork or damage
     host: str | None  # on which its shipper ran last; None if that is not known
     folder: str | None  # of its bank on that host; None for a server
     since_ns: int | None  # This and the next two are None without a base.

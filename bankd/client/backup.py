@@ -72,7 +72,7 @@ class SyncBackup(_BackupCalls):
         Raises:
           BackupBehind: the time ran out. The message says why, if that is known.
           ArchiveForked: another bank ships to the archive, so a restore may give that one.
-          BankReplaced: `bankctl backup keep` has named another bank.
+          BankReplaced: another bank has taken this one's place, for example by a restore or by `bankctl backup keep`.
         """
         with self._pauses(timeout_s) as pauses:
             for pause_s in pauses:

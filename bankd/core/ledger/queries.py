@@ -254,6 +254,11 @@ class ReadBlocks:
     first: int
 
 
+# A page after this index describes only the newest state. The request also makes a single node look whether its
+# folder is noted as replaced (server/node/admission/write_gate.py).
+NO_ENTRIES: Final = 2**64 - 1
+
+
 @frozen
 class ReadLog:
     """The applied entries after a log index. The ledger describes its state, and the replica adds the entries."""

@@ -1,12 +1,11 @@
 """What a shipper needs from the bank that it copies, and from the clocks of its machine."""
 
 from collections.abc import Callable
-from typing import Final, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
 from bankd.core.ledger.filed import HistoryFile
+from bankd.core.ledger.queries import NO_ENTRIES as NO_ENTRIES
 from bankd.core.ledger.queries import LogPage
-
-NO_ENTRIES: Final = 2**64 - 1  # A page after this index describes only the newest state.
 
 
 class State(NamedTuple):

@@ -14,6 +14,7 @@ from typing import Final
 import attrs
 import trio
 
+from bankd.core.ledger.queries import NO_ENTRIES, ReadLog
 from bankd.core.ledger.reads.within import Within
 from bankd.core.replica import refusals
 from bankd.core.replica.events import DigestCall, ReadCall, SnapshotCall, TransferLeadershipCall, UpgradeCall, WriteCall
@@ -202,6 +203,8 @@ class Session:
         elif not isinstance(request, Read):
             self._submit_cluster_call(call, deadline_ns)
         elif not request.wait_ms:
+            if isinstance(request.query, ReadLog) and request.query.after == NO_ENTRIES:
+                node.write_gate.read_note(has_peers=bool(node.links))
             calls.append(ReadCall(call, request.query, request.mode, deadline_ns))
         elif (read := node.wait_for_change(call, request, deadline_ns)) is not None:
             calls.append(read)
@@ -217,6 +220,8 @@ class Session:
                 calls.append(TransferLeadershipCall(call, request.target, deadline_ns))
             case ChangeMembers() if node.is_shared and request.add:
                 node.answer(call, refusals.folder_is_shared())
+            case ChangeMembers() if node.write_gate.replaced is not None:  # A cluster would ignore the note.
+                node.answer(call, node.write_gate.replaced)
             case ChangeMembers():
                 change = node.members.make_change_call(call, request, deadline_ns)
                 if isinstance(change, Refusal):

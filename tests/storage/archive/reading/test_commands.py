@@ -93,7 +93,7 @@ def test_a_flag_has_its_effect(archive, old_bank, monkeypatch, line):
 @pytest.mark.parametrize("line", PLAIN)
 def test_a_global_flag_has_its_effect_or_a_warning(archive, old_bank, line):
     """Each value is wrong, so a command that takes notice of it fails."""
-    ignored = BACKUP_COMMANDS[line.split()[0]].ignores
+    ignored = REMOTE if line == "keep 1" else BACKUP_COMMANDS[line.split()[0]].ignores
     line += "" if "--data" in ignored else " --data old"
     wrong = {"--endpoints": f"127.0.0.1:{free_ports(1)[0]}", "--timeout": "0.000001ms", "--id-prefix": "p" * 65}
     for flag in REMOTE:

@@ -22,9 +22,20 @@ def _wait_for_a_busy_machine(monkeypatch):
     monkeypatch.setattr("bankd.embedded.backup.FINISH_S", GIVE_UP_S)
 
 
+def running(folder, archive):
+    """Open a bank with a backup. A bank that runs is not refused, whatever another one does afterwards."""
+    bank = open_bank(folder, backup=str(archive), settings=SETTINGS)
+    bank.backup.wait(GIVE_UP_S)
+    return bank
+
+
 def pay(folder, archive, tx_id):
-    """Open a bank with a backup as a program does, make one transfer, and return the bank's digest."""
-    with open_bank(folder, backup=str(archive), settings=SETTINGS) as bank:
+    return pay_and_close(open_bank(folder, backup=str(archive), settings=SETTINGS), tx_id)
+
+
+def pay_and_close(bank, tx_id):
+    """Make one transfer, and return the bank's digest."""
+    with bank:
         bank.transfer("ann", "bob", 1, tx_id=tx_id)
         return read_log(bank, NO_ENTRIES, GIVE_UP_S).digest.hex()
 
@@ -50,23 +61,26 @@ def assert_fork(archive, digests, *, wrong):
 def test_two_restores_from_one_archive_are_a_fork(archive):
     first, second = (archive.restore(f"{folder} -o json").json for folder in ("first", "second"))
     assert (first["cluster_id"], first["index"]) == (second["cluster_id"], second["index"])
-    assert_fork(archive, {2: pay("first", archive, "a"), 3: pay("second", archive, "b")}, wrong=3)
+    late = running("second", archive)
+    assert_fork(archive, {2: pay("first", archive, "a"), 3: pay_and_close(late, "b")}, wrong=3)
 
 
 @in_both_stores
-def test_a_restore_from_a_file_is_the_bank_until_the_old_machine_comes_back(archive, old_bank):
+def test_a_restore_from_a_file_is_the_bank_until_the_old_machine_pays(archive, old_bank):
     archive.run("extract b.snap")
     bankd("restore b.snap new --set storage.segment_size=1MiB")
+    old = running(old_bank, archive)
     digest = pay("new", archive, "a")
     assert (archive.states(), archive.digest()) == ({1: "superseded", 2: "current"}, digest)
-    assert_fork(archive, {1: pay(old_bank, archive, "b"), 2: digest}, wrong=1)
+    assert_fork(archive, {1: pay_and_close(old, "b"), 2: digest}, wrong=1)
 
 
 @in_both_stores
 def test_a_copy_of_the_folder_is_a_fork(archive, old_bank):
     shutil.copytree(old_bank, "copy")
+    copy = running("copy", archive)
     pay(old_bank, archive, "a")
-    assert_fork(archive, {2: pay("copy", archive, "b"), 1: pay(old_bank, archive, "c")}, wrong=2)
+    assert_fork(archive, {2: pay_and_close(copy, "b"), 1: pay(old_bank, archive, "c")}, wrong=2)
 
 
 def test_a_lost_origin_is_named_as_the_cause_of_a_fork(archive):

@@ -1,0 +1,54 @@
+"""Tell the replica whether to take writes. It takes none without room, or in a folder that another bank has replaced.
+
+The node reads the folder's note (storage/files/replaced_note.py) when it starts, and when a shipper asks it to. That
+shipper may be in another process. Its request is answered only after the note has taken effect.
+"""
+
+import logging
+from collections.abc import Callable
+from pathlib import Path
+
+import attrs
+
+from bankd.core.replica.events import RoomForWrites
+from bankd.errors import Code, Refusal
+from bankd.server.node.io.environment import Environment
+from bankd.storage.files.disk import OsDisk
+from bankd.storage.files.replaced_note import read_replacement
+
+log = logging.getLogger("bankd.node.write_gate")
+
+
+class WriteGate:
+    """Combines the reasons to refuse writes. `post` passes an event to the replica."""
+
+    def __init__(self, environment: Environment, folder: Path, post: Callable[[RoomForWrites], None]) -> None:
+        self.replaced: Refusal | None = None
+        self._folder = folder if isinstance(environment.disk, OsDisk) else None
+        self._level = logging.WARNING if environment.owns_process else logging.INFO  # A program gets the error itself.
+        self._post = post
+        self._room = self._posted = RoomForWrites(None)
+
+    def set_room(self, room: RoomForWrites) -> None:
+        self._room = room
+        self._tell_replica()
+
+    def read_note(self, *, has_peers: bool) -> None:
+        """Follow the note. A member of a cluster has none, and must not wait for its disk between two heartbeats."""
+        if self._folder is None or has_peers:
+            return
+        if (note := read_replacement(self._folder)) is None:
+            self.replaced = None
+        else:
+            error = note.error_of_folder(self._folder)
+            if self.replaced is None:
+                log.log(self._level, "writes_refused reason=%s why=%r", error.reason, note.why)
+            # This is no refusal by the ledger: the id stays unused, and the real bank may take the same write.
+            self.replaced = Refusal(Code.UNAVAILABLE, error.reason, str(error).encode(errors="replace").decode())
+        self._tell_replica()
+
+    def _tell_replica(self) -> None:
+        room = attrs.evolve(self._room, refusal=self.replaced or self._room.refusal)
+        if room != self._posted:
+            self._posted = room
+            self._post(room)
