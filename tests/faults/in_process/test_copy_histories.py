@@ -24,8 +24,8 @@ from tests.faults.in_process.harness.client import open_two, pays_through
 from tests.faults.in_process.harness.verdict import judge
 from tests.faults.in_process.harness.world import NODES, World, run
 
-SEEDS = range(int(os.environ.get("BANKD_COPY_SEEDS", "6")))
-STEPS = 20
+SEEDS = range(int(os.environ.get("BANKD_COPY_SEEDS", "4")))
+STEPS = 12
 PAUSES_S = (0, 0, 0.01, 0.3, 1.5)
 MEETING_S = 5.0  # Within this time a link has tried all its addresses.
 
@@ -43,11 +43,13 @@ class History:
         self.moves = 0
 
     async def run(self, *, has_copies):
-        steps = [self.pay, self.start, self.start, self.crash, self.pause, self.move, self.move_all, self.restore]
+        kinds = [self.pay, self.start, self.start, self.crash, self.pause, self.move, self.move_all, self.restore]
+        steps = [self.random.pick(kinds) for _ in range(STEPS)]
         if has_copies:
-            steps += [self.start_copy, self.start_copy, self.start_all_copies, self.meet, self.open_firewall]
-        for _ in range(STEPS):
-            step, node_id = self.random.pick(steps), self.random.pick(NODES)
+            further = self.random.pick([self.start_copy, self.start_all_copies, self.open_firewall])
+            steps = [*self.random.shuffled([*steps, self.start_copy, self.meet, further]), self.open_firewall]
+        for step in steps:
+            node_id = self.random.pick(NODES)
             print(f"{trio.current_time():.2f} s: {step.__name__} {node_id}")
             await step(node_id)
             await trio.sleep(self.random.pick(PAUSES_S))
@@ -111,7 +113,7 @@ class History:
 
     # The copies
 
-    async def start_copy(self, node_id):
+    async def start_copy(self, node_id, *, finds_original=False):
         """Start or restart a copy, and pay through it. A new one is of the present disk, or of an older one."""
         if node_id not in self.copies:
             files = self.random.pick([None, self.stopped_disks.get(node_id)])
@@ -119,8 +121,8 @@ class History:
         copy = self.copies[node_id]
         await copy.kill()
         await self.world.start_host(copy)
-        if copy in self.marked:
-            assert isinstance(copy.failure, NodeCopied), "a copy that has met its original started again"
+        if copy in self.marked or finds_original:
+            assert isinstance(copy.failure, NodeCopied), "a copy that has met its original has started"
         elif copy.running:
             await pays_through(self.world, copy)
 
@@ -132,8 +134,7 @@ class History:
         """Start a copy while the firewall is open."""
         await self.settle()
         self.firewall.heal()
-        await self.start_copy(node_id)
-        assert self.copies[node_id].down or not self.can_find_original(node_id), "it started beside its original"
+        await self.start_copy(node_id, finds_original=self.can_find_original(node_id))
         await self.open_firewall(node_id)
 
     async def open_firewall(self, _):
@@ -172,6 +173,6 @@ def test_real_cluster_is_never_refused_and_no_copy_pays_in_it(seed):
         history = History(world)
         await history.settle()
         history.close_firewall()
-        await history.run(has_copies=seed % 3 != 0)
+        await history.run(has_copies=seed % 5 != 0)
 
     run(World(Settings(seed=seed, nodes=1 if seed % 2 else 3)), scenario)

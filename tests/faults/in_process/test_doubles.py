@@ -132,9 +132,10 @@ async def test_second_cluster_that_has_met_the_first_does_not_join_it(cluster, c
     assert await pays_through(cluster, staging[0])
     await staging[1].kill()  # The others now look for n2 at the address in their logs, too.
     await cluster.wait_until(lambda: "node_runs_twice node=n1 other=n1:1" in caplog.text)
+    start = cluster.node("n1").hello().start
     await faults.kill("n1")
     await trio.sleep(LONG_S)
-    assert not staging[0].node.links["n2"].connected
+    assert cluster.node("n2").book.known_start("n1") == start, "the copy has not taken the place of its original"
     await cluster.start_host(staging[1])
     assert original_named_by(staging[1]) == "n2:1"
 
