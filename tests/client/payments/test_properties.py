@@ -8,6 +8,7 @@ from random import Random
 import attrs
 import pytest
 
+from bankd.client import NO_FLOOR, TransactionRequest, legs
 from bankd.client.payments import open_holds, reader, row_source, search
 from bankd.types import LegKind
 from tests.client.payments.histories import ACCOUNTS, random_history
@@ -201,3 +202,15 @@ def test_after_an_undo_each_month_and_reference_adds_up_as_without_the_job(bank,
         for line in bank.iter_payments(account, labels={"job": "7"}, where=lambda line: line.moved):
             by_shown_reference[line.reference] += line.amount
         assert not any(by_shown_reference.values())
+
+
+def test_held_payments_keep_their_order_among_others_of_the_same_log_entry(bank, random):
+    bank.submit([legs.open(name, floor=NO_FLOOR) for name in ACCOUNTS])
+    makers = [legs.hold, *[legs.transfer] * 6]
+    for _ in range(3):
+        steps = [[random.choice(makers)(*random.sample(ACCOUNTS, 2), 5) for _ in range(2)] for _ in range(20)]
+        bank.submit_many([*map(TransactionRequest, steps)])
+    for scope in {}, {"account": "a:1"}, {"prefix": "a:"}:
+        held = [line for line in bank.iter_payments(**scope) if line.state == "held"]
+        assert [*bank.iter_payments(**scope, state="held")] == held != []
+        assert in_pages(bank, random, **scope, state="held") in (held, held[::-1])

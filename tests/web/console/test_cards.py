@@ -4,7 +4,7 @@ import pytest
 
 from bankd import open_bank
 from bankd.client import NEVER, legs
-from tests.web.console.browsing import console, read
+from tests.web.console.browsing import console, lines, read
 
 pytestmark = pytest.mark.processes
 
@@ -23,3 +23,13 @@ def test_extension_only_reserves_and_a_capture_without_an_open_hold_shows_nothin
     assert "Extension of the expiry" in longer
     assert ("20.00 beyond the hold" in tip, "Hotel Alpina" in tip) == (True, True)
     assert ("without an open hold" in late, "Hotel Alpina" in late) == (True, False)
+
+
+@pytest.mark.slow
+def test_price_and_deposit_have_two_lines_and_one_page(tmp_path):
+    with open_bank(tmp_path / "bank", shared=True) as bank, console(tmp_path / "bank", anonymous="read") as web:
+        bank.submit([legs.open("ann", floor=-900_00), legs.open("cars")])
+        bank.submit([legs.transfer("ann", "cars", 100_00), legs.hold("ann", "cars", 300_00)], tx_id="rental")
+        assert lines(web.get("/payments")) == [("rental", "Held 300.00 hold"), ("rental", "Paid 100.00")]
+        for tx_id in "rental", "rental#2":
+            assert "100.00, 300.00 on hold" in read(web, "/transaction", id=tx_id)
