@@ -28,7 +28,7 @@ _LIST_CHANGES: Final = Method.LIST_CHANGES
 
 def needs_connection(call: ClientCall[Any]) -> bool:
     """Return whether a call cannot be a ticket. The node ends the wait of a watch when its connection closes."""
-    return call.method is _LIST_CHANGES or not call.resend or call.for_node is not None
+    return call.method is _LIST_CHANGES or not call.resend
 
 
 class Ticket(Replies):

@@ -117,7 +117,7 @@ class SteppingDriver:
     def _ask_node(self, call: ClientCall[Any], timeout_s: float) -> object:
         """Hand a call to the only node, and return what `Ticket.wait` does. After None, it needs another try."""
         cluster, nodes = self._cluster, self._cluster.world.running()
-        if not nodes or nodes[0].spans or needs_connection(call) or timeout_s < STEP_S:
+        if not nodes or nodes[0].spans or needs_connection(call) or call.for_node or timeout_s < STEP_S:
             return None
         deadline_s = self.now() + timeout_s
         ticket = Ticket(call, deadline_s)

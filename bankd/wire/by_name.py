@@ -65,14 +65,16 @@ class Converter(Generic[V, M]):
         for attribute in attrs.fields(value_class):  # type: ignore[arg-type]
             if (field := fields.get(renamed.get(attribute.name, attribute.name))) is not None:
                 self._writers[field.name], self._readers[attribute.name] = _pair(attribute, field, by_hand)
+        self._with_presence = {name for name, field in fields.items() if field.has_presence}
         self.other_fields = fields.keys() - self._writers.keys()  # of the message, without an attribute
 
     def to_message(self, value: V, **given: Any) -> M:
         """Make the message. `given` has the fields that no attribute has, and any that the caller converts itself."""
         assert given.keys() >= self.other_fields, f"{self.message_class.__name__} lacks some of {self.other_fields}"
         for name, write in self._writers.items():
-            if name not in given:
-                given[name] = write(value)
+            # protobuf takes time for each argument, and most fields of a query are empty.
+            if name not in given and (part := write(value)) is not None and (name in self._with_presence or part):
+                given[name] = part
         return self.message_class(**given)
 
     def to_value(self, message: M, **given: Any) -> V:

@@ -125,10 +125,15 @@ class Rpc:
         assert self.answer is not None, f"{self.method.name} has no class of answers"
         return Converter(self.answer, GetMessageClass(self.descriptor.output_type), self.renamed, RECORDS)
 
+    @cached_property
+    def _defaults(self) -> dict[str, Any]:
+        return {field.name: field.default for field in attrs.fields(self.request)}  # type: ignore[arg-type]
+
     def validate(self, request: object) -> Refusal | None:
         """Return why this request is wrong whatever the ledger holds, or None."""
         for name, check in self.checks.items():
-            if (refusal := check(name, getattr(request, name))) is not None:
+            value = getattr(request, name)
+            if value is not self._defaults[name] and (refusal := check(name, value)) is not None:  # Defaults are valid.
                 return refusal
         return None
 
@@ -138,9 +143,9 @@ class Rpc:
         if self.nested_features is not None:
             needed |= self.nested_features(request)
         for feature, names in self.later_fields.items():
-            fields = attrs.fields_dict(type(request))
-            if any(getattr(request, name) not in (fields[name].default, _ONLY_TRANSFERS) for name in names.split()):
-                needed |= feature
+            for name in names.split():
+                if getattr(request, name) not in (self._defaults[name], _ONLY_TRANSFERS):
+                    needed |= feature
         return needed
 
     def estimate_answer_bytes(self, request: object) -> int:

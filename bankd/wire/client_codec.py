@@ -41,6 +41,7 @@ from bankd.wire.by_name import Converter, to_value
 from bankd.wire.call_table import RPC_OF, RPCS
 from bankd.wire.commands import submit_transfers_request
 from bankd.wire.methods import WRITES, Method
+from bankd.wire.packed_rows import unpack_rows
 from bankd.wire.page_token import split_suffix
 from bankd.wire.protobuf import known, parse
 from bankd.wire.records import STATUSES, decode_account, decode_currency, decode_outcome, decode_row, decode_spend_until
@@ -203,16 +204,21 @@ def decode_get_transfer_status(body: bytes, tx_id: str) -> tuple[TransferRecord,
 
 def encode_list_transfers(query: ListTransfers, mode: ReadMode, page_token: str = "") -> bytes:
     page_token, suffix = split_suffix(page_token)
-    return encode_read(query, mode, page_token=page_token, page_token_suffix=suffix, with_suffix=True)
+    return encode_read(
+        query, mode, page_token=page_token, page_token_suffix=suffix, with_suffix=True, with_packed_rows=True
+    )
 
 
 def decode_list_transfers(body: bytes) -> tuple[TransfersPage, str, LogIndex, int]:
     """The page, without its `next`, and the token for the next one."""
     response = parse(ledger_pb2.ListTransfersResponse, body)
+    rows = [(decode_row(row), row.balance if row.HasField("balance") else None) for row in response.transfers]
+    if packed := response.packed_rows:
+        rows = unpack_rows(packed, rows)
     page = TransfersPage(
-        records=tuple(map(decode_row, response.transfers)),
+        records=tuple([record for record, _ in rows]),
         next=None,
-        balances=tuple(one.balance for one in response.transfers if one.HasField("balance")),
+        balances=tuple([balance for _, balance in rows if balance is not None]),
         balance=response.balance if response.HasField("balance") else None,
     )
     if len(page.balances) not in (0, len(page.records)):

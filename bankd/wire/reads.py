@@ -35,6 +35,7 @@ from bankd.types import (
     Stale,
     frozen,
 )
+from bankd.values.copies import evolve
 from bankd.wire.methods import NO_FEATURES, Feature
 from bankd.wire.older_clients import is_older_audit
 from bankd.wire.page_token import decode_position, decode_token, join_suffix
@@ -44,6 +45,8 @@ WAIT_MS_MAX: Final = 30_000  # for a change; half of the time that any call gets
 
 Check = Callable[[str, Any], Refusal | None]  # given the name and the value of a field, says why it is refused
 
+_KINDS: Final = frozenset(LegKind)
+
 
 @frozen
 class Read:
@@ -52,6 +55,7 @@ class Read:
     wait_ms: int = 0  # for a change, if there is none yet
     with_suffix: bool = False  # positions and page tokens in the answer get one
     is_older_audit: bool = False  # see `older_clients`
+    with_packed_rows: bool = False  # see `packed_rows`
 
 
 def decode_read_mode(options: bank_pb2.ReadOptions) -> ReadMode:
@@ -80,16 +84,16 @@ def complete_list_transfers(query: ListTransfers, request: ledger_pb2.ListTransf
     if query.amount_max is not None and (query.amount_min or 0) > query.amount_max:
         message = f"amount_min ({query.amount_min}) must not be above amount_max ({query.amount_max})"
         return Refusal(Code.INVALID_ARGUMENT, AMOUNT_OUT_OF_RANGE, message)
-    query = attrs.evolve(query, statuses=tuple(sorted(set(query.statuses))), kinds=_sorted_kinds(query.kinds))
-    token = join_suffix(request.page_token, request.page_token_suffix)
-    if not token:
-        return Read(query, decode_read_mode(request.read), with_suffix=request.with_suffix)
-    if isinstance(decoded := decode_token(query, token), Refusal):
-        return decoded
-    position, mark = decoded
+    if query.statuses or query.kinds:
+        query = evolve(query, statuses=tuple(sorted(set(query.statuses))), kinds=_sorted_kinds(query.kinds))
+    if token := join_suffix(request.page_token, request.page_token_suffix):
+        if isinstance(decoded := decode_token(query, token), Refusal):
+            return decoded
+        position, mark = decoded
+        query = evolve(query, position=position, mark=mark)
     # The first page has fixed what counts, so a node that has applied as much has the same rows.
-    query = attrs.evolve(query, position=position, mark=mark)
-    return Read(query, AtLeast(position.index), with_suffix=request.with_suffix)
+    mode = decode_read_mode(request.read) if query.position is None else AtLeast(query.position.index)
+    return Read(query, mode, with_suffix=request.with_suffix, with_packed_rows=request.with_packed_rows)
 
 
 def complete_list_changes(query: ListChanges, request: ledger_pb2.ListChangesRequest) -> Read | Refusal:
@@ -198,7 +202,7 @@ def check_text(name: str, text: str) -> Refusal | None:
 
 
 def check_kinds(_name: str, kinds: Iterable[str]) -> Refusal | None:
-    if not (unknown := [name for name in set(kinds) if name not in tuple(LegKind)]):
+    if not (unknown := [name for name in set(kinds) if name not in _KINDS]):
         return None
     message = f"no row has the kind {min(unknown)[:40]!r}; the kinds are {', '.join(LegKind)}"
     return Refusal(Code.INVALID_ARGUMENT, "KIND_UNKNOWN", message)

@@ -86,6 +86,7 @@ from bankd.wire.call_table import RPCS, Rpc, load_function
 from bankd.wire.dry_run import encode_dry_run
 from bankd.wire.methods import Method
 from bankd.wire.older_clients import ONLY_EXTENSIONS, page_for_older_audit, without_extensions
+from bankd.wire.packed_rows import Row, pack_rows
 from bankd.wire.page_token import encode_position, encode_suffix, encode_token, join_suffix, refuse_token
 from bankd.wire.reads import Read
 from bankd.wire.records import account_message, bare_account_message, outcome_fields, row_message
@@ -348,9 +349,11 @@ def encode_accounts_page(request: Request, page: AccountsPage, index: LogIndex, 
 def encode_transfers_page(request: Request, page: TransfersPage, index: LogIndex, age_ms: int) -> bytes:
     query = request.query if isinstance(request, Read) else None
     assert isinstance(query, ListTransfers), f"{request} asks for no history"
-    balances = page.balances or repeat(None)
+    rows: list[Row] = list(zip(page.records, page.balances or repeat(None), strict=False))
+    packed, others = pack_rows(rows) if isinstance(request, Read) and request.with_packed_rows else (b"", rows)
     return ledger_pb2.ListTransfersResponse(
-        transfers=[row_message(record, balance) for record, balance in zip(page.records, balances, strict=False)],
+        transfers=[row_message(record, balance) for record, balance in others],
+        packed_rows=packed,
         next_page_token=""
         if page.next is None
         else _suffixed(encode_token(query, page.next), _asked_mark(request, page)),

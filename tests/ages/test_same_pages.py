@@ -8,6 +8,7 @@ from typing import get_args
 import attrs
 import pytest
 
+from bankd.client.core.records import transfer_of
 from bankd.core.labels import pack_labels, unpack_labels
 from bankd.core.ledger import queries
 from bankd.core.ledger.commands import SubmitTransactions, Transaction
@@ -23,6 +24,10 @@ from bankd.storage.replica import history_reads
 from bankd.storage.replica.jobs import run_blocking
 from bankd.storage.replica.reference_indexing import ReferenceIndexer
 from bankd.types import LINEARIZABLE, NO_FLOOR, PAYMENT_KINDS, LegKind, TransferStatus
+from bankd.wire.client_codec import decode_list_transfers
+from bankd.wire.methods import Method
+from bankd.wire.reads import Read
+from bankd.wire.responses import encode_response
 from tests.books.export.banks import NOVEMBER_NS, Books
 from tests.core.ledger.legs import capture, extend, hold, open_, pay, update
 
@@ -186,6 +191,20 @@ def test_pages_of_rows_are_the_same_and_right_and_only_a_scan_has_a_short_one(si
             assert sizes_of_pages == [query.limit] * ((len(expected) - 1) // query.limit), query
         seen.update(size == query.limit for size in sizes_of_pages)
     assert min(seen[True], seen[False]) > 20
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("account", ["a:0", "a:7"])
+def test_packed_rows_give_the_same_results_as_messages(sizes, within, account):
+    query = queries.ListTransfers(account, kinds=tuple(LegKind), limit=1000)
+
+    def results(ledger, is_packed):
+        read = Read(query, LINEARIZABLE, with_packed_rows=is_packed)
+        page, *_ = decode_list_transfers(encode_response(Method.LIST_TRANSFERS, read, answer(ledger, query, within)))
+        return [repr(attrs.astuple(row)) for row in map(transfer_of, page.records, page.balances)]
+
+    for ledger in ledgers(*sizes):
+        assert results(ledger, True) == results(ledger, False) != []
 
 
 def other_reads(random):

@@ -123,6 +123,7 @@ def test_write_that_outlasts_its_connection_is_not_called_a_repeat(bank, before_
     assert_paid(bank, 1)
 
 
+@pytest.mark.slow
 def test_signal_handler_pays_and_closes_while_a_call_waits(bank, before_next, on_signal):
     has_begun = threading.Event()
     on_signal(lambda: (has_begun.set(), pay_and_close(bank)))
@@ -168,6 +169,7 @@ def test_signal_handler_anywhere_in_a_call_loses_and_doubles_nothing(bank, handl
 
 
 @pytest.mark.parametrize("rows", [1, 2])
+@pytest.mark.slow
 def test_failed_disk_that_is_slow_to_close_gives_no_balance(bank, before_next, rows):
     def fail():
         raise DiskFailed("a planted fault")
@@ -235,6 +237,7 @@ def test_balance_beside_a_busy_thread_makes_a_call_and_so_lets_that_thread_run(b
 
 
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
+@pytest.mark.slow
 def test_forked_child_gets_no_balance_of_its_copy_of_the_ledger(bank):
     if (child := os.fork()) == 0:
         try:

@@ -112,6 +112,7 @@ def test_leg_with_another_type_than_decoding_gives_travels_as_bytes(change):
     assert [row.command() is None for row in rows] == [False, True]
 
 
+@pytest.mark.slow
 def test_node_decodes_no_plain_write_and_a_restart_gives_the_same_state(folder, monkeypatch):
     with open_bank(folder, timeout_s=60) as bank:
         bank.get_account("ann")  # The first call opens the connection.

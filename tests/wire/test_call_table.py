@@ -29,7 +29,7 @@ FIRST_FIELDS = {
     Method.GET_TRANSFER_STATUS: "client_tx_id",
     Method.GET_TRANSACTION: "tx_id with_extensions",  # An older node has none.
     Method.LIST_TRANSFERS: "account since_ns until_ns until_index statuses text newest_first limit "
-    "page_token page_token_suffix with_suffix",
+    "page_token page_token_suffix with_suffix with_packed_rows",  # An older node sends all rows as messages.
     Method.LIST_CHANGES: "account after after_suffix limit wait_ms with_suffix",
     Method.GET_HOLD: "hold with_extensions",  # An older node has none.
     Method.GET_ROWS: "ids listed hold_ids",

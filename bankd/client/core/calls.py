@@ -42,6 +42,7 @@ from bankd.core.ledger.queries import PAGE_RECORDS_MAX, ListTransfers, Moment
 from bankd.core.ledger.validation import validate_account_id, validate_create_account, validate_tx_id
 from bankd.errors import Code, ProtocolError, Refusal
 from bankd.types import LINEARIZABLE, AccountId, Currency, LegKind, LogIndex, ReadMode, TxId
+from bankd.values.copies import evolve
 from bankd.wire import client_codec as codec
 from bankd.wire.call_table import RPC_OF
 from bankd.wire.frequent_calls import SHORT_BYTES_MAX, decode_latest_balance, encode_latest_balance
@@ -236,7 +237,7 @@ def closed_periods_if_known(account: str, mode: ReadMode) -> ClientCall[tuple[Cl
 
 def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -> ClientCall[TransfersPage]:
     """Build the call. The caller has converted the times, dates, kinds and labels in `conditions`, but nothing else."""
-    query = attrs.evolve(
+    query = evolve(
         conditions,
         account=_account_or_any(conditions.account),
         until_index=whole("until_index", conditions.until_index),

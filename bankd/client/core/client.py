@@ -152,7 +152,7 @@ class ClientCore:
 
         That needs a ready connection whose node has answered before, no other call in progress, and a call that needs
         no span, and no feature that the node lacks. The driver takes the call's number from `next_call_id`. It calls
-        `sent` unless the next bytes that arrive are the answer.
+        `sent` unless the next bytes that arrive are the answer. It applies `for_node` itself.
         """
         if self._outages.silences:
             self._connector.leave_if_reported_silent()
@@ -162,7 +162,7 @@ class ClientCore:
             or self._outages.is_ongoing
             or self._in_flight
             or self._has_cancelled
-            or (call.features and (call.for_node is not None or call.features not in connection.features))
+            or (call.features and call.features not in connection.features)
             or self._spans is not None
             or not self._connector.is_proven
             or not connection.is_quiet
@@ -184,6 +184,14 @@ class ClientCore:
         connection.sent(Request(call, (pending,), deadline), call_id, now)
         self._in_flight += 1  # comes last, because an interrupt may come in any of the calls above
         return pending
+
+    def take_back(self, connection: Connection, call_id: int, pending: Pending[T], now: float) -> None:
+        """Forget a call that was `sent`, because the driver has got its answer in another way."""
+        if (request := connection.calls.get(call_id)) is None:  # It has ended, or is in a further try.
+            self.cancel(pending, now)
+        else:
+            self._finish(pending)
+            self._remove(connection, call_id, request)
 
     def cancel(self, pending: Pending[T], now: float) -> None:
         """Record that a caller stopped waiting.

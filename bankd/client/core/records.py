@@ -7,8 +7,8 @@ from typing import Any, Final
 from bankd.client.core.arguments import NEVER
 from bankd.client.core.refusals import currency_cause, recorded_error
 from bankd.client.hold_results import Hold, new_hold
-from bankd.client.result_parts import NO_FIELDS, OF_WRITE, Fields, fast_maker
-from bankd.client.results import Account, Transfer, new_transfer
+from bankd.client.result_parts import NO_FIELDS, OF_WRITE, Fields, fast_maker, open_class
+from bankd.client.results import Account, Transfer
 from bankd.client.transaction_results import Transaction, new_transaction
 from bankd.core.columns import Values
 from bankd.core.labels import unpack_labels
@@ -25,6 +25,8 @@ _AS_THEY_ARE: Final = frozenset(
 )
 _FLAGS: Final = frozenset({"up_to", "sweep", "force", "rest", "keep_open", "continues", "to_ceiling", "beyond_hold"})
 _BOUNDS: Final = frozenset({"floor", "ceiling", "balance_min", "balance_max", "available_min", "available_max"})
+_OK: Final = Reason.OK
+_open_transfer: Final = open_class(Transfer)
 _new_account: Final = fast_maker(Account)
 
 
@@ -99,11 +101,16 @@ def transfer_of(record: TransferRecord, balance: int | None = None) -> Transfer:
         fields["currency"], fields["exponent"] = record.currency.code, record.currency.exponent
     if record.reversed or record.reversals or record.missing:
         fields |= {"reversed": record.reversed, "reversals": record.reversals, "missing": record.missing}
-    row = new_transfer(
+    row = _open_transfer(
         record.tx_id, record.source, record.target, record.amount, record.status, record.index, record.time_ns,
-        record.available, balance=balance, **fields,
+        record.available,
     )  # fmt: skip
-    return with_refusal(row, record.reason)
+    row.balance = balance
+    for name, value in fields.items():  # As keywords, Python would search for each among dozens of parameters.
+        setattr(row, name, value)
+    row.__class__ = Transfer
+    transfer: Transfer = row
+    return transfer if record.reason is _OK else with_refusal(transfer, record.reason)
 
 
 def with_refusal(recorded: Transfer, reason: Reason, legs: Sequence[Transfer] = (), cause: str = "") -> Transfer:

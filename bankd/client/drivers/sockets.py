@@ -119,6 +119,8 @@ class Sockets:
             if connection is None or self._unsent[connection]:  # the rest of a frame goes first
                 pending = self.core.submit(call, deadline, now)
             else:
+                if call.for_node is not None:
+                    call = call.for_node(connection.features)
                 lone = self._lone = _LoneCall(connection, call, self.core.next_call_id(), deadline, now)
                 if self._inbox is None or not self._ask_inbox(self._inbox, lone):
                     self._send(connection, connection.encrypt(encode_call(call, lone.call_id, deadline - now)))
@@ -175,7 +177,7 @@ class Sockets:
         elif answer is not None:
             lone.body, self._lone = answer, None
             if lone.pending is not None:
-                self.core.cancel(lone.pending, now)
+                self.core.take_back(lone.connection, lone.call_id, lone.pending, now)
         return True
 
     def _hand_over(self) -> None:

@@ -120,6 +120,7 @@ from bankd.core.ledger.state.periods import Periods
 from bankd.core.ledger.state.read_back import NOTHING_READ, ReadBack
 from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import AccountId, Currency, LegKind, LogIndex, TimeNs, TxId
+from bankd.values.copies import evolve
 
 FORGET_ROWS: Final = 1_500  # about 3 ms, once for each turn. Fewer could not keep up with batches
 
@@ -531,7 +532,7 @@ class Ledger:
         if isinstance(page, ChangesPage) and page.position > ChangePosition(LogIndex(index + 1), 0):
             # This node is behind the reader, and does not know the times of the changes that it lacks.
             return attrs.evolve(page, mark=query.mark or Mark(self._marks.bank, TIME_MS_MAX))
-        return attrs.evolve(page, mark=self._mark) if isinstance(page, ChangesPage | TransfersPage) else page
+        return evolve(page, mark=self._mark) if isinstance(page, ChangesPage | TransfersPage) else page
 
     @property
     def _mark(self) -> Mark:
@@ -545,7 +546,7 @@ class Ledger:
         if wanted.after is not None:
             changes = self._changes.filed_page(wanted, wanted.after, read, self.applied_index)
             return attrs.evolve(changes, mark=self._mark)
-        return attrs.evolve(self._history.filed_page(wanted, read), mark=self._mark)
+        return evolve(self._history.filed_page(wanted, read), mark=self._mark)
 
     def freeze(self) -> FrozenState:
         """Return the current state. It stays the same while this ledger applies further entries."""

@@ -116,7 +116,7 @@ class RowsRead:
     requests: Mapping[str, RecordedRequest]  # by request id
 
 
-@attrs.frozen
+@frozen
 class PageWanted:
     """A part of a page of a history, all of it in files. The answer is a `PageRead`.
 
@@ -210,7 +210,7 @@ class BlocksWanted:
     row: int
 
 
-@attrs.frozen
+@frozen
 class PageRead:
     """The rows of a page in its order, and the account's balance after each (empty if the query names no account)."""
 

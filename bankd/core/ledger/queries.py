@@ -166,7 +166,7 @@ class ListAccounts:
     within: tuple[str, ...] = ()
 
 
-@attrs.frozen
+@frozen
 class Mark:
     """What ties a position to the history of its bank (marks.py).
 
@@ -177,7 +177,7 @@ class Mark:
     time_ms: int
 
 
-@attrs.frozen
+@frozen
 class Position:
     """Where the next page of a history begins. Transfers are rows, numbered from 0 since the bank's first one."""
 
@@ -186,7 +186,7 @@ class Position:
     row: int  # oldest first: the next page begins with this row; newest first: with the one before it
 
 
-@attrs.frozen
+@frozen
 class ListTransfers:
     """Recorded transfers for which all conditions hold, at most `limit` of them (1 to 1,000)."""
 
@@ -414,7 +414,7 @@ class AccountsPage:
     provisional: bool = False  # `at_ns` is in the future
 
 
-@attrs.frozen
+@frozen
 class TransfersPage:
     """One page of the history.
 
@@ -453,7 +453,7 @@ class Rollback:
     may_have_missed: bool  # the reader followed another history, which may lack changes up to `last_position`
 
 
-@attrs.frozen
+@frozen
 class ChangesPage:
     changes: tuple[ChangeRecord, ...]
     position: ChangePosition  # where the next page begins

@@ -1,6 +1,6 @@
 """Decode one row of a block, without an object for each column. This module does no I/O.
 
-A customer's rows are each in another block. This fast path takes half the time of `decode_block` and `transfer`. It
+A customer's rows are each in another block. This fast path is much quicker than `decode_block` and `transfer`. It
 reads only a row that took effect, and leaves all else to these two: also to say what is wrong with a block.
 
 columns.py describes the bytes. Each function here gets the offset of a column, and also returns that of the next one.
@@ -10,7 +10,7 @@ import struct
 import sys
 from bisect import bisect_left
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from bankd.core.columns import FIXED, NUMBERED, Kind
 from bankd.core.ledger.commands import TransferRecord
@@ -29,52 +29,75 @@ _COMMITTED: Final = Reason.OK.status
 Read = Callable[[bytes, int, int | None], tuple[Any, int]]
 
 
-def decode_row(row: int, data: bytes, first_row: int) -> FiledTransfer | None:
-    """Return what `decode_block(data, first_row).transfer(row)` does, or None if only that can tell."""
+class Layout(NamedTuple):
+    """The offsets of the columns in one block. Finding them takes as long as decoding a row."""
+
+    indexes: int
+    times: int
+    ids: int
+    sources: int
+    targets: int
+    amounts: int
+    reasons: int
+    fixed: tuple[tuple[str, int], ...]  # the name and the offset of each such column that has values
+    numbered: tuple[tuple[str, int, int], ...]  # the same, and a bit for each row with a value
+
+
+def decode_row(row: int, data: bytes, first_row: int, layouts: dict[int, Layout]) -> FiledTransfer | None:
+    """Return what `decode_block(data, first_row).transfer(row)` does, or None if only that can tell.
+
+    `layouts` keeps the layouts of the blocks of this file, by their first rows.
+    """
+    if sys.byteorder != "little":
+        return None
     try:
-        return _row(data, row, row - first_row) if sys.byteorder == "little" else None
+        layout = layouts.get(first_row) or layouts.setdefault(first_row, _layout(data))
+        return _row(data, layout, row, row - first_row)
     except (struct.error, LookupError, TypeError, ValueError):
         return None
 
 
-def _row(data: bytes, row: int, place: int) -> FiledTransfer | None:
-    runs, _, at = _find(data, 0, row + 1)
-    index, at = _number(data, at, runs - 1)
-    time_ns, at = _number(data, at, runs - 1)
-    tx_id, at = _id(data, at, place)
-    source, at = _number(data, at, place)
-    target, at = _number(data, at, place)
-    amount, at = _number(data, at, place)
-    reason, at = _number(data, at, place)
-    if reason != _OK_NUMBER:
-        return None
+def _layout(data: bytes) -> Layout:
+    at, required, fixed, numbered = _number(data, 0, None)[1], [], [], []
+    for skip in (_number, _number, _id, _number, _number, _number, _number):
+        required.append(at)
+        _, at = skip(data, at, None)
     _, at = _number(data, at, None)  # what was available to refused rows
     _, at = _text(data, at, None)  # their unknown accounts
-    values, at = _optional(data, at, place)
-    record = TransferRecord(tx_id, _NO_ID, _NO_ID, amount, _COMMITTED, index, time_ns, None, values, reason=_OK)
-    return FiledTransfer(source, target, record) if at == len(data) else None
+    for name, read in _FIXED.items():
+        count, width, _ = NUMBERS.unpack_from(data, at)
+        if count:
+            fixed.append((name, at))
+        _, at = read(data, at + _HEAD_BYTES + count * width, None)
+    if at < len(data):
+        numbers_at, at = at, _number(data, at, None)[1]
+        for column in range(NUMBERS.unpack_from(data, numbers_at)[0]):
+            name = NUMBERED[_number(data, numbers_at, column)[0]].name
+            values_at = at + _SIZE_BYTES + BYTES.unpack_from(data, at)[0]
+            numbered.append((name, values_at, int.from_bytes(data[at + _SIZE_BYTES : values_at], "little")))
+            _, at = _NUMBERED[name](data, values_at, None)
+    if at != len(data):
+        raise ValueError("bytes after the last column")
+    return Layout._make([*required, tuple(fixed), tuple(numbered)])
 
 
-def _optional(data: bytes, at: int, place: int) -> tuple[dict[str, Any], int]:
-    values = {}
-    for name, read in _FIXED:
-        before, has_value, at = _find(data, at, place)
-        value, at = read(data, at, before if has_value else None)
+def _row(data: bytes, layout: Layout, row: int, place: int) -> FiledTransfer | None:
+    indexes, times, ids, sources, targets, amounts, reasons, fixed, numbered = layout
+    if _number(data, reasons, place)[0] != _OK:
+        return None
+    values, bit = {}, 1 << place
+    for name, at in fixed:
+        before, has_value, values_at = _find(data, at, place)
         if has_value:
-            values[name] = value
-    if at == len(data):
-        return values, at
-    numbers_at, bit = at, 1 << place
-    _, at = _number(data, numbers_at, None)
-    for column in range(NUMBERS.unpack_from(data, numbers_at)[0]):
-        name, read = _NUMBERED[_number(data, numbers_at, column)[0]]
-        values_at = at + _SIZE_BYTES + BYTES.unpack_from(data, at)[0]
-        rows = int.from_bytes(data[at + _SIZE_BYTES : values_at], "little")
+            values[name] = _FIXED[name](data, values_at, before)[0]
+    for name, at, rows in numbered:
         if rows & bit:
-            values[name], at = read(data, values_at, (rows & (bit - 1)).bit_count())
-        else:
-            _, at = read(data, values_at, None)
-    return values, at
+            values[name] = _NUMBERED[name](data, at, (rows & (bit - 1)).bit_count())[0]
+    run = _find(data, 0, row + 1)[0] - 1
+    index, time_ns = _number(data, indexes, run)[0], _number(data, times, run)[0]
+    tx_id, amount = _id(data, ids, place)[0], _number(data, amounts, place)[0]
+    record = TransferRecord(tx_id, _NO_ID, _NO_ID, amount, _COMMITTED, index, time_ns, None, values, 0, (), (), _OK)
+    return FiledTransfer(_number(data, sources, place)[0], _number(data, targets, place)[0], record)
 
 
 def _number(data: bytes, at: int, place: int | None) -> tuple[Any, int]:
@@ -125,8 +148,8 @@ def _repeated(data: bytes, at: int, place: int | None) -> tuple[Any, int]:
 
 
 _BY_KIND: Final[dict[Kind, Read]] = {Kind.FLAG: lambda data, at, place: (True, at), Kind.ID: _id}
-_FIXED: Final = [(column.name, _BY_KIND.get(column.kind, _text)) for column in FIXED]
+_FIXED: Final = {column.name: _BY_KIND.get(column.kind, _text) for column in FIXED}
 _NUMBERED: Final = {
-    number: (column.name, _BY_KIND.get(column.kind, _number if column.kind.is_number else _repeated))
-    for number, column in NUMBERED.items()
+    column.name: _BY_KIND.get(column.kind, _number if column.kind.is_number else _repeated)
+    for column in NUMBERED.values()
 }

@@ -7,6 +7,7 @@ memory: 40 KB for 262,144 transfers.
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Collection, Iterator, Sequence
+from functools import lru_cache
 from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
@@ -27,11 +28,12 @@ from bankd.storage.history.format import (
     decode_page,
     decode_requests,
 )
-from bankd.storage.history.one_row import decode_row
+from bankd.storage.history.one_row import Layout, decode_row
 
 T = TypeVar("T")
 
 _PIECE_BYTES: Final = 1 << 20
+_FILES_WITH_LAYOUTS: Final = 16  # The files that were read last keep the layouts of their blocks, about 1 MB each.
 
 
 class HistoryUnreadable(DiskFailed):
@@ -46,6 +48,11 @@ class SizedFile(Readable, Protocol):
     def size(self) -> int: ...
 
 
+@lru_cache(maxsize=_FILES_WITH_LAYOUTS)
+def _layouts_of(_cache_key: object) -> dict[int, Layout]:
+    return {}
+
+
 class HistoryReader:
     """Reads one history file. Several threads may use it. Every read may raise SnapshotDamaged or HistoryUnreadable."""
 
@@ -53,6 +60,7 @@ class HistoryReader:
         """Read the directory. Raises SnapshotDamaged if this is not a history file, or its directory is damaged."""
         self.path = path
         self._file = file
+        self._cache_key = object()  # The cache must not keep the reader itself alive.
         try:
             self._size = size = file.size()
         except DiskFailed as error:
@@ -95,11 +103,12 @@ class HistoryReader:
 
     def transfer(self, row: int) -> FiledTransfer:
         """Return one transfer. For several of one block, `block` is quicker."""
-
-        def decode(data: bytes, first_row: int) -> FiledTransfer:
-            return decode_row(row, data, first_row) or decode_block(data, first_row).transfer(row)
-
-        return self._blocks(row, 1, decode)[0]
+        parts, (number, in_block) = self._directory.blocks, divmod(row - self._directory.first_row, ROWS_MAX)
+        begin = parts.begins[number]
+        data = self.pread(parts.begins[number + 1] - begin, begin)
+        is_intact = crc32c(data) == parts.crcs[number]
+        transfer = decode_row(row, data, row - in_block, _layouts_of(self._cache_key)) if is_intact else None
+        return transfer or self.block(row).transfer(row)  # That also says what is damaged.
 
     def block_rows(self, row: int) -> range:
         """Return the rows of the block that has this one. This reads nothing."""

@@ -23,13 +23,14 @@ import attrs
 
 from bankd.core.ledger.filed import HistoryFile
 from bankd.errors import DiskFailed
+from bankd.storage.files.cached_reads import CURRENT, CachedFile, WouldBlock
 from bankd.storage.files.damage import damaged, pread_or_damaged
-from bankd.storage.files.disk import Disk, DiskFile, Readable
+from bankd.storage.files.disk import Disk, OsDisk, Readable
 from bankd.storage.files.file_names import DAMAGED_SUFFIX, DRAFT, INDEX_SEGMENT, REFERENCES_SUFFIX, TEMPORARY_SUFFIX
 from bankd.storage.files.lock import changed_meanwhile
 from bankd.storage.files.pending_file import SYNC_BYTES, PendingFile, require_room
 from bankd.storage.history.format import content_hash, content_id_in, file_name
-from bankd.storage.history.id_segment import is_indexed
+from bankd.storage.history.id_segment import OpenFile, is_indexed
 from bankd.storage.history.reader import HistoryReader
 
 ID_BYTES: Final = 15  # the disk space of one id in the index
@@ -45,6 +46,7 @@ class HistoryStore:
         self.directory = directory
         # The files that this process has written without any reference or label. Indexing them needs no read.
         self.without_references: set[HistoryFile] = set()
+        self.has_real_files = isinstance(disk, OsDisk)
         self._disk = disk
         self._reserve_bytes = reserve_bytes
         self._sizes: dict[str, int] = {}  # of the files that are there
@@ -118,6 +120,8 @@ class HistoryStore:
         """
         name = file_name(file)
         if name not in self._readers:
+            if CURRENT.get() is not None:
+                raise WouldBlock
             path = self._path_of(file)
             self._readers[name] = HistoryReader(path, StoredFile(self._disk, path))
         return self._readers[name]
@@ -191,8 +195,9 @@ class HistoryStore:
         is_there = self.directory.name in self._disk.listdir(self.directory.parent)
         return self._disk.listdir(self.directory) if is_there else []
 
-    def open_segment(self, name: str) -> DiskFile:
-        return self._disk.open_briefly(self.directory / name)
+    def open_segment(self, name: str) -> OpenFile:
+        path, cached = self.directory / name, CURRENT.get()
+        return self._disk.open_briefly(path) if cached is None else CachedFile(cached, path)
 
     def copy_segment(self, name: str, source: Readable) -> None:
         """Copy a segment from another directory. It is verified at the next start."""
@@ -255,6 +260,8 @@ class StoredFile:
     _path: Path
 
     def pread(self, size: int, offset: int) -> bytes:
+        if (cached := CURRENT.get()) is not None:
+            return cached.pread(self._path, size, offset)
         # A failure to open does not count as damage, because the file may be intact.
         with closing(self._disk.open_briefly(self._path)) as file:
             return pread_or_damaged(file, self._path, size, offset)

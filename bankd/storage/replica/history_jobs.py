@@ -17,9 +17,10 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.filed import HistoryFile, RowKind, RowsWanted, Wanted, of_kind
+from bankd.core.ledger.filed import HistoryFile, PageWanted, RowKind, RowsWanted, Wanted, of_kind
 from bankd.core.replica.events import Event, HistoryRead
 from bankd.errors import DiskFailed
+from bankd.storage.files.cached_reads import CachedReads, WouldBlock
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.history.format import file_name
 from bankd.storage.history.id_segment import SegmentUnusable
@@ -32,6 +33,7 @@ from bankd.storage.replica.reference_indexing import ReferenceIndexer
 from bankd.types import LogIndex
 
 READS_WAITING_MAX: Final = 2**31  # the replica limits them
+FEW_IDS_MAX: Final = 100  # A look-up of so many ids still counts as a short read.
 REFERENCE_SLICES: Final = 512  # the slices that indexing one file's references takes: one for each block
 
 
@@ -53,6 +55,7 @@ class HistoryJobs:
     tidying: JobQueue = attrs.field(init=False, factory=lambda: JobQueue(jobs_max=1, urgent=True))
     indexing_references: JobQueue = attrs.field(init=False, factory=lambda: JobQueue(jobs_max=1, urgent=True))
     _references: ReferenceIndexer = attrs.field(init=False)
+    _cached: CachedReads = attrs.field(init=False, factory=CachedReads)
     # By name, until all of the file is read without an error.
     unusable: dict[str, SnapshotDamaged | HistoryUnreadable] = attrs.field(init=False, factory=dict)
     _next_check: int = attrs.field(init=False, default=0)  # a place in `_files`
@@ -79,10 +82,39 @@ class HistoryJobs:
 
     def read_later(self, wanted: Wanted) -> None:
         """Read what the replica wants, and post it."""
-        if isinstance(wanted, RowsWanted):
-            self.reading_rows.put(partial(self._read, wanted))
+        self._queue_read(wanted, self._read(wanted))
+
+    def can_read_now(self, wanted: Wanted) -> bool:
+        """Return whether this read is usually short, and the files allow `read_now`."""
+        if isinstance(wanted, PageWanted):
+            is_short = wanted.number is not None and not wanted.plan.is_scan
         else:
-            self.reading_pages.put(partial(self.reading_pages.in_turns, self._read(wanted)))
+            is_short = isinstance(wanted, RowsWanted) and len(wanted.ids) + len(wanted.request_ids) <= FEW_IDS_MAX
+        return is_short and self.store.has_real_files and self._cached.is_supported
+
+    def read_now(self, wanted: Wanted, has_time: Callable[[], bool]) -> bool:
+        """Do the work of `read_later` in this thread, from the page cache. When the time is up, queue the other steps.
+
+        Return False if a file is not cached, or is damaged. The read then needs `read_later`.
+        """
+        work = self._read(wanted)
+        for step in work:
+            try:
+                with self._cached:
+                    if step is not None:
+                        step()
+            except (WouldBlock, SnapshotDamaged, SegmentUnusable):
+                return False
+            if not has_time():
+                self._queue_read(wanted, work)
+                break
+        return True
+
+    def _queue_read(self, wanted: Wanted, work: Work[None]) -> None:
+        if isinstance(wanted, RowsWanted):
+            self.reading_rows.put(lambda: work)
+        else:
+            self.reading_pages.put(partial(self.reading_pages.in_turns, work))
 
     def _read(self, wanted: Wanted) -> Work[None]:
         result = None

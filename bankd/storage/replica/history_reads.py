@@ -36,7 +36,14 @@ from bankd.core.ledger.filed import (
     of_kind,
 )
 from bankd.core.ledger.queries import Moment
-from bankd.core.ledger.reads.conditions import Payment, ValueOf, matching_payments, row_matches, tests_payments
+from bankd.core.ledger.reads.conditions import (
+    Payment,
+    ValueOf,
+    deciding_kinds,
+    matching_payments,
+    row_matches,
+    tests_payments,
+)
 from bankd.core.ledger.reads.plan import Part, PartEnd, in_page_order
 from bankd.core.ledger.reads.within import LOWERING_FLAGS, sees_row
 from bankd.core.ledger.state.blocks import ROWS_MAX
@@ -271,6 +278,7 @@ class _FiledPart:
         self._part = Part(self._plan, in_page_order(wanted.query, max(begin, oldest), end))
         self._candidates = Search(files, self._plan, wanted.ids).rows(self._part.window)
         self._rows_read = 0
+        self._kinds = deciding_kinds(wanted.query)
         self._transfers: list[FiledTransfer] = []
         self.found: dict[int, int] = {}  # their rows, each with the account's balance
         self.is_done = False
@@ -300,6 +308,9 @@ class _FiledPart:
     def _read_row(self, row: int, balance: int) -> None:
         self._rows_read += 1
         alone = self._files.alone(row)
+        if alone is not None and alone.record.optional.get("kind") in self._kinds:
+            self._offer(row, alone, balance)
+            return
         payment, reason, value_of = _tested_of(self._files.block_of(row) if alone is None else alone, row)
         if not self._plan.selects(value_of):
             self._part.pass_over(row)
@@ -310,7 +321,11 @@ class _FiledPart:
             filed = alone or self._files.block_of(row).transfer(row)
         if filed is None or self._is_hidden(filed):
             self._part.offer(row, matches=False)
-        elif self._part.offer(row, matches=True):
+        else:
+            self._offer(row, filed, balance)
+
+    def _offer(self, row: int, filed: FiledTransfer, balance: int) -> None:
+        if self._part.offer(row, matches=True):
             self._transfers.append(filed)
             self.found[row] = balance
 

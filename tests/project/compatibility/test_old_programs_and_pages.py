@@ -4,9 +4,11 @@ import json
 
 import pytest
 
+from bankd.local import LocalCluster
 from tests import ROOT
 from tests.project.compatibility.program import TODAY
 from tests.project.compatibility.program import release_0_4_0 as release_0_4_0
+from tests.project.compatibility.program import release_0_5_0 as release_0_5_0
 
 # It pays, waits until the index has the format of its program, and searches meanwhile.
 PROGRAM = """
@@ -54,3 +56,26 @@ def test_each_program_rebuilds_the_index_of_the_other_and_takes_its_tokens(relea
         counts, balances, token = json.loads(ran.stdout)
         assert counts == [18 * run, 18 * (run + 1)]
         assert balances == [3 * run + 1, 3 * run + 2, 3 * run + 3]
+
+
+READ_PAGE = """
+import sys, bankd
+with bankd.open_bank("bank://" + sys.argv[1], timeout_s=60) as bank:
+    print([(row.memo, row.balance) for row in bank.list_transfers("ann").transfers])
+"""
+
+
+@pytest.mark.tools
+@pytest.mark.processes
+@pytest.mark.parametrize("is_node_old", [True, False])
+def test_program_without_packed_rows_exchanges_pages_with_this_one(release_0_5_0, tmp_path, is_node_old):
+    with LocalCluster(tmp_path, nodes=1) as cluster:
+        [node] = cluster.nodes.values()
+        node.prefix = release_0_5_0.prefix * is_node_old
+        cluster.start()
+        with cluster.client() as bank:
+            for account in ("ann", "bob"):
+                bank.create_account(account, initial_balance=9)
+            bank.transfer("ann", "bob", 2, memo="Tea")
+        ran = (TODAY if is_node_old else release_0_5_0).run("-c", READ_PAGE, *cluster.endpoints)
+    assert ran.stdout == "[('Tea', 7)]\n", ran.stderr

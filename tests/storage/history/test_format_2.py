@@ -121,7 +121,7 @@ def test_rows_read_back_together_and_alone(block):
     assert [found.transfer(row) for row in range(len(found))] == list(transfers(*block))
     data = encode_block(*block)
     for row, transfer in enumerate(transfers(*block)):
-        assert decode_row(row, data, 0) == (transfer if transfer.record.reason is Reason.OK else None)
+        assert decode_row(row, data, 0, {}) == (transfer if transfer.record.reason is Reason.OK else None)
 
 
 def test_the_largest_block_stays_below_its_bound():
@@ -135,7 +135,7 @@ def test_one_value_in_a_new_column_needs_format_2_and_reads_back_even_if_it_is_z
     found = [reader.block(0).transfer(row).record.optional for row in (0, 1)]
     assert (reader.format, repr(found)) == (2, repr([{}, {column.name: value}]))
     [data] = reader.stored_blocks(0, 1)
-    assert repr([decode_row(row, data, 0).record.optional for row in (0, 1)]) == repr(found)
+    assert repr([decode_row(row, data, 0, {}).record.optional for row in (0, 1)]) == repr(found)
 
 
 @pytest.mark.parametrize(
@@ -206,13 +206,13 @@ def test_the_directory_knows_the_range_of_value_dates_of_each_block(date_min, da
 def test_the_fast_path_reads_each_row_that_took_effect_of_a_full_block():
     [block] = drawn(ROWS_MAX)
     data, expected = encode_block(*block), transfers(*block)
-    found = [decode_row(row, data, 0) for row in range(ROWS_MAX)]
+    found = [decode_row(row, data, 0, {}) for row in range(ROWS_MAX)]
     assert found == [one if one.record.reason is Reason.OK else None for one in expected]
 
 
 def test_a_column_of_a_later_program_is_refused():
     data = encode_block(*plain(1)) + encode_numbers([99]) + encode_bitmap([0])
-    assert decode_row(0, data, 0) is None
+    assert decode_row(0, data, 0, {}) is None
     with pytest.raises(ValueError, match="the column 99, which this program does not know"):
         decode_block(data, 0)
 

@@ -75,6 +75,16 @@ def tests_values(query: ListTransfers, columns: Collection[str]) -> bool:
     )
 
 
+def deciding_kinds(query: ListTransfers) -> Collection[str | None]:
+    """Return the matching values of the column `kind` if the query has no other condition, and otherwise nothing."""
+    has_values = query.text or query.reference or query.caller or query.labels
+    has_dates = query.value_date_min or query.value_date_max
+    if has_values or has_dates or query.statuses or query.within or tests_payments(query):
+        return ()
+    kinds = kinds_of(query)
+    return (None, *kinds) if LegKind.TRANSFER in kinds else kinds
+
+
 def kinds_of(query: ListTransfers) -> Collection[LegKind]:
     return query.kinds or PAYMENT_KINDS
 

@@ -25,6 +25,7 @@ from bankd.core.ledger.queries import (
     page_limit,
 )
 from bankd.types import LogIndex
+from bankd.values.copies import evolve
 
 MANY_PARTS: Final = 8  # Only a page that passes over tens of thousands of rows needs so many.
 
@@ -34,7 +35,7 @@ def rest_of(query: Query, part: Answer, index: LogIndex) -> Query | None:
     match query, part:
         case ListTransfers(), TransfersPage(is_unfinished=True):
             found = query.found + len(part.records)
-            return attrs.evolve(query, position=part.next, mark=None, found=found, scanned=part.scanned)
+            return evolve(query, position=part.next, mark=None, found=found, scanned=part.scanned)
         case ListChanges(), ChangesPage(is_unfinished=True):
             room = page_limit(query.limit) - len(part.changes)
             return attrs.evolve(query, after=part.position, mark=None, limit=room) if room else None
@@ -64,7 +65,7 @@ def joined(begun: Answer, part: Answer) -> Answer:
     match begun, part:
         case TransfersPage(), TransfersPage():
             records, balances = begun.records + part.records, begun.balances + part.balances
-            return attrs.evolve(part, records=records, balances=balances, balance=begun.balance, rows=())
+            return evolve(part, records=records, balances=balances, balance=begun.balance, rows=())
         case ChangesPage(), ChangesPage():
             return attrs.evolve(part, changes=begun.changes + part.changes, rollback=begun.rollback)
         case AccountsPage(), AccountsPage():

@@ -33,6 +33,7 @@ from bankd.core.ledger.queries import (
 )
 from bankd.core.ledger.reads.conditions import (
     KEY_COLUMNS,
+    deciding_kinds,
     has_text,
     matching_payments,
     reasons_of,
@@ -47,6 +48,7 @@ from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.key_index import KeyIndex
 from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import OPENING_ACCOUNT, LogIndex
+from bankd.values.copies import evolve
 
 ROWS_READ_MAX: Final = 100_000  # for one part of a page, if one column is searched
 VALUES_READ_MAX: Final = 5_000  # the same if each row is tested, which takes twenty times as long
@@ -108,14 +110,14 @@ class History:
         in_files = first > 0 and not self._is_newer_than_files(number)
         has_work = begin < end or query.position is None  # the first page has a balance, even if no transfer matches
         if in_files and has_work and (end <= first if query.newest_first else begin < first):
-            return self._wanted(attrs.evolve(query, position=position), number, begin, min(end, first), query.position)
+            return self._wanted(evolve(query, position=position), number, begin, min(end, first), query.position)
         plan = Plan.of(query, self._merged(query) if number is None else (number,))
         found, ended, rows_read = self._select(plan, in_page_order(query, max(begin, first), end))
         next_row = ended.next_row
         if next_row is None and in_files and begin < min(end, first):
             next_row = first  # newest first: files have the rest
         return TransfersPage(
-            records=tuple([self._transfers.record_at(row) for row in found]),
+            records=self._transfers.records_at(found),
             next=None if next_row is None else Position(position.index, position.rows, next_row),
             balances=() if number is None else self._balances(number, found, newest_first=query.newest_first),
             balance=None if number is None or query.position else self._first_balance(query, number, begin, end),
@@ -149,7 +151,7 @@ class History:
             next_row = wanted.end
         return TransfersPage(
             records=tuple([self._transfers.complete(transfer) for transfer in read.transfers]),
-            next=None if next_row is None else attrs.evolve(query.position, row=next_row),
+            next=None if next_row is None else evolve(query.position, row=next_row),
             balances=read.balances,
             balance=read.balance if wanted.wants_balance else None,
             is_unfinished=next_row is not None and not read.end.ends_page,
@@ -254,6 +256,8 @@ class History:
         """Return the test of whether a row matches. It leaves out what no row in memory can fail."""
         transfers, reasons = self._transfers, reasons_of(query.statuses)
         by_payment, by_values = tests_payments(query), tests_values(query, transfers.columns)
+        if by_values and (kinds := deciding_kinds(query)):
+            return lambda row: transfers.value(row, "kind") in kinds
         # A short page would show that a hidden row matches.
         may_be_hidden = query.within and not LOWERING_FLAGS.isdisjoint(transfers.columns)
 

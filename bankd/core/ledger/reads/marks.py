@@ -40,6 +40,7 @@ def mark_at(bank: int, time_ns: int) -> Mark:
 class Marks:
     _accounts: Accounts
     _transfers: Transfers
+    _bank: int = BANK_UNKNOWN
 
     @property
     def first_account(self) -> FirstAccount | None:
@@ -51,10 +52,11 @@ class Marks:
     @property
     def bank(self) -> int:
         """The number that stands for this bank, or BANK_UNKNOWN while it has no account."""
-        if (first := self.first_account) is None:
-            return BANK_UNKNOWN
+        if self._bank != BANK_UNKNOWN or (first := self.first_account) is None:
+            return self._bank
         hashed = blake2b(f"{first.index} {first.time_ns} {first.account}".encode(), digest_size=8)
-        return int.from_bytes(hashed.digest(), "little") % BANK_MAX + 1
+        self._bank = int.from_bytes(hashed.digest(), "little") % BANK_MAX + 1
+        return self._bank
 
     def fits(self, query: ListChanges | ListTransfers) -> bool:
         """Whether the position in a query can belong to this ledger. A position without a mark always can."""

@@ -17,7 +17,7 @@ Limits: 8 MB for a million transfers, and 0.1 KB for each account that took part
 from array import array
 from bisect import bisect_left
 from collections.abc import Sequence
-from itertools import chain
+from itertools import accumulate, chain
 from typing import Final
 
 import attrs
@@ -107,6 +107,12 @@ class AccountIndex:
     def balances_after(self, number: int, rows: Sequence[int]) -> list[int]:
         """Return what an account held after each of these rows, which are its own and ascend."""
         own, found = self._rows(number), list[int]()
+        first, behind = (bisect_left(own, rows[0]), bisect_left(own, rows[-1]) + 1) if rows else (0, 0)
+        if behind - first < 4 * len(rows):  # Few rows lie between them, so one running sum is quicker.
+            changes = self._transfers.changes(run := own[first:behind], number)
+            changes[0] += self._balance_at(number, first)
+            balances = dict(zip(run, accumulate(changes), strict=True))
+            return [balances[row] for row in rows]
         place, balance = -BALANCE_EVERY, 0
         for row in rows:
             end = bisect_left(own, row, max(place, 0)) + 1

@@ -65,3 +65,13 @@ class SparseColumn:
         """Return the value of a row, or None if it has none."""
         place = bisect_left(self.rows, row)
         return self.values[place] if place < len(self.rows) and self.rows[place] == row else None
+
+    def fill(self, name: str, values_by_row: dict[int, dict[str, Any]], first: int, last: int) -> None:
+        """Add this column's value to each row that has one. `first` and `last` are the least and the greatest row."""
+        rows = self.rows
+        begin, end = bisect_left(rows, first), bisect_left(rows, last + 1)
+        if begin < end:
+            for row, values in values_by_row.items():
+                at = bisect_left(rows, row, begin, end)
+                if at < end and rows[at] == row:
+                    values[name] = self.values[at]

@@ -69,6 +69,7 @@ WITH_AVAILABLE: Final = (
 RUN_ROWS_MIN: Final = 16  # of transactions: with fewer ids, a sorted run saves little time, and slows searches down
 
 _OK: Final = int(TransferStatus.COMMITTED_OK)
+_INVALID_ACCOUNT: Final = Reason.INVALID_ACCOUNT
 _DECIDED: Final = {int(reason): (reason, reason.status) for reason in Reason}  # by status byte
 
 
@@ -398,8 +399,20 @@ class Transfers:
         """Return what was recorded in a row, without later reversals."""
         if row < self.first_row:
             return self.complete(self.read_back.rows[row])
-        place = row - self.index.base
         values = {name: value for name, column in self._optional.items() if (value := column.at(row)) is not None}
+        return self._record_in_memory(row, values)
+
+    def records_at(self, rows: Sequence[int]) -> tuple[TransferRecord, ...]:
+        """Return `record_at` of rows in memory that ascend or descend. Reading column by column is quicker."""
+        values_by_row: dict[int, dict[str, Any]] = {row: {} for row in rows}
+        if rows:
+            first, last = sorted((rows[0], rows[-1]))
+            for name, column in self._optional.items():
+                column.fill(name, values_by_row, first, last)
+        return tuple([self._record_in_memory(row, values) for row, values in values_by_row.items()])
+
+    def _record_in_memory(self, row: int, values: Values) -> TransferRecord:
+        place = row - self.index.base
         return self._make_record(
             self.index.ids[place],
             (self._sources[place], self._targets[place]),
@@ -433,11 +446,12 @@ class Transfers:
         index, time_ns = moment
         names = names or (ids[source] if source else AccountId(""), ids[target] if target else AccountId(""))
         source_id, target_id = names
-        missing = missing_accounts(names, source, target, values) if reason is Reason.INVALID_ACCOUNT else ()
-        currency = self._currency(source, values)
+        missing = missing_accounts(names, source, target, values) if reason is _INVALID_ACCOUNT else ()
+        is_default = "currency" not in values and "kind" not in values
+        currency = self._accounts.currencies.by_number[0] if is_default else self._currency(source, values)
         return TransferRecord(
-            tx_id, source_id, target_id, amount, status, index, time_ns, available, values,
-            missing=missing, reason=reason, currency=currency,
+            tx_id, source_id, target_id, amount, status, index, time_ns, available, values, 0, (), missing, reason,
+            currency,
         )  # fmt: skip
 
     def _currency(self, source: int, values: Values) -> Currency:
@@ -501,14 +515,15 @@ class Transfers:
         rows = slice(begin - self.index.base, end - self.index.base)
         return zip(self._sources[rows], self._targets[rows], strict=True)
 
-    def change(self, rows: Iterable[int], number: int) -> int:
-        """Return what these rows added to the balance of an account that is the source or the target of each."""
+    def changes(self, rows: Iterable[int], number: int) -> list[int]:
+        """Return what each row added to the balance of an account that is its source or its target."""
         base, statuses, sources, amounts = self.index.base, self._statuses, self._sources, self._amounts
-        found = [row - base for row in rows] if base else rows
-        changes = [
-            -amounts[place] if sources[place] == number else amounts[place] for place in found if statuses[place] == _OK
-        ]
-        return sum(changes)
+        offsets = [row - base for row in rows] if base else rows
+        return [0 if statuses[at] != _OK else -amounts[at] if sources[at] == number else amounts[at] for at in offsets]
+
+    def change(self, rows: Iterable[int], number: int) -> int:
+        """Return the sum of `changes`."""
+        return sum(self.changes(rows, number))
 
     def payments_in(self, rows: Iterable[int]) -> Iterator[tuple[int, int, int, int]]:
         """Yield each row with the numbers of its source and its target, and with its amount."""

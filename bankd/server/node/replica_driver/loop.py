@@ -79,12 +79,18 @@ class ReplicaLoop:
         self._appends_timer = trio.CancelScope()
         self._failure: Exception | None = None
         self._is_posting = False  # `post_now` takes a turn
-        self._write_needs_turn = False  # the write of that turn is durable, and Raft has more to do
+        self._needs_turn = False  # That turn has finished a write or a read of files, so the replica has more to do.
 
     def post(self, event: Event) -> None:
         """Post one event for the loop's next turn."""
         self.turns.events.append(event)
-        self._wake.set()
+        self._ask_for_turn()
+
+    def _ask_for_turn(self) -> None:
+        if self._is_posting:
+            self._needs_turn = True
+        else:
+            self._wake.set()
 
     def wake(self) -> None:
         """Have the loop take a turn soon, although there is no event."""
@@ -99,10 +105,10 @@ class ReplicaLoop:
         if self.replica.waiting_calls > LONE_CALLS_MAX:
             self._wake.set()
             return
-        self._is_posting, self._write_needs_turn = True, False
+        self._is_posting, self._needs_turn = True, False
         has_more = self._turn()
         self._is_posting = False
-        if self._write_needs_turn:
+        if self._needs_turn:
             has_more = self._turn()
         if has_more:
             self._wake.set()
@@ -161,10 +167,7 @@ class ReplicaLoop:
         if self._failure is not None:
             return
         if self.turns.durable(write_seq, messages):
-            if self._is_posting:
-                self._write_needs_turn = True
-            else:
-                self._wake.set()
+            self._ask_for_turn()
         if self._watch is not None:
             self._watch((Persisted(write_seq),), NO_EFFECTS)
 

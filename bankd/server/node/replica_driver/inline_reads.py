@@ -1,0 +1,60 @@
+"""Decide which reads of history files the event loop makes itself, and which go to a thread.
+
+A thread costs more than a short read of cached files, because it competes with the loop for the interpreter's lock at
+each system call. But the loop does nothing else meanwhile, so such reads have limits. The replica sees no difference:
+it asks with an effect, and gets an event.
+"""
+
+from collections.abc import Callable, Sequence
+from math import inf
+from typing import Final
+
+import attrs
+
+from bankd.core.ledger.filed import Wanted
+from bankd.storage.replica.history_jobs import HistoryJobs
+
+TURN_S_MAX: Final = 0.004  # After this time, a turn begins no further step of a read.
+# While the log grows, these reads get a share of the loop's time. Readers that never pause would starve a writer.
+SHARE_MAX: Final = 0.25
+BURST_S: Final = 0.1  # The share is an average over about this time.
+WRITING_S: Final = 0.2  # The log counts as growing for so long after a new entry.
+# A thread repeats the work of a read that has missed the page cache. So after a miss, the next reads do not try.
+# Their number doubles with each miss, and halves with each success.
+SKIPS_MAX: Final = 31
+
+
+@attrs.define(eq=False)
+class InlineReads:
+    _jobs: HistoryJobs
+    _now_s: Callable[[], float]
+    _last_index: int = 0
+    _writing_until_s: float = -inf
+    _share_used_until_s: float = -inf
+    _skips: int = 0
+    _skips_left: int = 0
+
+    def take(self, wanted: Sequence[Wanted], last_index: int) -> tuple[Wanted, ...]:
+        """Make some of the reads that a turn asks for, and return the others. `last_index` is that of the log."""
+        began_s = self._now_s()
+        if last_index != self._last_index:
+            self._last_index, self._writing_until_s = last_index, began_s + WRITING_S
+        is_writing = began_s < self._writing_until_s
+        if is_writing and self._share_used_until_s > began_s + BURST_S:
+            return tuple(wanted)
+        others = [read for read in wanted if not self._try(read, lambda: self._now_s() < began_s + TURN_S_MAX)]
+        if is_writing:
+            self._share_used_until_s = max(self._share_used_until_s, began_s) + (self._now_s() - began_s) / SHARE_MAX
+        return tuple(others)
+
+    def _try(self, wanted: Wanted, has_time: Callable[[], bool]) -> bool:
+        if not (self._jobs.can_read_now(wanted) and has_time()):
+            return False
+        if self._skips_left:
+            self._skips_left -= 1
+            return False
+        if self._jobs.read_now(wanted, has_time):
+            self._skips //= 2
+            return True
+        self._skips = self._skips_left = min(2 * self._skips + 1, SKIPS_MAX)
+        return False

@@ -1,0 +1,26 @@
+"""Copy the values of which every call makes some."""
+
+from collections.abc import Callable
+from functools import cache
+from operator import attrgetter
+from typing import TYPE_CHECKING, Any
+
+import attrs
+
+
+@cache
+def _fields_getter(cls: type) -> Callable[[object], tuple[Any, ...]]:
+    return attrgetter(*attrs.fields_dict(cls))
+
+
+if TYPE_CHECKING:
+    from attrs import evolve as evolve
+else:
+
+    def evolve(value: Any, **changes: Any) -> Any:
+        """Do what `attrs.evolve` does, but faster. The class must come from `types.frozen`, and have several fields."""
+        cls = type(value)
+        copy = cls(*_fields_getter(cls)(value))
+        for name, changed in changes.items():
+            setattr(copy, name, changed)
+        return copy
