@@ -11,18 +11,19 @@ import shutil
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 from statistics import median
-from typing import Final
+from typing import Any, Final
 
 import bankd
 from bench.compare.beside_release import RELEASE, ROOT, Figures, Worker, started_worker, unpack
 from bench.compare.embedded_calls import CALLS, KINDS, Bank, Call, new_serials, time_calls
-from bench.compare.old_bank import history
+from bench.compare.old_bank import history, readers
 from bench.compare.old_bank.__main__ import serving
+from bench.compare.old_bank.bank import Bank as OldBank
 from bench.harness import page
 from bench.harness.cpu import process_cpu_s, wait_until_idle
 from bench.harness.table import markdown, number, with_spread
@@ -30,8 +31,10 @@ from bench.harness.table import markdown, number, with_spread
 MODULE: Final = "bench.compare.calls_beside_release"
 SLOW_CALLS: Final = 25  # in a round, of calls that take milliseconds
 PAUSE_S: Final = 0.003  # The node's thread has returned to its event loop by then.
+BESIDE_READERS: Final = "beside readers"
+READER_ROUNDS: Final = 3
 
-Works = dict[str, Callable[[], Figures]]  # Each returns the elapsed time and the CPU time of a call.
+Works = dict[str, Callable[[], Any]]  # All but BESIDE_READERS return the elapsed time and the CPU time of a call.
 
 
 def embedded_works(folder: Path, opened: ExitStack) -> Works:
@@ -61,15 +64,22 @@ def old_bank_works(original: Path, folder: Path, opened: ExitStack) -> Works:
     newest(history.HOT)
     wait_until_idle(pid)
 
-    def work(read: Callable[[str], object], accounts: Sequence[str], **options: Callable) -> Callable[[], Figures]:
-        return partial(_time_each, lambda serial: read(accounts[serial % len(accounts)]), node_pids=[pid], **options)
+    def measure(read: Callable[[str], object], accounts: Sequence[str], **options: Callable) -> Figures:
+        history.warm(copy)
+        return _time_each(lambda serial: read(accounts[serial % len(accounts)]), node_pids=[pid], **options)
 
+    def beside_readers() -> dict[str, list[float]]:
+        history.warm(copy)
+        return readers.measure(partial(OldBank, address), READER_ROUNDS)
+
+    work = partial(partial, measure)
     return {
         "old bank: newest 20 of a hot account": work(newest, [history.HOT]),
         "old bank: newest 20 of a customer": work(newest, history.ORDINARY),
         "old bank: newest 20 of a dormant customer": work(newest, history.DORMANT),
         "old bank: 20 payments of a customer": work(partial(client.list_payments, limit=20), history.ORDINARY),
         "old bank: newest 20, files not cached": work(newest, history.ORDINARY, before=partial(_evict, copy / "hist")),
+        BESIDE_READERS: beside_readers,
     }
 
 
@@ -123,6 +133,16 @@ def compare(release: Worker, this: Worker, name: str, rounds: int) -> list[str]:
     return cells
 
 
+def tables(release: Worker, this: Worker, rounds: int) -> Iterator[str]:
+    names = this("")
+    lines = [compare(release, this, name, rounds) for name in names if name != BESIDE_READERS]
+    yield markdown(["one call", "elapsed (us)", "elapsed, ratio", "CPU (us)", "CPU, ratio"], lines)
+    if BESIDE_READERS in names:
+        old, new = release(BESIDE_READERS), this(BESIDE_READERS)
+        lines = [[name, with_spread(old[name]), with_spread(new[name])] for name in old]
+        yield markdown(["", "the release", "this program"], lines)
+
+
 def main(argv: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog=f"python -m {MODULE}")
     parser.add_argument("--commit", default=RELEASE, help=f"of the program to compare with ({RELEASE})")
@@ -131,22 +151,21 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--rows", type=int, default=1_070_000, help="of the old bank (1,070,000)")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="keep the old bank here, and reuse it")
     parser.add_argument("--worker", metavar="OLD_BANK", help=argparse.SUPPRESS)
-    page.add_option(parser)
     options = parser.parse_args(argv)
     with tempfile.TemporaryDirectory(prefix="bank-bench-", dir=os.environ.get("BENCH_DIR")) as scratch:
         if options.worker is not None:
             serve(Path(scratch), options.worker)
             return 0
         unpack(options.commit, Path(scratch))
-        parts, lines = [] if options.only == "pages" else ["--worker="], []
+        parts = [] if options.only == "pages" else ["--worker="]
         if options.only != "embedded":
             history.build(kept := Path(options.keep or scratch, str(options.rows)).resolve(), options.rows)
             parts.append(f"--worker={kept / 'bank'}")
         for part in parts:
             with started_worker(Path(scratch), [MODULE, part]) as release, started_worker(ROOT, [MODULE, part]) as this:
-                lines += [compare(release, this, name, options.rounds) for name in this("")]
-    table = markdown(["one call", "elapsed (us)", "elapsed, ratio", "CPU (us)", "CPU, ratio"], lines)
-    page.publish(options.page, f"python -m {MODULE}", f"{table}\n\nThe ratios are to commit {options.commit}.")
+                for table in tables(release, this, options.rounds):
+                    print(table, end="\n\n", flush=True)
+    print(page.conditions())
     return 0
 
 

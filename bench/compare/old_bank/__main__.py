@@ -26,7 +26,7 @@ from bankd.local import free_ports
 from bench.compare.old_bank import readers
 from bench.compare.old_bank.bank import Bank
 from bench.compare.old_bank.database import Database
-from bench.compare.old_bank.history import DORMANT, HOT, NEW, ORDINARY, RARE, SHOPS, Facts, build, labels_of
+from bench.compare.old_bank.history import DORMANT, HOT, NEW, ORDINARY, RARE, SHOPS, Facts, build, labels_of, warm
 from bench.compare.peers import postgres
 from bench.compare.peers.system import Server, SystemFailed
 from bench.harness import page
@@ -82,10 +82,12 @@ def measure(folder: Path, rows: int, only: Sequence[str], rounds: int) -> str:
             peer.load(folder, facts["end_ns"])
             bank.newest(HOT)
             wait_until_idle(pid)
+            warm(copy)
             lines = [_compare(name, examples[:EXAMPLES], bank, pid, peer) for name, examples in asked.items()]
             head = [f"processor time in {rows:,} rows", "bank-cluster (ms)", "PostgreSQL (ms)", "times as long"]
             tables = [markdown([*head, "in pages"], lines)]
             if rounds:
+                warm(copy)
                 ours = readers.measure(partial(Bank, address), rounds)
                 theirs = readers.measure(partial(Database, of_database), rounds)
                 lines = [[name, with_spread(ours[name]), with_spread(theirs[name])] for name in ours]

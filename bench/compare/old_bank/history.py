@@ -11,6 +11,7 @@ import time
 import uuid
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from datetime import date, timedelta
 from itertools import accumulate
 from pathlib import Path
@@ -85,6 +86,15 @@ def build(folder: Path, rows: int) -> Facts:
         old = {name: Random(2).sample(found[: len(found) // 2], 100) for name, found in made.examples.items()}
         facts_path.write_text(json.dumps({"end_ns": made.end_ns, **old}))
     return json.loads(facts_path.read_text())
+
+
+def warm(bank: Path) -> None:
+    """Read a bank's history into the page cache. Some virtual machines empty that cache within minutes."""
+    piece = bytearray(1 << 20)
+    for path in (bank / "hist").glob("*"):
+        with suppress(FileNotFoundError), path.open("rb", buffering=0) as file:
+            while file.readinto(piece):
+                pass
 
 
 class _Generator:
