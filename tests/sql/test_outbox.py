@@ -152,6 +152,16 @@ def test_id_that_the_bank_has_with_other_arguments_runs_no_handler_and_is_listed
     assert app.notes() == []
 
 
+def test_check_lists_a_refused_entry_that_a_copy_of_the_database_has_paid(app, ledger):
+    reason_of(errors.TransferNotFound, app.pay, "a", calls.reverse_transaction("missing"))
+    ledger.submit(PAYMENT, tx_id="a", labels={"bankd.outbox": "shop"})
+    findings = app.outbox.check()
+    with pytest.warns(RuntimeWarning, match="has findings"):
+        assert findings
+    assert findings == Findings(stuck=("a",))
+    assert reason_of(errors.IdConflict, app.outbox.send, "a") == "ID_CONFLICT"
+
+
 def test_cancel_refuses_an_entry_unless_the_bank_has_decided_it(app, ledger):
     app.on("done", "broken", fail)
     app.promise("legs")

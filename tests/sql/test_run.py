@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from bankd import legs
 from bankd.errors import BankError, Code, Refusal
 from bankd.sql import Pending
 from bankd.sql.core import background, checking, mirror, worker
@@ -75,3 +76,15 @@ def test_run_ends_if_only_a_new_client_can_go_on(app, ledger, monkeypatch):
     for job in (app.outbox, app.mirror()):
         with pytest.raises(BankError, match="restart this client"):
             job.run()
+
+
+@on("blocking-sqlite")
+def test_long_check_takes_turns_with_the_sending_and_misses_nothing(app, ledger, monkeypatch, caplog):
+    monkeypatch.setattr(checking, "BATCH_ROWS", 2)  # so that pages end within a transaction
+    monkeypatch.setattr(worker, "POLL_S", -1)
+    for tx_id in "abc":
+        ledger.submit([legs.transfer("ann", "bob", 1)] * 4, tx_id=tx_id, labels={"bankd.outbox": "shop"})
+    waits = []
+    app.outbox.run(stop=SimpleNamespace(is_set=lambda: len(waits) == 4, wait=waits.append))
+    assert waits[:3] == [0, 0, 0]
+    assert "3 only_in_bank (a, b, c)" in caplog.text
