@@ -101,6 +101,6 @@ def conditions() -> str:
         f" Other virtual machines took {stolen / passed:.0%} of the time." if stolen > STOLEN_SHOWN_MIN * passed else ""
     )
     return (
-        f"Measured on {date.today():%Y-%m-%d}: {os.cpu_count()} processors ({models[0]}), Linux {linux}, "
+        f"Measured on {date.today():%Y-%m-%d}: {os.cpu_count()} CPUs ({models[0]}), Linux {linux}, "
         f"Python {platform.python_version()}, load {LOAD_BEFORE:.1f} before.{taken}"
     )
