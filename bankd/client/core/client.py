@@ -44,6 +44,7 @@ from bankd.client.core.call_errors import (
 from bankd.client.core.coalescer import Coalescer, rows_after
 from bankd.client.core.connection import PING_AFTER_S, Connection, ConnectionState
 from bankd.client.core.connector import Action, Connector, KnownCluster
+from bankd.client.core.outages import LEADERLESS
 from bankd.client.core.pending import AnyPending, ClientCall, Pending, Request
 from bankd.client.retry import Backoff
 from bankd.client.toolkit.options import ClientOptions
@@ -60,7 +61,6 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 CANCELLED: Final = Refusal(Code.CANCELLED, "CANCELLED", "the caller stopped waiting")  # recorded in the span
-_LEADERLESS: Final = ("NO_LEADER", "NOT_LEADER")
 
 
 class ClientCore:
@@ -430,13 +430,14 @@ class ClientCore:
         self._remove(connection, call_id, request)
         if not self._connector.is_proven:
             self._connector.answered()
-        self._outages.end(connection.address, request.call.method)
+        self._outages.served(connection.address, request.call)
 
     def refused(self, connection: Connection, call_id: int, refusal: Refusal, now: float) -> None:
         """Record that the node has refused a try, and try again if that can help."""
         request = connection.calls.get(call_id)
         if request is None:
             return
+        self._outages.refused(connection.address, request.call, refusal)
         can_succeed = request.refuse_try(refusal)
         if self._connector.may_renew_token(refusal) and not request.has_renewed_token:
             self._renew_token(connection, call_id, now)
@@ -456,9 +457,7 @@ class ClientCore:
             self._fail(request, final_error(refusal))
             self._remove(connection, call_id, request)
             if can_succeed:
-                self._note_outage(request, refusal)
-            else:  # A response such as "no such account" shows that the bank works.
-                self._outages.end(connection.address, request.call.method)
+                self._note_outage(refusal)
 
     def _renew_token(self, connection: Connection, call_id: int, now: float) -> None:
         """Send a call again on a new connection, because only a Hello can carry a new token."""
@@ -534,15 +533,14 @@ class ClientCore:
                     error = with_cause(
                         error, self._shared_folder.explain_silence(), self._connector.current is not None
                     )
-                self._note_outage(request, error.refusal)
+                self._note_outage(error.refusal)
                 self._finish(pending, error)
         self._drop_abandoned(now)
 
-    def _note_outage(self, request: Request | None, refusal: Refusal) -> None:
+    def _note_outage(self, refusal: Refusal) -> None:
         """Report an outage if a call ends because no node could be reached, or because the nodes have no leader."""
-        if refusal.reason in _LEADERLESS and request is not None:
-            self._outages.begin(refusal.message, request.call.method)
-        elif refusal.code is Code.UNAVAILABLE and self._connection_failure() is not None:
+        is_unreachable = refusal.code is Code.UNAVAILABLE and self._connection_failure() is not None
+        if is_unreachable or refusal.reason in LEADERLESS:
             self._outages.begin(refusal.message)
 
     def _connection_failure(self) -> Refusal | None:

@@ -6,13 +6,18 @@ to find out by itself that a node is silent, rarely used ones would fail calls l
 Threads and signal handlers use this without a lock. The atomic operations of dictionaries decide which of them logs.
 """
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
-from bankd.wire.methods import WRITES, Method
+from bankd.errors import Code, Refusal
+from bankd.types import Lease, Linearizable
+from bankd.wire.methods import WRITES
 
 if TYPE_CHECKING:
     from logging import Logger
 
+    from bankd.client.core.pending import ClientCall
+
+LEADERLESS: Final = ("NO_LEADER", "NOT_LEADER")
 _CURRENT: Final = "current"
 
 
@@ -22,7 +27,8 @@ class Outages:
     def __init__(self, *, is_logged: bool = True) -> None:
         self.silences: dict[str, int] = {}  # how often the node at each address was found silent
         self._is_logged = is_logged
-        self._outage: dict[str, tuple[str, Method | None]] = {}  # has the key _CURRENT during an outage
+        self._outage: dict[str, object] = {}  # has the key _CURRENT during an outage
+        self._lacks_leader = False  # A node has said so, and no call that needs a leader was served since.
 
     @property
     def is_ongoing(self) -> bool:
@@ -34,20 +40,39 @@ class Outages:
             self.silences[address] = silences_before + 1
             self.begin(why)
 
-    def begin(self, why: str, refused: Method | None = None) -> None:
-        """Log a warning, unless an outage is ongoing. `refused` is the call that nodes refuse, if they do respond."""
-        outage = (why, refused)
+    def begin(self, why: str) -> None:
+        """Log a warning, unless an outage is ongoing."""
+        outage = object()
         if self._is_logged and self._outage.setdefault(_CURRENT, outage) is outage:
             _logger().warning("bank_unavailable why=%r", why)
 
-    def end(self, address: str, served: Method) -> None:
+    def refused(self, address: str, call: "ClientCall[Any]", refusal: Refusal) -> None:
+        """Record what a node's refusal says about the bank."""
+        is_final = not refusal.retryable and refusal.reason != "OUTCOME_UNKNOWN"
+        if refusal.reason in LEADERLESS:
+            self._lacks_leader = self._lacks_leader or _needs_leader(call)
+        elif refusal.code is Code.NOT_FOUND or (is_final and not self._lacks_leader):
+            self.served(address, call)  # "No such account" comes from the ledger, but any node refuses a bad token.
+
+    def served(self, address: str, call: "ClientCall[Any]") -> None:
         """Log the end of the outage, if there is one, because this node has served a call."""
-        if (outage := self._outage.get(_CURRENT)) is None:
-            return
-        _why, refused = outage
-        is_proof = refused in (None, served) or served in WRITES  # Without a leader, a node still reports its status.
-        if is_proof and self._outage.pop(_CURRENT, None) is not None:
+        if self._lacks_leader:
+            if not _needs_leader(call):  # Without a leader, a node still serves stale reads and its status.
+                return
+            self._lacks_leader = False
+        if self._outage.pop(_CURRENT, None) is not None:
             _logger().info("bank_available node=%s", address)
+
+
+def _needs_leader(call: "ClientCall[Any]") -> bool:
+    """Return whether the call is a write or a consistent read. This decodes it, because a gateway only has bytes."""
+    if call.method in WRITES:
+        return True
+    from bankd.wire.reads import Read  # As in `_logger`.
+    from bankd.wire.requests import decode_request
+
+    request = decode_request(call.method, call.body)
+    return isinstance(request, Read) and isinstance(request.mode, Linearizable | Lease)
 
 
 def _logger() -> "Logger":

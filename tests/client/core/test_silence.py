@@ -4,9 +4,12 @@ import logging
 
 import pytest
 
+from bankd.client.core import calls
 from bankd.client.core.client import ClientCore
 from bankd.client.core.connection import CONNECT_S_MAX, SILENCE_S_MAX, ConnectionState
 from bankd.client.toolkit.options import ClientOptions
+from bankd.server.auth.roles import UNAUTHENTICATED
+from bankd.types import Stale
 from bankd.wire.frames import FrameKind
 from tests.client.table import Table
 
@@ -81,13 +84,24 @@ def test_connections_of_a_client_leave_a_silent_node_together_and_log_one_outage
     assert caplog.messages == ["bank_unavailable why='n1:1: the node did not answer'", "bank_available node=n2:2"]
 
 
-def test_cluster_without_a_leader_is_one_outage(caplog):
-    table = Table.of()
+@pytest.mark.parametrize("call", [Table.transfer, Table.balance])
+@pytest.mark.parametrize("begins_with_silence", [False, True])
+def test_cluster_without_a_leader_is_one_outage_although_its_nodes_respond(call, begins_with_silence, caplog):
+    caplog.set_level(logging.INFO)
+    table = Table.of("n1:1", "n2:2")
+    if begins_with_silence:
+        ask(table, 0.2)
+        table.advance(SILENCE_S_MAX)
     connection = ask(table, 60)
     for _ in range(3):
-        table.transfer(timeout_s=0.01)
+        call(table, timeout_s=0.01)
         table.refuse(connection, *table.sent(connection))
         table.advance(0.01)
-        table.balance()  # as a stale read, which needs no leader
+        table.core.submit(calls.get_balance("a", Stale()), table.now + 1, table.now)
         table.answer(connection, *table.sent(connection))
-    assert caplog.messages == ["bank_unavailable why='no leader is known'"]
+        table.balance()  # A gateway's probe has no token.
+        table.refuse(connection, *table.sent(connection), UNAUTHENTICATED)
+    assert [record.levelname for record in caplog.records] == ["WARNING"]
+    table.balance()
+    table.answer(connection, *table.sent(connection))
+    assert [record.levelname for record in caplog.records] == ["WARNING", "INFO"]
