@@ -17,7 +17,7 @@ from bankd.client.toolkit.arguments import page_start
 from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX
 from bankd.errors import HoldNotFound
-from bankd.types import LINEARIZABLE, HoldState, ReadMode
+from bankd.types import LINEARIZABLE, HoldState, LegKind, ReadMode
 
 _OPEN: Final = HoldState.OPEN  # a global is faster than a member of an enum
 
@@ -197,9 +197,11 @@ class HoldOperations(Client, Protocol):
         As in `get_transfer_status`, the read is linearizable unless `read` or `at_least` is given.
 
         None proves nothing about a hold that got no response. Send that hold again with the same id.
+
+        Raises:
+          ValueError: a transaction concerns several holds. Pass one of its `legs`.
         """
-        named_by_row = isinstance(hold_id, Transfer) and (hold_id.hold or hold_id.named_hold)
-        hold_id = named_by_row or id_of("hold_id", hold_id)
+        hold_id = _id_of_hold(hold_id)
         try:
             return await run(self, calls.get_hold(hold_id, read_mode(read, at_least, LINEARIZABLE)), timeout_s)
         except HoldNotFound:
@@ -247,6 +249,19 @@ class HoldOperations(Client, Protocol):
             after = page.next_after
             if not after:
                 return
+
+
+def _id_of_hold(given: Hold | Transfer | Transaction | TextLike) -> str:
+    """Return the id of the hold that a result places or changes. In a longer transaction, a hold has its leg's id."""
+    if isinstance(given, Transfer) and (named := given.hold or given.named_hold):
+        return named
+    own_id = id_of("hold_id", given)
+    if not isinstance(given, Transaction):
+        return own_id
+    hold_ids = {_id_of_hold(leg) for leg in given.legs if leg.kind is LegKind.HOLD or leg.hold or leg.named_hold}
+    if len(hold_ids) > 1:
+        raise ValueError(f"transaction {own_id} concerns {len(hold_ids)} holds (pass one of its legs)")
+    return hold_ids.pop() if hold_ids else own_id
 
 
 async def _look_up(client: Client, hold_id: TextLike, timeout_s: float | None) -> tuple[Hold, float]:

@@ -139,6 +139,16 @@ def test_get_hold_takes_a_result(bank):
         assert bank.get_hold(result).captured == 3
 
 
+def test_get_hold_finds_the_only_hold_of_a_transaction(bank):
+    price, deposit = legs.transfer("ann", "bob", 1), legs.hold("ann", "bob", 5)
+    hold = bank.get_hold(bank.submit([price, deposit], tx_id="rental"))
+    assert hold.tx_id == "rental#2"
+    assert bank.get_hold(bank.submit([legs.capture(hold, 3), price])).captured == 3
+    assert bank.get_hold(bank.submit([price])) is None
+    with pytest.raises(ValueError, match="2 holds"):
+        bank.get_hold(bank.submit([deposit, deposit]))
+
+
 def test_try_later_catches_a_lost_response_but_no_refusal(faulty_bank):
     faulty_bank.faults.lose_answer()
     with pytest.raises(TRY_LATER):
