@@ -10,8 +10,7 @@ from fastapi import APIRouter, Depends, FastAPI, Header, Request
 from fastapi.exceptions import RequestValidationError
 from fastapi.responses import JSONResponse
 
-from bankd import errors
-from bankd.client import BankClient
+from bankd import BankClient, errors
 
 from . import payments, schemas
 from .reports import Reports

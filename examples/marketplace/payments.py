@@ -8,7 +8,8 @@ decides that, so concurrent requests cannot spend the same money.
 
 from datetime import timedelta
 
-from bankd.client import NO_FLOOR, BankClient, Hold, Leg, Transaction, legs
+from bankd import NO_FLOOR, BankClient, legs
+from bankd.client import Hold, Leg, Transaction
 from bankd.money import split
 
 DECIMALS = {"EUR": 2, "JPY": 0, "KWD": 3}

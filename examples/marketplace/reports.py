@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from sqlalchemy import URL, MetaData, text
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 
-from bankd.client import BankClient
+from bankd import BankClient
 from bankd.sql.sqlalchemy import AsyncMirror, add_tables
 
 from .payments import DECIMALS

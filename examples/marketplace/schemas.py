@@ -117,7 +117,7 @@ class Authorisation(BaseModel):
 
     @classmethod
     def of(cls, hold: Hold) -> Self:
-        key, amount = hold.id.partition(":")[2], text(hold.amount, hold.currency)
+        key, amount = hold.tx_id.partition(":")[2], text(hold.amount, hold.currency)
         return cls(id=key, state=hold.state, currency=hold.currency, amount=amount, expires_at=hold.expires_at)
 
 
@@ -170,7 +170,7 @@ class Activity(BaseModel):
     def of(cls, page: PaymentsPage, currency: str) -> Self:
         lines = [
             ActivityLine(time=one.time, id=one.tx_id, memo=one.memo, state=one.state, amount=text(one.amount, currency))
-            for one in page.payments
+            for one in page
         ]
         return cls(lines=lines, next=page.next_page_token)
 

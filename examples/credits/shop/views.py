@@ -47,7 +47,7 @@ def activity(request: HttpRequest, name: str) -> JsonResponse:
     """Show each grant, purchase, job and refund, the newest first. `?page=` takes the `next` of the last answer."""
     get_object_or_404(Customer, name=name)
     page, rows = ledger.activity_of(name, request.GET.get("page", "")), []
-    for payment in page.payments:  # A job is one payment, even if it took credit from several accounts.
+    for payment in page:  # A job is one payment, even if it took credit from several accounts.
         sign = -1 if payment.legs[0].source.startswith("credit:") else 1
         rows.append(
             {"time": payment.time, "what": payment.memo, "state": payment.state, "amount": sign * payment.amount}

@@ -19,7 +19,7 @@ A_DAY = [
 def assert_all_happened_once(shop, bank):
     assert shop.balances() == ["192.00", "35.50"]
     assert [bank.get_balance(f"{name}:EUR").balance for name in ("fees", "tax", "external")] == [4_50, 18_00, -250_00]
-    assert not bank.list_holds().holds
+    assert len(bank.list_holds()) == 0
 
 
 def test_every_request_can_be_repeated_after_its_answer_was_lost(faulty_shop, async_faulty_bank, bank):
