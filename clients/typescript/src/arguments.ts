@@ -8,6 +8,7 @@ import { ReadMode as Mode, ReadOptionsSchema, TransferStatus as Status } from '.
 /**
  * How fresh a read must be. `'linearizable'` reflects every write that was acknowledged before. The others are answered by any node, at once:
  * `'stale'` with what it has, `{ maxAgeMs }` if that is no older, `{ atLeast }` when it has reached that index.
+ * With the index of a write, `{ atLeast }` reflects that write, unless a restore from a backup has lost it.
  */
 export type ReadMode = 'linearizable' | 'stale' | { maxAgeMs: number } | { atLeast: bigint };
 
