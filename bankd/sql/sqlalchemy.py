@@ -12,7 +12,16 @@ from bankd.client import BankClient, SyncBankClient
 from bankd.client.toolkit.argument_types import TextLike
 from bankd.client.toolkit.blocking import blocking
 from bankd.sql.core.arguments import key_set
-from bankd.sql.core.database import Database, Handler, Misconfigured, Rows, Statement, check_dialect, in_dialect
+from bankd.sql.core.database import (
+    Database,
+    Handler,
+    Misconfigured,
+    Rows,
+    Statement,
+    call_blocking,
+    check_dialect,
+    in_dialect,
+)
 from bankd.sql.core.mirror import BlockingMirror, MirrorOperations
 from bankd.sql.core.outbox import BlockingOutbox, OutboxOperations
 
@@ -167,7 +176,7 @@ class _BlockingDatabase(Database[Session]):
 
     async def call_handler(self, session: Session, handler: Handler, outcome: object, data: object) -> None:
         with _around_handler(session):
-            handler(session, outcome, data)
+            call_blocking(handler, session, outcome, data)
             session.flush()
 
 
@@ -192,8 +201,10 @@ class _AsyncDatabase(Database[AsyncSession]):
 
     async def call_handler(self, session: AsyncSession, handler: Handler, outcome: object, data: object) -> None:
         with _around_handler(session.sync_session):
-            if isawaitable(result := handler(session, outcome, data)):
-                await result
+            # A plain function cannot await its queries, so the payment would be recorded without them.
+            if not isawaitable(result := handler(session, outcome, data)):
+                raise TypeError("the handler of an AsyncOutbox must be async, and await its queries")
+            await result
             await session.flush()
 
 

@@ -1,4 +1,4 @@
-"""What is particular to SQLAlchemy or to a database."""
+"""What is particular to an adapter or to a database."""
 
 import asyncio
 import re
@@ -10,7 +10,7 @@ from sqlalchemy.orm import scoped_session, sessionmaker
 
 from bankd import legs
 from bankd.sql.sqlalchemy import Mirror, Outbox, add_tables
-from tests.sql.apps import TABLES, balances_of, engine_for, on
+from tests.sql.apps import TABLES, AsyncApp, balances_of, engine_for, on
 
 PAYMENT = [legs.transfer("ann", "bob", 10)]
 
@@ -29,6 +29,16 @@ def test_wrong_setup_is_refused_at_once(app, bank, async_bank):
         app.on("done", "new", handler)
     with pytest.raises(ValueError, match="already has an on_done handler"):
         app.on("done", "note", print)
+
+
+@on("blocking-sqlite", "async-sqlite", "django-sqlite")
+def test_entry_stays_pending_if_nothing_awaits_the_work_of_its_handler(app, ledger, caplog):
+    async def deliver(): ...
+
+    app.outbox.on_done("wrong")(lambda *arguments: None if isinstance(app, AsyncApp) else deliver())
+    app.promise("a", then="wrong")
+    assert not app.outbox.flush()
+    assert re.search("TypeError: the handler .* async", caplog.text)
 
 
 @on("blocking-sqlite", "async-sqlite", "blocking-psycopg", "blocking-psycopg2", "async-asyncpg", "async-psycopg")

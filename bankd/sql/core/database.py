@@ -9,6 +9,7 @@ import json
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
+from inspect import iscoroutine
 from typing import Any, ClassVar, Final, Generic, TypeVar
 
 from bankd.client import BankClient, SyncBankClient
@@ -82,6 +83,13 @@ class Database(ABC, Generic[S]):
         if old is None:
             return bool(await self.execute(session, _FIRST_CHECKPOINT, name=name, new=_stored(new)))
         return bool(await self.execute(session, _NEXT_CHECKPOINT, name=name, old=_stored(old), new=_stored(new)))
+
+
+def call_blocking(handler: Handler, *arguments: object) -> None:
+    """Call the handler of a blocking outbox. A decorator can hide that it is async, and then its body has not run."""
+    if iscoroutine(result := handler(*arguments)):
+        result.close()
+        raise TypeError("the handler is async, and a blocking outbox cannot await it")
 
 
 def _stored(checkpoint: Mapping[str, object]) -> str:

@@ -15,7 +15,7 @@ from bankd.client import Leg, SyncBankClient
 from bankd.client.toolkit.argument_types import TextLike
 from bankd.client.toolkit.blocking import blocking
 from bankd.sql.calls import Call
-from bankd.sql.core.database import Database, Handler, Misconfigured, Rows, Statement, in_dialect
+from bankd.sql.core.database import Database, Handler, Misconfigured, Rows, Statement, call_blocking, in_dialect
 from bankd.sql.core.mirror import BlockingMirror
 from bankd.sql.core.outbox import BlockingOutbox, OutboxOperations
 
@@ -116,7 +116,8 @@ class _DjangoDatabase(Database[Any]):
             return list(cursor.fetchall()) if cursor.description else []
 
     async def call_handler(self, session: Any, handler: Handler, outcome: object, data: object) -> None:
-        handler(outcome, data)  # Inside `atomic`, Django itself refuses a commit, and any query after a rollback.
+        # Inside `atomic`, Django itself refuses a commit, and any query after a rollback.
+        call_blocking(handler, outcome, data)
 
     def recover(self) -> None:
         if not (connection := connections[self._using]).in_atomic_block:
