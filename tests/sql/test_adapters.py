@@ -6,6 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 import sqlalchemy as sa
+from django.db.transaction import on_commit
 from sqlalchemy.orm import scoped_session, sessionmaker
 
 from bankd import legs
@@ -39,6 +40,17 @@ def test_entry_stays_pending_if_nothing_awaits_the_work_of_its_handler(app, ledg
     app.promise("a", then="wrong")
     assert not app.outbox.flush()
     assert re.search("TypeError: the handler .* async", caplog.text)
+
+
+@on("django-sqlite")
+def test_failing_on_commit_callback_of_a_handler_fails_neither_send_nor_the_next_buyer(app, ledger, caplog):
+    notify = Mock(side_effect=ConnectionError)
+    app.on("done", "notify", lambda session, tx, data: on_commit(notify, app.alias))
+    app.promise("first", then="notify", key="k")
+    with app.begin("k") as session:
+        app.add(session, PAYMENT, tx_id="second", then="notify")
+    assert app.outbox.send("second").ok
+    assert notify.call_count == caplog.text.count("its on_commit callback failed") == 2
 
 
 @on("blocking-sqlite", "async-sqlite", "blocking-psycopg", "blocking-psycopg2", "async-asyncpg", "async-psycopg")

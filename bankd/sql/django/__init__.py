@@ -7,7 +7,7 @@ import re
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, nullcontext
 from datetime import date
-from functools import cache
+from functools import cache, partial
 from typing import Any
 
 from bankd.base.text.shell import install_command
@@ -15,6 +15,7 @@ from bankd.client import Leg, SyncBankClient
 from bankd.client.toolkit.argument_types import TextLike
 from bankd.client.toolkit.blocking import blocking
 from bankd.sql.calls import Call
+from bankd.sql.core.background import log
 from bankd.sql.core.database import Database, Handler, Misconfigured, Rows, Statement, call_blocking, in_dialect
 from bankd.sql.core.mirror import BlockingMirror
 from bankd.sql.core.outbox import BlockingOutbox, OutboxOperations
@@ -33,6 +34,8 @@ class Outbox(BlockingOutbox[Any]):
     Inside `atomic`, only `add` and `has` work. The other methods must commit, so there they raise RuntimeError. With
     ATOMIC_REQUESTS, call them from `transaction.on_commit`, or mark the view with `non_atomic_requests`. The
     transaction of a `TestCase` does not count.
+
+    If a handler registers an `on_commit` callback, an error of that callback is only logged, to "bankd.sql".
 
     Args:
       bank: a client, or a function that returns the client of this process. The function is called for every use.
@@ -116,12 +119,25 @@ class _DjangoDatabase(Database[Any]):
             return list(cursor.fetchall()) if cursor.description else []
 
     async def call_handler(self, session: Any, handler: Handler, outcome: object, data: object) -> None:
+        first = len(session.run_on_commit)
         # Inside `atomic`, Django itself refuses a commit, and any query after a rollback.
         call_blocking(handler, outcome, data)
+        # The transaction may be another caller's `begin`, which must not raise after its own entry has committed.
+        session.run_on_commit[first:] = [
+            (savepoints, partial(_call_and_log, callback), is_robust)
+            for savepoints, callback, is_robust in session.run_on_commit[first:]
+        ]
 
     def recover(self) -> None:
         if not (connection := connections[self._using]).in_atomic_block:
             connection.close()
+
+
+def _call_and_log(callback: Callable[[], object]) -> None:
+    try:
+        callback()
+    except Exception:
+        log.exception("a handler has committed, but its on_commit callback failed, and is not tried again")
 
 
 @cache
