@@ -27,11 +27,21 @@ def shop(bank):
 )
 def test_advice_for_a_partial_refund_works(shop, second_leg, amount, call):
     shop.submit([legs.transfer("ann", "shop", 29_00), legs.transfer(*second_leg, 1_00)], tx_id="order")
-    with pytest.raises(errors.NotATransfer, match="only 3000 of them is left"):
+    with pytest.raises(errors.NotATransfer, match="only 3000 minor units of it are left"):
         shop.reverse("order", 30_01)
+    with pytest.raises(errors.NotATransfer, match="must be 1 or more"):
+        shop.reverse("order", -amount)
     with pytest.raises(errors.NotATransfer, match=re.escape(call)):
         shop.reverse("order", amount)
     assert eval(f"shop.{call}").ok
+
+
+@pytest.mark.parametrize("amount", [50, 400])
+def test_advice_for_an_exchange_does_not_mix_its_currencies(shop, amount):
+    shop.submit([legs.transfer("ann", "shop", 100), legs.transfer("desk", "yen", 150, currency="JPY")], tx_id="fx")
+    with pytest.raises(errors.NotATransfer, match=r"several currencies.* reverse_transaction\('fx'\)"):
+        shop.reverse("fx", amount)
+    assert shop.reverse_transaction("fx").ok
 
 
 @pytest.mark.parametrize(

@@ -127,8 +127,15 @@ def _refund_advice(original: Transaction, amount: int) -> str:
     """Say how to refund a part of a transaction. A call is advised only if enough is left for it."""
     paid = _paid(original.legs).values()
     left = {leg.tx_id: leg.amount - leg.reversed for leg in original.legs if is_charge(leg)}
-    if not left or amount > sum(left.values()):
-        return f"only {sum(left.values())} of them is left to refund, in minor units"
+    if not left:
+        return "it made no payment that can be refunded"
+    if len({leg.currency for leg in paid}) > 1:  # The largest leg of an exchange may be the one that paid the customer.
+        whole = f"reverse_transaction({original.tx_id!r})"
+        return f"it has several currencies: refund each leg by its own id, or all of them with {whole}"
+    if amount < 1:
+        return "the amount of a refund must be 1 or more minor units"
+    if amount > sum(left.values()):
+        return f"only {sum(left.values())} minor units of it are left to refund"
     can_be_shared = is_one_waterfall(original.legs) or len({leg.target for leg in paid}) == 1
     if can_be_shared and all(map(is_charge, paid)):
         return f"to refund a part, call reverse_transaction({original.tx_id!r}, amount={amount})"
