@@ -15,7 +15,8 @@ from bankd.errors import Code, InvalidArgument, Refusal
 
 _TOKEN: Final = re.compile(
     r"""(?P<body>
-        p_(?P<numbers>[0-8](?:_[0-9]{1,19}){5})
+        p_(?P<numbers>[0-9](?:_[0-9]{1,19}){5})
+        (?:-(?P<lines_done>[0-9]{1,19}))?
         _(?P<token>[0-9a-z.-]{0,99})
         _(?P<last_id>(?:[0-9a-f]{2}){0,999})
         (?:_(?P<rival_token>[0-9a-z.-]{1,99}))?
@@ -36,6 +37,7 @@ class Stage(IntEnum):
     MEASURE_EARLIER = 6
     MEASURE_PERIOD = 7
     OPEN_HOLDS = 8
+    SCAN_WITH_TRANSFERS = 9
 
 
 @attrs.define
@@ -47,15 +49,19 @@ class Cursor:
     since_ns: int = 0  # If `until_ns` is set, a scan covers only this period.
     until_ns: int = 0
     rows_done: int = 0  # after the node's token
-    payments_done: int = 0  # of those that the next row leads to
+    payments_done: int = 0  # Release 0.5.0 wrote this in place of `lines_done`. It knew fewer lines.
     token: str = ""  # of the node
     last_id: str = ""  # of the last transaction that is done. The node's next page may have more of its legs.
     rival_token: str = ""  # while two lists are measured in turns, the node's token for the other list
+    lines_done: int = 0  # of those that the next row leads to
 
     def encode(self, selection: Selection) -> str:
         """Return the page token, which is valid only with this selection."""
         numbers = [self.stage.value, self.until_index, self.since_ns, self.until_ns, self.rows_done, self.payments_done]
-        body = "_".join(["p", *map(str, numbers), self.token, self.last_id.encode().hex()])
+        body = "_".join(["p", *map(str, numbers)])
+        if self.lines_done:
+            body += f"-{self.lines_done}"
+        body += f"_{self.token}_{self.last_id.encode().hex()}"
         if self.rival_token:
             body += f"_{self.rival_token}"
         return f"{body}_{_checksum(body, selection)}"
@@ -71,6 +77,7 @@ class Cursor:
         cursor = cls(Stage(stage), until_index, since_ns, until_ns, rows_done, payments_done, parts["token"])
         cursor.last_id = bytes.fromhex(parts["last_id"]).decode(errors="replace")
         cursor.rival_token = parts["rival_token"] or ""
+        cursor.lines_done = int(parts["lines_done"] or 0)
         return cursor
 
 

@@ -3,7 +3,8 @@
 A *scan* lists the rows of the account, the prefix or the bank, and the client compares the texts. The node cannot do
 that, because the text may be on a header, on the leg of another account, on a hold, or on a refunded payment.
 
-A scan for held payments jumps from one open hold to the next (OPEN_HOLDS).
+A scan for held payments jumps from one open hold to the next (OPEN_HOLDS). A scan for captures with a prefix or a leg's
+amount also lists the transfers beside them (SCAN_WITH_TRANSFERS).
 
 A *search by text* asks the node for the rows of the whole bank that have the text, whatever their kind. A match leads
 to its captures and refunds. This is much faster than a scan, but it has no balances.
@@ -64,7 +65,7 @@ class RowSource:
     @property
     def is_scan(self) -> bool:
         """Whether each payment of the selection has a row of its own among the listed rows."""
-        return self.cursor.stage in (Stage.SCAN, Stage.OPEN_HOLDS)
+        return self.cursor.stage in (Stage.SCAN, Stage.SCAN_WITH_TRANSFERS, Stage.OPEN_HOLDS)
 
     @property
     def lists_matches(self) -> bool:
@@ -98,6 +99,8 @@ class RowSource:
                 return
         if selection.texts and not selection.account:
             self.cursor.stage = await self._stage_for_texts()
+        if self.cursor.stage is Stage.SCAN and selection.needs_transfers:
+            self.cursor.stage = Stage.SCAN_WITH_TRANSFERS
 
     async def _stage_for_texts(self) -> Stage:
         """Choose how to find texts in the bank or in a prefix."""
@@ -203,6 +206,8 @@ class RowSource:
             conditions |= Conditions(since=cursor.since_ns or None, until=cursor.until_ns)
         if stage is Stage.SCAN:
             return conditions
+        if stage is Stage.SCAN_WITH_TRANSFERS:
+            return conditions | Conditions(kinds=[*selection.kinds, LegKind.TRANSFER])
         if stage is Stage.OPEN_HOLDS:  # To fill a page with holds alone, the node might scan far beyond the open one.
             return conditions | Conditions(kinds=LISTED_KINDS)
         prefix = selection.prefix if stage is Stage.BY_LABELS_IN_PREFIX else ""

@@ -121,16 +121,30 @@ class Search:
                 if number > 0 and self.node.client._driver.now() >= deadline_s:
                     return False
                 candidates_read += await self._read_some(reader, candidates[number:], limit - len(payments))
-            for payment in self._lines_for(reader, row, balances[offset])[cursor.payments_done :]:
+            lines = self._lines_for(reader, row, balances[offset])
+            if cursor.payments_done:
+                self._convert_old_cursor(reader, lines)
+            for payment in lines[cursor.lines_done :]:
                 if self._fits(reader, payment):
                     if len(payments) == limit:
                         return False
                     payments.append(payment)
-                cursor.payments_done += 1
-            cursor.payments_done, self._reached_ns = 0, row.time_ns
+                cursor.lines_done += 1
+            cursor.lines_done, self._reached_ns = 0, row.time_ns
         if page.transfers:
             self._reached_ns = page.transfers[-1].time_ns
         return True
+
+    def _convert_old_cursor(self, reader: PaymentReader, lines: Sequence[Payment]) -> None:
+        """Convert the count in a token of release 0.5.0, which had one line a transaction, and followed no refunds."""
+        cursor, searched = self._source.cursor, self.selection.texts.rarest
+        ends = {
+            line.transaction.tx_id: end
+            for end, line in enumerate(lines, 1)
+            if searched.are_in(reader.linked(line.transaction.legs[0]).rows_with_holds)
+        }
+        cursor.lines_done = max([*ends.values()][: cursor.payments_done], default=0)
+        cursor.payments_done = 0
 
     def _candidates(self, page: TransfersPage) -> Iterator[Candidate]:
         """Yield the transactions of a page that are not done, and may fit."""

@@ -130,7 +130,7 @@ class Selection:
             where=given.get("where"),
         )
         # No node sees all conditions, so validate them as a node would. An empty account must not list the whole bank.
-        if texts or account == "":
+        if texts or account == "" or selection.state == PaymentState.HELD:
             history_call(account, 1, "", {**selection.conditions, **texts.conditions})
         return selection
 
@@ -152,14 +152,17 @@ class Selection:
     @property
     def kinds(self) -> Sequence[LegKind]:
         """The kinds of rows that lead to payments in the selected states."""
-        kinds = {kind for state in self.states for kind in KINDS_BY_STATE[state]}
-        if LegKind.CAPTURE in kinds and (self.prefix or self.leg_amount is not None):
-            kinds.add(LegKind.TRANSFER)  # The leg that has the prefix or the amount need not be the capture.
-        return sorted(kinds) or LISTED_KINDS
+        return sorted({kind for state in self.states for kind in KINDS_BY_STATE[state]}) or LISTED_KINDS
+
+    @property
+    def needs_transfers(self) -> bool:
+        """Whether `kinds` is not enough, because a transfer beside a capture may have the prefix or the amount."""
+        selects_a_leg = bool(self.prefix) or self.leg_amount is not None
+        return selects_a_leg and LegKind.CAPTURE in self.kinds and LegKind.TRANSFER not in self.kinds
 
     @property
     def conditions(self) -> Conditions:
-        """The conditions for the node. Each fitting payment has a row that meets them all."""
+        """The conditions for the node. Each fitting payment has a row that meets them, but see `needs_transfers`."""
         return Conditions(
             kinds=self.kinds,
             statuses=REFUSALS if self.state == PaymentState.REFUSED else (),

@@ -145,6 +145,11 @@ def test_page_token_of_release_0_5_0_is_still_read():
     )
 
 
+def test_list_of_held_payments_refuses_an_invalid_condition_even_without_holds(bank):
+    with pytest.raises(InvalidArgument, match="has no sign"):
+        bank.list_payments(state="held", leg_amount=-1)
+
+
 @pytest.mark.seeds
 def test_longest_transaction_and_many_holds_are_read_whole(shop):
     shop.submit([legs.hold("ann", "shop", 1)] * 1000, tx_id="wide")
