@@ -175,7 +175,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--rounds", type=int, default=5, help="of each measurement (5)")
     parser.add_argument("--trades", type=int, default=200, help="of each kind in a round (200)")
     parser.add_argument("--seconds", type=float, default=2, help="for which the workers write in a round (2)")
-    parser.add_argument("--history", type=int, default=20_000, help="old trades at first; then ten times that (20000)")
+    parser.add_argument("--history", type=int, default=10_000, help="old trades at first; then ten times that (10000)")
     page.add_option(parser)
     options, table = parser.parse_args(argv), Table()
     with ExitStack() as stack:
