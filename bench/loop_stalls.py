@@ -5,7 +5,7 @@ cost each task that waits for a turn.
 
 A ledger of that size is taken, and restored, by a node's own manager in a node's own way (`run_jobs`, one thread), in
 this process and onto this disk. Beside it a task asks for a turn every millisecond: how late it gets it is shown, and
-the same without a snapshot. A slice is what a task does between two turns of others, in processor time of the loop's
+the same without a snapshot. A slice is what a task does between two turns of others, in CPU time of the loop's
 thread: it does not depend on what else the machine does.
 """
 
@@ -80,7 +80,7 @@ def applied(log: Iterable[list[CreateAccount] | list[SubmitTransfers]]) -> Ledge
 
 @attrs.define(eq=False)
 class Slices(trio.abc.Instrument):
-    """How long tasks held the loop, in seconds of its thread's processor time."""
+    """How long tasks held the loop, in seconds of its thread's CPU time."""
 
     longest_s: float = 0.0
     sum_s: float = 0.0

@@ -1,4 +1,4 @@
-"""Which parts of a node use its processor time: `python -m bench.time_shares`.
+"""Which parts of a node use its CPU time: `python -m bench.time_shares`.
 
 Needs the right to trace processes, as root has it, and Go for the load generator of `bench.compare.grpc_load`.
 

@@ -3,7 +3,7 @@
 The released program comes from the project's git history. Each program has three nodes and its own client, in a worker
 process that runs this module. The two get the same work in turn, and the first changes with each round.
 
-A round of batches has as many rows as a history file, so each includes the same snapshots and files. Its processor time
+A round of batches has as many rows as a history file, so each includes the same snapshots and files. Its CPU time
 is counted until the nodes are idle again.
 """
 
@@ -40,7 +40,7 @@ CALLERS: Final = 64
 SHORT_S: Final = 0.2
 SHORT_ROUNDS: Final = 15  # short rounds for each round of batches; a single round's ratio can be off by half
 IDLE_S: Final = 0.2
-IDLE_SHARE_MAX: Final = 0.1  # the three nodes count as idle below this share of one processor
+IDLE_SHARE_MAX: Final = 0.1  # the three nodes count as idle below this share of one CPU
 
 
 class Load(NamedTuple):
@@ -54,7 +54,7 @@ BATCHES: Final = (
     Load("the same, here with `transfer_columns`", "many", "columns"),
 )
 CALLS: Final = (
-    Load("lone transfers, by their median time", "lone", "lone"),
+    Load("single transfers, by their median time", "lone", "lone"),
     Load(f"transfers of {CALLERS} callers", "callers", "callers"),
     Load(f"balance reads of {CALLERS} callers", "reads", "reads"),
     Load(f"checkouts of {CALLERS} callers", "checkouts", "checkouts"),

@@ -1,7 +1,7 @@
 """Durable transfers of an embedded bank, beside SQLite doing the same work: `python -m bench.compare.embedded`.
 
 Both keep their files in the same folder, and take turns in each round. SQLite runs in WAL mode with
-`synchronous=FULL`, so each of its commits is one sync, as a lone transfer of the bank is.
+`synchronous=FULL`, so each of its commits is one sync, as a single transfer of the bank is.
 
 Threads and processes share the bank. In SQLite each has a connection of its own, and waits for the write lock as long
 as it takes. A host is killed in a new bank, which has a few thousand transfers by then.
@@ -94,7 +94,7 @@ def transfer_in_sqlite(database: sqlite3.Connection, source: str, target: str, a
 
 
 def measure(transfer: Transfer, count: int) -> dict[str, float]:
-    """Return the microseconds of one transfer. The processor time is that of all threads."""
+    """Return the microseconds of one transfer. The CPU time is that of all threads."""
     latencies_s, cpu_before_s = [], time.process_time()
     for number in range(count):
         source, target = map(account, pair(number, ACCOUNTS))
@@ -104,7 +104,7 @@ def measure(transfer: Transfer, count: int) -> dict[str, float]:
     return {
         "p50": statistics.median(latencies_s) * 1e6,
         "p99": sorted(latencies_s)[count * 99 // 100] * 1e6,
-        "processor time": (time.process_time() - cpu_before_s) / count * 1e6,
+        "CPU time": (time.process_time() - cpu_before_s) / count * 1e6,
     }
 
 

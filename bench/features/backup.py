@@ -1,6 +1,6 @@
 """What a continuous backup costs, and how long a restore takes: `python -m bench.features.backup`.
 
-The archive is in a MinIO on this machine, which takes its share of the processors; `--folder` uses a folder instead.
+The archive is in a MinIO on this machine, which takes its share of the CPUs; `--folder` uses a folder instead.
 Runs with and without the shipper take turns, and the median of their ratios counts.
 """
 
@@ -100,8 +100,8 @@ def embedded(folder: Path, store: str, rounds: int) -> Lines:
         return done
 
     return [
-        ["lone embedded transfers: speed, to that without a backup", with_spread(ratios(rate, rounds))],
-        ["their log: bytes for a transfer", number(statistics.median(log_bytes))],
+        ["single embedded transfers: ratio of the rates with and without a backup", with_spread(ratios(rate, rounds))],
+        ["single embedded transfers: bytes of log for each", number(statistics.median(log_bytes))],
     ]
 
 
@@ -112,7 +112,12 @@ def callers(store: str, rounds: int) -> Lines:
 
     with workloads.started_cluster() as cluster:
         under_load(cluster, workloads.open_accounts)
-        return [["64 callers on three nodes: speed, to that without a backup", with_spread(ratios(rate, rounds))]]
+        return [
+            [
+                "64 callers on three nodes: ratio of the rates with and without a backup",
+                with_spread(ratios(rate, rounds)),
+            ]
+        ]
 
 
 def load_columns(cluster: LocalCluster, seconds: float, transfers_min: int) -> int:
@@ -154,8 +159,8 @@ def batches(folder: Path, store: str, seconds: float) -> Lines:
         ["bytes of history files for a transfer", number(sizes[2])],
         ["the shipper's peak memory halfway (MB)", number(memory_mb[0])],
         ["the shipper's peak memory at the end (MB)", number(memory_mb[1])],
-        ["its processor time for a transfer in the first half (µs)", number(cpu_us[0])],
-        ["its processor time for a transfer in the second half (µs)", number(cpu_us[1])],
+        ["the shipper's CPU time for a transfer in the first half (µs)", number(cpu_us[0])],
+        ["the shipper's CPU time for a transfer in the second half (µs)", number(cpu_us[1])],
         restore(archive, timelines[-1], folder / "restored"),
     ]
 

@@ -1,6 +1,6 @@
 """What a row of a bulk load costs the client: `python -m bench.features.bulk_loads`.
 
-It runs on three nodes, and counts the processor time of the calling process. With `--baseline`, the commands of another
+It runs on three nodes, and counts the CPU time of the calling process. With `--baseline`, the commands of another
 checkout run against the same cluster, with files of their own.
 """
 
@@ -22,11 +22,11 @@ from bench.harness.table import markdown, with_spread
 ROWS: Final = 50_000
 ROUNDS: Final = 3
 
-Figures = tuple[float, float]  # processor time and wall time, in seconds
+Figures = tuple[float, float]  # CPU time and wall time, in seconds
 
 
 def processor_s() -> float:
-    """Return the processor time of this process and of its ended children.
+    """Return the CPU time of this process and of its ended children.
 
     The nodes still run, so they do not count.
     """
@@ -98,7 +98,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         ]
         for name in sorted(rounds[0])
     ]
-    head = [f"{options.rows:,} rows", "client's processor, ns a row", "rows/s"]
+    head = [f"{options.rows:,} rows", "client's CPU time, ns a row", "rows/s"]
     page.publish(options.page, "python -m bench.features.bulk_loads", markdown(head, lines))
     return 0
 

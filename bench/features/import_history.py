@@ -37,7 +37,7 @@ def pay(bank: SyncBankClient, entries: int, set_clock: Callable[[datetime], None
 
 
 def measure(entries: int, is_import: bool) -> tuple[float, float, float]:
-    """Return the seconds, the seconds of the processor, and the most memory that this process had, in MB."""
+    """Return the seconds, the CPU seconds, and the peak memory of this process in MB."""
     with tempfile.TemporaryDirectory() as folder:
         began = time.perf_counter()
         if is_import:
@@ -55,15 +55,15 @@ def main(argv: Sequence[str] | None = None) -> int:
     page.add_option(parser)
     options = parser.parse_args(argv)
     found, entries = {}, options.entries
-    for name, is_import in (("lone transfers", False), ("import", True)):
+    for name, is_import in (("single transfers", False), ("import", True)):
         with ProcessPoolExecutor(1) as process:
             found[name] = process.submit(measure, entries, is_import).result()
-    baseline_s = found["lone transfers"][0]
+    baseline_s = found["single transfers"][0]
     lines = [
         [name, *map(number, (entries / seconds, seconds / baseline_s, processor_s / entries * 1e6, memory_mb))]
         for name, (seconds, processor_s, memory_mb) in found.items()
     ]
-    table = markdown(["", "entries a second", "time, to lone transfers", "processor time (us)", "memory (MB)"], lines)
+    table = markdown(["", "entries a second", "time, as a ratio", "CPU time (us)", "memory (MB)"], lines)
     page.publish(options.page, COMMAND, f"{table}\n\n{entries:,} entries.")
     return 0
 

@@ -3,7 +3,7 @@
 Three nodes have a generated history of one year, with a reference and a caller in each row. Each export is a whole
 command, its start included. The one to CSV takes only the newest transfers, because all of them would take too long.
 Then one caller sends transfers to the leader, in turns with and without an export from a follower. On a small
-machine the export also takes a processor from the nodes, so it runs once more with the lowest priority.
+machine the export also takes a CPU from the nodes, so it runs once more with the lowest priority.
 """
 
 import argparse
@@ -130,10 +130,10 @@ def main(argv: Sequence[str] | None = None) -> int:
             "Parquet, from a backup": export(folder, [*parquet, "--backup", str(backup)]),
         }
         transfers = latencies(bank, options.accounts, folder, [*parquet, *endpoints])
-    head = ["export", "rows", "s", "rows/s", "times CSV", "processor µs/row", "MB after a quarter", "MB at most"]
+    head = ["export", "rows", "s", "rows/s", "rate, as a ratio", "CPU µs/row", "MB after a quarter", "MB at most"]
     tables = [
         markdown([*head, "bytes/row"], [[name, *run.cells(runs["CSV"])] for name, run in runs.items()]),
-        markdown(["one caller at the leader", "transfers", "p50 ms", "p99 ms", "times p99"], transfers),
+        markdown(["one caller at the leader", "transfers", "p50 ms", "p99 ms", "p99, as a ratio"], transfers),
     ]
     page.publish(options.page, "python -m bench.features.parquet_export", "\n\n".join(tables))
     return 0

@@ -1,6 +1,6 @@
 """What a page of 20 payments costs beside 20 rows of the same account: `python -m bench.features.payments`.
 
-The bank is a folder in this process, so the processor time is that of the client and the node together. Each customer
+The bank is a folder in this process, so the CPU time is that of the client and the node together. Each customer
 has only one kind of payment. The pages are read while their rows are in memory, and again from a history file.
 """
 

@@ -1,7 +1,7 @@
 """What watches of quiet accounts add to the cost of other transfers: `python -m bench.features.quiet_watches`.
 
 One node gets 20 transfers a second between two accounts, first without watches and then with them, at each kind of
-port. The figure is the processor time of the node, and of the gateway if the calls pass through it. A watch asks again
+port. The figure is the CPU time of the node, and of the gateway if the calls pass through it. A watch asks again
 every 10 seconds, so each side is measured for that long.
 """
 
@@ -32,7 +32,7 @@ Watch = Callable[[str], AsyncIterable[object]]
 
 
 async def cost_ms(pay: Pay, pids: Sequence[int]) -> float:
-    """Return the processor time that these processes use for each transfer."""
+    """Return the CPU time that these processes use for each transfer."""
     transfers = round(WAIT_S / PAUSE_S)
     before_s = sum(map(process_cpu_s, pids))
     for _ in range(transfers):

@@ -54,7 +54,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         [f"`{name}`", *map(number, (history.transfers / seconds, seconds / baseline_s, memory_mb))]
         for name, (seconds, memory_mb) in found.items()
     ]
-    table = markdown(["bankctl", "rows a second", "time, to the export", "memory (MB)"], lines)
+    table = markdown(["bankctl", "rows a second", "time, as a ratio to the export", "memory (MB)"], lines)
     size = f"{history.accounts:,} accounts, {history.transfers:,} transfers"
     page.publish(options.page, "python -m bench.features.seals", f"{table}\n\n{size}.")
     return 0

@@ -62,7 +62,7 @@ async def measure(pay: Pay, count: int, pids: Mapping[str, Sequence[int]]) -> di
         ("one caller, p50", "ms"): statistics.median(latencies_ms),
         ("one caller, p90", "ms"): sorted(latencies_ms)[len(latencies_ms) * 9 // 10],
         (f"{CALLERS} callers", "/s"): count / (time.perf_counter() - began),
-        **{(f"processor time of {name}", "us"): (s - before_s[name]) / count * 1e6 for name, s in cpu_s().items()},
+        **{(f"CPU time of {name}", "us"): (s - before_s[name]) / count * 1e6 for name, s in cpu_s().items()},
     }
 
 

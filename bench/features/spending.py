@@ -1,11 +1,11 @@
-"""Lone spends and waterfalls beside a lone transfer, among a million accounts: `python -m bench.features.spending`.
+"""Single spends and waterfalls beside a single transfer, among a million accounts: `python -m bench.features.spending`.
 
 Every customer has three accounts, and some customers have money in them. One caller makes a transfer, a spend from a
 list, a spend with a prefix and a waterfall in turn, each for the next of these customers. A spend empties the first two
 accounts, and takes the rest from the third, so all three legs move money. The first account has a `spend_until`. A
 waterfall fills the first two accounts up to their ceilings, and pays the rest to the third.
 
-The same calls then go to a small bank in memory, which shows the processor time of the client and the ledger.
+The same calls then go to a small bank in memory, which shows the CPU time of the client and the ledger.
 """
 
 import argparse
@@ -77,7 +77,7 @@ def measure(bank: SyncBankClient, payers: Sequence[int], clock: Callable[[], flo
 
 
 def measure_in_memory() -> dict[str, float]:
-    """Return the median processor time of each kind of call, in milliseconds."""
+    """Return the median CPU time of each kind of call, in milliseconds."""
     payers = range(CALLS_EACH * len(CALLS))
     with open_memory_bank() as bank:
         open_accounts(bank, len(payers))
@@ -115,7 +115,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         for name, times in times_ms.items()
     ]
     head = [f"{options.accounts:,} accounts", "p50 (ms)", "p99 (ms)", "slowest (ms)", "times a transfer, p50"]
-    head.append("processor time in memory, p50 (ms)")
+    head.append("CPU time in memory, p50 (ms)")
     page.publish(options.page, "python -m bench.features.spending", markdown(head, lines))
     return 0
 

@@ -1,7 +1,7 @@
 """What TLS costs: `python -m bench --tls`. Two clusters do the same work in turns, one of them with TLS everywhere.
 
-Their disks have a fixed speed (`bench.harness.disks`), so the difference is the processor's work. A ratio of 1.2 means
-that a transfer takes 1.2 times as long as in plain text. The processor time of the nodes and the client hardly depends
+Their disks have a fixed speed (`bench.harness.disks`), so the difference is the CPU's work. A ratio of 1.2 means
+that a transfer takes 1.2 times as long as in plain text. The CPU time of the nodes and the client hardly depends
 on what else the machine does.
 """
 
@@ -112,7 +112,7 @@ async def _measure(plain: LocalCluster, encrypted: LocalCluster, rounds: int, se
 
 
 async def _cost_us(side: Side, work: Callable[[], Awaitable[Total]]) -> tuple[float, float]:
-    """Time, and processor time of nodes and clients, of one transfer."""
+    """Time, and CPU time of nodes and clients, of one transfer."""
     nodes_s = side.nodes_cpu_s()
     total = await work()
     return 1e6 / total.per_second, 1e6 * (side.nodes_cpu_s() - nodes_s + total.cpu_s) / total.transfers

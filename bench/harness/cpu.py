@@ -1,4 +1,4 @@
-"""Processor time of processes, in seconds, and what else the kernel counts for them.
+"""CPU time of processes, in seconds, and what else the kernel counts for them.
 
 Other programs on the machine hardly change it, while they change every duration.
 """
@@ -17,7 +17,7 @@ TICKS_PER_SECOND: Final = os.sysconf("SC_CLK_TCK")
 
 
 def process_cpu_s(pid: int) -> float:
-    """The processor time that a running process has used so far, in all its threads.
+    """The CPU time that a running process has used so far, in all its threads.
 
     It is exact to the nanosecond; `/proc/PID/stat` counts only hundredths of a second.
     """
@@ -55,7 +55,7 @@ class CpuMeter:
         return cls(cluster.nodes[leader].pid, [node.pid for name, node in cluster.nodes.items() if name != leader])
 
     def each_us(self, done: int) -> dict[str, float]:
-        """Processor time of one of `done` operations, in microseconds: of the leader, a follower and the client."""
+        """CPU time of one of `done` operations, in microseconds: of the leader, a follower and the client."""
         now_s = self._now_s()
         return {name: (now_s[name] - before_s) / done * 1e6 for name, before_s in self._before_s.items()}
 

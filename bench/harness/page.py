@@ -26,7 +26,7 @@ Table = list[list[str]]  # the head, then the rows
 
 
 def _ticks() -> tuple[int, int]:
-    """The time of all processors so far, and how much of it a host gave to other virtual machines (proc_stat(5))."""
+    """The time of all CPUs so far, and how much of it a host gave to other virtual machines (proc_stat(5))."""
     ticks = [int(word) for word in Path("/proc/stat").read_text().split()[1:9]]
     return sum(ticks), ticks[-1]
 

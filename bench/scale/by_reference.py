@@ -57,7 +57,7 @@ def measure(history: History) -> str:
             columns.append(_searches(partial(_with_client, embedded), history))
     searches = [[name, *[number(column[name] * 1e3) for column in columns]] for name in columns[0]]
     for references in (False, True):
-        name = f"most anonymous memory of a new node, transfers {'with' if references else 'without'} references (MB)"
+        name = f"peak anonymous memory of a new node, transfers {'with' if references else 'without'} references (MB)"
         rows.append([name, number(_memory_max(references=references) / 1e6)])
     head = f"a search in {history.transfers + IN_MEMORY:,} transfers (ms)"
     return f"{markdown([head, 'Python', 'gRPC', 'embedded'], searches)}\n\n{markdown(['', 'one node'], rows)}"

@@ -100,8 +100,14 @@ def main(argv: Sequence[str] | None = None) -> int:
         ):
             cluster.start()
             lines.append([name, *map(number, trio.run(measure, cluster, open_accounts, options.accounts))])
-    memory = ["most while opened (MB)", "after a restart (MB)"]
-    head = [f"{options.accounts:,} accounts", *memory, "a sum (ms)", "longest read (ms)", "beside sums (ms)"]
+    memory = ["peak while opening them (MB)", "after a restart (MB)"]
+    head = [
+        f"{options.accounts:,} accounts",
+        *memory,
+        "a sum (ms)",
+        "longest read (ms)",
+        "longest read during sums (ms)",
+    ]
     page.publish(options.page, "python -m bench.scale.many_accounts", markdown(head, lines))
     return 0
 

@@ -31,12 +31,12 @@ START_S_MAX: Final = 120.0
 
 
 def used_s(node_pid: int) -> float:
-    """Return the processor time of the node, and of the commands that have ended."""
+    """Return the CPU time of the node, and of the commands that have ended."""
     return process_cpu_s(node_pid) + os.times().children_user + os.times().children_system
 
 
 def measure(cluster: LocalCluster, history: History, flags: Sequence[str]) -> list[float]:
-    """Return the seconds of the command, those of the processor, the longest read in ms, and the node's MB."""
+    """Return the seconds of the command, the CPU seconds, the longest read in ms, and the node's MB."""
     [node] = cluster.nodes.values()
     node.kill()
     node.start()
@@ -82,8 +82,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     head = [
         "balances",
         "command (s)",
-        "to the present list",
-        "processor (s)",
+        "ratio to the first row",
+        "CPU (s)",
         "longest read (ms)",
         "node afterwards (MB)",
     ]

@@ -105,7 +105,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         [name, f"{seconds:.1f}", f"{seconds / baseline_s:.1f}", *map(number, others)]
         for name, (seconds, *others) in found.items()
     ]
-    head = ["report", "time (s)", "to the present list", "longest read (ms)", "node grew by (MB)"]
+    head = ["report", "time (s)", "ratio to the first row", "longest read (ms)", "node grew by (MB)"]
     size = f"{history.accounts:,} accounts, {history.transfers:,} transfers"
     page.publish(options.page, "python -m bench.scale.turnover", f"{markdown(head, lines)}\n\n{size}.")
     return 0

@@ -77,7 +77,7 @@ class System:
     processes: Processes
 
     def do(self, work: Work, seconds: float) -> tuple[float, dict[str, float]]:
-        """The figure of its row, and the microseconds of processor time that a call takes, by process."""
+        """The figure of its row, and the microseconds of CPU time that a call takes, by process."""
         run = self.callers.read if work.reads else self.callers.transfer
         calls, before_s = run(self.address(), work.callers, work.connections, seconds, self._cpu_s)
         used_s = {name: now_s - before_s[name] for name, now_s in self._cpu_s().items()}
@@ -130,7 +130,7 @@ class Figures:
 
     def cpu_table(self) -> str:
         lines = [[work.name, *(self._cpu(work, name) for name in self._systems)] for work in self._works]
-        return markdown(["processor time of a call, us", *self._systems], lines)
+        return markdown(["CPU time of a call, us", *self._systems], lines)
 
     def _cpu(self, work: Work, name: str) -> str:
         rounds = self._each_us[work, name]

@@ -1,7 +1,7 @@
 """`python -m bench.compare.old_bank` asks a bank of two years what applications ask, beside PostgreSQL.
 
 One node and one PostgreSQL server have the same rows, in the page cache, and must give the same answers. A figure is
-the processor time of the client and the server together: the median over different accounts or payments.
+the CPU time of the client and the server together: the median over different accounts or payments.
 """
 
 import argparse
@@ -35,7 +35,7 @@ from bench.harness.table import markdown, number, with_spread
 
 COMMAND: Final = "python -m bench.compare.old_bank"
 EXAMPLES: Final = 40
-QUESTION_S_MAX: Final = 1.5  # of processor time; then no further example is asked
+QUESTION_S_MAX: Final = 1.5  # of CPU time; then no further example is asked
 
 Example = Callable[[Bank | Database], object]
 
@@ -47,13 +47,13 @@ def questions(facts: Facts) -> dict[str, list[Example]]:
     return {
         "a balance": [ask("balance", one) for one in some()],
         "the newest 20 rows of a hot account": [ask("newest", HOT)] * EXAMPLES,
-        "the newest 20 of a customer": [ask("newest", one) for one in some()],
-        "the newest 20 of a rare customer": [ask("newest", one) for one in RARE],
-        "the newest 20 of a dormant customer": [ask("newest", one) for one in DORMANT],
-        "the newest 20 of a new customer": [ask("newest", one) for one in NEW],
+        "the newest 20 rows of a customer": [ask("newest", one) for one in some()],
+        "the newest 20 rows of a rare customer": [ask("newest", one) for one in RARE],
+        "the newest 20 rows of a dormant customer": [ask("newest", one) for one in DORMANT],
+        "the newest 20 rows of a new customer": [ask("newest", one) for one in NEW],
         "a customer's statement of a month": [ask("statement", one, since, until) for one in some()],
         "a large shop's statement of a month": [ask("statement", one, since, until) for one in SHOPS[:5]],
-        "a balance at a time": [ask("balance_at", one, until) for one in some()],
+        "a balance at a past time": [ask("balance_at", one, until) for one in some()],
         "a customer's balance by value date": [ask("by_value_date", one, until) for one in some()],
         "a hot account's balance by value date": [ask("by_value_date", HOT, day) for day in days],
         "a transfer by id": [ask("transfer", one["id"]) for one in payments],
@@ -84,14 +84,19 @@ def measure(folder: Path, rows: int, only: Sequence[str], rounds: int) -> str:
             wait_until_idle(pid)
             warm(copy)
             lines = [_compare(name, examples[:EXAMPLES], bank, pid, peer) for name, examples in asked.items()]
-            head = [f"processor time in {rows:,} rows", "bank-cluster (ms)", "PostgreSQL (ms)", "times as long"]
-            tables = [markdown([*head, "in pages"], lines)]
+            head = [
+                f"CPU time of a read, among {rows:,} rows",
+                "bank-cluster (ms)",
+                "PostgreSQL (ms)",
+                "ratio to PostgreSQL",
+            ]
+            tables = [markdown([*head, "ratio to a page from memory"], lines)]
             if rounds:
                 warm(copy)
                 ours = readers.measure(partial(Bank, address), rounds)
                 theirs = readers.measure(partial(Database, of_database), rounds)
                 lines = [[name, with_spread(ours[name]), with_spread(theirs[name])] for name in ours]
-                lines.append(["a new process opens the folder, reads and ends (s)", with_spread(openings_s), ""])
+                lines.append(["a new process opens the bank, reads and exits (s)", with_spread(openings_s), ""])
                 tables.append(markdown(["", "bank-cluster", "PostgreSQL"], lines))
     return "\n\n".join(tables)
 
@@ -109,7 +114,7 @@ def _compare(name: str, examples: Sequence[Example], bank: Bank, node_pid: int, 
 
 
 def _time(system: Bank | Database, server_pid: int, examples: Sequence[Example]) -> tuple[list[object], float]:
-    """Return the answers, and the median processor time."""
+    """Return the answers, and the median CPU time."""
     found, used_s = [], []
     for example in examples:
         before_s = time.process_time() + process_cpu_s(server_pid)

@@ -42,10 +42,10 @@ def measure(connect: Connect, rounds: int) -> dict[str, list[float]]:
         beside, page_s = run([False] * READERS)
         _, beside_scan_s = run([True] + [False] * (READERS - 1))
         return {
-            "one writer alone (/s)": alone,
-            "its rate beside 80 pages a second, to that": beside / alone,
-            "one of these pages, p50 (ms)": page_s * 1e3,
-            "the same while one reader scans for a text, to that": beside_scan_s / page_s,
+            "transfers of one writer, without readers (/s)": alone,
+            "share of that rate left while others read 80 pages a second": beside / alone,
+            "latency of these pages, p50 (ms)": page_s * 1e3,
+            "slowdown of these pages during a text search (factor)": beside_scan_s / page_s,
         }
 
     for reader in readers:

@@ -121,8 +121,8 @@ def main(argv: Sequence[str] | None = None) -> int:
             compare(comparison, systems, [row for row in ROWS if row.needs_history], options.rounds, options.seconds)
     text = "\n\n".join([comparison.speed_table(), comparison.cpu_table(), "\n".join(described)])
     page.publish(options.page, "make bench-peers", text)
-    processors = len(os.sched_getaffinity(0))
-    print("", goals.goals_table(comparison), goals.allowance_table(comparison, processors), sep="\n\n")
+    cpus = len(os.sched_getaffinity(0))
+    print("", goals.goals_table(comparison), goals.allowance_table(comparison, cpus), sep="\n\n")
     return 0
 
 

@@ -104,7 +104,7 @@ class Comparison:
         return markdown(head, lines)
 
     def cpu_table(self) -> str:
-        """Processor time of one operation, in microseconds."""
+        """CPU time of one operation, in microseconds."""
         lines = [[row.name, *(self._cpu(row, system) for system in self.systems)] for row in self.rows]
         return markdown(["client + all servers, us", *self.systems], [line for line in lines if any(line[1:])])
 

@@ -1,4 +1,4 @@
-"""The speeds that this project aims at, and the processor time that they leave for one operation."""
+"""The speeds that this project aims at, and the CPU time that they leave for one operation."""
 
 import statistics
 from collections.abc import Sequence
@@ -51,11 +51,11 @@ def goals_table(comparison: Comparison) -> str:
     return markdown(["", "goal, in speed", "that is", "reached", "reached / goal", "met"], lines)
 
 
-def allowance_table(comparison: Comparison, processors: int) -> str:
-    """The processor time of one operation: the most with which a goal can be met, and what we take.
+def allowance_table(comparison: Comparison, cpus: int) -> str:
+    """The CPU time of one operation: the most with which a goal can be met, and what we take.
 
     The leader has one event loop, so it must take less than is allowed for one thread. Client and nodes share the
-    processors, so together they must take less than is allowed for all. That is necessary, but not sufficient.
+    CPUs, so together they must take less than is allowed for all. That is necessary, but not sufficient.
     """
     lines = []
     for row, goal in _measured_goals(comparison):
@@ -63,9 +63,9 @@ def allowance_table(comparison: Comparison, processors: int) -> str:
             each_us = _interval_us(row, _needed(comparison, row, goal))
             taken_us = [statistics.median(part) for part in zip(*rounds, strict=True)]
             in_use = taken_us[0] / _interval_us(row, _median(comparison, row, OURS))
-            lines.append([row.name, *map(number, (each_us, each_us * processors, *taken_us, in_use))])
-    allowed = ["allowed: one thread", f"allowed: {processors} processors"]
-    return markdown(["us", *allowed, "taken: all", "client", "leader", "both followers", "processors in use"], lines)
+            lines.append([row.name, *map(number, (each_us, each_us * cpus, *taken_us, in_use))])
+    allowed = ["allowed: one thread", f"allowed: {cpus} CPUs"]
+    return markdown(["us", *allowed, "taken: all", "client", "leader", "both followers", "CPUs in use"], lines)
 
 
 def _measured_goals(comparison: Comparison) -> list[tuple[Row, Goal]]:
@@ -89,7 +89,7 @@ def _interval_us(row: Row, value: float) -> float:
 
 
 def _taken_us(one: Measured) -> Sequence[float]:
-    """By all, the client, the leader and the followers. Empty for work without processor times."""
+    """By all, the client, the leader and the followers. Empty for work without CPU times."""
     if one.client_us is None or one.servers_us is None or one.leader_us is None:
         return ()
     return one.client_us + one.servers_us, one.client_us, one.leader_us, one.servers_us - one.leader_us

@@ -25,7 +25,7 @@ class SystemFailed(Exception):
 class Measured:
     """`value` is in the unit of its row: operations per second, or milliseconds.
 
-    Processor time is that of one operation.
+    CPU time is that of one operation.
     """
 
     value: float
@@ -51,7 +51,7 @@ class System(Protocol):
 
 
 class Meter:
-    """Processor time from now on, of the servers and of a client, which is this process unless told otherwise.
+    """CPU time from now on, of the servers and of a client, which is this process unless told otherwise.
 
     `leader_cpu_s` is for a system whose leader is also reported alone.
     """

@@ -50,7 +50,7 @@ async def measure(millions: int, *, generated: bool) -> str:
             rows.append(["a new node has everything after (s)", "", number(await long.join_s()), ""])
         rows += _sizes(long, (await long.status()).transfers)
         rows.append(
-            ["most anonymous memory of a node (MB)", *[number(one.memory_max / 1e6) for one in (new, long)], ""]
+            ["peak anonymous memory of a node (MB)", *[number(one.memory_max / 1e6) for one in (new, long)], ""]
         )
     return markdown(["", "a new cluster", f"after {millions} million transfers", "ratio"], rows)
 
@@ -73,7 +73,7 @@ async def _compare(*banks: Bank) -> Rows:
 
     async def add_restart(after: str) -> None:
         seconds = [number(await bank.restart_s()) for bank in banks]
-        rows.append([f"a killed node answers again, after {after} (s)", *seconds, ""])
+        rows.append([f"restart of a killed node, after a load of {after} (s)", *seconds, ""])
 
     for bank in banks:
         await bank.go_to_end_of_file()
@@ -84,10 +84,12 @@ async def _compare(*banks: Bank) -> Rows:
     await add_restart("batches")
     rates = await _in_turn(banks, Bank.singles, SINGLE_TURNS)
     rows.append(_row("single transfers, 64 callers (/s)", [rate.per_second for rate in rates]))
-    rows.append(_row("their p99 (ms)", [rate.quantile_s(0.99) * 1e3 for rate in rates]))
+    rows.append(_row("latency of these transfers, p99 (ms)", [rate.quantile_s(0.99) * 1e3 for rate in rates]))
     await add_restart("64 callers")
     await banks[-1].lone_transfers()
-    rows.append(["a killed node answers again, after one caller (s)", "", number(await banks[-1].restart_s()), ""])
+    rows.append(
+        ["restart of a killed node, after a load of one caller (s)", "", number(await banks[-1].restart_s()), ""]
+    )
     return rows
 
 

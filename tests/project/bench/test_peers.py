@@ -105,9 +105,7 @@ def cells(table):
          "0.15"),
     ],
 )  # fmt: skip
-def test_goal_is_a_multiple_of_a_peer_and_limits_the_processor_time(
-    key, peer, ours, theirs, reached, allowed_us, in_use
-):
+def test_goal_is_a_multiple_of_a_peer_and_limits_the_cpu_time(key, peer, ours, theirs, reached, allowed_us, in_use):
     row = next(row for row in ROWS if row.key == key)
     comparison = Comparison([OURS, peer])
     comparison.begin_round()
@@ -115,17 +113,17 @@ def test_goal_is_a_multiple_of_a_peer_and_limits_the_processor_time(
     comparison.add(row, peer, Measured(theirs))
     assert [line[1:] for line in cells(goals.goals_table(comparison))] == [reached]
     taken_us = ["300", "50.0", "150", "100"]
-    assert cells(goals.allowance_table(comparison, processors=2)) == [[*allowed_us, *taken_us, in_use]]
+    assert cells(goals.allowance_table(comparison, cpus=2)) == [[*allowed_us, *taken_us, in_use]]
 
 
-def test_goal_of_twice_the_speed_is_half_the_time_and_a_failover_has_no_processor_time():
+def test_goal_of_twice_the_speed_is_half_the_time_and_a_failover_has_no_cpu_time():
     row = next(row for row in ROWS if row.key == "failover")
     comparison = Comparison([OURS, "etcd"])
     comparison.begin_round()
     comparison.add(row, OURS, Measured(250.0))
     comparison.add(row, "etcd", Measured(1000.0))
     assert cells(goals.goals_table(comparison)) == [["2 x etcd", "500", "250", "2.00 (2.00 .. 2.00)", "yes"]]
-    assert cells(goals.allowance_table(comparison, processors=2)) == []
+    assert cells(goals.allowance_table(comparison, cpus=2)) == []
 
 
 def test_goal_whose_peer_was_not_measured_is_left_out():
