@@ -1,11 +1,40 @@
-"""The program of docs/guide/database.md runs as it stands."""
+"""The programs of docs/guide/database.md run as they stand."""
+
+import subprocess
+import sys
 
 import pytest
 
+from bankd import open_bank
 from tests import ROOT
 from tests.project.manual.examples import python_of, run_checked
 
-GUIDE = (ROOT / "docs/guide/database.md").read_text()
+GUIDE, DJANGO_GUIDE = (ROOT / "docs/guide/database.md").read_text().split("\n## Django\n")
+DATABASES = 'DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db"}}'
+MODELS = """
+from django.db import models
+
+class Order(models.Model):
+    id = models.TextField(primary_key=True)
+    state = models.TextField()
+"""
+ORDERS = """
+from contextlib import suppress
+
+import django
+from django.core.management import call_command
+
+django.setup()
+call_command("migrate", run_syncdb=True, verbosity=0)
+
+from bankd.errors import InsufficientFunds
+from shop.ledger import Order, bank, place_order
+
+for order_id in "aabb":
+    with suppress(InsufficientFunds):
+        place_order(order_id, "ann", 60)
+print(*[order.state for order in Order.objects.order_by("id")], bank.get_balance("shop").balance)
+"""
 
 
 @pytest.mark.slow
@@ -18,3 +47,18 @@ def test_repeated_sale_neither_pays_nor_takes_the_item_from_its_next_owner(tmp_p
         finally:
             names["bank"].close()
             names["engine"].dispose()
+
+
+@pytest.mark.processes
+def test_repeated_orders_in_django_get_the_states_of_their_payments(tmp_path, monkeypatch):
+    settings, ledger = map(python_of, DJANGO_GUIDE.split("`shop.ledger`"))
+    (tmp_path / "shop").mkdir()
+    (tmp_path / "settings.py").write_text(settings + DATABASES)
+    (tmp_path / "shop/models.py").write_text(MODELS)
+    (tmp_path / "shop/ledger.py").write_text(ledger)
+    with open_bank(tmp_path / "bank") as bank:
+        bank.create_account("ann", initial_balance=100)
+        bank.create_account("shop")
+    monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
+    printed = subprocess.check_output([sys.executable, "-c", ORDERS], cwd=tmp_path, text=True, timeout=300)
+    assert printed == "paid refused 60\n"
