@@ -213,7 +213,7 @@ class LocalCluster:
         """Wait until a process that was started accepts connections at its address.
 
         Raises:
-          ClusterFailed: the process has ended, or it does not answer in time.
+          ClusterFailed: the process has exited, or it does not respond in time.
         """
         deadline = time.monotonic() + START_S_MAX
         while not answers(process.address):
@@ -226,7 +226,7 @@ class LocalCluster:
         A node's port answers earlier. Until it is ready, its state is old, and it cannot take over the leadership.
 
         Raises:
-          ClusterFailed: the node has ended, or is not ready in time.
+          ClusterFailed: the node has exited, or is not ready in time.
         """
         deadline = time.monotonic() + START_S_MAX
         committed: int | None = None
