@@ -130,13 +130,13 @@ class HistoryFiles:
 
     def requests(self, rows: Sequence[int]) -> list[tuple[str, RecordedRequest]]:
         """Return requests with their ids. The rows ascend."""
-        files, found, block = of_kind(self.listed, RowKind.REQUESTS), [], None
+        files, loaded, block = of_kind(self.listed, RowKind.REQUESTS), [], None
         for row in rows:
             if block is None or row >= block.first_row + len(block):
                 file = files[row // self.source.reader(files[0]).end_row]
                 block = self.source.reader(file).requests_block(row)
-            found.append(block.request(row))
-        return found
+            loaded.append(block.request(row))
+        return loaded
 
     def block_of(self, row: int) -> HistoryBlock:
         block = self._block
@@ -225,13 +225,13 @@ def _read_rows(files: HistoryFiles, wanted: RowsWanted) -> Work[RowsRead]:
     """
     filed, rows, returned = wanted.filed, set[int](), dict[str, tuple[int, int]]()
 
-    def note(id_: str, found: Found) -> None:
-        if found.reversals or id_ not in wanted.listed:
-            rows.update(found.rows)
+    def note(id_: str, lookup: Found) -> None:
+        if lookup.reversals or id_ not in wanted.listed:
+            rows.update(lookup.rows)
         if not wanted.entries:
-            rows.update(found.reversals, found.hold_changes)
-        if found.reversals:
-            returned[id_] = sum(found.reversals.values()), len(found.reversals)
+            rows.update(lookup.reversals, lookup.hold_changes)
+        if lookup.reversals:
+            returned[id_] = sum(lookup.reversals.values()), len(lookup.reversals)
 
     yield from _find(filed.ids, wanted.ids, filed.rows, note)
     transfers = dict[int, FiledTransfer]()
@@ -239,7 +239,7 @@ def _read_rows(files: HistoryFiles, wanted: RowsWanted) -> Work[RowsRead]:
         transfers.update((yield from blocking(partial(files.transfers, step))))
     request_rows, requests = set[int](), dict[str, RecordedRequest]()
     yield from _find(
-        filed.request_ids, wanted.request_ids, filed.requests, lambda _, one: request_rows.update(one.rows)
+        filed.request_ids, wanted.request_ids, filed.requests, lambda _, lookup: request_rows.update(lookup.rows)
     )
     for step in _steps(request_rows):
         requests.update((yield from blocking(partial(files.requests, step))))
@@ -250,8 +250,8 @@ def _find(index: FiledIds, ids: Sequence[str], end_row: int, note: Callable[[str
     for begin in range(0, len(ids), IDS_STEP):
         assert isinstance(index, IdIndex), f"{index!r} is not of this driver"
         step = ids[begin : begin + IDS_STEP]
-        for id_, found in zip(step, (yield from blocking(partial(index.find, step, end_row))), strict=True):
-            note(id_, found)
+        for id_, lookup in zip(step, (yield from blocking(partial(index.find, step, end_row))), strict=True):
+            note(id_, lookup)
 
 
 def _steps(rows: Iterable[int]) -> Iterator[list[int]]:
@@ -355,7 +355,7 @@ def _read_page(files: HistoryFiles, wanted: PageWanted) -> Work[PageRead]:
     if wanted.step_end is not None:
         last = yield from blocking(partial(_last_row, files, wanted.step_end))
         read = attrs.evolve(read, last_of_step=last)
-    return (yield from _with_places(files, list(part.found), read, part.end))
+    return (yield from _with_offsets(files, list(part.found), read, part.end))
 
 
 def _last_row(files: HistoryFiles, index: LogIndex) -> LastRow | None:
@@ -368,7 +368,7 @@ def _last_row(files: HistoryFiles, index: LogIndex) -> LastRow | None:
     return LastRow(LogIndex(block.indexes[run]), row + 1 - files.first_row_of_entry(row), block.times[run])
 
 
-def _with_places(files: HistoryFiles, rows: list[int], read: PageRead, end: int) -> Work[PageRead]:
+def _with_offsets(files: HistoryFiles, rows: list[int], read: PageRead, end: int) -> Work[PageRead]:
     """Add what a page of changes needs besides."""
     last = (end if read.end.next_row is None else read.end.next_row) - 1
     index = LogIndex((yield from blocking(partial(files.index_of, last))))
@@ -377,8 +377,8 @@ def _with_places(files: HistoryFiles, rows: list[int], read: PageRead, end: int)
     first_rows = dict[int, int]()
     for step in _steps(row_of_entry.values()):
         first_rows.update((yield from blocking(partial(files.first_rows_of_entries, step))))
-    *places, place = [row - first_rows[row_of_entry[entry]] for row, entry in zip(rows, indexes, strict=True)]
-    return attrs.evolve(read, places=tuple(places), behind=(index, place + 1))
+    *offsets, last_offset = [row - first_rows[row_of_entry[entry]] for row, entry in zip(rows, indexes, strict=True)]
+    return attrs.evolve(read, places=tuple(offsets), behind=(index, last_offset + 1))
 
 
 def _bounds(files: HistoryFiles, wanted: PageWanted) -> tuple[int, int]:

@@ -155,12 +155,12 @@ class Search:
 
     def _of_block(self, rows: range) -> list[tuple[int, int]]:
         plan, block = self._plan, self._files.block_of(rows[0])
-        places = _selected_places(plan, block) if plan.uses_index else _likely_places(plan.query, block, self._ids)
-        found = [row for place in places if (row := block.first_row + place) in rows][:: rows.step]
-        if not found or not plan.accounts or plan.query.account is None:
-            return [(row, 0) for row in found]
-        balances = dict(self._of_account(plan.accounts[0], range(found[0], found[-1] + rows.step, rows.step)))
-        return [(row, balances[row]) for row in found]
+        offsets = _selected_offsets(plan, block) if plan.uses_index else _likely_offsets(plan.query, block, self._ids)
+        matches = [row for offset in offsets if (row := block.first_row + offset) in rows][:: rows.step]
+        if not matches or not plan.accounts or plan.query.account is None:
+            return [(row, 0) for row in matches]
+        balances = dict(self._of_account(plan.accounts[0], range(matches[0], matches[-1] + rows.step, rows.step)))
+        return [(row, balances[row]) for row in matches]
 
 
 def _stored_texts(plan: Plan) -> list[str]:
@@ -169,36 +169,36 @@ def _stored_texts(plan: Plan) -> list[str]:
     return [key for _, key in plan.keys] + ([caller] if caller else [])
 
 
-def _selected_places(plan: Plan, block: HistoryBlock) -> list[int]:
-    """Return the places of the rows of a block that have the plan's accounts, and may have its values."""
+def _selected_offsets(plan: Plan, block: HistoryBlock) -> list[int]:
+    """Return the offsets of the rows of a block that have the plan's accounts, and may have its values."""
     keys = [*plan.keys, ("value_date", "")] if plan.by_value_date else plan.keys
-    of_each = [{place for place, value in block.values(name).items() if key in value} for name, key in keys]
+    of_each = [{offset for offset, value in block.values(name).items() if key in value} for name, key in keys]
     if plan.caller:
-        of_each.append(set(_places_of_caller(block, plan.caller)))
-    places = sorted(set.intersection(*of_each))
+        of_each.append(set(_offsets_of_caller(block, plan.caller)))
+    offsets = sorted(set.intersection(*of_each))
     if plan.accounts is None:
-        return places
+        return offsets
     accounts = set(plan.accounts)
-    return [place for place in places if block.sources[place] in accounts or block.targets[place] in accounts]
+    return [offset for offset in offsets if block.sources[offset] in accounts or block.targets[offset] in accounts]
 
 
-def _places_of_caller(block: HistoryBlock, caller: str) -> list[int]:
-    return [place for place, own in block.values("caller").items() if own == caller]
+def _offsets_of_caller(block: HistoryBlock, caller: str) -> list[int]:
+    return [offset for offset, own in block.values("caller").items() if own == caller]
 
 
-def _likely_places(query: ListTransfers, block: HistoryBlock, ids: Sequence[AccountId]) -> Iterable[int]:
-    """Return the places of the rows of a block that pass one condition, which is tested on a whole column."""
-    places = range(len(block))
+def _likely_offsets(query: ListTransfers, block: HistoryBlock, ids: Sequence[AccountId]) -> Iterable[int]:
+    """Return the offsets of the rows of a block that pass one condition, which is tested on a whole column."""
+    offsets = range(len(block))
     if query.text and not query.within:
-        return sorted({place for name in SEARCHED for place in block.places_with(name, query.text.casefold())})
+        return sorted({offset for name in SEARCHED for offset in block.places_with(name, query.text.casefold())})
     if query.caller and not query.within:
-        return _places_of_caller(block, query.caller)
+        return _offsets_of_caller(block, query.caller)
     if tests_payments(query):
         sources, targets = (
-            one.values() if query.prefix else bytes(len(block)) for one in (block.sources, block.targets)
+            column.values() if query.prefix else bytes(len(block)) for column in (block.sources, block.targets)
         )
-        return matching_payments(query, ids, zip(places, sources, targets, block.amounts.values(), strict=True))
+        return matching_payments(query, ids, zip(offsets, sources, targets, block.amounts.values(), strict=True))
     if query.statuses and set(block.statuses).isdisjoint(reasons_of(query.statuses)):
         return ()
     kinds, wanted, usual = block.values("kind"), kinds_of(query), LegKind.TRANSFER
-    return [place for place in places if kinds.get(place, usual) in wanted]
+    return [offset for offset in offsets if kinds.get(offset, usual) in wanted]
