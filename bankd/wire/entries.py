@@ -90,6 +90,14 @@ def decode_batch(body: bytes, version_max: int = CLUSTER_VERSION_NEWEST) -> Deco
     return DecodedBatch(TimeNs(batch.time_ns), [_command(one, version) for one in batch.commands[:]], version)
 
 
+def is_empty_batch(body: bytes) -> bool:
+    """Return whether the body of a COMMANDS entry has no command. A leader proposes such an entry to expire holds."""
+    try:
+        return not pb.SealedBatch.FromString(body).commands
+    except DecodeError:
+        return False
+
+
 def time_of_batch(body: bytes) -> TimeNs:
     """Return the leader's stamp in the body of a COMMANDS entry, without decoding its commands."""
     try:

@@ -144,6 +144,12 @@ class History:
         self.confirmed = folder.bank.log[folder.bank.index].digest
         return True
 
+    def expire_hold(self, folder):
+        if (shipper := folder.shipper) is not None and folder.note is None:
+            folder.bank.append(commands=())
+            ticket = shipper.request()
+            assert self.run_until(lambda: shipper.answer.ticket >= ticket or shipper.joiner.conflict), "a wait hangs"
+
     def close(self, folder):
         if (shipper := folder.shipper) is not None:
             shipper.finish()
@@ -223,6 +229,8 @@ class History:
 
 def run_history(seed):
     history, events = History(seed), WITH_COPIES if seed % 3 else ALONE
+    if seed % 2 == 0:
+        events = events | {"expire_hold": 3}
     for event in ["pay_and_wait", *history.random.choices([*events], [*events.values()], k=25)]:
         history.happen(event)
     return history.seen

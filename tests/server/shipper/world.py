@@ -17,6 +17,7 @@ from bankd.core.ledger.filed import HistoryFile, RowKind
 from bankd.core.ledger.queries import FirstAccount, LogPage
 from bankd.core.raft.messages import EntryType
 from bankd.errors import ArchiveUnreachable, Code, Refusal, Unavailable
+from bankd.pb.entry_pb2 import SealedBatch
 from bankd.server.shipper import bases, buffer
 from bankd.server.shipper.core import Shipper
 from bankd.server.shipper.notes import Notes
@@ -93,9 +94,10 @@ class Bank:
         self.fetched_files = []
         world.banks.append(self)
 
-    def append(self, kind=EntryType.COMMANDS):
+    def append(self, kind=EntryType.COMMANDS, commands=(b"",)):
         self.world.now_ns += 1000
-        self.log[self.index + 1] = after_entry(self.log[self.index], kind, encode_batch_head(self.world.now_ns))
+        body = encode_batch_head(self.world.now_ns) + SealedBatch(commands=commands).SerializeToString()
+        self.log[self.index + 1] = after_entry(self.log[self.index], kind, body)
         self.index += 1
 
     def take_snapshot(self):
