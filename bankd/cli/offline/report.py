@@ -1,7 +1,7 @@
 """The result of a verification as values, and how it looks: text for people, JSON for programs.
 
 *Damage*: a byte, a file or the order of files is not as it was written. A *note* is what a crash may leave,
-and the next start repairs.
+and the next start repairs. A note also says that another bank has replaced the folder.
 """
 
 from collections.abc import Iterator, Sequence

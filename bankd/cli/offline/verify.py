@@ -38,6 +38,7 @@ from bankd.storage.files.file_names import (
     NEXT,
     PEERS,
     REFILL,
+    REPLACED,
     SERVER,
     SHIPPER,
     SNAPSHOTS,
@@ -46,6 +47,7 @@ from bankd.storage.files.file_names import (
 )
 from bankd.storage.files.identity import Identity
 from bankd.storage.files.lock import shared_lock
+from bankd.storage.files.replaced_note import read_replacement
 from bankd.storage.imported_data_dir import require_no_import
 from bankd.storage.log.segment import Owner, sequence_in
 from bankd.storage.replica.files import refuse_backup_folder
@@ -130,7 +132,7 @@ def examine(data_dir: Path) -> tuple[Report, Replay]:
         log=_summary(log),
         start=NEW if is_new else forecast_start(evidence),
         ledger=ledger,
-        notes=[*log.notes, *_notes(log, snapshots), *replay.notes],
+        notes=[*log.notes, *_notes(log, snapshots), *replay.notes, *_replacement_notes(data_dir)],
         damages=[
             *(damage for file in (meta, marker, peers) for damage in file.damages),
             *log.damages,
@@ -195,6 +197,13 @@ def _notes(log: LogCheck, snapshots: Sequence[SnapshotCheck]) -> list[Finding]:
             "the log does not hold its last entry; the next start begins a new log after the snapshot",
         )
     ]
+
+
+def _replacement_notes(data_dir: Path) -> list[Finding]:
+    """Return a note if another bank has replaced this folder. That is no damage."""
+    if (replacement := read_replacement(data_dir)) is None:
+        return []
+    return [Finding(REPLACED, None, f"the folder takes no writes, because {replacement.error_of_folder(data_dir)}")]
 
 
 def require_data_dir(path: Path) -> None:
