@@ -74,6 +74,18 @@ def test_a_signal_ships_what_the_interval_held_back(cluster, bank, in_folder, nu
     assert f"index {last}" in whole_log(shipper)
 
 
+def test_an_outage_of_the_cluster_is_logged_with_its_end(cluster, bank, in_folder):
+    node = cluster.nodes[N1]
+    with shipping(cluster, in_folder) as shipper:
+        wait_shipped(in_folder, pay(bank))
+        node.send(signal.SIGSTOP)
+        try:
+            wait_for_line(shipper, "warning: the backup is falling behind")
+        finally:
+            node.send(signal.SIGCONT)
+        wait_for_line(shipper, "works again")
+
+
 def test_the_reads_of_one_connection_are_audited_once(cluster):
     for _ in range(2):
         with SyncBankClient(cluster.endpoints, token="bank_operator") as bank:
