@@ -26,6 +26,7 @@ from starlette.requests import Request
 from bankd.client import BankClient
 from bankd.client.toolkit.caller_clients import with_token
 from bankd.client.toolkit.options import TIMEOUT_S, FilePath, parse_url
+from bankd.client.toolkit.tokens import Token
 from bankd.embedded import MEMORY, is_url, make_node, make_shared_node
 from bankd.errors import Code, NodeError, NotAllowed, Overloaded, Refusal, Unavailable
 
@@ -75,11 +76,16 @@ class _Caller:
 class _Pool:
     """The clients of one event loop."""
 
-    callers: dict[str, _Caller] = attrs.field(factory=dict)  # by token, the least recently used first
+    callers: dict[str, _Caller] = attrs.field(factory=dict, repr=False)  # by token, the least recently used first
     without_token: _Caller | None = None
     opening: anyio.Lock = attrs.field(factory=anyio.Lock)
     tries: anyio.Semaphore = attrs.field(factory=lambda: anyio.Semaphore(TRIES_AT_ONCE))
     waiting: int = 0
+
+    def pop_unused(self) -> _Caller | None:
+        """Remove and return the least recently used caller that has no request now."""
+        unused = next((token for token, caller in self.callers.items() if not caller.users), None)
+        return None if unused is None else self.callers.pop(unused)
 
 
 class Clients:
@@ -106,8 +112,8 @@ class Clients:
         self._pools = RunVar[_Pool]("pool")
 
     @asynccontextmanager
-    async def use(self, token: str, *, writes: bool = False) -> AsyncIterator[BankClient]:
-        """Lend the client of a token, or of no token for "". A folder has no tokens, so there it is ignored.
+    async def use(self, token: Token, *, writes: bool = False) -> AsyncIterator[BankClient]:
+        """Lend the client of a token, which may be empty. A folder has no tokens, so there it is ignored.
 
         Raises:
           NotAllowed: the token is missing or invalid, or the bank needs none and `anonymous` does not allow this use.
@@ -116,10 +122,10 @@ class Clients:
         """
         pool = self._pool()
         if not token or self._node is not None:
-            token, caller = "", pool.without_token or await self._open(pool)
+            token, caller = Token(""), pool.without_token or await self._open(pool)
         else:
-            caller = pool.callers.get(token) or await self._connect(pool, token)
-            pool.callers[token] = pool.callers.pop(token)
+            caller = pool.callers.get(token.text) or await self._connect(pool, token)
+            pool.callers[token.text] = pool.callers.pop(token.text)
         caller.users += 1
         try:
             if not (caller.is_checked or self._anonymous == "write" or (self._anonymous == "read" and not writes)):
@@ -176,20 +182,20 @@ class Clients:
                 pool.without_token = _Caller(client)
             return pool.without_token
 
-    async def _connect(self, pool: _Pool, token: str) -> _Caller:
+    async def _connect(self, pool: _Pool, token: Token) -> _Caller:
         """Return a caller for a new token, and make room for it."""
-        if not _TOKEN.fullmatch(token):
+        if not _TOKEN.fullmatch(token.text):
             raise NotAllowed(TOKEN_NEEDED)
         if pool.waiting >= WAITING_MAX:
             raise Overloaded(_NO_ROOM)
         pool.waiting += 1
         try:
             async with pool.tries:
-                return pool.callers.get(token) or await self._try(pool, token)
+                return pool.callers.get(token.text) or await self._try(pool, token)
         finally:
             pool.waiting -= 1
 
-    async def _try(self, pool: _Pool, token: str) -> _Caller:
+    async def _try(self, pool: _Pool, token: Token) -> _Caller:
         try:
             client = self._new_client(token=token)
         except ValueError as error:  # The token would travel to another machine in plain text.
@@ -197,18 +203,17 @@ class Clients:
         await client.open()
         try:
             await client.cluster.node_status()  # Every role may make this call.
-            while token not in pool.callers and len(pool.callers) >= CLIENTS_MAX:
-                unused = next((other for other, caller in pool.callers.items() if not caller.users), None)
-                if unused is None:
+            while token.text not in pool.callers and len(pool.callers) >= CLIENTS_MAX:
+                if (unused := pool.pop_unused()) is None:
                     raise Overloaded(_NO_ROOM)
-                await pool.callers.pop(unused).client.aclose()
-            if token not in pool.callers:
-                return pool.callers.setdefault(token, _Caller(client))
+                await unused.client.aclose()
+            if token.text not in pool.callers:
+                return pool.callers.setdefault(token.text, _Caller(client))
         except BaseException:
             await client.aclose()
             raise
         await client.aclose()  # Another request with this token was faster.
-        return pool.callers.get(token) or await self._try(pool, token)
+        return pool.callers.get(token.text) or await self._try(pool, token)
 
 
 def _node_of(where: FilePath, anonymous: Anonymous, options: dict[str, Any], create: bool) -> "ManagedNode":

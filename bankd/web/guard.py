@@ -50,6 +50,13 @@ class _TooLarge(Exception):
     pass
 
 
+class _Credential(bytes):
+    """The value of a header that an error tracker must not show. It reports the `repr` of the scope in each frame."""
+
+    def __repr__(self) -> str:
+        return "<hidden>"
+
+
 class Guard:
     """An ASGI middleware. IP addresses and localhost are always allowed, and "*" allows every name."""
 
@@ -61,6 +68,10 @@ class Guard:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
             return await self._app(scope, receive, send)
+        scope["headers"] = [
+            (name, _Credential(value) if name in (b"authorization", b"cookie") else value)
+            for name, value in scope["headers"]
+        ]
         received, has_begun = 0, False
 
         async def receive_within_limit() -> Message:

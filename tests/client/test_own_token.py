@@ -4,10 +4,11 @@ import pytest
 from starlette.testclient import TestClient
 
 from bankd import errors
-from bankd.client import AccountRequest, Prefix, SyncBankClient, TransactionRequest, TransferRequest, legs
+from bankd.client import AccountRequest, BankClient, Prefix, SyncBankClient, TransactionRequest, TransferRequest, legs
 from bankd.server.auth.callers import make_token
 from bankd.web import create_app
 from tests.bankctl.harness import bankctl
+from tests.client.drivers.interrupts import variables_with
 from tests.client.every_client import every_client
 from tests.client.fake_server import Refuse
 
@@ -130,3 +131,22 @@ def test_web_server_shows_the_rows_of_a_refusal_whose_key_only_looks_like_a_toke
     with TestClient(create_app(f"bank://{server.address}", anonymous="write", allowed_hosts=["testserver"])) as http:
         answer = http.post("/v1/transfers", json=payment, headers=headers)
     assert (answer.status_code, answer.json()["transaction"]["reason"]) == (402, "INSUFFICIENT_FUNDS")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("path", ["/v1/currencies", "/", "/sign-in"])
+@pytest.mark.parametrize("failing", ["open", "list_currencies"])
+def test_no_frame_of_the_web_server_shows_a_token_or_a_session(server, monkeypatch, path, failing):
+    async def fail(*arguments, **options):
+        raise ZeroDivisionError
+
+    app = create_app(f"bank://{server.address}", anonymous="write", allowed_hosts=["testserver"])
+    with TestClient(app, headers={"origin": "http://testserver"}, follow_redirects=False) as http:
+        session = http.post("/sign-in", data={"token": TOKEN}).cookies["bankd_session"].strip('"')
+        http.portal.call(app.state.clients.aclose)
+        assert http.get("/v1/currencies", headers={"authorization": f"Bearer {OTHER_TOKEN}"}).is_success
+        monkeypatch.setattr(BankClient, failing, fail)
+        method, form = ("POST", {"token": TOKEN}) if path == "/sign-in" else ("GET", None)
+        with pytest.RaisesGroup(ZeroDivisionError, allow_unwrapped=True) as raised:
+            http.request(method, path, data=form, headers={"authorization": f"Bearer {TOKEN}"})
+        assert [variables_with(secret, raised.value) for secret in (TOKEN, OTHER_TOKEN, session)] == [[], [], []]

@@ -4,6 +4,7 @@ import pytest
 from fastapi import Request
 from fastapi.testclient import TestClient
 
+from bankd.client.toolkit.tokens import Token
 from bankd.errors import BankError
 from bankd.web import clients, create_app
 from bankd.web.clients import Clients
@@ -13,7 +14,7 @@ from tests.web.conftest import TOKENS
 
 async def reason_of(lender, token="", writes=False):
     try:
-        async with lender.use(token, writes=writes) as bank:
+        async with lender.use(Token(token), writes=writes) as bank:
             await bank.list_accounts()
     except BankError as error:
         return error.reason
@@ -44,7 +45,7 @@ async def test_a_bank_with_tokens_decides_by_itself(secured_url, anonymous):
 async def test_a_new_token_takes_the_place_of_an_unused_one_only(secured_url, monkeypatch):
     monkeypatch.setattr(clients, "CLIENTS_MAX", 1)
     lender = Clients(secured_url, None, {})
-    async with lender.use(TOKENS["admin"]) as first:
+    async with lender.use(Token(TOKENS["admin"])) as first:
         assert await reason_of(lender, TOKENS["reader"]) == "OVERLOADED"
     assert await reason_of(lender, "made-up") == "UNAUTHENTICATED"
     await first.list_accounts()

@@ -19,6 +19,7 @@ from starlette.types import Receive, Scope, Send
 
 from bankd.client import Account, AccountsPage, BalanceSum, BankClient, Sums
 from bankd.client.toolkit.answers import is_repeated
+from bankd.client.toolkit.tokens import Token
 from bankd.errors import BankError, Code, Refusal, without_tokens
 from bankd.values.json_result import Json, attributes_json
 from bankd.web.api.openapi import DOCUMENT_ROUTES
@@ -71,15 +72,13 @@ class _Endpoint:
             return self._no_operation(request, method, has_id=bool(arguments))
         if arguments.get("id") == "":
             raise invalid("FIELD_INVALID", "id is empty")
-        headers = request.headers
-        content_type = headers.get("content-type", "").partition(";")[0].strip().lower()
+        content_type = request.headers.get("content-type", "").partition(";")[0].strip().lower()
         if operation.has_body and content_type != "application/json":
             return problem(invalid("CONTENT_TYPE_INVALID", "the body needs Content-Type: application/json"), 415)
-        scheme, _, token = headers.get("authorization", "").partition(" ")
-        token = token.strip() if scheme.lower() == "bearer" else ""
-        async with clients_of(request).use(token, writes=operation.writes) as bank:
+        async with clients_of(request).use(_token_of(request), writes=operation.writes) as bank:
             if operation.writes:
-                arguments["key"] = read_key([value for name, value in headers.raw if name == b"idempotency-key"])
+                keys = [value for name, value in request.headers.raw if name == b"idempotency-key"]
+                arguments["key"] = read_key(keys)
             if operation.takes_chart:
                 arguments["chart"] = request.app.state.chart
             try:
@@ -130,6 +129,11 @@ class _Endpoint:
         response = problem(invalid("METHOD_NOT_ALLOWED", f"this route takes only {', '.join(methods)}"), 405)
         response.headers["allow"] = ", ".join(methods)
         return response
+
+
+def _token_of(request: Request) -> Token:
+    scheme, _, token = request.headers.get("authorization", "").partition(" ")
+    return Token(token.strip() if scheme.lower() == "bearer" else "")
 
 
 def _id_of(request: Request, query: dict[str, list[str]]) -> dict[str, Any]:

@@ -11,6 +11,7 @@ from starlette.types import Receive, Scope, Send
 
 from bankd.books import Chart
 from bankd.client import BankClient
+from bankd.client.toolkit.tokens import Token
 from bankd.errors import BankError, Code
 from bankd.types import Currency
 from bankd.web.clients import clients_of
@@ -95,7 +96,7 @@ class Page:
         else:
             await HTMLResponse(top + answer[1], answer[0])(scope, receive, send)
 
-    async def _answer(self, request: Request, token: str) -> tuple[int, str] | Response:
+    async def _answer(self, request: Request, token: Token) -> tuple[int, str] | Response:
         """Return a download, or the status and all of the page that follows its top."""
         try:
             async with clients_of(request).use(token) as bank:

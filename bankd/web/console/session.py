@@ -15,6 +15,7 @@ from cryptography.fernet import Fernet, InvalidToken
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 
+from bankd.client.toolkit.tokens import Token
 from bankd.errors import BankError, Code
 from bankd.web.clients import clients_of
 from bankd.web.console.rendering import render
@@ -33,16 +34,16 @@ class Sessions:
             raise ValueError(f"session_key needs {KEY_CHARS_MIN} or more random characters (use secrets.token_hex())")
         self._cipher = Fernet(urlsafe_b64encode(sha256((key or secrets.token_hex()).encode()).digest()))
 
-    def token_of(self, request: Request) -> str:
-        """Return the token of the session, or "" if there is none or it has ended."""
+    def token_of(self, request: Request) -> Token:
+        """Return the token of the session. It is empty if there is no session, or if it has ended."""
+        name = _cookie_name(request)
         try:
-            return self._cipher.decrypt(request.cookies.get(_cookie_name(request), "").encode(), SESSION_S).decode()
+            return Token(self._cipher.decrypt(request.cookies.get(name, "").encode(), SESSION_S).decode())
         except InvalidToken:
-            return ""
+            return Token("")
 
     async def sign_in(self, request: Request) -> Response:
-        form = dict(parse_qsl((await request.body()).decode("latin-1")))
-        token, then = form.get("token", "").strip(), form.get("then", "")
+        token, then = _read_form(await request.body())
         then = then if _OWN_PAGE.fullmatch(then) else "./"
         if not _is_own_origin(request):
             return sign_in_form(request, then, _OTHER_ORIGIN, 403)
@@ -53,7 +54,7 @@ class Sessions:
             is_wrong = error.code is Code.UNAUTHENTICATED and error.reason != "TOKEN_NEEDS_TLS"
             message = "The bank does not accept this token. Check that you copied all of it."
             return sign_in_form(request, then, message if is_wrong else str(error), status_of(error))
-        return _with_cookie(request, then, self._cipher.encrypt(token.encode()).decode())
+        return _with_cookie(request, then, self._cipher.encrypt(token.text.encode()).decode())
 
     async def sign_out(self, request: Request) -> Response:
         if not _is_own_origin(request):
@@ -65,6 +66,12 @@ def sign_in_form(request: Request, then: str = "", message: str = "", status: in
     """After signing in, the browser goes to `then`, by default the page that it asked for."""
     headers = {"www-authenticate": "Bearer"} if status == 401 else {}
     return HTMLResponse(render("sign_in.html", request, then=then, message=message), status, headers)
+
+
+def _read_form(body: bytes) -> tuple[Token, str]:
+    """Return the token and the next page. The token's text stays out of the frames that can fail."""
+    form = dict(parse_qsl(body.decode("latin-1")))
+    return Token(form.get("token", "").strip()), form.get("then", "")
 
 
 def _is_own_origin(request: Request) -> bool:

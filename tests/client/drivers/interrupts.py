@@ -34,14 +34,15 @@ def call_with_handler(call, handler, moment):
 
 def variables_with(text, error):
     """Return the variables of our frames in which an error tracker would find this text."""
-    names = []
-    while error is not None:
-        for frame, _line in walk_tb(error.__traceback__):
+    names, errors = [], [error]
+    for reported in errors:
+        for frame, _line in walk_tb(reported.__traceback__):
             for name, value in frame.f_locals.items() if frame.f_globals["__name__"].startswith("bankd") else ():
                 with suppress(AttributeError):  # An object whose constructor has failed has no repr.
                     if text in repr(value):
                         names.append(f"{frame.f_code.co_name}: {name}")
-        error = error.__cause__ or error.__context__
+        linked = [reported.__cause__ or reported.__context__, *getattr(reported, "exceptions", ())]
+        errors += [other for other in linked if other is not None and other not in errors]
     return names
 
 
