@@ -14,7 +14,7 @@ import { Gateways } from './gateways.js';
 import { CLIENT_FIELDS, parseAddresses, parseCredentials, parseIdPrefix, parseLogger, parseSignal, parseTimeout, parseToken, TIMEOUT_MS, type BankClientOptions, type CallOptions } from './options.js';
 import { OutageLog } from './outages.js';
 import { hasToken, refuseNewWrites } from './own_token.js';
-import { ReadMode } from './pb/bankd/pb/bank_pb.js';
+import { ReadMode, type ReadOptions } from './pb/bankd/pb/bank_pb.js';
 import { LedgerService, ListCurrenciesRequestSchema } from './pb/bankd/pb/ledger_pb.js';
 
 export interface Limits extends CallOptions {
@@ -101,8 +101,11 @@ export class Caller {
         metadata instanceof Failure ? metadata : gateway.call(called, message, metadata.clone(), { timeoutMs: this.#tryMs(end - performance.now()), signal });
       const probe = hasNewCondition ? await ask(LedgerService.method.listCurrencies, PROBE) : undefined;
       const answer = probe instanceof Failure ? probe : await ask(method, request);
-      if (!(answer instanceof Failure)) this.#outages.end(gateway.address);
-      if (!(answer instanceof Failure)) return unknown ? withoutRepeats(answer) : answer;
+      if (!(answer instanceof Failure)) {
+        this.#outages.served(gateway.address, needsLeader(request));
+        return unknown ? withoutRepeats(answer) : answer;
+      }
+      this.#outages.refused(answer.refusal.reason, needsLeader(request));
       unknown ||= id !== undefined && answer.mayBeDone;
       if (signal?.aborted) continue;
       if (mayRenewToken && answer.refusal.reason === 'UNAUTHENTICATED') {
@@ -147,6 +150,12 @@ function withoutRepeats<T extends object>(answer: T): T {
     if ('repeated' in part) part.repeated = false;
   }
   return answer;
+}
+
+/** Whether the request is a write or a linearizable read. */
+function needsLeader(request: object): boolean {
+  const { read } = request as { read?: ReadOptions };
+  return read === undefined || read.mode === ReadMode.LINEARIZABLE;
 }
 
 function isTimeout({ cause }: Failure): boolean {

@@ -63,6 +63,8 @@ export class SilenceWatch {
 export class OutageLog {
   readonly #logger: BankClientOptions['logger'];
   #isOngoing = false;
+  /** A server has said so, and no call that needs a leader was served since. */
+  #lacksLeader = false;
 
   constructor(logger: BankClientOptions['logger']) {
     this.#logger = logger;
@@ -73,7 +75,14 @@ export class OutageLog {
     this.#isOngoing = true;
   }
 
-  end(address: string): void {
+  refused(reason: string, needsLeader: boolean): void {
+    this.#lacksLeader ||= needsLeader && (reason === 'NO_LEADER' || reason === 'NOT_LEADER');
+  }
+
+  /** Ends the outage. But a cluster without a leader still serves stale reads, so there they prove nothing. */
+  served(address: string, needsLeader: boolean): void {
+    if (this.#lacksLeader && !needsLeader) return;
+    this.#lacksLeader = false;
     if (this.#isOngoing) this.#log('info', `bank_available node=${address}`);
     this.#isOngoing = false;
   }

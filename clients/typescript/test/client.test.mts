@@ -274,6 +274,24 @@ test('a silent connection is left, whether calls are short, aborted or long, and
   await Promise.all(limits.map(check));
 });
 
+test('a stale read ends an outage, unless the cluster has no leader', async (context) => {
+  const lines: string[] = [];
+  const client = new BankClient(gateway.address, { timeoutMs: 60_000, logger: { warn: () => lines.push('warn'), info: () => lines.push('info') } });
+  context.after(() => client.close());
+  const failThenRead = async (reason: string) => {
+    gateway.script.push({ refuse: 'UNAVAILABLE', reason, retryAfterS: LATER });
+    await failure(client.transfer(BILL), UnavailableError);
+    await client.getAccountsPage({ read: 'stale' });
+  };
+  await failThenRead('NO_LEADER');
+  await failThenRead('NO_LEADER');
+  assert.deepEqual(lines, ['warn']);
+  await client.getAccountsPage();
+  assert.deepEqual(lines, ['warn', 'info']);
+  await failThenRead('SHUTTING_DOWN');
+  assert.deepEqual(lines, ['warn', 'info', 'warn', 'info']);
+});
+
 test('a gateway that answers pings may take its time', async () => {
   const abort = new AbortController();
   let checks = 0;
