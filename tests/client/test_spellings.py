@@ -8,7 +8,7 @@ import pytest
 import bankd
 import bankd.client
 from bankd import AccountRequest, legs
-from bankd.errors import TRY_LATER, AccountFrozen, InsufficientFunds
+from bankd.errors import TRY_LATER, AccountFrozen, InsufficientFunds, InvalidArgument
 from bankd.types import Reason
 from tests import ROOT
 
@@ -178,3 +178,9 @@ def test_jedi_completes_the_calls(source, tmp_path, monkeypatch):
     monkeypatch.setattr(jedi.settings, "cache_directory", tmp_path)
     script = jedi.Script(source, project=jedi.Project(ROOT), environment=jedi.InterpreterEnvironment())
     assert "transfer" in [completion.name for completion in script.complete()]
+
+
+def test_invalid_id_of_an_opening_is_called_tx_id_and_keeps_its_reason(bank):
+    with pytest.raises(InvalidArgument, match=r"^tx_id ") as raised:
+        bank.create_account("joe", tx_id="")
+    assert (raised.value.reason, raised.value.metadata) == ("REQUEST_ID_INVALID", {"request_id": ""})

@@ -61,7 +61,7 @@ def create_account(account: TextLike, initial_balance: IntLike, request_id: Text
     account, request_id = text("account", account), text("tx_id", request_id)
     initial_balance = money("initial_balance", initial_balance)
     command = CreateAccount(AccountId(account), initial_balance, TxId(request_id))
-    _raise_if(validate_create_account(command))
+    _raise_if(validate_create_account(command, id_name="tx_id"))
 
     def decode(body: bytes) -> Account:
         created = codec.decode_create_account(body)

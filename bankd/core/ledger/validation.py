@@ -78,12 +78,12 @@ _MISREAD_TIMES_NS: Final = range(10**8, 365 * 86_400 * 10**9)
 _QUARTER_HOUR_NS: Final = 900 * 10**9
 
 
-def validate_create_account(command: CreateAccount) -> Refusal | None:
-    """Return why this account opening is refused (K5, K6), or None."""
+def validate_create_account(command: CreateAccount, id_name: str = "request_id") -> Refusal | None:
+    """Return why this account opening is refused (K5, K6), or None. `id_name` is what the caller calls its id."""
     return (
         validate_account_id(command.account, system_allowed=False)
         or _validate_initial_balance(command)
-        or _validate_request_id(command.request_id)
+        or _validate_request_id(command.request_id, id_name)
     )
 
 
@@ -314,9 +314,9 @@ def _validate_initial_balance(command: CreateAccount) -> Refusal | None:
     return None
 
 
-def _validate_request_id(request_id: str | None) -> Refusal | None:
+def _validate_request_id(request_id: str | None, name: str) -> Refusal | None:
     if request_id is not None and not ids_well_formed((request_id,)):
-        return refuse(REQUEST_ID_INVALID, f"request_id {_quoted(request_id)} {_ID_SHAPE}", request_id=request_id)
+        return refuse(REQUEST_ID_INVALID, f"{name} {_quoted(request_id)} {_ID_SHAPE}", request_id=request_id)
     return None
 
 
