@@ -20,7 +20,8 @@ CONTINUED: Final = " \\"
 # The patterns are compiled at their first use, because most commands print no long line.
 _CONTROL: Final = r"\r|\x1b\[[0-9;]*[A-Za-z]"
 _QUOTED: Final = r"""'[^']*'|"[^"]*"|\\."""
-_ARGUMENT: Final = rf"""(?:{_QUOTED}|[^ '"\\`();,:]|[,:](?! ))+"""  # It ends at the punctuation of a sentence.
+# An argument ends at the punctuation of a sentence. But a colon before a flag belongs to a prefix, such as shop:.
+_ARGUMENT: Final = rf"""(?:{_QUOTED}|[^ '"\\`();,:]|[,:](?! )|:(?= -))+"""
 _COMMAND: Final = rf"[(`]?(?:[^ ]*/)?(?:bankctl|bankd|chmod|mv|pip|export(?= \w+=))(?: {_ARGUMENT})+"
 _FLAG: Final = rf"--[a-z-]+[ =](?!--){_ARGUMENT}"
 _QUANTITY: Final = r"[^ ]*\d (?:[A-Z][A-Z0-9_]+|[KMGT]iB|B|ms|s|min|h)\b"
@@ -45,6 +46,7 @@ def wrap(text: str, room: float) -> str:
 
 
 def _break_line(line: str, room: float) -> Iterator[str]:
+    line = line.rstrip(" ")  # The search for a word would scan these spaces again from each of them.
     if label := re.match(_LABEL, line):  # The text continues below its own beginning.
         indent, pieces = width(label[0]), re.findall(_WORD, line)
     else:

@@ -19,6 +19,7 @@ from bankd.base.text.wrapping import width, wrap
         ("\x1b[1;31merror:\x1b[0m colors take no room", "\x1b[1;31merror:\x1b[0m colors take no room"),
         ("口座口座口座口座 口座口座口座口座", "口座口座口座口座\n    口座口座口座口座"),
         (f"see {'x' * 40} now", f"see\n {'x' * 40}\n    now"),
+        pytest.param("padded" + " " * 10**6, "padded", id="padded"),
     ],
 )
 def test_fields_amounts_and_commands_stay_whole(line, wrapped):
@@ -27,7 +28,9 @@ def test_fields_amounts_and_commands_stay_whole(line, wrapped):
 
 @pytest.mark.parametrize("room", range(40, 100, 7))
 def test_a_command_that_needs_several_lines_can_be_pasted(room):
-    command = shell_command("bankctl transfer --memo rent --label a=b,c:d", "it's (a;  b)", "wallet:ann, jr", "1.00")
+    command = shell_command(
+        "bankctl transfer --memo rent --prefix shop: --label a=b,c:d", "it's (a;  b)", "wallet:ann, jr", "1.00"
+    )
     wrapped = wrap(f"it has failed (run: {command})", room)
     pasted = wrapped[wrapped.index("bankctl") : -1].replace("\\\n", "")
     assert "\n" not in pasted
