@@ -11,8 +11,9 @@ READS: Final = ("linearizable", "stale", "bounded:", "at-least:")
 ORDERS: Final = ("time", "value-date")
 
 READ: Final = Flag(
-    "--read", "linearizable, stale, bounded:TIME or at-least:INDEX", "MODE", parse_read_mode, "linearizable", READS,
-    env="BANKCTL_READ",
+    "--read",
+    "linearizable, stale, bounded:TIME or at-least:INDEX, which sees the write at INDEX unless a restore has lost it",
+    "MODE", parse_read_mode, "linearizable", READS, env="BANKCTL_READ",
 )  # fmt: skip
 SINCE: Final = Flag("--since", "only what was recorded from this time on, such as 2026-11-01", "TIME", parse_moment)
 UNTIL: Final = Flag("--until", "only what was recorded before this time", "TIME", parse_moment)

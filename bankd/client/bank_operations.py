@@ -215,7 +215,8 @@ class BankOperations(Client, Protocol):
         that then pays under a new id may pay twice. Send the write again with the same id.
 
         The read is linearizable unless `read` or `at_least` is given, whatever the client's read mode is. A node that
-        lags behind would answer None even for a payment that was acknowledged.
+        lags behind would answer None even for a payment that was acknowledged. With the payment's `index` as
+        `at_least`, the read finds it, unless a restore from a backup has lost it.
 
         Raises:
           NotATransfer: the id belongs to a transaction of several legs, or to a leg that moved no money. Examples are a
