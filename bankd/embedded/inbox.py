@@ -34,6 +34,9 @@ from bankd.wire.tracing.setup import is_on
 
 LINGER_S: Final = 0.002  # This is also the longest extra wait of a worker thread that reports to the event loop.
 SERVE_S_MAX: Final = 0.01  # Then the event loop gets a pass, even if calls keep coming.
+# trio runs the tasks of a pass in random order, and its statistics leave out those that come later in this pass. So
+# once the loop has had other work, it gets so many passes without lingering.
+BUSY_PASSES: Final = 8
 BUSY_THREAD_S: Final = 0.02  # A thread counts as busy for so long after a call: four of Python's switch intervals.
 _GET_BALANCE: Final = Method.GET_BALANCE
 
@@ -81,6 +84,7 @@ class Inbox:
         self._wakeup: _Wakeup | None = None
         self._is_serving = False
         self._loop_is_needed = False
+        self._busy_passes_left = 0
         self._may_peek = has_gil() and not is_on()  # A traced call needs its spans.
         self._last_caller = (0, 0.0)  # a thread, and until when it counts as busy
 
@@ -157,7 +161,8 @@ class Inbox:
         until_s, wait_s = real_monotonic() + SERVE_S_MAX, 0.0
         while self._submit_next(wait_s) and (wait_s := self._linger_s(until_s)) > 0:
             pass
-        self._is_serving = self._loop_is_needed = False
+        self._is_serving = False
+        self._busy_passes_left = max(self._busy_passes_left - 1, 0)
         if not self._queue.empty():  # Its caller has seen `_is_serving`.
             self._wake()
 
@@ -174,9 +179,9 @@ class Inbox:
 
     def _linger_s(self, until_s: float) -> float:
         """Return how long the event loop can do without its thread."""
-        if self._loop_is_needed or self._node is None or self._node.calls_under_way or real_monotonic() > until_s:
+        if self._node is None or self._node.calls_under_way or real_monotonic() > until_s:
             return 0.0
         loop = trio.lowlevel.current_statistics()
-        if loop.tasks_runnable or loop.run_sync_soon_queue_size:
-            return 0.0
-        return min(LINGER_S, loop.seconds_to_next_deadline)
+        if self._loop_is_needed or loop.tasks_runnable or loop.run_sync_soon_queue_size:
+            self._loop_is_needed, self._busy_passes_left = False, BUSY_PASSES
+        return 0.0 if self._busy_passes_left else min(LINGER_S, loop.seconds_to_next_deadline)

@@ -12,8 +12,10 @@ from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from random import Random
+from types import SimpleNamespace
 
 import pytest
+import trio.testing
 
 from bankd import open_bank
 from bankd.client import NO_FLOOR, TransferRequest, legs
@@ -133,6 +135,23 @@ def test_signal_handler_pays_and_closes_while_a_call_waits(bank, before_next, on
     with pytest.raises(Unavailable):
         bank.get_balance("b")
     assert_paid(bank, 2)
+
+
+def test_node_lingers_only_after_some_passes_without_other_work(monkeypatch):
+    """Otherwise a thread that pays without a pause would delay each step of another thread's batch."""
+    box, waits_s = inbox.Inbox(time.time_ns), []
+    box.attach(SimpleNamespace(calls_under_way=0))
+    monkeypatch.setattr(inbox, "SERVE_S_MAX", 60.0)
+    monkeypatch.setattr(box, "_submit_next", lambda wait_s: waits_s.append(wait_s) or not wait_s)
+
+    async def serve_after_socket_use():
+        await trio.testing.wait_all_tasks_blocked()
+        box.note_socket_use()
+        for _ in range(inbox.BUSY_PASSES + 1):
+            box._serve()
+
+    trio.run(serve_after_socket_use)
+    assert waits_s == [0.0] * (inbox.BUSY_PASSES + 1) + [inbox.LINGER_S]
 
 
 def run_with_handler(call, handler, position):
