@@ -25,6 +25,7 @@ from bankd.types import (
 
 T = TypeVar("T")
 
+_KINDS: Final = frozenset(LegKind)
 _MILLISECOND: Final = timedelta(milliseconds=1)
 _EXPIRES_IN_MAX: Final = EXPIRES_IN_MS_MAX * _MILLISECOND
 EXPIRES_IN_DEFAULT: Final = EXPIRES_IN_MS_DEFAULT * _MILLISECOND
@@ -131,7 +132,7 @@ def row_kinds(kinds: Iterable[str]) -> tuple[LegKind, ...]:
     if isinstance(kinds, str):
         raise TypeError(f"kinds must be a collection such as [{str(kinds)!r:.64}], not str")
     named = dict.fromkeys(kinds)
-    if unknown := [kind for kind in named if kind not in tuple(LegKind)]:
+    if unknown := [kind for kind in named if kind not in _KINDS]:
         raise ValueError(f"{unknown[0]!r:.64} is not a kind of row; known are {', '.join(LegKind)}")
     return tuple(map(LegKind, named))
 

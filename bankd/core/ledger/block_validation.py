@@ -58,6 +58,7 @@ NO_MOMENT: Final = (0, 0)  # before the first entry
 _INDEX_MAX: Final = 2**63 - 1  # the highest log index that messages can carry
 _NEVER_OPENED: Final = (_INDEX_MAX + 1, 0)  # for an account that does not exist
 _STATUSES: Final = bytes(Reason)
+_OK: Final = int(Reason.OK)
 _ACCOUNTS_NAMED: Final[Mapping[str, int]] = {  # by the kind of a row
     **dict.fromkeys((*WITH_TWO_ACCOUNTS, LegKind.EMPTY, LegKind.EXPIRE), 2),
     **dict.fromkeys((LegKind.OPEN, LegKind.UPDATE, LegKind.CHECK), 1),
@@ -225,7 +226,7 @@ def verify_transfers(rows: TransferRows, accounts: Accounts) -> None:
 def _verify_amounts(rows: TransferRows, kinds: Mapping[int, str]) -> None:
     """Transfers and captures have an amount, except a refused capture of the rest. No other row has one."""
     without = {row for row, kind in kinds.items() if kind not in PAYMENT_KINDS}
-    without.update([row for row in rows.optional.get("rest", ()) if rows.statuses[row] != Reason.OK])
+    without.update([row for row in rows.optional.get("rest", ()) if rows.statuses[row] != _OK])
     amounts = [amount for row, amount in enumerate(rows.amounts) if row not in without] if without else rows.amounts
     _require_within(amounts or [1], 1, BALANCE_MAX, "an amount")
     require(not any(rows.amounts[row] for row in without), "an amount in a row that is no transfer")
@@ -237,7 +238,7 @@ def _verify_rows_of_holds(rows: TransferRows, kinds: Mapping[int, str]) -> None:
         rows.optional.get("named_hold", ())
     )
     placed = {row for row, kind in kinds.items() if kind == LegKind.HOLD}
-    done = {row for row in changes | placed if rows.statuses[row] == Reason.OK}
+    done = {row for row in changes | placed if rows.statuses[row] == _OK}
     released = {row for row in done if kinds[row] in (LegKind.RELEASE, LegKind.EXPIRE)}
     hold, held, freed = [set(rows.optional.get(name, ())) for name in ("hold", "held", "released")]
     require(hold == changes and held == done and released <= freed <= done - placed, "a malformed row of a hold")
@@ -246,7 +247,7 @@ def _verify_rows_of_holds(rows: TransferRows, kinds: Mapping[int, str]) -> None:
 def _verify_captures_beyond(rows: TransferRows, kinds: Mapping[int, str]) -> None:
     """Check that a capture with `beyond_hold` is linked to its hold exactly if it took money from it (K63)."""
     flagged, beyond, unlinked = [rows.optional.get(name, {}) for name in ("beyond_hold", "beyond", "named_hold")]
-    took_nothing = {row for row in flagged if rows.statuses[row] != Reason.OK or beyond.get(row) == rows.amounts[row]}
+    took_nothing = {row for row in flagged if rows.statuses[row] != _OK or beyond.get(row) == rows.amounts[row]}
     require(
         all(kinds.get(row) == LegKind.CAPTURE for row in flagged)
         and all(row in flagged and 0 < part <= rows.amounts[row] for row, part in beyond.items())

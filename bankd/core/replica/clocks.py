@@ -183,6 +183,10 @@ class Clocks:
     def _decide(self, own_ns: int, now_ns: int) -> None:
         node_id, configuration = self._raft.node_id, self._raft.configuration
         voters = _voters(configuration)
+        if voters == {node_id} and configuration is self._configuration and self._is_settled:
+            # The verdict on the only voter cannot change. In an import, its clock jumps before each entry.
+            self._own_ns = self._checked_ns = own_ns
+            return
         self._readings = {
             peer: reading
             for peer, reading in self._readings.items()

@@ -83,7 +83,7 @@ def _layout(data: bytes) -> Layout:
 
 def _row(data: bytes, layout: Layout, row: int, place: int) -> FiledTransfer | None:
     indexes, times, ids, sources, targets, amounts, reasons, fixed, numbered = layout
-    if _number(data, reasons, place)[0] != _OK:
+    if _number(data, reasons, place)[0] != _OK_NUMBER:
         return None
     values, bit = {}, 1 << place
     for name, at in fixed:

@@ -80,6 +80,16 @@ def test_write_in_the_turn_in_which_the_leaders_clock_jumps_has_the_right_time(b
     assert write(group) == 0
 
 
+def test_only_voter_follows_each_jump_of_its_clock():
+    group = Group(names=[N1], clocks={})
+    leader = group.elect(N1)
+    for wall_ns in NOW, NOW + YEAR:
+        group.wall_ns = wall_ns
+        assert write(group) == 0
+        assert leader.clocks.checked_time_ns(group.now_ns) == group.wall_ns
+        assert leader.clock_status == ClockStatus("agrees", 0, 0)
+
+
 def test_readings_from_before_all_machines_were_suspended_do_not_outvote_the_leader():
     group = with_clocks()
     group.elect(N1)

@@ -48,6 +48,8 @@ class AccountIndex:
     def index_rows(self) -> bool:
         """Index some of the new rows, which is all that `rows_between` needs. Return whether none is left."""
         goal = len(self._transfers)
+        if self.rows == goal and len(self._rows_of) == len(self._accounts.ids):  # Each page asks several times.
+            return True
         self.rows = max(self.rows, self._transfers.first_row)
         end = max(self.rows, min(self.rows + STEP_ROWS, goal))
         self._rows_of += [None] * (len(self._accounts.ids) - len(self._rows_of))

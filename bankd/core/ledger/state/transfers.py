@@ -428,8 +428,8 @@ class Transfers:
         """Return a row of a history file with what only the ledger knows: its accounts' ids, and its currency."""
         own = filed.record
         names = (own.source, own.target) if own.source or own.target else None
-        numbers, moment = (filed.source, filed.target), (own.index, own.time_ns)
-        return self._make_record(own.tx_id, numbers, names, own.amount, own.reason, moment, own.available, own.optional)
+        numbers, status, moment = (filed.source, filed.target), int(own.reason), (own.index, own.time_ns)
+        return self._make_record(own.tx_id, numbers, names, own.amount, status, moment, own.available, own.optional)
 
     def _make_record(
         self,
