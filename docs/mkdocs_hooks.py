@@ -30,5 +30,10 @@ def on_files(files, config):
     return Files([*of_theme, *(File(path, str(ROOT), config.site_dir, config.use_directory_urls) for path in tracked)])
 
 
+def on_page_markdown(markdown, page, **kwargs):
+    if page.file.src_uri.startswith("tests/"):  # The list of faults would crowd the manual out of the search results.
+        page.meta["search"] = {"exclude": True}
+
+
 def on_page_content(html, **kwargs):
     return TAG_OR_FLAG.sub(lambda found: f'<span class="flag">{found[1]}</span>' if found[1] else found[0], html)
