@@ -26,12 +26,13 @@ log = logging.getLogger("bankd.node.logging_setup")
 
 # Operators configure these names, so a logger keeps its name when its module moves.
 LOGGERS: Final = {
+    "bankd.client": "outages",
     "bankd.gateway": "audit certificate health node_server pages serve server service",
     "bankd.grpc_server": "calls transport",
     "bankd.http": "pages server",
-    "bankd.node": "acceptor access audit calls clock_watch dashboard encryption gossip_sender gossiper "
+    "bankd.node": "acceptor access audit calls clock_watch copies dashboard encryption gossip_sender gossiper "
     "history_repair joining links logging_setup node pages progress readiness serve "
-    "supply_watch watched_files",
+    "stalls supply_watch watched_files write_gate",
     "bankd.tracing": "gateway",
 }
 AUDIT_LOGGERS: Final = ("bankd.node.audit", "bankd.gateway.audit")  # they write whatever `log.level` is

@@ -230,8 +230,10 @@ def test_table_of_loggers_has_those_of_the_program():
         "bankd.backup",
         "bankd.client",
         "bankd.embedded",
+        "bankd.sql",
         "bankd.temporal.group_worker",
         "bankd.temporal.payments",
         "bankd.temporal.reconciliation",
+        "uvicorn",
     }
     assert used == {f"{parent}.{last}" for parent, names in LOGGERS.items() for last in names.split()}
