@@ -60,7 +60,7 @@ def bankctl(*argv, stdin=b"", environ=None, terminal=False):
 
 def ask(cluster, *words, **process):
     """Type a command, in one piece or in several, for the first node of a cluster."""
-    environ = {"BANKCTL_ENDPOINTS": cluster[0].address, "NO_COLOR": "1"}
+    environ = {"BANKCTL_ENDPOINTS": cluster[0].address, "NO_COLOR": "1", **process.pop("environ", {})}
     return bankctl(*" ".join(words).split(), environ=environ, **process)
 
 

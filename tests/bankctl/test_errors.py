@@ -42,7 +42,8 @@ def test_no_kind_of_error_is_forgotten():
     def below(kind):
         return {kind}.union(*map(below, kind.__subclasses__()))
 
-    assert below(BankError) - {BankError} == {kind for kind, _ in TABLE}
+    of_clients = {kind for kind in below(BankError) if not kind.__module__.startswith("bankd.sql")}
+    assert of_clients - {BankError} == {kind for kind, _ in TABLE}
 
 
 @pytest.mark.parametrize("code", [Code.FAILED_PRECONDITION, Code.OUT_OF_RANGE, Code.UNIMPLEMENTED])

@@ -219,6 +219,12 @@ class FakeServer:
         self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
         self.bank.addresses[node_id] = self.address
 
+    def _cluster_version(self):
+        """A node of 0.1.0 reports none, and the cluster of any other old node cannot be ahead of that node."""
+        if self.reads == 1:
+            return 0
+        return self.bank.version if self.reads == CLUSTER_VERSION_NEWEST else min(self.bank.version, self.reads)
+
     def __enter__(self):
         self._listener.listen()
         self._spawn(self._accept)
@@ -530,7 +536,7 @@ class FakeServer:
                 disk_nearly_full=self.disk_nearly_full,
                 data_dir=self.data_dir,
                 data_dir_is_new=self.data_dir_is_new,
-                cluster_version=min(self.bank.version, self.reads) if self.reads > 1 else 0,
+                cluster_version=self._cluster_version(),
                 cluster_version_max=self.reads,
                 security=self.security,
                 shortages=self.shortages,

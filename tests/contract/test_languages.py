@@ -186,5 +186,5 @@ def test_program_says_perhaps_paid_if_it_is_interrupted_after_it_sent_the_bill(p
 
 def test_page_links_the_programs_that_are_tested():
     page = PAGE.read_text()
-    missing = [file for file in FILES if f"](../clients/{file})" not in page]
+    missing = [file for file in FILES if f"](../../clients/{file})" not in page]
     assert missing == []

@@ -172,7 +172,7 @@ def modules():
 
 @pytest.fixture(scope="module", autouse=True)
 def _drop_syntax_trees():
-    """They have millions of objects, which would slow down each later garbage collection by seconds."""
+    """The trees of all modules take much memory, which the later tests of this process do not need."""
     yield
     modules.cache_clear()
 

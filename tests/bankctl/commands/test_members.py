@@ -17,7 +17,7 @@ from tests.client.fake_server import FakeBank
 
 N1, N2, N3, N4 = map(NodeId, ("n1", "n2", "n3", "n4"))
 LEARNS = MembershipReport(LogIndex(5), (N1, N2, N3), (N4,), is_done=False, awaited=N4, last_index=LogIndex(9))
-ask = partial(harness.ask, terminal=True)
+ask = partial(harness.ask, terminal=True, environ={"COLUMNS": "300"})
 DONE = MembershipReport(LogIndex(7), (N1, N2, N3, N4), (), is_done=True)
 
 

@@ -15,7 +15,7 @@ from bankd.errors import BankError
 from bankd.server.shipper.nodes import READ_S
 from tests.server.gateway.harness.calls import Bank
 from tests.server.gateway.harness.process import GatewayProcess
-from tests.waiting import wait_until
+from tests.waiting import wait_for_line, wait_until
 from tests.web.server import serving
 
 pytestmark = [pytest.mark.faults, pytest.mark.processes]
@@ -59,6 +59,5 @@ def test_short_calls_succeed_again_while_the_old_leader_stays_frozen(tmp_path):
         stack.callback(os.kill, leader.pid, signal.SIGCONT)
         for name, call in calls.items():
             wait_until(f"{name} works again", partial(succeeds, call))
-        for log in (gateway.log_path.read_text, partial(web.process.log_tail, 100)):
-            wait_until("the end of the outage is logged", lambda log=log: "bank_available" in log())
-            assert "bank_unavailable" in log()
+        for process in (gateway, web.process):
+            assert wait_for_line(process, "bank_unavailable") != wait_for_line(process, "bank_available")

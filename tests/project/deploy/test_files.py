@@ -119,7 +119,7 @@ def test_image_has_every_extra_that_a_command_needs():
     """It has no pip, with which an operator could add one."""
     installed = re.search(r'"/src\[(.*)\]"', (DEPLOY.parent / "Dockerfile").read_text())[1]
     project = tomllib.loads((DEPLOY.parent / "pyproject.toml").read_text())["project"]
-    assert set(installed.split(",")) == set(project["optional-dependencies"]) - {"temporal"}
+    assert set(installed.split(",")) == set(project["optional-dependencies"]) - {"django", "sqlalchemy", "temporal"}
 
 
 @pytest.mark.tools

@@ -189,6 +189,7 @@ def _reads(t):
         (Method.LIST_TRANSFERS, {**of("a:1"), "kinds": KINDS, "limit": 1000}, "too-poor"),
         (Method.LIST_TRANSFERS, {**of("a:1"), **conditions}, t + "ok"),
         (Method.LIST_TRANSFERS, {**of("a:2"), **unused}, "mixed#1"),
+        (Method.LIST_TRANSFERS, {**of("a:2"), "with_packed_rows": True}, "mixed#1"),
         (Method.LIST_TRANSFERS, {"reference": "r"}, DENIED),
         (Method.LIST_TRANSFERS, {"prefix": "a", "amount_min": 1, "amount_max": 10**6, "labels": {}}, "mixed#1"),
         (Method.LIST_TRANSFERS, {"prefix": "b:"}, DENIED),

@@ -1,5 +1,6 @@
 """A tenant gets the same answers from two banks that differ only in what others have and did (K49, K50)."""
 
+import json
 import re
 from functools import partial
 
@@ -67,6 +68,9 @@ def text_of(method, answer):
         return f"{answer.reason}: {answer.message} {sorted(metadata.items())}"
     message = GetMessageClass(RPCS[method.name].output_type).FromString(answer)
     parts = [message]
+    if method is Method.LIST_TRANSFERS and message.packed_rows:
+        parts += [str(row[:4] + row[6:]) for row in json.loads(message.packed_rows) if row]  # without index and time
+        message.ClearField("packed_rows")
     for key in sorted(message.carried) if method is Method.DRY_RUN else ():
         parts += [key, getattr(dry_run_pb2, CARRIED[key.split()[0]]).FromString(message.carried.pop(key))]
     return " ".join(
