@@ -149,6 +149,7 @@ def test_get_hold_finds_the_only_hold_of_a_transaction(bank):
         bank.get_hold(bank.submit([deposit, deposit]))
 
 
+@pytest.mark.slow
 def test_try_later_catches_a_lost_response_but_no_refusal(faulty_bank):
     faulty_bank.faults.lose_answer()
     with pytest.raises(TRY_LATER):

@@ -192,6 +192,7 @@ def test_only_node_closes_once_it_has_lost_a_history_file_and_its_ids(folder_wit
         assert f"{rows} was deleted or moved" in wait_until_closed(bank)
 
 
+@pytest.mark.slow
 def test_backups_and_changes_of_modes_and_times_do_no_harm(folder, tmp_path, checks_often):
     with open_bank(folder) as bank:
         bank.transfer("ann", "bob", 1)

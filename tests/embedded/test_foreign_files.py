@@ -38,6 +38,7 @@ def warnings(caplog):
     return [record.message for record in caplog.records if record.levelno >= logging.WARNING]
 
 
+@pytest.mark.slow
 def test_foreign_files_are_no_damage_to_verify_and_inspect(folder):
     pay_and_take_a_snapshot(folder)
     litter(folder)

@@ -68,6 +68,7 @@ def test_time_before_1970_works_and_one_after_2554_is_refused():
         open_bank(":memory:")
 
 
+@pytest.mark.slow
 def test_open_bank_lasts_through_a_freeze(frozen):
     with open_bank(":memory:") as bank:
         bank.create_account("before")

@@ -99,6 +99,7 @@ def test_all_rules_apply(importing):
         importing.transfer("ann", "cards", 1)
 
 
+@pytest.mark.slow
 def test_each_hold_expires_at_its_own_time_also_after_the_last_entry(tmp_path):
     with import_history(tmp_path, start=START - DAY) as bank:
         open_accounts(bank)

@@ -107,6 +107,7 @@ def test_application_does_not_replace_a_bank_that_is_lost_before_its_first_reque
     assert_write_finds_no_bank(app, folder)
 
 
+@pytest.mark.slow
 def test_worker_that_starts_after_the_bank_is_lost_makes_none(folder, monkeypatch):
     of_workers = {}
     monkeypatch.setattr(serve, "serve", lambda arguments, *_, **__: of_workers.update(arguments))

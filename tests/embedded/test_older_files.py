@@ -35,6 +35,7 @@ def copy(source, target):
     return shutil.copytree(source, target, dirs_exist_ok=True, ignore=shutil.ignore_patterns("SOCKET"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
 def test_copy_of_the_running_bank_that_lacks_one_write_is_noticed(write, folder, tmp_path):
     with share(folder) as host, share(folder) as guest:

@@ -48,6 +48,7 @@ def in_two_days():
 # What it keeps
 
 
+@pytest.mark.slow
 def test_folder_keeps_balances_and_outcomes_and_is_small(folder):
     with open_bank(folder) as bank:
         assert isinstance(bank, SyncBankClient)
@@ -60,6 +61,7 @@ def test_folder_keeps_balances_and_outcomes_and_is_small(folder):
     assert sum(file.stat().st_size for file in folder.rglob("*")) < 4_000_000
 
 
+@pytest.mark.slow
 def test_banks_in_memory_are_separate_and_touch_no_file(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with open_bank(":memory:") as one, open_bank(":memory:") as other:
@@ -84,6 +86,7 @@ def test_bank_in_memory_rolls_its_log_and_reads_old_transfers_from_history_files
         assert len(list(bank.iter_transfers("bob"))) == 1500
 
 
+@pytest.mark.slow
 def test_closing_finishes_a_snapshot_so_that_short_sessions_do_not_let_the_log_grow(folder):
     with open_bank(folder, settings={"storage.snapshot_every": 1}) as bank:
         index = bank.transfer("ann", "bob", 1).index
@@ -114,6 +117,7 @@ def test_holds_that_became_due_while_the_bank_was_closed_have_expired_when_it_is
         assert bank.get_hold(due.id).state is HoldState.EXPIRED
 
 
+@pytest.mark.slow
 def test_bank_without_room_opens_and_serves_reads_although_its_due_holds_cannot_expire(folder, monkeypatch):
     async def read_at_once(disk, path, memory_limit_bytes):
         return 0, None
@@ -246,6 +250,7 @@ def test_relative_folder_stays_the_same_when_the_program_changes_its_directory(f
 # Failures
 
 
+@pytest.mark.slow
 def test_failed_disk_closes_the_bank_whose_calls_raise_the_cause(folder, monkeypatch, caplog):
     with open_bank(folder) as bank:
         bank.transfer("ann", "bob", 1)
@@ -399,6 +404,7 @@ def test_async_bank_raises_the_cause_of_its_end(backend, folder, monkeypatch):
     anyio.run(main, backend=backend)
 
 
+@pytest.mark.slow
 @on_both_loops
 def test_async_bank_that_is_cancelled_while_it_opens_or_runs_releases_its_folder(backend, folder):
     async def main():
@@ -436,6 +442,7 @@ def test_async_bank_whose_asyncio_task_is_cancelled_while_it_reads_its_disk_rele
     open_bank(folder).close()
 
 
+@pytest.mark.slow
 async def test_async_client_of_a_url_is_an_ordinary_one(folder):
     address = free_address()
     async with open_bank_async(folder, listen=address), open_bank_async(f"bank://{address}") as remote:

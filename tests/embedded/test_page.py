@@ -67,6 +67,7 @@ def test_python_of_the_page_prints_what_its_comments_say(reader):
     reader.follow(before_commands)
 
 
+@pytest.mark.slow
 def test_first_example_pays_once_if_it_runs_twice(reader):
     for _ in range(2):
         reader.follow(PAGE.partition("\n## ")[0])

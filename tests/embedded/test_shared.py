@@ -69,6 +69,7 @@ def test_closed_bank_does_not_take_over(folder):
     OsLock(folder).close()
 
 
+@pytest.mark.slow
 def test_write_whose_answer_was_lost_with_its_host_is_paid_once(folder, monkeypatch):
     with share(folder) as host, share(folder) as guest:
         with unanswered_transfer(host, guest, monkeypatch) as paying:
@@ -77,6 +78,7 @@ def test_write_whose_answer_was_lost_with_its_host_is_paid_once(folder, monkeypa
         assert balances(guest) == {"ann": 93, "bob": 7}
 
 
+@pytest.mark.slow
 def test_bank_whose_disk_has_failed_once_is_started_again(folder, monkeypatch):
     monkeypatch.setattr(Wal, "preallocate_next", lambda _: iter(()))  # Its sync could fail before the transfer is sent.
     with share(folder) as bank:
@@ -187,6 +189,7 @@ def test_older_copy_in_the_place_of_the_bank_gets_no_calls(is_hosted, folder, tm
             assert balances(guest) == {"ann": 100, "bob": 0}
 
 
+@pytest.mark.slow
 def test_folder_that_is_moved_back_is_used_again(folder):
     with share(folder) as host, share(folder) as guest:
         host.close()
@@ -211,6 +214,7 @@ def test_folder_that_is_deleted_under_its_host_takes_no_more_writes(folder):
     assert not folder.exists()
 
 
+@pytest.mark.slow
 def test_write_that_was_sent_stays_unknown_if_the_takeover_fails(folder, monkeypatch):
     with share(folder) as host, share(folder) as guest:
         with unanswered_transfer(host, guest, monkeypatch) as paying:
@@ -236,6 +240,7 @@ def test_process_that_can_start_no_thread_says_so_and_takes_over_later(folder, m
         assert balances(guest) == {"ann": 100, "bob": 0}
 
 
+@pytest.mark.slow
 def test_call_that_begins_a_takeover_waits_until_the_node_is_ready(folder):
     with share(folder) as host, share(folder) as guest:
         host.transfer("ann", "bob", 1)
@@ -243,6 +248,7 @@ def test_call_that_begins_a_takeover_waits_until_the_node_is_ready(folder):
         assert guest.cluster.node_status().role == "leader"
 
 
+@pytest.mark.slow
 def test_socket_that_is_deleted_under_its_host_is_made_again(folder, monkeypatch):
     monkeypatch.setattr(folder_socket, "CHECK_S", 0.02)
     with share(folder):
@@ -337,6 +343,7 @@ def test_calls_of_all_processes_name_bankd_serve_while_a_takeover_is_slow(folder
 # A single node
 
 
+@pytest.mark.slow
 def test_host_adds_no_node_because_no_process_could_take_over_from_it(folder):
     with share(folder, listen=free_address()) as bank, pytest.raises(BankError, match="without --shared") as raised:
         bank.cluster.add_node("n2", address=free_address(), learner=True, timeout_s=2)
@@ -353,6 +360,7 @@ def test_host_admits_no_more_clients_than_its_process_can_open_files(folder, mon
 # Arguments
 
 
+@pytest.mark.slow
 def test_memory_cannot_be_shared_and_a_url_always_is(folder):
     with pytest.raises(ValueError, match="cannot share ':memory:'"):
         share(":memory:")

@@ -16,6 +16,7 @@ from tests.sql.apps import TABLES, AsyncApp, balances_of, engine_for, on
 PAYMENT = [legs.transfer("ann", "bob", 10)]
 
 
+@pytest.mark.slow
 @on("blocking-sqlite")
 def test_wrong_setup_is_refused_at_once(app, bank, async_bank):
     async def handler(session, tx, data): ...
@@ -32,6 +33,7 @@ def test_wrong_setup_is_refused_at_once(app, bank, async_bank):
         app.on("done", "note", print)
 
 
+@pytest.mark.slow
 @on("blocking-sqlite", "async-sqlite", "django-sqlite")
 def test_entry_stays_pending_if_nothing_awaits_the_work_of_its_handler(app, ledger, caplog):
     async def deliver(): ...
@@ -80,6 +82,7 @@ def test_it_works_within_the_transaction_that_a_test_rolls_back(app, ledger):
     assert (app.notes(), balances_of(ledger)["bob"]) == ([], 10)
 
 
+@pytest.mark.slow
 @on("async-sqlite")
 def test_task_that_began_in_a_block_may_send_after_the_block(app, ledger):
     async def send_later():

@@ -25,6 +25,7 @@ def fail(session, outcome, data):
     raise KeyError("a secret row")
 
 
+@pytest.mark.slow
 def test_repeated_entry_is_paid_and_handled_once(app, ledger):
     assert app.promise("a", labels={"order": "7"})
     assert ledger.get_transaction("a") is None
@@ -87,6 +88,7 @@ def test_begin_sees_all_earlier_entries_of_its_keys_and_those_that_their_handler
         assert app.notes() == ["b", "c"]
 
 
+@pytest.mark.slow
 def test_failing_handler_holds_up_only_its_key_and_commits_once_when_it_is_fixed(app, ledger, monkeypatch, caplog):
     def handler(session, tx, data):
         app.note(session, "a")
@@ -221,6 +223,7 @@ def test_backlog_of_more_than_one_batch_is_sent_checked_and_pruned(app, ledger):
     assert app.outbox.check().only_in_bank == tuple(f"t{number}" for number in range(1001))
 
 
+@pytest.mark.slow
 @once
 def test_undo_of_a_payment_is_not_taken_for_a_lost_entry(app, ledger):
     app.pay("a", reference="wrong")

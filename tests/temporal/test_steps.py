@@ -257,6 +257,7 @@ async def test_extension_of_the_hold_is_no_part_of_the_payment_and_goes_back(tar
         assert await banks.money() == money
 
 
+@pytest.mark.slow
 @on_asyncio
 async def test_extension_that_was_captured_is_reported_with_its_repair():
     async with two_banks() as banks:

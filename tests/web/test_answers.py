@@ -47,6 +47,7 @@ def test_a_refund_says_what_it_paid_back(api):
     assert api.call("GET", "transfers/nothing")[0] == 404
 
 
+@pytest.mark.slow
 def test_a_refund_in_two_currencies_has_no_total(api):
     opened = [{"kind": "open", "account": name, "currency": "JPY", "floor": "none"} for name in ("y1", "y2")]
     in_yen = {"source": "y1", "target": "y2", "amount": 7, "currency": "JPY"}

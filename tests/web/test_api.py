@@ -57,6 +57,7 @@ def test_the_examples_of_the_document_are_real(empty):
         assert without_moments(answer) == without_moments(example["answer"])
 
 
+@pytest.mark.slow
 def test_the_document_has_every_column_of_a_row():
     assert STORED.keys() - document()["components"]["schemas"]["Transfer"]["properties"].keys() == {"undone"}
 
@@ -383,6 +384,7 @@ def test_the_history_is_selected_to_the_nanosecond_and_paged(api):
     assert ids(limit=2, page_token=api.get("transfers", limit=2)["next_page_token"]) == ["3"]
 
 
+@pytest.mark.slow
 def test_the_history_is_searched_by_prefix_labels_and_amount(api):
     for amount in (1, 2, 3):
         api.post("transfers", str(amount), {**PAYMENT, "amount": amount, "labels": {"odd": f"={amount % 2}"}})
@@ -510,6 +512,7 @@ def test_the_page_shows_every_route_and_links_only_to_this_server(unchanged):
         assert f'id="{link[1:]}"' in page if link[0] == "#" else unchanged.http.get(f"/v1/{link}").is_success
 
 
+@pytest.mark.slow
 def test_balance_has_available_held_and_state_unless_they_are_unlimited_or_unknown(api):
     def figures(fields):
         return [fields.get(name) for name in ("available", "held", "state")]

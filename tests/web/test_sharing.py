@@ -2,6 +2,7 @@
 
 from contextlib import AsyncExitStack, suppress
 
+import pytest
 import trio
 from starlette.requests import ClientDisconnect
 from trio.testing import wait_all_tasks_blocked
@@ -45,6 +46,7 @@ async def test_a_request_that_waits_gets_the_place_of_one_whose_caller_has_gone(
         assert len(served) == count
 
 
+@pytest.mark.slow
 async def test_a_tenant_sees_only_the_classes_of_its_accounts(secured_url):
     chart = Chart({"Assets:Acme": ["acme:chart*"], "Assets:Globex": ["globex:*"], "Income:Unused": ["acme:unused"]})
     async with BankClient.from_url(secured_url, token=TOKENS["admin"]) as bank:

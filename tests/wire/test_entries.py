@@ -50,6 +50,7 @@ def batch(*wrapped, time_ns=NOW):
     return encode_batch_head(time_ns) + b"".join(wrapped)
 
 
+@pytest.mark.slow
 @given(st.lists(st.sampled_from(SAMPLES), max_size=20), u64)
 def test_commands_come_back_in_order_with_the_leaders_stamp(samples, time):
     wrapped = [wrap_command(method, request) for method, request, _ in samples]
@@ -122,6 +123,7 @@ def test_reading_a_body_is_total_but_for_the_version(noise, after_a_head):
     assert decode_batch(body) == decoded, "two readings differ"
 
 
+@pytest.mark.slow
 @given(text, st.integers(-(2**63), 2**63 - 1))
 def test_what_no_leader_lets_in_is_still_read(account, amount):
     """Judging is the ledger's; the codec lets any shape through."""

@@ -196,12 +196,14 @@ def test_the_value_only_groups_and_a_written_id_is_that_of_the_transaction(send,
     assert bank.get_transfer_status("order-7#2").target == "fees"
 
 
+@pytest.mark.slow
 def test_no_transaction_is_cut_between_two_requests(send, bank):
     rows = ["eur,shop,0.01,\n", *["eur,fees,0.01,big\n"] * LEGS_MAX, "fees,shop,10.00,\n"]
     assert send(f"from,to,amount,transaction\n{''.join(rows)}").exit is Exit.OK
     assert received(bank) == {"shop": 1001}
 
 
+@pytest.mark.slow
 def test_a_cluster_that_is_too_old_pays_no_row(send, server):
     server.reads = 1
     rows = "acct1,acct2,0.01,\n" * 1000 + "acct1,acct2,0.01,2026-11-30\n"

@@ -402,6 +402,7 @@ def test_an_export_with_holds_continues_after_any_line(ask, past, tmp_path, name
         assert (ask(f"export {file}").exit, file.read_bytes()) == (Exit.OK, whole)
 
 
+@pytest.mark.slow
 def test_an_old_export_keeps_its_columns_and_has_a_capture_as_a_transfer(ask, tmp_path):
     file = tmp_path / "old.csv"
     ask(f"export {file}")

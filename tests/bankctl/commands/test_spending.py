@@ -173,6 +173,7 @@ def test_a_copy_has_the_same_balances_and_its_ended_credit_stays_ended(ask, form
         assert state(new)["ann:old"] == ("5.00", "2023-11-01T00:00:00.000000000Z", "true")
 
 
+@pytest.mark.slow
 def test_an_import_reads_and_compares_the_ends_of_accounts(ask):
     Path("list.csv").write_text(ask("account list -o csv").out)
     with FakeServer() as other:

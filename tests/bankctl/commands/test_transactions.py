@@ -387,6 +387,7 @@ def test_a_value_that_comes_after_the_columns_were_chosen_has_a_warning(ask, mon
     assert "a=b" in ask("history -o csv --wide").out
 
 
+@pytest.mark.slow
 def test_a_statement_by_value_date_moves_rows_between_periods_and_can_be_repeated(ask, server):
     def pay(recorded, amount, value_date=""):
         server.bank.clock_ns = int(datetime.fromisoformat(recorded).replace(tzinfo=UTC).timestamp()) * 10**9

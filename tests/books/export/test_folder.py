@@ -325,6 +325,7 @@ def test_cluster_that_hands_out_no_blocks_says_what_to_do_instead(change, code, 
     assert (ran.exit, said in ran.err, os.listdir(tmp_path)) == (code, True, []), ran.err
 
 
+@pytest.mark.slow
 def test_accounts_from_a_node_that_is_behind_the_folder_at_first_are_brought_up_to_date(tmp_path, monkeypatch):
     monkeypatch.setattr(blocks, "ROWS_MAX", 1)
     monkeypatch.setattr(blocks, "BLOCKS_MAX", 1)

@@ -130,6 +130,7 @@ def test_member_that_false_claims_call_dead_is_alive_for_all_even_after_restarts
         assert set(cluster.states("n3").values()) == {MemberState.ALIVE}
 
 
+@pytest.mark.slow
 def test_thousand_false_names_cost_few_pings_and_keep_no_node_from_joining():
     """All members receive the names, and the new node receives them while it joins."""
     cluster = Cluster()

@@ -25,6 +25,7 @@ claims = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(claims, claims)
 def test_merge_is_commutative(one, other):
     assert merge_claims(one, other) == merge_claims(other, one)

@@ -61,6 +61,7 @@ def test_commands_in_the_released_pages_are_understood(released):
         understand(line)
 
 
+@pytest.mark.slow
 def test_python_of_the_released_readme_runs(released, capsys):
     snippets = blocks(released.sources / "README.md", "python")
     with FakeServer() as server:

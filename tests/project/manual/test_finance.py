@@ -120,6 +120,7 @@ def follow(page, monkeypatch, age="young"):
         return followed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", BANKS)
 def test_page_shows_what_its_commands_print(name, age, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

@@ -86,6 +86,7 @@ def test_entry_that_was_moved_to_another_month_is_found_although_todays_balances
         move("catch-up", "2024-01-01")
 
 
+@pytest.mark.slow
 def test_refund_of_two_legs_between_the_same_accounts_leaves_only_the_rest_to_refund():
     change_old("""
         INSERT INTO entries VALUES (7, '2025-03-01 08:00:00', NULL, NULL), (8, '2025-03-02 08:00:00', NULL, 7);

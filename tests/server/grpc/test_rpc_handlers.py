@@ -111,6 +111,7 @@ def test_one_caller_leaves_places_for_others(bank):
     assert [call.got for call in waiting] == [b"done"] * 9
 
 
+@pytest.mark.slow
 def test_requests_that_wait_hold_a_bounded_number_of_bytes(bank):  # B1
     handlers = RpcHandlers(bank, in_flight_max=100, held_bytes_max=4)
     make(handlers, Method.SUBMIT_TRANSFERS, b"xxxxx")

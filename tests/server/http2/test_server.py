@@ -83,6 +83,7 @@ async def test_old_connection_ends_without_a_failed_call(client, monkeypatch):
         await read_until(stream, client, lambda: client.answers[1].ended)
 
 
+@pytest.mark.slow
 async def test_answer_larger_than_the_kernel_takes_reaches_a_slow_reader_whole(client):
     body = bytes(range(256)) * 40_000
     async with serving(client) as (_, stream):

@@ -25,6 +25,7 @@ def opened(descriptor):
         yield from reader
 
 
+@pytest.mark.slow
 def test_writer_never_waits_and_the_reader_learns_how_many_lines_are_missing():
     reading, writing = os.pipe()
     stream = LogStream(writing, lost)

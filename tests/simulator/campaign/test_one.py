@@ -64,6 +64,7 @@ def test_good_run_says_what_happened_and_ends_with_0(file, capsys):
     assert fourth == "No invariant broke."
 
 
+@pytest.mark.slow
 def test_one_node_is_not_in_the_plural(capsys):
     assert main(["sim", "--seed", "1", "--nodes", "1", "--seconds", "1"]) == 0
     out = capsys.readouterr().out

@@ -177,6 +177,7 @@ def test_a_list_has_exactly_the_rows_with_the_value_however_many_files_are_index
         assert node.found(**asked) == expected(**asked), asked
 
 
+@pytest.mark.slow
 def test_a_list_by_reference_ends_at_its_log_index(bank):
     node = Node(bank)
     node.update()

@@ -67,6 +67,7 @@ def test_every_link_leads_to_a_page_on_which_html_stays_text(web):
     assert sum("&lt;img src=x" in one for one in pages) > 10
 
 
+@pytest.mark.slow
 def test_every_listed_account_has_a_page(web):
     listed = [address for address, _ in links(web.get("/accounts")) if address.startswith("/account?")]
     assert {web.get(address).status_code for address in listed[:3]} == {200}
@@ -364,6 +365,7 @@ def test_slow_page_says_that_it_is_working_before_it_has_read_anything(web, monk
         assert re.search("Working on it.*Total Assets", read(slow, "/balance-sheet"))
 
 
+@pytest.mark.slow
 def test_bank_without_tokens_needs_no_signing_in_and_reports_need_a_chart():
     with console(":memory:", anonymous="read") as web:
         assert "No payments yet" in read(web, "/")

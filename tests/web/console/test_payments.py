@@ -117,6 +117,7 @@ def test_each_payment_has_one_line_with_its_total_and_its_state_now(web, steps):
     assert [line for line in all_lines(web, "/payments") if line[0] in LINES] == list(LINES.items())
 
 
+@pytest.mark.slow
 def test_legs_unfold_below_their_payment(web):
     assert "2 legs ann → shop 45.00 EUR ann → fees (4.90 EUR refunded) 4.90 EUR" in read(web, "/search", q="partly")
 
@@ -177,6 +178,7 @@ def test_new_payments_do_not_shift_the_next_page(web, bank):
     assert [tx_id for tx_id, _ in lines(follow(web, first, "Show more"))] == ["busy-1", "busy-0"]
 
 
+@pytest.mark.slow
 def test_saved_address_of_a_later_page_of_rows_opens_at_the_same_payment(web, bank):
     kinds, index = ["transfer", "capture", "hold"], bank.get_transaction("bill").index
     of_bank = bank.list_transfers(prefix="ann", kinds=kinds, newest_first=True, limit=2)

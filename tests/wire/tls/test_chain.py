@@ -124,6 +124,7 @@ def test_client_connects_with_the_cas_of_the_node(tmp_path, layout):
     assert (pair.dialer.peer, pair.acceptor.established) == (node("n1"), True)
 
 
+@pytest.mark.slow
 def test_client_need_not_know_the_ca_that_signed_its_own_certificate(tmp_path):
     chain, of_clients = Chain(tmp_path), Certificates(tmp_path, "clients")
     files = chain.write()

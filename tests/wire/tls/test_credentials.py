@@ -87,6 +87,7 @@ def test_new_files_are_used_from_then_on(certificates):
     assert credentials.accepting is not before
 
 
+@pytest.mark.slow
 def test_files_that_do_not_fit_yet_leave_the_old_ones_in_use(certificates):
     files = certificates.issue(node("n1"))
     credentials = Credentials(files, node("n1"))

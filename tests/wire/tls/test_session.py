@@ -48,6 +48,7 @@ def test_nothing_is_said_to_a_dialled_side_before_it_is_known(certificates):
     assert pair.received[pair.acceptor] == b""
 
 
+@pytest.mark.slow
 def test_client_needs_no_certificate(certificates):
     pair = Pair(context(certificates.issue(node("x")), dials=True), certificates.credentials(node("n1")).accepting)
     bare = Pair(_without_certificate(certificates), certificates.credentials(node("n1")).accepting)

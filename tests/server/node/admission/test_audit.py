@@ -115,6 +115,7 @@ async def ignore(data):
     await trio.lowlevel.checkpoint()
 
 
+@pytest.mark.slow
 def test_calls_without_a_pause_cannot_fill_the_disk(caplog):
     async def scenario(world):
         await world.start(NODES[0])

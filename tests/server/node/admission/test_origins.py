@@ -131,6 +131,7 @@ async def test_no_node_passes_a_hold_to_a_leader_from_before_holds(world):
     assert world.node(leader).replica.ledger.transfer_count == 1
 
 
+@pytest.mark.slow
 @in_world()
 async def test_client_that_names_an_origin_loses_its_connection(world):
     await world.start()

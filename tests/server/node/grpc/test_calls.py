@@ -278,6 +278,7 @@ async def test_calls_that_end_together_leave_other_tasks_their_time(mock_clock):
     assert {refused.reason for refused in answers} == {"STARTING"}
 
 
+@pytest.mark.slow
 @in_world()
 async def test_calls_that_are_left_at_the_end_learn_whether_they_may_have_taken_effect(world):
     await world.start()
@@ -357,6 +358,7 @@ async def test_many_writes_that_have_waited_leave_in_several_groups(world):
         assert raft.last_index == before + GROUPS_MAX + 2
 
 
+@pytest.mark.slow
 @in_world()
 async def test_read_that_needs_no_quorum_passes_one_that_waits_for_it(world):  # K12
     await world.start()
@@ -370,6 +372,7 @@ async def test_read_that_needs_no_quorum_passes_one_that_waits_for_it(world):  #
         assert waiting == []
 
 
+@pytest.mark.slow
 @in_world()
 async def test_pages_that_wait_keep_no_payment_out(world):
     await world.start()

@@ -149,6 +149,7 @@ def test_node_and_operator_learn_why_its_certificate_is_refused(certificates, tm
     run_world(scenario)
 
 
+@pytest.mark.slow
 def test_node_beyond_loopback_says_at_every_start_that_it_takes_plain_text(certificates, caplog):
     async def scenario(world):
         for mode, warned in (("dial", True), ("require", False)):

@@ -52,6 +52,7 @@ async def test_forwarded_call_is_sent_immediately_and_not_with_the_next_heartbea
     assert trio.current_time() == began, "in a world without latency, nothing waited for a timer"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "garbage", [b"GET / HTTP/1.1\r\n\r\n" * 4, b"\xff" * 64, bytes(64), b"\x10\x00\x00\x00" + b"x" * 60]
 )
@@ -67,6 +68,7 @@ async def test_garbage_costs_its_connection_and_nothing_else(world, garbage):  #
     assert (await good.call(Method.CREATE_ACCOUNT, create("a"))).kind is FrameKind.RESPONSE
 
 
+@pytest.mark.slow
 @in_world()
 async def test_shutdown_of_the_leader_hands_leadership_over_and_answers_what_is_under_way(world):  # P03
     await world.start()

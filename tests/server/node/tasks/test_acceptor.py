@@ -108,6 +108,7 @@ async def test_idle_client_is_closed_for_a_new_one_and_one_that_waits_for_an_ans
     assert not any([await ended(caller) for caller in busy])
 
 
+@pytest.mark.slow
 @in_world()
 async def test_peers_get_in_while_busy_clients_fill_the_node(world):  # N09
     for host in world.hosts.values():
@@ -143,6 +144,7 @@ async def test_connections_of_nodes_that_say_they_were_added_are_bounded(world):
     await world.wait_until(lambda: world.node(follower).links[leader].connected)
 
 
+@pytest.mark.slow
 @in_world()
 async def test_peer_that_falls_silent_loses_its_connection_and_one_that_pings_keeps_it(world):  # N06
     await world.start("n1", "n2")

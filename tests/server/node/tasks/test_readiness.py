@@ -57,6 +57,7 @@ async def test_node_names_the_voters_that_it_waits_for_until_it_has_a_quorum(wor
     assert "waits_for_quorum node=n1 missing=n2,n3 why='the bank serves once 2 of its 3 voters" in line
 
 
+@pytest.mark.slow
 @in_world()
 async def test_systemd_does_not_wait_for_nodes_that_are_started_after_this_one(world):
     await world.start("n1")

@@ -47,6 +47,7 @@ def test_plan_that_makes_no_sense_is_refused(line, changed, said):
         checked(loads(EVERY_LINE.replace(line, changed)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "seed", [20_003, *marked(pytest.mark.seeds, [*range(40), *range(20_004, 20_012), *range(30_000, 30_012)])]
 )

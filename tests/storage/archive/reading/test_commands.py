@@ -188,6 +188,7 @@ def replaying_commands(archive):
     return [archive.run("extract b.snap"), archive.run("check --replay"), archive.restore("new")]
 
 
+@pytest.mark.slow
 def test_ctrl_c_during_a_replay_leaves_nothing_behind(archive, monkeypatch):
     def interrupt(*_):
         raise KeyboardInterrupt

@@ -119,6 +119,7 @@ def test_the_next_base_stores_a_deleted_history_file_again(archive, old_bank):
     assert archive.run("check --replay").exit is Exit.OK
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("part", [-2, -1])
 def test_a_restore_skips_no_missing_log_object(archive, part):
     name = archive.log()[part]
@@ -143,6 +144,7 @@ def test_a_sound_object_under_the_name_of_another_is_damage(archive, moments):
     assert archive.digest() == moments[-1].digest
 
 
+@pytest.mark.slow
 def test_an_object_of_zeros_is_damage_although_its_checksum_fits(archive, moments):
     archive.store.replace(CURRENT, bytes(8))
     assert "not zeros" in warnings_of(archive, moments[-1])
