@@ -26,7 +26,7 @@ _COMMAND: Final = rf"[(`]?(?:[^ ]*/)?(?:bankctl|bankd|chmod|mv|pip|export(?= \w+
 _FLAG: Final = rf"--[a-z-]+[ =](?!--){_ARGUMENT}"
 _QUANTITY: Final = r"[^ ]*\d (?:[A-Z][A-Z0-9_]+|[KMGT]iB|B|ms|s|min|h)\b"
 _WORD: Final = rf"( *)((?:{_COMMAND}|{_FLAG}|{_QUANTITY}|[^ ])[^ ]*)"
-_LABEL: Final = r" *[^ ]{1,17} {2,}(?! |.*  )"  # the first of exactly two fields
+_LABEL: Final = r" *(?:[^ ]{1,17}|[a-z]{1,8}(?: [a-z]{1,8}){1,2}) {2,}(?! |.*  )"  # the first of exactly two fields
 
 
 def width(text: str) -> int:

@@ -36,3 +36,7 @@ def test_a_command_that_needs_several_lines_can_be_pasted(room):
     assert "\n" not in pasted
     assert shlex.split(pasted) == shlex.split(command)
     assert max(map(width, wrapped.splitlines())) <= room
+
+
+def test_text_continues_below_itself_after_a_label_of_several_words():
+    assert wrap("may be lost  all later writes", 24) == "may be lost  all later\n             writes"
