@@ -199,7 +199,7 @@ def state_of_the_process():
     root = logging.getLogger()
     return (
         [signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)],
-        (gc.get_threshold(), gc.get_freeze_count(), gc.isenabled()),
+        (gc.get_threshold(), gc.isenabled()),
         resource.getrlimit(resource.RLIMIT_NOFILE),
         (root.level, list(root.handlers), logging.getLogger("bankd").level, logging.getLogger("bankd").handlers[:]),
     )
@@ -221,6 +221,8 @@ def test_bank_changes_nothing_of_the_process_and_uses_no_network(tmp_path, monke
         monkeypatch.setattr(socket.socket, name, lambda *arguments, name=name: used.append(name))
     monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "systemd"))
     monkeypatch.setenv("BANKD_NODE__DATA_DIR", str(tmp_path / "of-a-server"))
+    for name in ("freeze", "unfreeze"):  # The count of frozen objects also falls when one is freed.
+        monkeypatch.setattr(gc, name, lambda name=name: used.append(name))
     before = state_of_the_process()
     with open_bank(tmp_path / "bank") as bank:
         bank.create_account("ann")

@@ -47,7 +47,7 @@ def typed(directory, answer, *words):
     """
     screen, line = os.openpty()
     command = [sys.executable, "-m", "bankd", *words]
-    environment = {**os.environ, "PYTHONPATH": str(ROOT)}
+    environment = {**os.environ, "PYTHONPATH": str(ROOT), "COLUMNS": "400"}  # Temporary paths have any length.
     with subprocess.Popen(command, stdin=line, stdout=line, stderr=line, cwd=directory, env=environment) as process:
         os.close(line)
         shown = b""
