@@ -74,7 +74,7 @@ def test_node_is_believed_only_with_its_own_certificate(certificates):
         secure(world, certificates, "require")
         await world.start()
         await world.wait_leader()
-        hello = attrs.evolve(world.node(N2).hello(), nonces=(), boots=0)
+        hello = world.node(N2).hello()
         for holder in (node("n3", CLUSTER), client("n2", CLUSTER), node("n2", "other")):
             credentials = certificates.credentials(holder)
             for role in (PeerRole.PEER, PeerRole.MESH):
@@ -97,7 +97,7 @@ def test_raft_message_counts_as_one_of_the_node_in_the_certificate(certificates,
         receiver, liar = (node_id for node_id in NODES if node_id != leader)
         await world.wait_until(lambda: world.node(receiver).replica.raft.leader_id == leader)
         caller = await dial_tls(world, certificates.credentials(node(liar, CLUSTER)), receiver)
-        assert await greet(caller, attrs.evolve(world.node(liar).hello(), nonces=(), boots=0)) == ""
+        assert await greet(caller, world.node(liar).hello()) == ""
         heartbeat = HeartbeatRequest(receiver, leader, world.node(leader).replica.raft.term, LogIndex(0))
         await caller.stream.send_all(encode_frame(FrameKind.ITEM, Method.RAFT, 0, encode_message(heartbeat)))
         await world.wait_until(lambda: f"peer={liar} why=second_leader_in_term" in caplog.text)
