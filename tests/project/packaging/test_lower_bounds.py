@@ -9,6 +9,7 @@ import tomllib
 import pytest
 
 from tests import ROOT
+from tests.markers import QUICK
 from tests.project.packaging.installing import install, run, uv
 from tests.project.packaging.installing import wheel as wheel
 from tests.requirements import needs
@@ -65,7 +66,7 @@ TRIALS = {
     "web": (
         *(f"tests/web/test_{of}.py" for of in ("guards", "api", "command")),
         "-m",
-        "not (seeds or clusters or faults or tools)",
+        QUICK,
     ),
     "xlsx": ("tests/bankctl/commands/test_batch_workbooks.py",),
 }

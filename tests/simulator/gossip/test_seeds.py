@@ -9,13 +9,14 @@ from bankd.simulator.campaign.run import GOSSIP, Seed, run_seed
 
 FIRST = 1000
 COUNT = 14
+LARGEST = 1005  # Its 200 members take half a minute, so only campaigns run meshes of that size.
 REPLAYED = 2  # of them
 
 
 @pytest.mark.seeds
-@pytest.mark.parametrize("number", range(FIRST, FIRST + COUNT))
+@pytest.mark.parametrize("number", [number for number in range(FIRST, FIRST + COUNT) if number != LARGEST])
 def test_seeds_break_no_invariant(number):
-    """Clusters of 2 to 200 members, for 60 to 240 of their periods."""
+    """Each mesh runs for 60 to 240 of its periods."""
     seed = Seed(number, mesh=True)
     result = run_seed(seed)
     assert result.broken is None, f"{result.broken.report}\n{seed.command}"
