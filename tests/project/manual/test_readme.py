@@ -14,15 +14,17 @@ from tests.project.pages import blocks
 pytestmark = [pytest.mark.processes, pytest.mark.tools]
 
 
-def test_one_node_serves_a_balance_and_gets_a_second_voter(tmp_path):
-    script = "".join(block for block in blocks(ROOT / "README.md", "sh") if "bankd serve" in block)
-    first, second = (f"127.0.0.1:{port}" for port in free_ports(2))
-    script = script.replace("127.0.0.1:7401", first).replace("127.0.0.1:7411", second)
+def test_one_node_serves_a_balance_and_grows_to_three_which_are_stopped(tmp_path):
+    script = "".join(block for block in blocks(ROOT / "README.md", "sh") if "$n" in block or "$!" in block)
+    first, second, third = (f"127.0.0.1:{port}" for port in free_ports(3))
+    script = script.replace("127.0.0.1:7401", first).replace("127.0.0.1:7411", second).replace("127.0.0.1:7421", third)
     environ = {name: value for name, value in os.environ.items() if not name.startswith("BANK")}
     environ |= {"BANKCTL_ENDPOINTS": first, "BANKCTL_TIMEOUT": "60s", "XDG_CONFIG_HOME": str(tmp_path)}
     environ["PATH"] = f"{Path(sys.executable).parent}:{environ['PATH']}"
-    command = ["bash", "-e", "-c", f"trap 'kill $(jobs -p); wait' EXIT\n{script}"]
+    command = ["bash", "-e", "-c", f"trap 'kill $(jobs -p) || true; wait' EXIT\n{script}echo running: $(jobs -pr)"]
     ran = subprocess.run(command, cwd=tmp_path, env=environ, capture_output=True, text=True, timeout=300)
     assert ran.returncode == 0, (ran.stderr, [log.read_text() for log in tmp_path.glob("*.log")])
     assert "acct1  12.50   index" in ran.stdout
     assert "n2 votes   voters n1,n2" in ran.stdout
+    assert "n3 votes   voters n1,n2,n3" in ran.stdout
+    assert ran.stdout.endswith("running:\n")
