@@ -14,7 +14,8 @@ from typing import Final
 import attrs
 
 from bankd import errors
-from bankd.base.text.shell import install_command, shell_command
+from bankd.base.extras import install_command
+from bankd.base.text.shell import shell_command
 from bankd.base.text.units import format_money
 from bankd.errors import BankError, Code, Exit, FileUnusable, NodeError, Refusal
 from bankd.types import DEFAULT_CURRENCY, REVERSALS_MAX

@@ -7,7 +7,7 @@ from functools import cache
 from inspect import isawaitable
 from typing import Any, NamedTuple
 
-from bankd.base.text.shell import install_command
+from bankd.base.extras import install_command
 from bankd.client import BankClient, SyncBankClient
 from bankd.client.toolkit.argument_types import TextLike
 from bankd.client.toolkit.blocking import blocking

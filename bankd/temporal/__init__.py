@@ -8,7 +8,7 @@ Only these three know Temporal, and they are imported when `Payments` is first u
 
 from typing import TYPE_CHECKING
 
-from bankd.base.text.shell import install_command
+from bankd.base.extras import install_command
 from bankd.temporal.clusters import Clusters, Payment
 from bankd.temporal.reconciliation import Reconciliation, Settlement, UnderWay, reconcile
 

@@ -62,9 +62,9 @@ ONLY = {
     "core.replica": f"{CORE_VALUES} core.ledger core.raft",
     "wire": f"{VALUES} core pb",
     "wire.tls": f"{VALUES} base.system.file_errors base.system.signal_errors",
-    "wire.tracing": f"{VALUES} core pb wire",
+    "wire.tracing": f"{VALUES} base.extras core pb wire",
     "storage": f"{CORE_VALUES} base.system core.ledger core.raft.messages core.raft.ready pb",
-    "storage.archive": f"{VALUES} base.system base.text core pb storage wire",
+    "storage.archive": f"{VALUES} base.extras base.system base.text core pb storage wire",
     "storage.replica": f"{VALUES} base core storage wire",
     "client": f"{CORE_VALUES} base.system.inherited base.system.signal_errors base.text core.ledger wire",
     "server.auth": f"{CORE_VALUES} core.ledger core.replica.refusals wire.call_table wire.methods",
@@ -78,13 +78,13 @@ ONLY = {
     "server.shipper": f"{VALUES} base.system base.text client core storage wire.entries",  # It is only a client.
     "server.node": f"{VALUES} base core storage wire server.auth server.monitoring server.process server.turns",
     "server.node.grpc": f"{VALUES} base client core pb server wire",
-    "web": f"{CORE_VALUES} base.text books client embedded money",  # It has no rules of its own.
+    "web": f"{CORE_VALUES} base.extras base.text books client embedded money",  # It has no rules of its own.
     # Reports read only through the client.
     "books": f"{CORE_VALUES} base.system base.text client core.ledger.reads.patterns wire.turnover",
     "books.export": f"{CORE_VALUES} base.system client core.ledger storage wire",
     "books.seal": f"{CORE_VALUES} base.system base.text books.export.sources core.ledger storage.history",
-    "sql": f"{CORE_VALUES} client core.ledger.validation pb wire.transactions",
-    "temporal": f"{CORE_VALUES} client core.ledger.validation wire.refusal_codec",
+    "sql": f"{CORE_VALUES} base.extras client core.ledger.validation pb wire.transactions",
+    "temporal": f"{CORE_VALUES} base.extras client core.ledger.validation wire.refusal_codec",
     # The reference bank takes values and their texts from the ledger, but no rule and no calendar.
     "simulator.reference": "types core.ledger.commands core.ledger.queries core.labels.pack_labels "
     "core.labels.unpack_labels core.velocity.Limit core.velocity.LimitUse core.velocity.pack_use "
@@ -92,7 +92,7 @@ ONLY = {
     "simulator.history": f"{CORE_VALUES} simulator.reference.limits simulator.reference.rules",
     "simulator.world": f"{VALUES} base.config core server.node.peers.address_book server.node.peers.data_loss "
     "server.turns simulator storage wire",
-    "bankctl": f"{CORE_VALUES} base.cluster_view base.system base.terminal base.text books client "
+    "bankctl": f"{CORE_VALUES} base.cluster_view base.extras base.system base.terminal base.text books client "
     "core.ledger.filed.HistoryFile "
     "core.ledger.queries.PAGE_RECORDS_MAX core.ledger.validation embedded server.shipper storage.archive "
     "backup storage.replica wire.tracing.setup",

@@ -345,5 +345,5 @@ def test_invalid_map_is_refused(name, named):
 def test_missing_extra_says_how_to_install_it(monkeypatch):
     monkeypatch.delitem(sys.modules, "bankd.temporal.payments", raising=False)
     monkeypatch.setitem(sys.modules, "temporalio", None)
-    with pytest.raises(ImportError, match=r"pip install 'bank-cluster\[temporal\]'"):
+    with pytest.raises(ImportError, match=r"pip install .*temporalio>="):
         _ = bankd.temporal.Payments

@@ -87,7 +87,7 @@ def test_a_wrong_start_is_one_line(start, tmp_path, line, message):
 
 def test_without_the_extra_it_says_what_to_install(start, monkeypatch):
     monkeypatch.setitem(sys.modules, "uvicorn", None)
-    assert "pip install 'bank-cluster[web]'" in start("folder")[2]
+    assert "uvicorn>=" in start("folder")[2]
 
 
 def test_a_port_that_is_taken_is_named(tmp_path, capsys):

@@ -46,11 +46,6 @@ def with_variable(name: str, value: int, command: str) -> str:
     return f"{name}={value} {command}"
 
 
-def install_command(extra: str) -> str:
-    """Return the command that installs an optional part of this package."""
-    return shell_command("pip install", f"bank-cluster[{extra}]")
-
-
 def _windows_word(text: str) -> str:
     if re.fullmatch(_PLAIN_ON_WINDOWS, text):
         return text

@@ -4,9 +4,9 @@ import argparse
 from pathlib import Path
 from typing import Final
 
+from bankd.base.extras import install_command
 from bankd.base.terminal.output import warn_ignored
 from bankd.base.terminal.parser import Command, Parser, UsageError, whole
-from bankd.base.text.shell import install_command
 from bankd.cli.commands.options import declare_output
 
 

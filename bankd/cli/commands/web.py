@@ -10,10 +10,10 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
+from bankd.base.extras import install_command
 from bankd.base.terminal.output import tell, warn_ignored
 from bankd.base.terminal.parser import Command, Parser, UsageError, whole
 from bankd.base.text.address import host_name, is_loopback, is_unspecified, join_address, split_address
-from bankd.base.text.shell import install_command
 from bankd.errors import AddressUnusable, BankError, CertificateUnusable, Code, DataDirUnusable, Exit
 
 LISTEN_DEFAULT: Final = "127.0.0.1:7480"

@@ -10,7 +10,7 @@ from datetime import date
 from functools import cache, partial
 from typing import Any
 
-from bankd.base.text.shell import install_command
+from bankd.base.extras import install_command
 from bankd.client import Leg, SyncBankClient
 from bankd.client.toolkit.argument_types import TextLike
 from bankd.client.toolkit.blocking import blocking

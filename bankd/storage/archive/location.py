@@ -7,7 +7,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final
 
-from bankd.base.text.shell import install_command
+from bankd.base.extras import install_command
 from bankd.errors import ArchiveUnusable
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.folder_store import FolderStore

@@ -9,7 +9,7 @@ import os
 import sys
 from typing import Final
 
-from bankd.base.text.shell import install_command
+from bankd.base.extras import install_command
 
 EXPORTERS_VARIABLE: Final = "OTEL_TRACES_EXPORTER"
 

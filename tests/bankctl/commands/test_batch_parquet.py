@@ -274,4 +274,4 @@ def test_missing_extra_says_how_to_install_it(ask, monkeypatch):
     monkeypatch.setitem(sys.modules, "pyarrow", None)
     monkeypatch.delitem(sys.modules, "bankctl.batch.source.parquet_file", raising=False)
     ran = ask("batch - --format parquet", stdin=b"")
-    assert (ran.exit, "pip install 'bank-cluster[parquet]'" in ran.err) == (Exit.USAGE, True)
+    assert (ran.exit, "pyarrow>=" in ran.err) == (Exit.USAGE, True)

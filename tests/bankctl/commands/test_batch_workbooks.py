@@ -182,4 +182,4 @@ def test_missing_extra_says_how_to_install_it(ask, monkeypatch):
         monkeypatch.delitem(sys.modules, name)
     monkeypatch.setitem(sys.modules, "openpyxl", None)
     ran = ask(f"batch {PAYROLL}")
-    assert (ran.exit, "pip install 'bank-cluster[xlsx]'" in ran.err) == (Exit.USAGE, True)
+    assert (ran.exit, "'openpyxl" in ran.err) == (Exit.USAGE, True)

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from bankd.base.text.shell import install_command, shell_command, shell_word, with_variable
+from bankd.base.text.shell import shell_command, shell_word, with_variable
 
 NAMES = (
     "ann", "", "a b", "a:$(touch${IFS}ran)", "`touch ran`", "a;touch ran", "it's", "'", '"', "a\\", "\\'; touch ran #",
@@ -51,7 +51,6 @@ def test_windows_gets_double_quotes_or_a_placeholder(monkeypatch):
         "a b\\": "<<quote for your shell: a b\\>>",
     }
     assert {text: shell_word(text) for text in words} == words
-    assert install_command("s3") == 'pip install "bank-cluster[s3]"'
     assert with_variable("SEED", 7, "pytest") == "with the environment variable SEED set to 7, run pytest"
 
 

@@ -280,7 +280,7 @@ def test_missing_extra_says_how_to_install_it(monkeypatch):
     monkeypatch.delitem(sys.modules, "bankd.books.export.folder")
     monkeypatch.setitem(sys.modules, "pyarrow", None)
     ran = export("books", "--backup", "bank.snap")
-    assert (ran.exit, "pip install 'bank-cluster[parquet]'" in ran.err) == (Exit.USAGE, True)
+    assert (ran.exit, "pyarrow>=" in ran.err) == (Exit.USAGE, True)
 
 
 # Nodes

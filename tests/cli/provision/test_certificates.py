@@ -186,7 +186,7 @@ def test_missing_package_is_named(capsys, monkeypatch):
     monkeypatch.delitem(sys.modules, "bankd.cli.provision.certificates", raising=False)
     monkeypatch.setitem(sys.modules, "cryptography", None)
     assert main(["cert", "ca", "main"]) == 2
-    assert "pip install 'bank-cluster[tls]'" in capsys.readouterr().err
+    assert "cryptography>=" in capsys.readouterr().err
 
 
 def test_check_finds_a_certificate_of_another_node(certs, capsys):

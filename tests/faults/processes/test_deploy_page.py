@@ -96,7 +96,7 @@ def machines(tmp_path, wheel):  # noqa: F811
     needs_root()
     needs("ip", package="iproute2")
     needs("prometheus")
-    install(tmp_path, wheel)
+    install(tmp_path, "--constraint", ROOT / "constraints.txt", wheel)
     with namespaces(NODES) as network, ExitStack() as undo:
         machines = MachinesWithDisks(tmp_path, network, undo)
         undo.callback(machines.stop)

@@ -52,7 +52,7 @@ def test_program_without_the_extra_says_what_to_install():
         "import os, sys; sys.modules['opentelemetry'] = None; os.environ['OTEL_TRACES_EXPORTER'] = 'otlp'\n"
         "from bankd.wire.tracing.setup import start_as_environment_says; print(start_as_environment_says('tests'))"
     )
-    assert "pip install 'bank-cluster[otel]'" in said
+    assert "opentelemetry-sdk>=" in said
 
 
 @pytest.mark.tools
