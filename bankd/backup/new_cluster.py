@@ -61,12 +61,17 @@ class NewNode:
     totals: AccountTotals
 
 
-def restore_file(file: Path, config: Config, report: Report = no_report) -> NewNode:
+def restore_file(
+    file: Path,
+    config: Config,
+    report: Report = no_report,
+    before_usable: Callable[[LogIndex], None] = lambda base_index: None,
+) -> NewNode:
     """Restore the backup in a file. Raises as `restore` does, and FileUnusable."""
     try:
         with closing(open_snapshot(file)) as backup:
             watch = partial(in_mebibytes(report, "MiB checked"), total_bytes=backup.header.history_bytes)
-            return restore(backup, config, OsDisk(), lambda: secrets.randbits(64), watch)
+            return restore(backup, config, OsDisk(), lambda: secrets.randbits(64), watch, before_usable)
     except SnapshotDamaged as damage:
         raise SnapshotDamaged(f"{damage} (nothing was made; restore from another backup)") from damage
 
@@ -77,10 +82,13 @@ def restore(
     disk: Disk,
     new_u64: Callable[[], int],
     watch: Callable[[int], object] = lambda size: None,
+    before_usable: Callable[[LogIndex], None] = lambda base_index: None,
 ) -> NewNode:
     """Verify the whole backup, then make the data directory that `config` names. Blocks.
 
-    `watch` gets the size of each history file that was checked. After an interruption, call it again.
+    `watch` gets the size of each history file that was checked. `before_usable` gets the index at which the new log
+    begins, and may write a shipper's notes into the directory: no node starts there unless it has returned. After an
+    interruption, call this function again.
 
     Raises:
       ConfigInvalid: this node is not among the first members of the new cluster; nothing was made.
@@ -106,7 +114,9 @@ def restore(
     with closing(BackupHistory(backup)) as history:
         beside = backup.path.parent
         ids_from = beside, beside.parent / HISTORY  # the second one if the backup is a copy of a data directory
-        create_with_state(disk, path, identity, header, backup.chunks(), options, history, ids_from)
+        create_with_state(
+            disk, path, identity, header, backup.chunks(), options, history, ids_from, before_usable=before_usable
+        )
     return NewNode(identity, header, backup.header.cluster_id, accounts, transfers, add_up_accounts(frozen))
 
 
@@ -126,6 +136,7 @@ def create_with_state(
     history: Readers,
     ids_from: Iterable[Path],
     peers: Mapping[NodeId, Start] | None = None,
+    before_usable: Callable[[LogIndex], None] = lambda base_index: None,
 ) -> None:
     """Make a data directory for a new cluster from the snapshot of an old one.
 
@@ -156,6 +167,7 @@ def create_with_state(
         with closing(wal):
             begin_log_after(snapshot, wal, found)
         PeerStarts(disk, path).note(peers or {})
+        before_usable(base_index)
 
     create_data_dir(disk, path, identity, fill)
 

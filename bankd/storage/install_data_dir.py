@@ -3,8 +3,8 @@
 **In an empty place** (`create_data_dir`). No node starts on the directory until it is complete:
 
     1. write META.restoring, which becomes META, durably
-    2. remove what an interrupted attempt left in wal/ and snap/, durably
-    3. let the caller create the log and the snapshot
+    2. remove what an interrupted attempt left, durably
+    3. let the caller create the log, the snapshot and the note of the restore
     4. rename META.restoring to META, durably
 
 After an interruption, the same call starts from the beginning. Before step 1 the directory is empty. Between steps 1
@@ -42,6 +42,7 @@ from bankd.storage.files.file_names import (
     NOTHING,
     PEERS,
     REFILL,
+    SHIPPER,
     SNAPSHOTS,
     WAL,
 )
@@ -95,6 +96,9 @@ def _mark_as_restoring(disk: Disk, path: Path, identity: Identity) -> None:
     for directory in _DIRECTORIES:
         if directory in names:
             _remove_all(disk, path / directory)
+    for name in names:
+        if name.startswith(SHIPPER):  # The earlier attempt may have restored another moment, or another archive.
+            disk.unlink(path / name)
 
 
 def _require_empty(path: Path, names: list[str]) -> None:
