@@ -7,16 +7,25 @@ shipper may be in another process. Its request is answered only after the note h
 import logging
 from collections.abc import Callable
 from pathlib import Path
+from typing import Final
 
 import attrs
 
 from bankd.core.replica.events import RoomForWrites
 from bankd.errors import Code, Refusal
 from bankd.server.node.io.environment import Environment
+from bankd.status import Shortage
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.files.replaced_note import read_replacement
 
 log = logging.getLogger("bankd.node.write_gate")
+
+# Anyone may read this text at /readyz, so it names neither the archive nor the other bank.
+FOLDER_REPLACED: Final = Shortage(
+    "folder",
+    "refuses all writes with BANK_REPLACED, because another copy has taken its place (see docs/operate/restore.md)",
+    refuses_writes=True,
+)
 
 
 class WriteGate:
@@ -28,6 +37,11 @@ class WriteGate:
         self._level = logging.WARNING if environment.owns_process else logging.INFO  # A program gets the error itself.
         self._post = post
         self._room = self._posted = RoomForWrites(None)
+
+    @property
+    def shortage(self) -> Shortage | None:
+        """What the node's status says while the folder is replaced."""
+        return None if self.replaced is None else FOLDER_REPLACED
 
     def set_room(self, room: RoomForWrites) -> None:
         self._room = room

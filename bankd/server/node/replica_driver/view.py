@@ -111,6 +111,7 @@ def _unseen(node: Node, node_id: NodeId) -> MeshMember:
 
 def _shortages(node: Node) -> tuple[Shortage, ...]:
     others = (
+        node.write_gate.shortage,
         node.stalls.own,
         clients_shortage(*node.connections.clients),
         history_shortage(list(node.snapshot_manager.history.unusable), refuses_writes=node.replica.is_stuck),

@@ -8,10 +8,11 @@ import trio
 
 from bankctl.commands.cluster.status import CLUSTER, NODES, node_row, summary
 from bankctl.printing.columns import to_json
-from bankd.base.cluster_view import check_sum, view_of
+from bankd.base.cluster_view import check_reached, check_sum, view_of
 from bankd.base.config import Config
 from bankd.client import NO_FLOOR, legs
 from bankd.core.ledger.reads import sums
+from bankd.errors import Code, Refusal
 from bankd.server.auth.roles import Role
 from bankd.server.monitoring.pages import Request
 from bankd.server.node.monitor.dashboard import Dashboard
@@ -249,3 +250,20 @@ def test_pages_are_there_while_a_node_reads_its_data():
     }
     assert shown["/readyz"].body == b"the node reads its data\n"
     assert b"process_resident_memory_bytes" in b"".join(pages["/metrics"](Request("/metrics")).body)
+
+
+@in_world()
+async def test_node_in_a_replaced_folder_is_neither_healthy_nor_ready(world):
+    show_pages(world)
+    await world.start()
+    leader = await world.wait_leader()
+    await trio.sleep(1)
+    node, pages = world.hosts[leader].node, await visit(world, leader)
+    assert (await pages.get("/readyz")).status == 200
+    node.write_gate.replaced = Refusal(Code.UNAVAILABLE, "BANK_REPLACED", "see /a/secret/archive")
+    (seen,) = (one for one in view_of([("", node_status(node))]).nodes if one.name == leader)
+    check, ready = check_reached(seen), await pages.get("/readyz")
+    assert (check.good, "BANK_REPLACED" in check.detail) == (False, True)
+    assert (ready.status, ready.body) == (503, f"the node {check.detail}\n")
+    assert "secret" not in ready.body
+    assert (await pages.get("/livez")).status == 200, "a restart would not help"
