@@ -1,0 +1,33 @@
+"""Explain a log whose segments are each intact, but do not fit together.
+
+A copy over an earlier copy replaces files, and deletes none. So segments of the earlier copy stay among the new ones.
+The files alone cannot prove which of the two logs is wanted, so no segment is ignored or deleted.
+"""
+
+from pathlib import Path
+
+from bankd.errors import NodeError
+from bankd.storage.files.disk import Disk
+from bankd.storage.log.recovery import LogReader, SegmentEnd, read_file, segment_names
+
+
+def segments_before_break(disk: Disk, directory: Path) -> list[str]:
+    """Return the segments before the first one that does not continue them. Return none if a segment is damaged."""
+    ends: list[SegmentEnd] = []
+    try:
+        for name in segment_names(disk, directory):
+            reader = LogReader(None)
+            reader.read_segment(directory / name, read_file(disk, directory / name), is_last=True)
+            assert reader.end is not None, "damage was not raised"
+            if ends and not _continues(ends[-1], reader.end):
+                return [end.path.name for end in ends]
+            ends.append(reader.end)
+    except NodeError:
+        pass
+    return []
+
+
+def _continues(earlier: SegmentEnd, later: SegmentEnd) -> bool:
+    assert later.header is not None, "damage was not raised"
+    reached = earlier.position.number, earlier.position.running_crc
+    return earlier.is_sealed and reached == (later.header.first_batch, later.header.running_crc)
