@@ -165,6 +165,7 @@ class ClientCore:
             or (call.features and call.features not in connection.features)
             or self._spans is not None
             or not self._connector.is_proven
+            or self._connector.search.is_running
             or not connection.is_quiet
         ):
             return None
@@ -317,6 +318,9 @@ class ClientCore:
         self._connector.timeout_s = pending.deadline - now
         if self._outages.silences:
             self._connector.leave_if_reported_silent()
+        if self._connector.search.next_address:
+            self._connector.open_probe(now)
+            self.wake_at = min((self.wake_at, *self._connection_times(now)))
         if self._in_flight >= self._flight_max:
             self._backlog.append(item)
         else:
@@ -396,7 +400,6 @@ class ClientCore:
                     self._answered(connection, frame.call_id, frame.body)
                 if frame.flags & FLAG_HOPPED:
                     self._connector.answer_was_forwarded(connection, now)
-                    self._ensure_connection(now)
             case FrameKind.ERROR if frame.call_id == 0:
                 self._connection_lost(connection, decode_refusal(frame.body), now)
             case FrameKind.ERROR:

@@ -1,7 +1,8 @@
 """Keep one connection for new calls: find a node, follow the leader, and leave silent nodes.
 
-Invariant: at most one connection is `current`, which takes new calls, or is being opened. Each other one is either
-draining, and ends with its last answer, or is late with its Hello. Late ones exist only while none is `current`.
+Invariant: at most one connection is `current`, which takes new calls, or is being opened. Each other one is
+draining, and ends with its last answer; or it is late with its Hello; or it is the probe of a search for the leader.
+Late ones exist only while none is `current`, and a probe only while one is.
 
 Rules
 - If a node names another one as leader, the client connects to that one, as far as `Endpoints` allows. Once the hints
@@ -21,12 +22,14 @@ Rules
 - The client of a shared folder learns no addresses, and stays with one data directory. All banks of one node with the
   same name have the same cluster id.
 - Without TLS, a token is sent only to this machine, whatever addresses the nodes report.
-- A forwarded answer shows that the node is not the leader. The client then reconnects to learn who is, but at most once
-  in LEADER_SOUGHT_EVERY_S. Otherwise a leader that it cannot reach would make it reconnect forever.
+- A forwarded answer shows that the node is not the leader. The client then looks for the leader on a second connection
+  (leader_search.py). Calls never wait for that search, because the leader may be out of reach.
+- An address that is probably out of reach gets the shortest head start, so it hardly delays a failover.
 
 Limits: a client that is started again, or made for one call, does not remember its cluster.
 """
 
+from contextlib import suppress
 from math import inf
 from typing import Final, NamedTuple
 
@@ -36,6 +39,7 @@ from bankd import __version__
 from bankd.base.text.address import is_loopback
 from bankd.client.core.connection import CONNECT_S_MAX, Connection, ConnectionState
 from bankd.client.core.endpoints import Endpoints
+from bankd.client.core.leader_search import LeaderSearch
 from bankd.client.core.pending import Request
 from bankd.client.retry import Backoff
 from bankd.client.toolkit.options import ClientOptions
@@ -45,7 +49,6 @@ from bankd.types import ClusterId, LogIndex
 from bankd.wire.frames import Frame
 from bankd.wire.hello import Hello, PeerRole, check_hello
 
-LEADER_SOUGHT_EVERY_S: Final = 5.0
 HEAD_START_SHARE: Final = 0.25  # of a call's timeout; two frozen nodes then leave half of it
 HEAD_START_S_MIN: Final = 0.04
 
@@ -116,6 +119,7 @@ class Connector:
         self.failure: Refusal | None = None  # why the last connection failed; None once a node has answered
         self.retry_at = -inf  # no connection is opened before this time
         self.timeout_s = options.timeout_s  # of the latest call
+        self.search = LeaderSearch()
         self._endpoints = Endpoints(options.endpoints)
         self._partly_tried: set[str] = set()  # names of which some addresses have failed since the last Hello
         self._outages = options.outages
@@ -129,7 +133,6 @@ class Connector:
         self._traced = traced
         self._opening: Connection | None = None
         self._failed_rounds = 0  # in a row
-        self._leader_sought_at = -inf
 
     @property
     def known_addresses(self) -> tuple[str, ...]:
@@ -153,19 +156,21 @@ class Connector:
             return self._round_failed(now)
         if not self._fetch_token():
             return False
-        self._open(address, now)
+        self._opening = self._open(address, now, resumes_lookup=address in self._partly_tried)
+        self.is_proven = False
         return True
 
-    def _open(self, address: str, now: float) -> None:
+    def _open(self, address: str, now: float, *, resumes_lookup: bool) -> Connection:
         tls = None if self._credentials is None else self._credentials.dial(self._known.hello.cluster)
         head_start_s = min(max(self.timeout_s * HEAD_START_SHARE, HEAD_START_S_MIN), CONNECT_S_MAX)
+        if self._endpoints.is_out_of_reach(address):
+            head_start_s = HEAD_START_S_MIN
         connection = Connection(address, now, tls, traced=self._traced, head_start_s=head_start_s)
-        connection.resumes_lookup = address in self._partly_tried
+        connection.resumes_lookup = resumes_lookup
         connection.silences_before = self._outages.silences.get(address, 0)
-        self._opening = connection
         self.connections.append(connection)
         self.actions.append(OpenConnection(connection))
-        self.is_proven = False
+        return connection
 
     def _may_know_token(self, address: str) -> bool:
         return not self._token or self._credentials is not None or is_loopback(address)
@@ -200,6 +205,10 @@ class Connector:
         if self._shared_folder is not None:
             self._shared_folder.check_host(theirs)
         self._known.stay_with(theirs)
+        self._endpoints.reached(connection.address)
+        if connection is self.search.probe:
+            self._probe_greeted(connection, theirs)
+            return
         connection.is_late = False
         for other in [other for other in self.connections if other.state is ConnectionState.OPENING]:
             self.close(other)
@@ -213,11 +222,26 @@ class Connector:
             if elsewhere and self._endpoints.follow(theirs.leader_address, now):
                 self.drain(connection)
 
+    def _probe_greeted(self, probe: Connection, theirs: Hello) -> None:
+        """Move new calls to the probe if its node leads, and otherwise close it."""
+        assert self.current is not None, "a probe ends with the current connection"
+        self.update_members(theirs)
+        if theirs.leader_id == theirs.node_id:
+            self.search.probe = None
+            self.drain(self.current)
+            self.current, self.is_proven = probe, False
+            return
+        self.close(probe)
+        if theirs.leader_address:
+            self.search.follow(theirs.leader_address)
+
     def keep_late(self, connection: Connection, failure: Refusal) -> bool:
         """Keep waiting for this node's Hello, and allow the next node to be tried meanwhile.
 
         Return False if no Hello can be expected any more, or if the retry policy allows no second try.
         """
+        if connection is self.search.probe:
+            return False
         is_first_delay = connection.state is ConnectionState.OPENING and not connection.is_late
         if not (is_first_delay and connection.may_be_greeted and self._backoff.allows(1)):
             return False
@@ -260,10 +284,24 @@ class Connector:
         self.is_proven = True
 
     def answer_was_forwarded(self, connection: Connection, now: float) -> None:
-        """Reconnect to find the leader, because this node forwarded a call, unless that was tried recently."""
-        if connection is self.current and self._follow_leader and now - self._leader_sought_at >= LEADER_SOUGHT_EVERY_S:
-            self._leader_sought_at = now
-            self.drain(connection)
+        """Look for the leader, because this node is not it."""
+        if connection is self.current and self._follow_leader:
+            self.search.begin(connection.address, now)
+
+    def open_probe(self, now: float) -> None:
+        """Open the connection that `search` asks for. If it may not get the token, or there is none, end the search."""
+        address, self.search.next_address = self.search.next_address, ""
+        if self._may_know_token(address):
+            with suppress(NotAllowed):
+                self._token()
+                self.search.probe = self._open(address, now, resumes_lookup=self.search.resumes_lookup)
+
+    def _leave_current(self) -> None:
+        """Give up the current connection, and the search with it: the next Hello names the leader anyway."""
+        self.current = None
+        self.search.next_address = ""
+        if self.search.probe is not None:
+            self.close(self.search.probe)
 
     def redirect(self, connection: Connection, refusal: Refusal, tries: int, now: float) -> bool:
         """Leave a node that names another leader or cannot serve. Return whether its leader hint is followed.
@@ -293,7 +331,7 @@ class Connector:
     def drain(self, connection: Connection) -> None:
         """Send no new calls on this connection, and close it after its last answer."""
         if connection is self.current:
-            self.current = None
+            self._leave_current()
             connection.state = ConnectionState.DRAINING
             self.close_if_drained(connection)
 
@@ -304,6 +342,11 @@ class Connector:
     def connection_lost(self, connection: Connection, failure: Refusal) -> list[Request]:
         """Close a connection that has failed, and return the requests that were waiting on it."""
         if connection.state is ConnectionState.CLOSED:
+            return []
+        if connection is self.search.probe:  # This says nothing about the connection that serves the calls.
+            self._endpoints.missed(connection.address)
+            self.close(connection)
+            self.search.failed(connection)
             return []
         self.is_proven = False
         if self.may_renew_token(failure) and not self._has_renewed_token:
@@ -326,9 +369,11 @@ class Connector:
         self.connections.remove(connection)
         self.actions.append(CloseConnection(connection))
         if connection is self.current:
-            self.current = None
+            self._leave_current()
         elif connection is self._opening:
             self._opening = None
+        elif connection is self.search.probe:
+            self.search.probe = None
 
     def _round_failed(self, now: float) -> bool:
         """End a round in which every known node failed. Return False if no retry can help, as with a wrong cluster."""

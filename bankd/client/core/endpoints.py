@@ -11,6 +11,8 @@ Rules
 - A name with several addresses has failed only when its last address has.
 - Nodes report the members. The list of the newest configuration replaces earlier ones, so removed members are dropped.
 - The seeds, which are the addresses given at the start, are never dropped. A seed of a former member is tried last.
+- A reported address that has never sent a Hello is probably out of reach if it has failed, or if the client came in by
+  an address that is no member's, such as that of a load balancer. Hints to such an address are not followed.
 
 This module is pure: the time is an argument.
 """
@@ -36,6 +38,8 @@ class Endpoints:
         self._members_index = LogIndex(0)
         self._failed: set[str] = set()  # in this round
         self._excused: set[str] = set()  # a subset of `_failed`
+        self._reached: set[str] = set()  # These have sent a Hello.
+        self._missed: set[str] = set()  # These have failed, in any round.
         self._hint = ""
         self._hops = 0
         self._hints_rest_until = 0.0
@@ -59,9 +63,23 @@ class Endpoints:
         present = [seed for seed in self._seeds if seed not in self._former]
         self._known = list(dict.fromkeys([*present, *addresses, *self._former]))
 
+    def reached(self, address: str) -> None:
+        self._reached.add(address)
+
+    def missed(self, address: str) -> None:
+        """Record a failure that does not count for the round."""
+        self._missed.add(address)
+
+    def is_out_of_reach(self, address: str) -> bool:
+        """Return whether calls would probably wait in vain for a connection to this address."""
+        if address in self._reached or address in self._seeds:
+            return False
+        is_behind_one_address = bool(self._members and self._reached) and self._reached.isdisjoint(self._members)
+        return is_behind_one_address or address in self._missed
+
     def follow(self, address: str, now: float) -> bool:
         """Return whether to follow a hint that the leader is at `address`. If so, `choose` returns it next."""
-        if address in self._failed or now < self._hints_rest_until:
+        if address in self._failed or self.is_out_of_reach(address) or now < self._hints_rest_until:
             return False
         if self._hops >= HOPS_MAX:
             self._hints_rest_until = now + HINT_REST_S
@@ -89,6 +107,7 @@ class Endpoints:
     def failed(self, address: str, *, excused: bool = False) -> None:
         """Record that the node at `address` could not be reached, closed the connection, or could not serve."""
         self._failed.add(address)
+        self.missed(address)
         if excused:
             self._excused.add(address)
         self._move_past(address)

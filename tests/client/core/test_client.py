@@ -19,7 +19,7 @@ from bankd.errors import (
     Unavailable,
 )
 from bankd.types import TransferStatus
-from bankd.wire.frames import FLAG_HOPPED, FrameKind, encode_frame
+from bankd.wire.frames import FrameKind, encode_frame
 from bankd.wire.methods import Method
 from tests.client.table import NO_LEADER, Table, leader_is, tx_ids
 
@@ -167,25 +167,6 @@ def test_leader_under_another_name_is_not_left():
     table.balance()
     connection = table.greet(node_id="n1", leader=("n1", "127.0.0.1:1"))
     assert len(table.sent(connection)) == 1
-
-
-def test_answer_that_took_a_hop_makes_the_client_look_for_the_leader_but_not_all_the_time():
-    table = Table.of("n1:1")
-    first = table.transfer()
-    follower = table.greet()  # greeted while there was no leader
-    [frame] = table.sent(follower)
-    table.answer(follower, frame, flags=FLAG_HOPPED)
-    table.carry_out()
-    assert (first.done, follower in table.closed) == (True, True)
-    table.transfer()
-    again = table.greet(leader=("n2", "n2:2"))
-    assert table.opening().address == "n2:2"
-    table.break_off(table.opening())  # the leader cannot be reached from here
-    again = table.greet(leader=("n2", "n2:2"))
-    [frame] = table.sent(again)
-    table.answer(again, frame, flags=FLAG_HOPPED)
-    table.carry_out()
-    assert again not in table.closed
 
 
 def test_hint_in_a_refusal_is_followed_immediately_and_answers_on_the_old_link_still_count():

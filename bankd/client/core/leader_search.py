@@ -1,0 +1,52 @@
+"""Decide where to look for the leader, while a node that forwards calls keeps serving the client.
+
+A search begins when an answer was forwarded. It opens one connection at a time, the *probe*, which takes no calls:
+
+1. The first probe goes to the address that serves the client, because only a new Hello says who leads now.
+2. If that Hello names another node as leader, the next probe goes there.
+3. If a probe's node is the leader, the connector moves new calls to that connection. Any other outcome ends the search.
+
+A probe is opened when a call starts, because the blocking client does no I/O between calls.
+
+This module is pure: the time is an argument.
+"""
+
+from math import inf
+from typing import Final
+
+from bankd.client.core.connection import Connection
+from bankd.client.core.endpoints import HOPS_MAX
+
+LEADER_SOUGHT_EVERY_S: Final = 5.0  # A leader that the client cannot reach costs two connections in this time.
+
+
+class LeaderSearch:
+    """The state of one connector's search."""
+
+    def __init__(self) -> None:
+        self.next_address = ""  # where the next probe must go
+        self.resumes_lookup = False  # that probe tries the next address of the same name
+        self.probe: Connection | None = None
+        self._hops = 0
+        self._begun_at = -inf
+
+    @property
+    def is_running(self) -> bool:
+        return self.probe is not None or bool(self.next_address)
+
+    def begin(self, address: str, now: float) -> None:
+        """Begin a search at this address, unless one is running or has begun recently."""
+        if not self.is_running and now - self._begun_at >= LEADER_SOUGHT_EVERY_S:
+            self.next_address, self.resumes_lookup = address, False
+            self._hops, self._begun_at = 0, now
+
+    def follow(self, leader_address: str) -> None:
+        """Continue where the probe's node sees the leader, unless the nodes keep naming each other."""
+        if self._hops < HOPS_MAX:
+            self.next_address, self.resumes_lookup = leader_address, False
+            self._hops += 1
+
+    def failed(self, probe: Connection) -> None:
+        """Continue only if the probe's host name has another address."""
+        if probe.has_more_addresses:
+            self.next_address, self.resumes_lookup = probe.address, True
