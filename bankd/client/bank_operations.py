@@ -9,7 +9,7 @@ from bankd.client import legs
 from bankd.client.core import calls, reversals
 from bankd.client.core.arguments import read_mode
 from bankd.client.core.transactions import transaction_row
-from bankd.client.operations import Client, countdown, id_of, id_or_new, run
+from bankd.client.operations import Client, countdown, id_or_new, run
 from bankd.client.payments.results import Payment
 from bankd.client.results import Transfer, TransferRequest
 from bankd.client.sending.writes import send_many, send_row
@@ -17,7 +17,7 @@ from bankd.client.toolkit.argument_types import IntLike, TextLike
 from bankd.client.toolkit.arguments import money, whole
 from bankd.client.toolkit.options import BATCH_SIZE
 from bankd.client.toolkit.rows import header_of
-from bankd.client.transaction_operations import TransactionOperations
+from bankd.client.transaction_operations import TransactionOperations, id_to_refund
 from bankd.client.transaction_results import Transaction
 from bankd.errors import NotATransfer, TransferNotFound
 from bankd.types import LINEARIZABLE, LegKind, ReadMode
@@ -150,7 +150,12 @@ class BankOperations(Client, Protocol):
         If `original` is a transaction of several legs and there is no `amount`, this does what `reverse_transaction`
         does. It then returns the row with the id `tx_id`, which is of the kind "transaction" if several legs paid back.
 
+        A line of an account or a prefix stands for its whole payment only if no other account paid on balance, or if
+        every leg that moved money touches its accounts. Any other line is a part, such as that of one seller of two.
+
         Raises:
+          InvalidArgument: `original` is such a part (reason "PART_OF_PAYMENT"), and nothing was sent. Pass the
+            payment's id to refund all of it, or the line's `legs` one by one.
           InvalidReversal: less than `amount` is left after other reversals, the original moved no money or is a
             reversal itself, or it has 100 reversals already, which is the limit.
           InsufficientFunds: the account that was paid has too little.
@@ -162,7 +167,8 @@ class BankOperations(Client, Protocol):
             belongs to a partial reversal and something is still left to pay back.
           OutcomeUnknown: no response came, and the money may have moved. Call again with the same `tx_id`.
         """
-        left_s, original = countdown(self, timeout_s), id_of("original", original)
+        left_s = countdown(self, timeout_s)
+        original = await id_to_refund(self, original, tx_id, left_s)
         try:
             first = await run(self, calls.get_transfer_status(original, LINEARIZABLE), timeout_s)
         except NotATransfer as error:

@@ -14,6 +14,7 @@ from bankd.client.sending.writes import send_many, send_row
 from bankd.client.toolkit.argument_types import IntLike, TextLike
 from bankd.client.toolkit.arguments import money
 from bankd.client.toolkit.options import BATCH_SIZE
+from bankd.client.toolkit.party import WHOLE_BANK, Party
 from bankd.client.transaction_results import ClosedPeriod, Transaction, TransactionRequest
 from bankd.core.ledger.commands import Leg
 from bankd.core.ledger.validation import validate_amount
@@ -134,7 +135,8 @@ class TransactionOperations(Client, Protocol):
     ) -> Transaction:
         """Pay back what is left of each transfer and capture of the transaction `original`, last first.
 
-        `original` is a result or its id.
+        `original` is a result or its id. A line of an account or a prefix must stand for its whole payment, as in
+        `reverse`.
 
         With `amount`, it pays back only that many minor units in total, and never more to a source than that source
         gave. All payments must then have the same target, or be one waterfall, whose last target pays back first. If
@@ -151,13 +153,14 @@ class TransactionOperations(Client, Protocol):
           TransferRefused: another rule refused a leg, such as the floor of an account that was paid. Nothing moved.
           TransferNotFound: no transaction has the id `original`.
           InvalidArgument: `original` is the id of a single leg (use `reverse` for that), or `amount` is given and the
-            payments have several targets and are not one waterfall.
+            payments have several targets and are not one waterfall, or `original` is a line that shows only a part.
           NotAllowed: there is no `amount`, and the caller is a tenant that does not see all legs.
           IdConflict: `tx_id` is recorded with other fields or another total. A call without an `amount` also raises
             this if `tx_id` belongs to a partial reversal and something is still left to pay back.
           OutcomeUnknown: no response came, and the money may have moved. Call again with the same `tx_id`.
         """
-        left_s, original = countdown(self, timeout_s), id_of("original", original)
+        left_s = countdown(self, timeout_s)
+        original = await id_to_refund(self, original, tx_id, left_s)
         total = None if amount is None else money("amount", amount)
         if total is not None and (refusal := validate_amount(total)):
             raise InvalidArgument(refusal)
@@ -242,6 +245,28 @@ async def whole_transaction(client: Client, tx_id: str, advice: str, timeout_s: 
         message = f"{tx_id} is one leg of the transaction {found.tx_id} ({advice.format(found.tx_id)})"
         raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "NOT_A_TRANSACTION", message))
     return found
+
+
+async def id_to_refund(
+    client: Client,
+    original: Transfer | Transaction | Payment | TextLike,
+    tx_id: TextLike | None,
+    left_s: Callable[[], float],
+) -> str:
+    """Return the id of what a refund is given. Raises InvalidArgument for a line that shows a part of its payment."""
+    original_id = id_of("original", original)
+    if not isinstance(original, Payment) or (party := Party(original.account, original._prefix)) == WHOLE_BANK:
+        return original_id
+    whole = original.transaction
+    if len(whole.legs) < whole.legs[0].legs:  # A tenant has listed the line, and this caller may see more legs.
+        whole = await run(client, calls.get_transaction(whole.tx_id, LINEARIZABLE), left_s())
+    try:
+        reversals.check_whole(whole, party)
+    except InvalidArgument:
+        # If the id is taken, nothing can move. So a retry goes on, and gets the recorded outcome.
+        if tx_id is None or await TransactionOperations.get_transaction(client, tx_id, timeout_s=left_s()) is None:
+            raise
+    return original_id
 
 
 async def reversing_legs(

@@ -12,18 +12,22 @@ first, until it has that amount. A retry copies the amounts of the recorded reve
 """
 
 from collections.abc import Iterable, Sequence
+from typing import Final
 
 import attrs
 
 from bankd.base.text.times import rfc3339
 from bankd.client.core.refusals import id_conflict, nothing_to_reverse, repeat_note
 from bankd.client.results import Transfer
+from bankd.client.toolkit.party import Party
 from bankd.client.toolkit.rows import hidden_waterfall_note, is_one_waterfall
-from bankd.client.toolkit.totals import is_charge
+from bankd.client.toolkit.totals import add_up, is_charge
 from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.validation import refuse
 from bankd.errors import BankError, Code, IdConflict, InvalidArgument, InvalidReversal, NotATransfer, Refusal
 from bankd.types import PAYMENT_KINDS, REVERSALS_MAX, LegKind
+
+LEGS_NAMED_MAX: Final = 5  # in one message
 
 
 def is_part(sent: Sequence[Transfer], original: Sequence[Transfer]) -> bool:
@@ -91,6 +95,22 @@ def parts(original: Transaction, sent: Transaction | None, amount: int) -> list[
     raise InvalidReversal(Refusal(Code.FAILED_PRECONDITION, "INVALID_REVERSAL", message, metadata=metadata))
 
 
+def check_whole(original: Transaction, party: Party) -> None:
+    """Raise InvalidArgument if a party's line shows only a part of `original`, whose refund would pay others back."""
+    if party.stands_for(original.legs):
+        return
+    own = [leg.tx_id for leg in party.legs_of(original.legs) if is_charge(leg)]
+    calls = ", ".join(f"reverse({leg_id!r})" for leg_id in own[:LEGS_NAMED_MAX])
+    if len(own) > LEGS_NAMED_MAX:
+        calls += f", and {len(own) - LEGS_NAMED_MAX} more"
+    for_part = f"to refund this part, reverse its legs: {calls}" if own else "this part has no leg to refund"
+    message = (
+        f"the line of {party.account or party.prefix} is only a part of {original.tx_id}, so nothing was sent "
+        f"(to refund the whole payment, pass its id {original.tx_id!r}; {for_part})"
+    )
+    raise InvalidArgument(refuse("PART_OF_PAYMENT", message, reverses=original.tx_id))
+
+
 def check_one_target(tx_id: str, rows: Iterable[Transfer], advice: str) -> None:
     """Raise InvalidArgument unless these rows pay one account. Otherwise an amount would not say whose part it is."""
     if len({row.target for row in rows}) > 1:  # An account has one currency.
@@ -134,8 +154,9 @@ def _refund_advice(original: Transaction, amount: int) -> str:
         return f"it has several currencies: refund each leg by its own id, or all of them with {whole}"
     if amount < 1:
         return "the amount of a refund must be 1 or more minor units"
-    if amount > sum(left.values()):
-        return f"only {sum(left.values())} minor units of it are left to refund"
+    [rest] = add_up([*filter(is_charge, original.legs)], lambda leg: left[leg.tx_id])
+    if amount > rest.total:
+        return f"only {rest.total} minor units of it are left to refund"
     can_be_shared = is_one_waterfall(original.legs) or len({leg.target for leg in paid}) == 1
     if can_be_shared and all(map(is_charge, paid)):
         return f"to refund a part, call reverse_transaction({original.tx_id!r}, amount={amount})"

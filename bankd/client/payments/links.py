@@ -16,7 +16,8 @@ import attrs
 
 from bankd.client.result_parts import NO_FIELDS
 from bankd.client.results import Transfer
-from bankd.client.toolkit.payments import LISTED_KINDS, Party, ShownTexts
+from bankd.client.toolkit.party import Party
+from bankd.client.toolkit.payments import LISTED_KINDS, ShownTexts
 from bankd.client.toolkit.rows import transaction_id
 from bankd.client.toolkit.totals import figure, has_moved
 from bankd.client.transaction_results import Transaction

@@ -12,7 +12,7 @@ import attrs
 from bankd.client.core import calls
 from bankd.client.payments.reader import NodeReads
 from bankd.client.payments.selection import Selection
-from bankd.client.toolkit.payments import Party
+from bankd.client.toolkit.party import Party
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX
 
 STEP_CALLS_MAX: Final = 20  # enough for the accounts of one customer

@@ -109,7 +109,7 @@ class PaymentOperations(Client, Protocol):
         `get_transaction`, the read is linearizable unless `read` or `at_least` is given.
         """
         from bankd.client.payments.reader import NodeReads, PaymentReader
-        from bankd.client.toolkit.payments import Party
+        from bankd.client.toolkit.party import Party
 
         mode, left_s = read_mode(read, at_least, LINEARIZABLE), countdown(self, timeout_s)
         name = "" if account is None else text("account", account)

@@ -19,16 +19,8 @@ from bankd.client.operations import Client, run
 from bankd.client.payments.links import LinkedTransaction, captured_ids, refunded_ids
 from bankd.client.payments.results import Payment
 from bankd.client.results import Transfer
-from bankd.client.toolkit.payments import (
-    WHOLE_BANK,
-    Party,
-    ShownTexts,
-    captures_of,
-    counted_legs,
-    is_plain_charge,
-    make_lines,
-    plain_line,
-)
+from bankd.client.toolkit.party import WHOLE_BANK, Party
+from bankd.client.toolkit.payments import ShownTexts, captures_of, is_plain_charge, make_lines, plain_line
 from bankd.client.toolkit.rows import transaction_id
 from bankd.client.toolkit.totals import has_moved
 from bankd.core.ledger.commands import row_ids
@@ -148,17 +140,20 @@ class PaymentReader:
 
     def lines(self, row: Transfer, party: Party = WHOLE_BANK, balance: int | None = None) -> list[Payment]:
         """Return the one or two lines of a row's transaction. `balance` is that of the account after this row."""
-        if not (row.legs or row.hold) and is_plain_charge(charge := self.rows[row.tx_id]):  # It inherits no texts.
+        inherits_texts = row.legs or row.hold or row.named_hold
+        if not inherits_texts and is_plain_charge(charge := self.rows[row.tx_id]):
             texts = ShownTexts(charge.memo, charge.reference, charge.labels)
             return [plain_line(transaction_of([charge]), charge, party, balance, texts)]
         linked = self.linked(row)
-        legs = counted_legs(linked.transaction, party.account)
+        legs = party.counted_legs(linked.transaction.legs)
         if balance is not None:
             later = [leg for leg in legs if leg.leg > row.leg and has_moved(leg)]
             balance += sum([leg.amount if leg.target == party.account else -leg.amount for leg in later])
-        if len(legs) == 1 and is_plain_charge(legs[0]):
+        # The line of a prefix has the total of the other legs, too.
+        if len(legs) == 1 and is_plain_charge(legs[0]) and (party.account or len(linked.transaction.legs) == 1):
             return [plain_line(linked.transaction, legs[0], party, balance, linked.shown_texts(legs, party))]
-        return make_lines(linked.transaction, legs, self._holds_placed_by(legs), party, balance, linked.shown_texts)
+        holds = self._holds_placed_by(legs if party.account else linked.transaction.legs)
+        return make_lines(linked.transaction, holds, party, balance, linked.shown_texts)
 
     def linked(self, row: Transfer, *, is_original: bool = False) -> LinkedTransaction:
         """Return the transaction of a row. An original has no originals, because texts pass through only one refund."""

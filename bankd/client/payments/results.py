@@ -40,9 +40,11 @@ class PaymentState(StrEnum):
 class Payment:
     """A transaction as a person sees it: one line, with one amount in minor units and one state.
 
-    With an `account`, the figures and the state are those of that account's legs. `amount` then has a sign: it is what
-    the account got, less what it paid. Without an account, `amount` is the total in the payment's first currency, in
-    which money that is passed on counts once.
+    In the list of an account or a prefix, a line is a view of those accounts. Its `legs` and `holds` are theirs, and
+    its state, `refunded` and texts come from these. `transaction` always has all legs.
+
+    With an `account`, `amount` has a sign: it is what the account got, less what it paid. Otherwise it is the total of
+    the whole payment, in which money that is passed on counts once. Its currency is the first one of `legs`.
 
     For an open hold, `amount` is what is still held. For a refused payment or an ended hold, it is what would have
     moved. So add up only the payments that have `moved`. A refund is a payment of its own, and changes no `amount`.
@@ -67,8 +69,8 @@ class Payment:
     time_ns: int
     totals: Mapping[str, int] = attrs.field(repr=False)  # without a sign, by the code of the currency
     transaction: Transaction = attrs.field(repr=False)
-    legs: tuple[Transfer, ...] = attrs.field(repr=False)  # those that count for the amount
-    holds: Mapping[str, Hold] = attrs.field(repr=False)  # those that the transaction placed for the account, by id
+    legs: tuple[Transfer, ...] = attrs.field(repr=False)  # those of its accounts that paid or reserved
+    holds: Mapping[str, Hold] = attrs.field(repr=False)  # those that the transaction placed for its accounts, by id
     currency: str = ""  # of `amount`; empty for a default currency without a code
     exponent: int = EXPONENT
     memo: str = ""
@@ -82,6 +84,7 @@ class Payment:
     # Comparisons ignore these two, which follow from the legs and from the list's account or prefix.
     net_amounts: Mapping[str, int] = attrs.field(default=NO_FIELDS, eq=False, repr=False)
     counterparty: str = attrs.field(default="", eq=False)
+    _prefix: str = attrs.field(default="", eq=False, repr=False)  # of its list; a refund must know whose line it gets
 
     @property
     def time(self) -> datetime:

@@ -3,8 +3,8 @@
 A *scan* lists the rows of the account, the prefix or the bank, and the client compares the texts. The node cannot do
 that, because the text may be on a header, on the leg of another account, on a hold, or on a refunded payment.
 
-A scan for held payments jumps from one open hold to the next (OPEN_HOLDS). A scan for captures with a prefix or a leg's
-amount also lists the transfers beside them (SCAN_WITH_TRANSFERS).
+A scan for held payments jumps from one open hold to the next (OPEN_HOLDS). A scan for captures with a leg's amount
+also lists the transfers beside them (SCAN_WITH_TRANSFERS).
 
 A *search by text* asks the node for the rows of the whole bank that have the text, whatever their kind. A match leads
 to its captures and refunds. This is much faster than a scan, but it has no balances.

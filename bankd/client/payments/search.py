@@ -41,8 +41,9 @@ class Candidate(NamedTuple):
 class Search:
     """One list of payments, and how far it has been read.
 
-    A list `for_undo` has only the first line of each transaction, and also the holds that were captured. No refund
-    matches through its original there: a new charge beside that refund would be paid back.
+    An undo pays whole transactions back. So a list `for_undo` has the first line of each as the whole bank sees it, also
+    with a prefix, and it has the holds that were captured. No refund matches through its original there: a new charge
+    beside that refund would be paid back.
     """
 
     node: NodeReads
@@ -171,8 +172,10 @@ class Search:
         """Return the lines that are listed for a candidate, in the order of the list."""
         lines: list[Payment] = []
         for listed in self._transactions_for(reader, row):
-            of_transaction = reader.lines(listed, self.selection.party, balance)
-            lines += of_transaction[:1] if self._for_undo else of_transaction
+            if self._for_undo:
+                lines.append(reader.lines(listed)[0])
+            else:
+                lines += reader.lines(listed, self.selection.party, balance)
         return lines[::-1] if self.selection.newest_first else lines
 
     def _transactions_for(self, reader: PaymentReader, row: Transfer) -> Iterator[Transfer]:

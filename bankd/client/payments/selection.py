@@ -19,11 +19,11 @@ from bankd.client.result_parts import NO_FIELDS
 from bankd.client.results import Transfer
 from bankd.client.toolkit.argument_types import Conditions, TextLike
 from bankd.client.toolkit.arguments import flag, moment, money, one_of, text
+from bankd.client.toolkit.party import Party
 from bankd.client.toolkit.payments import (
     KINDS_BY_STATE,
     LISTED_KINDS,
     REFUSALS,
-    Party,
     amounts_in,
     captures_of,
     holds_of,
@@ -156,9 +156,8 @@ class Selection:
 
     @property
     def needs_transfers(self) -> bool:
-        """Whether `kinds` is not enough, because a transfer beside a capture may have the prefix or the amount."""
-        selects_a_leg = bool(self.prefix) or self.leg_amount is not None
-        return selects_a_leg and LegKind.CAPTURE in self.kinds and LegKind.TRANSFER not in self.kinds
+        """Whether `kinds` is not enough, because a transfer beside a capture may have the leg's amount."""
+        return self.leg_amount is not None and LegKind.CAPTURE in self.kinds and LegKind.TRANSFER not in self.kinds
 
     @property
     def conditions(self) -> Conditions:

@@ -1,6 +1,6 @@
 """Make the lines of a transaction: decide their amounts, states and other parties. This module reads nothing."""
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 import attrs
@@ -10,6 +10,7 @@ from bankd.client.payments.results import Payment, PaymentState
 from bankd.client.payments.results import PaymentConditions as PaymentConditions
 from bankd.client.result_parts import EXPONENT, NO_FIELDS, Fields, fast_maker
 from bankd.client.results import Transfer
+from bankd.client.toolkit.party import WHOLE_BANK, Party
 from bankd.client.toolkit.totals import Sum, add_up, figure, has_moved, is_charge, is_reserving, totals_of
 from bankd.client.transaction_results import Transaction
 from bankd.types import PAYMENT_KINDS, HoldState, LegKind, TransferStatus
@@ -32,24 +33,6 @@ KINDS_BY_STATE: Final[Mapping[str, Sequence[LegKind]]] = {
 _new_payment: Final = fast_maker(Payment)
 
 
-class Party(NamedTuple):
-    """Whose list a line is in: that of an account, or else of the accounts with a prefix, or else of the whole bank."""
-
-    account: str = ""
-    prefix: str = ""
-
-    def owns(self, account: str) -> bool:
-        """Whether an account is one of the party's."""
-        return account == self.account if self.account else account.startswith(self.prefix)
-
-    def legs_of(self, legs: Iterable[Transfer]) -> list[Transfer]:
-        """Return the legs from or to the party."""
-        return [leg for leg in legs if self.owns(leg.source) or self.owns(leg.target)]
-
-
-WHOLE_BANK: Final = Party()
-
-
 class ShownTexts(NamedTuple):
     """The texts of a line."""
 
@@ -61,33 +44,44 @@ class ShownTexts(NamedTuple):
 TextsOf = Callable[[Sequence[Transfer], Party], ShownTexts]  # gets the legs that the amount of a line comes from
 
 
-def counted_legs(transaction: Transaction, account: str) -> list[Transfer]:
-    """Return the legs that count for the amount. Releases and extensions count only if there is nothing else."""
-    own = [leg for leg in transaction.legs if leg.target and account in ("", leg.source, leg.target)]
-    return [leg for leg in own if leg.kind not in (LegKind.RELEASE, LegKind.EXTEND)] or own
-
-
 def make_lines(
-    transaction: Transaction,
-    legs: Sequence[Transfer],
-    holds: Mapping[str, Hold],
-    party: Party,
-    balance: int | None,
-    texts_of: TextsOf,
+    transaction: Transaction, holds: Mapping[str, Hold], party: Party, balance: int | None, texts_of: TextsOf
 ) -> list[Payment]:
-    """Return the line of these legs, which placed `holds`. If they both paid and reserved, return a line for each.
+    """Return a party's line of a transaction, which placed `holds`. If it both paid and reserved, return two lines.
 
     One amount and one state cannot describe a price beside a deposit.
     """
-    reserving = [leg for leg in legs if leg.kind is LegKind.HOLD]
+    legs = party.counted_legs(transaction.legs)
+    own_holds = holds_of(legs, holds)
+    paying, reserving = _paying_and_reserving(legs)
     if not reserving or not any(map(has_moved, legs)):
-        return [_make_line(transaction, legs, holds, party, balance, texts_of)]
-    paying = [leg for leg in legs if leg.kind is not LegKind.HOLD]
-    paid_line = _make_line(transaction, paying, holds, party, balance, texts_of)
-    if not holds:
-        return [paid_line]
-    hold_line = _make_line(transaction, reserving, holds, party, balance, texts_of)
-    return [paid_line, attrs.evolve(hold_line, tx_id=next(iter(holds)))]
+        lines = [_make_line(transaction, legs, own_holds, party, balance, texts_of)]
+    else:
+        lines = [_make_line(transaction, paying, own_holds, party, balance, texts_of)]
+        if own_holds:
+            hold_line = _make_line(transaction, reserving, own_holds, party, balance, texts_of)
+            lines.append(attrs.evolve(hold_line, tx_id=next(iter(own_holds))))
+    if party.prefix and not party.account:
+        return [_with_whole_total(line, holds) for line in lines]
+    return lines
+
+
+def _paying_and_reserving(legs: Sequence[Transfer]) -> tuple[list[Transfer], list[Transfer]]:
+    return [leg for leg in legs if leg.kind is not LegKind.HOLD], [leg for leg in legs if leg.kind is LegKind.HOLD]
+
+
+def _with_whole_total(line: Payment, holds: Mapping[str, Hold]) -> Payment:
+    """Give the line of a prefix the totals of the whole payment, which are all that it takes from others' legs."""
+    legs, tx_id = WHOLE_BANK.counted_legs(line.transaction.legs), line.tx_id
+    paying, reserving = _paying_and_reserving(legs)
+    if reserving and any(map(has_moved, legs)):  # The whole bank sees two lines, too.
+        is_of_holds = any(leg.kind is LegKind.HOLD for leg in line.legs) and not line.moved
+        legs, tx_id = (reserving, next(iter(line.holds), tx_id)) if is_of_holds else (paying, tx_id)
+    holds = holds_of(legs, holds)
+    if line.state is not PaymentState.HELD and any(hold.state is HoldState.OPEN for hold in holds.values()):
+        return attrs.evolve(line, tx_id=tx_id)  # What others still hold says nothing about holds that have ended.
+    totals = totals_of(sums_of(legs, holds))
+    return attrs.evolve(line, tx_id=tx_id, amount=totals.get(line.currency, line.amount), totals=Fields(totals))
 
 
 def _make_line(
@@ -98,8 +92,6 @@ def _make_line(
     balance: int | None,
     texts_of: TextsOf,
 ) -> Payment:
-    if party.prefix and _is_held_only_for_others(legs, holds, party):
-        legs = party.legs_of(legs)
     own_holds = holds_of(legs, holds)
     amount_of = _amount_function(own_holds)
     sums = add_up(legs, amount_of)
@@ -109,7 +101,7 @@ def _make_line(
     # The captures of an open hold have lines of their own, and a refund must count only there.
     charges = [] if state is PaymentState.HELD else charges_of(legs, own_holds)
     refunded = [row for row in charges if row.reversed and row.currency == first.currency]
-    own_legs = party.legs_of(legs) or transaction.legs
+    own_legs = legs or party.legs_of(transaction.legs) or transaction.legs
     with_amounts = [leg for leg in own_legs if amount_of(leg) and is_reserving(leg) == first.is_reserved] or own_legs
     texts = texts_of(with_amounts, party)
     value_dates = {leg.value_date for leg in with_amounts}
@@ -136,13 +128,8 @@ def _make_line(
         balance=balance,
         net_amounts=_net_amounts(sums, party),
         counterparty=_counterparty(with_amounts, amount_of, party) if legs else "",
+        prefix=party.prefix,
     )
-
-
-def _is_held_only_for_others(legs: Sequence[Transfer], holds: Mapping[str, Hold], party: Party) -> bool:
-    """Whether the party's holds have ended, while these legs also placed holds of others that are open."""
-    open_legs = [leg for leg in legs if leg.tx_id in holds and holds[leg.tx_id].state is HoldState.OPEN]
-    return bool(open_legs and party.legs_of(legs)) and not party.legs_of(open_legs)
 
 
 def is_plain_charge(leg: Transfer) -> bool:
@@ -164,7 +151,7 @@ def plain_line(
     return _new_payment(
         transaction.tx_id, PaymentState.PAID, net_amount if party.account else row.amount, True, row.index, row.time_ns,
         Fields({row.currency: row.amount}), transaction, (row,), NO_FIELDS, row.currency, row.exponent, *texts,
-        row.value_date, 0, party.account, 0, balance, net_amounts, counterparty,
+        row.value_date, 0, party.account, 0, balance, net_amounts, counterparty, party.prefix,
     )  # fmt: skip
 
 
@@ -217,7 +204,7 @@ def amounts_in(payment: Payment) -> set[tuple[str, int]]:
 
     These are the amount of a leg, the total of all, and what one account paid or got.
     """
-    amounts = {(leg.currency, figure(leg)) for leg in payment.legs}
+    amounts = {(leg.currency, figure(leg)) for leg in payment.legs} | {*payment.totals.items()}
     for of_currency in (*add_up(payment.legs), *sums_of(payment.legs, payment.holds)):
         changes = [abs(change) for account in of_currency.got if (change := of_currency.change(account))]
         figures = [of_currency.total, *of_currency.paid.values(), *of_currency.got.values(), *changes]

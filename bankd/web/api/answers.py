@@ -222,7 +222,7 @@ class Payment(_InCurrency, total=False):
         dict[str, Money], Field(description="What the account or the prefix got less what it paid, by currency.")
     ]
     counterparty: Annotated[str, Field(description="The main other party. In a list of the whole bank, the payee.")]
-    legs: Required[Annotated[list[Transfer], Field(description="The legs that count for the amount.")]]
+    legs: Required[Annotated[list[Transfer], Field(description="With an `account` or a `prefix`, only their legs.")]]
 
 
 class PaymentsPage(_List, total=False):

@@ -14,6 +14,7 @@ from bankd.books import Chart
 from bankd.books.reading import read_balance_sheet, read_income_statement
 from bankd.client import NEVER, AtMost, BankClient, Leg, Limit, Prefix, Transaction, TransactionRequest, legs
 from bankd.client.toolkit.rows import header_of
+from bankd.client.toolkit.totals import add_up
 from bankd.errors import BankError, Code, HoldNotFound, InvalidArgument, NotATransfer, Refusal, TransferNotFound
 from bankd.values.json_result import Json
 from bankd.web.api import answers, inputs
@@ -286,7 +287,7 @@ async def create_reversal(bank: BankClient, given: inputs.NewReversal, key: str)
 
     An `amount` works for a transfer, a capture, one leg such as `order-7#2`, a waterfall, and a transaction whose
     payments have one target. The last leg is paid back first, and none by more than it moved. The answer's `parts` and
-    `total` say what was paid back.
+    `total` say what was paid back. In `total`, money that was passed on counts once.
     """
     if await _is_one_transfer(bank, given["original"]):
         row = await bank.reverse(**given, tx_id=key)
@@ -295,8 +296,8 @@ async def create_reversal(bank: BankClient, given: inputs.NewReversal, key: str)
         reversal = await bank.reverse_transaction(**given, tx_id=key)
         row, parts = header_of(reversal), list(reversal.legs)
     answer: Json = {**row.to_dict(), "parts": [part.to_dict() for part in parts]}
-    if len({part.currency for part in parts}) == 1:
-        answer["total"] = str(sum(part.amount for part in parts))
+    if len(sums := add_up(parts)) == 1:
+        answer["total"] = str(sums[0].total)
     return answer
 
 

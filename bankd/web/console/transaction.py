@@ -9,7 +9,8 @@ import attrs
 from bankd.base.text.shell import shell_command
 from bankd.client import Account, BankClient, Payment, PaymentState, Transfer
 from bankd.client.toolkit.causes import BY_SETTINGS, NOTHING_KNOWN, Background
-from bankd.client.toolkit.payments import PaymentConditions, captures_of, charges_of, counted_legs
+from bankd.client.toolkit.party import WHOLE_BANK
+from bankd.client.toolkit.payments import PaymentConditions, captures_of, charges_of
 from bankd.client.toolkit.totals import is_charge
 from bankd.errors import AccountNotFound, NotAllowed
 from bankd.types import NO_FLOOR, LegKind, Reason
@@ -69,7 +70,7 @@ async def _whole_payment(bank: BankClient, tx_id: str) -> Payment | None:
 
 def _with_all_legs(payment: Payment) -> Payment:
     """Let a page show the totals and the parties of the whole transaction. It takes both from the legs."""
-    return attrs.evolve(payment, account="", legs=tuple(counted_legs(payment.transaction, "")))
+    return attrs.evolve(payment, account="", legs=tuple(WHOLE_BANK.counted_legs(payment.transaction.legs)))
 
 
 async def _followers(bank: BankClient, payment: Payment) -> tuple[Sequence[Payment], bool]:

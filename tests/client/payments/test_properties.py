@@ -76,6 +76,15 @@ def test_lines_add_up_to_the_balance_and_to_what_is_held(age, bank, random):
         assert ids(in_pages(bank, random, **scope, state="held")) == ids(held)
 
 
+def test_a_prefix_of_one_account_has_the_lines_of_that_account(bank, random):
+    def views(lines):
+        return [(line.state, line.refunded, line.memo, line.reference, line.legs, line.holds) for line in lines]
+
+    random_history(bank, random)
+    for state in None, "paid", "captured", "partly refunded", "held":
+        assert views(bank.iter_payments(prefix="b:", state=state)) == views(bank.iter_payments("b:1", state=state))
+
+
 def test_refund_counts_on_one_line(age, bank, random):
     random_history(bank, random)
     refunded = Counter()
@@ -158,10 +167,9 @@ def test_two_conditions_find_what_both_find_alone(bank, random):
     listed = {*ids(bank.iter_payments())}  # "refused" also finds transactions that are no payments.
     for (first, of_first), (second, of_second) in combinations(alone, 2):
         both = first | second
-        if both.keys() not in ({"state"}, {"prefix", "leg_amount"}) and both != {"prefix": "b:", "state": "held"}:
+        is_about_own_legs = "prefix" in both and both.keys() & {"state", "amount", "leg_amount"}
+        if both.keys() != {"state"} and not is_about_own_legs:
             together = [tx_id for tx_id in ids(in_pages(bank, random, **both)) if tx_id in listed]
-            if both.keys() == {"state", "prefix"} and both["state"] == "refused":  # It also looks at releases.
-                together = [tx_id for tx_id in together if tx_id in of_second]
             assert together == sorted(of_first & of_second), both
 
 

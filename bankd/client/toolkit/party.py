@@ -1,0 +1,49 @@
+"""Decide what a transaction is to some accounts: which legs they see, and whether their line stands for all of it.
+
+A line in the list of an account or a prefix is a view of those accounts. This module reads nothing.
+"""
+
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
+
+from bankd.client.results import Transfer
+from bankd.client.toolkit.totals import add_up, has_moved
+from bankd.types import LegKind
+
+
+class Party(NamedTuple):
+    """Whose list a line is in: that of an account, or else of the accounts with a prefix, or else of the whole bank."""
+
+    account: str = ""
+    prefix: str = ""
+
+    def owns(self, account: str) -> bool:
+        """Whether an account is one of the party's."""
+        return account == self.account if self.account else account.startswith(self.prefix)
+
+    def legs_of(self, legs: Iterable[Transfer]) -> list[Transfer]:
+        """Return the legs from or to the party."""
+        return [leg for leg in legs if self.owns(leg.source) or self.owns(leg.target)]
+
+    def counted_legs(self, legs: Iterable[Transfer]) -> list[Transfer]:
+        """Return the legs of the party's lines. Releases and extensions count only if there is nothing else."""
+        own = [leg for leg in self.legs_of(legs) if leg.target]
+        return [leg for leg in own if leg.kind not in (LegKind.RELEASE, LegKind.EXTEND)] or own
+
+    def stands_for(self, legs: Sequence[Transfer]) -> bool:
+        """Whether the party's line stands for all that these legs paid, so that a refund of the line may return it all.
+
+        | the party | example | its line |
+        |---|---|---|
+        | every leg that moved money touches it | a shop that passes a fee on; a card | is the whole |
+        | only its accounts paid on balance | the buyer of a cart | is the whole |
+        | any other | one seller of two; the fee account; one source of several | is a part |
+        """
+        moved = [*filter(has_moved, legs)]
+        if len(self.legs_of(moved)) == len(moved):
+            return True
+        payers = [account for sums in add_up(moved) for account in sums.paid if sums.change(account) < 0]
+        return bool(payers) and all(map(self.owns, payers))
+
+
+WHOLE_BANK: Final = Party()

@@ -1,0 +1,47 @@
+"""A refund of a line moves no money that the line does not stand for."""
+
+import pytest
+
+from bankd.client import NO_FLOOR, legs
+from bankd.errors import InvalidArgument
+
+CART = [("buyer", "seller:a", 20), ("buyer", "seller:b", 300)]
+WITH_FEE = [("buyer", "shop", 100), ("shop", "fees", 3)]
+BY_CARD = [("buyer", "card", 63), ("card", "shop", 63)]
+SHARED = [("wallet:a", "shop", 5), ("wallet:b", "shop", 7)]
+
+
+def line_of(bank, payments, owner):
+    bank.submit([legs.open(name, floor=NO_FLOOR) for name in {name for *names, _ in payments for name in names}])
+    bank.submit([legs.transfer(*payment) for payment in payments], tx_id="order")
+    [line] = bank.list_payments(prefix=owner) if owner.endswith(":") else bank.list_payments(owner)
+    return line
+
+
+@pytest.mark.parametrize(
+    ("payments", "owner"),
+    [
+        (CART, "buyer"),
+        (CART, "seller:"),
+        (WITH_FEE, "buyer"),
+        (WITH_FEE, "shop"),
+        (BY_CARD, "card"),
+        (SHARED, "wallet:"),
+    ],
+)
+def test_a_line_that_stands_for_its_payment_refunds_all_of_it(bank, payments, owner):
+    bank.reverse(line_of(bank, payments, owner))
+    assert {account.balance for account in bank.iter_accounts()} == {0}
+
+
+@pytest.mark.parametrize(
+    ("payments", "owner", "leg"), [(CART, "seller:a", 1), (WITH_FEE, "fees", 2), (SHARED, "wallet:b", 2)]
+)
+def test_a_part_is_refused_before_anything_is_sent_but_a_retry_gets_its_outcome(bank, payments, owner, leg):
+    line = line_of(bank, payments, owner)
+    for refund in bank.reverse, bank.reverse_transaction:
+        for amount in None, 1:
+            with pytest.raises(InvalidArgument, match=rf"pass its id 'order'.*reverse\('order#{leg}'\)"):
+                refund(line, amount=amount, tx_id="refund")
+    assert not bank.reverse("order", tx_id="refund").repeated
+    assert bank.reverse(line, tx_id="refund").repeated
