@@ -96,7 +96,7 @@ class Books:
         reader = PaymentReader(node, [row for _, row in paid], with_originals=False)
         await reader.read_rows([row.reverses for _, row in paid if row.reverses])
         originals = [reader.rows.get(row.reverses, row) for _, row in paid]
-        await reader.read([row for row in originals if not row.reference and (row.hold or row.legs)])
+        await reader.read([row for row in originals if not row.reference and (row.hold or row.named_hold or row.legs)])
         references = [tidy(reader.reference_of(row)) for row in originals]
         return [
             Booking(row.tx_id, original.tx_id, reference, line.day, line.amount, tidy(row.reference))

@@ -104,13 +104,20 @@ def reverse_selected(
     if plan.payments and not (dry_run or yes or plan.denied):
         ask_user(context, *_summary(plan.reversals), "A reversal cannot be reversed.")
     done = plan if dry_run else _send(context, plan)
-    printer.listing(_listing(done.reversals, len(plan.left_out), dry_run=dry_run))
+    captured_since = done.left_out if isinstance(done, UndoResult) else ()
+    printer.listing(_listing(done.reversals, len(plan.left_out) + len(captured_since), dry_run=dry_run))
     printer.flush()
     if printer.format is not Format.TEXT:
         for line in _summary(done.reversals):
             printer.note(line)
+    if captured_since:
+        printer.warn(
+            f"{_payments(len(captured_since))} not paid back, because a hold was captured in part meanwhile: "
+            f"{_ids(captured_since)} ({RUN_AGAIN})"
+        )
     if done.refused:
         printer.note("each run tries the refused ones again" + ("" if force else "; --force skips floors and freezes"))
+    if done.refused or captured_since:
         return Exit.REFUSED
     return Exit.OK if done.reversals else Exit.NOT_FOUND
 
@@ -139,7 +146,7 @@ def _warnings(plan: UndoPlan, *, holds: bool, keep_dates: bool) -> Iterator[str]
     if others := sorted({leg.kind for one in plan.payments for leg in one.transaction.legs} - _UNDONE_OR_HARMLESS):
         yield f"legs that moved no money are not undone: {', '.join(others)}"
     if count := len(plan.left_out):
-        hint = "their captures came after the period, or after the end of the hold: reverse these by id"
+        hint = "their captures came after the period: reverse these by id"
         if not holds:
             hint = "--holds releases or refunds them"
         yield f"{_payments(count)} with a matching hold left out: {_ids(plan.left_out)} ({hint})"

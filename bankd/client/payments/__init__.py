@@ -2,9 +2,11 @@
 
 | module | its job |
 |---|---|
-| `results` | defines a payment and a page; toolkit/payments.py decides the amount and the state |
+| `results` | defines a payment and a page; toolkit/party.py decides its legs, and toolkit/payments.py its figures |
 | `links` | relates a transaction to the holds that it captured and the payments that it refunded, for their texts |
+| `node_reads` | makes the calls of one list |
 | `reader` | reads the other legs, the refunds and the holds that belong to some rows |
+| `late_captures` | finds the captures that came after the end of their hold |
 | `selection` | decides whether a payment meets the conditions of a list |
 | `cursor` | says where a list continues, and makes the page token |
 | `row_source`, `open_holds` | list the rows that may lead to payments, by the cheapest method |

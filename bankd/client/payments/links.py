@@ -50,7 +50,7 @@ class LinkedTransaction:
 
     def reference_of(self, leg: Transfer) -> str:
         """Return the reference of a leg, or else that of its hold, or of the one purchase that it helps to settle."""
-        holds = self._captured_holds([leg] if leg.hold else self._captures_of_purchase)
+        holds = self._captured_holds([leg] if leg.kind is LegKind.CAPTURE else self._captures_of_purchase)
         return leg.reference or (holds[0].reference if holds else "")
 
     def _shown(self, field: TextField, legs: Sequence[Transfer], party: Party) -> Any:
@@ -111,7 +111,10 @@ class LinkedTransaction:
     # How rows are related
 
     def _captured_holds(self, legs: Iterable[Transfer]) -> list[Transfer]:
-        return self._known(captured_ids(legs))
+        named = [
+            (leg, self.earlier_rows.get(leg.hold or leg.named_hold)) for leg in legs if leg.kind is LegKind.CAPTURE
+        ]
+        return [hold for leg, hold in named if hold is not None and is_capture_of(leg, hold)]
 
     def _known(self, ids: Iterable[str]) -> list[Transfer]:
         return [self.earlier_rows[row_id] for row_id in ids if row_id in self.earlier_rows]
@@ -158,9 +161,19 @@ class LinkedTransaction:
         return []
 
 
-def captured_ids(legs: Iterable[Transfer]) -> list[str]:
-    """Return the ids of the holds that these legs captured. A refused capture may name any hold, and does not count."""
-    return [leg.hold for leg in legs if leg.hold and has_moved(leg)]
+def is_capture_of(capture: Transfer, hold: Transfer) -> bool:
+    """Whether a capture belongs to the order of the row that it names as its hold.
+
+    The ledger checks that name only while the hold is open. A refused capture, and one with `beyond_hold`, may name
+    anything, such as the hold of another customer.
+    """
+    was_placed = hold.kind is LegKind.HOLD and hold.ok and hold.index <= capture.index
+    return has_moved(capture) and was_placed and (hold.source, hold.target) == (capture.source, capture.target)
+
+
+def named_hold_ids(legs: Iterable[Transfer]) -> list[str]:
+    """Return the ids that the captures among these legs name, if they took effect. See `is_capture_of`."""
+    return [hold_id for leg in legs if (hold_id := leg.hold or leg.named_hold) and has_moved(leg)]
 
 
 def refunded_ids(legs: Iterable[Transfer]) -> list[str]:

@@ -10,7 +10,7 @@ from typing import Final
 import attrs
 
 from bankd.client.core import calls
-from bankd.client.payments.reader import NodeReads
+from bankd.client.payments.node_reads import NodeReads
 from bankd.client.payments.selection import Selection
 from bankd.client.toolkit.party import Party
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX

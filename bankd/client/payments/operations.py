@@ -108,7 +108,8 @@ class PaymentOperations(Client, Protocol):
         This finds any transaction, also one that lists leave out, such as a hold that was captured. As in
         `get_transaction`, the read is linearizable unless `read` or `at_least` is given.
         """
-        from bankd.client.payments.reader import NodeReads, PaymentReader
+        from bankd.client.payments.node_reads import NodeReads
+        from bankd.client.payments.reader import PaymentReader
         from bankd.client.toolkit.party import Party
 
         mode, left_s = read_mode(read, at_least, LINEARIZABLE), countdown(self, timeout_s)
@@ -198,7 +199,10 @@ class PaymentOperations(Client, Protocol):
         """Send the reversals of a plan that passed its dry run, the newest payment first.
 
         Each payment is paid back whole or not at all. One that the ledger refuses is in the result's `refused`, and the
-        others go on. After an error, a cancellation or a crash, make a new plan: nothing is ever paid back twice.
+        others go on. If a hold was captured in part since the plan, its rest is released, and the capture is in the
+        result's `left_out`.
+
+        After an error, a cancellation or a crash, make a new plan: nothing is ever paid back twice.
 
         `timeout_s` works as in `plan_undo`. Before and after each request, `on_progress` gets the number of reversals
         that took effect, and the number that have no response.

@@ -12,11 +12,11 @@ from typing import TypeVar
 import attrs
 
 from bankd.client.core import calls
-from bankd.client.core.pending import ClientCall
 from bankd.client.core.records import hold_of, transaction_of, transfer_of
 from bankd.client.hold_results import Hold
-from bankd.client.operations import Client, run
-from bankd.client.payments.links import LinkedTransaction, captured_ids, refunded_ids
+from bankd.client.payments.late_captures import find_late_captures
+from bankd.client.payments.links import LinkedTransaction, named_hold_ids, refunded_ids
+from bankd.client.payments.node_reads import NodeReads
 from bankd.client.payments.results import Payment
 from bankd.client.results import Transfer
 from bankd.client.toolkit.party import WHOLE_BANK, Party
@@ -26,35 +26,10 @@ from bankd.client.toolkit.totals import has_moved
 from bankd.core.ledger.commands import row_ids
 from bankd.core.ledger.queries import GET_HOLDS_MAX, GET_ROWS_MAX, GetRows
 from bankd.errors import HoldNotFound, TransferNotFound
-from bankd.types import AtLeast, LegKind, LogIndex, ReadMode, TxId
+from bankd.types import HOLD_PARTS_MAX, HoldState, LegKind, TxId
 
 T = TypeVar("T")
 Ids = tuple[str, ...]  # of rows that go into one call. A tenant gets a header only if it asks for all legs, too.
-
-
-@attrs.define
-class NodeReads:
-    """Makes the calls of one operation. `mode` ensures that no response is older than the rows that were listed."""
-
-    client: Client
-    mode: ReadMode
-    _left_s: Callable[[], float | None]  # returns the timeout of the next call
-
-    async def run(self, call: ClientCall[T]) -> T:
-        """Make one call. Raises BankError."""
-        return await run(self.client, call, self._left_s())
-
-    def note_index(self, index: int) -> None:
-        """Let only nodes that have applied this log index answer the further calls."""
-        self.mode = AtLeast(LogIndex(index))
-
-    async def read_prefixes(self) -> tuple[str, ...] | None:
-        """Return the caller's read prefixes, which are empty unless it is a tenant, or None if the node is too old.
-
-        Asking is better than trying, because a node logs each call that it denies to a tenant.
-        """
-        response, _ = await self.run(calls.get_rows(GetRows(), self.mode))
-        return None if response is None else response.read_prefixes
 
 
 class PaymentReader:
@@ -80,6 +55,7 @@ class PaymentReader:
         self._with_hold_headers = with_hold_headers
         self._holds: dict[str, Hold] = {}
         self._refunds: dict[str, dict[str, Transfer]] = {}  # by the id of the original, and then by their own
+        self._late_captures: dict[str, list[Transfer]] = {}  # by the id of each hold for which they were searched
         self._asked: set[Ids] = set()
         self._ids_by_transaction: dict[str, Ids] = {}
         self._linked: dict[tuple[str, bool], LinkedTransaction] = {}
@@ -98,19 +74,33 @@ class PaymentReader:
         await self._fetch([(capture.tx_id,) for capture in captures_of(self._holds)])
         if self._with_originals and (originals := self._known(refunded_ids(legs))):
             legs += await self._read_other_legs(originals)
-            await self.read_rows(captured_ids(legs))
+            await self.read_rows(named_hold_ids(legs))
         if self._with_hold_headers:
-            await self._read_other_legs(self._known(captured_ids(legs)))
+            await self._read_other_legs(self._known(named_hold_ids(legs)))
 
-    async def read_with_followers(self, rows: Sequence[Transfer]) -> None:
-        """Read these rows as `read` does, and also their `followers`."""
+    async def read_with_followers(self, rows: Sequence[Transfer], since_ns: int = 0) -> None:
+        """Read these rows as `read` does, and also their `followers`. Those before `since_ns` may be left out."""
         await self.read(rows)
+        await self._read_late_captures(self._rows_of_all(rows), since_ns)
         captures = [capture for row in _one_per_transaction(rows) for capture in self._later_captures(row)]
         await self.read(captures)
         if self._with_originals:
             refunded = [leg for leg in self._rows_of_all([*rows, *captures]) if leg.reversed]
             await self.read_refunds(refunded)
             await self.read([refund for leg in refunded for refund in self.refunds_of(leg)])
+
+    async def _read_late_captures(self, legs: Sequence[Transfer], since_ns: int) -> None:
+        holds = [leg for leg in legs if self._may_have_late_captures(leg) and leg.tx_id not in self._late_captures]
+        self._late_captures.update({hold.tx_id: [] for hold in holds})
+        for capture in await find_late_captures(self._node, holds, since_ns):
+            self._late_captures[capture.named_hold].append(capture)
+
+    def _may_have_late_captures(self, leg: Transfer) -> bool:
+        """Whether a leg placed a hold that takes no more captures, which includes one that reserved nothing."""
+        if leg.kind is not LegKind.HOLD or not leg.ok:
+            return False
+        hold = self._holds.get(leg.tx_id)
+        return hold is None or hold.state is not HoldState.OPEN or len(hold.rows) > HOLD_PARTS_MAX
 
     async def read_refunds(self, legs: Sequence[Transfer]) -> None:
         """Read all that `refunds_of` needs for these legs, whose `reversed` is set.
@@ -152,7 +142,7 @@ class PaymentReader:
         # The line of a prefix has the total of the other legs, too.
         if len(legs) == 1 and is_plain_charge(legs[0]) and (party.account or len(linked.transaction.legs) == 1):
             return [plain_line(linked.transaction, legs[0], party, balance, linked.shown_texts(legs, party))]
-        holds = self._holds_placed_by(legs if party.account else linked.transaction.legs)
+        holds = self.holds_placed_by(legs if party.account else linked.transaction.legs)
         return make_lines(linked.transaction, holds, party, balance, linked.shown_texts)
 
     def linked(self, row: Transfer, *, is_original: bool = False) -> LinkedTransaction:
@@ -187,9 +177,12 @@ class PaymentReader:
         return leg.reference or self.linked(leg).reference_of(leg)
 
     def _later_captures(self, row: Transfer) -> list[Transfer]:
-        return captures_of(self._holds_placed_by(self._rows_of_all([row])))
+        legs = self._rows_of_all([row])
+        late = [capture for leg in legs for capture in self._late_captures.get(leg.tx_id, ())]
+        return [*captures_of(self.holds_placed_by(legs)), *late]
 
-    def _holds_placed_by(self, legs: Iterable[Transfer]) -> dict[str, Hold]:
+    def holds_placed_by(self, legs: Iterable[Transfer]) -> dict[str, Hold]:
+        """Return the holds that these legs opened, by id."""
         return {
             hold_id: self._with_refunds(self._holds[hold_id]) for hold_id in _placed_ids(legs) if hold_id in self._holds
         }
@@ -214,7 +207,7 @@ class PaymentReader:
         return self._ids_by_transaction[tx_id]
 
     def _unread_links(self, legs: Sequence[Transfer]) -> list[Ids]:
-        ids = captured_ids(legs) + (refunded_ids(legs) if self._with_originals else [])
+        ids = named_hold_ids(legs) + (refunded_ids(legs) if self._with_originals else [])
         return [(row_id,) for row_id in ids if row_id not in self.rows]
 
     # The calls

@@ -25,8 +25,9 @@ import attrs
 
 from bankd.client.history_operations import history_call
 from bankd.client.payments.cursor import Cursor, Stage
+from bankd.client.payments.node_reads import NodeReads
 from bankd.client.payments.open_holds import OpenHolds
-from bankd.client.payments.reader import NodeReads, PaymentReader
+from bankd.client.payments.reader import PaymentReader
 from bankd.client.payments.results import PaymentState
 from bankd.client.payments.selection import Selection
 from bankd.client.results import Transfer, TransfersPage
@@ -75,7 +76,7 @@ class RowSource:
     def is_relevant(self, row: Transfer) -> bool:
         """Whether a listed row is one that this stage is looking for."""
         if self.cursor.stage is Stage.LINKS_IN_PERIOD:
-            return bool(row.hold or row.reverses)
+            return bool(row.hold or row.named_hold or row.reverses)
         if self._open_holds is not None and self.is_scan:
             return row.tx_id in self._open_holds.ids if self._open_holds.are_known else row.kind is LegKind.HOLD
         return row.kind is not LegKind.EXPIRE  # An expiry belongs to no transaction.
@@ -125,7 +126,7 @@ class RowSource:
     async def _narrow_period(self, matches: Sequence[Transfer]) -> None:
         """Scan the account only from the first to the last of these matches, their captures and their refunds."""
         reader = PaymentReader(self.node, matches, with_originals=self.with_refunds)
-        await reader.read_with_followers(matches)
+        await reader.read_with_followers(matches, self.selection.since_ns)
         times_ns = [row.time_ns for row in reader.rows.values() if self.selection.is_in_period(row.time_ns)] or [0]
         self._fix_index(self.index)
         self.cursor.since_ns, self.cursor.until_ns = min(times_ns), max(times_ns) + 1

@@ -15,7 +15,8 @@ import attrs
 from bankd.client.core.arguments import read_mode
 from bankd.client.operations import Client
 from bankd.client.payments.cursor import Cursor
-from bankd.client.payments.reader import NodeReads, PaymentReader, in_batches
+from bankd.client.payments.node_reads import NodeReads
+from bankd.client.payments.reader import PaymentReader, in_batches
 from bankd.client.payments.results import Payment, PaymentConditions, PaymentsPage
 from bankd.client.payments.row_source import RowSource
 from bankd.client.payments.selection import Selection, is_replaced_by_captures
@@ -41,9 +42,9 @@ class Candidate(NamedTuple):
 class Search:
     """One list of payments, and how far it has been read.
 
-    An undo pays whole transactions back. So a list `for_undo` has the first line of each as the whole bank sees it, also
-    with a prefix, and it has the holds that were captured. No refund matches through its original there: a new charge
-    beside that refund would be paid back.
+    An undo pays whole transactions back. So a list `for_undo` has the first line of each as the whole bank sees it,
+    also with a prefix, and it has the holds that were captured. No refund matches through its original there: a new
+    charge beside that refund would be paid back.
     """
 
     node: NodeReads
@@ -165,7 +166,10 @@ class Search:
         """Read the first candidates together, about enough for the `missing` payments. Return how many."""
         count = max(missing, STEP_PAYMENTS if self.selection.is_filtered else STEP_PAYMENTS_MIN)
         rows = next(in_batches([row for row, _ in candidates[:count]], lambda row: row.legs, STEP_LEGS_MAX))
-        await (reader.read_with_followers(rows) if self._source.lists_matches else reader.read(rows))
+        if self._source.lists_matches:
+            await reader.read_with_followers(rows, self.selection.since_ns)
+        else:
+            await reader.read(rows)
         return len(rows)
 
     def _lines_for(self, reader: PaymentReader, row: Transfer, balance: int | None) -> list[Payment]:

@@ -14,6 +14,8 @@ from collections import Counter
 from collections.abc import Callable, Container, Sequence
 from datetime import date, tzinfo
 from hashlib import sha256
+from itertools import groupby
+from operator import attrgetter
 from typing import Final
 
 import attrs
@@ -21,14 +23,23 @@ import attrs
 from bankd.client import legs
 from bankd.client.dry_run_operations import DryRunOperations
 from bankd.client.operations import Client, wall_ns
+from bankd.client.payments.node_reads import NodeReads
 from bankd.client.payments.reader import in_batches
 from bankd.client.payments.results import Payment
 from bankd.client.payments.search import Search
 from bankd.client.payments.selection import Texts
-from bankd.client.payments.undo_leftovers import booking_day, late_captures, months_of_earlier_refunds
+from bankd.client.payments.undo_leftovers import (
+    as_carried_out,
+    booking_day,
+    has_unrefunded_charge,
+    months_of_earlier_refunds,
+    unselected_captures,
+)
 from bankd.client.payments.undo_results import Reversal, UndoOutcome, UndoPlan, UndoResult, with_outcome
 from bankd.client.results import Transfer
-from bankd.client.toolkit.payments import captures_of
+from bankd.client.toolkit.argument_types import Conditions
+from bankd.client.toolkit.payments import LISTED_KINDS, captures_of
+from bankd.client.toolkit.rows import transaction_id
 from bankd.client.toolkit.totals import has_moved, is_charge
 from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.transaction_results import Transaction, TransactionRequest
@@ -36,13 +47,14 @@ from bankd.core.labels import OUTBOX_LABEL
 from bankd.core.ledger.commands import Leg
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX
 from bankd.errors import Code, IdConflict, InvalidArgument, NotAllowed, OutcomeUnknown, Refusal
-from bankd.types import LEGS_MAX, HoldState, LegKind
+from bankd.types import LEGS_MAX, LINEARIZABLE, HoldState, LegKind
 from bankd.values.times import to_datetime
 
 LEGS_SELECTED_MAX: Final = 100_000  # All of them are in memory at once.
 HASH_DIGITS: Final = 24  # An original's id may have the greatest length, so it cannot be a part of another id.
 PROGRESS_S: Final = 0.2  # between two reports of a long search
 DENIED: Final = "this caller may not send some of these reversals"
+_INDEX: Final = attrgetter("index")
 
 
 @attrs.frozen
@@ -66,13 +78,9 @@ class Planner:
         matched_legs = {leg.tx_id: leg for payment in matches for leg in payment.legs}
         # The reversals of an earlier run match, too. They are no news.
         refunds = [payment for payment in matches if _refunds_other_payments(payment, matched_legs)]
-        left_out = [
-            payment
-            for payment in matches
-            if _has_other_captures(payment, matched_legs) or (not self.holds and _needs_holds(payment, texts))
-        ]
-        late = await late_captures(search.node, matches)
-        left_out += [payment for payment in late if payment.legs[0].tx_id not in matched_legs]
+        needing_holds = [] if self.holds else [payment for payment in matches if _needs_holds(payment, texts)]
+        unselected = await unselected_captures(search.node, matches, matched_legs)
+        left_out = {payment.tx_id: payment for payment in (*needing_holds, *unselected)}.values()
         reversals, denied = await self._dry_run([*map(self._reversal, chosen)])
         months = self._months_left_by_reversals(reversals)
         if self.keeps_days_after != date.max:
@@ -94,7 +102,7 @@ class Planner:
                 message = f"the selection has more than {LEGS_SELECTED_MAX:,} legs, which is the limit for one run"
                 raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "SELECTION_TOO_LARGE", message))
             self.on_progress("search", page.index - payments[-1].index if payments else 0, page.index)
-        return sorted(payments, key=lambda payment: payment.index, reverse=True)
+        return await _newest_first(search, payments)
 
     def _is_chosen(self, payment: Payment, texts: Texts) -> bool:
         """Whether a matching payment gets a reversal, even if nothing is left of it."""
@@ -186,6 +194,33 @@ class Planner:
         return months
 
 
+async def _newest_first(search: Search, payments: Sequence[Payment]) -> list[Payment]:
+    """Sort payments into the opposite of the ledger's order.
+
+    Those of one log entry have the same index, and the search has listed them in the right order. But it lists a
+    capture that matches only through its hold beside that hold. The rows of such an entry are listed again.
+    """
+    ordered: list[Payment] = []
+    for _, group in groupby(sorted(payments, key=_INDEX, reverse=True), _INDEX):
+        of_entry = [*group]
+        if len(of_entry) > 1 and not all(_matches_by_itself(payment, search.selection.texts) for payment in of_entry):
+            places = await _places_in_entry(search.node, of_entry[0].time_ns, search.selection.prefix)
+            of_entry.sort(key=lambda payment: places[payment.transaction.tx_id], reverse=True)
+        ordered += of_entry
+    return ordered
+
+
+async def _places_in_entry(node: NodeReads, time_ns: int, prefix: str) -> dict[str, int]:
+    """Number the transactions of the one log entry that has this time, in the ledger's order."""
+    conditions = Conditions(kinds=LISTED_KINDS, prefix=prefix, since=time_ns, until=time_ns + 1)
+    page = await node.list_rows(None, conditions)
+    rows = [*page.transfers]
+    while page.next_page_token:
+        page = await node.list_rows(None, conditions, page.next_page_token)
+        rows += page.transfers
+    return {transaction_id(row): place for place, row in enumerate(rows)}
+
+
 async def send(
     client: Client, plan: UndoPlan, left_s: Callable[[], float | None], on_progress: Callable[[int, int], object]
 ) -> UndoResult:
@@ -206,7 +241,8 @@ async def send(
             if not is_recorded and result.error is not None and not isinstance(result.error, IdConflict):
                 raise result.error
             decided.append(_decided(reversal, result, UndoOutcome.REVERSED, result.tx_id if is_recorded else ""))
-    return UndoResult(tuple(_replace_planned(plan.reversals, decided)))
+    decided, captured_since = await as_carried_out(NodeReads(client, LINEARIZABLE, left_s), decided)
+    return UndoResult(tuple(_replace_planned(plan.reversals, decided)), tuple(captured_since))
 
 
 def _category(payment: Payment) -> str:
@@ -233,13 +269,7 @@ def _needs_holds(payment: Payment, texts: Texts) -> bool:
     """Whether something is left of a payment that only `holds=True` undoes."""
     if _has_open_hold(payment):
         return True
-    is_unrefunded = any(is_charge(leg) and leg.reversed < leg.amount for leg in payment.legs)
-    return is_unrefunded and not _matches_by_itself(payment, texts)
-
-
-def _has_other_captures(payment: Payment, selected: Container[str]) -> bool:
-    """Whether one of its holds was captured after the period, or during the search, and that is not refunded."""
-    return any(row.reversed < row.amount and row.tx_id not in selected for row in captures_of(payment.holds))
+    return has_unrefunded_charge(payment) and not _matches_by_itself(payment, texts)
 
 
 def _left_of(payment: Payment, leg: Transfer) -> int:

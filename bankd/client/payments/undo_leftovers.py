@@ -1,17 +1,20 @@
-"""Find what an undo cannot correct, so that its plan can name it."""
+"""Find what an undo cannot correct, so that its plan and its result can name it."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from datetime import date, tzinfo
 
-from bankd.client.history_operations import history_call
+import attrs
+
 from bankd.client.hold_results import Hold
-from bankd.client.payments.reader import NodeReads, PaymentReader
+from bankd.client.payments.node_reads import NodeReads
+from bankd.client.payments.reader import PaymentReader
 from bankd.client.payments.results import Payment
+from bankd.client.payments.undo_results import Reversal
 from bankd.client.results import Transfer
-from bankd.client.toolkit.argument_types import Conditions
+from bankd.client.toolkit.payments import captures_of
 from bankd.client.toolkit.rows import transaction_id
-from bankd.core.ledger.queries import PAGE_RECORDS_MAX
-from bankd.types import HOLD_PARTS_MAX, HoldState, LegKind
+from bankd.client.toolkit.totals import figure, is_charge
+from bankd.types import LegKind
 from bankd.values.times import to_datetime
 
 
@@ -35,41 +38,58 @@ async def months_of_earlier_refunds(
     return changed
 
 
-async def late_captures(node: NodeReads, payments: Sequence[Payment]) -> list[Payment]:
-    """Return the unrefunded captures with `beyond_hold` that came after the end of a hold of these payments.
+async def unselected_captures(node: NodeReads, matches: Sequence[Payment], selected: Container[str]) -> list[Payment]:
+    """Return what names the captures of matching holds that are not `selected`, such as those after the period.
 
-    The ledger does not link such a capture to its hold (K63). So the later captures of each payer are searched.
+    A capture counts while any charge of its transaction is not paid back, because a fee may stand beside it. It is
+    named by the payment of its hold. A late capture is not among the rows of its hold, and is named by itself.
     """
-    holds = {hold.id: hold for payment in payments for hold in payment.holds.values() if _may_have_late_capture(hold)}
-    if not holds or (readable := await node.read_prefixes()) is None:  # An older node has no `beyond_hold`.
-        return []
-    since_by_account: dict[str, int] = {}
-    for hold in holds.values():
-        account = hold.source if not readable or hold.source.startswith(readable) else hold.target
-        since_by_account[account] = min(hold.created_ns, since_by_account.get(account, hold.created_ns))
-    captures: list[Transfer] = []
-    for account, since_ns in since_by_account.items():
-        for capture in await _captures_without_hold(node, account, since_ns):
-            named = holds.get(capture.named_hold)
-            if named is not None and (named.source, named.target) == (capture.source, capture.target):
-                captures.append(capture)
-    reader = PaymentReader(node, captures, with_originals=False)
-    await reader.read(captures)
-    unrefunded = {transaction_id(row): row for row in captures if reader.rows[row.tx_id].reversed < row.amount}
-    return [reader.lines(row)[0] for row in unrefunded.values()]
+    with_holds = [payment for payment in matches if any(leg.kind is LegKind.HOLD for leg in payment.transaction.legs)]
+    reader = PaymentReader(node, with_originals=False)
+    await reader.read_with_followers([payment.transaction.legs[0] for payment in with_holds])
+    named: dict[str, Payment] = {}
+    for payment in with_holds:
+        for capture in reader.followers(payment.transaction.legs[0]):
+            line = reader.lines(capture)[0]
+            if capture.tx_id not in selected and has_unrefunded_charge(line):
+                name = line if capture.named_hold else payment
+                named[name.tx_id] = name
+    return [*named.values()]
 
 
-def _may_have_late_capture(hold: Hold) -> bool:
-    return hold.state is not HoldState.OPEN or len(hold.rows) > HOLD_PARTS_MAX
+def has_unrefunded_charge(payment: Payment) -> bool:
+    return any(is_charge(leg) and leg.reversed < leg.amount for leg in payment.legs)
 
 
-async def _captures_without_hold(node: NodeReads, account: str, since_ns: int) -> list[Transfer]:
-    """Return the captures of an account since this time that took nothing from the hold that they named."""
-    captures: list[Transfer] = []
-    token, conditions = "", Conditions(kinds=[LegKind.CAPTURE], since=since_ns, read=node.mode)
-    while True:
-        page = await node.run(history_call(account, PAGE_RECORDS_MAX, token, conditions))
-        node.note_index(page.index)
-        captures += [row for row in page.transfers if row.named_hold and row.ok]
-        if not (token := page.next_page_token):
-            return captures
+async def as_carried_out(node: NodeReads, reversals: Sequence[Reversal]) -> tuple[list[Reversal], list[Payment]]:
+    """Return these reversals with what they have really released, and the captures of their holds since the plan.
+
+    A refund names its amount, but a release takes whatever the hold has by then.
+    """
+    holds = [
+        leg
+        for reversal in reversals
+        if _has_taken_effect(reversal)
+        for leg, _ in reversal.parts
+        if leg.kind is LegKind.HOLD
+    ]
+    reader = PaymentReader(node, with_originals=False)
+    await reader.read(holds)
+    now = reader.holds_placed_by(holds)
+    known = {capture.tx_id for reversal in reversals for capture in captures_of(reversal.payment.holds)}
+    new_captures = {transaction_id(row): row for row in captures_of(now) if row.tx_id not in known}
+    await reader.read([*new_captures.values()])
+    lines = [reader.lines(row)[0] for row in new_captures.values()]
+    return [_with_released(reversal, now) for reversal in reversals], [*filter(has_unrefunded_charge, lines)]
+
+
+def _has_taken_effect(reversal: Reversal) -> bool:
+    return reversal.result is not None and reversal.result.ok
+
+
+def _with_released(reversal: Reversal, holds: Mapping[str, Hold]) -> Reversal:
+    """The release has ended each of the reversal's holds, so it is their last row."""
+    parts = [
+        (leg, figure(holds[leg.tx_id].rows[-1]) if leg.tx_id in holds else amount) for leg, amount in reversal.parts
+    ]
+    return attrs.evolve(reversal, parts=tuple(parts))

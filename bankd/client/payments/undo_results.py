@@ -55,8 +55,8 @@ class UndoPlan:
     """What `undo` would do. `reversals` has one item for each selected payment, the newest first.
 
     `left_out` has the open holds that match, and the captures that match only through their holds, unless the plan was
-    made with `holds=True`. It always has the matching holds that were captured after `until`, and the captures with
-    `beyond_hold` that came after the end of a matching hold.
+    made with `holds=True`. It always has the matching holds that were captured after `until`. If such a capture came
+    after the end of its hold, with `beyond_hold`, it stands there in place of the hold.
 
     `other_months` has the months, such as "2026-11", in which a leg counts while its reversal would not. With
     `keep_dates` it also has both months if a leg and an earlier refund of it count in different ones.
@@ -94,9 +94,15 @@ class UndoPlan:
 @json_result
 @attrs.frozen
 class UndoResult:
-    """What `undo` has done. `reversals` has those of the plan, each with its outcome."""
+    """What `undo` has done. `reversals` has those of the plan, each with its outcome.
+
+    A reversal that took effect has what it really moved or released, which for a hold may differ from the plan.
+    `left_out` has the payments that captured a part of such a hold after the plan was made. They are not paid back, so
+    the undo is complete only if both `refused` and `left_out` are empty. A new plan has them.
+    """
 
     reversals: tuple[Reversal, ...]
+    left_out: tuple[Payment, ...] = ()
 
     @property
     def reversed(self) -> tuple[Reversal, ...]:

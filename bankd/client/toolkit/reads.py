@@ -7,7 +7,7 @@ from bankd.client.account_operations import AccountOperations
 from bankd.client.core import calls, cluster_calls
 from bankd.client.operations import Client as Client
 from bankd.client.operations import run
-from bankd.client.payments.reader import NodeReads as NodeReads
+from bankd.client.payments.node_reads import NodeReads as NodeReads
 from bankd.client.payments.reader import PaymentReader as PaymentReader
 from bankd.client.retry import RetryPolicy
 from bankd.client.statement_operations import StatementOperations

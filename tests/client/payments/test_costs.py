@@ -3,7 +3,8 @@
 import pytest
 
 from bankd.client import NO_FLOOR, TransactionRequest, legs
-from bankd.client.payments.reader import NodeReads
+from bankd.client.payments import node_reads
+from bankd.client.payments.node_reads import NodeReads
 from bankd.testing import open_memory_bank
 from tests.client.payments.shop import JOB
 
@@ -59,8 +60,19 @@ def test_ten_times_the_history_adds_nothing_to_a_question_about_today(size_read)
 
 
 def test_rare_reference_does_not_read_a_long_period(bank, size_read):
-    bank.submit([legs.open("ann", floor=NO_FLOOR), legs.open("shop")])
-    since = bank.capture(bank.hold("ann", "shop", 9, reference="rare")).time_ns
+    bank.submit([legs.open("ann", floor=NO_FLOOR), legs.open("ben", floor=NO_FLOOR), legs.open("shop")])
+    since = bank.capture(bank.hold("ben", "shop", 9, reference="rare")).time_ns
     short = size_read(lambda: bank.list_payments(reference="rare", since=since), 1)
     bill(bank, "other", 50)
     assert size_read(lambda: bank.list_payments(reference="rare", since=since), 1) == pytest.approx(short, rel=0.1)
+
+
+def test_late_captures_of_a_busy_source_are_found_through_the_target(bank, size_read, monkeypatch):
+    monkeypatch.setattr(node_reads, "PAGE_RECORDS_MAX", 5)
+    bank.submit([legs.open("ann", floor=NO_FLOOR), legs.open("shop"), legs.open("cafe")])
+    bank.capture(hold := bank.hold("ann", "cafe", 9, reference="rare"))
+    bill(bank, "first", 10)
+    bank.capture(hold, 2, beyond_hold=True)
+    short = size_read(lambda: bank.list_payments(reference="rare"), 2)
+    bill(bank, "second", 100)
+    assert size_read(lambda: bank.list_payments(reference="rare"), 2) == pytest.approx(short, rel=0.1)

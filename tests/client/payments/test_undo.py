@@ -40,6 +40,17 @@ def test_hold_that_is_captured_after_the_plan_is_refused_and_the_next_plan_refun
     assert ids(bank.plan_undo(reference="run-7", holds=True).payments) == ["late"]
 
 
+def test_undo_reports_what_a_hold_still_had_and_names_the_capture_since_the_plan(bank):
+    bank.submit([legs.open("ann", floor=NO_FLOOR), legs.open("shop")])
+    bank.hold("ann", "shop", 100, tx_id="order", reference="job")
+    plan = bank.plan_undo(reference="job", holds=True)
+    bank.capture("order", 40, final=False, tx_id="parcel")
+    done = bank.undo(plan)
+    assert ([one.totals for one in done.reversed], ids(done.left_out)) == ([{"": 60}], ["parcel"])
+    assert bank.undo(bank.plan_undo(reference="job", holds=True)).left_out == ()
+    assert (bank.get_balance("ann").balance, bank.get_balance("ann").held) == (0, 0)
+
+
 def test_hold_that_was_captured_after_the_period_is_named(bank):
     run_job(bank)
     plan = bank.plan_undo(reference="run-7", until=bank.get_payment("bill").time_ns, holds=True)
@@ -86,9 +97,14 @@ def test_capture_after_the_end_of_its_hold_is_named_until_it_is_refunded(bank):
     bank.clock.advance(timedelta(days=8))
     bank.capture("auth", 40_00, beyond_hold=True, tx_id="late")
     bank.submit([legs.capture("auth", 1, source="ann", target="cafe", beyond_hold=True)])
-    assert ids(bank.plan_undo(reference="job", holds=True).left_out) == ["late"]
-    bank.reverse("late")
-    assert bank.plan_undo(reference="job", holds=True).left_out == ()
+    until = bank.get_payment("late").time_ns
+    assert ids(bank.plan_undo(reference="job").left_out) == ["late"]
+    assert ids(bank.plan_undo(reference="job", holds=True, until=until).left_out) == ["late"]
+    plan = bank.plan_undo(reference="job", holds=True)
+    assert (ids(plan.payments), plan.left_out) == (["late"], ())
+    bank.undo(plan)
+    assert bank.plan_undo(reference="job").left_out == ()
+    assert bank.plan_undo(reference="job", holds=True, until=until).left_out == ()
 
 
 @pytest.mark.bank(start=datetime(2030, 3, 15, tzinfo=UTC))

@@ -1,0 +1,51 @@
+"""Make the reads of one list or one undo, so that none of them sees an older bank than the first did."""
+
+from collections.abc import Callable
+from typing import TypeVar
+
+import attrs
+
+from bankd.client.core import calls
+from bankd.client.core.pending import ClientCall
+from bankd.client.history_operations import history_call
+from bankd.client.operations import Client, run
+from bankd.client.results import TransfersPage
+from bankd.client.toolkit.argument_types import Conditions
+from bankd.core.ledger.queries import PAGE_RECORDS_MAX, GetRows
+from bankd.types import AtLeast, LogIndex, ReadMode
+
+T = TypeVar("T")
+
+
+@attrs.define
+class NodeReads:
+    """Makes the calls of one operation. `mode` ensures that no response is older than the rows that were listed."""
+
+    client: Client
+    mode: ReadMode
+    _left_s: Callable[[], float | None]  # returns the timeout of the next call
+    _prefixes: tuple[str, ...] | None = attrs.field(init=False, default=None)
+
+    async def run(self, call: ClientCall[T]) -> T:
+        """Make one call. Raises BankError."""
+        return await run(self.client, call, self._left_s())
+
+    def note_index(self, index: int) -> None:
+        """Let only nodes that have applied this log index answer the further calls."""
+        self.mode = AtLeast(LogIndex(index))
+
+    async def read_prefixes(self) -> tuple[str, ...] | None:
+        """Return the caller's read prefixes, which are empty unless it is a tenant, or None if the node is too old.
+
+        Asking is better than trying, because a node logs each call that it denies to a tenant.
+        """
+        if self._prefixes is None:
+            response, _ = await self.run(calls.get_rows(GetRows(), self.mode))
+            self._prefixes = None if response is None else response.read_prefixes
+        return self._prefixes
+
+    async def list_rows(self, account: str | None, conditions: Conditions, token: str = "") -> TransfersPage:
+        """Return a page of the history of an account, or of the bank, that is as long as a page can be."""
+        page = await self.run(history_call(account, PAGE_RECORDS_MAX, token, conditions | Conditions(read=self.mode)))
+        self.note_index(page.index)
+        return page
