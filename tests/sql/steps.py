@@ -9,10 +9,15 @@ import anyio.to_thread
 
 from bankd.sql import django, sqlalchemy
 from bankd.sql.core import requests
+from bankd.sql.core.bank import Bank
 from tests.sql.apps import AsyncApp, Killed
 
 DATABASES = (sqlalchemy._BlockingDatabase, sqlalchemy._AsyncDatabase, django._DjangoDatabase)
-STEPS = [(requests, "submit"), *((kind, name) for kind in DATABASES for name in ("execute", "call_handler"))]
+STEPS = [
+    (requests, "submit"),
+    (Bank, "submit_many"),
+    *((kind, name) for kind in DATABASES for name in ("execute", "call_handler")),
+]
 
 
 def raise_killed():

@@ -171,8 +171,8 @@ def test_cancel_refuses_an_entry_unless_the_bank_has_decided_it(app, ledger):
     reason_of(Pending, app.pay, "paid", then="broken")
     assert [app.outbox.cancel(tx_id) for tx_id in ("legs", "call", "legs", "paid")] == [True, True, True, False]
     assert reason_of(errors.TransferRefused, app.outbox.send, "legs") == "CANCELLED"
-    with pytest.raises(LookupError, match="call cancel"):
-        app.outbox.dismiss("paid")
+    app.outbox.dismiss("paid")
+    assert app.outbox.send("paid").ok
     assert (app.notes(), balances_of(ledger)["bob"]) == (["CANCELLED", "CANCELLED"], 10)
 
 

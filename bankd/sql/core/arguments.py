@@ -32,7 +32,9 @@ def data_json(data: object) -> str:
     try:
         stored = to_json(data)
     except TypeError as error:
-        raise TypeError(f"data must be made of JSON's types: {error}") from None
+        raise TypeError(
+            f"data must be made of JSON's types: {error} (pass a UUID, Decimal or date as str(value))"
+        ) from None
     except (ValueError, RecursionError) as error:
         raise InvalidArgument(refuse("ENTRY_INVALID", f"data cannot be stored as JSON: {error}")) from None
     if len(stored) > DATA_BYTES_MAX:

@@ -8,19 +8,16 @@ import time
 from collections.abc import Callable
 from typing import Any, Final
 
-from bankd.client.history_operations import HistoryOperations
 from bankd.client.toolkit.argument_types import Conditions
 from bankd.client.toolkit.rows import transaction_id
 from bankd.core.labels import OUTBOX_LABEL
-from bankd.sql.core import requests
 from bankd.sql.core.database import BATCH_ROWS, S
 from bankd.sql.core.entries import State
 from bankd.sql.core.results import Findings
-from bankd.sql.core.sender import Sender, id_conflict
+from bankd.sql.core.sender import PAID_AFTER_ALL, Sender
 from bankd.types import INDEX_STEP, LegKind, TransferStatus
 
 STUCK_AFTER_NS: Final = 60 * 10**9  # well beyond an election, and the restart of a worker
-_PAID_AFTER_ALL: Final = requests.encode_error(id_conflict("the entry was refused, but the bank has paid its id"))
 
 
 async def findings(sender: Sender[S]) -> Findings:
@@ -62,18 +59,18 @@ async def _first_lost_index(sender: Sender[S], low: int, lost: int) -> int:
     return lost
 
 
-async def scan_bank(sender: Sender[S], name: str, prefix: str, should_yield: Callable[[], bool]) -> bool:
+async def scan_bank(sender: Sender[S], prefix: str, should_yield: Callable[[], bool]) -> bool:
     """Read the outbox's payments since the last scan, and note those that have no entry.
 
     The checkpoint is in the database. So a restore of the database also takes it back, to before all that was lost.
 
     Returns False if the scan is not complete, because `should_yield` said so or another scan was faster.
     """
-    database, checkpoint_name = sender.entries.database, f"check:{name}:{prefix}"
+    database, checkpoint_name = sender.entries.database, f"check:{sender.name}:{prefix}"
     checkpoint = await _valid_checkpoint(sender, checkpoint_name)
     since_ns = checkpoint["time_ns"] if checkpoint else 0
     conditions = Conditions(
-        labels={OUTBOX_LABEL: name},
+        labels={OUTBOX_LABEL: sender.name},
         prefix=prefix,
         since=since_ns or None,  # This includes the checkpoint's log entry, in which a page may have ended.
         kinds=[kind for kind in LegKind if kind is not LegKind.EXPIRE],
@@ -81,14 +78,14 @@ async def scan_bank(sender: Sender[S], name: str, prefix: str, should_yield: Cal
     )
     token = ""
     while True:
-        page = await HistoryOperations.list_transfers(sender.bank, limit=BATCH_ROWS, page_token=token, **conditions)
+        page = await sender.bank.list_transfers(limit=BATCH_ROWS, page_token=token, **conditions)
         if page.transfers:
             tx_ids = list(dict.fromkeys(map(transaction_id, page.transfers)))
             reached = {"tx_id": tx_ids[-1], "time_ns": page.transfers[-1].time_ns}
-            async with database.transaction() as session:
+            async with sender.entries.transaction() as session:
                 if not await database.advance_checkpoint(session, checkpoint_name, checkpoint, reached):
                     return False
-                await sender.entries.note_paid(session, tx_ids, _PAID_AFTER_ALL)
+                await sender.entries.note_paid(session, tx_ids, PAID_AFTER_ALL)
             checkpoint = reached
         if not (token := page.next_page_token):
             return True
@@ -100,7 +97,7 @@ async def _valid_checkpoint(sender: Sender[S], name: str) -> dict[str, Any] | No
     """Return the checkpoint, unless the bank has lost its payment. Then all that was read is in doubt."""
     if (checkpoint := await sender.entries.database.read_checkpoint(name)) is None:
         return None
-    payment = await sender.look_up(checkpoint["tx_id"])
+    payment = await sender.bank.get_transaction(checkpoint["tx_id"])
     if payment is not None and payment.time_ns == checkpoint["time_ns"]:
         return checkpoint
     await sender.entries.forget_checks()

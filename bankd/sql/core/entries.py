@@ -4,29 +4,34 @@
 
     from                      to          when
     (no row), unknown         pending     `add`
+    conflict                  pending     `add` with other legs, and the same handler and data
     pending                   done        the bank has paid; the handler commits together with this change
     pending                   refused     the bank has refused, or `cancel`; the handler commits with it, too
     pending, refused          conflict    the bank has another transaction under the id
     done                      lost        `resend` finds that a restored bank lacks the payment
     lost                      done        `resend` has paid it again
     (no row)                  unknown     `check` finds a payment that a restored database lacks
+    conflict, unknown         done        `adopt`; the handler commits together with this change
     conflict, lost, unknown   dismissed   `dismiss`
 
-Each UPDATE names the state that it expects, so of two racing processes only one changes the row. No entry that has left
-"pending" returns there, and none is deleted. That is why a handler commits only once.
+Each UPDATE names the state that it expects, so of two racing processes only one changes the row. No entry that is
+done returns to "pending", and a refused one only if the bank has paid its id after all. That is why a handler commits
+only once.
 
 `bankd_queue` has a row for each key of each pending entry. The rows of `bankd_keys` exist only to be locked.
 """
 
 import json
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
+from contextlib import asynccontextmanager
 from enum import StrEnum
 from typing import Any, Final, Generic
 
 import attrs
 
-from bankd.sql.core.database import BATCH_ROWS, FORMAT, Database, S, to_json, with_rows
+from bankd.sql.core.database import BATCH_ROWS, FORMAT, Database, Rows, S, Statement, to_json, with_rows
+from bankd.types import INDEX_STEP
 
 
 class State(StrEnum):
@@ -58,7 +63,7 @@ class Entry(Content):
     id: int  # orders the entries of a key
     format: int
     state: str
-    outcome: str  # JSON: the amount of each leg, or the error
+    outcome: str  # JSON: the amount of each leg, or the error; while pending, the outcomes that `add` had handlers for
     added_ns: int  # This time and the next are by the application's clock.
     ended_ns: int
     bank_index: int  # the log entry that paid it, or 0; in a lost entry, only its rank for `resend`
@@ -75,7 +80,7 @@ class Situation:
 
     entry: Entry
     ahead: str | None  # the id of a pending entry that shares a key with it, and must go first
-    witness: Entry | None  # a lost payment if there is one, and otherwise the newest recorded payment
+    last_payment: Entry | None  # a lost payment if there is one, and otherwise the newest recorded payment
 
 
 _COLUMNS: Final = ", ".join(attrs.fields_dict(Entry))
@@ -93,28 +98,38 @@ _LOCK: Final = """
     INSERT INTO bankd_keys (key, used_ns) VALUES (:key, :now)
     ON CONFLICT (key) DO UPDATE SET used_ns = excluded.used_ns"""
 _ADD: Final = f"""{_INSERT}
-    VALUES (:tx_id, :request, :handler, :data, :keys, :digest, {FORMAT}, 'pending', '', :now, 0, 0, 0)
+    VALUES (:tx_id, :request, :handler, :data, :keys, :digest, {FORMAT}, 'pending', :known, :now, 0, 0, 0)
     ON CONFLICT (tx_id) DO NOTHING RETURNING id"""
 _LAST_OF_KEY: Final = "SELECT tx_id FROM bankd_outbox WHERE id = (SELECT max(entry) FROM bankd_queue WHERE key = :key)"
+_LAST_PAYMENT: Final = """coalesce(
+    (SELECT id FROM bankd_outbox WHERE state = 'lost' ORDER BY bank_index LIMIT 1),
+    (SELECT id FROM bankd_outbox WHERE state = 'done' ORDER BY bank_index DESC LIMIT 1))"""
 _SITUATION: Final = f"""
     SELECT 'entry', ({_FIRST_OF_ITS_KEYS}), {_COLUMNS} FROM bankd_outbox WHERE tx_id = :tx_id AND state <> 'unknown'
     UNION ALL
-    SELECT 'witness', NULL, {_COLUMNS} FROM bankd_outbox WHERE id = coalesce(
-        (SELECT id FROM bankd_outbox WHERE state = 'lost' ORDER BY bank_index LIMIT 1),
-        (SELECT id FROM bankd_outbox WHERE state = 'done' ORDER BY bank_index DESC LIMIT 1))"""
+    SELECT 'last', NULL, {_COLUMNS} FROM bankd_outbox WHERE id = {_LAST_PAYMENT}"""
+_MAKE_ROOM: Final = """
+    DELETE FROM bankd_outbox WHERE tx_id = :tx_id AND (
+        state = 'unknown' OR (state = 'conflict' AND digest <> :digest AND handler = :handler AND data = :data))
+    RETURNING id"""
 # The request is compared, too. A sender that fails to work out the legs of a call must not record a refusal if another
 # sender has stored legs meanwhile, because those may be paid.
 _IF_UNCHANGED: Final = "WHERE id = :id AND state = :was AND request = :request RETURNING id"
 _SET_OUTCOME: Final = f"""
     UPDATE bankd_outbox SET state = :state, outcome = :outcome, bank_index = :index, bank_ns = :ns, ended_ns = :now
     {_IF_UNCHANGED}"""
+_SET_CONTENT: Final = """
+    UPDATE bankd_outbox SET request = :new_request, handler = :new_handler, data = :data, digest = :digest
+    WHERE id = :id AND state = :was AND request = :request AND handler = :handler RETURNING id"""
 _PENDING: Final = f"""
     {_SELECT} WHERE state = 'pending' AND bank_index = 0 AND id > :after ORDER BY id LIMIT {BATCH_ROWS}"""
 _SENDABLE: Final = f"""
     {_SELECT} WHERE state = 'pending' AND added_ns <= :ns AND id = coalesce(({_FIRST_OF_ITS_KEYS}), id)
     ORDER BY bank_index, id LIMIT :count"""
 _DONE_BETWEEN: Final = "WHERE state = 'done' AND bank_index BETWEEN :low AND :high"
-_FIRST_LOST_INDEX: Final = "SELECT min(bank_index) FROM bankd_outbox WHERE state = 'lost'"
+_FIRST_LOST: Final = f"""
+    {_SELECT} WHERE state = 'lost' AND bank_index <= (SELECT max(bank_index) FROM (
+        SELECT bank_index FROM bankd_outbox WHERE state = 'lost' ORDER BY bank_index LIMIT :count) AS earliest)"""
 _NOT_RECORDED_AS_PAID: Final = with_rows(
     """SELECT tx_id FROM {rows}
     WHERE coalesce((SELECT state FROM bankd_outbox WHERE tx_id = given.tx_id), 'refused') = 'refused'""",
@@ -142,8 +157,17 @@ _PRUNE_KEYS: Final = {  # Waiting for a key could deadlock with a transaction th
 class Entries(Generic[S]):
     """The tables of the outbox. A method without a `session` runs in transactions of its own."""
 
-    def __init__(self, database: Database[S]) -> None:
+    def __init__(self, database: Database[S], limits: Statement | None = None) -> None:
         self.database = database
+        self._limits = limits
+
+    @asynccontextmanager
+    async def transaction(self) -> AsyncIterator[S]:
+        """Open a transaction, which begins with the statement `limits` if there is one."""
+        async with self.database.transaction() as session:
+            if self._limits is not None:
+                await self.database.execute(session, self._limits)
+            yield session
 
     # Adding
 
@@ -157,13 +181,15 @@ class Entries(Generic[S]):
         rows = await self.database.execute(session, query, tx_id=tx_id)
         return rows[0][0] if rows else None
 
-    async def insert(self, session: S, content: Content) -> str | None:
+    async def insert(self, session: S, content: Content, known_handlers: str) -> str | None:
         """Add a pending entry. If the id has an entry already, return its digest instead."""
-        while not (added := await self.database.execute(session, _ADD, **attrs.asdict(content), now=time.time_ns())):
+        values = {**attrs.asdict(content), "known": known_handlers, "now": time.time_ns()}
+        same = {name: values[name] for name in ("tx_id", "digest", "handler", "data")}
+        while not (added := await self.database.execute(session, _ADD, **values)):
+            if await self.database.execute(session, _MAKE_ROOM, **same):
+                continue
             if (digest := await self.digest_of(session, content.tx_id)) is not None:
                 return digest
-            forget = "DELETE FROM bankd_outbox WHERE tx_id = :tx_id AND state = 'unknown'"
-            await self.database.execute(session, forget, tx_id=content.tx_id)
         for key in json.loads(content.keys):
             enqueue = "INSERT INTO bankd_queue (entry, key) VALUES (:entry, :key)"
             await self.database.execute(session, enqueue, entry=added[0][0], key=key)
@@ -176,7 +202,7 @@ class Entries(Generic[S]):
         return sorted({row[0] for key in keys for row in await self.database.execute(session, _LAST_OF_KEY, key=key)})
 
     async def situation(self, session: S, tx_id: str) -> Situation:
-        """Read an entry, its place in the queue, and the witness. Raises LookupError if the id has no entry."""
+        """Read an entry, its place in the queue, and the last payment. Raises LookupError if the id has no entry."""
         rows = {role: row for role, *row in await self.database.execute(session, _SITUATION, tx_id=tx_id)}
         if "entry" not in rows:
             raise LookupError(f"the outbox has no entry {tx_id} (commit the transaction that adds it first)")
@@ -184,18 +210,26 @@ class Entries(Generic[S]):
         entry, ahead = Entry(*columns), None
         if first not in (None, entry.id):
             [(ahead,)] = await self.database.execute(session, "SELECT tx_id FROM bankd_outbox WHERE id = :id", id=first)
-        return Situation(entry, ahead, Entry(*rows["witness"][1:]) if "witness" in rows else None)
+        return Situation(entry, ahead, Entry(*rows["last"][1:]) if "last" in rows else None)
 
     async def set_request(self, entry: Entry, request: str) -> bool:
         """Replace a call by its legs. Return False if another process has changed the entry since it was read."""
         update = f"UPDATE bankd_outbox SET request = :new {_IF_UNCHANGED}"
-        return bool(await self.database.execute_alone(update, new=request, **_unchanged(entry)))
+        return bool(await self._execute_alone(update, new=request, **_unchanged(entry)))
+
+    async def set_content(self, session: S, old: Entry, new: Entry) -> bool:
+        """Replace what `add` has stored, except for the keys. Return False if the entry has changed meanwhile."""
+        values = {"new_request": new.request, "new_handler": new.handler, "data": new.data, "digest": new.digest}
+        return bool(
+            await self.database.execute(session, _SET_CONTENT, **values, handler=old.handler, **_unchanged(old))
+        )
 
     async def set_outcome(
-        self, session: S, entry: Entry, state: State, outcome: str, index: int = 0, time_ns: int = 0
+        self, session: S, entry: Entry, state: State, outcome: str, index: int = 0, time_ns: int = 0, ended_ns: int = 0
     ) -> bool:
         """Record an outcome. Return False if another process has changed the entry since it was read."""
-        values = {"state": state.value, "outcome": outcome, "index": index, "ns": time_ns, "now": time.time_ns()}
+        values = {"state": state.value, "outcome": outcome, "index": index, "ns": time_ns}
+        values["now"] = ended_ns or time.time_ns()
         return bool(await self.database.execute(session, _SET_OUTCOME, **values, **_unchanged(entry)))
 
     async def dequeue(self, session: S, entry: Entry) -> None:
@@ -207,32 +241,39 @@ class Entries(Generic[S]):
 
     # Checks and restores
 
+    async def find(self, tx_id: str) -> Entry | None:
+        """Return the row of an id, in whatever state."""
+        return next(iter(await self._select(f"{_SELECT} WHERE tx_id = :tx_id", tx_id=tx_id)), None)
+
+    async def last_payment(self) -> Entry | None:
+        """Return what `Situation.last_payment` has."""
+        return next(iter(await self._select(f"{_SELECT} WHERE id = {_LAST_PAYMENT}")), None)
+
     async def ids_in(self, state: State, added_before_ns: int = 2**63 - 1) -> list[str]:
         query = "SELECT tx_id FROM bankd_outbox WHERE state = :state AND added_ns < :ns ORDER BY bank_index, id"
-        return [row[0] for row in await self.database.execute_alone(query, state=state.value, ns=added_before_ns)]
+        return [row[0] for row in await self._execute_alone(query, state=state.value, ns=added_before_ns)]
 
     async def ids_done_between(self, low: int, high: int) -> list[str]:
-        query = f"SELECT tx_id FROM bankd_outbox {_DONE_BETWEEN} ORDER BY bank_index, id"
-        return [row[0] for row in await self.database.execute_alone(query, low=low, high=high)]
+        query = f"SELECT tx_id FROM bankd_outbox {_DONE_BETWEEN} ORDER BY bank_index, ended_ns, id"
+        return [row[0] for row in await self._execute_alone(query, low=low, high=high)]
 
     async def newest_done_between(self, low: int, high: int) -> Entry | None:
         newest = await self._select(f"{_SELECT} {_DONE_BETWEEN} ORDER BY bank_index DESC LIMIT 1", low=low, high=high)
         return newest[0] if newest else None
 
     async def mark_lost(self, low: int, high: int) -> None:
-        """Mark the payments of these log indexes as lost, and rank them before all that are marked already.
+        """Mark the payments of these log indexes as lost, and rank them before those of older generations of the log.
 
         If a second restore interrupts a `resend`, the payments that were resent have the highest indexes. Yet they
-        must go first again.
+        must go first again. The rank follows from the index alone, so the ranks of several outboxes can be compared.
         """
-        [(first,)] = await self.database.execute_alone(_FIRST_LOST_INDEX)
-        shift = 0 if first is None else max(high - first + 1, 0)
+        shift = 2 * (high // INDEX_STEP * INDEX_STEP)
         update = f"UPDATE bankd_outbox SET state = 'lost', bank_index = bank_index - :shift {_DONE_BETWEEN}"
-        await self.database.execute_alone(update, shift=shift, low=low, high=high)
+        await self._execute_alone(update, shift=shift, low=low, high=high)
 
-    async def first_lost(self) -> list[Entry]:
-        """Return the lost payments of the earliest log entry that has any."""
-        return await self._select(f"{_SELECT} WHERE state = 'lost' AND bank_index = ({_FIRST_LOST_INDEX}) ORDER BY id")
+    async def first_lost(self, count: int) -> list[Entry]:
+        """Return the `count` earliest lost payments, and all that share a log entry with them."""
+        return await self._select(_FIRST_LOST, count=count)
 
     async def sendable(self, added_until_ns: int, count: int) -> list[Entry]:
         """Return the oldest pending entries that have no pending entry ahead of them."""
@@ -246,25 +287,29 @@ class Entries(Generic[S]):
 
     async def forget_checks(self) -> None:
         """Forget the payments that only the bank had, and how far the checks have read."""
-        async with self.database.transaction() as session:
+        async with self.transaction() as session:
             await self.database.execute(
                 session, "DELETE FROM bankd_checkpoints WHERE name LIKE :names", names="check:%"
             )
             await self.database.execute(session, "DELETE FROM bankd_outbox WHERE state = 'unknown'")
 
     async def dismiss(self, tx_id: str, outcome: str) -> bool:
-        return bool(await self.database.execute_alone(_DISMISS, tx_id=tx_id, outcome=outcome, now=time.time_ns()))
+        return bool(await self._execute_alone(_DISMISS, tx_id=tx_id, outcome=outcome, now=time.time_ns()))
 
     async def prune(self, until_ns: int) -> int:
         count = after = 0
-        while rows := await self.database.execute_alone(_PRUNE, ns=until_ns, after=after):
+        while rows := await self._execute_alone(_PRUNE, ns=until_ns, after=after):
             count, after = count + len(rows), max(row[0] for row in rows)
-        while await self.database.execute_alone(_PRUNE_KEYS, ns=until_ns):
+        while await self._execute_alone(_PRUNE_KEYS, ns=until_ns):
             pass
         return count
 
+    async def _execute_alone(self, statement: Statement, /, **parameters: object) -> Rows:
+        async with self.transaction() as session:
+            return await self.database.execute(session, statement, **parameters)
+
     async def _select(self, query: str, /, **parameters: object) -> list[Entry]:
-        return [Entry(*row) for row in await self.database.execute_alone(query, **parameters)]
+        return [Entry(*row) for row in await self._execute_alone(query, **parameters)]
 
 
 def _unchanged(entry: Entry) -> dict[str, Any]:

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager
 from datetime import date, timedelta
 from inspect import iscoroutinefunction
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 import attrs
 
@@ -17,13 +17,14 @@ from bankd.client.toolkit.blocking import blocking, run_blocking
 from bankd.core.labels import OUTBOX_LABEL
 from bankd.errors import BankError, Unavailable
 from bankd.sql.calls import Call
-from bankd.sql.core import checking, requests, resending, worker
+from bankd.sql.core import adopting, checking, requests, resending, worker
 from bankd.sql.core.arguments import data_json, identifier, key_set
 from bankd.sql.core.background import repeat
 from bankd.sql.core.database import Database, Handler, S, client_getter, to_json
 from bankd.sql.core.entries import Content, Entries, State
+from bankd.sql.core.handlers import Handlers
 from bankd.sql.core.results import Findings, Pending
-from bankd.sql.core.sender import Handlers, Sender, failure, id_conflict
+from bankd.sql.core.sender import Sender, failure, id_conflict
 
 H = TypeVar("H", bound=Handler)
 
@@ -70,7 +71,18 @@ class OutboxBase(Generic[S]):
         return register
 
     def _sender(self) -> Sender[S]:
-        return Sender(self._entries, self._handlers, self._get_client)
+        return Sender(self._name, self._entries, self._handlers, self._get_client)
+
+    def _handler_name(self, then: str | None) -> str:
+        if then is not None and then not in self._handlers.by_name:
+            raise ValueError(f"no handler has the name {then!r}: register one with on_done or on_refused")
+        return then or ""
+
+    def _id_for_add(self, session: S, tx_id: TextLike | None) -> str:
+        if tx_id is None:
+            return self._handlers.derive_id(session)
+        self._handlers.warn_of_unrelated_id(session, checked := identifier("tx_id", tx_id))
+        return checked
 
     @asynccontextmanager
     async def _begin(self, keys: frozenset[str]) -> AsyncIterator[S]:
@@ -107,15 +119,19 @@ class OutboxBase(Generic[S]):
         # A handler needs no lock for the keys of its own entry, since every `begin` waits for that entry. Such a
         # `begin` may hold the lock while it waits, so asking for the lock could deadlock.
         handled = self._handlers.running.get(session)
-        await self._entries.lock(session, keys - (begun if handled is None else handled.key_set))
+        await self._entries.lock(session, keys - (begun if handled is None else handled.entry.key_set))
         return keys
 
     async def _run(self, prefix: str, stop: threading.Event | None) -> None:
         def is_stopped() -> bool:
             return stop is not None and stop.is_set()
 
-        work = worker.Worker(self._sender, self._name, prefix and identifier("prefix", prefix), is_stopped)
-        await repeat("outbox", work.step, self._database, stop)
+        def new_sender() -> Sender[S]:
+            return Sender(self._name, Entries(self._database, worker.LIMITS), self._handlers, self._get_client)
+
+        work = worker.Worker(new_sender, prefix and identifier("prefix", prefix), is_stopped)
+        with work.watched():
+            await repeat("outbox", work.step, self._database, stop)
 
 
 @contextmanager
@@ -136,7 +152,7 @@ class OutboxOperations(OutboxBase[S]):
         session: S,
         legs: Iterable[Leg] | Call,
         *,
-        tx_id: TextLike,
+        tx_id: TextLike | None = None,
         then: str | None = None,
         data: object = None,
         key: TextLike | Sequence[TextLike] | None = None,
@@ -152,8 +168,9 @@ class OutboxOperations(OutboxBase[S]):
 
         Args:
           legs: the legs, or a call from `bankd.sql.calls`.
-          tx_id: the idempotency key, in the outbox and in the bank.
-          then: the name of the handlers that get the outcome.
+          tx_id: the idempotency key, in the outbox and in the bank. One `add` of a handler may leave it out. It then
+            follows from the id that is handled, so a repeated run of the handler pays nothing twice.
+          then: the name of the handlers that get the outcome. Only a process with all of them sends the entry.
           data: a value for the handlers. It is stored as JSON, with at most 65,536 bytes.
           key: a key of at most 128 bytes, or a list of up to 100. Entries that share a key are sent in the order in
             which they were added. The keys stay locked until the transaction ends. In a block of `begin`, the default
@@ -162,18 +179,23 @@ class OutboxOperations(OutboxBase[S]):
         Raises:
           InvalidArgument: the transaction, a key or `data` is invalid.
           IdConflict: the id was added with other arguments. Keys are not compared.
-          ValueError: no handler has the name `then`, or `begin` has locked other keys.
+          ValueError: no handler has the name `then`, `begin` has locked other keys, or a second id is left out.
         """
-        if then is not None and then not in self._handlers.by_name:
-            raise ValueError(f"no handler has the name {then!r}: register one with on_done or on_refused")
+        handler = self._handler_name(then)
         all_labels = {OUTBOX_LABEL: self._name, **(labels or {})}
         if all_labels[OUTBOX_LABEL] != self._name:
             raise ValueError(f"the outbox sets the label {OUTBOX_LABEL} itself")
-        tx_id, handler, stored_data = identifier("tx_id", tx_id), then or "", data_json(data)
+        tx_id, stored_data = self._id_for_add(session, tx_id), data_json(data)
         request = requests.encode(legs, tx_id, memo, reference, value_date, all_labels)
         digest = hashlib.sha256(f"{request}\n{handler}\n{stored_data}".encode()).hexdigest()[:32]
         keys = to_json(sorted(await self._lock_for_add(session, key)))
-        first_digest = await self._entries.insert(session, Content(tx_id, request, handler, stored_data, keys, digest))
+        content = Content(tx_id, request, handler, stored_data, keys, digest)
+        first_digest = await self._entries.insert(session, content, self._handlers.known(handler))
+        if first_digest is not None and first_digest.startswith(requests.ADOPTED):
+            # A call has no legs to compare. In a handler, it is what that handler added in its first run.
+            given = requests.digest_if_adopted(request)
+            if given == first_digest or (not given and session in self._handlers.running):
+                return False
         if first_digest not in (None, digest):
             raise id_conflict(f"the outbox already has the id {tx_id}, with other arguments", tx_id)
         return first_digest is None
@@ -194,12 +216,12 @@ class OutboxOperations(OutboxBase[S]):
           TransferRefused: the bank refused the entry, or it was cancelled. An entry with a call can also end with the
             other errors of that call, such as `TransferNotFound`.
           IdConflict: the bank has the id with other arguments, so it may be paid. No handler has run, and `check` lists
-            the entry until you `dismiss` it.
+            the entry until you `adopt` or `dismiss` it.
           Pending: there is no recorded outcome yet, and the money may have moved.
           LookupError: no entry with this id is committed.
           BankError: an operator has dismissed the payment (reason "DISMISSED").
         """
-        outcome = await self._sender().finish(identifier("tx_id", tx_id))
+        outcome = await self._sender().finish(identifier("tx_id", tx_id), is_for_caller=True)
         if isinstance(outcome, BankError):
             raise outcome
         return outcome
@@ -222,28 +244,59 @@ class OutboxOperations(OutboxBase[S]):
             return False
         return True
 
-    async def check(self, *, prefix: str = "") -> Findings:
+    async def check(self, *, prefix: str = "", from_start: bool = False) -> Findings:
         """Compare the database with the bank, and return the ids that need an operator. No money moves.
 
         It reads only the payments since the last check, but lists each finding until that is resolved. It is safe while
         other processes send. A tenant must pass the `prefix` of its accounts.
+
+        `from_start` reads all payments again. Use it after restoring a backup that may not be one snapshot.
         """
         sender, prefix = self._sender(), prefix and identifier("prefix", prefix)
-        while not await checking.scan_bank(sender, self._name, prefix, should_yield=lambda: False):
+        if from_start:
+            await self._entries.forget_checks()
+        while not await checking.scan_bank(sender, prefix, should_yield=lambda: False):
             pass
         return await checking.findings(sender)
 
-    async def resend(self) -> int:
+    async def resend(self, *others: "OutboxBase[Any]") -> int:
         """Make the payments again that a restored bank has lost, and return their number.
 
         They go in their first order, and get a new time. No handler runs, and refused entries stay refused. Keep other
         clients from writing meanwhile. After an error or a crash, call it again.
 
+        Pass the `others` that use the same bank, and all their payments go in the order of the log. They must have
+        the same client object.
+
         Raises:
           BankError: a payment would be refused, would move other amounts, or was pruned (reason "RESEND_DIFFERS").
             `metadata["client_tx_id"]` has its id. Fix the cause, or `dismiss` the id.
         """
-        return await resending.resend(self._sender())
+        if strangers := [other for other in others if not isinstance(other, OutboxBase)]:
+            raise TypeError(f"resend takes other outboxes, not a {type(strangers[0]).__name__}")
+        senders = [outbox._sender() for outbox in dict.fromkeys((self, *others))]
+        if any(sender.bank.client is not senders[0].bank.client for sender in senders):
+            raise ValueError("outboxes that resend together must have the same client object, and so the same bank")
+        if len({sender.name for sender in senders}) < len(senders):
+            raise ValueError("outboxes that resend together must have different names")
+        return await resending.resend(senders)
+
+    async def adopt(self, tx_id: TextLike, *, then: str | None = None, data: object = None) -> Transaction:
+        """Record a payment of this outbox as the bank has it, run the `on_done` handler once, and return the payment.
+
+        Call it for the ids in `only_in_bank`, or after a wrong `add` of such an id. The payment is not made again, and
+        a repeated call runs no handler. `then` and `data` are as in `add`. If the id is pending, that entry is
+        finished as in `send`, and `then` and `data` count only if that fails.
+
+        Raises:
+          LookupError: the bank has no such payment of this outbox, or the id was dismissed.
+          IdConflict: the payment is recorded, and a handler of another name has run.
+          Pending: the bank, the database or the handler failed. Call again.
+          ValueError: no `on_done` handler has the name `then`.
+        """
+        if (handler := self._handler_name(then)) and State.DONE not in self._handlers.by_name[handler]:
+            raise ValueError(f"{then!r} has no on_done handler")
+        return await adopting.adopt(self._sender(), identifier("tx_id", tx_id), handler, data_json(data))
 
     async def cancel(self, tx_id: TextLike) -> bool:
         """Refuse a pending entry, unless the bank has decided it. Return whether the entry is cancelled.
@@ -260,15 +313,21 @@ class OutboxOperations(OutboxBase[S]):
     async def dismiss(self, tx_id: TextLike) -> None:
         """Record that an operator has dealt with an id. It is then never listed, sent or handled again.
 
+        A pending entry that the bank has paid is recorded as paid, without its handler. That frees its keys if the
+        handler can never succeed.
+
         Raises:
-          LookupError: the id is not in `only_in_bank`, not in conflict, and not left over from a `resend`.
+          LookupError: the id is not in `only_in_bank`, not in conflict, not left over from a `resend`, and not paid
+            and pending.
         """
         tx_id = identifier("tx_id", tx_id)
+        if await self._sender().skip_handler(tx_id):
+            return
         outcome = failure("DISMISSED", f"an operator has dismissed {tx_id} after a restore", client_tx_id=tx_id)
         if not await self._entries.dismiss(tx_id, requests.encode_error(outcome)):
             raise LookupError(
                 f"{tx_id} is not only in the bank, not in conflict, and not left over from a resend "
-                "(to end a pending entry, call cancel)"
+                "(to end a pending entry that is not paid, call cancel; if the bank has refused it, call send)"
             )
 
     async def prune(self, *, keep: timedelta) -> int:
@@ -291,6 +350,7 @@ class BlockingOutbox(OutboxBase[S]):
     flush = blocking(OutboxOperations.flush)
     check = blocking(OutboxOperations.check)
     resend = blocking(OutboxOperations.resend)
+    adopt = blocking(OutboxOperations.adopt)
     cancel = blocking(OutboxOperations.cancel)
     dismiss = blocking(OutboxOperations.dismiss)
     prune = blocking(OutboxOperations.prune)
@@ -321,7 +381,8 @@ class BlockingOutbox(OutboxBase[S]):
 
         It outlasts outages of the database and the bank. A failing entry is retried after pauses that grow to 5
         minutes. Failures and findings are logged to "bankd.sql" as errors. Several processes may run it at once.
-        `prefix` is passed to `check`.
+        On PostgreSQL, it waits a second for a locked row, and then goes on to the next entry. `prefix` is passed to
+        `check`.
 
         Raises:
           BankError: the client is closed, or the bank was restored (reason "WRONG_CLUSTER"). Restart the process.

@@ -4,10 +4,11 @@ A request is the protocol's message `Transaction` in protobuf's JSON. So it name
 deploy changes what a pending entry pays. A call (sql/calls.py) has the field `call` in place of `legs`.
 """
 
+import hashlib
 import json
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
-from typing import Any
+from typing import Any, Final
 
 from google.protobuf.json_format import MessageToDict, ParseDict, ParseError
 
@@ -16,18 +17,21 @@ from bankd.client import NEVER, Leg, Transaction, TransactionRequest, legs
 from bankd.client.core.calls import get_hold
 from bankd.client.core.transactions import transaction_row
 from bankd.client.operations import Client, countdown, run
-from bankd.client.sending.writes import send_row
 from bankd.client.spending.operations import default_code, list_sources, recorded_reservation
 from bankd.client.spending.settlements import recorded_legs, settling_legs
 from bankd.client.spending.sources import choose, recorded_sources
 from bankd.client.transaction_operations import reversing_legs
+from bankd.core.labels import OUTBOX_LABEL
 from bankd.errors import BankError, Code, Refusal, TransferRefused
 from bankd.pb import ledger_pb2 as pb
 from bankd.sql.calls import Call
+from bankd.sql.core.bank import Bank
 from bankd.sql.core.database import FORMAT, to_json
 from bankd.sql.core.entries import Entry
 from bankd.types import LINEARIZABLE, LegKind
 from bankd.wire.transactions import decode_transaction
+
+ADOPTED: Final = "adopted:"  # begins the digest of an entry that `adopt` has made
 
 
 def encode(
@@ -54,6 +58,50 @@ def has_legs(entry: Entry) -> bool:
     return "legs" in _load(entry, entry.request)
 
 
+def outbox_of(entry: Entry) -> str:
+    """Return the name of the outbox that has added an entry."""
+    return str(_load(entry, entry.request)["labels"][OUTBOX_LABEL])
+
+
+def call_of(entry: Entry) -> Mapping[str, Any]:
+    """Return the arguments of an entry that has no legs yet."""
+    return dict(_load(entry, entry.request)["call"])
+
+
+def rebuild(payment: Transaction) -> str:
+    """Return a request that moves the same money again, or "" unless each leg is a transfer that moved some."""
+    is_whole = len(payment.legs) >= payment.legs[0].legs  # A tenant may see only some legs.
+    if not is_whole or not all(leg.kind is LegKind.TRANSFER and leg.amount for leg in payment.legs):
+        return ""
+    steps = [
+        legs.transfer(
+            leg.source, leg.target, leg.amount, currency=leg.currency, force=leg.force, reverses=leg.reverses,
+            memo="" if leg.memo == payment.memo else leg.memo,
+            reference="" if leg.reference == payment.reference else leg.reference,
+            value_date=None if leg.value_date == payment.value_date else leg.value_date,
+        )
+        for leg in payment.legs
+    ]  # fmt: skip
+    return encode(steps, payment.tx_id, payment.memo, payment.reference, payment.value_date, dict(payment.labels))
+
+
+def digest_of(payment: Transaction) -> str:
+    """Return the digest of an adopted entry. Its first arguments are lost, so only accounts and amounts count."""
+    return _adopted_digest([(leg.source, leg.target, leg.asked or leg.amount) for leg in payment.legs])
+
+
+def digest_if_adopted(request: str) -> str:
+    """Return the digest that `adopt` would give to the payment of this request, or "" for a call."""
+    if "legs" not in (fields := json.loads(request)):
+        return ""
+    steps = decode_transaction(ParseDict(fields, pb.Transaction())).legs
+    return _adopted_digest([(leg.source, leg.target, leg.amount) for leg in steps])
+
+
+def _adopted_digest(movements: object) -> str:
+    return ADOPTED + hashlib.sha256(to_json(movements).encode()).hexdigest()[:32]
+
+
 def decode(entry: Entry) -> TransactionRequest:
     """Return the request of an entry that has its legs."""
     fields = _load(entry, entry.request)
@@ -64,14 +112,16 @@ def decode(entry: Entry) -> TransactionRequest:
     return TransactionRequest(**fields)
 
 
-async def submit(bank: Client, request: TransactionRequest) -> Transaction:
+async def submit(bank: Bank, request: TransactionRequest) -> Transaction:
     """Return what the bank has decided: a success, a refusal or an id conflict.
 
     Any other error is raised. Even a denied permission is no outcome, because an earlier try may have paid.
     """
-    assert request.tx_id is not None, "every entry has an id"
-    notes = request.memo, request.reference, request.value_date, request.labels
-    transaction = await send_row(bank, transaction_row(request.legs, request.tx_id, *notes), None)
+    return decided(await bank.try_submit(request))
+
+
+def decided(transaction: Transaction) -> Transaction:
+    """Return the result of a write, or raise its error if that is no outcome."""
     if transaction.error is None or isinstance(transaction.error, TransferRefused | errors.IdConflict):
         return transaction
     raise transaction.error

@@ -7,86 +7,140 @@ each is sent only after a dry run has given its first amounts. The database does
 - The old bank may have paid an entry whose outcome was never recorded, and a recorded payment may have spent that
   money. Such a pending entry is sent, too, if it is needed. Its handler runs later, with its next sender.
 
+Outboxes that share a bank may have spent each other's money, so their payments are merged in the order of the log.
+
 All lost payments are marked before the first is sent. So the senders stay stopped if this process dies halfway.
 """
 
-from collections.abc import Sequence
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import groupby, takewhile
 from math import factorial
 from random import Random
-from typing import Final
+from typing import Any, Final
 
 from bankd.client import Transaction
-from bankd.client.dry_run_operations import DryRunOperations
-from bankd.client.operations import Client
 from bankd.errors import BankError
 from bankd.sql.core import requests
+from bankd.sql.core.bank import Bank
 from bankd.sql.core.checking import lost_ranges
-from bankd.sql.core.database import S
 from bankd.sql.core.entries import Entry, State
 from bankd.sql.core.sender import Sender, failure
-from bankd.types import LINEARIZABLE
 
+BATCH_LEGS: Final = 200  # A batch must fit into one request, because only that keeps its order.
 ORDERS_MAX: Final = 200  # dry runs in one search; enough for every order of 5 payments
 ORDERS_EACH_MAX: Final = 6  # the same, in the searches that try one pending entry after the other
 UNRECORDED_MAX: Final = 200  # pending entries that are tried; each sender leaves at most one when the bank fails
 CLOCK_SKEW_NS: Final = 5 * 10**9  # between the machines of the application
 
 Differences = dict[Entry, str]  # says for some entries how their outcome is wrong
+Senders = Mapping[Entry, Sender[Any]]  # says for some entries whose tables they are in
 
 
-async def resend(sender: Sender[S]) -> int:
-    """Resend all lost payments, and return their number."""
-    for low, high in await lost_ranges(sender):
-        await sender.entries.mark_lost(low, high)
-    count = 0
-    while group := await sender.entries.first_lost():
-        if pruned := [entry for entry in group if not entry.request]:
-            await _find_pruned(sender, pruned[0])
+async def resend(senders: Sequence[Sender[Any]]) -> int:
+    """Resend all lost payments of outboxes that have one client, and return their number."""
+    for sender in senders:
+        for low, high in await lost_ranges(sender):
+            await sender.entries.mark_lost(low, high)
+    bank, count = senders[0].bank, 0
+    while lost := await _first_lost(senders):
+        groups = [list(group) for _, group in groupby(lost, lambda entry: entry.bank_index)]
+        if erased := [entry for entry in groups[0] if not entry.request]:
+            await _find_erased(lost, erased[0])
             continue
-        for entry in await _rehearse(sender, group):
-            transaction = await requests.submit(sender.bank, requests.decode(entry))
-            if difference := _difference(entry, transaction):  # Another client has written since the dry run.
-                raise _differs(entry, difference)
-            if entry.state == State.LOST:
-                count += await _record(sender, entry, transaction)
+        order = await _fitting_start(bank, groups) or await _rehearse(senders, groups[0])
+        for batch in _batches(order):
+            results = await bank.submit_many([requests.decode(entry) for entry in batch])
+            paid = dict(zip(batch, results, strict=True))
+            count += await _record(lost, {e: tx for e, tx in paid.items() if e in lost and not _difference(e, tx)})
+            for entry, transaction in paid.items():
+                if difference := _difference(entry, requests.decided(transaction)):
+                    raise _differs(entry, difference)  # Another client has written since the dry run.
     return count
 
 
-async def _find_pruned(sender: Sender[S], entry: Entry) -> None:
-    """Record a payment that has no legs any more. The bank has it if a newer backup was restored meanwhile."""
-    payment = await sender.look_up(entry.tx_id)
+async def _first_lost(senders: Sequence[Sender[Any]]) -> Senders:
+    """Return the lost payments of the earliest log entries, in order. Those of a resent batch end in their order."""
+    names = {sender.name for sender in senders}
+    lost = {entry: sender for sender in senders for entry in await sender.entries.first_lost(BATCH_LEGS)}
+    order = sorted(lost, key=lambda entry: (entry.bank_index, entry.ended_ns, entry.id))
+    order = [entry for entry in order if entry.bank_index <= order[:BATCH_LEGS][-1].bank_index]
+    for entry in order:
+        if entry.request and requests.outbox_of(entry) not in names:
+            lost[entry].require_own(entry)
+    return {entry: lost[entry] for entry in order}
+
+
+async def _fitting_start(bank: Bank, groups: list[list[Entry]]) -> list[Entry]:
+    """Return the payments of the first log entries, as far as one dry run gives their first amounts."""
+    whole = list(takewhile(lambda group: all(entry.request for entry in group), groups))
+    differences = await _dry_run(bank, [entry for group in whole for entry in group])
+    return [entry for group in takewhile(differences.keys().isdisjoint, whole) for entry in group]
+
+
+def _batches(order: Sequence[Entry]) -> Iterator[list[Entry]]:
+    """Cut an order into requests. A pending entry ends one: it is recorded later, so only its index keeps its place."""
+    batch: list[Entry] = []
+    legs = 0
+    for entry in order:
+        size = len(list(requests.decode(entry).legs))
+        if batch and (legs + size > BATCH_LEGS or batch[-1].state == State.PENDING):
+            yield batch
+            batch, legs = [], 0
+        batch.append(entry)
+        legs += size
+    yield batch
+
+
+async def _find_erased(lost: Senders, entry: Entry) -> None:
+    """Record a payment that has no legs. The bank has it if a newer backup was restored meanwhile."""
+    payment = await lost[entry].bank.get_transaction(entry.tx_id)
     if payment is None or _difference(entry, payment):
-        raise _differs(entry, "prune has erased its legs")
-    await _record(sender, entry, payment)
+        is_adopted = entry.digest.startswith(requests.ADOPTED)
+        raise _differs(entry, "it was adopted without its legs" if is_adopted else "prune has erased its legs")
+    await _record(lost, {entry: payment})
 
 
-async def _record(sender: Sender[S], entry: Entry, paid: Transaction) -> bool:
-    async with sender.entries.database.transaction() as session:
-        return await sender.entries.set_outcome(session, entry, State.DONE, entry.outcome, paid.index, paid.time_ns)
+async def _record(lost: Senders, paid: Mapping[Entry, Transaction]) -> int:
+    """Record payments as done. They may share a log entry, so their times keep their order for a later `resend`."""
+    ended_ns, count = {entry: ns for ns, entry in enumerate(paid, time.time_ns())}, 0
+    for sender in dict.fromkeys(lost[entry] for entry in paid):
+        async with sender.entries.transaction() as session:
+            for entry, payment in paid.items():
+                if lost[entry] is sender:
+                    paid_at = payment.index, payment.time_ns, ended_ns[entry]
+                    count += await sender.entries.set_outcome(session, entry, State.DONE, entry.outcome, *paid_at)
+    return count
 
 
-async def _rehearse(sender: Sender[S], group: list[Entry]) -> list[Entry]:
+async def _rehearse(senders: Sequence[Sender[Any]], group: list[Entry]) -> list[Entry]:
     """Return the payments of one log entry in an order that works, with the pending entries that they need."""
-    order, differences = await _search_order(sender.bank, group, ORDERS_MAX)
+    bank = senders[0].bank
+    order, differences = await _search_order(bank, group, ORDERS_MAX)
     if not differences:
         return order
     recorded_ns = min(entry.ended_ns for entry in group)
-    sendable = await sender.entries.sendable(recorded_ns + CLOCK_SKEW_NS, UNRECORDED_MAX)
-    unrecorded = [entry for entry in sendable if _may_have_preceded(entry, group)]
+    unrecorded = [
+        entry
+        for sender in senders
+        for entry in await sender.entries.sendable(recorded_ns + CLOCK_SKEW_NS, UNRECORDED_MAX)
+        if requests.outbox_of(entry) == sender.name and _may_have_preceded(entry, group)
+    ]
     trials = [([entry], ORDERS_EACH_MAX) for entry in unrecorded] + [(unrecorded, ORDERS_MAX)] if unrecorded else []
     for added, orders_max in trials:
-        longer_order, remaining = await _search_order(sender.bank, [*added, *order], orders_max)
+        longer_order, remaining = await _search_order(bank, [*added, *order], orders_max)
         if not remaining:
-            return await _without_needless(sender.bank, longer_order)
+            return await _without_needless(bank, longer_order)
     raise _differs(*next(iter(differences.items())))
 
 
 def _may_have_preceded(pending: Entry, group: Sequence[Entry]) -> bool:
-    had_to_wait = any(lost.id < pending.id and lost.key_set & pending.key_set for lost in group)
+    own = [lost for lost in group if requests.outbox_of(lost) == requests.outbox_of(pending)]
+    had_to_wait = any(lost.id < pending.id and lost.key_set & pending.key_set for lost in own)
     return requests.has_legs(pending) and not had_to_wait
 
 
-async def _search_order(bank: Client, order: list[Entry], orders_max: int) -> tuple[list[Entry], Differences]:
+async def _search_order(bank: Bank, order: list[Entry], orders_max: int) -> tuple[list[Entry], Differences]:
     """Return the best order that was found, and the lost payments that still differ in it."""
     tried: dict[tuple[Entry, ...], Differences] = {}
     random = Random(0)
@@ -105,7 +159,7 @@ async def _search_order(bank: Client, order: list[Entry], orders_max: int) -> tu
             random.shuffle(order)
 
 
-async def _without_needless(bank: Client, order: list[Entry]) -> list[Entry]:
+async def _without_needless(bank: Bank, order: list[Entry]) -> list[Entry]:
     """Leave out the pending entries that are not needed. They might take the money of a later lost payment."""
     for pending in [entry for entry in reversed(order) if entry.state == State.PENDING]:
         shorter = [entry for entry in order if entry is not pending]
@@ -114,11 +168,10 @@ async def _without_needless(bank: Client, order: list[Entry]) -> list[Entry]:
     return order
 
 
-async def _dry_run(bank: Client, order: Sequence[Entry]) -> Differences:
-    dry_run = await DryRunOperations.dry_run(bank, [requests.decode(entry) for entry in order], read=LINEARIZABLE)
+async def _dry_run(bank: Bank, order: Sequence[Entry]) -> Differences:
+    results = await bank.dry_run([requests.decode(entry) for entry in order])
     differences = {}
-    for entry, result in zip(order, dry_run.results, strict=True):
-        assert isinstance(result, Transaction), "the request was a transaction"
+    for entry, result in zip(order, results, strict=True):
         if difference := _difference(entry, result):
             differences[entry] = difference
     return differences

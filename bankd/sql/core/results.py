@@ -20,7 +20,8 @@ class Pending(OutcomeUnknown):
     - `BANK_BEHIND`: the bank lacks a recorded payment. It was restored, or it is another bank.
     - `NOT_RECORDED`: the bank has decided, but the handler or its transaction failed.
     - `DATABASE_FAILED`: the outbox could not use its tables.
-    - `HANDLER_UNKNOWN`: this process has not registered the handler of the entry, so it has sent nothing.
+    - `HANDLER_UNKNOWN`: this process lacks a handler that the entry was added with, so it has sent nothing.
+    - `OTHER_OUTBOX`: an outbox with another name has added the entry, so this one has sent nothing.
     - `ENTRY_TOO_NEW`: a newer release has stored the entry, and this one cannot read it.
     """
 
@@ -37,7 +38,7 @@ class Findings:
 
     Attributes:
       only_in_sql: payments that the database has recorded, and that the bank has lost. Call `resend`.
-      only_in_bank: payments of this outbox that the database has lost. Add each one again, or `dismiss` it.
+      only_in_bank: payments of this outbox that the database has lost. `adopt` or `dismiss` each one.
       stuck: entries that have been pending for over a minute, and entries whose id the bank has with other arguments.
         `send` raises the cause.
     """

@@ -8,8 +8,8 @@ them after a crash, or run them at the same time as another one:
 3. Record the outcome and run the handler, in one transaction. A conditional UPDATE lets only one sender do that.
 
 Step 2 relies on a bank that never forgets, but a restored bank has. New payments could then spend the money of the lost
-ones. So a sender first asks the bank for the *witness*, the newest recorded payment. A restore drops only the end of
-the log, so a bank that has the witness has all earlier payments, too.
+ones. So a sender first asks the bank for the *last payment* that is recorded. A restore drops only the end of the log,
+so a bank that has this payment has all earlier ones, too.
 """
 
 import json
@@ -21,11 +21,13 @@ import attrs
 
 from bankd.client import Transaction, TransactionRequest, legs
 from bankd.client.operations import Client
-from bankd.client.transaction_operations import TransactionOperations
 from bankd.errors import BankError, Code, IdConflict, InvalidArgument, NotAllowed, NotFound, Refusal, TransferRefused
 from bankd.sql.core import requests
+from bankd.sql.core.background import log
+from bankd.sql.core.bank import Bank
 from bankd.sql.core.database import Handler, S
 from bankd.sql.core.entries import Entries, Entry, Situation, State
+from bankd.sql.core.handlers import Handlers, Handling
 from bankd.sql.core.results import pending
 from bankd.types import BALANCE_MAX
 
@@ -35,32 +37,25 @@ TOMBSTONE_LABEL: Final = "bankd.cancelled"  # marks the refused transaction with
 
 
 @attrs.define(eq=False)
-class Handlers(Generic[S]):
-    """The handlers of an outbox."""
-
-    by_name: dict[str, dict[State, Handler]] = attrs.field(factory=dict)
-    running: dict[S, Entry] = attrs.field(factory=dict)  # the entry that each session is handling
-
-
-@attrs.define(eq=False)
 class Sender(Generic[S]):
     """Sends entries during one call of the outbox."""
 
+    name: str
     entries: Entries[S]
     _handlers: Handlers[S]
     _get_client: Callable[[], Client]
-    _client: Client | None = None
+    _bank: Bank | None = None
 
     @property
-    def bank(self) -> Client:
-        """The client. It stays the same, so a payment goes to the very bank that had the witness."""
-        if self._client is None:
-            self._client = self._get_client()
-        return self._client
+    def bank(self) -> Bank:
+        """The client. It stays the same, so a payment goes to the very bank that had the last payment."""
+        if self._bank is None:
+            self._bank = Bank(self._get_client())
+        return self._bank
 
-    async def finish(self, tx_id: str) -> Outcome:
+    async def finish(self, tx_id: str, *, is_for_caller: bool = False) -> Outcome:
         """Finish an entry and all that are ahead of it, and return its recorded outcome. Raises Pending."""
-        with self._as_pending(tx_id):
+        with self.as_pending(tx_id):
             while True:
                 situation = await self._read(tx_id)
                 if situation.entry.state != State.PENDING:
@@ -68,43 +63,66 @@ class Sender(Generic[S]):
                 while situation.ahead is not None:
                     situation = await self._read(situation.ahead)
                 outcome = await self._advance(situation, None)
+                if not (is_for_caller and situation.entry.tx_id == tx_id):
+                    self._log_refusal(situation.entry, outcome)
                 if outcome is not None and situation.entry.tx_id == tx_id:
                     return outcome
 
     async def finish_within(self, session: S, tx_id: str) -> None:
         """Finish a committed entry in the caller's transaction, unless that needs a commit first. Raises Pending."""
-        with self._as_pending(tx_id):
+        with self.as_pending(tx_id):
             situation = await self.entries.situation(session, tx_id)
             entry = situation.entry
             if entry.state == State.PENDING and situation.ahead is None and requests.has_legs(entry):
-                await self._advance(situation, session)
+                self._log_refusal(entry, await self._advance(situation, session))
 
     async def cancel(self, tx_id: str) -> bool:
         """Refuse a pending entry unless the bank has decided it. Return whether it is cancelled. Raises Pending."""
-        with self._as_pending(tx_id):
+        with self.as_pending(tx_id):
             while (situation := await self._read(tx_id)).entry.state == State.PENDING:
                 await self._check_may_send(situation)
-                if requests.has_legs(situation.entry):
-                    await self._send_tombstone(situation.entry)
-                recorded = await self.look_up(tx_id)
+                await self._send_tombstone(situation)
+                recorded = await self.bank.get_transaction(tx_id)
                 if recorded is not None and not _is_tombstone(recorded):
                     return False
-                await self._record(situation.entry, _cancelled(tx_id), None)
+                await self.record(situation.entry, _cancelled(tx_id), None)
             entry = situation.entry
             return entry.state == State.REFUSED and requests.decode_error(entry).reason == "CANCELLED"
 
-    async def look_up(self, tx_id: str) -> Transaction | None:
-        """Return what the bank has under an id. The read is linearizable, whatever the client's read mode is."""
-        return await TransactionOperations.get_transaction(self.bank, tx_id)
+    async def skip_handler(self, tx_id: str) -> bool:
+        """Record a pending entry that the bank has paid, and run no handler. Return whether it was recorded as done."""
+        with self.as_pending(tx_id):
+            entry = await self.entries.find(tx_id)
+            if entry is None or entry.state != State.PENDING:
+                return False
+            if (payment := await self.bank.get_transaction(tx_id)) is None or not payment.ok:
+                return False
+            self.require_own(entry)
+            await self.require_last_payment(await self.entries.last_payment())
+            outcome = await self._submit(entry) if requests.has_legs(entry) else payment
+            if isinstance(outcome, Transaction) and not requests.has_legs(entry):
+                rebuilt = attrs.evolve(entry, request=requests.rebuild(payment), handler="")
+                return await self.record(rebuilt, outcome, None, replaces=entry) is not None
+            return isinstance(await self.record(attrs.evolve(entry, handler=""), outcome, None), Transaction)
+
+    def require_own(self, entry: Entry) -> None:
+        """Refuse an entry of another outbox, whose handlers may work on other tables."""
+        if (owner := requests.outbox_of(entry)) != self.name:
+            message = f"{entry.tx_id} belongs to the outbox {owner!r}, and this is {self.name!r}"
+            raise failure("OTHER_OUTBOX", f"{message} (each outbox needs its own tables, and must keep its name)")
+
+    async def require_last_payment(self, last_payment: Entry | None) -> None:
+        if last_payment is not None:
+            await self._require_payment(last_payment)
 
     async def surviving_payment(self, entry: Entry) -> Transaction | None:
         """Return the payment of an entry, or None unless the bank has it in the log entry that was recorded."""
-        if entry.state == State.LOST or (payment := await self.look_up(entry.tx_id)) is None:
+        if entry.state == State.LOST or (payment := await self.bank.get_transaction(entry.tx_id)) is None:
             return None
         return payment if payment.ok and (payment.index, payment.time_ns) == (entry.bank_index, entry.bank_ns) else None
 
     @contextmanager
-    def _as_pending(self, tx_id: str) -> Iterator[None]:
+    def as_pending(self, tx_id: str) -> Iterator[None]:
         """Turn a failure into Pending. An error such as Unavailable would wrongly say that no money will move."""
         try:
             yield
@@ -114,7 +132,7 @@ class Sender(Generic[S]):
             raise pending(tx_id, "DATABASE_FAILED", f"the database failed with {type(error).__name__}") from error
 
     async def _read(self, tx_id: str) -> Situation:
-        async with self.entries.database.transaction() as session:
+        async with self.entries.transaction() as session:
             return await self.entries.situation(session, tx_id)
 
     async def _recorded_outcome(self, entry: Entry) -> Outcome:
@@ -130,11 +148,21 @@ class Sender(Generic[S]):
 
     async def _check_may_send(self, situation: Situation) -> None:
         entry = situation.entry
-        if entry.handler and entry.handler not in self._handlers.by_name:
-            message = f"this process lacks the handler {entry.handler!r} of {entry.tx_id} (import its module)"
-            raise failure("HANDLER_UNKNOWN", message)
-        if situation.witness is not None:
-            await self._require_payment(situation.witness)
+        self.require_own(entry)
+        if lacking := self._handlers.lacking(entry):
+            message = f"this process lacks the handler {' and '.join(lacking)} of {entry.tx_id}"
+            advice = "import its module; if it was retired, register a function that does nothing in its place"
+            raise failure("HANDLER_UNKNOWN", f"{message} ({advice})")
+        await self.require_last_payment(situation.last_payment)
+
+    def _log_refusal(self, entry: Entry, outcome: Outcome | None) -> None:
+        """Log a refusal that no caller gets. It is an error unless a handler has got it."""
+        if isinstance(outcome, BankError):
+            handlers = self._handlers.by_name.get(entry.handler, {})
+            if State.REFUSED in handlers and not isinstance(outcome, IdConflict):
+                log.warning("%s has ended with %s: %s", entry.tx_id, outcome.reason, outcome)
+            else:
+                log.error("%s has ended with %s, and no handler was told: %s", entry.tx_id, outcome.reason, outcome)
 
     async def _advance(self, situation: Situation, session: S | None) -> Outcome | None:
         """Send an entry that has none ahead, and record its outcome. Return None if another sender was faster."""
@@ -145,20 +173,24 @@ class Sender(Generic[S]):
         if not requests.has_legs(entry):
             planned = await self._plan(entry)
             if isinstance(planned, BankError):
-                return await self._record(entry, planned, session)
+                return await self.record(entry, planned, session)
             # Two senders may work out different legs. Only the legs that are committed here are ever sent.
-            if not await self.entries.set_request(entry, planned):
-                return None
+            try:
+                if not await self.entries.set_request(entry, planned):
+                    return None
+            except self.entries.database.errors as error:  # Its row may be locked, which stops no other entry.
+                message = f"the legs of {entry.tx_id} could not be stored: {type(error).__name__}"
+                raise failure("DATABASE_FAILED", message) from error
             entry = attrs.evolve(entry, request=planned)
-        return await self._record(entry, await self._submit(entry), session)
+        return await self.record(entry, await self._submit(entry), session)
 
     async def _plan(self, entry: Entry) -> str | BankError:
         """Return the request with the legs of its call, or the error that ends the entry."""
-        recorded = await self.look_up(entry.tx_id)
+        recorded = await self.bank.get_transaction(entry.tx_id)
         if _is_tombstone(recorded):
             return _cancelled(entry.tx_id)
         try:
-            return await requests.plan(self.bank, entry, recorded)
+            return await requests.plan(self.bank.client, entry, recorded)
         except (TransferRefused, IdConflict, NotFound, InvalidArgument) as error:
             if recorded is None:
                 return error
@@ -166,14 +198,13 @@ class Sender(Generic[S]):
 
     async def _submit(self, entry: Entry) -> Outcome:
         transaction = await requests.submit(self.bank, requests.decode(entry))
-        if isinstance(transaction.error, IdConflict) and _is_tombstone(await self.look_up(entry.tx_id)):
+        if isinstance(transaction.error, IdConflict) and _is_tombstone(await self.bank.get_transaction(entry.tx_id)):
             return _cancelled(entry.tx_id)  # `cancel` has reached the bank, but not yet the database.
         return transaction if transaction.error is None else transaction.error
 
-    async def _send_tombstone(self, entry: Entry) -> None:
+    async def _send_tombstone(self, situation: Situation) -> None:
         """Use the id up with a check that fails. A payment that is still on its way can then no longer succeed."""
-        named = [account for leg in requests.decode(entry).legs for account in (leg.source, leg.target) if account]
-        accounts: list[str] = list(dict.fromkeys(named)) or ["none"]
+        entry, accounts = situation.entry, await self._accounts_near(situation)
         for account in accounts:
             check = legs.check(account, balance_min=BALANCE_MAX)
             tombstone = TransactionRequest([check], entry.tx_id, "cancelled", labels={TOMBSTONE_LABEL: "true"})
@@ -184,8 +215,25 @@ class Sender(Generic[S]):
                 if account == accounts[-1]:
                     raise
 
-    async def _record(self, entry: Entry, outcome: Outcome, outer: S | None) -> Outcome | None:
-        """Store an outcome, and run its handler. Return None if another sender was faster."""
+    async def _accounts_near(self, situation: Situation) -> list[str]:
+        """Return accounts of which a tenant probably may check one. They need not exist."""
+        if requests.has_legs(situation.entry):
+            named = [name for leg in requests.decode(situation.entry).legs for name in (leg.source, leg.target)]
+        else:
+            call, last = requests.call_of(situation.entry), situation.last_payment
+            named = [call.get("prefix", ""), call.get("target", "")]
+            for tx_id in (call.get("original"), call.get("reservation"), last and last.tx_id):
+                if tx_id and (related := await self.bank.get_transaction(tx_id)) is not None:
+                    named += [name for leg in related.legs for name in (leg.source, leg.target)]
+        return [name for name in dict.fromkeys(named) if name] or ["none"]
+
+    async def record(
+        self, entry: Entry, outcome: Outcome, outer: S | None, *, replaces: Entry | None = None
+    ) -> Outcome | None:
+        """Store an outcome, and run its handler. Return None if another sender was faster.
+
+        `replaces` is the entry as it is stored, if `entry` has another content.
+        """
         if isinstance(outcome, Transaction):
             state, stored, paid_at = State.DONE, requests.encode_amounts(outcome), (outcome.index, outcome.time_ns)
         else:
@@ -193,11 +241,13 @@ class Sender(Generic[S]):
             state = State.CONFLICT if isinstance(outcome, IdConflict) else State.REFUSED
             stored, paid_at = requests.encode_error(outcome), (0, 0)
         try:
-            async with self.entries.database.transaction() if outer is None else nullcontext(outer) as session:
+            async with self.entries.transaction() if outer is None else nullcontext(outer) as session:
+                if replaces is not None and not await self.entries.set_content(session, replaces, entry):
+                    return None
                 if not await self.entries.set_outcome(session, entry, state, stored, *paid_at):
                     return None
                 if handler := self._handlers.by_name.get(entry.handler, {}).get(state):
-                    await self._call_handler(session, handler, entry, outcome)
+                    await self._call_handler(session, handler, Handling(entry, state), outcome)
                 # This comes last, and also for an entry without keys. If the handler has swallowed an error of
                 # PostgreSQL, this statement fails, whereas COMMIT would roll back without an error.
                 await self.entries.dequeue(session, entry)
@@ -207,10 +257,10 @@ class Sender(Generic[S]):
             raise failure("NOT_RECORDED", message) from error
         return outcome
 
-    async def _call_handler(self, session: S, handler: Handler, entry: Entry, outcome: Outcome) -> None:
-        self._handlers.running[session] = entry
+    async def _call_handler(self, session: S, handler: Handler, handling: Handling, outcome: Outcome) -> None:
+        self._handlers.running[session] = handling
         try:
-            await self.entries.database.call_handler(session, handler, outcome, json.loads(entry.data))
+            await self.entries.database.call_handler(session, handler, outcome, json.loads(handling.entry.data))
         finally:
             del self._handlers.running[session]
 
@@ -222,6 +272,9 @@ def failure(reason: str, message: str, **metadata: str) -> BankError:
 def id_conflict(message: str, tx_id: str = "") -> IdConflict:
     metadata = {"client_tx_id": tx_id} if tx_id else {}
     return IdConflict(Refusal(Code.ALREADY_EXISTS, "ID_CONFLICT", message, metadata=metadata))
+
+
+PAID_AFTER_ALL: Final = requests.encode_error(id_conflict("the entry was refused, but the bank has paid its id"))
 
 
 def _cancelled(tx_id: str) -> TransferRefused:

@@ -1,7 +1,9 @@
 """Finish the entries that their own processes have left, and check the outbox regularly."""
 
+import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Final, Generic
 
 import attrs
@@ -18,6 +20,15 @@ POLL_S: Final = 1.0
 HEAD_START_NS: Final = 10**9  # The process that has added an entry usually sends it within this time.
 PAUSE_S_MAX: Final = 300.0  # A failing entry is retried after 1, 2, 4 and so on seconds, up to this.
 CHECK_INTERVAL_S: Final = 60.0
+WATCH_S: Final = 30.0  # Work that is seen at two looks in a row is logged as stuck.
+
+# Begins each transaction of `run`, and ends with it. An entry whose row is locked then fails, and the next is tried.
+# SQLite has one lock for all rows, and the driver limits the wait for it.
+LIMITS: Final = {
+    "postgresql": """SELECT set_config('lock_timeout', '1s', true), set_config(
+        'statement_timeout', coalesce(nullif(current_setting('statement_timeout'), '0'), '60s'), true)""",
+    "sqlite": "SELECT 1",
+}
 
 
 async def flush(
@@ -46,14 +57,12 @@ async def flush(
 
 async def _try_to_finish(sender: Sender[S], entry: Entry) -> bool:
     try:
-        outcome = await sender.finish(entry.tx_id)
+        await sender.finish(entry.tx_id)
     except Pending as error:
         if _affects_all_entries(error):
             raise
         log_pending(error)
         return False
-    if isinstance(outcome, BankError):
-        log.warning("%s has ended with %s: %s", entry.tx_id, outcome.reason, outcome)
     return True
 
 
@@ -78,29 +87,52 @@ class Worker(Generic[S]):
     """The state of one `run`. Pauses are kept in memory, so a deploy with a fixed handler retries at once."""
 
     _new_sender: Callable[[], Sender[S]]
-    _name: str
     _prefix: str
     _is_stopped: Callable[[], bool]
     _pauses: dict[str, _Pause] = attrs.field(factory=dict)
     _check_at_s: float = 0.0
+    _doing: tuple[int, str] = (0, "")  # a serial number, and the work in words
+
+    @contextmanager
+    def watched(self) -> Iterator[None]:
+        """Log work that hangs where no limit of the database helps, as in a handler or on a dead connection."""
+
+        def watch() -> None:
+            seen = self._doing
+            while not ended.wait(WATCH_S):
+                if seen == (seen := self._doing):
+                    log.error("the outbox is stuck: it has been %s for over %g s", seen[1], WATCH_S)
+
+        ended = threading.Event()
+        threading.Thread(target=watch, name="bankd.sql watch", daemon=True).start()
+        try:
+            yield
+        finally:
+            ended.set()
+
+    def _begin(self, work: str) -> None:
+        self._doing = (self._doing[0] + 1, work)
 
     async def step(self) -> float:
         """Do the work that is due, and return the seconds until the next step."""
+        self._begin("reading the pending entries")
         sender = self._new_sender()
         unfinished = await flush(sender, self._is_due, self._pause)
         self._pauses = {tx_id: pause for tx_id, pause in self._pauses.items() if tx_id in unfinished}
         if time.monotonic() < self._check_at_s or self._is_stopped():
             return POLL_S
         self._check_at_s = time.monotonic() + CHECK_INTERVAL_S  # A check that fails must not slow the sending.
+        self._begin("comparing the database with the bank")
         yield_at_s = time.monotonic() + POLL_S
-        if not await scan_bank(sender, self._name, self._prefix, lambda: time.monotonic() > yield_at_s):
+        if not await scan_bank(sender, self._prefix, lambda: time.monotonic() > yield_at_s):
             self._check_at_s = 0.0
             return 0.0
         if not (result := await findings(sender)).ok:
-            log.error("the outbox %s needs an operator: %s", self._name, result)
+            log.error("the outbox %s needs an operator: %s", sender.name, result)
         return POLL_S
 
     def _is_due(self, entry: Entry) -> bool:
+        self._begin(f"finishing {entry.tx_id}")
         is_new = 0 <= time.time_ns() - entry.added_ns < HEAD_START_NS
         is_paused = entry.tx_id in self._pauses and time.monotonic() < self._pauses[entry.tx_id].ends_s
         return not (is_new or is_paused or self._is_stopped())

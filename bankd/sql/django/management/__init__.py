@@ -32,6 +32,11 @@ def from_setting(name: str, kind: type[T]) -> T:
     advice = f'set {name} to the path of your {kind.__name__}, such as "shop.ledger.{kind.__name__.lower()}"'
     if not isinstance(path := getattr(settings, name, None), str):
         raise CommandError(advice)
+    return from_path(path, kind, advice)
+
+
+def from_path(path: str, kind: type[T], advice: str) -> T:
+    """Import the object with this dotted path."""
     try:
         named = import_string(path)
     except ImportError as error:

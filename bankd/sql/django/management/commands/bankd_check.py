@@ -16,9 +16,10 @@ class Command(BankCommand):
 
     def add_arguments(self, parser: CommandParser) -> None:
         parser.add_argument("--prefix", default="", help="the prefix of your accounts, if you are a tenant")
+        parser.add_argument("--from-start", action="store_true", help="read all payments, not only the new ones")
 
-    def handle(self, *args: Any, prefix: str, **options: Any) -> None:
-        findings = from_setting("BANKD_OUTBOX", Outbox).check(prefix=prefix)
+    def handle(self, *args: Any, prefix: str, from_start: bool, **options: Any) -> None:
+        findings = from_setting("BANKD_OUTBOX", Outbox).check(prefix=prefix, from_start=from_start)
         for kind, tx_ids in attrs.asdict(findings).items():
             for tx_id in tx_ids:
                 self.stdout.write(f"{kind} {tx_id}")

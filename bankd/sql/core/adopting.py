@@ -1,0 +1,54 @@
+"""Record a payment that the bank has made, and that a restored database has forgotten. Its id is never sent."""
+
+import attrs
+
+from bankd.client import Transaction
+from bankd.core.labels import OUTBOX_LABEL
+from bankd.sql.core import requests
+from bankd.sql.core.database import S
+from bankd.sql.core.entries import State
+from bankd.sql.core.results import Pending
+from bankd.sql.core.sender import PAID_AFTER_ALL, Sender, id_conflict
+
+
+async def adopt(sender: Sender[S], tx_id: str, handler: str, data: str) -> Transaction:
+    """Record the payment as done, together with one run of the handler. Raises Pending."""
+    entries = sender.entries
+    with sender.as_pending(tx_id):
+        payment = await _own_payment(sender, tx_id)
+        await sender.require_last_payment(await entries.last_payment())
+        async with entries.transaction() as session:
+            await entries.note_paid(session, [tx_id], PAID_AFTER_ALL)
+        entry = await entries.find(tx_id)
+    if entry is not None and entry.state == State.PENDING:
+        try:  # Its own handler and data go first. Another handler may just have added it.
+            await sender.finish(tx_id, is_for_caller=True)
+        except Pending as error:
+            if not handler or error.reason not in ("NOT_RECORDED", "HANDLER_UNKNOWN"):
+                raise
+    with sender.as_pending(tx_id):
+        while (entry := await entries.find(tx_id)) is not None:
+            if entry.state == State.DISMISSED:
+                raise LookupError(f"{tx_id} was dismissed, so it is never handled again")
+            is_recorded = entry.state in (State.DONE, State.LOST)
+            if is_recorded and handler in ("", entry.handler):
+                return payment
+            if is_recorded and entry.handler:
+                raise id_conflict(f"the handler {entry.handler!r} has already run for {tx_id}", tx_id)
+            adopted = attrs.evolve(entry, handler=handler, data=data)
+            if not is_recorded:
+                adopted = attrs.evolve(adopted, request=requests.rebuild(payment), digest=requests.digest_of(payment))
+            if await sender.record(adopted, payment, None, replaces=entry) is not None:
+                return payment
+    return await adopt(sender, tx_id, handler, data)  # A check from the start has dropped the row meanwhile.
+
+
+async def _own_payment(sender: Sender[S], tx_id: str) -> Transaction:
+    payment = await sender.bank.get_transaction(tx_id)
+    if payment is None or not payment.ok:
+        raise LookupError(f"the bank has not paid {tx_id}, so there is nothing to adopt")
+    if payment.tx_id != tx_id:
+        raise LookupError(f"{tx_id} is only a leg: adopt {payment.tx_id}")
+    if payment.labels.get(OUTBOX_LABEL) != sender.name:
+        raise LookupError(f"{tx_id} is no payment of the outbox {sender.name!r} (see its label {OUTBOX_LABEL})")
+    return payment

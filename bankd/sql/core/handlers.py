@@ -1,0 +1,70 @@
+"""Keep the handlers of an outbox, and give ids to the entries that they add.
+
+After a restore of the database, a handler runs again. What it adds must then have the same id, or it is paid twice.
+"""
+
+import hashlib
+import json
+from typing import Final, Generic
+
+import attrs
+
+from bankd.sql.core.background import log
+from bankd.sql.core.database import Handler, S, to_json
+from bankd.sql.core.entries import Entry, State
+
+STEM_BYTES_MAX: Final = 100  # A longer id is hashed, so that a chain of entries stays within the limit of ids.
+
+
+@attrs.define(eq=False)
+class Handling:
+    """One run of a handler."""
+
+    entry: Entry
+    state: State
+    has_derived_id: bool = False
+
+
+@attrs.define(eq=False)
+class Handlers(Generic[S]):
+    """The handlers of an outbox."""
+
+    by_name: dict[str, dict[State, Handler]] = attrs.field(factory=dict)
+    running: dict[S, Handling] = attrs.field(factory=dict)
+    _warned: set[str] = attrs.field(factory=set)  # names of handlers
+
+    def known(self, name: str) -> str:
+        """Return which outcomes of this name have a handler, as a pending entry stores that."""
+        return to_json(sorted(self.by_name[name])) if name else ""
+
+    def lacking(self, entry: Entry) -> list[str]:
+        """Return the decorators that a pending entry waits for. Release 0.6.0 stored only the name."""
+        present = self.by_name.get(entry.handler, {})
+        needed = json.loads(entry.outcome) if entry.outcome else [] if present or not entry.handler else [State.DONE]
+        return [f"on_{state}({entry.handler!r})" for state in needed if state not in present]
+
+    def derive_id(self, session: S) -> str:
+        """Return the id of an entry that is added without one."""
+        if (handling := self.running.get(session)) is None:
+            raise TypeError("add needs a tx_id: only a handler may leave it out, in the session that it was given")
+        if handling.has_derived_id:
+            advice = 'build the others from the handled id, such as tx_id=f"{tx.tx_id}:fee"'
+            raise ValueError(f"only one add of a handler may leave out tx_id: {advice}")
+        handling.has_derived_id = True
+        stem = handling.entry.tx_id
+        if len(stem.encode()) > STEM_BYTES_MAX:
+            stem = hashlib.sha256(stem.encode()).hexdigest()[:32]
+        return f"{stem}:on_{handling.state}"
+
+    def warn_of_unrelated_id(self, session: S, tx_id: str) -> None:
+        """Warn, once for each name, if a handler adds an id that may be another one in its next run."""
+        if (handling := self.running.get(session)) is None:
+            return
+        entry = handling.entry
+        if entry.tx_id not in tx_id and entry.handler not in self._warned:
+            self._warned.add(entry.handler)
+            log.warning(
+                "the handler %r of %s adds %s, which does not contain that id. If it is random, a restore of the "
+                "database pays it twice: leave out tx_id. If it is the same in each run, keep it",
+                entry.handler, entry.tx_id, tx_id,
+            )  # fmt: skip

@@ -1,0 +1,59 @@
+"""An outbox of release 0.6.0 and today's outbox take turns on the same tables and the same bank."""
+
+import pytest
+
+from tests.project.compatibility.program import TODAY, unpack
+
+pytestmark = pytest.mark.clusters
+
+COMMIT = "50b3795ccbc5f6e3c5c895c4c14e66998b8b5f9d"
+SHOP = """
+import sqlalchemy as sa
+from sqlalchemy.orm import sessionmaker
+from bankd import legs, open_bank
+from bankd.sql import calls
+from bankd.sql.sqlalchemy import Outbox, add_tables
+
+add_tables(metadata := sa.MetaData())
+notes = sa.Table("notes", metadata, sa.Column("note", sa.Text))
+metadata.create_all(engine := sa.create_engine("sqlite:///shop.db"))
+Session, bank = sessionmaker(engine), open_bank("bank")
+outbox = Outbox(bank, Session, name="shop")
+outbox.on_done("note")(lambda session, tx, data: session.execute(notes.insert().values(note=tx.tx_id)))
+outbox.on_refused("note")(lambda session, error, data: session.execute(notes.insert().values(note=error.reason)))
+
+def add(tx_id, payment=[legs.transfer("ann", "bob", 10)]):
+    with Session.begin() as session:
+        return outbox.add(session, payment, tx_id=tx_id, then="note", key="k")
+"""
+OLD_FIRST = """
+assert not hasattr(outbox, "adopt")
+add("open", [legs.open("ann", floor=-100), legs.open("bob")])
+add("old-done")
+assert outbox.flush() and outbox.check().ok
+add("old-pending")
+add("old-call", calls.reverse_transaction("old-done", amount=1))
+"""
+NEW = """
+assert not add("old-done") and not add("old-pending")
+assert outbox.flush()
+bank.submit([legs.transfer("ann", "bob", 10)], tx_id="adopted", labels={"bankd.outbox": "shop"})
+outbox.adopt("adopted", then="note")
+add("new-pending")
+add("new-cancelled", calls.reverse_transaction("old-done"))
+assert outbox.cancel("new-cancelled")
+"""
+OLD_AGAIN = """
+assert not add("new-pending")
+assert outbox.flush() and outbox.check().ok and outbox.send("adopted").ok
+with Session() as session:
+    print(bank.get_balance("bob").balance, *sorted(session.scalars(notes.select())))
+"""
+
+
+def test_each_release_finishes_the_entries_of_the_other_once(tmp_path):
+    old = unpack(tmp_path / "release", COMMIT)
+    for program, steps in [(old, OLD_FIRST), (TODAY, NEW), (old, OLD_AGAIN)]:
+        ended = program.run("-c", f"{SHOP}{steps}bank.close()", cwd=tmp_path)
+        assert ended.returncode == 0, ended.stderr
+    assert ended.stdout == "39 CANCELLED adopted new-pending old-call old-done old-pending open\n"

@@ -1,0 +1,255 @@
+"""Deploys and repairs, on banks in memory. A restored bank is a new one that has made only the first payments."""
+
+import logging
+from contextlib import ExitStack
+from unittest.mock import patch
+from uuid import uuid4
+
+import pytest
+import sqlalchemy as sa
+
+from bankd import Prefix, errors, legs, open_bank
+from bankd.sql import Findings, Pending, calls
+from bankd.sql.core import resending, worker
+from bankd.sql.sqlalchemy import Outbox
+from tests.sql.apps import METADATA, BlockingApp, balances_of, on, once, open_accounts
+from tests.waiting import wait_until
+
+
+def move(source, target, amount):
+    return [legs.transfer(source, target, amount)]
+
+
+def reason_of(call, *arguments):
+    with pytest.raises(errors.BankError) as caught:
+        call(*arguments)
+    return caught.value.reason
+
+
+def logged(caplog, level):
+    return [record.getMessage() for record in caplog.records if record.levelno == level]
+
+
+@pytest.fixture
+def restored():
+    with open_bank(":memory:") as bank:
+        open_accounts(bank)
+        yield bank
+
+
+@once
+def test_entry_waits_for_every_handler_that_add_knew(app, ledger):
+    old = app.new_outbox()
+    old.on_done("note")(lambda session, tx, data: None)
+    app.promise("a", 1000)
+    with pytest.raises(Pending, match=r"on_refused\('note'\).*retired"):
+        old.send("a")
+    assert ledger.get_transaction("a") is None
+    old.on_refused("note")(lambda session, error, data: None)
+    assert old.flush()
+
+
+@once
+def test_outbox_never_sends_or_resends_the_entries_of_another_name(app, ledger, restored):
+    other = Outbox(lambda: app.client, app.sessions, name="other")
+    app.promise("a", then=None)
+    assert (reason_of(other.send, "a"), reason_of(other.cancel, "a")) == ("OTHER_OUTBOX", "OTHER_OUTBOX")
+    assert (other.flush(), ledger.get_transaction("a")) == (False, None)
+    app.outbox.send("a")
+    app.client = restored
+    assert (reason_of(other.resend), restored.get_transaction("a")) == ("OTHER_OUTBOX", None)
+
+
+@once
+def test_refusal_that_reaches_nobody_is_logged_as_an_error(app, ledger, caplog):
+    app.promise("asked", 1000, then=None)
+    reason_of(app.outbox.send, "asked")
+    app.promise("begun", 1000, then=None, key="k")
+    with app.begin("k"):
+        pass
+    app.promise("ahead", 1000, then=None, key="k")
+    app.pay("behind", key="k")
+    app.promise("handled", 1000)
+    app.promise("flushed", 1000, then=None)
+    app.outbox.flush()
+    assert [line.split()[0] for line in logged(caplog, logging.ERROR)] == ["begun", "ahead", "flushed"]
+
+
+@once
+@pytest.mark.parametrize("call", [calls.reverse_transaction("sale"), calls.spend(Prefix("an"), "cy", 5)])
+def test_cancelled_call_stays_cancelled_in_a_restored_database(app, ledger, call):
+    app.pay("sale")
+    app.promise("call", call)
+    dump = app.dump()
+    assert app.outbox.cancel("call")
+    app.restore(dump)
+    assert (reason_of(app.outbox.send, "call"), balances_of(ledger)["ann"]) == ("CANCELLED", 90)
+
+
+@pytest.mark.parametrize("order", [list, reversed])
+def test_adopt_runs_each_handler_once_and_pays_no_follow_up_twice(app, ledger, order):
+    def sell(session, tx, data):
+        app.note(session, data)
+        app.add(session, move("bob", "cy", 4), tx_id=None, then="note")
+
+    app.on("done", "sale", sell)
+    dump = app.dump()
+    app.pay("a", then="sale", data="sword")
+    app.outbox.flush()
+    app.restore(dump)
+    forgotten = app.outbox.check().only_in_bank
+    assert forgotten == ("a", "a:on_done")
+    for tx_id in [*order(forgotten)] * 2:
+        assert app.outbox.adopt(tx_id, then="sale" if tx_id == "a" else "note", data="sword").ok
+    assert (app.outbox.flush(), app.outbox.check(), app.notes()) == (True, Findings(), ["a:on_done", "sword"])
+    assert balances_of(ledger) == {"ann": 90, "bob": 6, "cy": 4}
+    assert not app.promise("a")
+    assert reason_of(app.promise, "a", 11) == "ID_CONFLICT"
+
+
+@once
+@pytest.mark.parametrize("wrong", [{"payment": 11}, {"then": None}, {"then": "broken"}])
+@pytest.mark.parametrize("is_sent", [False, True])
+def test_adopt_works_after_a_wrong_add_and_its_payment_can_be_resent(app, ledger, restored, wrong, is_sent):
+    app.on("done", "broken", lambda session, tx, data: 1 / 0)
+    dump = app.dump()
+    app.pay("a", memo="hi")
+    app.restore(dump)
+    app.promise("a", memo="hi", key="k", **wrong)
+    if is_sent:
+        app.outbox.flush()
+    app.outbox.adopt("a", then="note")
+    assert (app.notes(), app.outbox.check(), app.query("SELECT * FROM bankd_queue")) == (["a"], Findings(), [])
+    app.client = restored
+    assert (app.outbox.resend(), balances_of(restored), app.notes()) == (1, balances_of(ledger), ["a"])
+
+
+@once
+def test_adopt_refuses_what_is_not_its_open_payment(app, ledger):
+    dump = app.dump()
+    app.pay("dismissed")
+    app.restore(dump)
+    app.outbox.check()
+    app.outbox.dismiss("dismissed")
+    ledger.transfer("ann", "bob", 1, tx_id="foreign")
+    ledger.try_submit(move("cy", "bob", 1), tx_id="refused", labels={"bankd.outbox": "shop"})
+    for tx_id in ("dismissed", "foreign", "refused", "absent"):
+        with pytest.raises(LookupError, match=tx_id):
+            app.outbox.adopt(tx_id, then="note")
+    assert app.notes() == []
+
+
+@once
+def test_handler_leaves_out_one_id_and_is_warned_of_an_unrelated_one(app, ledger, caplog):
+    def pay_on(session, tx, data):
+        app.add(session, move("bob", "cy", 1))
+        with pytest.raises(ValueError, match=r"tx\.tx_id"):
+            app.add(session, move("bob", "cy", 1))
+        app.add(session, move("bob", "cy", 1), tx_id=data)
+
+    app.on("done", "pay", pay_on)
+    app.pay("a", then="pay", data="a:fee")
+    assert not caplog.records
+    app.pay("x" * 128, then="pay", data="random")
+    assert len(logged(caplog, logging.WARNING)) == 1
+    assert (app.outbox.flush(), balances_of(ledger)["cy"]) == (True, 4)
+    with pytest.raises(TypeError, match="needs a tx_id"):
+        app.promise(None)
+    with pytest.raises(TypeError, match=r"str\(value\)"):
+        app.promise("b", data=uuid4())
+
+
+@once
+def test_dismiss_frees_a_paid_entry_whose_handler_cannot_succeed(app, ledger):
+    app.on("done", "broken", lambda session, tx, data: 1 / 0)
+    app.promise("a", then="broken", key="k")
+    with pytest.raises(LookupError, match="call cancel"):
+        app.outbox.dismiss("a")
+    assert reason_of(app.outbox.send, "a") == "NOT_RECORDED"
+    app.outbox.dismiss("a")
+    app.pay("b", key="k")
+    assert (app.outbox.send("a").ok, app.outbox.check(), balances_of(ledger)["bob"]) == (True, Findings(), 20)
+
+
+@once
+def test_check_from_the_start_finds_what_lies_before_its_checkpoint(app, ledger):
+    app.pay("a")
+    app.pay("b")
+    assert app.outbox.check().ok
+    app.query("DELETE FROM bankd_outbox WHERE tx_id = 'a'")
+    assert (app.outbox.check().ok, app.outbox.check(from_start=True).only_in_bank) == (True, ("a",))
+
+
+@once
+def test_nothing_is_paid_into_a_restored_bank(app, ledger, restored):
+    app.pay("lost")
+    app.client = restored
+    assert (reason_of(app.pay, "new"), restored.get_transaction("new")) == ("BANK_BEHIND", None)
+
+
+@once
+@pytest.mark.parametrize("column", ["bank_index", "bank_ns"])
+def test_last_payment_must_be_in_the_log_entry_that_was_recorded(app, ledger, column):
+    app.pay("last")
+    app.query(f"UPDATE bankd_outbox SET {column} = {column} + 1")
+    assert (reason_of(app.pay, "new"), ledger.get_transaction("new")) == ("BANK_BEHIND", None)
+
+
+@once
+def test_two_outboxes_resend_in_batches_and_in_the_order_of_the_log(app, ledger, restored, tmp_path, monkeypatch):
+    monkeypatch.setattr(resending, "BATCH_LEGS", 4)
+    with BlockingApp(app.url.set(database=str(tmp_path / "game.db"))) as game, open_bank(":memory:") as again:
+        METADATA.create_all(game.observer)
+        game.outbox = Outbox(lambda: app.client, game.sessions, name="game")
+        for number in range(4):
+            app.pay(f"there{number}", move("ann", "bob", 100), then=None)
+            game.pay(f"back{number}", move("bob", "ann", 100), then=None)
+        order = [row.tx_id for row in ledger.iter_transfers()]
+        open_accounts(again)
+        for app.client in (restored, again):
+            with patch.object(type(again), "submit_many", autospec=True, side_effect=type(again).submit_many) as sent:
+                assert (app.outbox.resend(game.outbox), sent.call_count) == (8, 2)
+            assert [row.tx_id for row in app.client.iter_transfers()] == order
+        with pytest.raises(ValueError, match="same client"):
+            app.outbox.resend(Outbox(ledger, game.sessions, name="game"))
+
+
+@once
+def test_outbox_cannot_pay_if_the_public_methods_of_the_client_are_mocked(app, ledger):
+    app.promise("legs")
+    app.promise("call", calls.spend(Prefix("an"), "bob", 1))
+    kind = type(app.client)
+    with ExitStack() as mocks:
+        for name in dir(kind):
+            if not name.startswith("_") and callable(getattr(kind, name)):
+                mocks.enter_context(patch.object(kind, name, side_effect=NotImplementedError))
+        for tx_id in ("legs", "call"):
+            with pytest.raises(NotImplementedError):
+                app.outbox.send(tx_id)
+    assert balances_of(ledger)["bob"] == 0
+
+
+@on("blocking-psycopg2", "async-asyncpg", "django-psycopg")
+def test_locked_row_delays_only_its_own_entry(app, ledger, caplog):
+    app.query("INSERT INTO notes VALUES ('open')")
+    app.on("done", "mark", lambda session, tx, data: app.execute(session, "UPDATE notes SET note = 'paid'"))
+    app.promise("locked", then="mark")
+    app.promise("free")
+    with app.observer.connect() as forgotten:
+        forgotten.execute(sa.text("SELECT * FROM notes FOR UPDATE"))
+        with app.running(app.outbox):
+            try:
+                wait_until("the other is done", lambda: "free" in app.notes() and "locked is pending" in caplog.text)
+            finally:
+                forgotten.rollback()
+            wait_until("the first is done", lambda: "paid" in app.notes())
+
+
+@once
+def test_run_logs_a_handler_that_hangs(app, ledger, monkeypatch, caplog):
+    monkeypatch.setattr(worker, "WATCH_S", 0.02)
+    monkeypatch.setattr(worker, "HEAD_START_NS", 0)
+    app.on("done", "hang", lambda session, tx, data: wait_until("it is logged", lambda: "finishing a " in caplog.text))
+    app.promise("a", then="hang")
+    with app.running(app.outbox):
+        wait_until("it is logged", lambda: "stuck: it has been finishing a " in caplog.text)
