@@ -64,6 +64,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.member }} responds but does not store the log, so restart no other node"
+      - alert: BankNodeRunsTwice
+        expr: max by (job, member) (bank_member_copy_refused) == 1
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: "A copy of {{ $labels.member }} runs, so stop the machine that does not belong to the cluster"
       - alert: BankFollowerLags
         expr: max by (job, peer) (bank_peer_lag_entries) > 1000 and max by (job, peer) (bank_peer_connected) == 1
         for: 2m

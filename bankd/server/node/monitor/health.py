@@ -67,6 +67,8 @@ class Health:
             return "the node lost data, and a leader sends it again"
         if not raft.configuration.members:
             return "the node waits to be added to the cluster"
+        if node.copy_guard.is_paused:
+            return "the node is paused, because a copy of it runs"
         if raft.leader_id is None:
             return "there is no leader"
         if link is not None and not link.connected:

@@ -18,7 +18,7 @@ from bankd.server.node.replica_driver.counters import Counters
 from bankd.server.node.replica_driver.node import Node
 from bankd.server.node.replica_driver.view import UNSEEN, holds_status, mesh_status, node_status
 from bankd.status import ClockStatus, ClockVerdict, HoldsStatus, MeshStatus, NodeStatus
-from bankd.types import Reason
+from bankd.types import NodeId, Reason
 from bankd.wire.methods import Method
 from bankd.wire.tls.chain import Certificate
 
@@ -97,6 +97,7 @@ def node_metrics(node: Node, first_expiry: Certificate | None = None) -> Iterato
     yield from _peers(status, mesh)
     yield _members(mesh)
     yield _stalls(status)
+    yield _refused_copies(status, node.copy_guard.refused_members)
     yield from _counted(node.counters)
     yield histogram_family(
         "bank_log_write_seconds", "Duration of writes to the log, with fsync.", node.loop.disk.writes
@@ -178,6 +179,17 @@ def _stalls(status: NodeStatus) -> Metric:
     )
     for member in status.members:
         family.add_metric([member.node_id], member.stalled)
+    return family
+
+
+def _refused_copies(status: NodeStatus, refused: list[NodeId]) -> Metric:
+    family = GaugeMetricFamily(
+        "bank_member_copy_refused",
+        "Whether this node refuses a process, because another one runs with the same member's data directory.",
+        labels=["member"],
+    )
+    for member in status.members:
+        family.add_metric([member.node_id], member.node_id in refused)
     return family
 
 

@@ -115,6 +115,7 @@ def _shortages(node: Node) -> tuple[Shortage, ...]:
         node.stalls.own,
         clients_shortage(*node.connections.clients),
         history_shortage(list(node.snapshot_manager.history.unusable), refuses_writes=node.replica.is_stuck),
+        node.copy_guard.shortage,
     )
     return (*node.supplies.shortages, *filter(None, others))
 

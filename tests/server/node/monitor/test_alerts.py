@@ -167,6 +167,15 @@ async def disk_of_a_follower_hangs(world, leader, folder):
             await user.bank.create_account(f"lag-{number}")
 
 
+async def old_machine_boots(world, leader, folder):
+    follower = world.followers()[0]
+    await world.hosts[follower].kill()
+    old = world.move_to("new", follower)
+    await world.start(follower)
+    await trio.sleep(5)
+    await world.start_host(old)
+
+
 async def leaders_change(world, leader, folder):
     async with world.client() as user:
         for _ in range(6):
@@ -244,6 +253,7 @@ FAULTS = [
     (memory_is_used_up, 105, {"BankMemoryNearlyFull": 3, "BankRefusesCalls": 1}),
     (many_clients_come, 75, {"BankClientsNearlyTooMany": 1}),
     (disk_is_slow, 150, {"BankDiskSlow": 1}),
+    (old_machine_boots, 60, {"BankNodeRunsTwice": 1}),
     (disk_of_a_follower_hangs, 150, {"BankFollowerLags": 1, "BankNodeStalls": 1}),
     (leaders_change, 30, {"BankLeaderChangesOften": 1}),
     (memory_of_a_follower_is_wrong, 15, {"BankStateDiffers": 3}),  # the follower too, after its restart

@@ -34,6 +34,10 @@ def hello_of(node_id):
     return Hello(PeerRole.PEER, "test", 1, node_id, 7, leader_id=PEER, leader_address="n2:1")
 
 
+async def ignore_refusal(peer, address, refusal, ours):
+    await trio.lowlevel.checkpoint()
+
+
 class Peer:
     """The other end of the link, and a caller's connection on this side."""
 
@@ -53,7 +57,7 @@ class Peer:
             book=self.book,
             receiver=self.receiver,
             hello=lambda: hello_of("n1"),
-            hello_refused=lambda peer, address, refusal, ours: None,
+            hello_refused=ignore_refusal,
             connected=lambda theirs: None,
             unreachable=self.gone.append,
             refused=self.refused.append,
