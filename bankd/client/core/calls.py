@@ -4,7 +4,7 @@ Nothing is sent from here. A request that is wrong whatever the ledger holds is 
 before it costs a round trip.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import date
 from functools import partial
 from itertools import islice, repeat
@@ -361,8 +361,16 @@ def batches(
     transfers: Iterable[TransferRequest], batch_size: IntLike, make_ids: Callable[[int], list[str]]
 ) -> Iterable[TransferBatch | LegBatch]:
     """Cut transfers into validated batches. A sequence is validated at once, and an iterator batch by batch."""
-    made = _batches(iter(transfers), check_batch_size(batch_size), make_ids)
-    return list(made) if isinstance(transfers, Sequence) else made
+    if isinstance(transfers, Sequence):
+        return list(_batches(iter(transfers), check_batch_size(batch_size), make_ids))
+    return _batches(map(_with_own_labels, transfers), check_batch_size(batch_size), make_ids)
+
+
+def _with_own_labels(row: TransferRequest) -> TransferRequest:
+    """Copy the labels of a row, because a generator may change the same dict for its next row."""
+    if isinstance(row, TransferRequest) and isinstance(row.labels, Mapping):
+        return attrs.evolve(row, labels=dict(row.labels))
+    return row
 
 
 def _batches(

@@ -13,7 +13,7 @@ import attrs
 from bankd.client.core.arguments import packed_labels
 from bankd.client.core.records import labels_of
 from bankd.client.history_operations import history_call
-from bankd.client.payments.links import LinkedTransaction
+from bankd.client.payments.links import LinkedTransaction, refunded_ids
 from bankd.client.payments.results import Payment, PaymentConditions, PaymentState
 from bankd.client.result_parts import NO_FIELDS
 from bankd.client.results import Transfer
@@ -200,6 +200,9 @@ class Selection:
         # A captured hold is listed as its captures, which are paid.
         is_capture = payment.state is PaymentState.PAID and any(leg.kind is LegKind.CAPTURE for leg in payment.legs)
         if is_capture and PaymentState.CAPTURED in self.states:
+            return True
+        # A refund beside a new charge has the state of that charge.
+        if PaymentState.REFUND in self.states and refunded_ids(payment.legs):
             return True
         return payment.state in self.states and payment.state is not PaymentState.CAPTURED
 
