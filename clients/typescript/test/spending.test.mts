@@ -187,6 +187,7 @@ test('what cannot be settled or refunded in part says why', async () => {
   await assert.rejects(bank.settle('f-two', { amount: 0n }), { reason: 'NOT_A_RESERVATION' });
   await assert.rejects(bank.settle('f-two#1', { amount: 0n }), { reason: 'NOT_A_TRANSACTION' });
   await assert.rejects(bank.reverseTransaction('f-two', { amount: 1n }), { reason: 'SEVERAL_TARGETS' });
+  await assert.rejects(bank.reverseTransaction({ txId: 'f-two' } as never), TypeError); // A result may show only a part.
   await assert.rejects(bank.reverseTransaction('f-two', { amount: 0n }), { reason: 'AMOUNT_NOT_POSITIVE' });
 });
 

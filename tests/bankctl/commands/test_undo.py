@@ -96,6 +96,15 @@ def test_a_refusal_that_was_recorded_gets_the_next_id(ask, monkeypatch, meanwhil
     assert balances(ask) == [400, 0]
 
 
+def test_a_capture_after_the_plan_shows_in_the_total_and_in_the_exit_code(ask, monkeypatch):
+    ask("submit --tx-id order --label job=9 --leg 'hold acct1 acct2 1'")
+    monkeypatch.setattr(undo, "ask_user", lambda context, *_: context.bank.capture("order", 40, final=False))
+    first = ask("reverse --label job=9 --holds")
+    assert (first.exit, first.lines[-1]) == (Exit.REFUSED, "reversed: 1 payment, total 0.60, of which 0.60 only held")
+    assert "captured in part" in first.err
+    assert (ask("reverse --label job=9 --holds --yes").exit, balances(ask)) == (Exit.OK, [700, 50])
+
+
 def test_of_two_runs_at_once_only_one_pays(ask, monkeypatch):
     monkeypatch.setattr(undo, "ask_user", lambda *_: ask(UNDO))
     assert ask("reverse --label job=7").lines[1:] == ["already reversed: 2 payments, total 3.50"]
