@@ -63,6 +63,11 @@ class Naming:
         key = to_key(heading)
         return self.renamed.get(key, key)
 
+    def headings(self, cells: Sequence[str]) -> list[str]:
+        """Return a row of headings, with the number of its column for each empty one that the user has named so."""
+        numbered = ((str(number), cell) for number, cell in enumerate(cells, 1))
+        return [number if number in self.renamed and not to_key(cell) else cell for number, cell in numbered]
+
     def missing(self, keys: Collection[str], layout: Layout) -> list[str]:
         """Return the required columns that a file with these keys lacks."""
         return [column for column in layout.required if column not in keys and column not in self.supplied]

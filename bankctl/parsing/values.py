@@ -151,7 +151,9 @@ def parse_heading(text: str) -> tuple[str, str]:
     """A heading of a file and the column that it means, as in Employee=to."""
     heading, _, column = map(to_key, text.rpartition("="))
     if not heading or not column:
-        raise ValueError(f"{text!r} is not a heading and a column: write it as Employee=to")
+        by_number = f" (for reconcile, name an empty heading by its number, as in 3={column})"
+        advice = by_number if column and "=" in text else ""
+        raise ValueError(f"{text!r} is not a heading and a column: write it as Employee=to{advice}")
     return heading, column
 
 

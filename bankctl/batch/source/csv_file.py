@@ -35,9 +35,7 @@ TITLE_ROWS_MAX: Final = 50
 # Row numbers must not become ids. They would pay a file again that was sent without them, and conflict with the next
 # file's numbers.
 UNNAMED_ADVICE: Final = " (if it only numbers the rows, delete it; if it has the ids, call it tx_id)"
-BY_NUMBER: Final = (
-    "if the file has no headings, name each column by its number, as in --column 2=reference --column 3=amount"
-)
+BY_NUMBER: Final = "if columns have no headings, name each by its number, as in --column 2=reference --column 3=amount"
 # Pandas writes row numbers in a first column without a name, and reads it under this name.
 _ROW_NUMBERS: Final = "unnamed:_0"
 _LINE: Final = re.compile(r"[^\r\n]*(?:\r\n|\r|\n)|[^\r\n]+")
@@ -153,7 +151,8 @@ def find_header(text: str, layout: Layout, naming: Naming) -> Header:
     found: Header | None = None
     for separator in SEPARATORS:
         for line, cells in islice(csv_rows(text, separator), TITLE_ROWS_MAX):
-            keys = [] if isinstance(cells, ValueError) else [naming.key(cell) for cell in cells]
+            headings = [] if isinstance(cells, ValueError) else cells
+            keys = [naming.key(cell) for cell in (naming.headings(headings) if layout.is_foreign else headings)]
             if len(known_columns(keys, layout)) > len(known_columns(nearest[1], layout)):
                 nearest = (line, keys)
                 found = None if naming.missing(keys, layout) else Header(line, separator, keys)

@@ -362,3 +362,33 @@ def test_quotes_may_stand_in_a_title_and_in_a_reference():
 )
 def test_a_row_whose_quotes_leave_its_cells_in_doubt_is_a_fault(row):
     assert faults(f"reference,payee,amount\n{row}\nb2,,1.00\n").startswith("2: this is not CSV")
+
+
+@pytest.mark.parametrize("separator", ",;\t|")
+@pytest.mark.parametrize("text", ['"Blue Door" cafe', '"Blue, Door" cafe', '"A" and "B" Ltd', '""x'])
+@pytest.mark.parametrize("amount", ["125.00", '"125.00"'])
+def test_a_text_may_go_on_after_its_closing_quote(amount, text, separator):
+    rows, warning = read(f"reference,text,amount\na1,{text},{amount}\nb2,,-30.00\n".replace(",", separator))
+    assert (rows, "in line 2" in warning) == (BOTH, True)
+
+
+def test_a_reference_that_begins_with_a_quote_keeps_it():
+    assert read(f'{HEAD}"a1" May,125.00\n')[0] == [('"a1" May', 125_00)]
+
+
+@pytest.mark.parametrize("row", ['a1,"A" B,125,00', 'a1,"A" B, C,125.00', '"A" B,125.00', '"A "x,y" B",125.00'])
+def test_such_a_text_is_a_fault_if_the_columns_may_have_shifted(row):
+    assert faults(f"reference,payee,amount\n{row}\nb2,,1.00\n").startswith("2: this is not CSV")
+
+
+@pytest.mark.parametrize(
+    ("head", "renamed"),
+    [
+        (";text;amount;", {"1": "reference"}),
+        ("reference;text; ;", {"3": "amount"}),
+        (";Statement\n;text;sum;", {"1": "reference", "sum": "amount"}),
+        (";text;;", {"1": "reference", "3": "amount"}),
+    ],
+)
+def test_a_column_whose_heading_is_empty_is_named_by_its_number(head, renamed):
+    assert read(f"{head}\na1;x;125,00;\nb2;y;-30,00;\n", **renamed)[0] == BOTH

@@ -1,5 +1,7 @@
 """Repair CSV whose writer has not doubled the quotes inside a text, as in `"UAB "Gintaro Takas"","120.50"`.
 
+A writer that quotes no cell leaves a text that begins with a quote and goes on, as in `"Blue Door" cafe;120,50`.
+
 Valid rows stay as they are. So does a row whose cells are in doubt, which the reader then refuses.
 """
 
@@ -20,7 +22,8 @@ def double_quotes(text: str, separator: str, header_line: int, cell_count: int) 
     for match in re.finditer(rf"(?:{valid_row}|(?P<invalid>[^\r\n]++))(?P<end>\r\n|\r|\n|\Z)", text):
         row = match[0]
         if match["invalid"]:
-            cells = _split_row(match["invalid"].rstrip(blanks), separator, cell_count if line > header_line else None)
+            written, count = match["invalid"].rstrip(blanks), cell_count if line > header_line else None
+            cells = _split_row(written, separator, count) or _split_unquoted_texts(written, separator, count)
             if cells is None:
                 parts.append(text[match.start() :])
                 break
@@ -45,6 +48,17 @@ def _split_row(row: str, separator: str, cell_count: int | None) -> list[str] | 
     return cells if is_closed and cell_count in (None, len(cells)) else None
 
 
+def _split_unquoted_texts(row: str, separator: str, cell_count: int | None) -> list[str] | None:
+    """Return the cells of a row in which a text goes on after its closing quote, or None if they are in doubt."""
+    cell = rf'(?:"[^"]*+"(?:"[^"]*+"|[^"{separator}])*+|(?!")[^{separator}]*+)'
+    if not re.fullmatch(rf"{cell}(?:[{separator}]{cell})*+", row):
+        return None
+    cells = re.findall(rf"({cell})[{separator}]", row + separator)
+    # In `"UAB "Takas;Vilnius" AB"`, the last quote may end one cell that began with the first.
+    may_close_earlier_cell = any(one.endswith('"') and not one.startswith('"') for one in cells)
+    return cells if cell_count in (None, len(cells)) and not may_close_earlier_cell else None
+
+
 def _requote(cell: str) -> str:
-    text = cell[1:-1] if cell.startswith('"') else cell
+    text = cell[1:-1] if cell.startswith('"') and cell.endswith('"') else cell
     return '"' + text.replace('"', '""') + '"'
