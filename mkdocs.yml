@@ -50,6 +50,7 @@ nav:
   - Recipes:
       - Payments: docs/recipes/payments.md
       - Issue cards: docs/recipes/cards.md
+      - Meter an API: docs/recipes/metering.md
       - Loan: docs/recipes/loan.md
       - Migrate a ledger: docs/recipes/migrate.md
       - Several clusters: docs/recipes/several-clusters.md

@@ -167,7 +167,10 @@ Chooses the money as `bankctl spend` does, and places a hold on each account tha
 the id of this command. With --tx-id it is safe to run the same command again."""
 SETTLE_ABOUT: Final = """\
 Captures the holds of a reservation in their order until AMOUNT is reached, and releases the rest. That works even if an account has expired since, but not
-after the holds have expired. With --tx-id it is safe to run the same command again. To refund the payment, give that id to `bankctl reverse`."""
+after the holds have expired. With --tx-id it is safe to run the same command again. To refund the payment, give that id to `bankctl reverse`.
+
+With --beyond-hold, AMOUNT may be more than is held, and the holds may have expired. The same accounts pay the excess in their order. With --force, the last
+one goes into debt if they have too little. After an expiry, **only --tx-id prevents a second charge**."""
 
 RELEASE_ALL_ABOUT: Final = """\
 For an admin. Revoke the caller first, or it can place new holds meanwhile. The command asks before it releases anything.
@@ -271,7 +274,8 @@ HOLD_WRITES: Final = (
         ("hold", "settle"), "pay a part of a reservation, and release the rest", "bankctl.commands.payments.spending:settle",
         ("hold settle job-9 12.00 --tx-id job-9-done", "hold settle job-9 0"),
         (Argument("reservation", "RESERVATION", "the id of a `hold reserve`"), Argument("amount", "AMOUNT", "such as 12.50, or 0 to release all", check_balance)),
-        (TX_ID, SKIP_FREEZE, *_NOTES), about=SETTLE_ABOUT,
+        (TX_ID, Flag("--beyond-hold", "take what the holds lack from the same accounts, even after an expiry"), SKIP_FREEZE, *_NOTES),
+        about=SETTLE_ABOUT,
     ),
     Command(
         ("hold", "release-all"), "release all open holds that one caller has placed", "bankctl.commands.holds:release_all",

@@ -56,10 +56,12 @@ def reserve(
     return Call({**payment._arguments, "name": "reserve", "expires_in_ms": expires_in_ms}, payment._sample)
 
 
-def settle(reservation: TextLike, amount: IntLike, *, force: bool = False) -> Call:
+def settle(reservation: TextLike, amount: IntLike, *, force: bool = False, beyond_hold: bool = False) -> Call:
     """Charge `amount` minor units of the reservation with this id, and release the rest. The amount 0 releases all."""
+    # Release 0.6.0 would ignore a new argument, and record a refusal. It leaves a call with an unknown name pending.
+    name = "settle_beyond_hold" if flag("beyond_hold", beyond_hold) else "settle"
     reservation, amount = identifier("reservation", reservation), money("amount", amount)
-    arguments = {"name": "settle", "reservation": reservation, "amount": amount, "force": flag("force", force)}
+    arguments = {"name": name, "reservation": reservation, "amount": amount, "force": flag("force", force)}
     return Call(arguments, _sample(amount or 1))
 
 

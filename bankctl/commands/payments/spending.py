@@ -154,7 +154,7 @@ def settle(
                 raise
             reserved = money_of(first, int(error.metadata["reserved"]))
             message = f"{reservation} reserved {reserved}, which is less than {money_of(first, minor_units)}"
-            hint = f"nothing was sent; settle {reserved}, and pay the rest with bankctl spend"
+            hint = "nothing was sent; to take the rest from the same accounts, add --beyond-hold"
             raise CommandFailed(
                 Failure(Exit.USAGE, error.code, error.reason, message, hint, metadata=error.metadata)
             ) from None

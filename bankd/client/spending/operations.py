@@ -3,17 +3,19 @@
 from collections.abc import Callable, Container, Iterable, Mapping
 from datetime import date, timedelta
 from functools import partial
-from typing import Protocol
+from typing import Final, Protocol
 
 from bankd.client import legs
 from bankd.client.core import calls
 from bankd.client.core.arguments import EXPIRES_IN_DEFAULT, Never
 from bankd.client.core.transactions import transaction_row
+from bankd.client.hold_results import Hold
 from bankd.client.legs import AtMost
 from bankd.client.operations import Client, countdown, id_or_new, run
 from bankd.client.sending.own_token import TOKEN_IN_WRITE
 from bankd.client.sending.writes import send_row
-from bankd.client.spending.settlements import recorded_legs, settling_legs
+from bankd.client.spending.excess import Charge
+from bankd.client.spending.settlements import placed_holds, recorded_legs, settling_legs
 from bankd.client.spending.sources import Prefix, check_id, choose, may_be_retry, note_left_out, recorded_sources
 from bankd.client.toolkit.argument_types import IntLike, TextLike
 from bankd.client.toolkit.arguments import flag, money, text
@@ -22,7 +24,9 @@ from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.commands import AccountRecord, Leg
 from bankd.core.ledger.validation import refuse
 from bankd.errors import BankError, Code, HoldNotFound, IdConflict, InvalidArgument, Refusal, TransferNotFound
-from bankd.types import LINEARIZABLE, TransferStatus
+from bankd.types import LINEARIZABLE, HoldState, TransferStatus
+
+EXPIRY_POLL_S: Final = 0.05  # The leader records an expiry a moment after the hold is due.
 
 
 class SpendingOperations(Client, Protocol):
@@ -186,6 +190,7 @@ class SpendingOperations(Client, Protocol):
         *,
         tx_id: TextLike | None = None,
         force: bool = False,
+        beyond_hold: bool = False,
         memo: TextLike = "",
         reference: TextLike = "",
         value_date: date | str | None = None,
@@ -201,18 +206,28 @@ class SpendingOperations(Client, Protocol):
         What `extend_hold` has added to a hold can be charged, too. So each hold that was placed with less than is still
         to be charged costs a read.
 
-        The settlement, which is returned, is one transaction of captures and releases with the id `tx_id`. A repeated
-        call gets the first response. To refund it, pass this id to `reverse_transaction`.
+        With `beyond_hold`, `amount` may be more than is held, and the reservation may have expired. Transfers in the
+        same transaction take the excess from the reservation's sources in their order, and a cap covers hold and excess
+        together. With `force`, the last source goes into debt for what the others lack. Each hold costs a read, and
+        with `force` each source, too. The caller needs the permissions for the sources. After an expiry, only `tx_id`
+        prevents a second charge.
+
+        The settlement, which is returned, is one transaction with the id `tx_id`. A repeated call gets the first
+        response. To refund it, pass this id to `reverse_transaction`.
 
         Raises:
           HoldNotOpen: the reservation has expired, was settled under another id, or was refused. Nothing was charged.
+            With `beyond_hold`, an expiry raises this only if it comes during the call. Then call again with a new id.
           InvalidArgument: `amount` is more than was reserved, or the transaction has no holds for a single target.
+          InsufficientFunds: with `beyond_hold`, the sources lack the excess. The money stays reserved.
+          CheckFailed: with `beyond_hold` and `force`, a source has spent its share during the call. Use a new id.
           HoldNotFound: no transaction has this id. Nothing was sent.
           TransferRefused: another rule of `capture` refused a leg. Nothing moved, and the id is used up.
           IdConflict: `tx_id` is recorded with other fields. That first outcome stands.
           OutcomeUnknown: no response came, and the money may have moved. Call again with the same `tx_id`.
         """
         left_s, amount, force = countdown(self, timeout_s), money("amount", amount), flag("force", force)
+        beyond_hold = flag("beyond_hold", beyond_hold)
         if amount < 0:
             raise InvalidArgument(refuse("AMOUNT_OUT_OF_RANGE", "amount must be 0 or more minor units"))
         placed, tx_id = await recorded_reservation(self, reservation, left_s()), id_or_new(self, tx_id)
@@ -224,13 +239,42 @@ class SpendingOperations(Client, Protocol):
             row = transaction_row(steps, tx_id, memo, reference, value_date, labels)
             return await send_row(self, row, left_s())
 
-        done = await send(await settling_legs(placed, amount, force, read_reserved))
+        charge = Charge(placed, amount, force, has_reference=reference != "")
+        if beyond_hold:
+            done = await send(await charging_legs(self, charge, left_s))
+        else:
+            done = await send(await settling_legs(placed, amount, force, read_reserved))
         if isinstance(done.error, IdConflict):
             # The id is taken, so nothing can move. The ledger repeats its outcome, or names what really differs.
             sent = await TransactionOperations.get_transaction(self, tx_id, timeout_s=left_s())
-            if sent is not None and (steps := recorded_legs(placed, amount, force, sent)):
-                done = await send(steps)
+            if sent is not None:
+                steps = charge.recorded_legs(sent) if beyond_hold else recorded_legs(placed, amount, force, sent)
+                done = await send(steps) if steps else done
         return _checked(done)
+
+
+async def charging_legs(client: Client, charge: Charge, left_s: Callable[[], float]) -> list[Leg]:
+    """Read the holds of a reservation, and return the legs that settle it with `beyond_hold`."""
+    holds = {
+        row.tx_id: await _read_unless_due(client, row.tx_id, left_s) for row, _ in placed_holds(charge.reservation)
+    }
+    steps, excess, caps = charge.from_holds(holds)
+    if not excess:
+        return steps or charge.nothing()
+    if not charge.force:
+        return steps + charge.chain(excess, caps)
+    accounts = {
+        row.source: await run(client, calls.get_account(row.source, LINEARIZABLE), left_s())
+        for row in charge.sources[:-1]
+    }
+    return steps + charge.forced(excess, caps, accounts)
+
+
+async def _read_unless_due(client: Client, hold_id: str, left_s: Callable[[], float]) -> Hold:
+    """A hold is due by the clock of one node. Until its expiry is recorded, another settlement may still capture it."""
+    while (hold := await run(client, calls.get_hold(hold_id, LINEARIZABLE), left_s())).state is HoldState.DUE:
+        await client._driver.sleep(EXPIRY_POLL_S)
+    return hold
 
 
 def _checked(done: Transaction) -> Transaction:

@@ -29,9 +29,9 @@ async def settling_legs(
       HoldNotOpen: it reserved nothing.
     """
     steps, missing = [], amount
-    for hold, placed in _placed_holds(reservation):
+    for hold, placed in placed_holds(reservation):
         part = missing if missing <= placed else min(missing, await read_reserved(hold.tx_id))
-        steps.append(_capture(hold, part, force) if part else _release(hold, None))
+        steps.append(ending_leg(hold, part, force))
         missing -= part
     if missing:
         reserved = amount - missing
@@ -42,7 +42,7 @@ async def settling_legs(
 
 def recorded_legs(reservation: Transaction, amount: int, force: bool, sent: Transaction) -> list[Leg]:
     """Return the legs that repeat `sent`, or none unless it settles this reservation with this amount."""
-    holds = [hold for hold, _ in _placed_holds(reservation)]
+    holds = [hold for hold, _ in placed_holds(reservation)]
     has_these_holds = [row.hold for row in sent.legs] == [hold.tx_id for hold in holds]
     if not has_these_holds or sum([row.amount for row in sent.legs]) != amount:
         return []
@@ -55,6 +55,11 @@ def recorded_legs(reservation: Transaction, amount: int, force: bool, sent: Tran
     return steps
 
 
+def ending_leg(hold: Transfer, part: int, force: bool) -> Leg:
+    """Return the leg that captures `part` of a hold, and releases the rest."""
+    return _capture(hold, part, force) if part else _release(hold, None)
+
+
 def _capture(hold: Transfer, amount: int, force: bool) -> Leg:
     return legs.capture(hold.tx_id, amount, source=hold.source, target=hold.target, currency=hold.currency, force=force)
 
@@ -63,7 +68,7 @@ def _release(hold: Transfer, amount: int | None) -> Leg:
     return legs.release(hold.tx_id, amount, source=hold.source, target=hold.target, currency=hold.currency)
 
 
-def _placed_holds(reservation: Transaction) -> list[tuple[Transfer, int]]:
+def placed_holds(reservation: Transaction) -> list[tuple[Transfer, int]]:
     """Return the holds that reserved something, each with that amount."""
     name, holds = reservation.tx_id, [leg for leg in reservation.legs if leg.kind is LegKind.HOLD]
     if not holds:

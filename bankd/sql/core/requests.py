@@ -17,7 +17,8 @@ from bankd.client import NEVER, Leg, Transaction, TransactionRequest, legs
 from bankd.client.core.calls import get_hold
 from bankd.client.core.transactions import transaction_row
 from bankd.client.operations import Client, countdown, run
-from bankd.client.spending.operations import default_code, list_sources, recorded_reservation
+from bankd.client.spending.excess import Charge
+from bankd.client.spending.operations import charging_legs, default_code, list_sources, recorded_reservation
 from bankd.client.spending.settlements import recorded_legs, settling_legs
 from bankd.client.spending.sources import choose, recorded_sources
 from bankd.client.transaction_operations import reversing_legs
@@ -168,6 +169,8 @@ async def plan(bank: Client, entry: Entry, recorded: Transaction | None) -> str:
             steps = await _spending_legs(bank, call, recorded)
         case "settle":
             steps = await _settling_legs(bank, call, recorded)
+        case "settle_beyond_hold":
+            steps = await _charging_legs(bank, call, recorded, has_reference="reference" in fields)
         case "reverse_transaction":
             left_s = countdown(bank, None)
             steps = await reversing_legs(bank, call["original"], call["amount"], call["force"], entry.tx_id, left_s)
@@ -196,3 +199,13 @@ async def _settling_legs(bank: Client, call: Mapping[str, Any], recorded: Transa
     reservation = await recorded_reservation(bank, call["reservation"], countdown(bank, None)())
     first_legs = [] if recorded is None else recorded_legs(reservation, call["amount"], call["force"], recorded)
     return first_legs or await settling_legs(reservation, call["amount"], call["force"], read_reserved)
+
+
+async def _charging_legs(
+    bank: Client, call: Mapping[str, Any], recorded: Transaction | None, *, has_reference: bool
+) -> list[Leg]:
+    left_s = countdown(bank, None)
+    reservation = await recorded_reservation(bank, call["reservation"], left_s())
+    charge = Charge(reservation, call["amount"], call["force"], has_reference)
+    first_legs = [] if recorded is None else charge.recorded_legs(recorded)
+    return first_legs or await charging_legs(bank, charge, left_s)

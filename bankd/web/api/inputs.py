@@ -249,6 +249,12 @@ class NewReservation(NewSpend, _Lifetime):
 class NewSettlement(_Notes, total=False):
     reservation: Required[Annotated[str, Field(min_length=1, description="The key of the reservation.")]]
     amount: Required[Annotated[int, *_money("Minor units to charge. 0 releases all.")]]
+    beyond_hold: Annotated[
+        bool,
+        _about(
+            "Take what the holds lack from the sources, even after an expiry. With `force`, the last one may owe it."
+        ),
+    ]
     force: Force
     labels: Labels
 

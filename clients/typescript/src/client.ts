@@ -69,6 +69,7 @@ import {
   type TransferRequest,
   type TransfersPage,
 } from './results.js';
+import { Charge } from './excess.js';
 import { checkId, checkPrefix, findSources, mayBeRetry, SETTLE_FIELDS, recordedLegs, settlingLegs, SPEND_REQUEST_FIELDS, withLeftOut } from './spending.js';
 import type { ReserveRequest, SettleRequest, SpendRequest, WaterfallRequest } from './spending.js';
 import {
@@ -539,10 +540,10 @@ export class BankClient {
    * charged, because it may have been extended.
    *
    * Rejects with a `HoldNotOpenError` if it has expired, was settled under another id or was refused, with an `InvalidArgumentError` if it
-   * reserved less, with a `HoldNotFoundError`, and as `submit` does.
+   * reserved less, with a `HoldNotFoundError`, and as `submit` does. `beyondHold` also charges more than is held, and after an expiry.
    */
   async settle(reservation: Transaction | string, request: SettleRequest, options: CallOptions = {}): Promise<SentTransaction> {
-    const { amount, force = false, ...fields } = check.withFields('the request', request, SETTLE_FIELDS);
+    const { amount, force = false, beyondHold = false, ...fields } = check.withFields('the request', request, SETTLE_FIELDS);
     if (check.money('amount', amount) < 0n) throw invalid('AMOUNT_OUT_OF_RANGE', 'amount must be 0 or more minor units');
     const left = this.#countdown(check.withFields('options', options, CALL_FIELDS));
     const read = (hold: string) =>
@@ -553,11 +554,14 @@ export class BankClient {
     // A result that is not `ok` may only mean that its answer was lost.
     const recorded = typeof reservation === 'string' ? await read(reservation) : check.object('the reservation', reservation).ok ? reservation : await read(reservation.txId);
     const readReserved = async (id: string) => (await readHold(this.#caller, id, left())).amount;
-    const steps = await settlingLegs(recorded, amount, check.flag('force', force), readReserved);
+    check.flag('force', force);
+    const charge = check.flag('beyondHold', beyondHold) ? new Charge(recorded, amount, force, Boolean(fields.reference)) : undefined;
+    const reads = { hold: (id: string) => readHold(this.#caller, id, left()), account: (id: string) => this.getAccount(id, left()) };
+    const steps = await (charge?.legs(reads) ?? settlingLegs(recorded, amount, force, readReserved));
     return this.submit({ ...fields, legs: steps }, left()).catch(async (error: unknown) => {
       // After a conflict the id is taken, so nothing can move. The ledger repeats its outcome, or names what really differs.
       const sent = error instanceof IdConflictError && fields.txId !== undefined ? await this.getTransaction(fields.txId, left()) : null;
-      const again = sent === null ? [] : recordedLegs(recorded, amount, force, sent);
+      const again = sent === null ? [] : (charge?.recordedLegs(sent) ?? recordedLegs(recorded, amount, force, sent));
       if (again.length === 0) throw error;
       return this.submit({ ...fields, legs: again }, left());
     });

@@ -10,7 +10,7 @@ import { toAccount } from './answers.js';
 import * as check from './arguments.js';
 import type { Caller } from './calls.js';
 import { BankError, InsufficientFundsError, invalid, toError, tooOld, TransferRefusedError } from './errors.js';
-import { legs, NO_END, SPEND_FIELDS, type Leg, type Notes, type ReserveFields, type SpendFields, type WaterfallFields } from './legs.js';
+import { legs, NO_END, SPEND_FIELDS, type HoldName, type Leg, type Notes, type ReserveFields, type SpendFields, type WaterfallFields } from './legs.js';
 import type { CallOptions } from './options.js';
 import { LedgerService, ListAccountsRequestSchema, ListCurrenciesRequestSchema, type Account as AccountMessage } from './pb/bankd/pb/ledger_pb.js';
 import { restated } from './refusals.js';
@@ -51,10 +51,15 @@ export interface SettleRequest extends Notes, Pick<TransactionRequest, 'txId' | 
   amount: bigint;
   /** Skip a freeze. It needs the role of a manager. */
   force?: boolean;
+  /**
+   * Take what the holds lack from the reservation's sources in their order, even after it has expired. A cap covers hold and excess together. With
+   * `force`, the last source goes into debt for what the others lack. After an expiry, only `txId` prevents a second charge.
+   */
+  beyondHold?: boolean;
 }
 
 export const SPEND_REQUEST_FIELDS: check.Fields<SpendRequest> = { ...SPEND_FIELDS, txId: false, labels: true };
-export const SETTLE_FIELDS: check.Fields<SettleRequest> = { amount: true, force: false, txId: false, memo: true, reference: true, valueDate: true, labels: true };
+export const SETTLE_FIELDS: check.Fields<SettleRequest> = { amount: true, force: false, beyondHold: false, txId: false, memo: true, reference: true, valueDate: true, labels: true };
 
 export interface Source {
   readonly id: string;
@@ -178,7 +183,7 @@ export async function settlingLegs(reservation: Transaction, amount: bigint, for
     const reserved = missing <= hold.held ? hold.held : await readReserved(hold.id);
     const part = reserved < missing ? reserved : missing;
     missing -= part;
-    steps.push(part > 0n ? legs.capture(hold, { amount: part, force }) : legs.release(hold));
+    steps.push(endingLeg(hold, part, force));
   }
   if (missing === 0n) return steps;
   const reserved = String(amount - missing);
@@ -197,8 +202,13 @@ export function recordedLegs(reservation: Transaction, amount: bigint, force: bo
   });
 }
 
+/** The leg that captures `part` of a hold, and releases the rest. */
+export function endingLeg(hold: HoldName, part: bigint, force: boolean): Leg {
+  return part > 0n ? legs.capture(hold, { amount: part, force }) : legs.release(hold);
+}
+
 /** The holds that reserved something, each with that amount. */
-function placedHolds({ txId, ok, legs: rows }: Transaction) {
+export function placedHolds({ txId, ok, legs: rows }: Transaction) {
   const holds = rows.filter(({ kind }) => kind === 'hold');
   if (holds.length === 0) throw invalid('NOT_A_RESERVATION', `transaction ${txId} has no hold, so there is nothing to settle`);
   checkOneTarget(txId, holds, 'capture or release each hold by its id');

@@ -132,3 +132,29 @@ test('a mistake is never taken for the rest, for never, or for no limit', async 
   await assert.rejects(bank.capture(hold, { amount: 0n }), { reason: 'AMOUNT_NOT_POSITIVE' });
   await assert.rejects(bank.release(hold, { txId: undefined as never }), /txId is undefined/);
 });
+
+test('beyondHold takes the excess from the sources in their order, within their caps, and only once', async () => {
+  const cases = [
+    { amount: 15n, expected: [0n, 95n] },
+    { amount: 15n, cap: 9n, expected: [1n, 94n] },
+    { amount: 150n, force: true, expected: [0n, -40n] },
+    { amount: 150n, cap: 9n, force: true, expires: true, expected: [1n, -41n] },
+    { amount: 15n, cap: 9n, expires: true, expected: [1n, 94n] },
+    { amount: 0n, expires: true, expected: [10n, 100n] },
+  ];
+  for (const [number, { amount, cap, force = false, expires, expected }] of cases.entries()) {
+    const [plan, paid, txId] = [`plan-${number}`, `paid-${number}`, `metered-${number}`];
+    await bank.createAccount(plan, { initialBalance: 10n });
+    await bank.createAccount(paid, { initialBalance: 100n });
+    const from = [cap === undefined ? plan : { account: plan, atMost: cap }, paid];
+    const job = await bank.reserve({ from, to: 'fees', amount: 8n, expiresInMs: expires ? 1 : 3_600_000 });
+    while (expires && (await bank.getHold(`${job.txId}#1`))!.state === 'open');
+    const request = { amount, force, beyondHold: true, txId };
+    await bank.settle(job, request);
+    assert.deepEqual([(await figures(plan))[0], (await figures(paid))[0]], expected);
+    await bank.transfer({ from: 'fees', to: plan, amount: 1n });
+    assert.equal((await bank.settle(job.txId, request)).repeated, true);
+    await assert.rejects(bank.settle(job, { ...request, amount: amount + 1n }), { name: 'IdConflictError' });
+    if (!expires) await assert.rejects(bank.settle(job, { ...request, txId: `${txId}-again` }), HoldNotOpenError);
+  }
+});

@@ -53,6 +53,15 @@ def test_sources_pay_in_order_and_a_retry_moves_nothing(ask):
 
 
 @pytest.mark.slow
+def test_a_reservation_is_charged_beyond_its_holds(ask):
+    assert ask("hold reserve --prefix ann: shop 5 --tx-id job").exit is Exit.OK
+    assert "add --beyond-hold" in ask("hold settle job 14").err
+    for _ in range(2):
+        assert ask("hold settle job 14 --beyond-hold --tx-id done").exit is Exit.OK
+        assert ask("balance shop").out.startswith("shop  16.00 ")  # It had 2.00.
+
+
+@pytest.mark.slow
 def test_a_reservation_is_settled_and_refunded_in_part(ask):
     assert ask("hold reserve --prefix ann: shop 50 --tx-id job").exit is Exit.OK
     assert "job reserved 50.00, which is less than 60.00" in ask("hold settle job 60").err

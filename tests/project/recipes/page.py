@@ -22,6 +22,7 @@ _TOP, *_PARTS = re.split(r"^## (.*)\n", (ROOT / "docs/recipes/payments.md").read
 BEGINNING = python_of(_TOP)
 SECTIONS = dict(zip(_PARTS[::2], _PARTS[1::2], strict=True))
 SECTIONS["Card"] = (ROOT / "docs/recipes/cards.md").read_text()
+SECTIONS["Meter an API"] = (ROOT / "docs/recipes/metering.md").read_text()
 SECTIONS["Loan"] = (ROOT / "docs/recipes/loan.md").read_text()
 
 

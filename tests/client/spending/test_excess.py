@@ -1,0 +1,153 @@
+"""`settle` with `beyond_hold`, against the real ledger and a model that is plain arithmetic."""
+
+import random
+from contextlib import contextmanager
+from datetime import timedelta
+
+import attrs
+import pytest
+
+from bankd import AtMost, errors
+from bankd.client.spending import operations
+from bankd.testing import open_memory_bank
+from bankd.types import HoldState
+
+HOUR = timedelta(hours=1)
+SOURCES = ["plan", "bonus", "paid"]
+
+
+@contextmanager
+def reserved():
+    """Yield a bank in which "job" holds 80 of the plan's 100."""
+    with open_memory_bank() as bank:
+        for account, balance in {"plan": 100, "bonus": 0, "paid": 1000, "shop": 0}.items():
+            bank.create_account(account, initial_balance=balance)
+        bank.reserve(SOURCES, "shop", 80, tx_id="job", expires_in=HOUR, reference="order-1")
+        yield bank
+
+
+def balances(bank, accounts=SOURCES):
+    return [bank.get_balance(account).balance for account in accounts]
+
+
+def expected_shares(funds, caps, held, amount, force):
+    """Return what each source pays, or None. `funds` includes what is held."""
+    shares = []
+    for part in held:
+        shares.append(min(part, amount - sum(shares)))
+    for at, (money, cap) in enumerate(zip(funds, caps, strict=True)):
+        most = cap if force and at == len(funds) - 1 else min(money, cap)
+        shares[at] += max(0, min(most - shares[at], amount - sum(shares)))
+    return shares if sum(shares) == amount else None
+
+
+def run_history(bank, rng, name):
+    accounts = [f"{name}:{at}" for at in range(rng.randint(1, 3))]
+    funds = [rng.choice([0, 3, 8]) for _ in accounts[1:]] + [6]
+    caps = [rng.choice([999, 999, 2, 7]) for _ in accounts]
+    for account, money in zip(accounts, funds, strict=True):
+        bank.create_account(account, initial_balance=money)
+    estimate = rng.randint(1, sum(map(min, funds, caps)))
+    held = expected_shares(funds, caps, [0] * len(funds), estimate, False)
+    sources = [account if cap == 999 else AtMost(account, cap) for account, cap in zip(accounts, caps, strict=True)]
+    job = bank.reserve(sources, "shop", estimate, tx_id=name, expires_in=HOUR)
+    fate = rng.choice(["open", "open", "expired", "expired", "released", "settled"])
+    if fate in ("released", "settled"):
+        bank.settle(job, 0 if fate == "released" else estimate)
+        funds = funds if fate == "released" else [money - part for money, part in zip(funds, held, strict=True)]
+    if fate == "expired" or (fate != "open" and rng.random() < 0.5):
+        bank.clock.advance(2 * HOUR)
+        held = [0] * len(held)
+    bank.transfer("world", accounts[at := rng.randrange(len(accounts))], 2)
+    funds[at] += 2
+    amount, force = rng.choice([0, *range(25)]), rng.random() < 0.5
+    shares = expected_shares(funds, caps, held, amount, force) if fate in ("open", "expired") else None
+    refusal = errors.InsufficientFunds if fate in ("open", "expired") else errors.HoldNotOpen
+    funds = [money - share for money, share in zip(funds, shares or [0] * len(funds), strict=True)]
+    options = {"tx_id": f"{name}-done", "force": force, "beyond_hold": True}
+    for is_retry in (False, True, True):
+        if shares is None:
+            with pytest.raises(refusal):
+                bank.settle(rng.choice([job, name]), amount, **options)
+        else:
+            assert bank.settle(rng.choice([job, name]), amount, **options).repeated == is_retry
+        assert balances(bank, accounts) == funds
+        bank.transfer("world", accounts[0], 5)  # A retry now works out other legs.
+        funds[0] += 5
+        bank.clock.advance(rng.choice([0, 2]) * HOUR)
+    if shares is not None:
+        with pytest.raises(errors.IdConflict):
+            bank.settle(job, amount + 1, **options)
+
+
+@pytest.mark.parametrize("seed", [0, *[pytest.param(seed, marks=pytest.mark.seeds) for seed in range(1, 5)]])
+def test_random_charges_and_their_retries_agree_with_the_model(seed):
+    with open_memory_bank() as bank:
+        bank.create_account("world", initial_balance=10**6)
+        bank.create_account("shop")
+        for number in range(40):
+            run_history(bank, random.Random(seed * 1000 + number), f"job{number}")
+
+
+def meanwhile(monkeypatch, action):
+    """Run an async action between the reads of the next `settle` and its write."""
+    plan = operations.charging_legs
+
+    async def plan_and_act(client, *arguments):
+        steps = await plan(client, *arguments)
+        monkeypatch.undo()
+        await action(client)
+        return steps
+
+    monkeypatch.setattr(operations, "charging_legs", plan_and_act)
+
+
+@pytest.mark.parametrize("force", [False, True])
+@pytest.mark.parametrize("rival", [0, 50])
+def test_a_reservation_that_ends_during_the_call_is_not_charged_again(monkeypatch, rival, force):
+    with reserved() as bank:
+        meanwhile(monkeypatch, lambda client: operations.SpendingOperations.settle(client, "job", rival))
+        with pytest.raises(errors.HoldNotOpen):
+            bank.settle("job", 150, beyond_hold=True, force=force)
+        assert balances(bank) == [100 - rival, 0, 1000]
+
+
+def test_a_payment_during_a_forced_call_puts_no_earlier_source_into_debt(monkeypatch):
+    with reserved() as bank:
+        meanwhile(monkeypatch, lambda client: operations.SpendingOperations.spend(client, ["plan"], "shop", 15))
+        with pytest.raises(errors.CheckFailed):
+            bank.settle("job", 2000, beyond_hold=True, force=True)
+        bank.settle("job", 2000, beyond_hold=True, force=True)
+        assert balances(bank) == [0, 0, -915]
+
+
+def test_a_hold_that_is_due_is_read_again_until_its_expiry_is_recorded(monkeypatch):
+    run = operations.run
+
+    async def answer_due_once(*arguments):
+        monkeypatch.undo()
+        return attrs.evolve(await run(*arguments), state=HoldState.DUE, held=80, expired=0)
+
+    with reserved() as bank:
+        bank.clock.advance(2 * HOUR)
+        monkeypatch.setattr(operations, "run", answer_due_once)
+        bank.settle("job", 150, beyond_hold=True)
+        assert balances(bank) == [0, 0, 950]
+
+
+def test_force_skips_a_freeze_and_a_refund_returns_every_share():
+    with reserved() as bank:
+        bank.update_account("plan", state="frozen")
+        bank.settle("job", 2000, tx_id="done", beyond_hold=True, force=True)
+        assert balances(bank) == [0, 0, -900]
+        bank.update_account("plan", state="open")
+        bank.reverse_transaction("done", amount=1910)
+        assert balances(bank) == [10, 0, 1000]
+
+
+@pytest.mark.parametrize(("given", "expected"), [("", "order-1"), ("bill-2", "bill-2")])
+def test_a_charge_after_the_expiry_keeps_the_reference_of_its_order(given, expected):
+    with reserved() as bank:
+        bank.clock.advance(2 * HOUR)
+        bank.settle("job", 150, tx_id="done", beyond_hold=True, reference=given)
+        assert {leg.reference for leg in bank.get_transaction("done").legs} == {expected}
