@@ -40,6 +40,8 @@ outbox, mirror = Outbox(bank, name="shop"), Mirror(bank)
 def note(tx, data):
     connection.cursor().execute("INSERT INTO notes VALUES (%s)", [tx.tx_id])
 
+outbox.on_refused("note")(lambda error, data: None)
+
 def pay(request, tx_id):
     outbox.add([legs.transfer("ann", "bob", 1)], tx_id=tx_id, then="note", key="ann")
     transaction.on_commit(lambda: outbox.send(tx_id))
@@ -110,3 +112,8 @@ def test_commands_run_check_and_resend(app, project):
     assert (status, printed.splitlines()[0]) == (8, "only_in_sql a")
     assert manage("bankd_resend") == (0, "payments resent: 1\n")
     assert manage("bankd_check") == (0, "the database and the bank agree\n")
+    app.query("DELETE FROM bankd_outbox")
+    status, printed = manage("bankd_check", "--from-start")
+    assert (status, printed.splitlines()[0]) == (8, "only_in_bank a")
+    assert manage("bankd_adopt", "a", "--then", "note", "--data", '"sword"') == (0, "adopted a\n")
+    assert (app.notes(), balances_of(project)["bob"]) == (["a", "a"], 10)

@@ -217,6 +217,7 @@ class Sender(Generic[S]):
 
     async def _accounts_near(self, situation: Situation) -> list[str]:
         """Return accounts of which a tenant probably may check one. They need not exist."""
+        named: list[str]
         if requests.has_legs(situation.entry):
             named = [name for leg in requests.decode(situation.entry).legs for name in (leg.source, leg.target)]
         else:
