@@ -95,6 +95,7 @@ nav:
   - Internals:
       - Architecture: docs/internals/architecture.md
       - Storage: docs/internals/storage.md
+      - The continuous backup: docs/internals/backup.md
       - Gossip: docs/internals/gossip.md
       - Protocol: docs/internals/protocol.md
       - Development: docs/internals/development.md

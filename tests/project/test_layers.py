@@ -102,8 +102,8 @@ PURE = (
     "types errors node_errors status values core base.cluster_view base.text.shell server.auth server.turns "
     "simulator.reference simulator.world storage.archive.catalog storage.archive.pruning storage.archive.timelines "
     "server.shipper.buffer server.shipper.core server.shipper.joining server.shipper.source server.shipper.bases "
-    "server.shipper.notes server.shipper.shipment server.shipper.standing server.shipper.health "
-    "storage.archive.completeness storage.archive.together"
+    "server.shipper.notes server.shipper.shipment server.shipper.comparison server.shipper.health "
+    "server.shipper.verdict storage.archive.completeness storage.archive.together"
 )
 # Some pure parts lie above these, but must not import them: they reach the world, or are the generated messages.
 NOT_FOR_THE_PURE = "base.system base.terminal base.text.textfile pb wire.tls wire.tracing"

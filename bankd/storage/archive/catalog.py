@@ -28,7 +28,7 @@ from bankd.storage.archive.objects import (
     Point,
 )
 from bankd.storage.archive.store import ObjectCold, Store
-from bankd.storage.archive.timelines import KEEP, Marks, Timeline
+from bankd.storage.archive.timelines import KEEP, Marks, Timeline, heads, newest_of
 from bankd.storage.archive.together import together
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.history.format import content_hash
@@ -38,6 +38,7 @@ from bankd.storage.snapshots.format import FOOTER_BYTES, HEADER_BYTES_MAX, Snaps
 T = TypeVar("T")
 
 FOLLOWED_OBJECTS_MAX: Final = 1000  # With more log objects after CURRENT, a listing finds the last one.
+RECENT_TIMELINES: Final = 4  # A put that was on its way while so many timelines began is seen only by a full survey.
 
 _OUR_NAMES: Final = (objects.BANK, objects.PROBE, objects.FORKS, objects.CHOICE, objects.FILES, objects.TIMELINES)
 _HARMLESS: Final = (".", "lost+found")  # how other names may begin in a place that counts as empty
@@ -143,17 +144,38 @@ class Catalog:
             )
         return None
 
-    def survey(self) -> Work[tuple[list[Timeline], list[str]]]:
-        """Return all timelines, and the damage outside of them. Raises ArchiveUnusable if there is no archive."""
+    def survey(self, *, for_last_moment: bool = False) -> Work[tuple[list[Timeline], list[str]]]:
+        """Return all timelines, and the damage outside of them. Raises ArchiveUnusable if there is no archive.
+
+        `for_last_moment` leaves out the older timelines, if the recent ones show beyond doubt which one is the bank.
+        """
         damages: list[str] = []
         if (yield from _or_noted(self.bank(), damages)) is None and not damages:
             advice = "correct the name; an archive begins when a shipper finds the bank's first account"
             raise ArchiveUnusable(f"there is no archive in {self.store.location} ({advice})")
         numbers = yield from self.numbers()
+        if for_last_moment and len(numbers) > RECENT_TIMELINES and (recent := (yield from self._recent(numbers))):
+            return recent, damages
         timelines = yield from together(*map(self.timeline, numbers))
         # A shipper adds to FORKS before it lets a forked timeline grow. So the marks are read last.
         marks = yield from self.marks()
         return [attrs.evolve(one, marks=marks) for one in timelines], [*damages, *marks.damages]
+
+    def _recent(self, numbers: list[int]) -> Work[list[Timeline] | None]:
+        """Return the newest timelines and those that the marks name, if they have one sound head.
+
+        An older timeline is no head: its shipper would have reported to FORKS before it went on.
+        """
+        marks = yield from self.marks()
+        wanted = {*numbers[-RECENT_TIMELINES:], *marks.numbers}
+        found = yield from together(*[self.timeline(number) for number in numbers if number in wanted])
+        if marks.damages or marks != (yield from self.marks()):
+            return None
+        timelines = [attrs.evolve(timeline, marks=marks) for timeline in found]
+        if any(timeline.damages or timeline.site is None for timeline in timelines):  # Version 0.4 knows no FORKS.
+            return None
+        head = newest_of(timelines)
+        return timelines if head is not None and heads(timelines) == [head] else None
 
     def marks(self) -> Work[Marks]:
         damages: list[str] = []

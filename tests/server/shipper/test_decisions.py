@@ -239,6 +239,8 @@ def test_a_put_that_arrives_after_the_next_timeline_has_begun_is_no_fork(world):
 def test_an_idle_bank_notices_a_copy_that_continues_its_timeline(world):
     world.start_shipper(copy := world.bank.copy())
     write(world, copy, seconds=core.RENEW_S + 2)
+    assert (type(world.shipper.joiner.conflict).__name__, len(world.timelines())) == ("BankReplaced", 1)
+    write(world, world.bank)
     assert world.forked() == [1, 2]
 
 

@@ -17,6 +17,8 @@ from bankd.backup.inspection import verdict_of
 from bankd.errors import ArchiveDamaged, ArchiveUnusable, BankReplaced
 from bankd.storage.archive import fetching
 from bankd.storage.archive.check import check_archive
+from bankd.storage.archive.objects import log_name
+from bankd.storage.replica.jobs import run_blocking
 from tests.markers import marked
 from tests.server.shipper.world import HANG_S_MAX, S, World, new_notes, run_seeds, shrink_limits
 
@@ -140,10 +142,23 @@ def test_a_check_that_passes_means_that_a_restore_gives_the_newest_state(seeds, 
     }
 
 
-@pytest.mark.slow
-def test_a_lost_object_that_a_second_shipper_refills_with_other_bounds_is_no_hole(monkeypatch):
-    prepare(monkeypatch)
-    assert run_history(1228)["remove an object", "passes"]
+def test_a_lost_object_that_a_second_shipper_refills_with_other_bounds_is_no_hole():
+    world = World()
+    bank, _ = world.bank, world.start_shipper()
+    world.run(3)
+    lagging_jobs, world.jobs, first = world.jobs, [], bank.index + 1
+    world.start_shipper()
+    for _ in range(2):
+        bank.append()
+        world.run(3)
+    del world.store.objects[log_name(1, first)]
+    world.jobs += lagging_jobs
+    world.run(3)
+    assert run_blocking(world.catalog.summary(1, first)).end.index == first + 1  # It overlaps the next object.
+    bank.append()
+    world.run(3)
+    assert not check_archive(world.catalog).faults
+    assert world.restore() == (bank.index, bank.log[bank.index].digest)
 
 
 if __name__ == "__main__":

@@ -1,0 +1,50 @@
+"""Decide whether a bank is the one that its archive holds. Only a client's write counts.
+
+A *head* is a history in the archive that no bank has extended, and no person has given up. An archive has one head, or
+several in a fork. Starts, snapshots, reports and expiries change none of the three facts below.
+
+| `keep` has replaced it | it has all writes of a head | it has an unshipped write | verdict  |
+|------------------------|-----------------------------|---------------------------|----------|
+| yes                    | any                         | any                       | REPLACED |
+| no                     | yes                         | any                       | CURRENT  |
+| no                     | no                          | no                        | OUTDATED |
+| no                     | no                          | yes                       | DIVERGED |
+
+| verdict  | at its opening                                 | while it runs                    |
+|----------|------------------------------------------------|----------------------------------|
+| CURRENT  | opens, unless a restored bank has taken over   | ships its writes                 |
+| OUTDATED | is refused                                     | ships nothing, and `wait` raises |
+| DIVERGED | is refused, unless it is a new rewind          | ships, which makes a fork        |
+| REPLACED | is refused                                     | takes no more writes             |
+
+comparison.py finds the facts, and refusal.py words the errors. docs/internals/backup.md has worked examples.
+"""
+
+from enum import Enum, auto
+
+
+class Verdict(Enum):
+    CURRENT = auto()
+    OUTDATED = auto()
+    DIVERGED = auto()
+    REPLACED = auto()
+
+
+def verdict_of(*, is_replaced: bool, has_a_head: bool, has_unshipped_write: bool) -> Verdict:
+    """Apply the first table."""
+    if is_replaced:
+        return Verdict.REPLACED
+    if has_a_head:
+        return Verdict.CURRENT
+    return Verdict.DIVERGED if has_unshipped_write else Verdict.OUTDATED
+
+
+def may_open(verdict: Verdict, *, is_taken_over: bool, is_new_rewind: bool) -> bool:
+    """Apply the column "at its opening" of the second table.
+
+    `is_taken_over`: a bank that was restored from this one has opened. The old machine must not pay beside it.
+    `is_new_rewind`: a person has restored this bank to a named moment, so it lacks the later writes on purpose.
+    """
+    if verdict is Verdict.CURRENT:
+        return not is_taken_over
+    return verdict is Verdict.DIVERGED and is_new_rewind
