@@ -1,4 +1,4 @@
-"""Adapt results to pydantic, which FastAPI uses, and to Django's templates. Neither is imported here."""
+"""Adapt results to pydantic, which FastAPI uses, and to templates of Django and Jinja. None is imported here."""
 
 import sys
 from enum import IntEnum
@@ -47,8 +47,31 @@ def is_asked_by_django_template() -> bool:
     return asker is not None and str(asker.f_globals.get("__name__")).startswith("django.template.")
 
 
+def is_asked_by_jinja_filter() -> bool:
+    """Return whether a filter of Jinja has called the function that calls this one, through `Environment.getitem`.
+
+    `sort(attribute="amount")` and its kin try `payment["amount"]` first, and Jinja has no hook for a value to prevent
+    that. A template's own `payment["amount"]` comes from other code, and gets the JSON as a program does.
+    """
+    getitem = sys._getframe(1).f_back
+    asker = getitem and getitem.f_back
+    return asker is not None and asker.f_globals.get("__name__") == "jinja2.filters"
+
+
+def filter_value(result: Any, name: str) -> object:
+    """Return an attribute for a filter of Jinja. Raises KeyError where Jinja is to look it up itself.
+
+    Its sandbox checks only the attributes that it looks up itself.
+    """
+    in_json = result.to_dict()[name]
+    if not hasattr(result, name):
+        return in_json
+    value = getattr(result, name)
+    return value if type(value) is int else template_value(result, name)
+
+
 def template_value(result: Any, name: str) -> object:
-    """Return an attribute for a Django template. A value that would print unreadably gets its text from the JSON."""
+    """Return an attribute for a template. A value that would print unreadably gets its text from the JSON."""
     value = getattr(result, name)
     if isinstance(value, IntEnum):
         return _Printable(value.name, value)
@@ -56,7 +79,9 @@ def template_value(result: Any, name: str) -> object:
     if value is None or is_date or isinstance(value, str | bool | tuple):
         return value
     text = result.to_dict().get(name)
-    return _Printable(text, value) if isinstance(text, str) and text != str(value) else value
+    if not isinstance(text, str) or text == str(value):
+        return value
+    return _PrintableNumber(text, value) if isinstance(value, int) else _Printable(text, value)
 
 
 class _Printable(str):
@@ -79,3 +104,21 @@ class _Printable(str):
         return not self == other
 
     __hash__ = str.__hash__
+
+
+class _PrintableNumber(_Printable):
+    """The text of a number such as the floor "none". It is ordered as the number."""
+
+    _value: Any
+
+    def __lt__(self, other: object) -> bool:
+        return bool(self._value < other)
+
+    def __le__(self, other: object) -> bool:
+        return bool(self._value <= other)
+
+    def __gt__(self, other: object) -> bool:
+        return bool(self._value > other)
+
+    def __ge__(self, other: object) -> bool:
+        return bool(self._value >= other)

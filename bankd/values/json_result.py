@@ -31,6 +31,8 @@ def json_result(cls: _Class) -> _Class:
             return item_of_page(self, key)
         if frameworks.is_asked_by_django_template() and isinstance(key, str) and hasattr(self, key):
             return frameworks.template_value(self, key)
+        if frameworks.is_asked_by_jinja_filter():
+            return frameworks.filter_value(self, key)
         return self.to_dict()[key]
 
     methods: dict[str, object] = {

@@ -13,9 +13,11 @@ from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
 
 import attrs
 import jinja2
+import jinja2.sandbox
 import pytest
 from django.conf import settings
 from django.template import Context, Engine, Variable
+from django.template.defaultfilters import dictsort
 from django.utils.functional import empty
 from fastapi import FastAPI
 from fastapi.testclient import TestClient
@@ -139,6 +141,31 @@ def test_templates_see_the_attributes_and_then_the_other_keys_of_the_json(result
     in_jinja = jinja2.Environment().compile_expression(f"[{', '.join(paths)}]")(result=result)
     in_django = [Variable(path).resolve({"result": result}) for path in paths]
     assert in_jinja == in_django == list(expected.values())
+
+
+JINJA_FILTERS = jinja2.Environment().compile_expression("""[
+    rows | map(attribute=name) | first, rows | sum(attribute=name), (rows | groupby(name))[0].grouper,
+    rows | selectattr(name, "ge", number) | list | length, rows | rejectattr(name, "eq", number) | list | length,
+]""")
+
+
+def test_built_in_filters_see_numbers(result):
+    numbers = {name: value for name, value in attributes_of(result).items() if type(value) is int}
+    for name, number in numbers.items():
+        assert JINJA_FILTERS(rows=[result, result], name=name, number=number) == [number, 2 * number, number, 2, 0]
+        rows = [{name: number + 1}, result, {name: number - 1}]
+        in_jinja = jinja2.filters.do_sort(jinja2.Environment(), rows, attribute=name)
+        assert in_jinja == dictsort(rows, name) == rows[::-1], name
+
+
+def test_jinja_keeps_the_texts_of_statuses_and_subscripts_and_its_sandbox(examples):
+    def value(expression):
+        return jinja2.sandbox.SandboxedEnvironment().compile_expression(expression)(payment=examples[Payment])
+
+    assert value('payment.legs | selectattr("status", "eq", "COMMITTED_OK") | list') == list(examples[Payment].legs)
+    assert value('payment["amount"]') == str(examples[Payment].amount)
+    assert value('[payment] | sum(attribute="amount")') == examples[Payment].amount
+    assert value('[payment] | map(attribute="__class__") | first') is None
 
 
 @pytest.fixture
