@@ -13,6 +13,7 @@ import pytest
 from fastapi.testclient import TestClient
 
 from bankd.embedded import open_bank
+from bankd.web import create_app
 from tests import ROOT
 from tests.project.manual.examples import commands_of
 from tests.project.pages import blocks
@@ -102,3 +103,11 @@ def test_the_mounted_application_answers(tmp_path, monkeypatch):
     with TestClient(names["app"], "http://shop.example") as http:
         assert http.get("/bank/v1/accounts").json()["accounts"] == []
         http.portal.call(names["app"].routes[-1].app.state.clients.aclose)
+
+
+def test_the_transaction_adds_a_currency_and_pays(tmp_path):
+    [command] = [block for block in blocks(PAGE, "sh") if "/v1/transactions" in block]
+    body = json.loads(command.partition("--json")[2].strip("' \n"))
+    with TestClient(create_app(tmp_path, anonymous="write"), "http://localhost") as http:
+        assert http.post("/v1/transactions", json=body, headers={"Idempotency-Key": "a"}).json()["ok"]
+        assert http.get("/v1/accounts/usd:ann").json()["balance"] == "1500000"
