@@ -130,6 +130,7 @@ HINTS_BY_REASON: Final[Mapping[str, str]] = {
     "LEADERSHIP_NOT_MOVED": "nothing was changed; bankctl cluster status shows which nodes can lead",
     "MEMBER_NOT_CONNECTED": "nothing was changed; start it, or remove it: bankctl cluster remove-node",
     "NODE_NOT_SEEN": "start it with cluster.join = any node of the cluster; bankctl cluster members lists the known nodes",  # noqa: E501
+    "NO_ENDPOINT": "nothing was changed; check --endpoints, start a node with bankd serve, or name an embedded bank with --data FOLDER",  # noqa: E501
     "NO_HOST": "nothing was changed",
     "NO_LEADER": "nothing was changed; bankctl cluster status shows which nodes are missing",
     "NO_VOTER_LEFT": "add another node first",

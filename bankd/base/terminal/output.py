@@ -217,10 +217,34 @@ def warn_ignored(flag: str, why: str) -> None:
 
 def suggestion(word: str, known: Collection[str]) -> str:
     """The words to add to an error, such as "; did you mean status?", or nothing."""
+    if word.startswith("-") and all(one.startswith("-") for one in known):
+        meant = _flag_meant(word.partition("=")[0].lstrip("-").lower(), known)
+        return f"; did you mean {meant}?" if meant else ""
     from difflib import get_close_matches  # few commands need it
 
+    known = [one for one in known if not one.startswith("-") or one.lstrip("-") == word]
     similar = get_close_matches(word, known, n=1) or get_close_matches(word.lstrip("-"), known, n=1)
     return f"; did you mean {similar[0]}?" if similar else ""
+
+
+def _flag_meant(name: str, flags: Collection[str]) -> str:
+    """Return the flag that was shortened or mistyped. One that merely has similar letters would do something else."""
+    if "-o" in flags or "--output" in flags:
+        if name == "json" or (name in ("jsonl", "csv") and "--output" in flags):
+            return f"-o {name}"
+        if name in ("format", "output"):
+            return "-o"
+    names = {flag.lstrip("-"): flag for flag in flags}
+    mistyped = [flag for one, flag in names.items() if one == name or (len(one) > 3 and _is_one_slip(name, one))]
+    shortened = [flag for one, flag in names.items() if len(name) > 2 and one.startswith(name)]
+    return " or ".join(mistyped or shortened)
+
+
+def _is_one_slip(typed: str, meant: str) -> bool:
+    """Whether one letter is missing, added or wrong, or two neighbours are swapped."""
+    while typed and typed[:1] == meant[:1]:
+        typed, meant = typed[1:], meant[1:]
+    return meant in (typed[1:], typed[1::-1] + typed[2:]) or meant[1:] in (typed, typed[1:])
 
 
 def require_stdout() -> None:
