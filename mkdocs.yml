@@ -10,8 +10,14 @@ theme:
   favicon: bankd/web/console/static/logo.svg
   features: [content.code.copy, navigation.footer, navigation.sections, search.highlight, toc.follow]
   palette:
-    - { media: "(prefers-color-scheme: light)", scheme: default }
-    - { media: "(prefers-color-scheme: dark)", scheme: slate }
+    - media: "(prefers-color-scheme)" # Without this entry and the toggles, the theme ignores the reader's scheme.
+      toggle: { icon: material/brightness-auto, name: Switch to light colours }
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+      toggle: { icon: material/brightness-7, name: Switch to dark colours }
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
+      toggle: { icon: material/brightness-4, name: Follow the system's colours }
 extra_css: [docs/site.css]
 markdown_extensions:
   - sane_lists

@@ -37,3 +37,9 @@ def on_page_markdown(markdown, page, **kwargs):
 
 def on_page_content(html, **kwargs):
     return TAG_OR_FLAG.sub(lambda found: f'<span class="flag">{found[1]}</span>' if found[1] else found[0], html)
+
+
+def on_post_page(html, **kwargs):
+    """Name the search for screen readers, and let the keyboard reach tables and code, to scroll them."""
+    html = html.replace('role="dialog"', 'role="dialog" aria-label="Search"')
+    return re.sub("<(table|pre)>", r'<\1 tabindex="0">', html)
