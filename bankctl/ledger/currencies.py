@@ -81,6 +81,13 @@ class Currencies:
         default, *others = self._list(LINEARIZABLE)
         return None if others else default
 
+    def in_use(self) -> Currency | None:
+        """Return the only currency of the bank, or else the only one that has accounts."""
+        if only := self.only():
+            return only
+        used = [one.currency for one in self._context.bank.sum_balances(timeout_s=self._context.left_s()).sums]
+        return used[0] if len(used) == 1 else None
+
     def existing(self) -> tuple[Currency, ...]:
         """Return the currencies of the bank, the default one first. It has the code that an earlier leg gives it."""
         default, *others = self._list(LINEARIZABLE)

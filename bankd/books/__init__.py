@@ -71,8 +71,8 @@ def balance_sheet(
     `chart` is a `Chart`, or the path of its file, which each call then reads.
 
     The line "Equity:Earnings" shows the earnings so far, so assets equal liabilities plus equity. A report has one
-    `currency`: by default the bank's default currency. With `compare=True` the report also shows the balances at the
-    beginning of the period.
+    `currency`: by default the bank's default currency, or if that has no accounts, the one currency that has. With
+    `compare=True` the report also shows the balances at the beginning of the period.
 
     `since`, `until`, `timezone`, `by`, `at_index`, `read` and `timeout_s` work as in a client's `turnover`. So the
     report assigns transfers to periods by their value date, unless you pass `by="time"`. Accounts without a class cause
@@ -80,7 +80,8 @@ def balance_sheet(
 
     Raises:
       ChartInvalid: the file of the chart cannot be read, or has a mistake.
-      ValueError: the period is missing or invalid, or the bank has no such currency.
+      ValueError: the period is missing or invalid, the bank has no such currency, or it uses several named
+        currencies and no `currency` is given.
     """
     return _finish(bank, _with_warning(read_balance_sheet(bank, _chart(chart), month, **options), _warner()))
 

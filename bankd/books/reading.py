@@ -1,5 +1,6 @@
 """Read the turnover that a report needs, with either client (see client/operations.py)."""
 
+from collections.abc import Sequence
 from datetime import UTC, date, datetime, timedelta, tzinfo
 from itertools import pairwise
 from typing import Any, Final, Literal, TypedDict, Unpack
@@ -20,6 +21,17 @@ Month = str | date | None
 JOURNAL_NEEDS_END: Final = "a journal needs a period with an end, on which it asserts the balances"
 
 
+class CurrencyNeeded(ValueError):
+    """A report names no currency, and the bank uses several, but not its default one."""
+
+    def __init__(self, codes: Sequence[str]) -> None:
+        super().__init__(codes)
+        self.codes = codes
+
+    def __str__(self) -> str:
+        return f"the bank uses several currencies, so a report needs its `currency`: {', '.join(self.codes)}"
+
+
 class PeriodOptions(TypedDict, total=False):
     """The keyword arguments of every report. They mean what they mean for a client's `turnover`."""
 
@@ -35,7 +47,7 @@ class PeriodOptions(TypedDict, total=False):
 class ReportOptions(PeriodOptions, total=False):
     """The keyword arguments of a balance sheet and of an income statement."""
 
-    currency: str  # its code; by default the bank's default currency
+    currency: str  # its code, or "" for the default currency; without it, the currency that is in use
     compare: bool  # show the period before, too
 
 
@@ -84,9 +96,9 @@ async def read_days(client: Client, chart: Chart, month: Month, **options: Unpac
     return parts
 
 
-def _split(options: ReportOptions) -> tuple[str, bool, PeriodOptions]:
+def _split(options: ReportOptions) -> tuple[str | None, bool, PeriodOptions]:
     period: Any = dict(options)
-    return period.pop("currency", ""), period.pop("compare", False), period
+    return period.pop("currency", None), period.pop("compare", False), period
 
 
 def _period(month: Month, options: PeriodOptions, report: str) -> Period:
@@ -136,10 +148,27 @@ def _day_in(month_number: int, day_of_month: int) -> date:
     return date(year, month, min(day_of_month, month_days(year, month)))
 
 
-async def _currency(client: Client, code: str, turnover: Turnover, options: PeriodOptions) -> Currency:
+async def _currency(client: Client, code: str | None, turnover: Turnover, options: PeriodOptions) -> Currency:
     currencies = await read_currencies(client, AtLeast(LogIndex(turnover.index)), options.get("timeout_s"))
+    if code is None:
+        code = _code_in_use(turnover, currencies[0])
     found = next((one for one in currencies if one.code == code), None if code else currencies[0])
     if found is None:
         known = ", ".join(one.code for one in currencies if one.code) or "only a default currency without a code"
         raise ValueError(f"the bank has no currency {code!r}: it has {known}")
     return found
+
+
+def _code_in_use(turnover: Turnover, default: Currency) -> str:
+    """Return the code of the default currency if that is in use, and else of the only other one."""
+    # The default currency always has one account, from which opening balances are paid.
+    used = [
+        line.currency
+        for line in turnover.totals
+        if line.currency != default.code or line.accounts > 1 or line.count or line.closing_balance
+    ]
+    if default.code in used or not used:
+        return default.code
+    if len(used) > 1:
+        raise CurrencyNeeded(used)
+    return used[0]

@@ -147,7 +147,7 @@ def _currency(context: CommandContext, account: str | None, code: str | None) ->
     if account is not None:
         balance = context.bank.get_balance(account, timeout_s=context.left_s())
         return Currency(balance.currency, balance.exponent)
-    if (only := Currencies(context).only()) is None:
+    if (only := Currencies(context).in_use()) is None:
         hint = "add --currency or an account; see bankctl currency list"
         raise usage("the bank has several currencies, so an amount needs one", hint)
     return only

@@ -543,7 +543,7 @@ class TurnoverQuery(_Period, total=False):
 
 
 class ReportQuery(_Period, total=False):
-    currency: Currency
+    currency: Annotated[str, _about("Its code. Without it, the default currency, or else the only one in use.")]
     compare: Annotated[bool, _about("Add the figures of the period before, as `previous`.")]
 
 
