@@ -12,7 +12,7 @@ from starlette.applications import Starlette
 from starlette.staticfiles import StaticFiles
 
 from bankd.books import Chart
-from bankd.web.console import account, books, lists, search, statement, transaction
+from bankd.web.console import account, books, lists, prefix, search, statement, transaction
 from bankd.web.console.page import Page
 from bankd.web.console.session import Sessions
 
@@ -21,6 +21,7 @@ PAGES: Final = {
     "/search": Page("Search", search.search, "search.html"),
     "/accounts": Page("Accounts", lists.accounts, "accounts.html", menu="Accounts"),
     "/account": Page("Account", account.account, "account.html", menu="Accounts"),
+    "/prefix": Page("Prefix", prefix.prefix, "prefix.html", menu="Accounts"),
     "/settings": Page("Changes of settings", account.settings, "settings.html", menu="Accounts"),
     "/statement": Page("Statement", statement.statement, "statement.html", menu="Accounts"),
     "/statement.csv": Page("Statement", statement.download, menu="Accounts"),

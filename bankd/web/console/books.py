@@ -4,7 +4,7 @@ A figure of a report links to the turnover of its accounts, and each of these to
 index, so the figures on all three pages agree while payments go on.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -14,10 +14,11 @@ from bankd.base.text.spreadsheet import exactly_for_spreadsheet
 from bankd.base.text.units import format_money
 from bankd.books import Chart, Report
 from bankd.books.chart import EQUITY, EXPENSES, INCOME, LIABILITIES
-from bankd.books.reading import read_balance_sheet, read_income_statement
+from bankd.books.reading import CurrencyNeeded, ReportOptions, read_balance_sheet, read_income_statement
 from bankd.books.reports import BOTH_SIDES, EARNINGS, NET_INCOME, OUTSIDE, UNMAPPED, unmapped_warning
 from bankd.client import BalanceSum, TurnoverLine
 from bankd.web.charts import visible_chart
+from bankd.web.console import notation
 from bankd.web.console.days import Days, name_moment
 from bankd.web.console.downloads import LINES_MAX, csv_file
 from bankd.web.console.finding import SIFTED, fill, first_of
@@ -37,7 +38,9 @@ _SECTIONS: Final = {
 
 async def totals(visit: Visit) -> Values:
     sums, held = await _read_totals(visit)
-    return {"sums": sums, "held": held}
+    figures = [(one, figure) for one in sums for figure in (one.positive, one.balance, held.get(one.currency.code))]
+    places = notation.places_of((figure or 0, one.currency.exponent) for one, figure in figures)
+    return {"sums": sums, "held": held, "places": places}
 
 
 async def totals_file(visit: Visit) -> Response:
@@ -54,7 +57,9 @@ async def _read_totals(visit: Visit) -> tuple[Sequence[BalanceSum], Mapping[str,
     """Only the present sums have `held`, and only those of a given log index have `positive`."""
     now = await visit.bank.sum_balances(system=True, timeout_s=HISTORY_S)
     signed = await visit.bank.sum_balances(system=True, at_index=now.index, timeout_s=HISTORY_S)
-    return signed.sums, {one.currency.code: one.held for one in now.sums}
+    # A bank that uses only named currencies still has the account of the opening balances in its default currency.
+    used = [one for one in signed.sums if not one.currency.is_default or one.accounts > 1 or one.balance]
+    return used or signed.sums, {one.currency.code: one.held for one in now.sums}
 
 
 async def turnover(visit: Visit) -> Values:
@@ -99,15 +104,27 @@ def _in_currency(lines: Sequence[TurnoverLine], code: str) -> list[TurnoverLine]
 
 
 async def balance_sheet(visit: Visit, *, as_file: bool = False) -> Values | Response:
-    days, code, chart = Days.of(visit), _code(visit), await _chart(visit)
-    report = await read_balance_sheet(visit.bank, chart, None, currency=code, compare=True, **days.options)
-    return await _report_file(report, days) if as_file else await _report_values(visit, report, days, None)
+    days, chart = Days.of(visit), await _chart(visit)
+    reading = read_balance_sheet(visit.bank, chart, None, **_options(visit, days, compare=True))
+    return await _report(visit, reading, days, None, as_file=as_file)
 
 
 async def income_statement(visit: Visit, *, as_file: bool = False) -> Values | Response:
-    days, code, chart = Days.of(visit), _code(visit), await _chart(visit)
+    days, chart = Days.of(visit), await _chart(visit)
     before = days.before() if days.has_end else None
-    report = await read_income_statement(visit.bank, chart, None, currency=code, compare=days.has_end, **days.options)
+    reading = read_income_statement(visit.bank, chart, None, **_options(visit, days, compare=days.has_end))
+    return await _report(visit, reading, days, before, as_file=as_file)
+
+
+async def _report(
+    visit: Visit, reading: Awaitable[Report], days: Days, before: Days | None, *, as_file: bool
+) -> Values | Response:
+    try:
+        report = await reading
+    except CurrencyNeeded as needed:
+        if as_file:
+            raise
+        return {"choices": needed.codes}
     return await _report_file(report, days) if as_file else await _report_values(visit, report, days, before)
 
 
@@ -127,8 +144,11 @@ async def _report_values(visit: Visit, report: Report, days: Days, before: Days 
     return {"report": report, "days": days, "moment": moment, "before": before, "warning": warning, "outside": OUTSIDE}
 
 
-def _code(visit: Visit) -> str:
-    return "" if visit.text("currency") == "default" else visit.text("currency")
+def _options(visit: Visit, days: Days, *, compare: bool) -> ReportOptions:
+    options = ReportOptions(compare=compare, **days.options)
+    if code := visit.text("currency"):
+        options["currency"] = "" if code == "default" else code
+    return options
 
 
 async def _chart(visit: Visit) -> Chart:

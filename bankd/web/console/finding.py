@@ -5,6 +5,8 @@ its time is up, and then says where it can go on.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from itertools import product
 from typing import Final, Generic, TypeVar
 
 import anyio
@@ -12,6 +14,7 @@ import attrs
 
 from bankd.client import Account, BankClient, Hold
 from bankd.client.toolkit.reads import NodeReads, PaymentReader
+from bankd.errors import InvalidArgument, NotAllowed
 from bankd.types import AtLeast, LogIndex
 
 ROWS: Final = 25
@@ -73,6 +76,35 @@ async def find_accounts(
         return first_of(rows, count, page.next_after if page.more else "", lambda one: one.account)
 
     return await fill(read, start, limit, share)
+
+
+def has_name(account: Account, name: str) -> bool:
+    """Whether a part of the id after a colon begins with this name, in any case."""
+    return f":{name.casefold()}" in account.account.casefold()
+
+
+async def find_named(bank: BankClient, name: str, *, limit: int, share: float) -> Found[Account]:
+    """Find `wallet:ann` by `ann`.
+
+    A scan of all ids does not get far in a large bank. So this also jumps from each first part of an id to the next,
+    and asks for the name right behind it.
+    """
+
+    async def read(after: str, count: int) -> tuple[Sequence[Account], str]:
+        page = await bank.list_accounts(after=after, limit=ROWS)
+        heads = dict.fromkeys(one.account.partition(":")[0] for one in page.accounts if ":" in one.account)
+        rows: list[Account] = []
+        for head, spelling in product(heads, {name, name.lower()}):
+            with suppress(ValueError, InvalidArgument, NotAllowed):  # too long for an id, or not the tenant's
+                rows += (await bank.list_accounts(prefix=f"{head}:{spelling}", limit=count)).accounts
+        head, colon, _ = page.next_after.partition(":")
+        return rows, "" if not page.more else f"{head};" if colon else head  # ";" follows ":"
+
+    scanned = await find_accounts(bank, keep=lambda one: has_name(one, name), limit=limit, share=share)
+    if not scanned.is_cut:
+        return scanned
+    by_id = {one.account: one for one in (*scanned.rows, *(await fill(read, "", limit, share)).rows)}
+    return attrs.evolve(scanned, rows=[by_id[account] for account in sorted(by_id)[:limit]])
 
 
 async def find_holds(

@@ -6,7 +6,7 @@ from typing import Final
 from bankd.client import Account, PaymentState
 from bankd.web.console.books import totals
 from bankd.web.console.filters import OUTCOMES, read_filter, read_label
-from bankd.web.console.finding import find_accounts, find_holds
+from bankd.web.console.finding import find_accounts, find_holds, has_name
 from bankd.web.console.page import Values, Visit
 from bankd.web.console.payment_list import find_payments
 
@@ -27,16 +27,17 @@ async def overview(visit: Visit) -> Values:
 
 
 async def accounts(visit: Visit) -> Values:
-    code, fits = visit.text("currency"), BY_BALANCE.get(visit.text("balance"))
+    code, name, fits = visit.text("currency"), visit.text("name"), BY_BALANCE.get(visit.text("balance"))
 
     def keep(one: Account) -> bool:
-        return code in ("", one.currency or "default") and (fits is None or fits(one))
+        is_named = not name or has_name(one, name)
+        return is_named and code in ("", one.currency or "default") and (fits is None or fits(one))
 
     found = await find_accounts(
         visit.bank,
         prefix=visit.text("prefix"),
         labels=read_label(visit.text("label")),
-        keep=keep if code or fits else None,
+        keep=keep if code or name or fits else None,
         start=visit.text("page"),
     )
     return {"found": found}

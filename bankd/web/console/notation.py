@@ -1,9 +1,9 @@
 """Write amounts, times, limits and rows as the console shows them."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from datetime import UTC, date, datetime, timedelta
 from functools import partial
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 
 from bankd.base.text.units import format_money
 from bankd.client import NEVER, Transfer
@@ -13,6 +13,7 @@ from bankd.types import NO_CEILING, NO_FLOOR, LegKind, Reason
 from bankd.values.times import to_datetime
 from bankd.values.velocity_limits import Limit, LimitUse
 
+_USUAL_DECIMALS_MAX: Final = 4  # No currency of ISO 4217 has more.
 _BOUNDS: Final = {
     "floor": "floor",
     "ceiling": "ceiling",
@@ -39,9 +40,24 @@ class InCurrency(Protocol):
     def exponent(self) -> int: ...
 
 
-def number(minor_units: int, exponent: int) -> str:
+def number(minor_units: int, exponent: int, places: int = 2) -> str:
+    """Write an amount. A currency with many decimals drops the zeros at its end, but keeps `places` decimals."""
     whole, point, fraction = format_money(abs(minor_units), exponent).partition(".")
+    if exponent > _USUAL_DECIMALS_MAX:
+        fraction = fraction[:places] + fraction[places:].rstrip("0")
     return f"{'−' if minor_units < 0 else ''}{int(whole):,}{point}{fraction}"
+
+
+def places(rows: Iterable[Any], *names: str, exponent: int | None = None) -> int:
+    """Return the decimals that these attributes of the rows need, so that a column writes all its amounts alike."""
+    return places_of(
+        (getattr(row, name) or 0, row.exponent if exponent is None else exponent) for row in rows for name in names
+    )
+
+
+def places_of(amounts: Iterable[tuple[int, int]]) -> int:
+    """Return the decimals that these amounts need. Each is given as its minor units and its exponent."""
+    return max([2, *(len(number(*amount).partition(".")[2]) for amount in amounts)])
 
 
 def money(holder: InCurrency, minor_units: int) -> str:

@@ -1,15 +1,15 @@
 """Prepare what the pages show of a payment besides its fields: its sums, notes and chains."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from itertools import pairwise
 
 import attrs
 
 from bankd.client import Payment, PaymentState, Transfer
 from bankd.client.toolkit.payments import captures_of, charges_of, holds_of, state_of, sums_of
-from bankd.client.toolkit.totals import Sum, add_up
-from bankd.types import Reason
-from bankd.web.console.notation import money
+from bankd.client.toolkit.totals import Sum, add_up, figure
+from bankd.types import LegKind, Reason
+from bankd.web.console.notation import money, places_of
 
 
 def sums(payment: Payment) -> list[Sum]:
@@ -67,3 +67,15 @@ def chains_of(legs: Sequence[Transfer]) -> dict[str, Chain]:
             chain = chains[leg.tx_id] = chains.setdefault(before.tx_id, Chain([before]))
             chain.legs.append(leg)
     return chains
+
+
+def largest_first(payment: Payment) -> list[Transfer]:
+    """Return the legs that name the parties. Only those in the payment's currency are compared, and they come first."""
+    legs = [leg for leg in payment.legs if leg.kind is not LegKind.EMPTY] or payment.legs
+    return sorted(legs, key=lambda leg: -figure(leg) if leg.currency == payment.currency else 1)
+
+
+def places(payments: Iterable[Payment]) -> int:
+    """Return the decimals that the column of totals needs."""
+    totals = [(one, payment.account) for payment in payments for one in sums(payment)]
+    return places_of((one.change(account) if account else one.total, one.exponent) for one, account in totals)

@@ -15,7 +15,7 @@ from bankd.web.console import notation
 from bankd.web.console.amounts import Amount
 from bankd.web.console.days import split_day
 from bankd.web.console.filters import read_filter, read_label
-from bankd.web.console.finding import Found, find_accounts
+from bankd.web.console.finding import Found, find_accounts, find_named
 from bankd.web.console.lists import FEW
 from bankd.web.console.page import Values, Visit
 from bankd.web.console.payment_list import find_payments
@@ -82,6 +82,12 @@ class _Results:
             self._add("The transaction with this id", {}, Found([payment] if payment else [], "", is_cut=False))
         with no_such_name:
             await self._accounts("that begin with this", {"prefix": text})
+        if len(text.split()) == 1 and "=" not in text:
+            with no_such_name:
+                named = await find_named(self.visit.bank, text, limit=FEW, share=SHARE)
+                rows = [one for one in named.rows if not one.account.startswith(text)]  # The others are shown above.
+                found = attrs.evolve(named, rows=rows)
+                self.parts.append(Part("Accounts with this name", "accounts", {"name": text}, found))
         with no_such_name:
             await self._payments("with this reference", {"reference": text}, share=EXACT_SHARE)
         if "=" in text:
