@@ -106,8 +106,7 @@ def test_the_mounted_application_answers(tmp_path, monkeypatch):
 
 
 def test_the_transaction_adds_a_currency_and_pays(tmp_path):
-    [command] = [block for block in blocks(PAGE, "sh") if "/v1/transactions" in block]
-    body = json.loads(command.partition("--json")[2].strip("' \n"))
+    [body] = [json.loads(block) for block in blocks(PAGE, "json") if '"legs"' in block]
     with TestClient(create_app(tmp_path, anonymous="write"), "http://localhost") as http:
         assert http.post("/v1/transactions", json=body, headers={"Idempotency-Key": "a"}).json()["ok"]
         assert http.get("/v1/accounts/usd:ann").json()["balance"] == "1500000"
