@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from bankd import NO_FLOOR, open_bank
 from bankd.client.drivers.sync_driver import SyncDriver
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
@@ -194,3 +195,14 @@ def test_a_memo_below_its_line_passes_for_no_other_text(server, memo, shown):
     bankctl("transfer", "acct1", "acct2", "1.00", "--tx-id", "t", f"--memo={memo}", environ=environ)
     below = bankctl("history", environ=environ, terminal=True).lines[-1]
     assert below.startswith(f"  tx id: t  memo: {shown}  index: ")
+
+
+def test_an_amount_needs_no_currency_if_only_one_has_accounts(tmp_path):
+    with open_bank(tmp_path / "bank") as bank:
+        bank.add_currency("USD", exponent=6)
+        for account in ("ann", "shop"):
+            bank.create_account(account, currency="USD", floor=NO_FLOOR)
+        bank.transfer("ann", "shop", 1_500000, currency="USD", tx_id="large")
+        bank.transfer("ann", "shop", 500000, currency="USD", tx_id="small")
+    found = bankctl("--data", str(tmp_path / "bank"), "history", "--amount-min", "1", "-o", "json").out
+    assert ("large" in found, "small" in found) == (True, False)
