@@ -6,7 +6,7 @@ index, so the figures on all three pages agree while payments go on.
 
 from collections.abc import Awaitable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import Final
+from typing import Final, cast
 
 from starlette.responses import Response
 
@@ -145,7 +145,7 @@ async def _report_values(visit: Visit, report: Report, days: Days, before: Days 
 
 
 def _options(visit: Visit, days: Days, *, compare: bool) -> ReportOptions:
-    options = ReportOptions(compare=compare, **days.options)
+    options = cast("ReportOptions", {**days.options, "compare": compare})
     if code := visit.text("currency"):
         options["currency"] = "" if code == "default" else code
     return options
