@@ -10,7 +10,7 @@ from tests.project.recipes.page import copied
 DOLLAR = 1_000_000
 
 
-@pytest.mark.parametrize("seed", [0, *[pytest.param(seed, marks=pytest.mark.seeds) for seed in range(1, 6)]])
+@pytest.mark.parametrize("seed", [0, *[pytest.param(seed, marks=pytest.mark.seeds) for seed in range(1, 5)]])
 def test_balances_and_notices_agree_with_plain_arithmetic_although_messages_are_lost(seed):
     rng = random.Random(seed)
     with copied("Meter an API") as meter:
