@@ -91,7 +91,7 @@ class SecurityStatus:
 class Shortage:
     """What a node is running out of."""
 
-    resource: str  # disk, memory, connections, history, log, folder
+    resource: str  # disk, memory, connections, history, log, folder, copy
     text: str  # in words that follow the node's name: has 1.0 GiB left on its disk ...
     refuses_writes: bool  # while the node leads
 

@@ -5,6 +5,7 @@ programs say.
 import re
 import shutil
 from collections.abc import Callable
+from contextlib import closing
 from functools import partial
 from io import BytesIO
 from itertools import count
@@ -21,13 +22,14 @@ from bankctl.session.command_context import CommandContext
 from bankd import errors
 from bankd.base.config import Config
 from bankd.cli.main import SystemRefused
+from bankd.core.raft.messages import Entry, EntryType
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import NodeError
 from bankd.pb import storage_pb2
 from bankd.server.process.descriptors import OpenFilesLimited
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.files.framed_file import framed
-from bankd.storage.replica.start import open_disk
+from bankd.storage.replica.start import SHORT_SEGMENT_BYTES_MAX, open_disk
 from bankd.types import NodeId
 from tests import ROOT
 from tests.bankctl.harness import Terminal
@@ -139,6 +141,16 @@ def lost_alone(config, data):
     rot(data)
 
 
+def copied_over(config, data):
+    (segment,) = (data / "wal").glob("*.wal")
+    with closing(open_disk(config, OsDisk(), count(1).__next__)) as opened:
+        entry = Entry(2, 1, EntryType.COMMANDS, bytes(SHORT_SEGMENT_BYTES_MAX))  # It needs the next segment.
+        leftover = segment.read_bytes()
+        opened.wal.write([(None, (entry,))])
+        opened.wal.sync()
+    segment.write_bytes(leftover)
+
+
 def marked_alone(config, data):
     (data / "REFILL").write_bytes(b"rot")
 
@@ -155,6 +167,7 @@ REFUSALS = {
     '`DATA_DIR_UNUSABLE`: "was interrupted"': half_restored,
     '`DATA_DIR_UNUSABLE`: "holds snapshots, but no META"': snapshots_alone,
     '`LOG_DAMAGED`: "its term and vote with it"': log_and_vote_lost,
+    '`LOG_DAMAGED`: "copied over an earlier copy"': copied_over,
     '`LOG_DAMAGED`: "no leader can refill it"': lost_alone,
     '`LOG_DAMAGED`: "move that file away"': marked_alone,
 }
@@ -163,7 +176,7 @@ REFUSALS = {
 @pytest.mark.parametrize("cell", REFUSALS)
 def test_a_node_that_does_not_start_says_what_is_on_the_page(cell, tmp_path):
     config, wrong = config_of(tmp_path), REFUSALS[cell]
-    if wrong in (lost_alone, marked_alone):
+    if wrong in (copied_over, lost_alone, marked_alone):
         config = alone(config)
     start(config)
     config = wrong(config, Path(config.node.data_dir)) or config
