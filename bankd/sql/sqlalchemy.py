@@ -1,10 +1,7 @@
 """The outbox and the mirror for SQLAlchemy, blocking and async. They need the extra `sqlalchemy`."""
 
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
-from contextvars import ContextVar
-from functools import cache
-from inspect import isawaitable
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
 from typing import Any, NamedTuple
 
 from bankd.base.extras import install_command
@@ -12,24 +9,15 @@ from bankd.client import BankClient, SyncBankClient
 from bankd.client.toolkit.argument_types import TextLike
 from bankd.client.toolkit.blocking import blocking
 from bankd.sql.core.arguments import key_set
-from bankd.sql.core.database import (
-    Database,
-    Handler,
-    Misconfigured,
-    Rows,
-    Statement,
-    call_blocking,
-    check_dialect,
-    in_dialect,
-)
 from bankd.sql.core.mirror import BlockingMirror, MirrorOperations
 from bankd.sql.core.outbox import BlockingOutbox, OutboxOperations
 
 try:
     import sqlalchemy as sa
-    from sqlalchemy.exc import SQLAlchemyError
-    from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker
+    from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, async_sessionmaker
     from sqlalchemy.orm import Session, scoped_session, sessionmaker
+
+    from bankd.sql.core.sessions import AsyncDatabase, BlockingDatabase
 except ImportError as error:
     raise ImportError(f"{__name__} needs SQLAlchemy 2 and greenlet ({install_command('sqlalchemy')})") from error
 
@@ -97,14 +85,20 @@ class Outbox(BlockingOutbox[Session]):
 
     Args:
       bank: a client, or a function that returns the client of this process. The function is called for every use.
-      sessions: makes sessions for PostgreSQL or SQLite. Another database, or AUTOCOMMIT, raises ValueError.
+      sessions: makes sessions for PostgreSQL or SQLite. If the application has a scoped session, pass that: in handlers
+        and in blocks of `begin`, it then stands for the outbox's session. Another database, AUTOCOMMIT, or a
+        `schema_translate_map` for the default schema raises ValueError.
       name: marks the payments of this outbox in the bank. Give each database its own name, and never change it.
     """
 
     def __init__(
-        self, bank: SyncBankClient | Callable[[], SyncBankClient], sessions: sessionmaker[Any], *, name: str
+        self,
+        bank: SyncBankClient | Callable[[], SyncBankClient],
+        sessions: sessionmaker[Any] | scoped_session[Any],
+        *,
+        name: str,
     ) -> None:
-        super().__init__(bank, _BlockingDatabase(sessions), name)
+        super().__init__(bank, BlockingDatabase(sessions), name)
 
     add = blocking(OutboxOperations[Session].add)
     has = blocking(OutboxOperations[Session].has)
@@ -114,9 +108,13 @@ class AsyncOutbox(OutboxOperations[AsyncSession]):
     """An `Outbox` for asyncio. Its methods are awaited, and its handlers are async functions."""
 
     def __init__(
-        self, bank: BankClient | Callable[[], BankClient], sessions: async_sessionmaker[Any], *, name: str
+        self,
+        bank: BankClient | Callable[[], BankClient],
+        sessions: async_sessionmaker[Any] | async_scoped_session[Any],
+        *,
+        name: str,
     ) -> None:
-        super().__init__(bank, _AsyncDatabase(sessions), name)
+        super().__init__(bank, AsyncDatabase(sessions), name)
 
     def begin(self, key: TextLike, *more_keys: TextLike) -> AbstractAsyncContextManager[AsyncSession]:
         """Open a transaction as `Outbox.begin` does, for `async with`."""
@@ -136,145 +134,25 @@ class Mirror(BlockingMirror[Session]):
     def __init__(
         self,
         bank: SyncBankClient | Callable[[], SyncBankClient],
-        sessions: sessionmaker[Any],
+        sessions: sessionmaker[Any] | scoped_session[Any],
         *,
         transfers: bool = False,
     ) -> None:
-        super().__init__(bank, _BlockingDatabase(sessions), transfers)
+        super().__init__(bank, BlockingDatabase(sessions), transfers)
 
 
 class AsyncMirror(MirrorOperations[AsyncSession]):
     """A `Mirror` for asyncio. Its methods are awaited."""
 
     def __init__(
-        self, bank: BankClient | Callable[[], BankClient], sessions: async_sessionmaker[Any], *, transfers: bool = False
+        self,
+        bank: BankClient | Callable[[], BankClient],
+        sessions: async_sessionmaker[Any] | async_scoped_session[Any],
+        *,
+        transfers: bool = False,
     ) -> None:
-        super().__init__(bank, _AsyncDatabase(sessions), transfers)
+        super().__init__(bank, AsyncDatabase(sessions), transfers)
 
     async def run(self) -> None:
         """Work as `Mirror.run` does, until the task is cancelled."""
         await self._run(None)
-
-
-class _BlockingDatabase(Database[Session]):
-    client_class = SyncBankClient
-    errors = (SQLAlchemyError,)
-
-    def __init__(self, sessions: sessionmaker[Session]) -> None:
-        _check_factory(sessions, sessionmaker)
-        self._sessions = sessions
-
-    @asynccontextmanager
-    async def transaction(self) -> AsyncIterator[Session]:
-        with _not_nested(self), self._sessions.begin() as session:
-            yield session
-
-    async def execute(self, session: Session, statement: Statement, /, **parameters: object) -> Rows:
-        if not isinstance(session, Session | scoped_session):
-            raise TypeError(f"session must be a Session, not {type(session).__name__}")
-        return _execute(session, statement, parameters)
-
-    async def call_handler(self, session: Session, handler: Handler, outcome: object, data: object) -> None:
-        with _around_handler(session):
-            call_blocking(handler, session, outcome, data)
-            session.flush()
-
-
-class _AsyncDatabase(Database[AsyncSession]):
-    client_class = BankClient
-    errors = (SQLAlchemyError, OSError)  # SQLAlchemy does not wrap the error when asyncpg cannot connect.
-
-    def __init__(self, sessions: async_sessionmaker[AsyncSession]) -> None:
-        _check_factory(sessions, async_sessionmaker)
-        self._sessions = sessions
-
-    @asynccontextmanager
-    async def transaction(self) -> AsyncIterator[AsyncSession]:
-        with _not_nested(self):
-            async with self._sessions.begin() as session:
-                yield session
-
-    async def execute(self, session: AsyncSession, statement: Statement, /, **parameters: object) -> Rows:
-        if not isinstance(session, AsyncSession):
-            raise TypeError(f"session must be an AsyncSession, not {type(session).__name__}")
-        return await session.run_sync(_execute, statement, parameters)
-
-    async def call_handler(self, session: AsyncSession, handler: Handler, outcome: object, data: object) -> None:
-        with _around_handler(session.sync_session):
-            # A plain function cannot await its queries, so the payment would be recorded without them.
-            if not isawaitable(result := handler(session, outcome, data)):
-                raise TypeError("the handler of an AsyncOutbox must be async, and await its queries")
-            await result
-            await session.flush()
-
-
-class _NotCommitted(LookupError, RuntimeError):
-    """A call came before the commit. `send` promises a LookupError for that, and Django raises a RuntimeError."""
-
-
-# The adapters that have a transaction open in this thread or task. A task inherits the list of its parent, and so sees
-# when the parent's transaction has ended.
-_in_transaction: ContextVar[Sequence[object]] = ContextVar("bankd.sql", default=())
-
-
-@contextmanager
-def _not_nested(database: object) -> Iterator[None]:
-    """Refuse a second transaction of the same caller, which could wait forever for the locks of the first."""
-    outer = _in_transaction.get()
-    if database in outer:
-        raise _NotCommitted("in a block of begin or a handler, only add and has work (make this call after the commit)")
-    _in_transaction.set(inner := [*outer, database])
-    try:
-        yield
-    finally:
-        inner.clear()
-        _in_transaction.set(outer)
-
-
-def _check_factory(sessions: Any, kind: type[Any]) -> None:
-    # A scoped session would return the caller's own session, in which an entry is visible before it is committed.
-    if not isinstance(sessions, kind):
-        raise TypeError(f"sessions must be made by {kind.__name__}(engine), and is a {type(sessions).__name__}")
-    if (engine := sessions.kw.get("bind")) is not None:
-        check_dialect(engine.dialect.name)
-
-
-_parsed = cache(sa.text)
-
-
-def _execute(session: Session, statement: Statement, parameters: Mapping[str, object]) -> Rows:
-    connection = session.connection()
-    sql = in_dialect(statement, connection.dialect.name)
-    if _is_autocommit(connection):
-        raise Misconfigured("bankd.sql needs transactions, and this connection is in AUTOCOMMIT mode")
-    result = connection.execute(_parsed(sql), parameters)
-    return result.all() if result.returns_rows else []
-
-
-def _is_autocommit(connection: sa.Connection) -> bool:
-    """Ask the driver, because SQLAlchemy does not know of a mode that `connect_args` or an event has set."""
-    is_set = getattr(connection.connection.dbapi_connection, "autocommit", False) is True
-    if connection.dialect.name != "sqlite":
-        return is_set
-    # Many programs turn off the transactions of sqlite3, and send BEGIN themselves.
-    driver: Any = connection.connection.driver_connection
-    return (is_set or driver.isolation_level is None) and not driver.in_transaction
-
-
-@contextmanager
-def _around_handler(session: Session) -> Iterator[None]:
-    """Keep a handler from ending the transaction, which would separate its changes from the recorded outcome."""
-    transaction = session.get_transaction()
-    sa.event.listen(session, "before_commit", _refuse_commit)
-    try:
-        yield
-    finally:
-        sa.event.remove(session, "before_commit", _refuse_commit)
-    if session.get_transaction() is not transaction:
-        raise RuntimeError("a handler must not roll back or close its session: raise an error instead")
-    session.expire_all()  # The block of `begin` may get this session, and must read its rows afresh.
-
-
-def _refuse_commit(session: Session) -> None:
-    if not session.in_nested_transaction():
-        raise RuntimeError("a handler must not commit: the outbox commits its changes together with the outcome")

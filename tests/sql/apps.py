@@ -23,6 +23,7 @@ from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import sessionmaker
 
 from bankd import legs, open_bank, open_bank_async
+from bankd.backup import Archive
 from bankd.sql import django as for_django
 from bankd.sql.sqlalchemy import AsyncMirror, AsyncOutbox, Mirror, Outbox, add_tables
 
@@ -289,6 +290,27 @@ class DjangoApp(App):
             return function()
         finally:
             connections.close_all()
+
+
+class Site(ExitStack):
+    """An embedded bank. Each restored bank gets a new archive, so two of them may use the same log indexes."""
+
+    def __init__(self, app, folder):
+        super().__init__()
+        self._app, self._folders = app, (folder / f"bank{number}" for number in count())
+        self.restore(next(self._folders))
+        open_accounts(self.bank)
+
+    def backup(self):
+        self.bank.backup.wait()
+        Archive(self._archive).restore(folder := next(self._folders))
+        return folder
+
+    def restore(self, folder):
+        self.close()
+        self._archive = f"{folder}-archive"
+        self.bank = self.enter_context(open_bank(folder, backup=self._archive, shared=True, timeout_s=WAIT_S))
+        self._app.client = self.enter_context(self._app.open_bank(folder, shared=True))
 
 
 def django_database(url):

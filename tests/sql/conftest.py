@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import subprocess
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -12,7 +13,7 @@ from bankd.local import answers, free_ports
 from bankd.testing.session import Session
 from bench.compare.peers.system import Server, SystemFailed
 from tests.requirements import lacks, needs
-from tests.sql.apps import APPS, METADATA, cases, engine_for, open_accounts
+from tests.sql.apps import APPS, METADATA, Site, cases, engine_for, open_accounts
 
 KINDS = ("blocking-sqlite", "async-sqlite", "django-sqlite", "blocking-psycopg2", "async-asyncpg", "django-psycopg")
 
@@ -52,6 +53,24 @@ def postgres_url(postgres_server):
             connection.execute(table.delete())
     engine.dispose()
     return postgres_server
+
+
+@pytest.fixture
+def encoded_postgres_url(postgres_server, postgres_folder, encoding):
+    """The URL of a server whose databases have the test's `encoding`. It listens only on a Unix socket."""
+    from bench.compare.peers.postgres import programs_of_postgres
+
+    def run(program, *arguments):
+        command = [programs_of_postgres() / program, "-D", "data", *arguments]
+        subprocess.run(command, cwd=folder, user=user, check=True, stdout=subprocess.DEVNULL, timeout=300)
+
+    (folder := postgres_folder / encoding).mkdir(0o700)
+    if user := "postgres" if os.geteuid() == 0 else None:
+        shutil.chown(folder, user)
+    run("initdb", "--no-sync", "--auth=trust", "--username=shop", f"--encoding={encoding}", "--locale=C")
+    run("pg_ctl", "-l", "log", "-o", f"-F -k {folder} -c listen_addresses=", "start")
+    yield sa.make_url(f"postgresql+psycopg2://shop@/postgres?host={folder}&client_encoding=utf8")
+    run("pg_ctl", "-m", "immediate", "stop")
 
 
 @pytest.fixture
@@ -95,6 +114,12 @@ def app(request):
         url = request.getfixturevalue("postgres_url").set(drivername=f"postgresql+{driver}")
     with APPS[adapter](url) as app:
         yield app
+
+
+@pytest.fixture
+def site(app, tmp_path):
+    with Site(app, tmp_path) as site:
+        yield site
 
 
 @pytest.fixture

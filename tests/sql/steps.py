@@ -7,12 +7,12 @@ from unittest.mock import patch
 
 import anyio.to_thread
 
-from bankd.sql import django, sqlalchemy
-from bankd.sql.core import requests
+from bankd.sql import django
+from bankd.sql.core import requests, sessions
 from bankd.sql.core.bank import Bank
 from tests.sql.apps import AsyncApp, Killed
 
-DATABASES = (sqlalchemy._BlockingDatabase, sqlalchemy._AsyncDatabase, django._DjangoDatabase)
+DATABASES = (sessions.BlockingDatabase, sessions.AsyncDatabase, django._DjangoDatabase)
 STEPS = [
     (requests, "submit"),
     (Bank, "submit_many"),

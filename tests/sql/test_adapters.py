@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 import sqlalchemy as sa
 from django.db.transaction import on_commit
-from sqlalchemy.orm import scoped_session, sessionmaker
+from sqlalchemy.orm import sessionmaker
 
 from bankd import legs
 from bankd.sql.sqlalchemy import Mirror, Outbox, add_tables
@@ -26,7 +26,7 @@ def test_wrong_setup_is_refused_at_once(app, bank, async_bank):
     with pytest.raises(ValueError, match="bank must be a SyncBankClient"):
         Mirror(async_bank, app.sessions)
     with pytest.raises(TypeError, match="must be made by sessionmaker"):
-        Outbox(bank, scoped_session(app.sessions), name="shop")
+        Outbox(bank, app.observer, name="shop")
     with pytest.raises(TypeError, match="is async"):
         app.on("done", "new", handler)
     with pytest.raises(ValueError, match="already has an on_done handler"):

@@ -2,15 +2,17 @@
 
 from datetime import UTC, timedelta
 from itertools import count
+from zoneinfo import ZoneInfo
 
 import pytest
+from django.db import connections
 
 from bankd import NO_FLOOR, legs
 from bankd.errors import BankError
 from bankd.sql.core import mirror as mirror_module
 from bankd.testing.session import Session
 from bankd.types import BALANCE_MAX
-from tests.sql.apps import TABLES, assert_mirrored, balances_of, on_each_adapter, once
+from tests.sql.apps import TABLES, assert_mirrored, balances_of, on, on_each_adapter, once
 from tests.sql.steps import killed_at, overtaken
 
 ODD = "'); -- :rows %s \\u0041 \" é😀"
@@ -98,3 +100,30 @@ def test_mirror_refuses_another_bank_until_it_is_rebuilt(app, ledger):
             mirror.catch_up()
         mirror.rebuild()
     assert (caught.value.reason, app.balances()) == ("POSITION_UNKNOWN", {"zoe": 0})
+
+
+@once
+@pytest.mark.parametrize(
+    "stale", [("bankd_balances", "bankd_transfers"), ("bankd_checkpoints",)], ids=["rows", "position"]
+)
+def test_mirror_repairs_tables_from_a_backup_that_is_not_one_snapshot(app, ledger, stale, caplog):
+    mirror = app.mirror(transfers=True)
+    mirror.catch_up()
+    earlier = app.dump()
+    ledger.submit([legs.open("dee"), legs.transfer("ann", "dee", 7)])
+    mirror.catch_up()
+    assert "do not fit" not in caplog.text
+    app.restore({table: earlier[table] for table in stale})
+    mirror.catch_up()
+    assert_mirrored(app, ledger)
+    assert "do not fit its position" in caplog.text
+
+
+@on("django-sqlite")
+def test_time_is_stored_in_the_zone_in_which_django_reads_it(app, ledger):
+    connections[app.alias].timezone_name = "Asia/Tokyo"  # as with USE_TZ = False
+    local = ledger.transfer("ann", "bob", 1).time.astimezone(ZoneInfo("Asia/Tokyo"))
+    app.mirror(transfers=True).catch_up()
+    assert app.query(TABLES.transfers.select().with_only_columns(TABLES.transfers.c.time)) == [
+        (local.replace(tzinfo=None),)
+    ]

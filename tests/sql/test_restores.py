@@ -1,46 +1,18 @@
 """Restores of a real bank and of the database."""
 
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from datetime import timedelta
 from itertools import count
 
 import pytest
 
-from bankd import Prefix, TransactionRequest, errors, legs, open_bank
-from bankd.backup import Archive
+from bankd import Prefix, TransactionRequest, errors, legs
 from bankd.sql import Findings, Pending, calls
 from bankd.sql.core import requests
-from tests.sql.apps import WAIT_S, assert_mirrored, balances_of, on_each_adapter, once, open_accounts
+from tests.sql.apps import assert_mirrored, balances_of, on_each_adapter, once
 from tests.sql.steps import killed_at, overtaken
 
 pytestmark = pytest.mark.clusters
-
-
-class Site(ExitStack):
-    """An embedded bank. Each restored bank gets a new archive, so two of them may use the same log indexes."""
-
-    def __init__(self, app, folder):
-        super().__init__()
-        self._app, self._folders = app, (folder / f"bank{number}" for number in count())
-        self.restore(next(self._folders))
-        open_accounts(self.bank)
-
-    def backup(self):
-        self.bank.backup.wait()
-        Archive(self._archive).restore(folder := next(self._folders))
-        return folder
-
-    def restore(self, folder):
-        self.close()
-        self._archive = f"{folder}-archive"
-        self.bank = self.enter_context(open_bank(folder, backup=self._archive, shared=True, timeout_s=WAIT_S))
-        self._app.client = self.enter_context(self._app.open_bank(folder, shared=True))
-
-
-@pytest.fixture
-def site(app, tmp_path):
-    with Site(app, tmp_path) as site:
-        yield site
 
 
 def move(source, target, amount=100, **options):

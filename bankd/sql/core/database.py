@@ -9,6 +9,7 @@ import json
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
+from datetime import UTC, tzinfo
 from inspect import iscoroutine
 from typing import Any, ClassVar, Final, Generic, TypeVar
 
@@ -31,6 +32,10 @@ _PUT_CHECKPOINT: Final = """
 _FIRST_CHECKPOINT: Final = """
     INSERT INTO bankd_checkpoints (name, value) VALUES (:name, :new) ON CONFLICT (name) DO NOTHING RETURNING name"""
 _NEXT_CHECKPOINT: Final = "UPDATE bankd_checkpoints SET value = :new WHERE name = :name AND value = :old RETURNING name"
+_ENCODINGS: Final = {
+    "postgresql": "SELECT current_setting('server_encoding'), current_setting('client_encoding')",
+    "sqlite": "SELECT 'UTF8', 'UTF8'",
+}
 
 
 class Misconfigured(ValueError):
@@ -41,7 +46,7 @@ class Database(ABC, Generic[S]):
     """The user's database, as an adapter presents it. The coroutines of a blocking adapter never suspend."""
 
     client_class: ClassVar[type[BankClient] | type[SyncBankClient]]
-    errors: ClassVar[tuple[type[Exception], ...]]  # what the library raises when the database fails
+    errors: tuple[type[Exception], ...]  # what the library raises when the database fails
 
     @abstractmethod
     def transaction(self) -> AbstractAsyncContextManager[S]:
@@ -55,6 +60,18 @@ class Database(ABC, Generic[S]):
     async def call_handler(self, session: S, handler: Handler, outcome: object, data: object) -> None:
         """Call a user's handler. Raise an error if the handler ends the transaction."""
 
+    def session_behind(self, session: S) -> S:
+        """Return the session that a caller's scoped session stands for, or else the session itself."""
+        return session
+
+    def open_session(self) -> S | None:
+        """Return the session of the `transaction` that this thread or task is in, if callers can have another one."""
+        return None
+
+    def time_zone(self) -> tzinfo:
+        """Return the zone in which `with_rows` takes a timestamp."""
+        return UTC
+
     def recover(self) -> None:
         """Drop a connection that has failed, unless the library does that by itself."""
 
@@ -62,6 +79,16 @@ class Database(ABC, Generic[S]):
         """Run a statement in a transaction of its own."""
         async with self.transaction() as session:
             return await self.execute(session, statement, **parameters)
+
+    async def encodings(self, session: S) -> tuple[str, str]:
+        """Return the encodings of the database and of the connection, by PostgreSQL's names."""
+        [(server, client)] = await self.execute(session, _ENCODINGS)
+        return server, client
+
+    async def rows_json(self, session: S, rows: Rows) -> str:
+        """Return the parameter of `with_rows`. Escapes pass every connection, but SQL_ASCII cannot decode them."""
+        text = json.dumps(rows, ensure_ascii=False)
+        return text if text.isascii() or (await self.encodings(session))[0] == "SQL_ASCII" else json.dumps(rows)
 
     async def read_checkpoint(self, name: str) -> dict[str, Any] | None:
         """Return how far the mirror or a check has read the bank, or None if it has not begun."""

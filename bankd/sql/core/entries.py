@@ -30,7 +30,7 @@ from typing import Any, Final, Generic
 
 import attrs
 
-from bankd.sql.core.database import BATCH_ROWS, FORMAT, Database, Rows, S, Statement, to_json, with_rows
+from bankd.sql.core.database import BATCH_ROWS, FORMAT, Database, Rows, S, Statement, with_rows
 from bankd.types import INDEX_STEP
 
 
@@ -281,7 +281,7 @@ class Entries(Generic[S]):
 
     async def note_paid(self, session: S, tx_ids: Sequence[str], conflict: str) -> None:
         """Note that the bank has paid these ids. An entry that is recorded as refused gets the outcome `conflict`."""
-        rows = to_json([[tx_id] for tx_id in tx_ids])
+        rows = await self.database.rows_json(session, [[tx_id] for tx_id in tx_ids])
         for (tx_id,) in await self.database.execute(session, _NOT_RECORDED_AS_PAID, rows=rows):
             await self.database.execute(session, _NOTE_PAID, tx_id=tx_id, conflict=conflict)
 

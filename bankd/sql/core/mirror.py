@@ -5,12 +5,18 @@ changes together with its new position in the bank's feed, and only if the old p
 applied once, whichever process crashes, and however many mirrors run.
 
 A mirror of balances begins with a list of all accounts. A mirror with transfers replays the feed from its start.
+
+A backup that is not one snapshot brings back balances that do not fit the position, and no later change corrects them.
+So a mirror compares its balances with the bank's now and then, and starts again if they differ.
 """
 
+import codecs
 import json
 import threading
+import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from datetime import tzinfo
 from typing import Any, Final, Generic
 
 import attrs
@@ -30,10 +36,19 @@ from bankd.values.times import to_datetime
 
 POLL_S: Final = 0.2  # A busy bank's changes of this time share one commit.
 CHECKPOINT: Final = "mirror"
+# Comparing reads all accounts, so the pause until the next comparison grows with their number.
+COMPARE_PAUSE_PER_ACCOUNT_S: Final = 0.05
+COMPARE_PAUSE_IN_RUN_S_MIN: Final = 60.0
+COMPARE_ALWAYS_ACCOUNTS_MAX: Final = 100  # So few cost one small request, which each `catch_up` can afford.
 _KINDS: Final = (*PAYMENT_KINDS, LegKind.CURRENCY)
 
+# One statement, so that it reads one snapshot.
+_BALANCES_AND_CHECKPOINT: Final = """
+    SELECT account, balance FROM bankd_balances
+    UNION ALL SELECT value, NULL FROM bankd_checkpoints WHERE name = :name"""
+# An account exists already if the balances are newer than the position. The next comparison repairs that.
 _OPEN: Final = with_rows(
-    "INSERT INTO bankd_balances (account, currency, balance) SELECT * FROM {rows}",
+    "INSERT INTO bankd_balances (account, currency, balance) SELECT * FROM {rows} WHERE true ON CONFLICT DO NOTHING",
     account="text", currency="text", balance="bigint",
 )  # fmt: skip
 _MOVE: Final = with_rows(
@@ -76,10 +91,14 @@ class MirrorBase(Generic[S]):
         self._get_client = client_getter(bank, database)
         self._database = database
         self._with_transfers = flag("transfers", transfers)
+        self._compared_at_s = float("-inf")
+        self._compare_pause_s = 0.0
 
     async def _run(self, stop: threading.Event | None) -> None:
         async def step() -> float:
-            batch = await self._step(self._get_client())
+            batch = await self._step(bank := self._get_client())
+            if batch is not None and batch.is_last:
+                await self._restart_if_wrong(bank, COMPARE_PAUSE_IN_RUN_S_MIN)
             return POLL_S if batch is None or batch.is_last else 0.0
 
         await repeat("mirror", step, self._database, stop)
@@ -101,6 +120,34 @@ class MirrorBase(Generic[S]):
         is_idle = not batch.changes and _index_of(batch.position) == _index_of(checkpoint["position"])
         return batch if is_idle or await self._commit(checkpoint, batch) else None
 
+    async def _reach(self, bank: Client, index: int) -> None:
+        while (batch := await self._step(bank)) is None or batch.index < index:
+            pass
+
+    async def _restart_if_wrong(self, bank: Client, pause_s_min: float = 0.0) -> bool:
+        """Compare the balances with the bank's, if that is due. If they differ, start again, and return True."""
+        if time.monotonic() < self._compared_at_s + max(self._compare_pause_s, pause_s_min):
+            return False
+        rows = await self._database.execute_alone(_BALANCES_AND_CHECKPOINT, name=CHECKPOINT)
+        stored = {account: balance for account, balance in rows if balance is not None}
+        positions = [json.loads(value)["position"] for value, balance in rows if balance is None]
+        if not positions or not (index := _index_of(positions[0])):
+            return False
+        is_wrong = stored != {account: balance for account, _, balance in await _read_balances(bank, index)}
+        if is_wrong:
+            log.error("the mirror's balances do not fit its position, so it rebuilds (was a backup not one snapshot?)")
+            await self._restart(bank)
+        self._compared_at_s = time.monotonic()
+        is_small = len(stored) <= COMPARE_ALWAYS_ACCOUNTS_MAX
+        self._compare_pause_s = 0.0 if is_small else len(stored) * COMPARE_PAUSE_PER_ACCOUNT_S
+        return is_wrong
+
+    async def _restart(self, bank: Client) -> None:
+        start = await self._read_start(bank, None)
+        async with self._database.transaction() as session:
+            await self._database.put_checkpoint(session, CHECKPOINT, self._checkpoint_at(start.position))
+            await self._write_start(session, start)
+
     async def _read_start(self, bank: Client, rollback: Rollback | None) -> _Start:
         if not self._with_transfers:
             now = await _read_page(bank, None)
@@ -114,13 +161,18 @@ class MirrorBase(Generic[S]):
 
     async def _commit(self, old: dict[str, Any] | None, update: _Start | _Batch) -> bool:
         new = self._checkpoint_at(update.position)
-        async with self._database.transaction() as session:
-            if not await self._database.advance_checkpoint(session, CHECKPOINT, old, new):
+        try:
+            async with self._database.transaction() as session:
+                if not await self._database.advance_checkpoint(session, CHECKPOINT, old, new):
+                    return False
+                if isinstance(update, _Start):
+                    await self._write_start(session, update)
+                else:
+                    await self._write_changes(session, update.changes)
+        except self._database.errors as error:
+            if _is_serialization_failure(error):  # Above READ COMMITTED, this says that another mirror was faster.
                 return False
-            if isinstance(update, _Start):
-                await self._write_start(session, update)
-            else:
-                await self._write_changes(session, update.changes)
+            raise
         return True
 
     async def _write_start(self, session: S, start: _Start) -> None:
@@ -139,16 +191,31 @@ class MirrorBase(Generic[S]):
             await self._write_rows(session, _MOVE, deltas)
         if self._with_transfers and payments:
             [(last,)] = await execute(session, "SELECT coalesce(max(number), 0) FROM bankd_transfers")
-            numbered = [_transfer_row(number, payment) for number, payment in enumerate(payments, last + 1)]
+            zone, payments = self._database.time_zone(), await self._with_storable_texts(session, payments)
+            numbered = [_transfer_row(number, payment, zone) for number, payment in enumerate(payments, last + 1)]
             await self._write_rows(session, _APPEND, numbered)
         for code in {row.currency for row in rows if row.kind is LegKind.CURRENCY and row.settings.get("is_default")}:
             # The default currency has got a code, which the bank now shows for older accounts and rows, too.
             await execute(session, "UPDATE bankd_balances SET currency = :code WHERE currency = ''", code=code)
             await execute(session, "UPDATE bankd_transfers SET currency = :code WHERE currency = ''", code=code)
 
+    async def _with_storable_texts(self, session: S, payments: list[Transfer]) -> list[Transfer]:
+        """Escape the characters of memos and references that the database's encoding lacks."""
+        if all(row.memo.isascii() and row.reference.isascii() for row in payments):
+            return payments
+        server, client = await self._database.encodings(session)
+        encoding = client if server == "SQL_ASCII" else server  # SQL_ASCII stores the bytes that the client sends.
+        if encoding == "UTF8":
+            return payments
+        return [
+            attrs.evolve(row, memo=_storable(row.memo, encoding), reference=_storable(row.reference, encoding))
+            for row in payments
+        ]
+
     async def _write_rows(self, session: S, statement: Statement, rows: Rows) -> None:
         for first in range(0, len(rows), BATCH_ROWS):
-            await self._database.execute(session, statement, rows=json.dumps(rows[first : first + BATCH_ROWS]))
+            text = await self._database.rows_json(session, rows[first : first + BATCH_ROWS])
+            await self._database.execute(session, statement, rows=text)
 
 
 class MirrorOperations(MirrorBase[S]):
@@ -157,6 +224,9 @@ class MirrorOperations(MirrorBase[S]):
     async def catch_up(self) -> None:
         """Copy what is missing. Afterwards the tables have every write that was acknowledged before this call.
 
+        The first call also compares all balances with the bank's, and later calls do so now and then. If they differ,
+        it logs an error and rebuilds the tables.
+
         Raises:
           BankError: the tables were filled from another bank (reason "POSITION_UNKNOWN"). Call `rebuild`.
           NotAllowed: the caller is a tenant, and so may not read the whole bank.
@@ -164,16 +234,14 @@ class MirrorOperations(MirrorBase[S]):
         """
         bank = self._get_client()
         goal = (await _read_page(bank, None)).index
-        while (batch := await self._step(bank)) is None or batch.index < goal:
-            pass
+        await self._reach(bank, goal)
+        if await self._restart_if_wrong(bank):
+            await self._reach(bank, goal)
 
     async def rebuild(self) -> None:
         """Replace the content of the tables, and catch up. With `transfers`, they show past balances meanwhile."""
-        start = await self._read_start(self._get_client(), None)
-        async with self._database.transaction() as session:
-            await self._database.put_checkpoint(session, CHECKPOINT, self._checkpoint_at(start.position))
-            await self._write_start(session, start)
-        await MirrorOperations.catch_up(self)
+        await self._restart(bank := self._get_client())
+        await self._reach(bank, (await _read_page(bank, None)).index)
 
 
 class BlockingMirror(MirrorBase[S]):
@@ -245,11 +313,25 @@ def _balance_deltas(payments: Sequence[Transfer]) -> Iterator[Rows]:
         deltas.subtract(parts)
 
 
-def _transfer_row(number: int, row: Transfer) -> Sequence[object]:
+def _is_serialization_failure(error: Exception) -> bool:
+    cause = getattr(error, "orig", error.__cause__)  # the driver's error, in SQLAlchemy and in Django
+    return "40001" in (getattr(cause, "sqlstate", None), getattr(cause, "pgcode", None))
+
+
+def _storable(text: str, encoding: str) -> str:
+    """Return the text with escapes for what an encoding of PostgreSQL lacks. One that Python lacks counts as ASCII."""
+    try:
+        codec = codecs.lookup(encoding.replace("WIN", "cp")).name
+    except LookupError:
+        codec = "ascii"
+    return text.encode(codec, "backslashreplace").decode(codec)
+
+
+def _transfer_row(number: int, row: Transfer, zone: tzinfo) -> Sequence[object]:
     # SQLAlchemy and Django both store times in SQLite in this form.
-    utc_time = to_datetime(row.time_ns).isoformat(" ", "microseconds").removesuffix("+00:00")
+    moment = to_datetime(row.time_ns).astimezone(zone).replace(tzinfo=None).isoformat(" ", "microseconds")
     return (
-        number, row.tx_id, transaction_id(row), row.index, utc_time,
+        number, row.tx_id, transaction_id(row), row.index, moment,
         row.source, row.target, row.amount, row.currency,
         row.memo, row.reference, row.reverses,
     )  # fmt: skip

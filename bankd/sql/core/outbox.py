@@ -111,9 +111,13 @@ class OutboxBase(Generic[S]):
     async def _lock_for_add(self, session: S, key: TextLike | Sequence[TextLike] | None) -> frozenset[str]:
         """Return the keys of a new entry, once the session has them to itself."""
         begun = self._begun.get(session, frozenset())
+        keys = key_set([] if key is None else key if isinstance(key, list | tuple) else [key])
+        block = self._database.open_session()
+        # In another session, the entry would lack the keys of the block, or wait forever for their locks.
+        if block is not session and block in self._begun and (not keys or keys & self._begun[block]):
+            raise ValueError("inside begin, pass add the session of begin, or give the entry a key of its own")
         if key is None:
             return begun
-        keys = key_set(key if isinstance(key, list | tuple) else [key])
         if begun and not keys <= begun:
             raise ValueError(f"begin has not locked the key {min(keys - begun)!r}: pass all keys to begin")
         # A handler needs no lock for the keys of its own entry, since every `begin` waits for that entry. Such a
@@ -180,8 +184,9 @@ class OutboxOperations(OutboxBase[S]):
           InvalidArgument: the transaction, a key or `data` is invalid.
           IdConflict: the id was added with other arguments. Keys are not compared.
           ValueError: no handler has the name `then`, `begin` has locked other keys, or a second id is left out.
+            Inside `begin`, also another session, unless the entry has a key of its own.
         """
-        handler = self._handler_name(then)
+        session, handler = self._database.session_behind(session), self._handler_name(then)
         all_labels = {OUTBOX_LABEL: self._name, **(labels or {})}
         if all_labels[OUTBOX_LABEL] != self._name:
             raise ValueError(f"the outbox sets the label {OUTBOX_LABEL} itself")

@@ -6,9 +6,10 @@ The classes have the methods of those for SQLAlchemy, but no method or handler t
 import re
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, nullcontext
-from datetime import date
+from datetime import UTC, date, tzinfo
 from functools import cache, partial
 from typing import Any
+from zoneinfo import ZoneInfo
 
 from bankd.base.extras import install_command
 from bankd.client import Leg, SyncBankClient
@@ -32,8 +33,8 @@ class Outbox(BlockingOutbox[Any]):
     """Makes each payment that the database has committed to, and records its outcome, exactly once.
 
     Inside `atomic`, only `add` and `has` work. The other methods must commit, so there they raise RuntimeError. With
-    ATOMIC_REQUESTS, call them from `transaction.on_commit`, or mark the view with `non_atomic_requests`. The
-    transaction of a `TestCase` does not count.
+    ATOMIC_REQUESTS, mark the view with `non_atomic_requests`, or call them from `transaction.on_commit` and catch
+    their errors there. The transaction of a `TestCase` does not count.
 
     If a handler registers an `on_commit` callback, an error of that callback is only logged, to "bankd.sql".
 
@@ -56,7 +57,7 @@ class Outbox(BlockingOutbox[Any]):
         self,
         legs: Iterable[Leg] | Call,
         *,
-        tx_id: TextLike,
+        tx_id: TextLike | None = None,
         then: str | None = None,
         data: object = None,
         key: TextLike | Sequence[TextLike] | None = None,
@@ -65,8 +66,12 @@ class Outbox(BlockingOutbox[Any]):
         value_date: date | str | None = None,
         labels: Mapping[str, TextLike] | None = None,
     ) -> bool:
-        """Add an entry in the current transaction, as SQLAlchemy's `Outbox.add` does. Outside of one, commit it."""
+        """Add an entry in the current transaction, as SQLAlchemy's `Outbox.add` does. Outside of one, commit it.
+
+        Raises RuntimeError if only another database is in an `atomic` block, whose rollback would not undo the entry.
+        """
         connection = connections[self._using]
+        _check_no_other_transaction(self._using)
         with nullcontext() if connection.in_atomic_block else transaction.atomic(self._using):
             return self._add(
                 connection, legs, tx_id=tx_id, then=then, data=data, key=key,
@@ -128,9 +133,34 @@ class _DjangoDatabase(Database[Any]):
             for savepoints, callback, is_robust in session.run_on_commit[first:]
         ]
 
+    def time_zone(self) -> tzinfo:
+        connection = connections[self._using]  # SQLite stores no zone, and Django reads a time in this one.
+        is_utc = connection.vendor != "sqlite" or connection.timezone_name == "UTC"
+        return UTC if is_utc else ZoneInfo(connection.timezone_name)
+
     def recover(self) -> None:
         if not (connection := connections[self._using]).in_atomic_block:
             connection.close()
+
+
+def _check_no_other_transaction(using: str) -> None:
+    others = [other.alias for other in connections.all(initialized_only=True) if other.alias != using]
+    if (alias := next(filter(_is_in_atomic, others), None)) is not None and not _is_in_atomic(using):
+        raise RuntimeError(
+            f"the open atomic block is that of the database {alias!r}, and its rollback would not undo an entry in "
+            f"{using!r}: call add inside transaction.atomic(using={using!r})"
+        )
+
+
+def _is_in_atomic(alias: str) -> bool:
+    """Return whether the application has an `atomic` block open. That of a TestCase does not count."""
+    if not connections[alias].in_atomic_block:
+        return False
+    try:
+        with transaction.atomic(alias, savepoint=False, durable=True):
+            return False
+    except RuntimeError:
+        return True
 
 
 def _call_and_log(callback: Callable[[], object]) -> None:

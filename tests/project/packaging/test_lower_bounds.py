@@ -19,11 +19,14 @@ PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
 EXTRAS = PROJECT["project"]["optional-dependencies"]
 TOOLS = (
     "aiosqlite<0.22",  # The oldest SQLAlchemy cannot stop the threads of newer ones.
+    "asyncpg",
     "duckdb",
     "httpx",
     "hypothesis",
     "jsonschema-rs",
     "pandas",
+    "psycopg[binary]",
+    "psycopg2-binary",
     "pytest",
     "pytest-timeout",
     "pytest-trio",
@@ -60,7 +63,10 @@ TRIALS = {
         *(f"tests/bankctl/commands/test_batch_{of}.py" for of in ("parquet", "from_duckdb")),
     ),
     "s3": named("tests/server/shipper/test_stores.py", "only_one_of", "both_stores", "a_wrong_url"),
-    "sqlalchemy": (*SQL_TESTS, "-k", "blocking-sqlite or async-sqlite"),
+    "sqlalchemy": (
+        *("tests/sql/test_sessions.py", *SQL_TESTS),
+        *("-k", "blocking-sqlite or async-sqlite or (test_sessions and not django)"),
+    ),
     "temporal": ("tests/temporal/test_workflows.py", "-k", "not test_example and not capture and not test_signal"),
     "tls": ("tests/cli/provision/test_certificates.py",),
     "web": (

@@ -1,0 +1,147 @@
+"""The sessions, pools and databases that applications have. These tests also run on the oldest SQLAlchemy."""
+
+import asyncio
+from contextlib import ExitStack, suppress
+
+import pytest
+import sqlalchemy as sa
+from django.db import transaction
+from sqlalchemy.ext.asyncio import async_scoped_session, async_sessionmaker, create_async_engine
+from sqlalchemy.orm import scoped_session, sessionmaker
+
+from bankd import legs
+from bankd.sql import Pending
+from bankd.sql.sqlalchemy import AsyncOutbox, Mirror, Outbox
+from tests.sql.apps import METADATA, DjangoApp, balances_of, engine_for, on, once
+
+PAYMENT = [legs.transfer("ann", "bob", 10)]
+NOTE = sa.text("INSERT INTO notes VALUES ('paid')")
+
+
+@on("blocking-sqlite", "blocking-psycopg")
+def test_entry_in_a_savepoint_ends_as_its_transaction_does(app, ledger):
+    for tx_id in ("rolled back", "committed"):
+        with suppress(KeyError), app.transaction() as session:
+            with session.begin_nested():
+                app.add(session, PAYMENT, tx_id=tx_id)
+            with suppress(KeyError), session.begin_nested():
+                app.add(session, PAYMENT, tx_id="savepoint rolled back")
+                raise KeyError
+            if tx_id == "rolled back":
+                raise KeyError
+    assert app.outbox.flush()
+    assert (app.query("SELECT tx_id FROM bankd_outbox"), balances_of(ledger)["bob"]) == ([("committed",)], 10)
+
+
+@on("django-sqlite")
+def test_add_is_refused_if_only_another_database_is_in_a_transaction(app, ledger, tmp_path):
+    with DjangoApp(app.url.set(database=str(tmp_path / "other.db"))) as other, transaction.atomic(other.alias):
+        with pytest.raises(RuntimeError, match=f"atomic block is that of the database '{other.alias}'"):
+            app.outbox.add(PAYMENT, tx_id="a")
+        assert app.promise("a")
+
+
+@once
+@pytest.mark.parametrize("is_given", [True, False], ids=["given", "seen by add"])
+def test_scoped_session_of_a_handler_commits_with_the_outcome(app, ledger, is_given, caplog):
+    scoped = scoped_session(app.sessions)
+    outbox = Outbox(ledger, scoped if is_given else app.sessions, name="shop")
+    outbox.on_done("note")(lambda session, tx, data: scoped.execute(NOTE))
+    of_request = scoped()
+    outbox.add(scoped, PAYMENT, tx_id="a", then="note")
+    with pytest.raises(LookupError):
+        outbox.send("a")
+    scoped.commit()
+    outbox.send("a")
+    assert scoped() is of_request
+    scoped.remove()
+    assert app.notes() == ["paid"]
+    assert ("pass it as `sessions`" in caplog.text) != is_given
+
+
+@on("async-sqlite")
+def test_async_scoped_session_stands_for_the_session_of_begin_and_of_a_handler(app, ledger):
+    scoped = async_scoped_session(app.sessions, asyncio.current_task)
+    outbox = AsyncOutbox(app.client, scoped, name="shop")
+    outbox.on_done("note")(lambda session, tx, data: scoped.execute(NOTE))
+
+    async def buy():
+        async with outbox.begin("k"):
+            await outbox.add(scoped, PAYMENT, tx_id="a", then="note")
+        await outbox.send("a")
+
+    app.portal.call(buy)
+    assert (app.notes(), app.query("SELECT keys FROM bankd_outbox")) == (["paid"], [('["k"]',)])
+
+
+@once
+def test_requests_that_hold_the_whole_pool_get_through_begin_and_send(app, ledger):
+    engine = engine_for(app.url, pool_timeout=1)
+    closed = []
+    sa.event.listen(engine, "close", lambda *_: closed.append(True))
+    outbox = Outbox(ledger, sessionmaker(engine), name="shop")
+    with ExitStack() as requests:
+        for _ in range(15):
+            requests.enter_context(engine.connect())
+        with outbox.begin("k") as session:
+            outbox.add(session, PAYMENT, tx_id="a")
+        assert outbox.send("a").ok
+    engine.dispose()
+    assert len(closed) == 16
+
+
+@once
+def test_sessions_that_do_not_say_where_the_tables_are_get_refused(app, ledger):
+    translated = app.observer.execution_options(schema_translate_map={None: "acme"})
+    with pytest.raises(ValueError, match="schema_translate_map"):
+        Outbox(ledger, sessionmaker(translated), name="shop")
+    with pytest.raises(ValueError, match="schema_translate_map"), sessionmaker(translated).begin() as session:
+        app.add(session, PAYMENT, tx_id="a")
+    with pytest.raises(ValueError, match="pass its engine as `bind`"):
+        Outbox(ledger, sessionmaker(binds={METADATA.tables["notes"]: app.observer}), name="shop")
+
+
+@on("async-asyncpg")
+def test_send_is_pending_if_the_server_refuses_the_connection(app, ledger):
+    engine = create_async_engine(app.url.set(database="missing"))
+    with pytest.raises(Pending) as caught:
+        app.portal.call(AsyncOutbox(app.client, async_sessionmaker(engine), name="shop").send, "a")
+    assert caught.value.reason == "DATABASE_FAILED"
+
+
+@on("blocking-psycopg2")
+@pytest.mark.parametrize(("encoding", "stored"), [("SQL_ASCII", "café 5€"), ("LATIN1", "café 5\\u20ac")])
+def test_mirror_copies_a_memo_in_any_encoding(app, ledger, encoded_postgres_url, encoding, stored):
+    engine = engine_for(encoded_postgres_url)
+    app.callback(engine.dispose)
+    METADATA.create_all(engine)
+    ledger.transfer("ann", "bob", 1, memo="café 5€")
+    Mirror(ledger, sessionmaker(engine), transfers=True).catch_up()
+    with engine.connect() as connection:
+        assert connection.scalar(sa.text("SELECT memo FROM bankd_transfers")) == stored
+
+
+@on("blocking-psycopg", "blocking-psycopg2")
+def test_mirror_that_is_overtaken_under_repeatable_read_goes_on(app, ledger):
+    def overtake(connection, cursor, statement, *_):
+        if statement.startswith("UPDATE bankd_checkpoints") and others:
+            connection.exec_driver_sql("SELECT 1")
+            others.pop().catch_up()
+
+    others = [app.mirror()]
+    others[0].catch_up()
+    ledger.transfer("ann", "bob", 1)
+    engine = app.observer.execution_options(isolation_level="REPEATABLE READ")
+    sa.event.listen(engine, "before_cursor_execute", overtake)
+    Mirror(ledger, sessionmaker(engine)).catch_up()
+    assert (others, app.balances()) == ([], balances_of(ledger))
+
+
+@on("blocking-sqlite", "blocking-psycopg")
+def test_add_inside_begin_refuses_another_session_unless_the_entry_has_its_own_key(app, ledger):
+    with app.begin("k"), app.transaction() as other:
+        for key in (None, [], "k"):
+            with pytest.raises(ValueError, match="the session of begin"):
+                app.add(other, PAYMENT, tx_id="a", key=key)
+        if app.url.drivername != "sqlite":  # SQLite has one writer.
+            assert app.add(other, PAYMENT, tx_id="a", key="own")
