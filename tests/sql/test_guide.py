@@ -10,6 +10,7 @@ from tests import ROOT
 from tests.project.manual.examples import python_of, run_checked
 
 GUIDE, DJANGO_GUIDE = (ROOT / "docs/guide/database.md").read_text().split("\n## Django\n")
+GUIDE += (ROOT / "docs/reference/outbox.md").read_text()
 DATABASES = 'DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db"}}'
 MODELS = """
 from django.db import models
@@ -20,6 +21,7 @@ class Order(models.Model):
 """
 ORDERS = """
 from contextlib import suppress
+from unittest.mock import Mock
 
 import django
 from django.core.management import call_command
@@ -28,12 +30,25 @@ django.setup()
 call_command("migrate", run_syncdb=True, verbosity=0)
 
 from bankd.errors import InsufficientFunds
-from shop.ledger import Order, bank, place_order
+from shop.ledger import Order, bank, buy, place_order
 
 for order_id in "aabb":
     with suppress(InsufficientFunds):
         place_order(order_id, "ann", 60)
+assert [buy(Mock(**{"user.username": "ann"}), order_id).status_code for order_id in "cd"] == [201, 402]
 print(*[order.state for order in Order.objects.order_by("id")], bank.get_balance("shop").balance)
+"""
+TESTS = """
+from django.test import TestCase
+
+from shop.ledger import bank, place_order
+
+class Orders(TestCase):
+    def test_order_is_paid(self):
+        bank.create_account("ann", initial_balance=100)
+        bank.create_account("shop")
+        place_order("test", "ann", 5)
+        assert bank.get_balance("shop").balance == 5
 """
 
 
@@ -54,6 +69,7 @@ def test_repeated_orders_in_django_get_the_states_of_their_payments(tmp_path, mo
     settings, ledger = map(python_of, DJANGO_GUIDE.split("`shop.ledger`"))
     (tmp_path / "shop").mkdir()
     (tmp_path / "settings.py").write_text(settings + DATABASES)
+    (tmp_path / "shop/__init__.py").touch()
     (tmp_path / "shop/models.py").write_text(MODELS)
     (tmp_path / "shop/ledger.py").write_text(ledger)
     with open_bank(tmp_path / "bank") as bank:
@@ -61,4 +77,8 @@ def test_repeated_orders_in_django_get_the_states_of_their_payments(tmp_path, mo
         bank.create_account("shop")
     monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
     printed = subprocess.check_output([sys.executable, "-c", ORDERS], cwd=tmp_path, text=True, timeout=300)
-    assert printed == "paid refused 60\n"
+    assert printed == "paid refused paid refused 90\n"
+    (tmp_path / "test_shop.py").write_text(TESTS)
+    subprocess.run([sys.executable, "-m", "django", "test"], cwd=tmp_path, check=True, timeout=300)
+    with open_bank(tmp_path / "bank") as bank:
+        assert bank.get_balance("shop").balance == 90
