@@ -90,7 +90,7 @@ def test_cancelled_call_stays_cancelled_in_a_restored_database(app, ledger, call
 def test_adopt_runs_each_handler_once_and_pays_no_follow_up_twice(app, ledger, order):
     def sell(session, tx, data):
         app.note(session, data)
-        app.add(session, move("bob", "cy", 4), tx_id=None, then="note")
+        app.add(session, move("bob", "cy", 4), then="note")
 
     app.on("done", "sale", sell)
     dump = app.dump()
