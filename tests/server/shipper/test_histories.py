@@ -37,7 +37,9 @@ def run_history(seed):
     assert all(shipper.is_finished for shipper in shippers)
     offered = check_nothing_recent_is_lost(world, offered)
     for bank in [address.bank for address in addresses]:
-        assert any(world.has_newest_state(timeline, bank) for timeline in offered)
+        # A copy without a write of its own ships nothing, not even its starts.
+        is_stored = world.has_newest_state if len(world.banks) == 1 else world.has_all_writes
+        assert any(is_stored(timeline, bank) for timeline in offered)
     world.seen.update(timeline.origin.reason for timeline in offered)
     assert len(world.banks) > 1 or not world.forked(), "a fork of one history"
     return world.seen

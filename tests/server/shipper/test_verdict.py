@@ -5,6 +5,7 @@ import itertools
 import pytest
 
 from bankd.backup.changes import keep_timeline
+from bankd.errors import ArchiveUnreachable
 from bankd.server.shipper.comparison import compare
 from bankd.server.shipper.notes import Notes
 from bankd.server.shipper.verdict import Verdict, may_open, verdict_of
@@ -96,6 +97,23 @@ def test_an_outdated_cluster_is_told_how_to_keep_its_own_history_and_not_its_cop
     keep_timeline(world.catalog, 2, world.now_ns)
     assert world.restore()[1] == world.bank.log[world.bank.index].digest
     assert ship(world, world.bank, world.notes).joiner.conflict is None
+
+
+def test_a_write_that_ends_a_rest_is_not_called_restorable_while_the_store_is_down(world):
+    bank = world.bank
+    shipper = world.start_shipper(notes=world.notes)
+    ship(world, bank.restored(bank.index, 0))
+    shipper.request()
+    world.run(3)
+    assert shipper.joiner.resting_at is not None
+
+    def is_down(*arguments):
+        raise ArchiveUnreachable("the store is down")
+
+    world.store.get = is_down
+    bank.append()
+    world.run(3)
+    assert shipper.restorable.index < bank.index
 
 
 def restart_from_archive(world, bank, times):

@@ -6,6 +6,7 @@ The shippers, the catalog, pruning and the bytes of the objects are the real one
 from collections import Counter
 from functools import partial
 from hashlib import blake2b
+from itertools import pairwise
 from pathlib import Path
 from random import Random
 from typing import NamedTuple
@@ -263,6 +264,15 @@ class World:
     def has_newest_state(self, timeline, bank):
         state = self._replay(timeline).get(bank.index)
         return state is not None and state.digest == bank.log[bank.index].digest
+
+    def has_all_writes(self, timeline, bank):
+        """Whether the timeline's last state follows from the bank's, through the writes of any banks."""
+        steps = [pair for one in self.banks for pair in pairwise(state.digest for state in one.log.values())]
+        earlier = {after: before for before, after in steps if after != before}
+        digest = timeline.end.digest
+        while digest is not None and digest != bank.log[bank.index].digest:
+            digest = earlier.get(digest)
+        return digest is not None
 
     def restore(self):
         """Return the index and the digest that a restore of the last moment gives, from the newest base."""
