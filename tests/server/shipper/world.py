@@ -232,7 +232,10 @@ class World:
         if fault == "late":
             self._arrive_late(step)
         elif fault != "fails":
-            step()
+            try:
+                step()
+            except ArchiveUnreachable as error:  # A test has taken the store down.
+                job.error = error
         if fault:
             job.error = self.random.choice([ArchiveUnreachable(fault), Unavailable(Refusal(Code.UNAVAILABLE, "", ""))])
 
