@@ -1,6 +1,7 @@
 """Define the methods for transactions, currencies and periods, once for both clients (see operations.py)."""
 
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from datetime import date
 from typing import Protocol
 
@@ -12,7 +13,8 @@ from bankd.client.payments.results import Payment
 from bankd.client.results import Transfer
 from bankd.client.sending.writes import send_many, send_row
 from bankd.client.toolkit.argument_types import IntLike, TextLike
-from bankd.client.toolkit.arguments import money
+from bankd.client.toolkit.arguments import money, text
+from bankd.client.toolkit.lookups import ClientLookups, Lookups
 from bankd.client.toolkit.options import BATCH_SIZE
 from bankd.client.toolkit.party import WHOLE_BANK, Party
 from bankd.client.transaction_results import ClosedPeriod, Transaction, TransactionRequest
@@ -166,7 +168,7 @@ class TransactionOperations(Client, Protocol):
             raise InvalidArgument(refusal)
 
         async def send() -> Transaction:
-            steps = await reversing_legs(self, original, total, force, tx_id, left_s)
+            steps = await reversing_legs(ClientLookups(self, left_s), original, total, force, tx_id)
             return await TransactionOperations.try_submit(
                 self,
                 steps,
@@ -238,9 +240,9 @@ class TransactionOperations(Client, Protocol):
         return await run(self, calls.list_closed_periods(mode_of(self, read, at_least)), timeout_s)
 
 
-async def whole_transaction(client: Client, tx_id: str, advice: str, timeout_s: float) -> Transaction:
+async def whole_transaction(lookups: Lookups, tx_id: str, advice: str) -> Transaction:
     """Read a whole transaction. The id of a single leg is refused with `advice`, where `{}` stands for the right id."""
-    found = await run(client, calls.get_transaction(tx_id, LINEARIZABLE), timeout_s)
+    found = await lookups.transaction(tx_id)
     if found.tx_id != tx_id:
         message = f"{tx_id} is one leg of the transaction {found.tx_id} ({advice.format(found.tx_id)})"
         raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "NOT_A_TRANSACTION", message))
@@ -270,32 +272,35 @@ async def id_to_refund(
 
 
 async def reversing_legs(
-    client: Client, original: str, amount: int | None, force: bool, tx_id: TextLike | None, left_s: Callable[[], float]
+    lookups: Lookups, original: str, amount: int | None, force: bool, tx_id: TextLike | None
 ) -> list[Leg]:
     """Return the legs that `reverse_transaction` sends. This only reads."""
     return [
         make_leg.transfer(leg.target, leg.source, part, currency=leg.currency, reverses=leg.tx_id, force=force)
-        for leg, part in await _to_pay_back(client, original, amount, tx_id, left_s)
+        for leg, part in await _to_pay_back(lookups, original, amount, tx_id)
     ]
 
 
 async def _to_pay_back(
-    client: Client, original: str, amount: int | None, tx_id: TextLike | None, left_s: Callable[[], float]
+    lookups: Lookups, original: str, amount: int | None, tx_id: TextLike | None
 ) -> list[tuple[Transfer, int]]:
     """Return the payments that a reversal pays back, each with its amount (core/reversals.py)."""
     advice = "reverse {} as a whole, or use reverse for a leg that moved money"
-    first = await whole_transaction(client, original, advice, left_s())
+    first = await whole_transaction(lookups, original, advice)
     if amount is None and len(first.legs) < first.legs[0].legs:
         message = (
             f"this caller does not see all legs of {original}, so it must reverse its own by their ids, "
             "or name an amount"
         )
         raise NotAllowed(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", message))
-    sent = None if tx_id is None else await TransactionOperations.get_transaction(client, tx_id, timeout_s=left_s())
+    sent = None
+    if tx_id is not None:
+        with suppress(TransferNotFound):
+            sent = await lookups.transaction(text("tx_id", tx_id))
     if amount is not None:
         return reversals.parts(first, sent, amount)
     if sent is not None and reversals.is_part(sent.legs, first.legs):
-        first = await run(client, calls.get_transaction(original, LINEARIZABLE), left_s())
+        first = await lookups.transaction(original)
         if reversals.is_part(sent.legs, first.legs):
             raise reversals.id_of_a_part(sent.tx_id, original)
     return reversals.rests(first, sent)

@@ -9,9 +9,10 @@ import pytest
 import sqlalchemy as sa
 
 from bankd import Prefix, errors, legs, open_bank
+from bankd.client import SyncBankClient
 from bankd.sql import Findings, Pending, calls
 from bankd.sql.core import resending, worker
-from bankd.sql.sqlalchemy import Outbox
+from bankd.sql.sqlalchemy import Mirror, Outbox
 from tests.sql.apps import METADATA, BlockingApp, balances_of, on, once, open_accounts
 from tests.waiting import wait_until
 
@@ -212,6 +213,29 @@ def test_two_outboxes_resend_in_batches_and_in_the_order_of_the_log(app, ledger,
             assert [row.tx_id for row in app.client.iter_transfers()] == order
         with pytest.raises(ValueError, match="same client"):
             app.outbox.resend(Outbox(ledger, game.sessions, name="game"))
+
+
+@once
+def test_outbox_and_mirror_use_only_the_public_methods_of_the_client(app, ledger):
+    class Wrapper(SyncBankClient):
+        """It has no driver of its own, so a read that bypasses these methods fails."""
+
+        def __init__(self):
+            for name in dir(SyncBankClient):
+                if not name.startswith("_") and callable(getattr(SyncBankClient, name)):
+                    setattr(self, name, getattr(app.client, name))
+
+    outbox = Outbox(Wrapper(), app.sessions, name="shop")
+    for tx_id, call in {
+        "reserved": calls.reserve(Prefix("an"), "bob", 2),
+        "charged": calls.settle("reserved", 3, beyond_hold=True, force=True),
+        "refunded": calls.reverse_transaction("charged", amount=1),
+    }.items():
+        with app.sessions.begin() as session:
+            outbox.add(session, call, tx_id=tx_id)
+        outbox.send(tx_id)
+    Mirror(Wrapper(), app.sessions).catch_up()
+    assert app.query("SELECT balance FROM bankd_balances WHERE account = 'bob'") == [(2,)]
 
 
 @once

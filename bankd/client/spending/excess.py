@@ -13,11 +13,14 @@ from collections.abc import Mapping, Sequence
 import attrs
 
 from bankd.client import legs
+from bankd.client.core.arguments import packed_labels
 from bankd.client.hold_results import Hold
 from bankd.client.results import Account, Transfer
 from bankd.client.sending.explanations import allowance
 from bankd.client.spending.settlements import ending_leg, placed_holds
+from bankd.client.toolkit.argument_types import TextLike
 from bankd.client.transaction_results import Transaction
+from bankd.core.labels import OUTBOX_LABEL, labels_fit, pack_labels, unpack_labels
 from bankd.core.ledger.commands import Leg
 from bankd.types import BALANCE_MAX, AccountState, HoldState, LegKind
 
@@ -77,6 +80,22 @@ class Charge:
     def nothing(self) -> list[Leg]:
         """Return a leg that only records the id, for an expired reservation that is settled with the amount 0."""
         return [legs.check(self.sources[0].source, balance_max=BALANCE_MAX)]
+
+    def memo_and_labels(
+        self, steps: Sequence[Leg], memo: TextLike, labels: Mapping[str, TextLike] | None
+    ) -> tuple[TextLike, Mapping[str, TextLike] | None]:
+        """Return the texts of a settlement with these legs, given those of the call.
+
+        A charge after the expiry has no capture that names a hold. So it takes the reservation's texts, or a search and
+        an undo of the order would miss it. The call's own texts come first, also if there is no room for all labels.
+        """
+        kinds = {leg.kind for leg in steps}
+        if LegKind.CAPTURE in kinds or LegKind.TRANSFER not in kinds:
+            return memo, labels
+        inherited = {key: value for key, value in self.reservation.labels.items() if key != OUTBOX_LABEL}
+        merged = inherited | unpack_labels(packed_labels(labels))
+        fits = bool(inherited) and labels_fit(pack_labels(merged))
+        return self.reservation.memo if memo == "" else memo, merged if fits else labels
 
     def recorded_legs(self, sent: Transaction) -> list[Leg]:
         """Return the legs that repeat `sent`, or none unless it charges this reservation with this amount."""

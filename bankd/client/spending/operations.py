@@ -3,15 +3,14 @@
 from collections.abc import Callable, Container, Iterable, Mapping
 from datetime import date, timedelta
 from functools import partial
-from typing import Final, Protocol
+from typing import Protocol
 
 from bankd.client import legs
-from bankd.client.core import calls
 from bankd.client.core.arguments import EXPIRES_IN_DEFAULT, Never
 from bankd.client.core.transactions import transaction_row
 from bankd.client.hold_results import Hold
 from bankd.client.legs import AtMost
-from bankd.client.operations import Client, countdown, id_or_new, run
+from bankd.client.operations import Client, countdown, id_or_new
 from bankd.client.sending.own_token import TOKEN_IN_WRITE
 from bankd.client.sending.writes import send_row
 from bankd.client.spending.excess import Charge
@@ -19,14 +18,13 @@ from bankd.client.spending.settlements import placed_holds, recorded_legs, settl
 from bankd.client.spending.sources import Prefix, check_id, choose, may_be_retry, note_left_out, recorded_sources
 from bankd.client.toolkit.argument_types import IntLike, TextLike
 from bankd.client.toolkit.arguments import flag, money, text
+from bankd.client.toolkit.lookups import ClientLookups, Lookups
 from bankd.client.transaction_operations import TransactionOperations, whole_transaction
 from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.commands import AccountRecord, Leg
 from bankd.core.ledger.validation import refuse
 from bankd.errors import BankError, Code, HoldNotFound, IdConflict, InvalidArgument, Refusal, TransferNotFound
-from bankd.types import LINEARIZABLE, HoldState, TransferStatus
-
-EXPIRY_POLL_S: Final = 0.05  # The leader records an expiry a moment after the hold is due.
+from bankd.types import HoldState, TransferStatus
 
 
 class SpendingOperations(Client, Protocol):
@@ -230,20 +228,19 @@ class SpendingOperations(Client, Protocol):
         beyond_hold = flag("beyond_hold", beyond_hold)
         if amount < 0:
             raise InvalidArgument(refuse("AMOUNT_OUT_OF_RANGE", "amount must be 0 or more minor units"))
-        placed, tx_id = await recorded_reservation(self, reservation, left_s()), id_or_new(self, tx_id)
-
-        async def read_reserved(hold_id: str) -> int:
-            return (await run(self, calls.get_hold(hold_id, LINEARIZABLE), left_s())).amount
+        lookups = ClientLookups(self, left_s)
+        placed, tx_id = await recorded_reservation(lookups, reservation), id_or_new(self, tx_id)
+        charge = Charge(placed, amount, force, has_reference=reference != "")
 
         async def send(steps: list[Leg]) -> Transaction:
-            row = transaction_row(steps, tx_id, memo, reference, value_date, labels)
+            sent_memo, sent_labels = charge.memo_and_labels(steps, memo, labels)
+            row = transaction_row(steps, tx_id, sent_memo, reference, value_date, sent_labels)
             return await send_row(self, row, left_s())
 
-        charge = Charge(placed, amount, force, has_reference=reference != "")
         if beyond_hold:
-            done = await send(await charging_legs(self, charge, left_s))
+            done = await send(await charging_legs(lookups, charge))
         else:
-            done = await send(await settling_legs(placed, amount, force, read_reserved))
+            done = await send(await settling_legs(lookups, placed, amount, force))
         if isinstance(done.error, IdConflict):
             # The id is taken, so nothing can move. The ledger repeats its outcome, or names what really differs.
             sent = await TransactionOperations.get_transaction(self, tx_id, timeout_s=left_s())
@@ -253,27 +250,22 @@ class SpendingOperations(Client, Protocol):
         return _checked(done)
 
 
-async def charging_legs(client: Client, charge: Charge, left_s: Callable[[], float]) -> list[Leg]:
+async def charging_legs(lookups: Lookups, charge: Charge) -> list[Leg]:
     """Read the holds of a reservation, and return the legs that settle it with `beyond_hold`."""
-    holds = {
-        row.tx_id: await _read_unless_due(client, row.tx_id, left_s) for row, _ in placed_holds(charge.reservation)
-    }
+    holds = {row.tx_id: await _read_unless_due(lookups, row.tx_id) for row, _ in placed_holds(charge.reservation)}
     steps, excess, caps = charge.from_holds(holds)
     if not excess:
         return steps or charge.nothing()
     if not charge.force:
         return steps + charge.chain(excess, caps)
-    accounts = {
-        row.source: await run(client, calls.get_account(row.source, LINEARIZABLE), left_s())
-        for row in charge.sources[:-1]
-    }
+    accounts = {row.source: await lookups.account(row.source) for row in charge.sources[:-1]}
     return steps + charge.forced(excess, caps, accounts)
 
 
-async def _read_unless_due(client: Client, hold_id: str, left_s: Callable[[], float]) -> Hold:
+async def _read_unless_due(lookups: Lookups, hold_id: str) -> Hold:
     """A hold is due by the clock of one node. Until its expiry is recorded, another settlement may still capture it."""
-    while (hold := await run(client, calls.get_hold(hold_id, LINEARIZABLE), left_s())).state is HoldState.DUE:
-        await client._driver.sleep(EXPIRY_POLL_S)
+    while (hold := await lookups.hold(hold_id)).state is HoldState.DUE:
+        await lookups.wait_expiry(hold)
     return hold
 
 
@@ -310,8 +302,9 @@ async def _pay(
         return await send(sources)
     check_id(tx_id)
     try:
-        accounts = await list_sources(client, sources.prefix, left_s)
-        code = currency or await default_code(client, accounts, left_s)
+        lookups = ClientLookups(client, left_s)
+        accounts = await lookups.sources(sources.prefix)
+        code = currency or await default_code(lookups, accounts)
         limited = {one.account for one in accounts if one.velocity}
         try:
             done = await send(choose(sources.prefix, accounts, target, amount, code), limited)
@@ -333,32 +326,22 @@ async def _pay(
     return done
 
 
-async def list_sources(client: Client, prefix: str, left_s: Callable[[], float]) -> list[AccountRecord]:
-    """Return all accounts with the prefix. The read is linearizable, so it has every grant that was confirmed."""
-    page = await run(client, calls.list_sources(prefix, ""), left_s())
-    accounts = list(page.records)
-    while page.more:
-        page = await run(client, calls.list_sources(prefix, page.next_after or accounts[-1].account), left_s())
-        accounts += page.records
-    return accounts
-
-
-async def default_code(client: Client, accounts: Iterable[AccountRecord], left_s: Callable[[], float]) -> str:
+async def default_code(lookups: Lookups, accounts: Iterable[AccountRecord]) -> str:
     """Return the code of the default currency. If all accounts have one code, the ledger checks that code."""
     codes = {one.currency.code for one in accounts}
     if len(codes) <= 1 or "" in codes:
         return min(codes, default="")
-    return (await run(client, calls.list_currencies(LINEARIZABLE), left_s()))[0].code
+    return (await lookups.currencies())[0].code
 
 
-async def recorded_reservation(client: Client, given: Transaction | TextLike, timeout_s: float) -> Transaction:
+async def recorded_reservation(lookups: Lookups, given: Transaction | TextLike) -> Transaction:
     """Return the reservation as it is recorded. A result that is not `ok` may only mean that its answer was lost."""
     if isinstance(given, Transaction):
         if given.ok:
             return given
         given = given.tx_id
     try:
-        return await whole_transaction(client, text("reservation", given), "settle {} as a whole", timeout_s)
+        return await whole_transaction(lookups, text("reservation", given), "settle {} as a whole")
     except TransferNotFound:
         message = f"no reservation has the id {given}"
         raise HoldNotFound(Refusal(Code.NOT_FOUND, "HOLD_NOT_FOUND", message, metadata={"hold": str(given)})) from None

@@ -4,11 +4,10 @@ They follow from the amount, and from what each hold has reserved. An extension 
 other legs than the first try did. It then copies the legs that are recorded under its id, as a reversal does.
 """
 
-from collections.abc import Awaitable, Callable
-
 from bankd.client import legs
 from bankd.client.core.reversals import check_one_target
 from bankd.client.results import Transfer
+from bankd.client.toolkit.lookups import Lookups
 from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.commands import Leg
 from bankd.core.ledger.validation import refuse
@@ -16,13 +15,10 @@ from bankd.errors import Code, HoldNotOpen, InvalidArgument, Refusal
 from bankd.types import LegKind
 
 
-async def settling_legs(
-    reservation: Transaction, amount: int, force: bool, read_reserved: Callable[[str], Awaitable[int]]
-) -> list[Leg]:
+async def settling_legs(lookups: Lookups, reservation: Transaction, amount: int, force: bool) -> list[Leg]:
     """Return a leg for each hold, in order. They capture `amount` in all, and release the rest.
 
-    `read_reserved` returns what a hold has reserved with its extensions. That never shrinks, so it is only called for a
-    hold that was placed with too little.
+    What a hold has reserved with its extensions never shrinks. So only a hold that was placed with too little is read.
 
     Raises:
       InvalidArgument: the transaction is no reservation, or it reserved less than `amount`.
@@ -30,7 +26,7 @@ async def settling_legs(
     """
     steps, missing = [], amount
     for hold, placed in placed_holds(reservation):
-        part = missing if missing <= placed else min(missing, await read_reserved(hold.tx_id))
+        part = missing if missing <= placed else min(missing, (await lookups.hold(hold.tx_id)).amount)
         steps.append(ending_leg(hold, part, force))
         missing -= part
     if missing:

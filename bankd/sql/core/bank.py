@@ -6,13 +6,16 @@ from typing import Any, cast
 
 import attrs
 
-from bankd.client import Transaction, TransactionRequest, TransfersPage
-from bankd.types import LINEARIZABLE
+from bankd.client import Account, AccountsPage, ChangesPage, Hold, Transaction, TransactionRequest, TransfersPage
+from bankd.core.ledger.commands import AccountRecord
+from bankd.core.ledger.queries import PAGE_RECORDS_MAX
+from bankd.errors import BankError, Code, HoldNotFound, Refusal, TransferNotFound
+from bankd.types import LINEARIZABLE, NO_END, AccountId, Currency, LogIndex, TimeNs
 
 
 @attrs.frozen(eq=False)
 class Bank:
-    """A client as the outbox uses it. With a blocking client, no coroutine suspends."""
+    """A client as the outbox and the mirror use it. With a blocking client, no coroutine suspends."""
 
     client: Any
 
@@ -33,6 +36,67 @@ class Bank:
 
     async def dry_run(self, requests: Sequence[TransactionRequest]) -> Sequence[Transaction]:
         return cast("Sequence[Transaction]", (await _result(self.client.dry_run(requests, read=LINEARIZABLE))).results)
+
+    async def list_changes(self, **options: object) -> ChangesPage:
+        return cast("ChangesPage", await _result(self.client.list_changes(read=LINEARIZABLE, **options)))
+
+    async def list_accounts(self, **options: object) -> list[Account]:
+        """Return the accounts of all pages."""
+        accounts: list[Account] = []
+        after = ""
+        while True:
+            asked = self.client.list_accounts(after=after, limit=PAGE_RECORDS_MAX, read=LINEARIZABLE, **options)
+            page: AccountsPage = await _result(asked)
+            accounts += page.accounts
+            if not page.more:
+                return accounts
+            after = page.next_after
+
+    # The reads with which the legs of a call are worked out (client/toolkit/lookups.py)
+
+    async def transaction(self, tx_id: str) -> Transaction:
+        if (transaction := await self.get_transaction(tx_id)) is None:
+            message, metadata = f"no transaction has the id {tx_id}", {"client_tx_id": tx_id}
+            raise TransferNotFound(Refusal(Code.NOT_FOUND, "TRANSFER_NOT_FOUND", message, metadata=metadata))
+        return transaction
+
+    async def hold(self, hold_id: str) -> Hold:
+        if (hold := await _result(self.client.get_hold(hold_id, read=LINEARIZABLE))) is None:
+            message = f"no hold has the id {hold_id}"
+            raise HoldNotFound(Refusal(Code.NOT_FOUND, "HOLD_NOT_FOUND", message, metadata={"hold": hold_id}))
+        return cast("Hold", hold)
+
+    async def account(self, account: str) -> Account:
+        return cast("Account", await _result(self.client.get_account(account, read=LINEARIZABLE)))
+
+    async def sources(self, prefix: str) -> list[AccountRecord]:
+        return [_as_record(account) for account in await self.list_accounts(prefix=prefix)]
+
+    async def currencies(self) -> Sequence[Currency]:
+        return cast("Sequence[Currency]", await _result(self.client.list_currencies(read=LINEARIZABLE)))
+
+    async def wait_expiry(self, hold: Hold) -> None:
+        """Leave the entry pending, so that its next try waits."""
+        message = f"the hold {hold.id} is due, and the bank has not recorded its expiry yet"
+        raise BankError(Refusal(Code.FAILED_PRECONDITION, "HOLD_DUE", message))
+
+
+def _as_record(account: Account) -> AccountRecord:
+    """Return what the choice of sources looks at."""
+    return AccountRecord(
+        AccountId(account.account),
+        account.balance,
+        account.initial_balance,
+        LogIndex(account.created_index),
+        TimeNs(account.created_ns),
+        currency=Currency(account.currency, account.exponent),
+        floor=account.floor,
+        state=account.state,
+        held=account.held,
+        velocity=account.velocity,
+        spend_until=NO_END if account.spend_until_ns is None else account.spend_until_ns,
+        expired=account.expired,
+    )
 
 
 async def _result(returned: Any) -> Any:

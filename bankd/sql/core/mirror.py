@@ -22,16 +22,15 @@ from typing import Any, Final, Generic
 import attrs
 
 from bankd.client import Change, ChangesPage, Rollback, Transfer
-from bankd.client.account_operations import AccountOperations
-from bankd.client.history_operations import HistoryOperations
 from bankd.client.operations import Client
 from bankd.client.toolkit.arguments import flag
 from bankd.client.toolkit.blocking import blocking, run_blocking
 from bankd.client.toolkit.rows import transaction_id
 from bankd.errors import BankError
 from bankd.sql.core.background import log, repeat
+from bankd.sql.core.bank import Bank
 from bankd.sql.core.database import BATCH_ROWS, Database, Misconfigured, Rows, S, Statement, client_getter, with_rows
-from bankd.types import BALANCE_MAX, LINEARIZABLE, PAYMENT_KINDS, LegKind
+from bankd.types import BALANCE_MAX, PAYMENT_KINDS, LegKind
 from bankd.values.times import to_datetime
 
 POLL_S: Final = 0.2  # A busy bank's changes of this time share one commit.
@@ -264,9 +263,7 @@ class BlockingMirror(MirrorBase[S]):
 
 async def _read_page(bank: Client, after: str | None) -> ChangesPage:
     try:
-        return await HistoryOperations.list_changes(
-            bank, after=after, limit=BATCH_ROWS, kinds=_KINDS, read=LINEARIZABLE
-        )
+        return await Bank(bank).list_changes(after=after, limit=BATCH_ROWS, kinds=_KINDS)
     except BankError as error:
         if error.reason != "POSITION_UNKNOWN":
             raise
@@ -287,15 +284,8 @@ async def _whole_entries(bank: Client, page: ChangesPage) -> _Batch:
 
 
 async def _read_balances(bank: Client, index: int) -> Rows:
-    balances, after = [], ""
-    while True:
-        page = await AccountOperations.list_accounts(
-            bank, after=after, limit=BATCH_ROWS, at_index=index, balances_only=True, read=LINEARIZABLE
-        )
-        balances += [(account.account, account.currency, account.balance) for account in page.accounts]
-        if not page.more:
-            return balances
-        after = page.next_after
+    accounts = await Bank(bank).list_accounts(at_index=index, balances_only=True)
+    return [(account.account, account.currency, account.balance) for account in accounts]
 
 
 def _index_of(position: str) -> int:

@@ -14,11 +14,9 @@ from google.protobuf.json_format import MessageToDict, ParseDict, ParseError
 
 from bankd import errors
 from bankd.client import NEVER, Leg, Transaction, TransactionRequest, legs
-from bankd.client.core.calls import get_hold
 from bankd.client.core.transactions import transaction_row
-from bankd.client.operations import Client, countdown, run
 from bankd.client.spending.excess import Charge
-from bankd.client.spending.operations import charging_legs, default_code, list_sources, recorded_reservation
+from bankd.client.spending.operations import charging_legs, default_code, recorded_reservation
 from bankd.client.spending.settlements import recorded_legs, settling_legs
 from bankd.client.spending.sources import choose, recorded_sources
 from bankd.client.transaction_operations import reversing_legs
@@ -29,7 +27,7 @@ from bankd.sql.calls import Call
 from bankd.sql.core.bank import Bank
 from bankd.sql.core.database import FORMAT, to_json
 from bankd.sql.core.entries import Entry
-from bankd.types import LINEARIZABLE, LegKind
+from bankd.types import LegKind
 from bankd.wire.transactions import decode_transaction
 
 ADOPTED: Final = "adopted:"  # begins the digest of an entry that `adopt` has made
@@ -156,7 +154,7 @@ def _too_new(entry: Entry) -> BankError:
     return BankError(Refusal(Code.FAILED_PRECONDITION, "ENTRY_TOO_NEW", message))
 
 
-async def plan(bank: Client, entry: Entry, recorded: Transaction | None) -> str:
+async def plan(bank: Bank, entry: Entry, recorded: Transaction | None) -> str:
     """Return the request of an entry with legs in place of its call. This only reads the bank.
 
     `recorded` is what the bank has under the id. A restored database may have lost the first legs, and the same legs
@@ -170,42 +168,30 @@ async def plan(bank: Client, entry: Entry, recorded: Transaction | None) -> str:
         case "settle":
             steps = await _settling_legs(bank, call, recorded)
         case "settle_beyond_hold":
-            steps = await _charging_legs(bank, call, recorded, has_reference="reference" in fields)
+            reservation = await recorded_reservation(bank, call["reservation"])
+            charge = Charge(reservation, call["amount"], call["force"], has_reference="reference" in fields)
+            steps = ([] if recorded is None else charge.recorded_legs(recorded)) or await charging_legs(bank, charge)
+            fields["memo"], fields["labels"] = charge.memo_and_labels(steps, fields.get("memo", ""), fields["labels"])
         case "reverse_transaction":
-            left_s = countdown(bank, None)
-            steps = await reversing_legs(bank, call["original"], call["amount"], call["force"], entry.tx_id, left_s)
+            steps = await reversing_legs(bank, call["original"], call["amount"], call["force"], entry.tx_id)
         case _:
             raise _too_new(entry)
     return encode(steps, **fields)
 
 
-async def _spending_legs(bank: Client, call: Mapping[str, Any], recorded: Transaction | None) -> list[Leg]:
+async def _spending_legs(bank: Bank, call: Mapping[str, Any], recorded: Transaction | None) -> list[Leg]:
     prefix, target, amount, currency = call["prefix"], call["target"], call["amount"], call["currency"]
     sources = None if recorded is None else recorded_sources(prefix, target, recorded)
     if not sources:
-        left_s = countdown(bank, None)
-        accounts = await list_sources(bank, prefix, left_s)
-        sources = choose(prefix, accounts, target, amount, currency or await default_code(bank, accounts, left_s))
+        accounts = await bank.sources(prefix)
+        sources = choose(prefix, accounts, target, amount, currency or await default_code(bank, accounts))
     if call["name"] == "spend":
         return legs.spend(sources, target, amount, currency=currency)
     expires_in = NEVER if call["expires_in_ms"] is None else timedelta(milliseconds=call["expires_in_ms"])
     return legs.reserve(sources, target, amount, currency=currency, expires_in=expires_in)
 
 
-async def _settling_legs(bank: Client, call: Mapping[str, Any], recorded: Transaction | None) -> list[Leg]:
-    async def read_reserved(hold_id: str) -> int:
-        return (await run(bank, get_hold(hold_id, LINEARIZABLE), None)).amount
-
-    reservation = await recorded_reservation(bank, call["reservation"], countdown(bank, None)())
+async def _settling_legs(bank: Bank, call: Mapping[str, Any], recorded: Transaction | None) -> list[Leg]:
+    reservation = await recorded_reservation(bank, call["reservation"])
     first_legs = [] if recorded is None else recorded_legs(reservation, call["amount"], call["force"], recorded)
-    return first_legs or await settling_legs(reservation, call["amount"], call["force"], read_reserved)
-
-
-async def _charging_legs(
-    bank: Client, call: Mapping[str, Any], recorded: Transaction | None, *, has_reference: bool
-) -> list[Leg]:
-    left_s = countdown(bank, None)
-    reservation = await recorded_reservation(bank, call["reservation"], left_s())
-    charge = Charge(reservation, call["amount"], call["force"], has_reference)
-    first_legs = [] if recorded is None else charge.recorded_legs(recorded)
-    return first_legs or await charging_legs(bank, charge, left_s)
+    return first_legs or await settling_legs(bank, reservation, call["amount"], call["force"])

@@ -190,7 +190,7 @@ class Sender(Generic[S]):
         if _is_tombstone(recorded):
             return _cancelled(entry.tx_id)
         try:
-            return await requests.plan(self.bank.client, entry, recorded)
+            return await requests.plan(self.bank, entry, recorded)
         except (TransferRefused, IdConflict, NotFound, InvalidArgument) as error:
             if recorded is None:
                 return error

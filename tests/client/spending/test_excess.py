@@ -9,6 +9,7 @@ import pytest
 
 from bankd import AtMost, errors
 from bankd.client.spending import operations
+from bankd.client.toolkit.lookups import ClientLookups
 from bankd.testing import open_memory_bank
 from bankd.types import HoldState
 
@@ -93,10 +94,10 @@ def meanwhile(monkeypatch, action):
     """Run an async action between the reads of the next `settle` and its write."""
     plan = operations.charging_legs
 
-    async def plan_and_act(client, *arguments):
-        steps = await plan(client, *arguments)
+    async def plan_and_act(lookups, charge):
+        steps = await plan(lookups, charge)
         monkeypatch.undo()
-        await action(client)
+        await action(lookups._client)
         return steps
 
     monkeypatch.setattr(operations, "charging_legs", plan_and_act)
@@ -122,15 +123,15 @@ def test_a_payment_during_a_forced_call_puts_no_earlier_source_into_debt(monkeyp
 
 
 def test_a_hold_that_is_due_is_read_again_until_its_expiry_is_recorded(monkeypatch):
-    run = operations.run
+    read_hold = ClientLookups.hold
 
     async def answer_due_once(*arguments):
         monkeypatch.undo()
-        return attrs.evolve(await run(*arguments), state=HoldState.DUE, held=80, expired=0)
+        return attrs.evolve(await read_hold(*arguments), state=HoldState.DUE, held=80, expired=0)
 
     with reserved() as bank:
         bank.clock.advance(2 * HOUR)
-        monkeypatch.setattr(operations, "run", answer_due_once)
+        monkeypatch.setattr(ClientLookups, "hold", answer_due_once)
         bank.settle("job", 150, beyond_hold=True)
         assert balances(bank) == [0, 0, 950]
 
@@ -151,3 +152,15 @@ def test_a_charge_after_the_expiry_keeps_the_reference_of_its_order(given, expec
         bank.clock.advance(2 * HOUR)
         bank.settle("job", 150, tx_id="done", beyond_hold=True, reference=given)
         assert {leg.reference for leg in bank.get_transaction("done").legs} == {expected}
+
+
+@pytest.mark.parametrize("force", [False, True])
+def test_a_charge_after_the_expiry_is_found_and_undone_by_the_labels_of_its_order(force):
+    with reserved() as bank:
+        bank.reserve(SOURCES, "shop", 5, tx_id="call", expires_in=HOUR, memo="Tea", labels={"job": "7", "try": "1"})
+        bank.clock.advance(2 * HOUR)
+        for is_retry in False, True:
+            done = bank.settle("call", 150, beyond_hold=True, force=force, tx_id="late", labels={"try": "2"})
+            assert (done.repeated, done.memo, done.labels) == (is_retry, "Tea", {"job": "7", "try": "2"})
+        bank.undo(bank.plan_undo(labels={"job": "7"}))
+        assert balances(bank) == [100, 0, 1000]

@@ -1,0 +1,70 @@
+"""Name the reads from which the legs of a spend, a settlement or a refund are worked out.
+
+A client makes them within the time limit of its call. The outbox works out the same legs, and reads through the public
+methods of the client that it was given (sql/core/bank.py).
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Final, Protocol
+
+import attrs
+
+from bankd.client.core import calls
+from bankd.client.hold_results import Hold
+from bankd.client.operations import Client, run
+from bankd.client.results import Account
+from bankd.client.transaction_results import Transaction
+from bankd.core.ledger.commands import AccountRecord
+from bankd.types import LINEARIZABLE, Currency
+
+EXPIRY_POLL_S: Final = 0.05  # The leader records an expiry a moment after the hold is due.
+
+
+class Lookups(Protocol):
+    """Linearizable reads. Each raises BankError, and a subclass of NotFound if the bank lacks what it names."""
+
+    async def transaction(self, tx_id: str) -> Transaction: ...
+
+    async def hold(self, hold_id: str) -> Hold: ...
+
+    async def account(self, account: str) -> Account: ...
+
+    async def sources(self, prefix: str) -> list[AccountRecord]:
+        """Return all accounts with the prefix, in the order of their ids."""
+
+    async def currencies(self) -> Sequence[Currency]: ...
+
+    async def wait_expiry(self, hold: Hold) -> None:
+        """Give the leader time to record the expiry of a hold that is due, or raise an error that asks for a retry."""
+
+
+@attrs.frozen
+class ClientLookups:
+    """The reads of one call of a client. `left_s` returns how much of its time is left."""
+
+    _client: Client
+    _left_s: Callable[[], float]
+
+    async def transaction(self, tx_id: str) -> Transaction:
+        return await run(self._client, calls.get_transaction(tx_id, LINEARIZABLE), self._left_s())
+
+    async def hold(self, hold_id: str) -> Hold:
+        return await run(self._client, calls.get_hold(hold_id, LINEARIZABLE), self._left_s())
+
+    async def account(self, account: str) -> Account:
+        return await run(self._client, calls.get_account(account, LINEARIZABLE), self._left_s())
+
+    async def sources(self, prefix: str) -> list[AccountRecord]:
+        page = await run(self._client, calls.list_sources(prefix, ""), self._left_s())
+        accounts = list(page.records)
+        while page.more:
+            after = page.next_after or accounts[-1].account
+            page = await run(self._client, calls.list_sources(prefix, after), self._left_s())
+            accounts += page.records
+        return accounts
+
+    async def currencies(self) -> Sequence[Currency]:
+        return await run(self._client, calls.list_currencies(LINEARIZABLE), self._left_s())
+
+    async def wait_expiry(self, hold: Hold) -> None:
+        await self._client._driver.sleep(EXPIRY_POLL_S)
