@@ -558,12 +558,13 @@ export class BankClient {
     const charge = check.flag('beyondHold', beyondHold) ? new Charge(recorded, amount, force, Boolean(fields.reference)) : undefined;
     const reads = { hold: (id: string) => readHold(this.#caller, id, left()), account: (id: string) => this.getAccount(id, left()) };
     const steps = await (charge?.legs(reads) ?? settlingLegs(recorded, amount, force, readReserved));
-    return this.submit({ ...fields, legs: steps }, left()).catch(async (error: unknown) => {
+    const send = (sent: Leg[]) => this.submit({ ...fields, ...charge?.inheritedTexts(sent, fields), legs: sent }, left());
+    return send(steps).catch(async (error: unknown) => {
       // After a conflict the id is taken, so nothing can move. The ledger repeats its outcome, or names what really differs.
       const sent = error instanceof IdConflictError && fields.txId !== undefined ? await this.getTransaction(fields.txId, left()) : null;
       const again = sent === null ? [] : (charge?.recordedLegs(sent) ?? recordedLegs(recorded, amount, force, sent));
       if (again.length === 0) throw error;
-      return this.submit({ ...fields, legs: again }, left());
+      return send(again);
     });
   }
 

@@ -12,10 +12,15 @@ import type { Hold } from './holds.js';
 import { legs, type Leg } from './legs.js';
 import { NO_CEILING, type Account, type Transfer } from './results.js';
 import { endingLeg, placedHolds } from './spending.js';
-import type { Transaction } from './transactions.js';
+import type { Transaction, TransactionRequest } from './transactions.js';
 import { canGive } from './velocity.js';
 
 const EXPIRY_POLL_MS = 50; // The leader records an expiry a moment after the hold is due.
+const OUTBOX_LABEL = 'bankd.outbox';
+const LABELS_MAX = 16;
+const LABELS_BYTES_MAX = 512;
+
+type Texts = Pick<TransactionRequest, 'memo' | 'labels'>;
 
 /** What each source may still give. `undefined`: it has no cap. */
 type Caps = readonly (bigint | undefined)[];
@@ -31,6 +36,7 @@ export class Charge {
   readonly #holds: ReturnType<typeof placedHolds>;
   /** The reservation's row for each source, even if that source had nothing to reserve. */
   readonly #sources: readonly Transfer[];
+  readonly #reservation: Transaction;
   readonly #amount: bigint;
   readonly #force: boolean;
   readonly #payment: { to: string; currency: string; reference: string };
@@ -38,11 +44,26 @@ export class Charge {
   constructor(reservation: Transaction, amount: bigint, force: boolean, hasReference: boolean) {
     this.#holds = placedHolds(reservation);
     this.#sources = reservation.legs.filter(({ kind }) => kind === 'hold');
+    this.#reservation = reservation;
     this.#amount = amount;
     this.#force = force;
     const { to, currency } = this.#holds[0]!;
     // A capture belongs to the order of its hold. A transfer names no hold, so it needs the reference itself.
     this.#payment = { to, currency, reference: hasReference ? '' : reservation.reference };
+  }
+
+  /**
+   * A charge after the expiry has no capture that names a hold. So it takes the reservation's memo and labels, or a search and an undo of the order
+   * would miss it. The call's own texts come first, also if there is no room for all labels.
+   */
+  inheritedTexts(steps: readonly Leg[], given: Texts): Texts {
+    const kinds = new Set(steps.map(({ kind }) => kind));
+    if (kinds.has('capture') || !kinds.has('transfer')) return {};
+    const { [OUTBOX_LABEL]: _, ...inherited } = this.#reservation.labels;
+    const labels = { ...inherited, ...given.labels };
+    const pairs = Object.entries(labels);
+    const fits = pairs.length <= LABELS_MAX && Buffer.byteLength(pairs.flat().join('')) <= LABELS_BYTES_MAX;
+    return { memo: given.memo || this.#reservation.memo, ...(fits ? { labels } : {}) };
   }
 
   async legs(read: Reads): Promise<Leg[]> {

@@ -147,10 +147,10 @@ test('beyondHold takes the excess from the sources in their order, within their 
     await bank.createAccount(plan, { initialBalance: 10n });
     await bank.createAccount(paid, { initialBalance: 100n });
     const from = [cap === undefined ? plan : { account: plan, atMost: cap }, paid];
-    const job = await bank.reserve({ from, to: 'fees', amount: 8n, expiresInMs: expires ? 1 : 3_600_000 });
+    const job = await bank.reserve({ from, to: 'fees', amount: 8n, expiresInMs: expires ? 1 : 3_600_000, labels: { job: '7' } });
     while (expires && (await bank.getHold(`${job.txId}#1`))!.state === 'open');
     const request = { amount, force, beyondHold: true, txId };
-    await bank.settle(job, request);
+    assert.equal((await bank.settle(job, request)).labels.job, expires && amount ? '7' : undefined);
     assert.deepEqual([(await figures(plan))[0], (await figures(paid))[0]], expected);
     await bank.transfer({ from: 'fees', to: plan, amount: 1n });
     assert.equal((await bank.settle(job.txId, request)).repeated, true);
