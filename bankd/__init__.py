@@ -3,7 +3,7 @@
 PYTEST_DONT_REWRITE: without this word, pytest warns if the package was imported before its plugin is loaded.
 """
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
 
 __all__ = [
     "LINEARIZABLE",
