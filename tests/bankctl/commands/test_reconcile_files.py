@@ -392,3 +392,18 @@ def test_such_a_text_is_a_fault_if_the_columns_may_have_shifted(row):
 )
 def test_a_column_whose_heading_is_empty_is_named_by_its_number(head, renamed):
     assert read(f"{head}\na1;x;125,00;\nb2;y;-30,00;\n", **renamed)[0] == BOTH
+
+
+@pytest.mark.parametrize("text", ['"Blue Door" cafe', '"UAB "Takas""'])
+@pytest.mark.parametrize(("last_heading", "row_end"), [("", ";"), ("", ";;"), (";branch", "")])
+def test_a_row_with_such_quotes_may_end_with_empty_cells_or_lack_columns_that_are_not_read(text, last_heading, row_end):
+    assert read(f"reference;text;amount{last_heading}\na1;{text};125,00{row_end}\nb2;y;-30,00{row_end}\n")[0] == BOTH
+
+
+@pytest.mark.parametrize("row", ['a1;"A;7" B;125,00', 'a1;"A;7" B;125,00;;', 'a1;"A" B;7;125,00;x', 'a1;"A" B'])
+def test_a_row_of_another_width_is_a_fault_if_its_amount_is_in_doubt(row):
+    assert faults(f"reference;text;amount;branch\n{row}\nb2;;1,00;\n").startswith("2: this is not CSV")
+
+
+def test_a_row_that_can_be_cut_in_two_ways_is_a_fault_and_not_a_notice():
+    assert faults('reference;text;amount\na1;"Blue Door" cafe;125,00;"";\nb2;;1,00\n').startswith("2: this is not CSV")

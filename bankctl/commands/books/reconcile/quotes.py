@@ -6,12 +6,20 @@ Valid rows stay as they are. So does a row whose cells are in doubt, which the r
 """
 
 import re
+from typing import NamedTuple
 
 
-def double_quotes(text: str, separator: str, header_line: int, cell_count: int) -> tuple[str, list[int]]:
+class Width(NamedTuple):
+    """How many cells a row has up to the last column that is read, and up to the last heading."""
+
+    needed: int
+    full: int
+
+
+def double_quotes(text: str, separator: str, header_line: int, width: Width | None) -> tuple[str, list[int]]:
     """Return the repaired text, and the numbers of the repaired lines.
 
-    A repaired row below `header_line` must have `cell_count` cells. The lines of a title may have any number.
+    A repaired row below `header_line` must fit `width`. The lines of a title may have any number of cells.
     """
     if '"' not in text:
         return text, []
@@ -22,8 +30,8 @@ def double_quotes(text: str, separator: str, header_line: int, cell_count: int) 
     for match in re.finditer(rf"(?:{valid_row}|(?P<invalid>[^\r\n]++))(?P<end>\r\n|\r|\n|\Z)", text):
         row = match[0]
         if match["invalid"]:
-            written, count = match["invalid"].rstrip(blanks), cell_count if line > header_line else None
-            cells = _split_row(written, separator, count) or _split_unquoted_texts(written, separator, count)
+            written, wanted = match["invalid"].rstrip(blanks), width if line > header_line else None
+            cells = _certain_cells(written, separator, wanted)
             if cells is None:
                 parts.append(text[match.start() :])
                 break
@@ -34,7 +42,14 @@ def double_quotes(text: str, separator: str, header_line: int, cell_count: int) 
     return "".join(parts), repaired_lines
 
 
-def _split_row(row: str, separator: str, cell_count: int | None) -> list[str] | None:
+def _certain_cells(row: str, separator: str, width: Width | None) -> list[str] | None:
+    """Return the cells of an invalid row, or None if it fits neither kind of writer, or both with different cells."""
+    quoted, unquoted = _split_row(row, separator, width), _split_unquoted_texts(row, separator, width)
+    is_in_doubt = width is not None and quoted and unquoted and quoted != unquoted
+    return None if is_in_doubt else quoted or unquoted
+
+
+def _split_row(row: str, separator: str, width: Width | None) -> list[str] | None:
     """Return the cells of an invalid row with their quotes, or None if it could also be split in another way."""
     # This cuts wherever a cell could end. So it also cuts `"UAB "Takas", Vilnius"`, into halves with an unpaired quote.
     cells = re.findall(rf'("(?:.*?"|.*)|[^{separator}]*)[{separator}]', row + separator)
@@ -45,10 +60,10 @@ def _split_row(row: str, separator: str, cell_count: int | None) -> list[str] | 
         first, last = unpaired
         cells[first : last + 1] = [separator.join(cells[first : last + 1])]
     is_closed = all(cell[1:].endswith('"') for cell in cells if cell.startswith('"'))
-    return cells if is_closed and cell_count in (None, len(cells)) else None
+    return cells if is_closed and _fits(cells, separator, width) else None
 
 
-def _split_unquoted_texts(row: str, separator: str, cell_count: int | None) -> list[str] | None:
+def _split_unquoted_texts(row: str, separator: str, width: Width | None) -> list[str] | None:
     """Return the cells of a row in which a text goes on after its closing quote, or None if they are in doubt."""
     cell = rf'(?:"[^"]*+"(?:"[^"]*+"|[^"{separator}])*+|(?!")[^{separator}]*+)'
     if not re.fullmatch(rf"{cell}(?:[{separator}]{cell})*+", row):
@@ -56,7 +71,19 @@ def _split_unquoted_texts(row: str, separator: str, cell_count: int | None) -> l
     cells = re.findall(rf"({cell})[{separator}]", row + separator)
     # In `"UAB "Takas;Vilnius" AB"`, the last quote may end one cell that began with the first.
     may_close_earlier_cell = any(one.endswith('"') and not one.startswith('"') for one in cells)
-    return cells if cell_count in (None, len(cells)) and not may_close_earlier_cell else None
+    return cells if _fits(cells, separator, width) and not may_close_earlier_cell else None
+
+
+def _fits(cells: list[str], separator: str, width: Width | None) -> bool:
+    """Whether these cells stand under their headings.
+
+    If the quotes decide where a cell ends, only one cell for each heading confirms that. Otherwise the row may lack
+    columns that are not read, or end with empty cells.
+    """
+    if width is None or len(cells) == width.full:
+        return True
+    is_cut_plainly = not any(separator in cell or cell.count('"') % 2 for cell in cells)
+    return is_cut_plainly and len(cells) >= width.needed and not any(cell.strip(' "') for cell in cells[width.full :])
 
 
 def _requote(cell: str) -> str:

@@ -30,7 +30,7 @@ from bankctl.batch.source.csv_file import (
 )
 from bankctl.batch.source.json_file import json_values, listed_lines, only_object
 from bankctl.batch.source.table import Table
-from bankctl.commands.books.reconcile.quotes import double_quotes
+from bankctl.commands.books.reconcile.quotes import Width, double_quotes
 from bankctl.commands.books.reconcile.signs import side_of
 from bankd.base.text.tidy import tidy, to_key
 
@@ -94,7 +94,9 @@ class CsvRows:
             self._header = header = find_header_despite_quotes(table.text, layout, naming)
         except ValueError as error:
             raise BatchInvalid([Fault(*error.args)]) from None
-        self._text, self.repaired_lines = double_quotes(table.text, header.separator, header.line, len(header.keys))
+        needed = max(place for place, key in enumerate(header.keys, 1) if key in layout.columns)
+        width = Width(needed, len(header.keys))
+        self._text, self.repaired_lines = double_quotes(table.text, header.separator, header.line, width)
         try:
             self._columns = Columns(naming.headings(self._headings()), layout, naming)
         except ValueError as error:
@@ -170,7 +172,7 @@ def find_header_despite_quotes(text: str, layout: Layout, naming: Naming) -> Hea
         return find_header(text, layout, naming)
     except ValueError:
         for separator in SEPARATORS:
-            repaired, _ = double_quotes(text[:TITLE_CHARS_MAX], separator, TITLE_ROWS_MAX, 0)
+            repaired, _ = double_quotes(text[:TITLE_CHARS_MAX], separator, TITLE_ROWS_MAX, None)
             with suppress(ValueError):
                 return find_header(repaired, layout, naming)
         raise
