@@ -5,6 +5,7 @@ from datetime import timedelta
 
 import pytest
 
+from bankd.client.spending import operations
 from tests.project.recipes.page import copied
 
 DOLLAR = 1_000_000
@@ -44,3 +45,27 @@ def test_balances_and_notices_agree_with_plain_arithmetic_although_messages_are_
                     warned |= {fills} if plan + paid < DOLLAR else set()
             assert (meter.balances("eve:plan", "eve:paid"), len(meter.notices)) == ([plan, paid], len(warned))
         assert warned
+
+
+@pytest.mark.parametrize("event", ["payment", "expiry"])
+def test_work_is_charged_once_if_something_comes_between_the_reads_and_the_write(monkeypatch, event):
+    send_row = operations.send_row
+
+    async def interfere_once(client, *arguments):
+        monkeypatch.undo()
+        if event == "payment":
+            await operations.SpendingOperations.spend(client, ["eve:plan"], "sales", DOLLAR, currency="USD")
+        else:
+            meter.bank.clock.advance(timedelta(minutes=20))
+        return await send_row(client, *arguments)
+
+    with copied("Meter an API") as meter:
+        meter.set_up()
+        meter.sign_up("eve")
+        meter.renew("eve", 1)
+        assert meter.start("eve", "r1", DOLLAR)
+        monkeypatch.setattr(operations, "send_row", interfere_once)
+        for _ in range(2):
+            meter.finish("eve", "r1", 12 * DOLLAR)
+            assert meter.balances("eve:plan", "usage") == [0, 12 * DOLLAR]
+        assert [meter.bank.get_transaction(f"cost:eve:r1:{attempt}").ok for attempt in (1, 2)] == [False, True]
