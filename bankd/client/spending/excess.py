@@ -138,7 +138,9 @@ class Charge:
     @property
     def _reference(self) -> str:
         """A capture belongs to the order of its hold. A transfer names no hold, so it needs the reference itself."""
-        return "" if self.has_reference else self.reservation.reference
+        of_holds = {row.reference for row in self.sources}  # `legs.reserve` puts its reference on the legs.
+        shared = of_holds.pop() if len(of_holds) == 1 else ""
+        return "" if self.has_reference else self.reservation.reference or shared
 
 
 def _has_available(source: str, share: int) -> Leg:

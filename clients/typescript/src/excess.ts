@@ -49,7 +49,9 @@ export class Charge {
     this.#force = force;
     const { to, currency } = this.#holds[0]!;
     // A capture belongs to the order of its hold. A transfer names no hold, so it needs the reference itself.
-    this.#payment = { to, currency, reference: hasReference ? '' : reservation.reference };
+    const { reference } = this.#sources[0]!; // `legs.reserve` puts its reference on the legs.
+    const shared = this.#sources.every((row) => row.reference === reference) ? reference : '';
+    this.#payment = { to, currency, reference: hasReference ? '' : reservation.reference || shared };
   }
 
   /**

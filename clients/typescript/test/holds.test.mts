@@ -158,3 +158,11 @@ test('beyondHold takes the excess from the sources in their order, within their 
     if (!expires) await assert.rejects(bank.settle(job, { ...request, txId: `${txId}-again` }), HoldNotOpenError);
   }
 });
+
+test('an excess keeps the reference that is on the legs of its reservation', async () => {
+  const from = ['referenced-plan', 'referenced-paid'];
+  for (const account of from) await bank.createAccount(account, { initialBalance: 10n });
+  const job = await bank.submit({ legs: legs.reserve({ from, to: 'fees', amount: 8n, reference: 'order-2' }) });
+  const done = await bank.settle(job, { amount: 15n, beyondHold: true });
+  assert.deepEqual(done.legs.slice(1).map(({ reference }) => reference), ['order-2', 'order-2']);
+});

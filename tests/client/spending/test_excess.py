@@ -7,7 +7,7 @@ from datetime import timedelta
 import attrs
 import pytest
 
-from bankd import AtMost, errors
+from bankd import AtMost, errors, legs
 from bankd.client.spending import operations
 from bankd.client.toolkit.lookups import ClientLookups
 from bankd.testing import open_memory_bank
@@ -163,4 +163,14 @@ def test_a_charge_after_the_expiry_is_found_and_undone_by_the_labels_of_its_orde
             done = bank.settle("call", 150, beyond_hold=True, force=force, tx_id="late", labels={"try": "2"})
             assert (done.repeated, done.memo, done.labels) == (is_retry, "Tea", {"job": "7", "try": "2"})
         bank.undo(bank.plan_undo(labels={"job": "7"}))
+        assert balances(bank) == [100, 0, 1000]
+
+
+def test_a_charge_after_the_expiry_is_undone_by_the_reference_on_the_legs_of_its_reservation():
+    with reserved() as bank:
+        bank.submit(legs.reserve(SOURCES, "shop", 30, expires_in=HOUR, reference="order-2"), tx_id="other")
+        bank.clock.advance(2 * HOUR)
+        bank.settle("other", 150, beyond_hold=True)
+        assert balances(bank) == [0, 0, 950]
+        bank.undo(bank.plan_undo(reference="order-2"))
         assert balances(bank) == [100, 0, 1000]
