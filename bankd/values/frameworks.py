@@ -1,6 +1,7 @@
 """Adapt results to pydantic, which FastAPI uses, and to templates of Django and Jinja. None is imported here."""
 
 import sys
+from collections.abc import Mapping
 from enum import IntEnum
 from functools import cache
 from operator import methodcaller
@@ -59,15 +60,26 @@ def is_asked_by_jinja_filter() -> bool:
 
 
 def filter_value(result: Any, name: str) -> object:
-    """Return an attribute for a filter of Jinja. Raises KeyError where Jinja is to look it up itself.
+    """Return a value of the JSON for a filter of Jinja, with numbers in place of their strings.
 
-    Its sandbox checks only the attributes that it looks up itself.
+    All else stays JSON, because templates compare days with strings and pass what they map to `tojson`.
+    Raises KeyError where Jinja is to look the attribute up itself, which its sandbox then checks.
     """
     in_json = result.to_dict()[name]
-    if not hasattr(result, name):
-        return in_json
-    value = getattr(result, name)
-    return value if type(value) is int else template_value(result, name)
+    return _with_numbers(in_json, getattr(result, name, None))
+
+
+def _with_numbers(in_json: object, value: object) -> object:
+    if isinstance(in_json, str) and type(value) is int:
+        return value if in_json == str(value) else _NamedNumber(value, in_json)
+    if isinstance(in_json, list) and isinstance(value, tuple | list) and len(in_json) == len(value):
+        return list(map(_with_numbers, in_json, value))
+    if isinstance(in_json, dict):
+        return {
+            name: _with_numbers(part, value.get(name) if isinstance(value, Mapping) else getattr(value, name, None))
+            for name, part in in_json.items()
+        }
+    return in_json
 
 
 def template_value(result: Any, name: str) -> object:
@@ -122,3 +134,25 @@ class _PrintableNumber(_Printable):
 
     def __ge__(self, other: object) -> bool:
         return bool(self._value >= other)
+
+
+class _NamedNumber(int):
+    """A number such as the floor "none". It prints as its text, and also equals that."""
+
+    _text: str
+
+    def __new__(cls, number: int, text: str = "") -> Self:
+        named = super().__new__(cls, number)
+        named._text = text
+        return named
+
+    def __str__(self) -> str:
+        return self._text
+
+    def __eq__(self, other: object) -> bool:
+        return other in (int(self), self._text)
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+    __hash__ = int.__hash__

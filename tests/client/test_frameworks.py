@@ -17,7 +17,7 @@ import jinja2.sandbox
 import pytest
 from django.conf import settings
 from django.template import Context, Engine, Variable
-from django.template.defaultfilters import dictsort
+from django.template.defaultfilters import dictsort, dictsortreversed
 from django.utils.functional import empty
 from fastapi import FastAPI
 from fastapi.testclient import TestClient
@@ -155,7 +155,33 @@ def test_built_in_filters_see_numbers(result):
         assert JINJA_FILTERS(rows=[result, result], name=name, number=number) == [number, 2 * number, number, 2, 0]
         rows = [{name: number + 1}, result, {name: number - 1}]
         in_jinja = jinja2.filters.do_sort(jinja2.Environment(), rows, attribute=name)
-        assert in_jinja == dictsort(rows, name) == rows[::-1], name
+        assert in_jinja == dictsort(rows, name) == dictsortreversed(rows, name)[::-1] == rows[::-1], name
+
+
+def test_filters_of_jinja_get_the_json_with_numbers_for_their_strings(result):
+    def as_texts(value):
+        if isinstance(value, dict):
+            return {name: as_texts(part) for name, part in value.items()}
+        return [*map(as_texts, value)] if isinstance(value, list) else str(value)
+
+    for name, in_json in result.to_dict().items():
+        mapped = jinja2.filters.make_attrgetter(jinja2.Environment(), name)(result)
+        assert as_texts(mapped) == as_texts(in_json), name
+        assert json.dumps(mapped)
+
+
+@pytest.mark.parametrize(
+    ("template", "shown"),
+    [
+        ('{{ PaymentsPage | selectattr("value_date", "eq", "2026-11-01") | sum(attribute="amount") }}', "-30"),
+        ('{{ PaymentsPage | sort(attribute="amount") | join(" ", attribute="amount") }}', "-30 -5 -4 1"),
+        ('{{ PaymentsPage | max(attribute="legs.0.amount") | attr("memo") }}', "Coat"),
+        ('{{ AccountsPage | selectattr("floor", "eq", "none") | join(attribute="account") }}', "ann"),
+        ('{{ AccountsPage | sort(attribute="floor") | join(" ", attribute="floor") }}', "none 0"),
+    ],
+)
+def test_jinja_page(examples, template, shown):
+    assert jinja2.Template(template).render({cls.__name__: example for cls, example in examples.items()}) == shown
 
 
 def test_jinja_keeps_the_texts_of_statuses_and_subscripts_and_its_sandbox(examples):
