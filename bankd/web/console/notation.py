@@ -60,8 +60,8 @@ def places_of(amounts: Iterable[tuple[int, int]]) -> int:
     return max([2, *(len(number(*amount).partition(".")[2]) for amount in amounts)])
 
 
-def money(holder: InCurrency, minor_units: int) -> str:
-    return f"{number(minor_units, holder.exponent)} {holder.currency}".rstrip()
+def money(holder: InCurrency, minor_units: int, places: int = 2) -> str:
+    return f"{number(minor_units, holder.exponent, places)} {holder.currency}".rstrip()
 
 
 def day(when: date) -> str:
@@ -104,13 +104,24 @@ def kind(row: Transfer) -> str:
     return "Refund" if row.reverses else _KINDS.get(row.kind, row.kind.capitalize())
 
 
-def leg_amount(leg: Transfer) -> str:
+def places_of_legs(legs: Iterable[Transfer]) -> int:
+    """Return the decimals that a column of `leg_amount` needs."""
+    return places_of((_shown_amount(leg), leg.exponent) for leg in legs if leg.target)
+
+
+def _shown_amount(leg: Transfer) -> int:
+    return upper_bound(leg) if _is_shown_as_bound(leg) else figure(leg)
+
+
+def _is_shown_as_bound(leg: Transfer) -> bool:
+    return not leg.ok and leg.kind is not LegKind.EXTEND and is_open_amount(leg) and figure(leg) != 0
+
+
+def leg_amount(leg: Transfer, places: int = 2) -> str:
     """A refused leg of a chain records the whole amount, and not the part that it would have moved."""
-    if leg.ok or leg.kind is LegKind.EXTEND:
-        return money(leg, figure(leg))
-    if is_open_amount(leg) and figure(leg):
-        return f"up to {money(leg, upper_bound(leg))}"
-    return money(leg, figure(leg)) if figure(leg) else "the rest"
+    if not (leg.ok or leg.kind is LegKind.EXTEND or figure(leg)):
+        return "the rest"
+    return f"{'up to ' if _is_shown_as_bound(leg) else ''}{money(leg, _shown_amount(leg), places)}"
 
 
 def is_open_amount(leg: Transfer) -> bool:

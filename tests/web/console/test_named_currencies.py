@@ -61,10 +61,16 @@ def test_reports_ask_if_several_named_currencies_are_in_use(tmp_path):
         assert web.get("/v1/balance-sheet?until=2200-01-01").status_code == 422
 
 
-@pytest.mark.parametrize("path", ["/accounts", "/payments", "/turnover", "/statement?id=wallet:ann:paid"])
+@pytest.mark.parametrize(
+    "path", ["/accounts", "/payments", "/turnover", "/statement?id=wallet:ann:paid", "/transaction?id=order"]
+)
 def test_a_column_has_the_decimals_that_its_longest_amount_needs(web, path):
     cells = re.findall(r'<td class="num key.*?</td>', web.get(path).text, re.DOTALL)
     assert {len(found) for cell in cells if "USD" in cell for found in re.findall(r"\d\.(\d+)", cell)} == {3}
+
+
+def test_the_legs_below_a_line_have_the_same_decimals(web):
+    assert re.findall(r'<span class="num">(\S+)', web.get("/payments").text) == ["9.000", "120.125"]
 
 
 def test_only_zeros_of_unusual_currencies_are_dropped():
