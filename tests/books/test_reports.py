@@ -63,12 +63,12 @@ def below(amounts, *sections):
 
 @pytest.mark.tools
 @pytest.mark.filterwarnings("ignore::bankd.books.UnmappedWarning")
-@pytest.mark.parametrize(("seed", "file_rows"), [(1, 0), (2, 16)])
-def test_reports_and_beancount_agree_with_duckdb(seed, file_rows, tmp_path):
-    books, chart = RandomBooks(seed, file_rows=file_rows, rows_of_entry=3), Chart(CLASSES)
+@pytest.mark.parametrize(("seed", "file_rows", "main"), [(1, 0, ""), (2, 16, ""), (1, 0, "EUR")])
+def test_reports_and_beancount_agree_with_duckdb(seed, file_rows, main, tmp_path):
+    books, chart = RandomBooks(seed, file_rows=file_rows, rows_of_entry=3, code=main), Chart(CLASSES)
     with served(books, tmp_path / "export") as (bank, sql):
         for number, (period, at_index) in enumerate(questions(books, 6)):
-            since, until, code = period["since"], period["until"], ("", "", "JPY")[(number + seed) % 3]
+            since, until, code = period["since"], period["until"], (main, main, "JPY")[(number + seed) % 3]
             asked = {**period, "at_index": at_index}
             sheet = balance_sheet(bank, chart, currency=code, compare=True, **asked)
             income = income_statement(bank, chart, currency=code, compare=True, **asked)
@@ -96,7 +96,7 @@ def test_reports_and_beancount_agree_with_duckdb(seed, file_rows, tmp_path):
                 assert {name: income.total(name, previous=previous) for name in expected} == expected
             if since < until:
                 found = totals_of_beancount(journal(bank, chart, **asked))
-                for code, exponent in [("", 2), ("JPY", 0)]:
+                for code, exponent in [(main, 2), ("JPY", 0)]:
                     balances = changes(sql, period, index, code, date.min, until)
                     before = changes(sql, period, index, code, date.min, since)
                     for name in ("Income:売上", "Expenses:ßpesen"):

@@ -5,6 +5,7 @@ from datetime import UTC, date, timedelta
 from random import Random
 from zoneinfo import ZoneInfo
 
+import attrs
 import duckdb
 import pytest
 
@@ -24,23 +25,42 @@ def day(number):
 
 
 class RandomBooks(Books):
-    """About 30 days with openings, refusals, holds, two currencies, huge amounts, and dates in both directions."""
+    """About 30 days with openings, refusals, holds, two currencies, huge amounts, and dates in both directions.
 
-    def __init__(self, seed, *, file_rows, rows_of_entry):
+    With `code`, that currency takes the place of the default one, which then has no accounts.
+    """
+
+    def __init__(self, seed, *, file_rows, rows_of_entry, code=""):
         super().__init__(filed=bool(file_rows))
         self.ledger.files.file_rows = file_rows
         self.random, self.names, self.made, self.now_ns = Random(seed), ["ext"], 0, NOVEMBER_NS
+        self.code = code
+        if code:
+            self.enter([submit(Transaction("named", [leg("currency", currency=code, exponent=2)]))])
         free = [leg("open", name, floor=NO_FLOOR) for name in ("ext", "big:a", "big:b")]
         yen = [leg("open", name, currency="JPY", floor=NO_FLOOR) for name in ("yen:a", "yen:b")]
-        self.enter([submit(Transaction("setup", [leg("currency", currency="JPY", exponent=0), *free, *yen]))])
+        self.enter(
+            [submit(Transaction("setup", [leg("currency", currency="JPY", exponent=0), *self.named(free), *yen]))]
+        )
         for entry in range(60):
             self.now_ns += self.random.choice([0, 1, 5, 13, 24, 29]) * HOUR_NS  # often exactly at a midnight
             self.names.append(f"w:{entry}") if entry % 4 == 1 else None
-            opened = [create(f"w:{entry}", self.random.choice([0, 500]))] if entry % 4 == 1 else []
+            opened = [self.opening(f"w:{entry}", self.random.choice([0, 500]))] if entry % 4 == 1 else []
             is_dated = self.random.random() < 0.5
             self.enter([*opened, submit(*[self.transaction(is_dated) for _ in range(rows_of_entry)])])
             if entry == 45:
                 self.add()  # the rows so far go to files
+
+    def named(self, legs):
+        values = {"currency": self.code} if self.code else {}
+        return [attrs.evolve(one, values={**values, **one.values}) for one in legs]
+
+    def opening(self, account, balance):
+        if not self.code:
+            return create(account, balance)
+        return submit(
+            Transaction(f"open-{account}", self.named([leg("open", account), pay("ext", account, balance + 1)]))
+        )
 
     def enter(self, commands):
         self.ledger.apply(self.ledger.applied_index + 1, self.now_ns, commands)
@@ -63,7 +83,7 @@ class RandomBooks(Books):
                 [hold, capture],
             ]
         )
-        return Transaction(f"t{self.made}", legs, values)
+        return Transaction(f"t{self.made}", self.named(legs), values)
 
 
 @contextmanager

@@ -3,6 +3,7 @@
 import tomllib
 from contextlib import ExitStack
 from datetime import date
+from functools import partial
 
 import pytest
 
@@ -13,6 +14,7 @@ from bankd.web.console import finding, page
 from tests.ages import AGES, aged
 from tests.web.conftest import TOKENS, secured_node
 
+NAMED = "only named currencies"
 HTML = "\"'><img src=x onerror=alert(1)>"
 EVIL = f"acme:{HTML}"
 CHART = Chart(tomllib.loads(marketplace.CHART)["accounts"])
@@ -25,18 +27,25 @@ def patient(monkeypatch):
     monkeypatch.setattr(finding, "SEARCH_S", 600)
 
 
-@pytest.fixture(scope="session", params=AGES)
-def secured_url(request, tmp_path_factory):
+@pytest.fixture(scope="session", params=[*AGES, pytest.param(NAMED, marks=pytest.mark.slow)])
+def kind_of_bank(request):
+    return request.param
+
+
+@pytest.fixture(scope="session")
+def secured_url(kind_of_bank, tmp_path_factory):
     with ExitStack() as stack:
-        with aged(request.param, file_rows=16):
+        with aged("young" if kind_of_bank == NAMED else kind_of_bank, file_rows=16):
             url = stack.enter_context(secured_node(tmp_path_factory.mktemp("console")))
         yield url
 
 
 @pytest.fixture(scope="session")
-def bank_url(secured_url):
+def bank_url(kind_of_bank, secured_url):
     with SyncBankClient.from_url(secured_url, token=TOKENS["admin"]) as bank, pytest.MonkeyPatch.context() as patch:
         patch.setattr(marketplace, "PAST_DAYS", 16)
+        if kind_of_bank == NAMED:
+            name_the_euro(bank, patch)
         marketplace.Marketplace(bank).open()
         bank.add_currency("JPY", exponent=0)
         bank.submit([legs.open("yen:in", currency="JPY", floor=NO_FLOOR), legs.open("yen:out", currency="JPY")])
@@ -57,6 +66,16 @@ def bank_url(secured_url):
         spend_credits(bank)
         pay_debts(bank)
     return secured_url
+
+
+def name_the_euro(bank, patch):
+    """Make EUR a currency like any other, so that the default currency stays without accounts."""
+    add_currency = legs.currency
+    patch.setattr(legs, "currency", lambda code, exponent, default=False: add_currency(code, exponent=exponent))
+    calls = ("transfer", "try_transfer", "hold", "spend", "try_spend", "reserve", "waterfall")
+    for owner, names in [(legs, ("open", "transfer", "waterfall")), (bank, calls)]:
+        for name in names:
+            patch.setattr(owner, name, partial(getattr(owner, name), currency="EUR"))
 
 
 def spend_credits(bank):

@@ -9,6 +9,7 @@ from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
 
 from bankd.cli.demo import marketplace
+from tests.ages import AGES
 from tests.faults.processes.browser import (
     PHONE,
     page,  # noqa: F401
@@ -18,7 +19,11 @@ from tests.web.conftest import TOKENS
 from tests.web.console.conftest import EVIL, HTML
 from tests.web.server import serving
 
-pytestmark = [pytest.mark.processes, pytest.mark.tools]
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.tools,
+    pytest.mark.parametrize("kind_of_bank", AGES, indirect=True, scope="session"),
+]
 
 AXE = "axe-core@4.14.1"
 FIND_VIOLATIONS = """
@@ -29,6 +34,7 @@ DESKTOP = {"width": 1360, "height": 900, "deviceScaleFactor": 1, "mobile": False
 LOOKS = [(DESKTOP, "light"), (PHONE, "dark"), (DESKTOP, "dark"), (PHONE, "light")]  # in turn, to save time
 ADDRESSES = [
     *("", "accounts", "payments", "holds", "totals", "turnover", "balance-sheet", "account?id=wallet:ann"),
+    *("prefix?id=wallet:", "search?q=ann"),
     *(f"transaction?id={tx_id}" for tx_id in ("order-1001", "acme-2", "rental-1", "reserved", "none")),
     *(f"{path}?{urlencode({'id': EVIL})}" for path in ("account", "statement")),
     f"search?{urlencode({'q': HTML})}",

@@ -171,7 +171,7 @@ def test_report_can_be_downloaded(web, address, record):
 
 
 def test_downloaded_report_has_the_figures_of_its_page(web):
-    shown = web.get("/income-statement", params=ALWAYS)
+    shown = web.get("/income-statement", params=ALWAYS | {"currency": "EUR"})
     _, *records = csv.reader(follow(web, shown, "Download CSV").text.splitlines())
     figures = [text.replace("−", "-") for address, text in links(shown) if address.startswith("/turnover?")]
     assert [figure for record in records for figure in record[2:-1]] == figures != []
@@ -299,7 +299,7 @@ def test_statements_beyond_a_few_wait_for_their_turn(bank_url, monkeypatch):
 @pytest.mark.slow
 @pytest.mark.parametrize("report", ["/balance-sheet", "/income-statement"])
 def test_each_figure_of_a_report_is_the_total_of_the_accounts_that_it_leads_to(web, report):
-    answer = web.get(report, params=ALWAYS)
+    answer = web.get(report, params=ALWAYS | {"currency": "EUR"})
     assert "The chart has no class for .., acme:" in text_of(answer)
     figures = [
         (address, text) for address, text in links(answer) if address.startswith("/turnover?") and text != "0.00"
@@ -362,7 +362,7 @@ def test_slow_page_says_that_it_is_working_before_it_has_read_anything(web, monk
 
     monkeypatch.setattr(BankClient, "turnover", only_after_the_note)
     with TestClient(watched, HOME, cookies=web.cookies) as slow:
-        assert re.search("Working on it.*Total Assets", read(slow, "/balance-sheet"))
+        assert re.search("Working on it.*Total Assets", read(slow, "/balance-sheet", currency="EUR"))
 
 
 @pytest.mark.slow
