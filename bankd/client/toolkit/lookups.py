@@ -15,9 +15,11 @@ from bankd.client.operations import Client, run
 from bankd.client.results import Account
 from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.commands import AccountRecord
-from bankd.types import LINEARIZABLE, Currency
+from bankd.types import LINEARIZABLE, NO_END, AccountId, Currency, LogIndex, TimeNs
 
 EXPIRY_POLL_S: Final = 0.05  # The leader records an expiry a moment after the hold is due.
+
+Sources = list[AccountRecord]
 
 
 class Lookups(Protocol):
@@ -29,7 +31,7 @@ class Lookups(Protocol):
 
     async def account(self, account: str) -> Account: ...
 
-    async def sources(self, prefix: str) -> list[AccountRecord]:
+    async def sources(self, prefix: str) -> Sources:
         """Return all accounts with the prefix, in the order of their ids."""
 
     async def currencies(self) -> Sequence[Currency]: ...
@@ -54,7 +56,7 @@ class ClientLookups:
     async def account(self, account: str) -> Account:
         return await run(self._client, calls.get_account(account, LINEARIZABLE), self._left_s())
 
-    async def sources(self, prefix: str) -> list[AccountRecord]:
+    async def sources(self, prefix: str) -> Sources:
         page = await run(self._client, calls.list_sources(prefix, ""), self._left_s())
         accounts = list(page.records)
         while page.more:
@@ -68,3 +70,25 @@ class ClientLookups:
 
     async def wait_expiry(self, hold: Hold) -> None:
         await self._client._driver.sleep(EXPIRY_POLL_S)
+
+
+def as_source(account: Account) -> AccountRecord:
+    """Return a record with the fields that the choice of sources looks at."""
+    return AccountRecord(
+        AccountId(account.account),
+        account.balance,
+        account.initial_balance,
+        LogIndex(account.created_index),
+        TimeNs(account.created_ns),
+        currency=Currency(account.currency, account.exponent),
+        floor=account.floor,
+        state=account.state,
+        held=account.held,
+        velocity=account.velocity,
+        spend_until=NO_END if account.spend_until_ns is None else account.spend_until_ns,
+        expired=account.expired,
+    )
+
+
+async def _result(returned: Any) -> Any:
+    return await returned if isawaitable(returned) else returned

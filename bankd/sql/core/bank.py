@@ -1,16 +1,15 @@
 """Await the public methods of either client. So a wrapper, a subclass or a mock of the client sees the calls."""
 
 from collections.abc import Sequence
-from inspect import isawaitable
 from typing import Any, cast
 
 import attrs
 
 from bankd.client import Account, AccountsPage, ChangesPage, Hold, Transaction, TransactionRequest, TransfersPage
-from bankd.core.ledger.commands import AccountRecord
-from bankd.core.ledger.queries import PAGE_RECORDS_MAX
+from bankd.client.toolkit.lookups import Sources, as_source
 from bankd.errors import BankError, Code, HoldNotFound, Refusal, TransferNotFound
-from bankd.types import LINEARIZABLE, NO_END, AccountId, Currency, LogIndex, TimeNs
+from bankd.sql.core.database import BATCH_ROWS
+from bankd.types import LINEARIZABLE, Currency
 
 
 @attrs.frozen(eq=False)
@@ -45,7 +44,7 @@ class Bank:
         accounts: list[Account] = []
         after = ""
         while True:
-            asked = self.client.list_accounts(after=after, limit=PAGE_RECORDS_MAX, read=LINEARIZABLE, **options)
+            asked = self.client.list_accounts(after=after, limit=BATCH_ROWS, read=LINEARIZABLE, **options)
             page: AccountsPage = await _result(asked)
             accounts += page.accounts
             if not page.more:
@@ -69,8 +68,8 @@ class Bank:
     async def account(self, account: str) -> Account:
         return cast("Account", await _result(self.client.get_account(account, read=LINEARIZABLE)))
 
-    async def sources(self, prefix: str) -> list[AccountRecord]:
-        return [_as_record(account) for account in await self.list_accounts(prefix=prefix)]
+    async def sources(self, prefix: str) -> Sources:
+        return [as_source(account) for account in await self.list_accounts(prefix=prefix)]
 
     async def currencies(self) -> Sequence[Currency]:
         return cast("Sequence[Currency]", await _result(self.client.list_currencies(read=LINEARIZABLE)))
@@ -79,25 +78,3 @@ class Bank:
         """Leave the entry pending, so that its next try waits."""
         message = f"the hold {hold.id} is due, and the bank has not recorded its expiry yet"
         raise BankError(Refusal(Code.FAILED_PRECONDITION, "HOLD_DUE", message))
-
-
-def _as_record(account: Account) -> AccountRecord:
-    """Return what the choice of sources looks at."""
-    return AccountRecord(
-        AccountId(account.account),
-        account.balance,
-        account.initial_balance,
-        LogIndex(account.created_index),
-        TimeNs(account.created_ns),
-        currency=Currency(account.currency, account.exponent),
-        floor=account.floor,
-        state=account.state,
-        held=account.held,
-        velocity=account.velocity,
-        spend_until=NO_END if account.spend_until_ns is None else account.spend_until_ns,
-        expired=account.expired,
-    )
-
-
-async def _result(returned: Any) -> Any:
-    return await returned if isawaitable(returned) else returned
