@@ -99,6 +99,32 @@ async def test_paused_node_takes_part_again_when_its_copy_stops(cluster, client,
 
 
 @pytest.mark.faults
+def test_member_that_missed_the_move_raises_the_alarm_but_does_not_halt_the_real_bank():
+    async def history(world, _random):
+        faults = Faults(world)
+        await faults.kill("n3")
+        old = await move(world, ["n1", "n2"])
+        faults.partition(["new-n1", "new-n2"], ["n3", *(host.name for host in old)])
+        await world.start("n3")
+        for host in old:
+            await world.start_host(host)
+        await world.wait_until(lambda: all(host.node.has_caught_up for host in old))
+        faults.heal()
+        await trio.sleep(MEETING_S)
+        assert world.node("n3").copy_guard.refused_members == ["n1", "n2"]
+        assert not any(node.copy_guard.is_paused for node in world.running())
+        assert await real_bank_pays(world)
+        async with world.client("n1") as operator:
+            assert "stop one of the two" in (await failed_checks(operator))["n3"]
+        for host in [*old, world.hosts["n3"]]:
+            await host.kill()
+        await trio.sleep(REFUSAL_S)
+        assert await real_bank_pays(world)
+
+    run_history(1, history)
+
+
+@pytest.mark.faults
 async def test_pause_ends_by_itself_when_no_member_refuses(cluster, faults):
     old, _ = await move(cluster, ["n1", "n2"])
     await cluster.start_host(old)
@@ -152,5 +178,23 @@ def test_real_bank_goes_on_if_all_have_moved_and_the_new_n3_is_down(seed):
             await trio.sleep(MEETING_S)
             assert not any(node.copy_guard.is_paused for node in world.running())
             assert await real_bank_pays(world)
+
+    run_history(seed, history)
+
+
+@pytest.mark.seeds
+@pytest.mark.parametrize("seed", SEEDS)
+def test_restarts_and_moves_without_a_running_copy_raise_no_alarm(seed):
+    async def history(world, random):
+        for step in range(8):
+            node_ids = random.shuffled(world.node_ids)[: random.pick([1, 1, 2, 3])]
+            await Faults(world).kill(*node_ids)
+            if random.chance(400_000):
+                world.move_to(f"pod{step}", node_ids[0])
+            for node_id in node_ids:
+                await trio.sleep(random.pick(PAUSES_S))
+                await world.start(node_id)
+            await trio.sleep(random.pick(PAUSES_S))
+            assert [node.copy_guard.shortage for node in world.running()] == [None] * len(world.node_ids)
 
     run_history(seed, history)
