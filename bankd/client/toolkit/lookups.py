@@ -5,7 +5,8 @@ methods of the client that it was given (sql/core/bank.py).
 """
 
 from collections.abc import Callable, Sequence
-from typing import Final, Protocol
+from inspect import isawaitable
+from typing import Any, Final, Protocol
 
 import attrs
 
