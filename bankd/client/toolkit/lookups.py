@@ -5,8 +5,7 @@ methods of the client that it was given (sql/core/bank.py).
 """
 
 from collections.abc import Callable, Sequence
-from inspect import isawaitable
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 import attrs
 
@@ -89,7 +88,3 @@ def as_source(account: Account) -> AccountRecord:
         spend_until=NO_END if account.spend_until_ns is None else account.spend_until_ns,
         expired=account.expired,
     )
-
-
-async def _result(returned: Any) -> Any:
-    return await returned if isawaitable(returned) else returned

@@ -1,6 +1,7 @@
 """Await the public methods of either client. So a wrapper, a subclass or a mock of the client sees the calls."""
 
 from collections.abc import Sequence
+from inspect import isawaitable
 from typing import Any, cast
 
 import attrs
@@ -78,3 +79,7 @@ class Bank:
         """Leave the entry pending, so that its next try waits."""
         message = f"the hold {hold.id} is due, and the bank has not recorded its expiry yet"
         raise BankError(Refusal(Code.FAILED_PRECONDITION, "HOLD_DUE", message))
+
+
+async def _result(returned: Any) -> Any:
+    return await returned if isawaitable(returned) else returned
