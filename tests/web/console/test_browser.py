@@ -104,3 +104,20 @@ def test_tenant_finds_its_refusal_by_keyboard_and_nothing_of_others(tab, home):
     tab.wait("body", "You may not see this")
     tab.browser.find_element(By.XPATH, "//button[.='Sign out']").click()
     tab.wait("body", "Sign in to the console")
+
+
+def test_a_figure_with_nine_decimals_stays_on_one_line(tab, home):
+    sign_in(tab, "reader")
+    tab.browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", DESKTOP | {"width": 1280})
+    tab.browser.get(f"{home}/prefix?id=wallet:")
+    figure = tab.browser.find_element(By.CSS_SELECTOR, ".figure dd")
+    count_lines = """
+        const number = arguments[0].firstChild, range = new Range();
+        number.data = "1,234,937.998456789";
+        range.selectNode(number);
+        return range.getClientRects().length;
+    """
+    assert tab.browser.execute_script(count_lines, figure) == 1
+    assert tab.browser.execute_script(
+        "const card = arguments[0].parentNode; return card.scrollWidth <= card.clientWidth", figure
+    )
