@@ -6,8 +6,8 @@ import shutil
 import pytest
 
 from bankd.cli.main import main
-from bankd.cli.offline.verify import verify
 from bankd.embedded import open_bank
+from bankd.recovery.verify import verify
 
 APPLE_DOUBLE = b"\x00\x05\x16\x07" + bytes(4092)
 

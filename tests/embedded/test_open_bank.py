@@ -35,8 +35,8 @@ from bankd.errors import (
 from bankd.server.node.io.environment import system_environment
 from bankd.storage.files import disk
 from bankd.types import HoldState
-from tests.cli.offline.damage import flip
 from tests.embedded.helpers import balances, fail_syncs, free_address, on_both_loops
+from tests.recovery.damage import flip
 
 DAY_NS = 86_400 * 10**9
 

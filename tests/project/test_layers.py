@@ -19,6 +19,7 @@ from tests import ROOT
 LAYERS = (
     "__main__ local demo",
     "cli",
+    "recovery",
     "web testing backup",
     "embedded simulator",
     "server books temporal sql money",
@@ -34,7 +35,7 @@ ROW_OF = {name: row for row, names in enumerate(LAYERS) for name in names.split(
 
 # The folders and modules of a package, from the top down. Each imports only those that come after it.
 FOLDERS = {
-    "bankd.cli": ("main", "commands", "demo", "offline", "provision"),
+    "bankd.cli": ("main", "commands", "demo", "provision"),
     "bankd.server": ("shipper", "node", "gateway", "grpc", "http2", "monitoring", "turns", "auth", "process"),
     "bankd.server.node": ("grpc", "serve", "folder", "monitor", "tasks", "replica_driver", "peers", "admission", "io"),
     "bankd.storage": ("archive", "replica", "snapshots", "history", "log", "files"),
@@ -272,7 +273,7 @@ def test_the_map_shows_every_entry_of_bankd_in_its_layer():
         shown |= {name: len(LAYERS) - layer for name in re.findall(r"`(\w+)(?:/|\.py)`", names)}
     assert shown == ROW_OF
     assert {path.stem for path in ROOT.glob("bankd/*.py")} | set(folders_of_bankd()) == {*ROW_OF, "__init__"}
-    assert len(folders_of_bankd()) <= 18
+    assert len(folders_of_bankd()) <= 19
 
 
 def folders_of_bankd():

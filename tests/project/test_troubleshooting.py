@@ -33,10 +33,10 @@ from bankd.storage.replica.start import SHORT_SEGMENT_BYTES_MAX, open_disk
 from bankd.types import NodeId
 from tests import ROOT
 from tests.bankctl.harness import Terminal
-from tests.cli.offline.configs import MEMBERS, config_of
-from tests.cli.offline.damage import flip
 from tests.faults.processes.harness.pages import fits, outputs, section_of
 from tests.project.troubled_cluster import cluster
+from tests.recovery.configs import MEMBERS, config_of
+from tests.recovery.damage import flip
 
 PAGE = (ROOT / "docs/operate/troubleshooting.md").read_text()
 SOURCES = "\n".join(path.read_text() for top in ("bankd", "bankctl") for path in (ROOT / top).rglob("*.py"))

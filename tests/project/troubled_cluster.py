@@ -7,7 +7,7 @@ from bankd.status import MemberStatus
 from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId, Start, Term
 from bankd.wire.hello import Hello, PeerRole, check_hello
 from tests.bankctl.statuses import node_status
-from tests.cli.offline.configs import MEMBERS
+from tests.recovery.configs import MEMBERS
 
 
 def cluster(*, wiped):

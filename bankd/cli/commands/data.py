@@ -80,7 +80,7 @@ def declare_verify(parser: Parser) -> None:
 
 
 def verify(options: argparse.Namespace) -> int:
-    from bankd.cli.offline.verify import run
+    from bankd.recovery.verify import run
 
     output = Output()
     code = run(options.data_dir, as_table=options.output == "table", show=lambda text: output.attempt(show, text))
@@ -129,7 +129,7 @@ def declare_inspect(parser: Parser) -> None:
 
 
 def inspect(options: argparse.Namespace) -> int:
-    from bankd.cli.offline.inspect import Range, run_meta, run_snapshots, run_wal
+    from bankd.recovery.inspect import Range, run_meta, run_snapshots, run_wal
 
     require_stdout()
     if options.what == "wal":
@@ -192,7 +192,7 @@ def time_in_ns(text: str) -> int:
 
 
 def restore(options: argparse.Namespace) -> int:
-    from bankd.cli.offline.restore import run, run_from_archive
+    from bankd.recovery.restore import run, run_from_archive
     from bankd.storage.archive.location import is_archive
     from bankd.storage.archive.timelines import Target
 
@@ -253,7 +253,7 @@ def recover(options: argparse.Namespace) -> int:
     if options.dry_run and options.yes:
         warn_ignored("--yes", "--dry-run changes nothing")
     token = "" if options.token_file is None else read_token(options.token_file)
-    from bankd.cli.offline.recover import run
+    from bankd.recovery.recover import run
     from bankd.server.process.heap import tune_heap
 
     tune_heap()
@@ -296,7 +296,7 @@ def force_new_cluster(options: argparse.Namespace) -> int:
     warn_of_unused_overrides(options, (*UNUSED_OFFLINE, "gateway."))
     if options.dry_run and options.give_up is not None:
         warn_ignored("--give-up", "--dry-run changes nothing")
-    from bankd.cli.offline.force_new_cluster import run
+    from bankd.recovery.force_new_cluster import run
 
     return run(config, give_up=options.give_up, dry_run=options.dry_run)
 

@@ -108,7 +108,7 @@ def declare_check(parser: Parser) -> None:
 
 def check(options: argparse.Namespace) -> int:
     from bankd.base.config.render import shown
-    from bankd.cli.offline.inspect import describe_data_dir
+    from bankd.recovery.inspect import describe_data_dir
     from bankd.server.node.admission.access import Access
     from bankd.server.node.io.encryption import load_credentials
 

@@ -3,7 +3,7 @@
 Reading changes nothing on the disk; `wal.py` repairs what this module says may be repaired. The result is the whole log
 up to a torn last write. Any other damage raises an error that names the file and the byte: the log is never cut
 elsewhere, and no part is skipped. Only `bankd verify` continues after damage, to list all of it
-(cli/offline/log_check.py).
+(recovery/log_check.py).
 
 Besides the checksums, the reader checks that:
 - sequence numbers have no gaps and no duplicates

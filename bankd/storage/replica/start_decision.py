@@ -1,6 +1,6 @@
 """Decide what a start does with a data directory, from what was found in it. This module reads and changes nothing.
 
-A start (start.py) asks before each step that changes the directory. `bankd verify` (cli/offline/start_forecast.py) asks
+A start (start.py) asks before each step that changes the directory. `bankd verify` (recovery/start_forecast.py) asks
 once, after it has read everything, and prints the answer. The first row that applies decides:
 
     found                                                     the start

@@ -8,7 +8,8 @@ from pathlib import Path
 import attrs
 import pytest
 
-from bankd.cli.offline.recover import (
+from bankd.errors import BankError, Code, DataDirLocked, DataDirUnusable, Refusal
+from bankd.recovery.recover import (
     NotRecovered,
     describe_plan,
     find_earlier_attempt,
@@ -17,7 +18,6 @@ from bankd.cli.offline.recover import (
     run,
     why_no_leader,
 )
-from bankd.errors import BankError, Code, DataDirLocked, DataDirUnusable, Refusal
 from bankd.status import MemberStatus
 from bankd.storage.data_dir import DataDir
 from bankd.storage.files.disk import OsDisk
@@ -25,10 +25,10 @@ from bankd.storage.files.identity import Identity, MetaDamaged
 from bankd.storage.install_data_dir import set_aside_damaged
 from bankd.storage.replica.start import as_joining
 from bankd.types import ClusterId, DirectoryId, NodeId
-from tests.cli.offline.configs import MEMBERS, config_of
-from tests.cli.offline.directories import compacted, small_history
-from tests.cli.offline.directories import make as fill
 from tests.project.troubled_cluster import cluster
+from tests.recovery.configs import MEMBERS, config_of
+from tests.recovery.directories import compacted, small_history
+from tests.recovery.directories import make as fill
 
 N3 = NodeId("n3")
 LEADER = cluster(wiped=False)[0]

@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 import trio
 
-from bankd.cli.offline.recover import serve_until_member
+from bankd.recovery.recover import serve_until_member
 from bankd.storage.replica.start import as_joining
 from bankd.testing.in_process.world import ELECTION_TIMEOUT_S
 from tests.faults.in_process.steps import works

@@ -15,11 +15,11 @@ from bankd.errors import Exit
 from bankd.server.auth.callers import TOKEN_BYTES, hash_token, make_token
 from tests import ROOT
 from tests.bankctl.harness import bankctl
-from tests.cli.offline.configs import config_file
-from tests.cli.offline.directories import compacted
 from tests.faults.processes.harness.clusters import N1, N2, N3, SETTINGS, edit, encrypt, make_leader, start_missing
 from tests.faults.processes.harness.pages import fits, outputs, section_of
 from tests.faults.processes.harness.pages import typed as commands_of
+from tests.recovery.configs import config_file
+from tests.recovery.directories import compacted
 from tests.waiting import GIVE_UP_S
 
 pytestmark = pytest.mark.processes

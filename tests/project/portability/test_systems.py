@@ -98,7 +98,7 @@ def test_bankctl_on_windows_extracts_a_backup_from_an_archive(tmp_path):
 
 
 def test_offline_commands_can_be_imported_on_macos():
-    program = "from bankd.cli.offline import force_new_cluster, inspect, recover, restore, verify"
+    program = "from bankd.recovery import force_new_cluster, inspect, recover, restore, verify"
     assert python(imitating("darwin", with_trio=True), "-c", program).stderr == ""
 
 

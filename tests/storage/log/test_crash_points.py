@@ -3,7 +3,7 @@
 D01, D02, D11-D14, D24.
 
 The log is appended to, rolled, replaced in part, replaced by a new one and pruned; snapshots are written, received, and
-deleted. A restore is cut in the same way where its backup is at hand, in cli/offline/test_restore.py.
+deleted. A restore is cut in the same way where its backup is at hand, in recovery/test_restore.py.
 """
 
 import os

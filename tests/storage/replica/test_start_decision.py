@@ -1,4 +1,4 @@
-"""What a start does with what it found. tests/cli/offline/test_start_forecast.py compares the same decisions with
+"""What a start does with what it found. tests/recovery/test_start_forecast.py compares the same decisions with
 real starts.
 """
 

@@ -11,9 +11,6 @@ from random import Random
 import pytest
 
 from bankd.backup.new_cluster import restore
-from bankd.cli.offline.force_new_cluster import check_survivor, create_cluster
-from bankd.cli.offline.inspect import run_snapshots
-from bankd.cli.offline.verify import verify
 from bankd.core.ledger.filed import RowsWanted
 from bankd.core.ledger.queries import ChangePosition, GetTransfer, ListChanges, ListTransfers
 from bankd.core.raft.ready import ChunkWanted
@@ -21,6 +18,9 @@ from bankd.core.replica.effects import Effects, SnapshotDue
 from bankd.core.replica.events import ChunkRead, HistoryRead, SnapshotReceived
 from bankd.core.versions import CLUSTER_VERSION_NEWEST as NEWEST
 from bankd.errors import DataDirForeign, DiskFailed, Exit
+from bankd.recovery.force_new_cluster import check_survivor, create_cluster
+from bankd.recovery.inspect import run_snapshots
+from bankd.recovery.verify import verify
 from bankd.server.shipper.nodes import fetch_history_file
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.history.reader import HistoryUnreadable

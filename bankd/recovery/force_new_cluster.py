@@ -28,15 +28,15 @@ from bankd.base.terminal.output import show, show_outcome, warn_ignored
 from bankd.base.terminal.terminal import confirm
 from bankd.base.text.shell import shell_command
 from bankd.base.text.times import rfc3339
-from bankd.cli.offline.findings import holdings
-from bankd.cli.offline.replay import LedgerSummary
-from bankd.cli.offline.start_forecast import Outcome
-from bankd.cli.offline.verify import examine, require_data_dir
 from bankd.client import SyncBankClient
 from bankd.core.ledger.core import Ledger
 from bankd.core.raft.messages import Configuration
 from bankd.core.raft.quorum import has_quorum
 from bankd.errors import DataDirForeign, Exit, FileUnusable, NodeError
+from bankd.recovery.findings import holdings
+from bankd.recovery.replay import LedgerSummary
+from bankd.recovery.start_forecast import Outcome
+from bankd.recovery.verify import examine, require_data_dir
 from bankd.status import NodeStatus
 from bankd.storage.files.disk import Disk, OsDisk
 from bankd.storage.files.file_names import HISTORY, NEXT

@@ -8,8 +8,6 @@ import pytest
 
 from bankctl.commands.backup.snapshot import lines_of, row_of
 from bankd.cli.main import main
-from bankd.cli.offline.force_new_cluster import check_survivor, create_cluster
-from bankd.cli.offline.verify import examine
 from bankd.core.ledger.queries import ListAccounts, ListHolds
 from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.blocks import HoldRows, StateHead, TransferRows
@@ -17,6 +15,8 @@ from bankd.core.ledger.state.holds import Holds
 from bankd.core.raft.messages import Entry, EntryType
 from bankd.core.versions import HOLDS_SINCE
 from bankd.errors import Exit
+from bankd.recovery.force_new_cluster import check_survivor, create_cluster
+from bankd.recovery.verify import examine
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.replica import files
 from bankd.storage.replica.history_reads import apply_entry
@@ -25,9 +25,9 @@ from bankd.storage.replica.row_check import rows_in_memory
 from bankd.wire.entries import encode_batch_head, wrap_command
 from bankd.wire.methods import Method
 from bankd.wire.transactions import transactions_request
-from tests.cli.offline.damage import said
-from tests.cli.offline.directories import TIME_NS, configuration, make, opening, vote
 from tests.core.ledger.traffic import restored
+from tests.recovery.damage import said
+from tests.recovery.directories import TIME_NS, configuration, make, opening, vote
 from tests.storage.replica.hotel import SECOND_NS, TRANSACTIONS, alone, apply_next, change, hold, hotel
 from tests.storage.replica.nodes import config_of
 from tests.storage.replica.shop import backup_of, submit

@@ -13,14 +13,14 @@ from pathlib import Path
 
 import attrs
 
-from bankd.cli.offline.findings import DAMAGED, SOUND, FileLine, Finding
-from bankd.cli.offline.snapshot_check import SnapshotCheck
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import FiledIds
 from bankd.core.ledger.frozen import FrozenState
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, AccountsPage, ListAccounts
 from bankd.core.ledger.state.blocks import RequestRows, StateInvalid, TransferRows
 from bankd.errors import NodeError
+from bankd.recovery.findings import DAMAGED, SOUND, FileLine, Finding
+from bankd.recovery.snapshot_check import SnapshotCheck
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.files.file_names import HISTORY
 from bankd.storage.history.format import content_id_in

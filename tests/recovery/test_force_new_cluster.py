@@ -11,10 +11,10 @@ import pytest
 from bankd.base.config import Config
 from bankd.base.terminal.terminal import NotConfirmed
 from bankd.cli.main import main
-from bankd.cli.offline.force_new_cluster import Survivor, SurvivorUnusable, check_survivor, create_cluster, run
-from bankd.cli.offline.verify import verify
 from bankd.core.raft.messages import Configuration, Entry, EntryType
 from bankd.errors import DataDirUnusable, DiskFailed, DiskFull, FileUnusable, LogDamaged
+from bankd.recovery.force_new_cluster import Survivor, SurvivorUnusable, check_survivor, create_cluster, run
+from bankd.recovery.verify import verify
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.install_data_dir import finish_replacement
 from bankd.storage.log.wal import Wal
@@ -24,9 +24,10 @@ from bankd.storage.replica.start import open_disk
 from bankd.storage.snapshots.store import SnapshotStore
 from bankd.types import Start
 from bankd.wire.entries import decode_configuration, encode_configuration
-from tests.cli.offline.configs import BASE_INDEX, config_of
-from tests.cli.offline.damage import flip
-from tests.cli.offline.directories import (
+from tests.client.fake_server import FakeBank, FakeServer
+from tests.recovery.configs import BASE_INDEX, config_of
+from tests.recovery.damage import flip
+from tests.recovery.directories import (
     CLUSTER_ID,
     compacted,
     final_entries,
@@ -38,7 +39,6 @@ from tests.cli.offline.directories import (
     small_history,
     tiny,
 )
-from tests.client.fake_server import FakeBank, FakeServer
 from tests.storage.crashes import every_failure, every_interruption, every_power_loss
 from tests.storage.histories import new_disk, open_data_dir
 

@@ -18,9 +18,9 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from bankd.base.terminal.terminal import Progress
-from bankd.cli.offline.files import Unreadable, read_file
-from bankd.cli.offline.findings import DAMAGED, UNREADABLE, FileLine, Finding
 from bankd.core.raft.messages import Entry
+from bankd.recovery.files import Unreadable, read_file
+from bankd.recovery.findings import DAMAGED, UNREADABLE, FileLine, Finding
 from bankd.storage.files.file_names import WAL
 from bankd.storage.log.records import shown
 from bankd.storage.log.recovery import LogReader

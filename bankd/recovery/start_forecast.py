@@ -22,11 +22,11 @@ from typing import Final
 import attrs
 
 from bankd.base.text.units import counted
-from bankd.cli.offline.log_check import LogCheck
-from bankd.cli.offline.small_files import FileCheck
-from bankd.cli.offline.snapshot_check import SnapshotCheck, newest_sound
 from bankd.core.raft.messages import EntryType
 from bankd.errors import ProtocolError
+from bankd.recovery.log_check import LogCheck
+from bankd.recovery.small_files import FileCheck
+from bankd.recovery.snapshot_check import SnapshotCheck, newest_sound
 from bankd.storage.files.file_names import COPY
 from bankd.storage.files.identity import Identity
 from bankd.storage.log.damaged_log import RefillMarker

@@ -14,8 +14,8 @@ from bankd.core.raft.messages import Entry, EntryType
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.pb import entry_pb2
 from bankd.storage.log.records import SECTOR_BYTES
-from tests.cli.offline.damage import NAMES, flip, zeroed
-from tests.cli.offline.directories import commands, configuration, make, opening, small_history, transfers, vote
+from tests.recovery.damage import NAMES, flip, zeroed
+from tests.recovery.directories import commands, configuration, make, opening, small_history, transfers, vote
 
 
 @pytest.fixture

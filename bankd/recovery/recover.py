@@ -31,9 +31,9 @@ from bankd.base.config import Config
 from bankd.base.terminal.output import fit, show_outcome, tell
 from bankd.base.terminal.terminal import MembershipProgress, Progress, confirm
 from bankd.base.text.shell import shell_command
-from bankd.cli.offline.verify import verify
 from bankd.client import BankClient, SyncBankClient
 from bankd.errors import BankError, DataDirUnusable, Exit, JoinRefused, NodeError, NotAllowed
+from bankd.recovery.verify import verify
 from bankd.server.node.io.environment import Environment
 from bankd.server.node.serve import run as run_node
 from bankd.server.node.serve import serve

@@ -13,11 +13,11 @@ import attrs
 
 from bankd.base.text.times import rfc3339
 from bankd.base.text.units import counted
-from bankd.cli.offline.findings import Json
 from bankd.core.ledger.commands import Command, CreateAccount, SubmitTransactions, SubmitTransfers, Unreadable
 from bankd.core.raft.messages import Entry, EntryType, HardState
 from bankd.core.versions import CLUSTER_VERSION_FIRST, HOLDS_SINCE
 from bankd.errors import ProtocolError, UnknownEntryVersion
+from bankd.recovery.findings import Json
 from bankd.storage.log.records import SECTOR_BYTES, Base, BatchPosition, Record, Seal
 from bankd.storage.log.scan import (
     Corruption,

@@ -16,9 +16,9 @@ from typing import Final, Generic, TypeVar
 
 import attrs
 
-from bankd.cli.offline.files import Unreadable, first_bytes, read_file
-from bankd.cli.offline.findings import DAMAGED, SOUND, UNREADABLE, FileLine, Finding
-from bankd.cli.offline.log_check import LogCheck
+from bankd.recovery.files import Unreadable, first_bytes, read_file
+from bankd.recovery.findings import DAMAGED, SOUND, UNREADABLE, FileLine, Finding
+from bankd.recovery.log_check import LogCheck
 from bankd.storage.files.copy_marker import COPY_BYTES_MAX, decode_original_address
 from bankd.storage.files.file_names import COPY, META, PEERS, REFILL, STATE, WAL
 from bankd.storage.files.identity import Identity, inspect_meta, require_known

@@ -15,13 +15,13 @@ from collections.abc import Sequence
 import attrs
 
 from bankd.base.terminal.terminal import Progress
-from bankd.cli.offline.findings import Finding
-from bankd.cli.offline.log_check import LogCheck
-from bankd.cli.offline.snapshot_check import SnapshotCheck, difference
 from bankd.core.ledger.core import Ledger
 from bankd.core.raft.messages import Entry, EntryType
 from bankd.core.versions import CLUSTER_VERSION_FIRST, TRANSACTIONS_SINCE
 from bankd.errors import ProtocolError, UnknownEntryVersion
+from bankd.recovery.findings import Finding
+from bankd.recovery.log_check import LogCheck
+from bankd.recovery.snapshot_check import SnapshotCheck, difference
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.history.id_segment import SegmentUnusable
 from bankd.storage.replica.account_totals import AccountTotals, add_up_accounts

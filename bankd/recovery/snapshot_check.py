@@ -12,14 +12,14 @@ from pathlib import Path
 import attrs
 
 from bankd.base.system.temporary import temporary_folder
-from bankd.cli.offline.findings import Finding
-from bankd.cli.offline.rows import held_configuration
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.filed import RowKind
 from bankd.core.ledger.frozen import FrozenState
 from bankd.core.ledger.state.blocks import ROWS_MAX, Block
 from bankd.core.raft.messages import Configuration
 from bankd.core.versions import CLUSTER_VERSION_FIRST
+from bankd.recovery.findings import Finding
+from bankd.recovery.rows import held_configuration
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.files.file_names import HISTORY, IDS_SUFFIX

@@ -7,14 +7,14 @@ import shutil
 import pytest
 
 from bankd.cli.main import main
-from bankd.cli.offline.findings import NOT_CHECKED, NOT_READ_BACK
-from bankd.cli.offline.replay import Replay
-from bankd.cli.offline.report import as_text
-from bankd.cli.offline.verify import run, verify
 from bankd.core.raft.messages import Entry, EntryType
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import DataDirForeign, DataDirLocked
 from bankd.pb import entry_pb2
+from bankd.recovery.findings import NOT_CHECKED, NOT_READ_BACK
+from bankd.recovery.replay import Replay
+from bankd.recovery.report import as_text
+from bankd.recovery.verify import run, verify
 from bankd.storage.files.framed_file import framed
 from bankd.storage.files.identity import Identity, encode_meta
 from bankd.storage.files.lock import shared_lock
@@ -22,8 +22,9 @@ from bankd.storage.log.records import SECTOR_BYTES
 from bankd.storage.log.state_file import inspect_state
 from bankd.storage.log.wal import WalOptions
 from bankd.wire.entries import decode_batch
-from tests.cli.offline.damage import NAMES, content, flip, zeroed
-from tests.cli.offline.directories import (
+from tests.markers import BITS_APART
+from tests.recovery.damage import NAMES, content, flip, zeroed
+from tests.recovery.directories import (
     commands,
     configuration,
     make,
@@ -34,7 +35,6 @@ from tests.cli.offline.directories import (
     transfers,
     vote,
 )
-from tests.markers import BITS_APART
 from tests.storage.histories import open_data_dir
 
 

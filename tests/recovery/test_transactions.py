@@ -7,9 +7,6 @@ from itertools import count
 import attrs
 import pytest
 
-from bankd.cli.offline.force_new_cluster import check_survivor, create_cluster
-from bankd.cli.offline.replay import Replay
-from bankd.cli.offline.verify import examine
 from bankd.core.labels import pack_labels
 from bankd.core.ledger.commands import Transaction
 from bankd.core.ledger.queries import ListAccounts, ListCurrencies
@@ -18,6 +15,9 @@ from bankd.core.raft.messages import Entry, EntryType
 from bankd.core.versions import CLUSTER_VERSION_NEWEST as NEWEST
 from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.pb import entry_pb2
+from bankd.recovery.force_new_cluster import check_survivor, create_cluster
+from bankd.recovery.replay import Replay
+from bankd.recovery.verify import examine
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.replica import files
 from bankd.storage.replica.history_reads import apply_entry
@@ -25,11 +25,11 @@ from bankd.types import Reason
 from bankd.wire.entries import encode_batch_head, wrap_command
 from bankd.wire.methods import Method
 from bankd.wire.transactions import transactions_request
-from tests.cli.offline.damage import said
-from tests.cli.offline.directories import TIME_NS, configuration, make, opening, vote
 from tests.core.ledger.bank import Bank
 from tests.core.ledger.legs import chain, hold
 from tests.core.ledger.wallet import wallet
+from tests.recovery.damage import said
+from tests.recovery.directories import TIME_NS, configuration, make, opening, vote
 from tests.storage.replica.nodes import Node, config_of
 from tests.storage.replica.shop import SETUP, TRANSACTIONS, backup_of, checkout, leg, pay, shop, submit
 

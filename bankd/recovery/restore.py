@@ -13,8 +13,8 @@ from bankd.base.terminal.parser import UsageError
 from bankd.base.terminal.terminal import Progress
 from bankd.base.text.times import rfc3339
 from bankd.base.text.units import counted
-from bankd.cli.offline.findings import holds_json
 from bankd.errors import Exit
+from bankd.recovery.findings import holds_json
 from bankd.storage.archive.timelines import Target
 
 

@@ -10,7 +10,9 @@ from typing import Final
 import attrs
 
 from bankd.base.text.units import counted
-from bankd.cli.offline.findings import (
+from bankd.core.raft.messages import HardState
+from bankd.errors import Exit
+from bankd.recovery.findings import (
     NOT_CHECKED,
     NOT_READ_BACK,
     SET_ASIDE,
@@ -25,11 +27,9 @@ from bankd.cli.offline.findings import (
     number_json,
     numbers_json,
 )
-from bankd.cli.offline.replay import LedgerSummary
-from bankd.cli.offline.snapshot_check import SnapshotCheck
-from bankd.cli.offline.start_forecast import Start
-from bankd.core.raft.messages import HardState
-from bankd.errors import Exit
+from bankd.recovery.replay import LedgerSummary
+from bankd.recovery.snapshot_check import SnapshotCheck
+from bankd.recovery.start_forecast import Start
 from bankd.storage.files.identity import Identity
 from bankd.types import LogIndex, Term
 

@@ -5,9 +5,9 @@ from pathlib import Path
 from bankd.cli.main import main
 from bankd.storage.log.records import SECTOR_BYTES
 from tests import ROOT
-from tests.cli.offline.damage import NAMES, flip, zeroed
-from tests.cli.offline.directories import compacted, make, small_history
 from tests.faults.processes.harness.pages import fits, typed
+from tests.recovery.damage import NAMES, flip, zeroed
+from tests.recovery.directories import compacted, make, small_history
 
 PAGE = ROOT / "docs/operate/lost-disks.md"
 

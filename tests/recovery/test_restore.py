@@ -13,12 +13,12 @@ import pytest
 
 from bankd.backup.new_cluster import restore
 from bankd.cli.main import main
-from bankd.cli.offline.verify import verify
 from bankd.core.ledger.commands import SubmitTransfers
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.queries import ChangePosition, ListChanges
 from bankd.core.raft.messages import Configuration, HardState
 from bankd.errors import ConfigInvalid, DataDirLocked, DataDirUnusable, DiskFailed, DiskFull
+from bankd.recovery.verify import verify
 from bankd.simulator.world.disk import PowerLost
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.files.disk import OsDisk
@@ -31,9 +31,9 @@ from bankd.storage.snapshots.format import SnapshotHeader
 from bankd.storage.snapshots.store import SnapshotStore
 from bankd.types import NodeId, Starts
 from bankd.wire.entries import decode_configuration
-from tests.cli.offline.configs import BASE_INDEX, MEMBERS, config_file, config_of
-from tests.cli.offline.damage import NEWER, content, flip
-from tests.cli.offline.directories import (
+from tests.recovery.configs import BASE_INDEX, MEMBERS, config_file, config_of
+from tests.recovery.damage import NEWER, content, flip
+from tests.recovery.directories import (
     compacted,
     final_entries,
     ledger_after,

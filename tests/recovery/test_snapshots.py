@@ -17,21 +17,21 @@ import pytest
 
 from bankd.base.terminal.terminal import Progress
 from bankd.cli.main import main
-from bankd.cli.offline.findings import Finding
-from bankd.cli.offline.log_check import LogCheck
-from bankd.cli.offline.replay import Replay
-from bankd.cli.offline.report import as_text
-from bankd.cli.offline.snapshot_check import check_own_snapshot
-from bankd.cli.offline.verify import verify
 from bankd.core.ledger.state.blocks import Block, StateHead
 from bankd.core.raft.messages import Configuration
+from bankd.recovery.findings import Finding
+from bankd.recovery.log_check import LogCheck
+from bankd.recovery.replay import Replay
+from bankd.recovery.report import as_text
+from bankd.recovery.snapshot_check import check_own_snapshot
+from bankd.recovery.verify import verify
 from bankd.storage.log.records import Base
 from bankd.storage.snapshots.format import SnapshotHeader
 from bankd.types import NodeId
 from bankd.wire.entries import encode_configuration
 from tests import ROOT
-from tests.cli.offline.damage import LOG, NEWER, OLDER, REFILLING, flip
-from tests.cli.offline.directories import (
+from tests.recovery.damage import LOG, NEWER, OLDER, REFILLING, flip
+from tests.recovery.directories import (
     CLUSTER_ID,
     compacted,
     final_entries,

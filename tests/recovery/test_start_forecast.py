@@ -7,11 +7,11 @@ from pathlib import Path
 import attrs
 import pytest
 
-from bankd.cli.offline.report import as_text
-from bankd.cli.offline.start_forecast import Outcome
-from bankd.cli.offline.verify import verify
 from bankd.core.raft.messages import Configuration, HardState
 from bankd.errors import LogDamaged, NodeError
+from bankd.recovery.report import as_text
+from bankd.recovery.start_forecast import Outcome
+from bankd.recovery.verify import verify
 from bankd.storage.files.copy_marker import mark_as_copy
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.files.file_names import PEERS, REFILL
@@ -23,10 +23,11 @@ from bankd.storage.peer_starts import PeerStarts, encode_peers
 from bankd.storage.replica.start import cluster_id_of, open_disk
 from bankd.types import Start, Starts
 from bankd.wire.entries import encode_configuration
-from tests.cli.offline import directories
-from tests.cli.offline.configs import MEMBERS, config_of
-from tests.cli.offline.damage import LOG, NAMES, NEWER, OLDER, REFILLING, flip
-from tests.cli.offline.directories import (
+from tests.markers import BITS_APART
+from tests.recovery import directories
+from tests.recovery.configs import MEMBERS, config_of
+from tests.recovery.damage import LOG, NAMES, NEWER, OLDER, REFILLING, flip
+from tests.recovery.directories import (
     compacted,
     final_entries,
     header_of,
@@ -38,7 +39,6 @@ from tests.cli.offline.directories import (
     small_history,
     tiny,
 )
-from tests.markers import BITS_APART
 
 OURS = cluster_id_of("main", list(MEMBERS))
 ALONE = encode_configuration(Configuration(voters=frozenset({"n1"})), {"n1": MEMBERS["n1"]})

@@ -18,8 +18,9 @@ import attrs
 
 from bankd.base.terminal.output import fit
 from bankd.base.text.times import rfc3339
-from bankd.cli.offline.files import Unreadable, first_bytes, is_directory, list_names, read_file
-from bankd.cli.offline.findings import (
+from bankd.errors import Exit, FileUnusable, NodeError
+from bankd.recovery.files import Unreadable, first_bytes, is_directory, list_names, read_file
+from bankd.recovery.findings import (
     Json,
     currency_json,
     currency_text,
@@ -29,10 +30,9 @@ from bankd.cli.offline.findings import (
     number_json,
     numbers_json,
 )
-from bankd.cli.offline.history_check import with_ids_checked
-from bankd.cli.offline.rows import LogFileRow, damage_row, held_configuration, segment_rows
-from bankd.cli.offline.snapshot_check import SnapshotCheck, check_own_snapshot, check_snapshot
-from bankd.errors import Exit, FileUnusable, NodeError
+from bankd.recovery.history_check import with_ids_checked
+from bankd.recovery.rows import LogFileRow, damage_row, held_configuration, segment_rows
+from bankd.recovery.snapshot_check import SnapshotCheck, check_own_snapshot, check_snapshot
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.files.file_names import META, SEGMENT_SUFFIX, SNAPSHOT_SUFFIXES, SNAPSHOTS, WAL
 from bankd.storage.files.identity import META_BYTES_MAX, MetaFound, inspect_meta

@@ -16,17 +16,17 @@ from pathlib import Path
 import attrs
 
 from bankd.base.terminal.terminal import Progress
-from bankd.cli.offline.files import list_names
-from bankd.cli.offline.findings import DAMAGED, NOT_CHECKED, NOT_READ_BACK, SET_ASIDE, SOUND, FileLine, Finding
-from bankd.cli.offline.history_check import check_files, find_repeated_id, find_wrong_hold
-from bankd.cli.offline.inspect import run_snapshots
-from bankd.cli.offline.log_check import LogCheck
-from bankd.cli.offline.replay import Replay
-from bankd.cli.offline.report import LogSummary, Report, SnapshotLine, as_json, as_text
-from bankd.cli.offline.small_files import STATE_FILE, check_copy, check_marker, check_meta, check_peers, check_state
-from bankd.cli.offline.snapshot_check import SnapshotCheck, as_start_uses_it, check_own_snapshot, newest_sound
-from bankd.cli.offline.start_forecast import NEW, Evidence, begins_too_late, continues_snapshot, forecast_start
 from bankd.errors import DataDirUnusable, FileUnusable
+from bankd.recovery.files import list_names
+from bankd.recovery.findings import DAMAGED, NOT_CHECKED, NOT_READ_BACK, SET_ASIDE, SOUND, FileLine, Finding
+from bankd.recovery.history_check import check_files, find_repeated_id, find_wrong_hold
+from bankd.recovery.inspect import run_snapshots
+from bankd.recovery.log_check import LogCheck
+from bankd.recovery.replay import Replay
+from bankd.recovery.report import LogSummary, Report, SnapshotLine, as_json, as_text
+from bankd.recovery.small_files import STATE_FILE, check_copy, check_marker, check_meta, check_peers, check_state
+from bankd.recovery.snapshot_check import SnapshotCheck, as_start_uses_it, check_own_snapshot, newest_sound
+from bankd.recovery.start_forecast import NEW, Evidence, begins_too_late, continues_snapshot, forecast_start
 from bankd.storage.files.file_names import (
     DAMAGED_SUFFIX,
     FORMER,
