@@ -5,7 +5,7 @@
     archive.restore("drill")
 
 `bankctl backup` and `bankd restore` call this package, and print. The format of an archive is in storage/archive, and
-server/shipper writes it.
+shipper writes it.
 """
 
 from bankd.backup.archive import Archive

@@ -574,7 +574,7 @@ ELSEWHERE = {
     **dict.fromkeys(("K49", "K50"), "tests/server/node/admission/test_tenants.py"),
     "K51": "tests/books/export/test_turnover.py",
     **dict.fromkeys(("K56", "K57", "K58"), "tests/core/ledger"),
-    **dict.fromkeys(("K59", "K60"), "tests/server/shipper and tests/storage/archive"),
+    **dict.fromkeys(("K59", "K60"), "tests/shipper and tests/storage/archive"),
     **dict.fromkeys(("K61", "K62", "K63"), "tests/client/test_cards.py"),
     "K64": "tests/project/compatibility/test_old_programs_and_cards.py",
     "K65": "tests/client/spending/test_figures.py",

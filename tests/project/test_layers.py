@@ -22,7 +22,7 @@ LAYERS = (
     "recovery",
     "web testing backup",
     "embedded simulator",
-    "server books temporal sql money",
+    "server shipper books temporal sql money",
     "client storage",
     "wire",
     "core",
@@ -36,7 +36,7 @@ ROW_OF = {name: row for row, names in enumerate(LAYERS) for name in names.split(
 # The folders and modules of a package, from the top down. Each imports only those that come after it.
 FOLDERS = {
     "bankd.cli": ("main", "commands", "demo", "provision"),
-    "bankd.server": ("shipper", "node", "gateway", "grpc", "http2", "monitoring", "turns", "auth", "process"),
+    "bankd.server": ("node", "gateway", "grpc", "http2", "monitoring", "turns", "auth", "process"),
     "bankd.server.node": ("grpc", "serve", "folder", "monitor", "tasks", "replica_driver", "peers", "admission", "io"),
     "bankd.storage": ("archive", "replica", "snapshots", "history", "log", "files"),
     "bankd.client": ("payments", "spending", "sending", "drivers", "core"),  # All of these use `toolkit`.
@@ -76,7 +76,7 @@ ONLY = {
     # A gateway has no state of the bank. So neither it nor the services that it serves know Raft or a node's files.
     "server.grpc": f"{CORE_VALUES} core.ledger pb server wire",
     "server.gateway": f"{CORE_VALUES} base.config base.text client core.ledger pb server wire",
-    "server.shipper": f"{VALUES} base.system base.text client core storage wire.entries",  # It is only a client.
+    "shipper": f"{VALUES} base.system base.text client core storage wire.entries",  # It is only a client.
     "server.node": f"{VALUES} base core storage wire server.auth server.monitoring server.process server.turns",
     "server.node.grpc": f"{VALUES} base client core pb server wire",
     "web": f"{CORE_VALUES} base.extras base.text books client embedded money",  # It has no rules of its own.
@@ -95,16 +95,16 @@ ONLY = {
     "server.turns simulator storage wire",
     "bankctl": f"{CORE_VALUES} base.cluster_view base.extras base.system base.terminal base.text books client "
     "core.ledger.filed.HistoryFile "
-    "core.ledger.queries.PAGE_RECORDS_MAX core.ledger.validation embedded server.shipper storage.archive "
+    "core.ledger.queries.PAGE_RECORDS_MAX core.ledger.validation embedded shipper storage.archive "
     "backup storage.replica wire.tracing.setup",
 }
 
 PURE = (
     "types errors node_errors status values core base.cluster_view base.text.shell server.auth server.turns "
     "simulator.reference simulator.world storage.archive.catalog storage.archive.pruning storage.archive.timelines "
-    "server.shipper.buffer server.shipper.core server.shipper.joining server.shipper.source server.shipper.bases "
-    "server.shipper.notes server.shipper.shipment server.shipper.comparison server.shipper.health "
-    "server.shipper.verdict storage.archive.completeness storage.archive.together"
+    "shipper.buffer shipper.core shipper.joining shipper.source shipper.bases "
+    "shipper.notes shipper.shipment shipper.comparison shipper.health "
+    "shipper.verdict storage.archive.completeness storage.archive.together"
 )
 # Some pure parts lie above these, but must not import them: they reach the world, or are the generated messages.
 NOT_FOR_THE_PURE = "base.system base.terminal base.text.textfile pb wire.tls wire.tracing"
@@ -273,7 +273,7 @@ def test_the_map_shows_every_entry_of_bankd_in_its_layer():
         shown |= {name: len(LAYERS) - layer for name in re.findall(r"`(\w+)(?:/|\.py)`", names)}
     assert shown == ROW_OF
     assert {path.stem for path in ROOT.glob("bankd/*.py")} | set(folders_of_bankd()) == {*ROW_OF, "__init__"}
-    assert len(folders_of_bankd()) <= 19
+    assert len(folders_of_bankd()) <= 20
 
 
 def folders_of_bankd():

@@ -12,7 +12,7 @@ from bankd.backup.shipping import Shipped, ShippingRun
 from bankd.base.text.units import byte_size
 from bankd.client import SyncBankClient
 from bankd.errors import Exit
-from bankd.server.shipper.core import check_interval
+from bankd.shipper.core import check_interval
 
 SHIPPED: Final = (
     Column("archive", TEXT),

@@ -366,7 +366,7 @@ class Saving:
 
     def _history_file(self, source: NodeView, taken: SnapshotTaken, file: "HistoryFile", begin: int) -> bytes:
         """Return the sound content of a history file: the source's, or else that of another node."""
-        from bankd.server.shipper.nodes import Nodes, fetch_history_file
+        from bankd.shipper.nodes import Nodes, fetch_history_file
 
         try:
             return fetch_history_file(partial(self._fetch_range, source, taken), file, begin)

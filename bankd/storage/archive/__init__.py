@@ -1,7 +1,7 @@
 """The archive of a continuous backup: snapshots of a bank, and all log entries after them, in a folder or on S3.
 
 Applying is deterministic, so a snapshot and the entries after it give the bank at any later moment, and the digests
-prove it. `bankd/server/shipper` writes an archive. This package has its format, and all that reads it.
+prove it. `bankd/shipper` writes an archive. This package has its format, and all that reads it.
 
 | module | its job |
 |---|---|

@@ -7,7 +7,7 @@ import pytest
 from bankd.backup import Archive
 from bankd.errors import BankReplaced
 from tests.project.compatibility.program import release_0_5_0 as release_0_5_0
-from tests.server.shipper.harness import open_accounts, opened, run
+from tests.shipper.harness import open_accounts, opened, run
 from tests.waiting import GIVE_UP_S
 
 pytestmark = pytest.mark.tools

@@ -26,7 +26,7 @@ from bankd.server.grpc.rpc_handlers import RpcHandlers
 from bankd.server.monitoring.metrics import metrics_page
 from bankd.server.monitoring.pages import Request
 from bankd.server.node.monitor.metrics import node_metrics
-from bankd.server.shipper.metrics import ShipperMetrics
+from bankd.shipper.metrics import ShipperMetrics
 from tests.project.deploy.files import DEPLOY, expressions
 from tests.requirements import needs
 from tests.server.node.scenarios import in_world

@@ -62,7 +62,7 @@ TRIALS = {
         ),
         *(f"tests/bankctl/commands/test_batch_{of}.py" for of in ("parquet", "from_duckdb")),
     ),
-    "s3": named("tests/server/shipper/test_stores.py", "only_one_of", "both_stores", "a_wrong_url"),
+    "s3": named("tests/shipper/test_stores.py", "only_one_of", "both_stores", "a_wrong_url"),
     "sqlalchemy": (
         *("tests/sql/test_sessions.py", *SQL_TESTS),
         *("-k", "blocking-sqlite or async-sqlite or (test_sessions and not django)"),

@@ -21,7 +21,7 @@ from bankd.errors import DataDirForeign, DiskFailed, Exit
 from bankd.recovery.force_new_cluster import check_survivor, create_cluster
 from bankd.recovery.inspect import run_snapshots
 from bankd.recovery.verify import verify
-from bankd.server.shipper.nodes import fetch_history_file
+from bankd.shipper.nodes import fetch_history_file
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.history.reader import HistoryUnreadable
 from bankd.storage.replica import files, history_reads

@@ -17,10 +17,10 @@ from bankd.core.raft.messages import EntryType
 from bankd.embedded import make_node, run
 from bankd.embedded.environment import guest_environment
 from bankd.embedded.sync import SyncEmbeddedBank
-from bankd.server.shipper import bases, core
-from bankd.server.shipper.folder_notes import ProcessNotes
-from bankd.server.shipper.nodes import Nodes
-from bankd.server.shipper.source import NO_ENTRIES, Clocks
+from bankd.shipper import bases, core
+from bankd.shipper.folder_notes import ProcessNotes
+from bankd.shipper.nodes import Nodes
+from bankd.shipper.source import NO_ENTRIES, Clocks
 from bankd.storage.archive.location import open_catalog
 from bankd.storage.replica.jobs import run_blocking
 from bankd.wire.entries import time_of_batch

@@ -8,7 +8,7 @@ import pytest
 from bankctl.session.command_context import CommandContext
 from bankd.errors import Exit
 from bankd.local import LocalCluster
-from bankd.server.shipper.nodes import Nodes
+from bankd.shipper.nodes import Nodes
 from tests.bankctl.harness import bankctl
 from tests.storage.archive.reading.archives import bankd, flipped
 from tests.waiting import GIVE_UP_S

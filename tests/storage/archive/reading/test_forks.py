@@ -7,7 +7,7 @@ import pytest
 from bankd.client.toolkit.reads import read_log
 from bankd.embedded import open_bank
 from bankd.errors import Exit
-from bankd.server.shipper.source import NO_ENTRIES
+from bankd.shipper.source import NO_ENTRIES
 from bankd.storage.archive import objects
 from bankd.types import INDEX_STEP
 from tests.storage.archive.reading.archives import bankd, in_both_stores

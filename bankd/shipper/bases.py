@@ -1,0 +1,158 @@
+"""Decide when a timeline gets a base, and store it with its history files.
+
+Invariant: a base is stored only after its history files, and after the timeline's log has reached it.
+Invariant: a first base has all that the bank had when the timeline's ORIGIN was stored. Until that moment another
+shipper may have confirmed writes in the previous timeline, and from the first base on a restore ignores that timeline.
+"""
+
+from functools import partial
+from typing import Final, NamedTuple
+
+import attrs
+
+from bankd.core.ledger.filed import HistoryFile
+from bankd.errors import ArchiveDamaged
+from bankd.shipper.shipment import Counters, Shipment, is_stored
+from bankd.shipper.source import NO_ENTRIES, Clocks, LogSource, State
+from bankd.storage.archive import objects
+from bankd.storage.archive.catalog import Catalog
+from bankd.storage.archive.completeness import require_complete
+from bankd.storage.archive.store import ObjectCold
+from bankd.storage.history.format import file_name
+from bankd.storage.replica.jobs import Work, blocking
+
+# A base is due after any of these. They bound the time of a restore.
+BASE_ROWS: Final = 1_000_000
+BASE_OBJECTS: Final = 10_000
+BASE_AGE_NS: Final = 86_400 * 10**9
+
+
+class _Fetched(NamedTuple):
+    """A snapshot that waits until the log has reached it."""
+
+    shipment: Shipment
+    state: State
+    fetched_at_s: float
+
+
+@attrs.define(eq=False)
+class BaseSaver:
+    _source: LogSource
+    _catalog: Catalog
+    _clocks: Clocks
+    _counters: Counters
+    _must_repair: bool = False  # The next base reads each history file, and replaces the damaged ones.
+    progress: tuple[int, int] = (0, 0)  # how many history files of a base are done, and how many there are to do
+    _fetched: _Fetched | None = None
+
+    @property
+    def awaited_index(self) -> int:
+        return 0 if self._fetched is None else self._fetched.state.log_index
+
+    def is_due(self, shipment: Shipment | None) -> bool:
+        """Whether a base is due, or that is not known yet."""
+        if shipment is None or shipment.has_ended or shipment.damage is not None:
+            return False
+        if not shipment.is_restorable or shipment.at_base is None or self._must_repair:
+            return True
+        then, now = shipment.at_base, shipment.buffer.stored
+        is_old = now.time_ns - then.time_ns >= BASE_AGE_NS and now.digest != then.digest
+        is_far = now.rows - then.rows >= BASE_ROWS or shipment.objects_since_base >= BASE_OBJECTS
+        return now.index > shipment.base and (is_old or is_far)
+
+    def save(self, shipment: Shipment | None) -> Work[bool]:
+        """Do one round of the job `save_base`."""
+        if self._fetched is not None and self._fetched.shipment is shipment:
+            return (yield from self._store(*self._fetched))
+        self._fetched = None
+        if shipment is None or not self.is_due(shipment):
+            return False
+        bases = yield from self._catalog.bases(shipment.timeline)
+        shipment.adopt_base(bases)  # Another shipper may have saved it.
+        if not shipment.base or self._must_repair:
+            yield from self._fetch(shipment)
+        elif not shipment.is_audited:
+            yield from self._audit(shipment, bases or [shipment.base])
+        elif shipment.at_base is None:
+            yield from self._measure(shipment, (yield from self._catalog.log_objects(shipment.timeline, shipment.base)))
+        else:
+            yield from self._fetch(shipment)
+        return True
+
+    def _audit(self, shipment: Shipment, bases: list[int]) -> Work[None]:
+        """Make sure that this shipper does not continue after a hole.
+
+        Raises ArchiveDamaged for a cold object. That is left to a person, because a rule of the store has caused it.
+        """
+        try:
+            later = yield from require_complete(self._catalog, shipment.timeline, bases, trusts_old_log=True)
+        except ObjectCold as cold:
+            raise ArchiveDamaged(f"{cold}; {objects.REPAIR}") from cold
+        except ArchiveDamaged as damage:
+            shipment.damage = damage
+        else:
+            shipment.is_audited = True
+            if bases[-1] == shipment.base:  # This saves a second listing.
+                yield from self._measure(shipment, later)
+
+    def _measure(self, shipment: Shipment, later: list[int]) -> Work[None]:
+        """Count the log objects after the base, so that restarts of the shipper do not put the next base off."""
+        shipment.objects_since_base = len(later)
+        try:
+            first = (yield from self._catalog.summary(shipment.timeline, later[0])) if later else None
+        except ArchiveDamaged:
+            first, shipment.objects_since_base = None, BASE_OBJECTS  # A restore needs a base after the damage.
+        shipment.at_base = shipment.buffer.stored if first is None else first.before
+
+    def _fetch(self, shipment: Shipment) -> Work[None]:
+        if shipment.base:
+            # A snapshot on request makes the node drop a part of its log. So any that is half of the way here will do.
+            at_least = (shipment.base + shipment.buffer.stored.index + 1) // 2
+        else:
+            at_least = (yield from blocking(partial(self._source.read_log, NO_ENTRIES))).applied_index
+        state = yield from blocking(partial(self._source.state, at_least))
+        fetched_at_s = self._clocks.monotonic_s()
+        is_cold = (yield from self._catalog.listing(objects.FILES)) if state.files else {}
+        doubtful = [file for file in state.files if self._must_repair or file_name(file) not in is_cold]
+        for done, file in enumerate(doubtful, 1):
+            yield from self._store_history_file(file, state)
+            self.progress = done, len(doubtful)
+        if any(is_cold.values()):
+            shipment.is_audited = False
+        self._must_repair = False
+        self._fetched = _Fetched(shipment, state, fetched_at_s)
+
+    def _store_history_file(self, file: HistoryFile, state: State) -> Work[None]:
+        if self._must_repair and (yield from self._is_sound(file)):
+            return
+        data = yield from blocking(partial(self._source.history_file, file, state.log_index))
+        if self._must_repair:  # The name has the hash of the content, so this cannot harm another timeline.
+            yield from self._catalog.replace(objects.history_name(file), data)
+        elif not (yield from self._catalog.create(objects.history_name(file), data)):
+            return
+        self._counters.stored_bytes += len(data)
+
+    def _is_sound(self, file: HistoryFile) -> Work[bool]:
+        try:
+            yield from self._catalog.history_file(file)
+        except ArchiveDamaged:
+            return False
+        return True
+
+    def _store(self, shipment: Shipment, state: State, fetched_at_s: float) -> Work[bool]:
+        """Store a snapshot once it is certain to be a state of this timeline.
+
+        Until the log has reached it, a copy of the bank may still continue the timeline in another way. And until a
+        later read has continued the buffer, the snapshot itself may have come from a bank that replaced the first one.
+        """
+        if shipment.buffer.stored.index < state.log_index or shipment.read_at_s <= fetched_at_s:
+            return False
+        if not (yield from is_stored(self._catalog, shipment.position)):
+            shipment.has_ended = True
+        elif state.log_index > shipment.base:
+            if (yield from self._catalog.create(objects.base_name(shipment.timeline, state.log_index), state.data)):
+                self._counters.bases += 1
+                self._counters.stored_bytes += len(state.data)
+            shipment.adopt_base([state.log_index])
+        self._fetched = None
+        return True

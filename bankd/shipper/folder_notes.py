@@ -1,0 +1,189 @@
+"""Keep a shipper's notes in the folder of its bank, where they outlast it, and where the other processes find them.
+
+storage/files/shipper_files.py lists the files.
+
+The position and the progress are hints. They are overwritten in place and rarely synced. A reader ignores one whose
+checksum is wrong. A note that cannot be written is dropped, because a full disk is no reason to stop the backup.
+"""
+
+import os
+import socket
+from contextlib import suppress
+from hashlib import blake2b
+from pathlib import Path
+from typing import BinaryIO, Final
+
+import attrs
+
+from bankd.base.system.mounts import mount_above
+from bankd.base.system.os_files import pwrite, sync_file
+from bankd.errors import ArchiveDamaged, FileUnusable
+from bankd.shipper.notes import Notes, Position, Progress, RestoreNote
+from bankd.storage.archive import objects
+from bankd.storage.archive.objects import Framed, Site
+from bankd.storage.files.file_names import SHIPPER
+from bankd.storage.files.framed_file import framed_bytes
+from bankd.storage.files.replaced_note import Replacement, read_replacement, write_replacement
+from bankd.storage.files.shipper_files import is_locked, open_shipper_file, replace_shipper_file, shipper_files
+
+NOTE_BYTES_MAX: Final = 1 << 20  # The note of a restore has some 30 bytes for each timeline.
+
+
+@attrs.frozen
+class ArchiveNote:
+    location: str
+    has_shipped: bool = False
+    mount: bytes = b""
+    restore: RestoreNote | None = None
+
+
+class ProcessNotes(Notes):
+    """The notes of a shipper that reaches its bank over the network, and so has no folder."""
+
+    def __init__(self, location: str, folder: Path | str = "") -> None:
+        super().__init__(Site(_printable(socket.gethostname()), _printable(str(folder))))
+        self._location = location
+        self._mount = b""
+
+    def note_archive(self) -> None:
+        super().note_archive()
+        self._mount = os.fsencode(mount_above(Path(self._location))) if _is_folder(self._location) else b""
+
+    def missing_mount(self) -> str | None:
+        mount = Path(os.fsdecode(self._mount))
+        return str(mount) if self._mount and mount_above(mount) != mount else None
+
+
+class FolderNotes(ProcessNotes):
+    """A shipper's notes on an archive, kept in the bank's folder.
+
+    `location` is that of the `Store`. No file is made before the first note.
+    """
+
+    def __init__(self, location: str, folder: Path) -> None:
+        super().__init__(location, folder)
+        self.lock_path = folder / _file_name(location)
+        self.run_path = self.lock_path.with_suffix(".run")
+        self._folder = folder
+        self._stem = self._find_stem()
+        self._hints: dict[str, BinaryIO] = {}  # They stay open, so that a folder that replaces this one gets none.
+        self._note = self._read(ArchiveNote, ".archive")
+        if self._note is None:
+            self.has_shipped = os.path.exists(self.lock_path)
+        else:
+            self.has_shipped, self._mount, self.restore = self._note.has_shipped, self._note.mount, self._note.restore
+
+    def _find_stem(self) -> Path:
+        """Return the name of the notes, without touching the archive's disk, which may hang.
+
+        Version 0.5 named them after the archive's path without symbolic links.
+        """
+        stems = [stem for stem, note in self._archive_notes().items() if note.location == _printable(self._location)]
+        return stems[0] if stems and self.lock_path not in stems else self.lock_path
+
+    def _archive_notes(self) -> dict[Path, ArchiveNote]:
+        notes = {
+            path.with_suffix(""): _read(ArchiveNote, path)
+            for path in shipper_files(self._folder)
+            if path.suffix == ".archive"
+        }
+        return {stem: note for stem, note in notes.items() if note is not None}
+
+    @property
+    def has_certainly_shipped(self) -> bool:
+        """Version 0.4 left its lock file even if the archive had refused the bank."""
+        return self._note is not None and self._note.has_shipped
+
+    def note_opening(self) -> None:
+        """Call this before the lock file is made, which alone would mean that the bank has shipped."""
+        self._note = self._read(ArchiveNote, ".archive")
+        if self._note is None and not self.has_shipped:
+            with suppress(FileUnusable, OSError):
+                self._save()
+
+    def note_archive(self) -> None:
+        super().note_archive()
+        with suppress(FileUnusable, OSError):
+            self._save()
+
+    def note_restore(self, restore: RestoreNote) -> None:
+        """Record that the folder was restored from this archive. Raises FileUnusable."""
+        super().note_archive()
+        self.restore = restore
+        self._save()
+
+    def find_restore(self, origins: tuple[int, ...]) -> None:
+        if self.restore is not None:
+            return
+        name_in_0_5 = _file_name(os.path.realpath(self._location)) if _is_folder(self._location) else None
+        for stem, note in self._archive_notes().items():
+            if note.restore is not None and (stem.name == name_in_0_5 or set(origins) & set(note.restore.origins)):
+                self.restore = note.restore
+
+    def is_running(self) -> bool:
+        return is_locked(self.run_path)
+
+    def replacement(self) -> Replacement | None:
+        return read_replacement(self._folder)
+
+    def note_replacement(self, replacement: Replacement | None) -> None:
+        with suppress(FileUnusable, OSError):
+            write_replacement(self._folder, replacement)
+
+    def _save(self) -> None:
+        note = ArchiveNote(_printable(self._location), self.has_shipped, self._mount, self.restore)
+        if note != self._note:
+            replace_shipper_file(self._stem.with_suffix(".archive"), objects.encode(note))
+            self._note = note
+
+    def position(self) -> Position | None:
+        return self._read(Position, ".position") or super().position()
+
+    def note_position(self, position: Position) -> None:
+        before = self._position or self.position()
+        super().note_position(position)
+        # After a loss of power, the number of a timeline that `keep` has replaced could lock the real bank out.
+        self._write_hint(".position", position, must_sync=before is not None and before.timeline != position.timeline)
+
+    def progress(self) -> Progress | None:
+        return self._read(Progress, ".progress") or self._read(Progress, ".progress")  # A write may tear one read.
+
+    def note_progress(self, progress: Progress) -> None:
+        if self._note is not None or self.has_shipped:  # A first try that fails leaves no file.
+            problem = progress.problem and _printable(progress.problem)
+            self._write_hint(".progress", attrs.evolve(progress, problem=problem))
+
+    def close(self) -> None:
+        while self._hints:
+            self._hints.popitem()[1].close()
+
+    def _read(self, kind: type[Framed], suffix: str) -> Framed | None:
+        return _read(kind, self._stem.with_suffix(suffix))
+
+    def _write_hint(self, suffix: str, hint: Position | Progress, *, must_sync: bool = False) -> None:
+        with suppress(OSError):
+            if suffix not in self._hints:
+                self._hints[suffix] = open_shipper_file(self._stem.with_suffix(suffix), os.O_RDWR)
+            pwrite(self._hints[suffix].fileno(), objects.encode(hint), 0)
+            if must_sync:
+                sync_file(self._hints[suffix].fileno())
+
+
+def _read(kind: type[Framed], path: Path) -> Framed | None:
+    with suppress(OSError, ArchiveDamaged), open(path, "rb") as file:
+        data = file.read(min(os.fstat(file.fileno()).st_size, NOTE_BYTES_MAX))
+        return objects.decode(kind, path.name, data[: framed_bytes(data)])
+    return None
+
+
+def _file_name(location: str) -> str:
+    return f"{SHIPPER}{blake2b(os.fsencode(location), digest_size=4).hexdigest()}"
+
+
+def _is_folder(location: str) -> bool:
+    return os.path.isabs(location)
+
+
+def _printable(text: str) -> str:
+    """Escape the bytes of a path that are not UTF-8, which protobuf refuses."""
+    return text.encode("utf-8", "backslashreplace").decode()

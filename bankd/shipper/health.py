@@ -1,0 +1,100 @@
+"""Say what is wrong with a backup, and decide when that is worth a warning."""
+
+from collections import Counter
+from collections.abc import Callable
+from math import inf
+from typing import Final
+
+import attrs
+
+from bankd.base.text.units import rough_duration
+from bankd.errors import BankError, NodeError
+from bankd.shipper.core import Shipper
+from bankd.shipper.notes import Progress
+from bankd.shipper.source import Clocks
+
+BEHIND_S: Final = 10.0  # A backup that lags so much more than its interval has a problem, even if no request fails.
+HANG_S: Final = 10.0  # A request that takes longer is reported. In a folder on a lost server it would never fail.
+WARN_AFTER_S: Final = 3.0  # An election is over by then, and is no reason for a warning.
+WARN_AGAIN_S: Final = 60.0
+
+
+@attrs.define(eq=False)
+class Health:
+    """The jobs report here. Any thread may read `failure` and `progress`."""
+
+    _core: Shipper
+    _location: str
+    _interval_s: float
+    _clocks: Clocks
+    _warn: Callable[[str], None]
+    _inform: Callable[[str], None]
+    failure_counts: Counter[str] = attrs.field(factory=Counter)
+    working_since_s: float = inf  # when this shipper got its turn
+    asked_at_s: float = inf  # when `ship` sent the request that it waits for
+    _failures: dict[str, Exception] = attrs.field(factory=dict)  # of the jobs whose last round failed
+    _failing_since_s: float = inf
+    _warned: tuple[type, float] | None = None  # the kind of conflict then, and when; None: it has worked since
+    _timeline: int = 0
+
+    def note_round(self, job: str, error: Exception | None) -> None:
+        if error is None:
+            self._failures.pop(job, None)
+            return
+        if not self._failures:
+            self._failing_since_s = self._clocks.monotonic_s()
+        self._failures[job] = error
+        self.failure_counts[job] += 1
+
+    @property
+    def failure(self) -> Exception | None:
+        """Why the shipper makes no progress at present, if it knows."""
+        return next(iter(self._failures.copy().values()), None)
+
+    def progress(self) -> Progress:
+        failure = self.failure
+        error = self._core.joiner.conflict or (None if isinstance(failure, BankError) else failure)
+        problem = self._why_behind() if error is None else describe(error)
+        return Progress(self._core.covered, problem, self._clocks.wall_ns(), self._core.lost_ns)
+
+    def _why_behind(self) -> str | None:
+        now_s, failure, covered = self._clocks.monotonic_s(), self.failure, self._core.covered
+        if failure is not None and now_s >= self._failing_since_s + WARN_AFTER_S:
+            return describe(failure)
+        if now_s >= self.asked_at_s + HANG_S:
+            return f"a request for {self._location} has had no answer for over {HANG_S:g} s"
+        age_s = (self._clocks.wall_ns() - (self._core.lost_ns if covered is None else covered.seen_ns)) / 1e9
+        behind_s = min(age_s, now_s - self.working_since_s)
+        if behind_s <= self._interval_s + BEHIND_S:
+            return None
+        shipment = self._core.shipment
+        cause = "its base is still on the way" if shipment and not shipment.base else "check the speed of the store"
+        return f"{self._location} lacks the writes of the last {rough_duration(behind_s)} ({cause})"
+
+    def report(self) -> None:
+        """Log what has changed, and repeat a warning from time to time."""
+        self._report_timeline()
+        if (conflict := self._core.joiner.conflict) is not None:
+            self._warn_rarely(f"a restore from {self._location} may not give this bank: {describe(conflict)}")
+        elif (why := self._why_behind()) is not None:
+            self._warn_rarely(f"the backup is falling behind, and keeps trying: {why}")
+        elif self._warned is not None and not self._failures:
+            self._warned = None
+            self._inform(f"the backup to {self._location} works again")
+
+    def _warn_rarely(self, warning: str) -> None:
+        kind, now_s = type(self._core.joiner.conflict), self._clocks.monotonic_s()
+        if self._warned is None or self._warned[0] is not kind or now_s >= self._warned[1] + WARN_AGAIN_S:
+            self._warned = kind, now_s
+            self._warn(warning)
+
+    def _report_timeline(self) -> None:
+        if (shipment := self._core.shipment) is not None and shipment.timeline != self._timeline:
+            self._timeline = shipment.timeline
+            self._inform(f"shipping to timeline {shipment.timeline} of {self._location}")
+
+
+def describe(error: Exception) -> str:
+    if isinstance(error, BankError | NodeError):
+        return f"{error.reason}: {error}"
+    return f"{error!r} (this is a bug in bank-cluster; please report it)"

@@ -1,0 +1,307 @@
+"""Accept an archive for a bank, and continue the bank's timeline in it or begin a new one.
+
+A bank continues a timeline only if its digest at the timeline's last index is the archive's, and a node still has the
+entries after that. So histories are never mixed.
+
+Invariant: a shipper that has seen a later timeline reports to FORKS before it lets its own grow.
+"""
+
+from collections.abc import Callable
+from functools import partial
+from itertools import combinations
+from typing import Final
+
+import attrs
+
+from bankd.core.ledger.queries import FirstAccount
+from bankd.errors import ArchiveDamaged, ArchiveForeign, ArchiveUnusable, BankReplaced, NodeError
+from bankd.shipper.comparison import ArchiveComparison, Relation, compare, newest_since
+from bankd.shipper.notes import Notes, Position
+from bankd.shipper.refusal import conflict_of, error_of, is_lifted, refusal_at_opening, refusal_while_running
+from bankd.shipper.source import NO_ENTRIES, Clocks, LogSource
+from bankd.shipper.verdict import Verdict
+from bankd.storage.archive import objects
+from bankd.storage.archive.catalog import Catalog
+from bankd.storage.archive.objects import Bank, Earlier, Fork, Forks, Origin, Point
+from bankd.storage.archive.probe import probe
+from bankd.storage.archive.timelines import Timeline, newest_of
+from bankd.storage.archive.together import together
+from bankd.storage.files.replaced_note import Replacement
+from bankd.storage.replica.jobs import Work, blocking
+
+PATIENCE_S: Final = 3.0  # how long another shipper gets to store the entries that the nodes have dropped
+
+_CAUSES: Final = {
+    "gap": "the bank has dropped entries before they were shipped",
+    "damage": "objects of the previous timeline are missing or damaged",
+    "fork": "the previous timeline has another history",
+}
+
+
+def require_same_bank(location: str, archived: Bank | None, own: FirstAccount | None) -> None:
+    """Raise ArchiveForeign unless the archive is new, or belongs to the bank with this first account."""
+    if archived is None or archived.first_account == own:
+        return
+    found = "this bank is empty" if own is None else "this is another bank"
+    raise ArchiveForeign(
+        f"{location} holds the backup of a bank, and {found} (to get that bank back, make sure that it runs nowhere "
+        "else, and use `bankd restore`; a new bank needs an archive of its own)"
+    )
+
+
+@attrs.define(eq=False)
+class Joiner:
+    _source: LogSource
+    _catalog: Catalog
+    _clocks: Clocks
+    _notes: Notes
+    _warn: Callable[[str], None]
+    _must_repair: bool = False  # A person has asked for a new timeline, and it has not begun yet.
+    is_opening: bool = True  # The archive has not answered yet. Its first answer may stop a folder, however late.
+    is_kept: bool = False  # A person has said that this is the bank, so nothing stops it.
+    damaged: int = 0  # a timeline that must not be continued, although its ends are sound
+    differing: set[int] = attrs.field(factory=set)  # timelines with another history; the nodes soon forget the proof
+    conflict: NodeError | None = None  # why a restore does not give this bank
+    resting_at: Point | None = None  # the bank's newest state, while it rests (`ArchiveComparison.rests`)
+    _joined: ArchiveComparison | None = None  # the archive as this shipper has last accepted it
+    _is_probed: bool = False
+    _waits_for_account: bool = False  # The place is empty and usable, so it need not be asked again.
+    _stalled: tuple[int, float] = (0, 0.0)  # the end of a COMPACTED timeline, and since when it stands there
+
+    # Accepting the archive
+
+    def prepare(self) -> Work[ArchiveComparison | None]:
+        """Make sure that the archive is this bank's. Nothing is written for a bank that has been replaced.
+
+        Return None while the bank has no account. Nothing is shipped until then, because all new banks look alike.
+
+        Raises ArchiveForeign, ArchiveUnusable and ArchiveDamaged. For a folder, it raises BankReplaced, too.
+        """
+        if self._waits_for_account and (yield from self._first_account()) is None:
+            return None
+        # The archive is read first. Otherwise another shipper could begin it after this one saw an empty bank.
+        archived = yield from self._read_bank()
+        own = yield from self._first_account()
+        require_same_bank(self._catalog.store.location, archived, own)
+        if archived is None:
+            self._require_no_note()
+            yield from self._begin_archive(own)
+        self._waits_for_account = own is None
+        if own is None:
+            return None
+        comparison = yield from self._compare()
+        if (replacement := (yield from self._judge(comparison))) is not None:
+            self.conflict = error_of(replacement, comparison)
+            raise error_of(replacement, comparison)
+        self.conflict, self.is_opening = conflict_of(comparison), False
+        if not isinstance(self.conflict, BankReplaced):
+            yield from self._probe_once()
+            yield from blocking(self._notes.note_archive)
+        return comparison
+
+    def _judge(self, comparison: ArchiveComparison) -> Work[Replacement | None]:
+        """Return why the folder must take no writes, if so. Its note and its node then agree with that."""
+        if self.is_kept or not comparison.folder:
+            return None
+        notes, noted = self._notes, self._notes.replacement()
+        is_running = not self.is_opening or notes.is_running()
+        refusal = refusal_while_running(comparison) if is_running else refusal_at_opening(comparison)
+        if refusal is None and noted is not None and not is_lifted(noted, comparison):
+            refusal = noted
+        if refusal != noted:
+            yield from blocking(partial(notes.note_replacement, refusal))
+        if refusal is not None or noted is not None:
+            yield from blocking(partial(self._source.read_log, NO_ENTRIES))  # This makes the node read the note.
+        return refusal
+
+    def _require_no_note(self) -> None:
+        if not self.is_kept and (noted := self._notes.replacement()) is not None:
+            raise noted.error_of_folder(self._notes.site.folder)
+
+    def _read_bank(self) -> Work[Bank | None]:
+        try:
+            return (yield from self._catalog.bank())
+        except ArchiveDamaged:
+            if not self._must_repair:
+                raise
+        own, comparison = (yield from self._first_account()), (yield from self._compare())
+        if own is None or (comparison.timelines and comparison.own is None and not self._notes.has_shipped):
+            raise ArchiveForeign(
+                f"{objects.BANK} in {self._catalog.store.location} is damaged, and no timeline there has the history "
+                "of this bank (repair the archive from its own bank, or give this bank another archive)"
+            )
+        yield from self._catalog.replace(objects.BANK, objects.encode(Bank(objects.FORMAT, own)))
+        return Bank(objects.FORMAT, own)
+
+    def _begin_archive(self, own: FirstAccount | None) -> Work[None]:
+        location = self._catalog.store.location
+        # A new archive below an empty mount point would pass every check, and be lost with the bank's own disk.
+        if not self._must_repair and (mount := (yield from blocking(self._notes.missing_mount))):
+            raise ArchiveUnusable(
+                f"the archive in {location} is gone, because nothing is mounted at {mount} "
+                "(mount its disk; `bankctl backup run --new-base` would begin a new archive without that disk)"
+            )
+        yield from probe(self._catalog)
+        self._is_probed = True
+        if own is None:
+            return
+        self.differing.clear()
+        if not (yield from self._catalog.create(objects.BANK, objects.encode(Bank(objects.FORMAT, own)))):
+            require_same_bank(location, (yield from self._catalog.bank()), own)
+        elif self._notes.has_shipped:
+            self._warn(f"the archive in {location} is gone, so a new one begins, without the earlier moments")
+
+    def _probe_once(self) -> Work[None]:
+        if not self._is_probed:
+            yield from probe(self._catalog)
+            self._is_probed = True
+
+    def _first_account(self) -> Work[FirstAccount | None]:
+        return (yield from blocking(partial(self._source.read_log, NO_ENTRIES))).first_account
+
+    def _compare(self) -> Work[ArchiveComparison]:
+        return compare(self._source, self._catalog, self._notes, self.differing, self.resting_at)
+
+    # Choosing a timeline
+
+    def must_rest(self, comparison: ArchiveComparison) -> bool:
+        return comparison.rests and not self.is_kept and not self._must_repair
+
+    def join(self, comparison: ArchiveComparison) -> Work[Timeline | None]:
+        """Return the timeline to continue, which may be new, or None if it is too early to say.
+
+        Raises BankReplaced if this bank has been replaced, and cannot continue its own timeline.
+        """
+        yield from self._probe_once()
+        own = comparison.own
+        is_damaged = self._must_repair or comparison.has_lost_objects or self._has_damage(comparison)
+        if own is not None and not is_damaged:
+            if comparison.relations[own.number] is Relation.CONTINUES:
+                yield from self._accept(comparison)
+                return own
+            if comparison.relations[own.number] is Relation.COMPACTED and self._may_still_grow(own):
+                return None
+        # A server has no folder to keep. If a copy has continued its timeline, a person can ask for a new one to keep.
+        is_asked_for = self.is_kept or (self._must_repair and own is None and comparison.verdict is Verdict.OUTDATED)
+        if isinstance(conflict := conflict_of(comparison), BankReplaced) and not is_asked_for:
+            raise conflict  # A new timeline would reopen the choice.
+        comparison = yield from self._accept(comparison)
+        return (yield from self._begin(comparison, _reason(comparison, is_damaged)))
+
+    def _has_damage(self, comparison: ArchiveComparison) -> bool:
+        own = comparison.own
+        has_lost_origin = any(one.origin is None and not one.is_replaced for one in comparison.timelines[-1:])
+        return has_lost_origin or (own is not None and (bool(own.damages) or own.number == self.damaged))
+
+    def _may_still_grow(self, timeline: Timeline) -> bool:
+        """Whether another shipper may yet store the entries that the nodes have dropped, and so avoid a gap."""
+        now_s = self._clocks.monotonic_s()
+        if timeline.end.index != self._stalled[0]:
+            self._stalled = timeline.end.index, now_s
+        return now_s < self._stalled[1] + PATIENCE_S
+
+    def _begin(self, comparison: ArchiveComparison, reason: str) -> Work[Timeline | None]:
+        """Create the next timeline. If another shipper is faster, the next try judges that one's timeline."""
+        start, page = yield from newest_since(self._source, comparison.now, self._clocks.wall_ns())
+        require_same_bank(self._catalog.store.location, (yield from self._catalog.bank()), page.first_account)
+        number = comparison.next_number
+        origin = Origin(reason, start, _earlier_ends(comparison), self._notes.site, comparison.restore is not None)
+        if not (yield from self._catalog.create(objects.origin_name(number), objects.encode(origin))):
+            return None
+        if reason in _CAUSES and not self._must_repair:
+            where = f"timeline {number} of {self._catalog.store.location}"
+            self._warn(f"{where} begins with the reason {reason!r}: {_CAUSES[reason]} (see bankctl backup list)")
+        self._must_repair, self.damaged = False, 0
+        self.differing.discard(number)
+        timeline = Timeline(
+            number, origin, None, bases=(), start=None, end=start, last_object=0, marks=comparison.marks
+        )
+        timelines, relations = [*comparison.timelines, timeline], {**comparison.relations, number: Relation.CONTINUES}
+        left_at = Position(number, start, last_object=0, serial=0, base=0)
+        yield from self._accept(
+            attrs.evolve(comparison, timelines=timelines, relations=relations, left_at=left_at, noted=start, now=start)
+        )
+        return timeline
+
+    def _accept(self, comparison: ArchiveComparison) -> Work[ArchiveComparison]:
+        """Bring FORKS up to date. It also tells other shippers which timelines to read besides the newest."""
+        sides = [head.number for head in comparison.heads_after]
+        seen = comparison.reports | {Fork(*pair) for pair in combinations(sides, 2)}
+        # A lost ORIGIN only looks like a fork, and a repair ends that.
+        doubtful = {one.number for one in comparison.timelines if one.origin is None}
+        pairs = comparison.marks.forks | {pair for pair in seen if pair.later not in doubtful}
+        pairs = frozenset(pair for pair in pairs if pair in seen or pair.earlier in sides or pair.later in sides)
+        if pairs != comparison.marks.forks:
+            yield from self._catalog.replace(objects.FORKS, objects.encode(Forks(tuple(sorted(pairs)))))
+        self._joined, self.conflict = comparison.with_forks(pairs), conflict_of(comparison)
+        return self._joined
+
+    # Watching for other shippers
+
+    def has_news(self, timeline: int, *, is_thorough: bool) -> Work[bool]:
+        """Return whether the verdict may have changed. This takes one round trip.
+
+        A thorough look also finds what other banks and persons have done without beginning a timeline.
+        """
+        joined, catalog = self._joined, self._catalog
+        assert joined is not None, "a timeline is joined first"
+        if self.conflict is not None and is_thorough:
+            return True
+        # A get is cheaper than a listing, but misses a timeline whose ORIGIN is lost.
+        looks = [self._lists_newer(joined) if is_thorough else catalog.has(objects.origin_name(joined.next_number))]
+        if is_thorough or self.conflict is not None:
+            looks.append(self._have_marks_changed(joined))
+        if is_thorough:
+            others = [one for one in joined.timelines if one.number != timeline and one.may_be_the_bank]
+            looks += [catalog.has(objects.log_name(one.number, one.end.index + 1)) for one in others]
+        return any((yield from together(*looks)))
+
+    def _lists_newer(self, joined: ArchiveComparison) -> Work[bool]:
+        listed = objects.numbers_in((yield from self._catalog.names(objects.TIMELINES)))
+        if max(listed, default=0) < joined.next_number:
+            return False
+        return joined.next_number in (yield from self._catalog.numbers())  # That ignores an empty folder.
+
+    def _have_marks_changed(self, joined: ArchiveComparison) -> Work[bool]:
+        return (yield from self._catalog.marks()) != joined.marks
+
+    def review(self, timeline: int) -> Work[bool]:
+        """Compare the bank with the archive again, and return whether this timeline is still its own."""
+        comparison = yield from self._compare()
+        if comparison.own is None or comparison.own.number != timeline or self._has_damage(comparison):
+            return False
+        if self.must_rest(comparison):
+            return False
+        yield from self._judge(comparison)
+        yield from self._accept(comparison)
+        return True
+
+
+def _earlier_ends(comparison: ArchiveComparison) -> tuple[Earlier, ...]:
+    """Return how far each timeline has come, and whether this bank lacks anything of it that counts."""
+    previous = comparison.timelines[-1].origin if comparison.timelines else None
+    inherited = () if previous is None else previous.earlier
+    ends = {one.timeline: attrs.evolve(one, differs=False, is_inherited=True) for one in inherited}
+    for timeline in comparison.timelines:
+        number, end, counts = timeline.number, timeline.end, timeline in comparison.heads
+        lacks = counts and not comparison.has_all(timeline)
+        is_guess = counts and timeline is comparison.own and not comparison.is_proven(timeline)
+        differs = lacks or comparison.relations[number] is Relation.DIFFERS
+        ends[number] = Earlier(
+            number, end.index, end.digest, differs, lacks_no_write=not (lacks or is_guess), write_digest=end.last_write
+        )
+    return tuple(ends[number] for number in sorted(ends))
+
+
+def _reason(comparison: ArchiveComparison, is_damaged: bool) -> str:
+    """Say why a timeline begins."""
+    last = comparison.own or newest_of(comparison.timelines)
+    if last is None or not (last.has_had_base or last.number > 1 or is_damaged):
+        return "first"
+    if comparison.own is None and not any(map(comparison.has_all, comparison.heads)):
+        return "fork"
+    if comparison.generation > last.generation:
+        return "restore"
+    if is_damaged:
+        return "damage"
+    return "restart" if comparison.own is None or last.end.digest == comparison.now.digest else "gap"

@@ -1,0 +1,166 @@
+"""Get the log, snapshots and history files from whichever node of a bank can give them.
+
+All nodes have the same entries and the same history files. So what one node has dropped or damaged comes from another.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Final, TypeVar
+
+from bankd.client import SyncBankClient
+from bankd.client.toolkit.options import ONE_TRY
+from bankd.client.toolkit.reads import NodeReader, known_endpoints, read_log
+from bankd.core.ledger.filed import HistoryFile
+from bankd.core.ledger.queries import LogPage
+from bankd.errors import BankError, Code, Refusal, SnapshotNotFound
+from bankd.shipper.source import State
+from bankd.status import SnapshotTaken
+from bankd.storage.files.damage import SnapshotDamaged, damaged
+from bankd.storage.history.format import content_hash, file_name
+from bankd.storage.replica.backup_folder import FIRST_PART, Fetch
+from bankd.storage.snapshots.format import SnapshotHeader, decode_header
+from bankd.storage.snapshots.reader import check_bytes
+
+T = TypeVar("T")
+
+READ_S: Final = 1.0  # After so long without an answer, another node is asked.
+READ_S_MAX: Final = 8.0  # If no node answers, the time doubles up to this, since a page may need it on a slow link.
+TAKE_S: Final = 60.0  # for a node to take a snapshot; it goes on after that, and the next try finds the snapshot
+PART_S: Final = 10.0  # for one part of a file
+
+
+class Nodes:
+    """A `LogSource`. Threads may read the log side by side, and one at a time may fetch files.
+
+    `endpoints` are the nodes to fetch from. By default they are all that the client knows. `at_most_s` may shorten the
+    time for each call that fetches a file.
+    """
+
+    def __init__(
+        self,
+        bank: SyncBankClient,
+        endpoints: Sequence[str] = (),
+        at_most_s: Callable[[float], float] = lambda limit_s: limit_s,
+    ) -> None:
+        self._bank = bank
+        self._given_endpoints = endpoints
+        self._at_most_s = at_most_s
+        self._read_s = READ_S
+        self._readers: dict[str, NodeReader] = {}  # They stay connected, because each connection is audited.
+        self._snapshots: dict[str, tuple[SnapshotTaken, SnapshotHeader]] = {}  # the last one seen on each node
+        self._failed: list[str] = []  # These endpoints are asked last, in this order.
+
+    def close(self) -> None:
+        for reader in self._readers.values():
+            reader.close()
+
+    def _endpoints(self) -> list[str]:
+        known, failed = self._given_endpoints or known_endpoints(self._bank), self._failed
+        return [one for one in known if one not in failed] + [one for one in failed if one in known]
+
+    def _note_failure(self, endpoint: str) -> None:
+        self._failed = [*(one for one in self._failed if one != endpoint), endpoint]
+
+    # The log
+
+    def read_log(self, after: int) -> LogPage:
+        errors: list[BankError] = []
+        compacted: list[LogPage] = []
+        for read in self._ways_to_read():
+            try:
+                page = read(after, self._read_s)
+            except BankError as error:
+                errors.append(error)
+                continue
+            if not page.is_compacted:
+                if after + len(page.bodies) >= page.applied_index:
+                    self._read_s = READ_S
+                return page
+            compacted.append(page)
+        if compacted:
+            return max(compacted, key=lambda page: bool(page.digest_before))
+        self._read_s = min(2 * self._read_s, READ_S_MAX)
+        raise errors[0]
+
+    def _ways_to_read(self) -> Iterator[Callable[[int, float], LogPage]]:
+        """Yield the client, which follows the leader, and then each node by itself."""
+        yield partial(read_log, self._bank)
+        endpoints = self._endpoints()
+        for endpoint in endpoints if len(endpoints) > 1 else ():
+            if endpoint not in self._readers:
+                self._readers[endpoint] = NodeReader(self._bank, endpoint, ONE_TRY)
+            yield self._readers[endpoint].read_log
+            self._note_failure(endpoint)
+
+    # Files
+
+    def state(self, at_least: int) -> State:
+        return self._from_any_node(partial(self._state_from, at_least))
+
+    def history_file(self, file: HistoryFile, at_least: int) -> bytes:
+        return self._from_any_node(partial(self._history_file_from, file, at_least))
+
+    def _from_any_node(self, fetch: Callable[[str], T]) -> T:
+        errors: list[BankError] = []
+        for endpoint in self._endpoints():
+            try:
+                try:
+                    return fetch(endpoint)
+                except SnapshotNotFound:  # A busy node has replaced it by newer ones.
+                    self._snapshots.pop(endpoint, None)
+                    return fetch(endpoint)
+            except SnapshotDamaged as damage:
+                errors.append(_data_loss(f"{endpoint} sent {damage}"))
+            except BankError as error:
+                errors.append(error)
+            self._snapshots.pop(endpoint, None)
+            self._note_failure(endpoint)
+        raise errors[0]
+
+    def _state_from(self, at_least: int, endpoint: str) -> State:
+        taken, header = self._newest_snapshot(endpoint, at_least)
+        data = _gather(partial(self._fetch, endpoint, taken), 0, taken.size_bytes - header.history_bytes)
+        header = check_bytes(f"snapshot {taken.index}", data)
+        return State(header.index, header.files, data)
+
+    def _history_file_from(self, file: HistoryFile, at_least: int, endpoint: str) -> bytes:
+        known = self._snapshots.get(endpoint)
+        taken, header = known if known and file in known[1].files else self._newest_snapshot(endpoint, at_least)
+        if file not in header.files:
+            raise damaged(Path(f"snapshot {taken.index}"), 0, f"the history file {file_name(file)} in its list")
+        begin = taken.size_bytes - sum(one.size_bytes for one in header.files[header.files.index(file) :])
+        return fetch_history_file(partial(self._fetch, endpoint, taken), file, begin)
+
+    def _newest_snapshot(self, endpoint: str, at_least: int) -> tuple[SnapshotTaken, SnapshotHeader]:
+        taken = self._bank.cluster.snapshot(endpoint, at_least=at_least, timeout_s=self._at_most_s(TAKE_S))
+        first_part = _gather(partial(self._fetch, endpoint, taken), 0, FIRST_PART)
+        self._snapshots[endpoint] = taken, decode_header(first_part, Path(f"snapshot {taken.index}"), None)[0]
+        return self._snapshots[endpoint]
+
+    def _fetch(
+        self, endpoint: str, taken: SnapshotTaken, begin: int, end: int, take: Callable[[bytes], object]
+    ) -> None:
+        self._bank.cluster.fetch_snapshot(
+            taken, take, endpoint=endpoint, offset=begin, end=end, timeout_s=self._at_most_s(PART_S)
+        )
+
+
+def fetch_history_file(fetch: Fetch, file: HistoryFile, begin: int) -> bytes:
+    """Return the file at this byte of a snapshot's stream. Raises BankError, with DATA_LOSS if its hash is wrong."""
+    data, found = _gather(fetch, begin, begin + file.size_bytes), content_hash()
+    found.update(data)
+    if found.digest() != file.content_id:
+        raise _data_loss(f"{file_name(file)} is damaged: its hash is {found.hexdigest()}")
+    return data
+
+
+def _gather(fetch: Fetch, begin: int, end: int) -> bytes:
+    """Return the parts of a stream that have these bytes. A part never goes beyond its file."""
+    parts: list[bytes] = []
+    fetch(begin, end, parts.append)
+    return b"".join(parts)
+
+
+def _data_loss(message: str) -> BankError:
+    return BankError(Refusal(Code.DATA_LOSS, SnapshotDamaged.reason, message))

@@ -1,0 +1,88 @@
+"""Turn a verdict into the note and the error that an operator reads, and decide when such a note ends.
+
+The operator acts minutes later, when either bank may have paid again. So no advice assumes that a bank has stayed idle.
+"""
+
+from typing import Final
+
+import attrs
+
+from bankd.base.text.times import rfc3339
+from bankd.errors import BankReplaced, NodeError
+from bankd.shipper.comparison import ArchiveComparison
+from bankd.shipper.verdict import Verdict
+from bankd.storage.archive.timelines import Timeline, fork_error, newest_time_ns
+from bankd.storage.files.file_names import REPLACED
+from bankd.storage.files.replaced_note import Replacement
+
+_RESTORE_AGAIN: Final = "stop it, restore into a new folder, and send there what only this folder has paid"
+
+
+def refusal_at_opening(comparison: ArchiveComparison) -> Replacement | None:
+    """Return why the folder must not open, or None if it may."""
+    if comparison.may_open:
+        return None
+    return refusal_while_running(comparison) or _gone_on_in(comparison.successor or comparison.heads[-1], comparison)
+
+
+def refusal_while_running(comparison: ArchiveComparison) -> Replacement | None:
+    """Return why a running bank must stop. Only a person stops it, or else a rehearsal could halt production."""
+    if comparison.verdict is not Verdict.REPLACED:
+        return None
+    choice = comparison.marks.choice
+    site = next((timeline.site for timeline in comparison.timelines if timeline.number == choice.kept), None)
+    kept = f"timeline {choice.kept} from {site or 'an unknown host'}"
+    return _note(comparison, choice.kept, f"{kept} was kept in its place at {rfc3339(choice.time_ns)}")
+
+
+def conflict_of(comparison: ArchiveComparison) -> NodeError | None:
+    """Return what `wait` raises: why a restore does not give this bank even if it ships everything."""
+    if (replacement := refusal_while_running(comparison)) is not None:
+        return error_of(replacement, comparison)
+    if comparison.verdict is Verdict.OUTDATED and comparison.rests:
+        return error_of(_gone_on_in(comparison.heads[-1], comparison), comparison)
+    return fork_error(comparison.heads_after) if comparison.is_forked else None
+
+
+def error_of(replacement: Replacement, comparison: ArchiveComparison) -> BankReplaced:
+    if not comparison.folder:
+        # The number of a timeline that a copy has continued would keep that copy.
+        own = comparison.last_shipped if comparison.verdict is Verdict.REPLACED else comparison.own
+        return replacement.error_of_server(None if own is None else own.number)
+    if comparison.may_open:  # Only the note is in the way.
+        replacement = attrs.evolve(replacement, why=f"its file {REPLACED} says that {replacement.why}")
+    return replacement.error_of_folder(comparison.folder)
+
+
+def is_lifted(note: Replacement, comparison: ArchiveComparison) -> bool:
+    """Return whether a folder's note no longer holds. An empty or older archive lifts none."""
+    if not comparison.may_open:
+        return False
+    choice = comparison.marks.choice
+    has_person_decided = choice.time_ns > note.as_of_ns or note.timeline in choice.dropped
+    return has_person_decided or _has_caught_up(note, comparison)
+
+
+def _has_caught_up(note: Replacement, comparison: ArchiveComparison) -> bool:
+    """Return whether the other bank's files were copied over the folder's, which leaves the note behind."""
+    if note.archive != comparison.archive or comparison.left_at is None or not comparison.heads:
+        return False
+    if comparison.left_at.timeline < note.timeline or newest_time_ns(comparison.timelines) < note.as_of_ns:
+        return False
+    return any(comparison.is_proven(head) and comparison.has_all(head) for head in comparison.heads)
+
+
+def _gone_on_in(other: Timeline, comparison: ArchiveComparison) -> Replacement:
+    where = f"bank on {other.site or 'an unknown host'}"
+    extent = f"timeline {other.number}, up to {rfc3339(other.end.time_ns)}"
+    if other.origin is not None and comparison.is_later_restore(other):
+        began = f"began timeline {other.number} at {rfc3339(other.origin.start.seen_ns)}"
+        return _note(comparison, other.number, f"a restored {where} {began}")
+    if comparison.restore is not None and comparison.left_at is None:
+        why = f"the {where} has written since this folder was restored, in {extent}"
+        return attrs.evolve(_note(comparison, other.number, why), advice=_RESTORE_AGAIN)
+    return _note(comparison, other.number, f"the {where} has writes that this folder lacks, in {extent}")
+
+
+def _note(comparison: ArchiveComparison, timeline: int, why: str) -> Replacement:
+    return Replacement(why, comparison.archive, timeline, newest_time_ns(comparison.timelines))

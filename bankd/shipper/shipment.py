@@ -1,0 +1,113 @@
+"""The state of a shipper's work on one timeline, and the test that the archive still agrees with it."""
+
+from collections import deque
+from collections.abc import Iterable
+from math import inf
+from typing import Final, NamedTuple, TypeGuard
+
+import attrs
+
+from bankd.errors import ArchiveDamaged
+from bankd.shipper.buffer import Buffer
+from bankd.shipper.notes import Position
+from bankd.storage.archive import objects
+from bankd.storage.archive.catalog import Catalog
+from bankd.storage.archive.objects import Origin, Point, Site
+from bankd.storage.archive.together import together
+from bankd.storage.replica.jobs import Work
+
+GOALS_MAX: Final = 1000  # During an outage the oldest goals are dropped. A later goal covers their tickets.
+
+
+class Goal(NamedTuple):
+    """The index that the archive must reach for all tickets up to this one (`Shipper.request`)."""
+
+    ticket: int
+    log_index: int
+
+
+@attrs.define(eq=False)
+class Shipment:
+    """A job keeps its own reference, because `ship` may leave the timeline at any step."""
+
+    timeline: int
+    buffer: Buffer
+    last_object: int
+    serial: int  # of the last log object
+    base: int  # the index of the newest base that the stored log has reached, or 0
+    is_audited: bool  # What earlier shippers have stored was found to be complete.
+    damage: ArchiveDamaged | None = None  # why the timeline must be given up
+    has_ended: bool = False  # The bank cannot continue it.
+    goals: deque[Goal] = attrs.field(factory=lambda: deque(maxlen=GOALS_MAX))  # not confirmed yet, ascending
+    intact_for_ticket: int = 0  # The end of the log was found in the archive after this ticket was given.
+    site: Site | None = None  # for CURRENT: where the last write came from. An idle copy must not put its name there.
+    read_at_s: float = -inf  # when the last read began that continued the buffer
+    put_at_s: float = -inf
+    renewed_at_s: float = -inf
+    at_base: Point | None = None  # the state at about the base; None: not looked up yet
+    objects_since_base: int = 0
+
+    @property
+    def position(self) -> Position:
+        return Position(self.timeline, self.buffer.stored, self.last_object, self.serial, self.base)
+
+    @property
+    def is_restorable(self) -> bool:
+        return bool(self.base) and self.is_audited
+
+    @property
+    def stored_ticket(self) -> int:
+        """The newest unconfirmed ticket whose writes are stored, or 0."""
+        reached = [goal.ticket for goal in self.goals if goal.log_index <= self.buffer.stored.index]
+        return reached[-1] if reached and self.is_restorable else 0
+
+    def adopt_base(self, bases: Iterable[int]) -> None:
+        """Take note of the newest of these bases that the stored log has reached."""
+        newest = max((index for index in bases if index <= self.buffer.stored.index), default=0)
+        if newest > self.base:
+            self.base, self.at_base, self.renewed_at_s = newest, None, -inf
+
+    def is_behind(self, other: Position | None) -> TypeGuard[Position]:
+        return other is not None and other.timeline == self.timeline and other.end.index > self.buffer.stored.index
+
+    def skip_to(self, position: Position) -> None:
+        """Go on where another process of the same folder has left this timeline."""
+        if self.buffer.digest_at(position.end.index) == position.end.digest:
+            self.buffer.drop_through(position.end)
+        else:  # Nothing is confirmed until a read shows that the bank had this state.
+            self.buffer, self.read_at_s = Buffer(position.end), -inf
+            self.goals.clear()
+        self.objects_since_base += position.serial - self.serial if self.serial else 1
+        self.last_object, self.serial = position.last_object, position.serial
+        self.adopt_base([position.base])
+
+
+@attrs.define
+class Counters:
+    log_objects: int = 0
+    bases: int = 0
+    stored_bytes: int = 0
+
+
+def is_stored(catalog: Catalog, position: Position) -> Work[bool]:
+    """Return whether the archive still has the objects that a shipper builds on. This takes one round trip."""
+    try:
+        return all((yield from together(_has_end(catalog, position), _has_base(catalog, position))))
+    except ArchiveDamaged:
+        return False
+
+
+def _has_end(catalog: Catalog, position: Position) -> Work[bool]:
+    """An older copy of the archive lacks the last object, and no restore would get past that hole."""
+    if position.last_object:
+        end = (yield from catalog.summary(position.timeline, position.last_object)).end
+    else:
+        end = (yield from catalog.read(Origin, objects.origin_name(position.timeline))).start
+    return (end.index, end.digest) == (position.end.index, position.end.digest)
+
+
+def _has_base(catalog: Catalog, position: Position) -> Work[bool]:
+    """A prune deletes a base before its log. "Create only" would let a shipper that is far behind fill those names."""
+    if position.base:
+        return bool((yield from catalog.get(objects.base_name(position.timeline, position.base), 1)))
+    return min((yield from catalog.bases(position.timeline)), default=0) <= position.end.index

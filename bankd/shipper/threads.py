@@ -1,0 +1,202 @@
+"""Run the three jobs of a shipper, each in a thread, and try again after their failures.
+
+A thread holds one lock while it runs the core, and releases it for each step. So the jobs take turns exactly where
+they do in the simulation. The threads are daemons: a store that hangs must not keep a program from ending.
+"""
+
+import threading
+import time
+import traceback
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from math import inf
+from typing import Final
+
+from bankd.client import SyncBankClient
+from bankd.client.drivers.clocks import real_monotonic
+from bankd.shipper.core import Shipper
+from bankd.shipper.health import Health
+from bankd.shipper.nodes import Nodes
+from bankd.shipper.notes import Notes
+from bankd.shipper.source import Clocks
+from bankd.storage.archive.catalog import Catalog
+from bankd.storage.archive.fetching import take_step
+from bankd.storage.archive.store import Store
+from bankd.storage.replica.jobs import Work, run_blocking
+
+POLL_S: Final = 0.1  # between two rounds of a job that had nothing more to do
+HURRIED_POLL_S: Final = 0.005  # the same during the first HURRY_S after `finish`, for which a program may be waiting
+HURRY_S: Final = 1.0
+FINISH_S: Final = 5.0  # how long a program that ends waits for the last writes to be shipped
+# A slow store that works gets the time for so many round trips, which the first base of a small bank needs.
+ROUND_TRIPS: Final = 30
+STEPS_TIMED: Final = 8  # The slowest of the last steps of `ship` counts as a round trip. Many steps only ask the bank.
+SLOW_STORE_S_MAX: Final = 30.0
+RETRY_S_MAX: Final = 2.0  # After failures the pause doubles up to this.
+BASE_RETRY_S_MAX: Final = 20.0  # Each try of a base may make a node write and send a whole snapshot.
+NOTE_PROGRESS_S: Final = 0.5  # how often the other processes of a folder are told, if nothing changes
+
+
+class RunningShipper:
+    """A shipper at work. It uses `bank`, `store` and `notes` until `stop`, and closes them when its last thread ends.
+
+    `warn` and `inform` get sentences for the log. While `has_turn` returns False, it only checks the archive, and ships
+    for the callers of `requesting`.
+    """
+
+    def __init__(
+        self,
+        bank: SyncBankClient,
+        store: Store,
+        notes: Notes,
+        interval_s: float,
+        *,
+        warn: Callable[[str], None],
+        inform: Callable[[str], None],
+        has_turn: Callable[[], bool] = lambda: True,
+        repair: bool = False,
+    ) -> None:
+        self._nodes, clocks = Nodes(bank), Clocks(real_monotonic, time.time_ns)
+        self.core = Shipper(self._nodes, Catalog(store), clocks, notes, warn, interval_s, repair=repair)
+        self.health = Health(self.core, store.location, interval_s, clocks, warn, inform)
+        self.is_stopped = False
+        self._bank, self._store, self._notes = bank, store, notes
+        self._has_turn = has_turn
+        self._lock = threading.Lock()  # Ctrl-C can leave a Condition locked in `with`, but not a plain lock.
+        self._pause = threading.Condition(self._lock)
+        self._tickets: set[int] = set()  # of the callers who still wait
+        self._running = 0
+        self._hurry_until_s = -inf
+        self._steps_s = deque([0.0], maxlen=STEPS_TIMED)
+        self._noted: tuple[object, float] = None, -inf  # the last progress in the notes, and its time
+
+    def start(self) -> None:
+        for job in (self.core.read, self.core.ship, self.core.save_base):
+            threading.Thread(target=self._repeat, args=(job,), name=f"backup-{job.__name__}", daemon=True).start()
+
+    @contextmanager
+    def requesting(self) -> Iterator[int]:
+        """Ship all that is acknowledged by now, and yield the ticket to look for in `core.answer`."""
+        with self._lock:
+            ticket = self.core.request()
+            self._tickets.add(ticket)
+            self._pause.notify_all()
+        try:
+            yield ticket
+        finally:
+            self._tickets.discard(ticket)
+
+    def finish(self) -> None:
+        """Begin to ship all that is acknowledged by now. `core.is_finished` says when that is done."""
+        with self._lock:
+            self.core.finish()
+            self._hurry_until_s = real_monotonic() + HURRY_S
+            self._pause.notify_all()
+
+    def wait_for_store(self, is_reached: Callable[[], object], timeout_s: float) -> bool:
+        """Wait as `wait_until` does, but longer for a store that is slow and works.
+
+        Otherwise a short program would end before its first put, at every run.
+        """
+        began_s = real_monotonic()
+        while not self.wait_until(is_reached, min(timeout_s, POLL_S)):
+            round_trip_s = max(self._steps_s.copy())
+            needed_s = 0 if self.health.failure else min(ROUND_TRIPS * round_trip_s, SLOW_STORE_S_MAX)
+            if real_monotonic() >= began_s + max(timeout_s, needed_s):
+                return False
+        return True
+
+    def wait_until(self, is_reached: Callable[[], object], timeout_s: float) -> bool:
+        """Return True as soon as the condition holds, or False after the timeout."""
+        give_up_at = real_monotonic() + timeout_s
+        while True:
+            with self._lock:
+                if is_reached():
+                    return True
+            if real_monotonic() >= give_up_at:
+                return False
+            time.sleep(HURRIED_POLL_S)
+
+    def stop(self) -> None:
+        """Let each thread end at its next step. A request that hangs is not waited for."""
+        with self._lock:
+            self.is_stopped = True
+            self._pause.notify_all()
+        self.wait_until(lambda: not self._running, POLL_S)
+
+    def _repeat(self, job: Callable[[], Work[bool]]) -> None:
+        with self._lock:
+            self._running += 1
+            retry_s, retry_s_max = POLL_S, BASE_RETRY_S_MAX if job == self.core.save_base else RETRY_S_MAX
+            while not self.is_stopped:
+                try:
+                    has_more, failure = self._run_round(job), None
+                except Exception as error:  # Even a bug must not end the backup without a word.
+                    has_more, failure = False, error
+                    _release_frames(error)
+                if self.is_stopped:
+                    break
+                self.health.note_round(job.__name__, failure)
+                self._report()
+                if failure is not None:
+                    self._back_off(retry_s)
+                elif has_more:
+                    self._pause.notify_all()  # The other jobs may have been waiting for this round.
+                else:
+                    self._pause.wait(HURRIED_POLL_S if real_monotonic() < self._hurry_until_s else POLL_S)
+                retry_s = POLL_S if failure is None else min(2 * retry_s, retry_s_max)
+            self._running -= 1
+            if not self._running:
+                for used in (self._nodes, self._bank, self._store, self._notes):
+                    used.close()
+
+    def _back_off(self, pause_s: float) -> None:
+        """Only `finish` and `stop` end this pause. Otherwise many callers would flood a failing store."""
+        hurry_until_s = self._hurry_until_s
+        self._pause.wait_for(lambda: self.is_stopped or self._hurry_until_s != hurry_until_s, pause_s)
+
+    def _run_round(self, job: Callable[[], Work[bool]]) -> bool:
+        step = self._take_timed_step if job == self.core.ship else self._take_step
+        if self._has_turn() or self._tickets:
+            return run_blocking(job(), step)
+        if job == self.core.ship and not self.core.is_prepared:
+            return run_blocking(self.core.prepare(), step)
+        return False
+
+    def _take_timed_step(self, step: Callable[[], None]) -> None:
+        self.health.asked_at_s = asked_at_s = real_monotonic()
+        try:
+            self._take_step(step)
+        finally:
+            self.health.asked_at_s = inf
+        self._steps_s.append(real_monotonic() - asked_at_s)
+
+    def _take_step(self, step: Callable[[], None]) -> None:
+        if self.is_stopped:
+            raise InterruptedError
+        self._lock.release()
+        try:
+            take_step(step)
+        finally:
+            self._lock.acquire()
+
+    def _report(self) -> None:
+        """Write to the log and to the notes. Only the shipper that has the turn does so."""
+        if not self._has_turn():
+            return
+        now_s = real_monotonic()
+        self.health.working_since_s = min(self.health.working_since_s, now_s)
+        self.health.report()
+        progress = self.health.progress()
+        gist = progress.covered and progress.covered.index, progress.problem is None
+        if gist != self._noted[0] or now_s >= self._noted[1] + NOTE_PROGRESS_S:
+            self._noted = gist, now_s
+            self._notes.note_progress(progress)
+
+
+def _release_frames(error: BaseException | None) -> None:
+    """Free the variables of a failed round. They may hold megabytes, in a cycle that is collected only rarely."""
+    while error is not None:
+        traceback.clear_frames(error.__traceback__)
+        error = error.__context__

@@ -1,0 +1,338 @@
+"""Seeded histories that copy, move, restore, pause, crash and open banks in any order, while the store fails.
+
+Faults decide which payments reach the archive. The test reads that from the stored objects, and tells the model
+(copy_model.py). The model then says which folder opens, how `wait` ends, whether there is a fork, and what a restore
+gives.
+
+`python -m tests.shipper.test_copy_histories 0 5000` runs more seeds.
+"""
+
+import sys
+from collections import Counter
+from copy import copy
+
+import attrs
+import pytest
+
+from bankd.backup.changes import keep_timeline
+from bankd.errors import BankReplaced
+from bankd.shipper.notes import Notes, RestoreNote
+from bankd.storage.archive import fetching
+from bankd.storage.archive.objects import Earlier, Site
+from bankd.storage.archive.timelines import Target, choose, forks
+from bankd.storage.replica.jobs import run_blocking
+from tests.markers import marked
+from tests.shipper.copy_model import CopyModel, begins_with
+from tests.shipper.world import HANG_S_MAX, World, new_notes, run_seeds, shrink_limits
+
+POLL_S = 1.0
+ALONE = {"open": 4, "pay": 3, "pay_and_wait": 5, "wait": 2, "expire_hold": 2, "close": 2, "crash": 2, "lose_power": 1}
+ALONE |= {"pause": 1, "idle": 0.3, "open_in_outage": 1, "open_without_backup": 1, "move": 1, "keep": 0.5}
+ALONE |= {"replace_by_restore": 1}
+WITH_COPIES = ALONE | {"copy": 2, "restore": 2, "pay_together": 1, "open_together": 1}
+OF_CLUSTERS = {"pay": 3, "pay_and_wait": 4, "wait": 3, "expire_hold": 2, "close": 1, "crash": 1, "pause": 1, "open": 2}
+OF_CLUSTERS |= {"idle": 0.3, "restore": 1.5, "pay_together": 1}
+
+
+class Folder(Notes):
+    """The files of a folder, and the process that has it open."""
+
+    def __init__(self, bank):
+        super().__init__(Site("the host", f"folder-{len(bank.world.banks)}"))
+        self.bank, self.shipper, self.paused_jobs = bank, None, []
+        self.note = self.synced_position = None
+        self.may_yield = False  # It may be refused although it is current: a restore or a person has passed it over.
+
+    def is_running(self):
+        return False
+
+    def replacement(self):
+        return self.note
+
+    def note_replacement(self, replacement):
+        self.note = replacement
+
+    def note_position(self, position):
+        if self._position is not None and self._position.timeline != position.timeline:
+            self.synced_position = position
+        super().note_position(position)
+
+    def lose_power(self):
+        self._position = self.synced_position
+
+
+class History:
+    def __init__(self, seed, *, is_of_clusters=False):
+        self.world = world = World(seed)
+        world.expected_errors, world.store.lists_ranges = (BankReplaced,), seed % 4 < 2
+        self.random, self.seen, self.model = world.random, Counter(), CopyModel()
+        self.fault_rate, self.is_of_clusters = self.random.choice([0, 0.05]), is_of_clusters
+        self.folders, self.steps = [Folder(world.bank)], []
+        self.payments_at = {world.bank.log[world.bank.index].digest: ()}  # the history that each digest stands for
+
+    def payments(self, folder):
+        return self.payments_at[folder.bank.log[folder.bank.index].digest]
+
+    def append(self, folder, *, is_payment):
+        history = self.payments(folder) + ((len(self.payments_at),) if is_payment else ())
+        folder.bank.append(commands=(b"",) if is_payment else ())
+        self.payments_at[folder.bank.log[folder.bank.index].digest] = history
+
+    def observe(self):
+        """Tell the model what has reached the archive, and return the timelines."""
+        timelines = self.world.timelines()
+        for timeline in timelines:
+            self.model.store(self.payments_at[timeline.end.digest])
+        return timelines
+
+    def run_until(self, is_reached):
+        for _ in range(8 * HANG_S_MAX):
+            if is_reached():
+                return True
+            self.world.run(0.5, POLL_S)
+        return False
+
+    def settle(self):
+        """Let late requests arrive, and let each shipper that runs store what it has."""
+        self.world.run(HANG_S_MAX + 3 if self.fault_rate else 3, POLL_S)
+        return self.observe()
+
+    def happen(self, event):
+        folder = self.random.choice(self.folders)
+        self.steps.append(f"{event} {folder.site.folder}")
+        self.resume(folder)
+        self.world.fault_rate = 0
+        getattr(self, event)(folder)
+        self.world.fault_rate = self.fault_rate
+        self.world.run(self.random.choice([0.05, 1, 3]), POLL_S)
+        assert len(self.folders) > 1 or self.folders[0].note is None, "a bank without a copy was refused"
+        sides = forks(self.observe())
+        assert self.model.is_forked or not sides, "a fork without two writers"
+
+    def check_archive(self):
+        """With all shippers at work, the archive has a fork if the model has. Otherwise a restore gives the head."""
+        self.world.fault_rate = 0
+        for folder in self.folders:
+            self.resume(folder)
+        timelines = self.settle()
+        assert bool(forks(timelines)) == self.model.is_forked
+        if not self.model.is_forked and all(timeline.has_had_base for timeline in timelines):
+            recent, _ = run_blocking(self.world.catalog.survey(for_last_moment=True))
+            assert {self.payments_at[choose(recent, Target()).end.digest]} == self.model.heads
+
+    # What programs do
+
+    def start(self, folder):
+        """A cluster runs on while its shipper restarts, and that shipper remembers nothing."""
+        if not self.is_of_clusters:
+            folder.bank.restart()
+        if folder.restore is not None and folder.position() is None:
+            for other in self.folders:
+                other.may_yield |= other is not folder
+        folder.shipper = self.world.start_shipper(folder.bank, notes=new_notes() if self.is_of_clusters else folder)
+        return folder.shipper
+
+    def open(self, folder):
+        self.open_all([folder])
+
+    def open_together(self, _):
+        self.open_all(self.folders)
+
+    def open_all(self, folders):
+        if not (closed := [folder for folder in folders if folder.shipper is None]):
+            return
+        self.settle()
+        current_before = [self.model.is_current(self.payments(folder)) or not self.model.stored for folder in closed]
+        for folder in closed:
+            folder.may_yield |= folder.note is not None
+            self.start(folder)
+        for folder, was_current in zip(closed, current_before, strict=True):
+            self.judge_opening(folder, was_current)
+
+    def judge_opening(self, folder, was_current):
+        shipper = folder.shipper
+        assert self.run_until(lambda: shipper.is_prepared or shipper.joiner.conflict)
+        if folder.note is None:
+            assert was_current or self.is_of_clusters, "a folder that lacks a payment has opened"
+            self.run_until(lambda: folder.restore is None or folder.position() or shipper.joiner.resting_at)
+            return
+        self.observe()
+        assert folder.may_yield or not self.model.is_current(self.payments(folder)), "a current folder was refused"
+        self.seen["refused"] += 1
+        self.crash(folder)
+
+    def open_in_outage(self, folder):
+        """The bank opens and pays while the store is down. The first answer may then stop it."""
+        if folder.shipper is None and folder.note is None:
+            self.start(folder)
+            self.append(folder, is_payment=True)
+
+    def open_without_backup(self, folder):
+        """An outdated folder that writes and then forgets its digests is undetectable, so that is left out."""
+        if folder.shipper is not None:
+            return
+        bank, left_at, is_alone = folder.bank, folder.position(), len(self.folders) == 1
+        bank.restart()
+        if is_alone and self.random.random() < 0.5:
+            self.append(folder, is_payment=True)
+        if is_alone or (left_at is not None and left_at.end.digest == bank.log[bank.index].digest):
+            bank.take_snapshot()
+
+    def pay(self, folder):
+        self.open(folder)
+        if folder.note is None:
+            self.append(folder, is_payment=True)
+
+    def expire_hold(self, folder):
+        if folder.shipper is not None and folder.note is None:
+            self.append(folder, is_payment=False)
+
+    def pay_and_wait(self, folder):
+        self.pay(folder)
+        return self.wait(folder)
+
+    def pay_together(self, _):
+        """All running banks pay and wait at the same moment. At most one of them may hear that all is well."""
+        running = [folder for folder in self.folders if folder.shipper is not None and folder.note is None]
+        for folder in running:
+            self.resume(folder)
+            self.append(folder, is_payment=True)
+        tickets = [folder.shipper.request() for folder in running]
+        answers = [self.answer(folder, ticket) for folder, ticket in zip(running, tickets, strict=True)]
+        assert answers.count("ok") <= 1, "two banks have paid in silence"
+
+    def answer(self, folder, ticket):
+        shipper = folder.shipper
+        assert self.run_until(lambda: shipper.answer.ticket >= ticket or folder.note), "a wait hangs"
+        if folder.note is not None:
+            return "BankReplaced"
+        return "ok" if shipper.answer.conflict is None else type(shipper.answer.conflict).__name__
+
+    def wait(self, folder):
+        if folder.shipper is None or folder.note is not None:
+            return None
+        self.settle()
+        answer, history = self.answer(folder, folder.shipper.request()), self.payments(folder)
+        self.observe()
+        self.seen[answer] += 1
+        if folder.note is not None:
+            assert folder.may_yield or not self.model.is_current(history), "a current folder was stopped"
+            return answer
+        assert any(begins_with(stored, history) for stored in self.model.stored), "a payment was not shipped"
+        assert answer in self.model.answers_to_wait(history)
+        return answer
+
+    def close(self, folder):
+        if (shipper := folder.shipper) is not None:
+            shipper.finish()
+            self.run_until(lambda: shipper.is_finished or folder.note)
+            self.crash(folder)
+
+    def idle(self, _):
+        self.world.run(35, POLL_S)
+
+    # What happens to machines
+
+    def crash(self, folder):
+        if folder.shipper is not None:
+            self.world.kill(folder.shipper)
+        folder.shipper, folder.paused_jobs = None, []
+
+    def lose_power(self, folder):
+        self.crash(folder)
+        folder.lose_power()
+
+    def pause(self, folder):
+        folder.paused_jobs = [job for job in self.world.jobs if job.owner and job.owner is folder.shipper]
+        self.world.jobs = [job for job in self.world.jobs if job not in folder.paused_jobs]
+
+    def resume(self, folder):
+        self.world.jobs += folder.paused_jobs
+        folder.paused_jobs = []
+
+    # What operators do
+
+    def copy(self, folder):
+        other = copy(folder)
+        other.bank, other.shipper = folder.bank.copy(), None
+        other.site = Site("another host", f"folder-{len(self.world.banks)}")
+        self.folders.append(other)
+
+    def move(self, folder):
+        self.crash(folder)
+        self.copy(folder)
+        self.folders.remove(folder)
+
+    def restore(self, _):
+        # A cluster is restored from a file, which gives up what the old cluster ships before the new one does.
+        timelines = self.settle() if self.is_of_clusters else self.observe()
+        if forks(timelines) or not any(timeline.has_had_base for timeline in timelines):
+            return False
+        end = choose(timelines, Target()).end
+        source = next(
+            bank for bank in self.world.banks if end.index in bank.log and bank.log[end.index].digest == end.digest
+        )
+        folder = Folder(source.restored(end.index, max(timeline.generation for timeline in timelines) + 1))
+        ends = tuple(Earlier(each.number, each.end.index, each.end.digest, differs=False) for each in timelines)
+        start = attrs.evolve(end, index=folder.bank.index)
+        folder.restore = RestoreNote(start.index, ends, is_of_last_moment=True, start=start)
+        self.folders.append(folder)
+        if self.is_of_clusters:
+            folder.restore = None
+            self.open(folder)
+            self.wait(folder)
+        return True
+
+    def replace_by_restore(self, folder):
+        self.crash(folder)
+        self.settle()
+        if self.restore(folder):
+            self.folders.remove(folder)
+
+    def keep(self, folder):
+        """Do as the refusal says: stop the other banks, and keep this folder."""
+        for other in self.folders:
+            self.crash(other)
+        self.settle()
+        shipper = self.start(folder)
+        shipper.joiner.is_kept = True
+        shipper.finish()
+        assert self.run_until(lambda: shipper.is_finished)
+        self.crash(folder)
+        keep_timeline(self.world.catalog, shipper.answer.timeline, now_ns=1, is_by_folder=True)  # The clock is wrong.
+        self.observe()
+        self.model.keep(self.payments(folder))
+        for other in self.folders:
+            other.may_yield = other is not folder
+        self.seen["lifted"] += folder.note is not None
+        assert self.pay_and_wait(folder) == "ok", "a kept folder does not work"
+
+
+def run_history(seed):
+    events = (ALONE, WITH_COPIES, WITH_COPIES, WITH_COPIES, OF_CLUSTERS)[seed % 5]
+    history = History(seed, is_of_clusters=events is OF_CLUSTERS)
+    try:
+        for event in ["pay_and_wait", *history.random.choices([*events], [*events.values()], k=25)]:
+            history.happen(event)
+        history.check_archive()
+    except AssertionError as error:
+        error.add_note(", ".join(history.steps))
+        raise
+    return history.seen
+
+
+def prepare(monkeypatch):
+    shrink_limits(monkeypatch, base_objects=6)
+    monkeypatch.setattr(fetching, "REQUESTS_AT_ONCE", 1)
+
+
+@pytest.mark.parametrize("seeds", [range(12), *marked(pytest.mark.seeds, [range(12, 200)])], ids=str)
+def test_openings_waits_forks_and_restores_agree_with_the_model(seeds, monkeypatch):
+    prepare(monkeypatch)
+    rare = {"BankReplaced", "lifted"} if seeds.start else set()
+    assert run_seeds(run_history, seeds).keys() >= {"ok", "refused", "ArchiveForked", *rare}
+
+
+if __name__ == "__main__":
+    prepare(pytest.MonkeyPatch())
+    print(dict(run_seeds(run_history, range(*map(int, sys.argv[1:])))))

@@ -1,0 +1,128 @@
+"""Real banks and real stores against the model of copies, and the manual's section on disks that do not last."""
+
+import re
+import shutil
+from contextlib import ExitStack
+
+import pytest
+
+from bankd import open_bank
+from bankd.backup import Archive
+from bankd.errors import ArchiveForked, BankReplaced
+from tests import ROOT
+from tests.shipper.copy_model import CopyModel
+from tests.shipper.harness import opened, pay, run
+
+pytestmark = pytest.mark.usefixtures("patience")
+
+HISTORIES = {
+    "an idle copy": "close a, copy a b, open a, open b, pay a, wait b, close b, open b, pay a",
+    "a rolled back deploy": "restore b, open b, close b, pay a, close a, restore c, open c, pay c, open a, open b",
+    "a fork": "restore b, open b, pay b, wait a, pay a, wait b, close a, close b, keep a, open b, open a, pay a",
+    "a rewind": "pay a, close a, rewind b, open b, wait b, open a, pay b",
+}
+
+
+def outcome_of(call):
+    try:
+        call()
+    except (ArchiveForked, BankReplaced) as error:
+        return type(error).__name__
+    return "ok"
+
+
+class Banks:
+    def __init__(self, place, archive, stack):
+        self.place, self.archive, self.stack = place, Archive(archive), stack
+        self.model, self.running, self.histories, self.indexes = CopyModel(), {}, {"a": ()}, {}
+
+    def open(self, name):
+        def open_it():
+            self.running[name] = self.stack.enter_context(opened(self.place / name, self.archive.location))
+
+        is_current = self.model.is_current(self.histories[name]) or not self.model.stored
+        assert outcome_of(open_it) == ("ok" if is_current else "BankReplaced")
+
+    def close(self, name):
+        self.running.pop(name).close()
+
+    def pay(self, name):
+        tx_id = f"pay-{len(self.indexes)}"
+        self.indexes[tx_id] = pay(self.running[name], tx_id)
+        self.histories[name] += (tx_id,)
+        self.model.store(self.histories[name])
+        self.wait(name)
+
+    def wait(self, name):
+        assert outcome_of(self.running[name].backup.wait) in self.model.answers_to_wait(self.histories[name])
+        assert self.archive.check().ok != self.model.is_forked
+
+    def copy(self, name, new):
+        shutil.copytree(self.place / name, self.place / new)
+        self.histories[new] = self.histories[name]
+
+    def restore(self, name, **moment):
+        self.archive.restore(self.place / name, **moment)
+        with open_bank(self.place / name) as bank:
+            self.histories[name] = tuple(sorted(transfer.tx_id for transfer in bank.iter_transfers("bob")))
+        assert moment or {self.histories[name]} == self.model.heads
+
+    def rewind(self, name):
+        (head,) = self.model.heads
+        self.restore(name, index=self.indexes[head[-1]] - 1)
+        assert self.histories[name] == head[:-1]
+        self.model.keep(head[:-1])
+
+    def keep(self, name):
+        self.archive.keep_folder(self.place / name)
+        self.model.keep(self.histories[name])
+
+
+@pytest.mark.faults
+@pytest.mark.parametrize("steps", HISTORIES.values(), ids=HISTORIES)
+def test_real_banks_agree_with_the_model(folder, archive, tmp_path, steps):
+    folder.rename(tmp_path / "a")
+    with ExitStack() as stack:
+        banks = Banks(tmp_path, archive, stack)
+        for step in f"open a, pay a, {steps}, restore last".split(", "):
+            verb, *names = step.split()
+            getattr(banks, verb)(*names)
+
+
+def test_a_copy_over_a_refused_folder_opens(folder, in_folder, tmp_path):
+    run(folder, in_folder)
+    run(green := shutil.copytree(folder, tmp_path / "green"), in_folder)
+    with pytest.raises(BankReplaced, match="send there what only this bank has paid"):
+        run(folder, in_folder)
+    shutil.copytree(green, folder, dirs_exist_ok=True)
+    assert run(folder, in_folder) == Archive(in_folder).check().index
+
+
+@pytest.mark.faults
+def test_deploys_on_disks_that_do_not_last_go_as_the_manual_says(folder, archive, tmp_path):
+    section = (ROOT / "docs/operate/backup.md").read_text().partition("## Run on disks that do not last")[2]
+    code = re.search(r"```python\n(.*?)```", section, re.DOTALL)[1].replace('"s3://acme/bank"', "archive")
+
+    def start(name):
+        names = {"archive": archive, "folder": tmp_path / name}
+        exec(code.replace('"my-bank"', "folder"), names)
+        return stack.enter_context(names["bank"])
+
+    def confirm(bank):
+        pay(bank)
+        return outcome_of(bank.backup.wait)
+
+    run(folder, archive)
+    with ExitStack() as stack:
+        idle, serving = start("idle"), start("serving")
+        assert confirm(serving) == "ok"
+        idle.close()
+        start("rolled back").close()
+        assert confirm(serving) == "ok"
+        late = start("late")
+        assert (confirm(serving), outcome_of(late.backup.wait)) == ("ok", "BankReplaced")
+        late.close()
+        new = start("new")
+        assert new.get_balance("bob").balance == 4
+        assert (confirm(new), confirm(serving)) == ("ok", "ArchiveForked")
+        assert outcome_of(lambda: start("next")) == "ArchiveForked"
