@@ -1,16 +1,37 @@
-"""The public path of `LocalCluster`, which runs real nodes on this machine."""
+"""Run a cluster of real `bankd` processes on this machine: for the demo, the tests and the benchmarks.
 
-from bankd.cli.demo.local_cluster import (
-    POLL_S,
-    START_S_MAX,
-    STATUS_S_MAX,
-    STOP_S_MAX,
-    ClusterFailed,
-    LocalCluster,
-    Process,
-    answers,
-    free_ports,
-)
+Every node gets a configuration file, a data directory and a log file under one folder. Ports are
+free ones of the loopback interface. Nothing is hidden: what is started here is what an operator
+would start by hand, `python -m bankd serve n1.toml`. Only, it ends when this process has ended.
+
+Limits: a port is free when it is chosen. Another program that wants exactly this one may take it before the node
+binds it.
+"""
+
+import errno
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from functools import cache
+from itertools import count as count_from
+from pathlib import Path
+from types import TracebackType
+from typing import Final, Self
+
+import attrs
+
+from bankd.base.system import child
+from bankd.client import SyncBankClient
+from bankd.core.versions import CLUSTER_VERSION_FIRST
+from bankd.errors import BankError
+from bankd.status import NodeStatus
+from bankd.types import NodeId
 
 __all__ = [
     "POLL_S",
@@ -23,3 +44,332 @@ __all__ = [
     "answers",
     "free_ports",
 ]
+
+POLL_S: Final = 0.02
+START_S_MAX: Final = 60.0  # a busy machine has taken more than 20
+STOP_S_MAX: Final = 20.0
+STATUS_S_MAX: Final = 1.0  # for one node to say whether it leads
+
+# The system gives none of these to connections, so a node that is started again finds its port free.
+PORTS: Final = range(10_000, 32_000)
+PORTS_APART: Final = 1_009  # processes that choose at the same time begin so far from each other
+_choices = count_from(os.getpid() * PORTS_APART)
+
+
+class ClusterFailed(Exception):
+    """A process did not do what it was started for. Names the log that says why."""
+
+
+@attrs.define
+class Process:
+    """One process and the files that it reads and writes.
+
+    `prefix` is a command that runs another one in its own place, as `nice -n 5` and `ip netns exec NAME` do.
+    """
+
+    name: str
+    arguments: list[str]
+    config_path: Path
+    log_path: Path
+    address: str
+    prefix: tuple[str, ...] = ()
+    popen: subprocess.Popen[bytes] | None = None
+
+    @property
+    def running(self) -> bool:
+        return self.popen is not None and self.popen.poll() is None
+
+    @property
+    def pid(self) -> int:
+        assert self.popen is not None, f"{self.name} was never started"
+        return self.popen.pid
+
+    def start(self) -> None:
+        assert not self.running, f"{self.name} runs already"
+        with self.log_path.open("ab") as log:
+            self.popen = subprocess.Popen(
+                # By its path: `prefix` may choose an older program, which lacks this module.
+                [*self.prefix, sys.executable, "-P", child.__file__, *self.arguments],
+                stdin=_pipe_of_children()[0],
+                stdout=log,
+                stderr=log,
+                start_new_session=True,  # the terminal's Ctrl-C is the parent's to pass on, in its order
+            )
+
+    def send(self, number: signal.Signals) -> None:
+        if self.running:
+            os.kill(self.pid, number)
+
+    def wait(self, timeout_s: float = STOP_S_MAX) -> int:
+        """The exit code (negative: the signal that ended it)."""
+        assert self.popen is not None, f"{self.name} was never started"
+        return self.popen.wait(timeout_s)
+
+    def kill(self) -> None:
+        """End it with SIGKILL, as a crash would, and wait until it is gone."""
+        self.send(signal.SIGKILL)
+        self.wait()
+
+    def terminate(self) -> int:
+        """Ask it to end in an orderly way, wait, and return its exit code."""
+        self.send(signal.SIGTERM)
+        return self.wait()
+
+    def log_tail(self, lines: int = 20) -> str:
+        return "\n".join(self.log_path.read_text(errors="replace").splitlines()[-lines:])
+
+
+@cache
+def _pipe_of_children() -> tuple[int, int]:
+    """Return both ends of the pipe that tells all children when this process has ended.
+
+    Only this process holds the second end.
+    """
+    return os.pipe()
+
+
+class LocalCluster:
+    """A cluster of real processes on this machine. Use it in a `with` block: leaving it stops every process.
+
+    `settings` are further configuration lines by section, for every node:
+    {"raft": 'election_timeout = "300ms"'}. `addresses` are where the nodes listen, one for each; without them, free
+    ports of the loopback interface. `dashboard`: the nodes serve their pages at `http_addresses`. `grpc`: they serve
+    gRPC at `grpc_addresses`.
+    """
+
+    def __init__(
+        self,
+        directory: Path,
+        *,
+        nodes: int = 3,
+        name: str = "local",
+        settings: Mapping[str, str] | None = None,
+        addresses: Sequence[str] = (),
+        dashboard: bool = False,
+        grpc: bool = False,
+    ) -> None:
+        directory.mkdir(parents=True, exist_ok=True)
+        self.directory = directory
+        self.name = name
+        *local, self.gateway_address = (f"127.0.0.1:{port}" for port in free_ports(nodes + 1))
+        ids = [NodeId(f"n{number}") for number in range(1, nodes + 1)]
+        self.addresses = dict(zip(ids, addresses or local, strict=True))
+        self.http_addresses = {name: f"127.0.0.1:{free_ports(1)[0]}" for name in ids if dashboard}
+        self.grpc_addresses = {name: f"127.0.0.1:{free_ports(1)[0]}" for name in ids if grpc}
+        self._settings = dict(settings or {})
+        bootstrap = ", ".join(f'"{name}={address}"' for name, address in self.addresses.items())
+        self.nodes = {node_id: self._node(node_id, f"bootstrap = [{bootstrap}]") for node_id in ids}
+        self.gateway = self._gateway()
+        self.web: Process | None = None
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self.stop()
+
+    @property
+    def endpoints(self) -> list[str]:
+        return list(self.addresses.values())
+
+    def client(self, *, timeout_s: float = 10.0) -> SyncBankClient:
+        return SyncBankClient(self.endpoints, cluster=self.name, timeout_s=timeout_s)
+
+    def start(self) -> None:
+        """Start every node and wait until one leads and all are ready.
+
+        A new cluster has finalized its version by then, so that every feature works.
+
+        Raises:
+          ClusterFailed: a node ended, or none leads in time.
+        """
+        for node in self.nodes.values():
+            node.start()
+        self.wait_leader()
+        for node_id in self.nodes:
+            self.wait_ready(node_id)
+        deadline = time.monotonic() + START_S_MAX
+        while self._awaits_first_raise():
+            for node in self.nodes.values():
+                self._check(node)
+            self._pause(self.name, deadline)
+
+    def join(self, node_id: NodeId) -> Process:
+        """Start one more node, which finds the others and waits to be added."""
+        seeds = ", ".join(f'"{address}"' for address in self.endpoints)
+        self.addresses[node_id] = f"127.0.0.1:{free_ports(1)[0]}"
+        self.nodes[node_id] = node = self._node(node_id, f"join = [{seeds}]")
+        node.start()
+        self.wait_answers(node)
+        return node
+
+    def start_gateway(self) -> None:
+        """Start the gateway and wait until its port answers."""
+        self.gateway.start()
+        self.wait_answers(self.gateway)
+
+    def start_web(self, chart: str) -> Process:
+        """Start `bankd web` with this text as its chart of accounts, and wait until its port answers."""
+        address = f"127.0.0.1:{free_ports(1)[0]}"
+        chart_path, url = self.directory / "chart.toml", f"bank://{','.join(self.endpoints)}/{self.name}"
+        chart_path.write_text(chart, encoding="utf-8")
+        arguments = ["web", url, "--listen", address, "--chart", str(chart_path), "--allow-writes"]
+        self.web = Process("web", arguments, chart_path, self.directory / "web.log", address)
+        self.web.start()
+        self.wait_answers(self.web)
+        return self.web
+
+    def wait_answers(self, process: Process) -> None:
+        """Wait until a process that was started accepts connections at its address.
+
+        Raises:
+          ClusterFailed: the process has exited, or it does not respond in time.
+        """
+        deadline = time.monotonic() + START_S_MAX
+        while not answers(process.address):
+            self._check(process)
+            self._pause(process.name, deadline)
+
+    def wait_ready(self, node_id: NodeId) -> None:
+        """Wait until a member that was started has applied all that the cluster had committed by then.
+
+        A node's port answers earlier. Until it is ready, its state is old, and it cannot take over the leadership.
+
+        Raises:
+          ClusterFailed: the node has exited, or is not ready in time.
+        """
+        deadline = time.monotonic() + START_S_MAX
+        committed: int | None = None
+        while True:
+            statuses = {status.node_id: status for status in self._statuses()}
+            if committed is None:
+                committed = max((one.commit_index for one in statuses.values() if one.role == "leader"), default=None)
+            if committed is not None and node_id in statuses and statuses[node_id].applied_index >= committed:
+                return
+            self._check(self.nodes[node_id])
+            self._pause(node_id, deadline)
+
+    def leader(self) -> NodeId | None:
+        """Return the node that says that it leads, or None if no node does."""
+        leading = [(status.term, status.node_id) for status in self._statuses() if status.role == "leader"]
+        return max(leading)[1] if leading else None
+
+    def wait_leader(self) -> NodeId:
+        """Wait until a node leads, and name it.
+
+        Raises:
+          ClusterFailed: a node that was started has ended, or none leads in time.
+        """
+        deadline = time.monotonic() + START_S_MAX
+        while (leader := self.leader()) is None:
+            for node in self.nodes.values():
+                if node.popen is not None and node.popen.poll() != -signal.SIGKILL:
+                    self._check(node)
+            if not any(node.running for node in self.nodes.values()):
+                raise ClusterFailed("no node is running, so none can lead")
+            self._pause(self.name, deadline)
+        return leader
+
+    def stop(self) -> None:
+        """End every process in an orderly way, the nodes last; one that does not end in time is killed."""
+        self._stop([self.gateway, *filter(None, [self.web])])
+        self._stop(list(self.nodes.values()))
+
+    def _statuses(self) -> list[NodeStatus]:
+        """The status of each node that answers now."""
+        statuses = []
+        for node_id, address in self.addresses.items():
+            if self.nodes[node_id].running:
+                with suppress(BankError), SyncBankClient(address, cluster=self.name, timeout_s=STATUS_S_MAX) as client:
+                    statuses.append(client.cluster.node_status(address))
+        return statuses
+
+    def _awaits_first_raise(self) -> bool:
+        """Whether the cluster is new, and will raise its version when the leader has heard from all nodes."""
+        statuses = self._statuses()
+        if not statuses:
+            return True
+        is_new = all(status.data_dir_is_new and not status.accounts for status in statuses)
+        newest, *other_programs = {status.cluster_version_max for status in statuses}
+        present = max(CLUSTER_VERSION_FIRST, min(status.cluster_version for status in statuses))
+        return is_new and not other_programs and present < newest
+
+    def _stop(self, processes: list[Process]) -> None:
+        running = [process for process in processes if process.running]
+        for process in running:
+            process.send(signal.SIGCONT)
+            process.send(signal.SIGTERM)
+        for process in running:
+            try:
+                process.wait()
+            except subprocess.TimeoutExpired:
+                process.kill()
+
+    def _check(self, process: Process) -> None:
+        if not process.running:
+            raise ClusterFailed(f"{process.name} ended; {process.log_path} says:\n{process.log_tail()}")
+
+    def _pause(self, name: str, deadline: float) -> None:
+        if time.monotonic() > deadline:
+            raise ClusterFailed(f"{name} is not ready after {START_S_MAX} s; the logs in {self.directory} say more")
+        time.sleep(POLL_S)
+
+    def _node(self, node_id: NodeId, members: str) -> Process:
+        http = f'\nhttp = "{self.http_addresses[node_id]}"' if node_id in self.http_addresses else ""
+        http += '\nhttp_hosts = ["localhost"]' if http else ""
+        grpc = f'\ngrpc = "{self.grpc_addresses[node_id]}"' if node_id in self.grpc_addresses else ""
+        data_dir = json.dumps(str(self.directory / str(node_id)), ensure_ascii=False)  # TOML has the same escapes.
+        sections = {
+            "node": f'id = "{node_id}"\ndata_dir = {data_dir}',
+            "cluster": f'name = "{self.name}"\n{members}',
+            "listen": f'address = "{self.addresses[node_id]}"{http}{grpc}',
+        }
+        return self._process(node_id, "serve", sections, self.addresses[node_id])
+
+    def _gateway(self) -> Process:
+        endpoints = ", ".join(f'"{address}"' for address in self.endpoints)
+        sections = {
+            "cluster": f'name = "{self.name}"',
+            "gateway": f'listen = "{self.gateway_address}"\nendpoints = [{endpoints}]',
+        }
+        return self._process("gateway", "gateway", sections, self.gateway_address)
+
+    def _process(self, name: str, command: str, sections: dict[str, str], address: str) -> Process:
+        for section, lines in self._settings.items():
+            sections[section] = "\n".join(filter(None, [sections.get(section), lines]))
+        config_path = self.directory / f"{name}.toml"
+        config_path.write_text("\n\n".join(f"[{section}]\n{lines}" for section, lines in sections.items()) + "\n")
+        log_path = self.directory / f"{name}.log"
+        return Process(name, [command, str(config_path)], config_path, log_path, address)
+
+
+def free_ports(count: int) -> list[int]:
+    """Unused ports of the loopback interface, different ones with each call."""
+    ports: list[int] = []
+    while len(ports) < count:
+        port = PORTS[next(_choices) % len(PORTS)]
+        if is_free(port):
+            ports.append(port)
+    return ports
+
+
+def is_free(port: int) -> bool:
+    try:
+        socket.create_server(("127.0.0.1", port)).close()
+    except OSError as error:
+        if error.errno != errno.EADDRINUSE:
+            raise
+        return False
+    return True
+
+
+def answers(address: str) -> bool:
+    """Whether a process accepts connections at "host:port"."""
+    host, _, port = address.rpartition(":")
+    try:
+        with socket.create_connection((host, int(port)), timeout=STATUS_S_MAX):
+            return True
+    except OSError:
+        return False

@@ -5,9 +5,9 @@ import subprocess
 import grpc
 import pytest
 
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.client import NO_FLOOR, legs
 from bankd.core.ledger.reads.plan import SELECTED_ROWS_MAX
+from bankd.local import LocalCluster
 from bankd.pb.ledger_pb2 import ListTransfersRequest
 from tests.ages import aged
 from tests.contract.node_js import PACKAGE

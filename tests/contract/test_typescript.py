@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.client import Prefix
+from bankd.local import LocalCluster
 from bankd.server.auth.roles import Role
 from tests import ROOT
 from tests.contract.helpers import run

@@ -5,8 +5,8 @@ import os
 
 import pytest
 
-from bankd.cli.demo.local_cluster import free_ports
 from bankd.embedded import open_bank
+from bankd.local import free_ports
 from bankd.server.node.folder import load_folder
 from bankd.server.node.io.environment import random_u64
 from bankd.storage.files import disk

@@ -4,9 +4,9 @@ import os
 
 import pytest
 
-from bankd.cli.demo.local_cluster import free_ports
 from bankd.embedded import open_bank
 from bankd.errors import CannotEmbed, ConfigInvalid, DataDirForeign, DataDirUnusable, Exit
+from bankd.local import free_ports
 from bankd.storage.replica.start import Admission
 from tests.bankctl.harness import bankctl
 from tests.embedded.helpers import config_of, start

@@ -8,9 +8,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from bankd.cli.demo.local_cluster import free_ports
 from bankd.embedded import open_bank
 from bankd.errors import CannotEmbed, Exit
+from bankd.local import free_ports
 from tests import ROOT
 from tests.bankctl.harness import bankctl
 

@@ -5,9 +5,9 @@ import sys
 
 import pytest
 
-from bankd.cli.demo.local_cluster import free_ports
 from bankd.embedded import open_bank
 from bankd.errors import DataDirLocked
+from bankd.local import free_ports
 from bankd.storage.files.lock import OsLock
 from tests.project.portability.systems import imitating, python
 

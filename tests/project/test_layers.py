@@ -17,9 +17,9 @@ from tests import ROOT
 
 # What is right below bankd/, from the top down. Each entry imports only from the rows below its own.
 LAYERS = (
-    "__main__ local demo",
+    "__main__ demo",
     "cli",
-    "recovery",
+    "recovery local",
     "web testing backup",
     "embedded simulator",
     "server shipper books temporal sql money",

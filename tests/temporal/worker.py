@@ -6,7 +6,7 @@ from threading import Thread
 
 from temporalio.client import Client
 
-from bankd.cli.demo.child import end_with_parent
+from bankd.base.system.child import end_with_parent
 from bankd.client import BankClient
 from bankd.temporal import Clusters, Payments
 from examples.several_clusters import PREFIXES

@@ -5,8 +5,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.client import SyncBankClient
+from bankd.local import LocalCluster
 from bankd.server.auth.callers import TOKEN_BYTES, hash_token, make_token
 from tests.wire.tls.certificates import Certificates, node
 

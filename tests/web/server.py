@@ -6,7 +6,7 @@ from http.client import HTTPConnection, HTTPSConnection
 
 import attrs
 
-from bankd.cli.demo.local_cluster import Process, free_ports
+from bankd.local import Process, free_ports
 from tests.waiting import wait_until, whole_log
 
 

@@ -14,7 +14,7 @@ from threading import Event
 
 import pytest
 
-from bankd.cli.demo.local_cluster import LocalCluster
+from bankd.local import LocalCluster
 from bankd.web.api.openapi import EXAMPLES, document
 from tests.requirements import needs
 from tests.waiting import wait_until

@@ -10,8 +10,8 @@ import sys
 import pytest
 
 from bankd.cli import main as cli
-from bankd.cli.demo.local_cluster import answers
 from bankd.embedded import open_bank
+from bankd.local import answers
 from bankd.web import serve
 from tests.waiting import wait_until, whole_log
 from tests.web.server import serving

@@ -12,11 +12,11 @@ import pytest
 
 from bankd import open_bank, open_bank_async
 from bankd.base.system.os_files import lock_file
-from bankd.cli.demo.local_cluster import free_ports
 from bankd.cli.main import main
 from bankd.client import NO_FLOOR, legs
 from bankd.core.ledger.filed import FILE_ROWS
 from bankd.errors import AddressUnusable, DataDirLocked
+from bankd.local import free_ports
 from bankd.storage.files.disk import OsDisk
 
 ACCOUNTS = [legs.open("cards", floor=NO_FLOOR), legs.open("ann")]

@@ -13,10 +13,10 @@ from typing import ClassVar, Final
 from bankd.base.system.temporary import temporary_folder
 from bankd.base.terminal.output import fit
 from bankd.base.terminal.terminal import end_signals_interrupt, ignore_end_signals
-from bankd.cli.demo.local_cluster import ClusterFailed, LocalCluster
 from bankd.cli.demo.play import play, program
 from bankd.cli.demo.tour import TourFailed, show
 from bankd.errors import BankError, Exit, NodeError
+from bankd.local import ClusterFailed, LocalCluster
 
 # Small segments start fast and keep the temporary directory small. A short timeout ends the demo fast.
 SETTINGS: Final = {"storage": 'segment_size = "8MiB"\nmin_free = "64MiB"', "limits": 'drain_timeout = "3s"'}

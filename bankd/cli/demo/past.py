@@ -7,10 +7,10 @@ from pathlib import Path
 from bankd.backup.new_cluster import restore_file
 from bankd.base.config.load import load_config
 from bankd.base.system.temporary import temporary_folder
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.cli.demo.marketplace import Marketplace, order_times
 from bankd.client.toolkit.options import DEFAULT_ENDPOINT
 from bankd.embedded import import_history
+from bankd.local import LocalCluster
 
 
 def install_past(cluster: LocalCluster) -> None:

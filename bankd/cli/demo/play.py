@@ -11,9 +11,9 @@ from typing import Final
 from bankd.base.terminal.output import fit
 from bankd.base.text.shell import shell_word
 from bankd.cli.demo.expected_balances import ExpectedBalances, sample_balances
-from bankd.cli.demo.local_cluster import LocalCluster, Process
 from bankd.cli.demo.marketplace import CHART, Marketplace
 from bankd.errors import BankError
+from bankd.local import LocalCluster, Process
 
 CALL_S_MAX: Final = 10.0
 WATCH_S: Final = 0.2

@@ -15,10 +15,10 @@ import attrs
 from bankd.base.terminal.output import fit
 from bankd.base.text.units import format_money
 from bankd.cli.demo.expected_balances import SAMPLE_ACCOUNTS, ExpectedBalances, sample_balances
-from bankd.cli.demo.local_cluster import LocalCluster, Process
 from bankd.client import NO_FLOOR, SyncBankClient, Transaction, legs
 from bankd.core.versions import HOLDS_SINCE, TRANSACTIONS_SINCE
 from bankd.errors import BankError
+from bankd.local import LocalCluster, Process
 from bankd.types import Reason, TransferStatus
 
 TRANSFERS_BEFORE: Final = 300  # acknowledged before the leader is killed

@@ -20,9 +20,8 @@ from random import Random
 from statistics import median
 from typing import Final
 
-from bankd.cli.demo.local_cluster import answers
 from bankd.core.days import DAY_NS
-from bankd.local import free_ports
+from bankd.local import answers, free_ports
 from bench.compare.old_bank import readers
 from bench.compare.old_bank.bank import Bank
 from bench.compare.old_bank.database import Database

@@ -15,7 +15,7 @@ import pytest
 
 from bankd.base.terminal.output import Stdout
 from bankd.cli import main as cli
-from bankd.cli.demo.local_cluster import LocalCluster
+from bankd.local import LocalCluster
 from bankd.shipper.nodes import fetch_history_file
 from bankd.storage.replica.backup_folder import BackupFolder
 from tests.bankctl.harness import bankctl

@@ -16,8 +16,8 @@ from bankctl.cli import run
 from bankctl.command_table.backup import BACKUP_COMMANDS
 from bankctl.printing.output import Host
 from bankd.base.terminal.output import Stdout
-from bankd.cli.demo.local_cluster import free_ports
 from bankd.cli.main import COMMANDS, main
+from bankd.local import free_ports
 from tests import ROOT
 from tests.base.terminal.terminals import Window
 

@@ -52,7 +52,7 @@ def runs(pid):
 START_A_NODE = """
 import sys
 from pathlib import Path
-from bankd.cli.demo.local_cluster import LocalCluster
+from bankd.local import LocalCluster
 node = LocalCluster(Path(sys.argv[1]), nodes=1).nodes["n1"]
 node.start()
 print(node.pid, flush=True)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from bankd.cli.demo.local_cluster import LocalCluster
+from bankd.local import LocalCluster
 from tests.faults.processes.harness.clusters import SETTINGS
 
 

@@ -4,8 +4,8 @@ import pytest
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
 
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.client import legs
+from bankd.local import LocalCluster
 from bankd.server.auth.callers import TOKEN_BYTES, hash_token, make_token
 from tests.faults.processes.browser import PHONE
 from tests.faults.processes.browser import page as page

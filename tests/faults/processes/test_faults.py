@@ -6,9 +6,9 @@ import attrs
 import pytest
 import trio
 
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.client import BankClient, RetryPolicy, SyncBankClient, TransferRequest
 from bankd.errors import BankError, Exit, OutcomeUnknown, Overloaded
+from bankd.local import LocalCluster
 from tests.faults.processes import episode
 from tests.faults.processes.harness.clusters import (
     N1,

@@ -9,9 +9,9 @@ import grpc
 import pytest
 
 from bankd import open_bank
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.client.toolkit.reads import read_log
 from bankd.errors import BankError
+from bankd.local import LocalCluster
 from bankd.shipper.nodes import READ_S
 from tests.server.gateway.harness.calls import Bank
 from tests.server.gateway.harness.process import GatewayProcess

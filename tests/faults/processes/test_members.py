@@ -2,8 +2,8 @@
 
 import pytest
 
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.errors import Exit
+from bankd.local import LocalCluster
 from bankd.types import NodeId
 from tests.faults.processes.harness.clusters import SETTINGS, judged, make_leader, start_missing
 from tests.faults.processes.harness.load import ACCOUNTS

@@ -8,8 +8,8 @@ import pytest
 
 from bankctl.errors import HINTS_BY_REASON
 from bankd.base.config import load_config
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.core.replica import refusals
+from bankd.local import LocalCluster
 from bankd.types import NodeId
 from tests import ROOT
 from tests.bankctl.harness import bankctl

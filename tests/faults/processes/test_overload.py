@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.client import SyncBankClient
 from bankd.client.retry import RetryPolicy
+from bankd.local import LocalCluster
 from tests.faults.processes.flood import Flood
 from tests.faults.processes.harness.clusters import SETTINGS, encrypt, open_accounts
 from tests.faults.processes.harness.verdict import check_digests

@@ -5,8 +5,8 @@ import socket
 
 import pytest
 
-from bankd.cli.demo.local_cluster import Process
 from bankd.errors import Exit
+from bankd.local import Process
 from bankd.server.node.peers.links import RETRY_S_MAX
 from tests.faults.processes.harness.clusters import N1, N2, status_of
 from tests.faults.processes.harness.refused_starts import expect

@@ -9,9 +9,9 @@ from contextlib import suppress
 
 import pytest
 
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.client import SyncBankClient
 from bankd.errors import Exit
+from bankd.local import LocalCluster
 from bankd.server.auth.callers import TOKEN_BYTES, hash_token, make_token
 from tests import ROOT
 from tests.bankctl.harness import bankctl

@@ -9,9 +9,9 @@ from urllib.request import Request, urlopen
 import pytest
 
 from bankctl.command_table import COMMANDS
-from bankd.cli.demo.local_cluster import LocalCluster, free_ports
 from bankd.cli.main import main
 from bankd.errors import Exit
+from bankd.local import LocalCluster, free_ports
 from bankd.server.auth.callers import hash_token
 from tests.bankctl.harness import bankctl
 

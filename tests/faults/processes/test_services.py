@@ -7,7 +7,7 @@ from functools import cache
 
 import pytest
 
-from bankd.cli.demo.local_cluster import LocalCluster, free_ports
+from bankd.local import LocalCluster, free_ports
 from tests.faults.processes.harness.clusters import SETTINGS, encrypt
 from tests.requirements import needs
 

@@ -6,8 +6,8 @@ import signal
 import pytest
 
 from bankd import open_bank
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.errors import BankError, Exit
+from bankd.local import LocalCluster
 from tests import ROOT
 from tests.bankctl.harness import bankctl
 from tests.faults.processes.harness.pages import fits, outputs, section_of, typed

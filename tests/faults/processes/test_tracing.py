@@ -7,7 +7,7 @@ import sys
 import pytest
 from opentelemetry.trace import format_trace_id
 
-from bankd.cli.demo.local_cluster import LocalCluster
+from bankd.local import LocalCluster
 from tests import ROOT
 from tests.faults.processes.harness.clusters import N1, SETTINGS
 from tests.project.compatibility.program import released as released

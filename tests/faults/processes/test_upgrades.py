@@ -14,10 +14,10 @@ from tempfile import TemporaryFile
 import grpc
 import pytest
 
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.client import legs
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import AccountExpired, BankError, Exit
+from bankd.local import LocalCluster
 from bankd.simulator.history.records import Refused
 from bankd.types import TransferStatus
 from bankd.wire.hello import Hello, PeerRole, check_program

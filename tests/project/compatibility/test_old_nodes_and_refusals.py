@@ -2,9 +2,9 @@
 
 import pytest
 
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.client import NO_FLOOR, Limit, TransactionRequest, legs
 from bankd.client.sending import explanations
+from bankd.local import LocalCluster
 from tests.project.compatibility.program import release_0_4_0 as release_0_4_0
 
 pytestmark = [pytest.mark.processes, pytest.mark.tools]

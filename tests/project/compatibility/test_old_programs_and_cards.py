@@ -5,9 +5,9 @@ import subprocess
 
 import pytest
 
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.client import NEVER, legs
 from bankd.errors import BankError, Exit
+from bankd.local import LocalCluster
 from bankd.types import LegKind
 from tests.contract.node_js import PACKAGE, make
 from tests.project.compatibility.old_clients import bankctl

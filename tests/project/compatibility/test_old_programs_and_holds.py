@@ -10,9 +10,9 @@ from datetime import timedelta
 
 import pytest
 
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.client import Limit, legs
 from bankd.errors import Exit
+from bankd.local import LocalCluster
 from tests.project.compatibility.old_clients import CLIENT, WATCH, balances, bankctl
 from tests.project.compatibility.old_clients import old as old
 from tests.project.compatibility.program import early as early

@@ -3,8 +3,8 @@
 import grpc
 import pytest
 
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.errors import BankError
+from bankd.local import LocalCluster
 from bankd.pb import ledger_pb2, ledger_pb2_grpc
 from tests.contract.helpers import run
 from tests.contract.node_js import make

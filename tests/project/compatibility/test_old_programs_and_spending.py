@@ -5,11 +5,11 @@ import json
 
 import pytest
 
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.client import legs
 from bankd.core.versions import SPENDING_SINCE
 from bankd.embedded import open_bank
 from bankd.errors import BankError, Exit
+from bankd.local import LocalCluster
 from bankd.types import NO_END, SPEND_UNTIL_MIN
 from tests.core.ledger.legs import chain, hold, update
 from tests.project.compatibility.old_clients import CLIENT, WATCH, balances, bankctl

@@ -10,9 +10,9 @@ from datetime import date
 import grpc
 import pytest
 
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.client import NO_FLOOR, legs
 from bankd.errors import Exit
+from bankd.local import LocalCluster
 from bankd.types import TransferStatus
 from tests.project.compatibility.old_clients import CLIENT, balances, bankctl
 from tests.project.compatibility.old_clients import old as old

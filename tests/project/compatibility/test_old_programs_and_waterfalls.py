@@ -2,9 +2,9 @@
 
 import pytest
 
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.client import NO_FLOOR, AtMost, legs
 from bankd.errors import Exit
+from bankd.local import LocalCluster
 from tests.project.compatibility.old_clients import bankctl
 from tests.project.compatibility.program import TODAY
 from tests.project.compatibility.program import release_0_3_0 as release_0_3_0

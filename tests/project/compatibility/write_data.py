@@ -21,9 +21,9 @@ from tempfile import TemporaryDirectory
 
 import trio
 
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.client import NEVER, NO_FLOOR, AtMost, Limit, TransactionRequest, TransferRequest, legs
 from bankd.errors import AccountExists, BankError, InvalidReversal, LimitExceeded
+from bankd.local import LocalCluster
 from bankd.testing.in_process.world import CLUSTER
 from bankd.types import NO_END, SPEND_UNTIL_MIN
 from bankd.wire.client_codec import encode_submit_transfers

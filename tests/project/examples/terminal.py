@@ -10,7 +10,7 @@ import time
 from contextlib import contextmanager
 from pathlib import Path
 
-from bankd.cli.demo.local_cluster import answers
+from bankd.local import answers
 from tests import ROOT
 
 EXAMPLES = ROOT / "examples"

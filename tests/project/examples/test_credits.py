@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from bankd.cli.demo.local_cluster import answers, free_ports
+from bankd.local import answers, free_ports
 from tests.project.examples.terminal import commands_of, copy_to, running, shell
 from tests.requirements import needs
 

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from bankd.cli.demo.local_cluster import free_ports
+from bankd.local import free_ports
 from tests.project.examples.terminal import commands_of, copy_to, running, shell
 from tests.requirements import needs
 

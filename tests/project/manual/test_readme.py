@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from bankd.cli.demo.local_cluster import free_ports
+from bankd.local import free_ports
 from tests import ROOT
 from tests.project.pages import blocks
 

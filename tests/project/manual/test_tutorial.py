@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from bankd.cli.demo.local_cluster import free_ports
+from bankd.local import free_ports
 from tests import ROOT
 from tests.project.manual.examples import TUTORIAL, save_files
 from tests.project.packaging.installing import ENVIRONMENT, install

@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from bankd.cli.demo.local_cluster import LocalCluster
+from bankd.local import LocalCluster
 from tests.project.compatibility.archives import unpack_archive
 from tests.project.portability.systems import imitating, python
 from tests.waiting import whole_log

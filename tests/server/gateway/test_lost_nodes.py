@@ -3,7 +3,7 @@
 import grpc
 import pytest
 
-from bankd.cli.demo.local_cluster import LocalCluster
+from bankd.local import LocalCluster
 from bankd.pb import bank_pb2
 from tests.server.gateway.harness.calls import Bank
 

@@ -15,8 +15,8 @@ from starlette.testclient import TestClient
 
 from bankd import SyncBankClient
 from bankd.books import Chart
-from bankd.cli.demo.local_cluster import free_ports
 from bankd.client import BankClient, PaymentsPage, Transfer, TransfersPage
+from bankd.local import free_ports
 from bankd.types import TransferStatus
 from bankd.web import create_app, places
 from bankd.web.console import books, finding, notation, page, session, statement

@@ -4,9 +4,9 @@ from contextlib import contextmanager
 
 import attrs
 
-from bankd.cli.demo.local_cluster import STATUS_S_MAX, LocalCluster
 from bankd.client import SyncBankClient
 from bankd.errors import BankError
+from bankd.local import STATUS_S_MAX, LocalCluster
 from bankd.types import NodeId
 from bankd.wire.tls.credentials import CertificateFiles, Credentials
 from tests.faults.processes.harness.load import ACCOUNTS, OPENING, under_load

@@ -3,9 +3,9 @@
 from collections import Counter
 from functools import partial
 
-from bankd.cli.demo.local_cluster import answers
 from bankd.client import TransactionRequest, TransferRequest
 from bankd.errors import DeadlineExceeded, Overloaded, Unavailable
+from bankd.local import answers
 from bankd.simulator.history import witness
 from bankd.simulator.history.json_lines import line_of
 from bankd.simulator.history.linearizability import search

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 import grpc
 
-from bankd.cli.demo.local_cluster import free_ports
+from bankd.local import free_ports
 
 # Against a process that hangs. Starting takes a third of a second of work: on a machine busy with other things, and
 # with the tests niced, that was seen to take more than 30.

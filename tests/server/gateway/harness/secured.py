@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import attrs
 import grpc
 
-from bankd.cli.demo.local_cluster import LocalCluster, Process
+from bankd.local import LocalCluster, Process
 from bankd.server.auth.callers import TOKEN_BYTES, hash_token, make_token
 from bankd.server.auth.roles import Role
 from tests.server.gateway.harness.process import GatewayProcess, free_address

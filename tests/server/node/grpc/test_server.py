@@ -7,9 +7,9 @@ from urllib.request import urlopen
 import grpc
 import pytest
 
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.client import SyncBankClient
 from bankd.errors import Exit
+from bankd.local import LocalCluster
 from bankd.pb import bank_pb2
 from bankd.server.http2.frames import GOAWAY, PREFACE, SETTINGS, encode_frame
 from tests.server.gateway.harness.calls import Bank

@@ -7,8 +7,8 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from bankd.cli.demo.local_cluster import free_ports
 from bankd.errors import AddressUnusable, DiskFailed
+from bankd.local import free_ports
 from bankd.server.node.io.environment import close_in_thread, read_in_thread
 from bankd.server.node.io.error_text import innermost
 from bankd.server.node.io.sockets import connect_tcp, listen_tcp

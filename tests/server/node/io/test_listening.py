@@ -7,8 +7,8 @@ from contextlib import AsyncExitStack
 import pytest
 import trio
 
-from bankd.cli.demo.local_cluster import free_ports
 from bankd.errors import AddressUnusable
+from bankd.local import free_ports
 from bankd.server.node.io.sockets import listen_tcp
 
 

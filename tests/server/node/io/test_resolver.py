@@ -12,7 +12,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from bankd.base.config.settings import ClusterSection, ListenSection, NodeSection
-from bankd.cli.demo.local_cluster import free_ports
+from bankd.local import free_ports
 from bankd.server.node.io.environment import system_environment
 from bankd.server.node.io.error_text import describe_error
 from bankd.server.node.io.resolver import LOOKUPS_MAX

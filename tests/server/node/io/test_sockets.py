@@ -8,8 +8,8 @@ import pytest
 import trio
 
 from bankd.base.config.settings import ClusterSection, LimitsSection, ListenSection, NodeSection, RaftSection
-from bankd.cli.demo.local_cluster import free_ports
 from bankd.core.ledger.queries import ListAccounts
+from bankd.local import free_ports
 from bankd.server.node.io.environment import system_environment
 from bankd.server.node.io.replies import CONGESTED_BYTES
 from bankd.server.node.io.sockets import connect_tcp, is_refused

@@ -2,8 +2,8 @@
 
 import pytest
 
-from bankd.cli.demo.local_cluster import LocalCluster
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
+from bankd.local import LocalCluster
 from tests.faults.processes.harness.clusters import N3, SETTINGS
 
 pytestmark = pytest.mark.processes
