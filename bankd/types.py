@@ -6,11 +6,11 @@ This module knows no layer above it and does nothing.
 
 from collections.abc import Callable
 from enum import IntEnum, StrEnum, unique
-from functools import partial
 from typing import TYPE_CHECKING, Final, NewType
 
 import attrs
 
+from bankd.values.classes import value_class as frozen  # its released name
 from bankd.values.json_result import Json, json_result
 
 # Most of these names are listed only because released programs may import them. Add no new internal name.
@@ -26,13 +26,6 @@ __all__ = [
     "Linearizable", "LogIndex", "NodeId", "ReadMode", "Reason", "Report", "Stale", "Start", "Starts", "Term", "TimeNs",
     "TransferStatus", "TxId", "frozen", "json_result", "no_report",
 ]  # fmt: skip
-
-# For values of which every call makes some. mypy sees `attrs.frozen`, and refuses each assignment to a field. At run
-# time nothing checks that again, because the check makes the creation of an object four times as slow.
-if TYPE_CHECKING:
-    from attrs import frozen as frozen
-else:
-    frozen = partial(attrs.define, unsafe_hash=True)
 
 NodeId = NewType("NodeId", str)  # unique in a cluster, stable for the life of a data directory
 ClusterId = NewType("ClusterId", int)  # u64, the same on every node of a cluster

@@ -36,7 +36,8 @@ from bankd.base.text.tidy import tidy
 from bankd.client import Account, Leg, legs
 from bankd.core.labels import unpack_labels
 from bankd.core.ledger.validation import validate_account_id
-from bankd.types import BALANCE_MAX, DEFAULT_CURRENCY, NO_CEILING, NO_END, NO_FLOOR, AccountState, Currency, frozen
+from bankd.types import BALANCE_MAX, DEFAULT_CURRENCY, NO_CEILING, NO_END, NO_FLOOR, AccountState, Currency
+from bankd.values.classes import value_class
 from bankd.values.times import to_datetime
 
 HASH_DIGITS: Final = 32  # 128 bits: no two rows meet
@@ -92,7 +93,7 @@ class Settings:
 DEFAULTS: Final = Settings()
 
 
-@frozen
+@value_class
 class NewAccount:
     line: int
     account: str

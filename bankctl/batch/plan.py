@@ -23,7 +23,8 @@ from bankctl.batch.transactions import groups_of
 from bankd.client import NO_FLOOR, TransactionRequest, TransferRequest, legs
 from bankd.core.labels import unpack_labels
 from bankd.errors import BankError
-from bankd.types import LEGS_MAX, frozen
+from bankd.types import LEGS_MAX
+from bankd.values.classes import value_class
 
 assert LEGS_MAX <= tally.CHUNK_ROWS, "a transaction fits into a chunk"
 
@@ -32,7 +33,7 @@ class Bank(Ledger, Currencies, Protocol):
     """The lookups that are needed before anything is sent."""
 
 
-@frozen
+@value_class
 class Step:
     """A transfer, or a transaction. It has one request for each of its payments, and all have its id."""
 

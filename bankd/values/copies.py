@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 else:
 
     def evolve(value: Any, **changes: Any) -> Any:
-        """Do what `attrs.evolve` does, but faster. The class must come from `types.frozen`, and have several fields."""
+        """Do what `attrs.evolve` does, but faster. The class must come from `value_class`, and have several fields."""
         cls = type(value)
         copy = cls(*_fields_getter(cls)(value))
         for name, changed in changes.items():

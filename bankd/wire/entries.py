@@ -20,7 +20,8 @@ from bankd.core.raft.messages import Configuration
 from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST, TRANSACTIONS_SINCE, unreadable_version
 from bankd.errors import ProtocolError, UnknownEntryVersion
 from bankd.pb import entry_pb2 as pb
-from bankd.types import DirectoryId, NodeId, TimeNs, frozen
+from bankd.types import DirectoryId, NodeId, TimeNs
+from bankd.values.classes import value_class
 from bankd.wire import commands
 from bankd.wire.methods import Method
 from bankd.wire.protobuf import bytes_field, bytes_tag, fixed64_tag, parse, varint, varint_tag
@@ -39,7 +40,7 @@ _COMMAND_TAGS: Final[Mapping[Method, bytes]] = {
 _ORIGIN_TAG: Final = bytes_tag(pb.Command.ORIGIN_FIELD_NUMBER)
 
 
-@frozen
+@value_class
 class DecodedBatch:
     """The leader's stamp (0 where not even that could be read), the commands in their order, and the cluster version
     under which they take effect.

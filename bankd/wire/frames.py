@@ -24,7 +24,7 @@ from typing import Final
 from fastcrc.crc32 import iscsi as crc32c
 
 from bankd.errors import ProtocolError
-from bankd.types import frozen
+from bankd.values.classes import value_class
 
 HEADER_BYTES: Final = 24
 FRAME_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -77,7 +77,7 @@ CHECKED: Final = FrameKind.CHECKED
 _KINDS: Final[Mapping[int, FrameKind]] = {int(kind): kind for kind in FrameKind}
 
 
-@frozen
+@value_class
 class Frame:
     kind: FrameKind
     flags: int

@@ -33,8 +33,8 @@ from bankd.types import (
     LogIndex,
     ReadMode,
     Stale,
-    frozen,
 )
+from bankd.values.classes import value_class
 from bankd.values.copies import evolve
 from bankd.wire.methods import NO_FEATURES, Feature
 from bankd.wire.older_clients import is_older_audit
@@ -48,7 +48,7 @@ Check = Callable[[str, Any], Refusal | None]  # given the name and the value of 
 _KINDS: Final = frozenset(LegKind)
 
 
-@frozen
+@value_class
 class Read:
     query: Query
     mode: ReadMode

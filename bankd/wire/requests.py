@@ -42,8 +42,8 @@ from bankd.types import (
     LINEARIZABLE,
     AccountId,
     NodeId,
-    frozen,
 )
+from bankd.values.classes import value_class
 from bankd.wire import commands
 from bankd.wire.call_table import RPCS, Rpc, load_function
 from bankd.wire.dry_run import decode_dry_run
@@ -78,7 +78,7 @@ _DRY_CONTROLS_MAX: Final = _LEG_CONTROLS_MAX + 50 * DRY_RUN_KEYS_MAX  # with the
 _GROUP_CONTROLS_MAX: Final = 10 * PATTERNS_MAX  # a group with one pattern has up to nine, and the splits need the rest
 
 
-@frozen
+@value_class
 class Write:
     """A decoded write. `raw` is the request, already wrapped as an element of a log entry's body."""
 

@@ -33,8 +33,8 @@ from bankd.types import (
     TimeNs,
     TransferStatus,
     TxId,
-    frozen,
 )
+from bankd.values.classes import value_class
 
 
 @attrs.frozen
@@ -47,7 +47,7 @@ class CreateAccount:
 TransferFields = tuple[TxId, AccountId, AccountId, int, Values]  # one row of SubmitTransfers
 
 
-@frozen
+@value_class
 class SubmitTransfers:
     """A batch of transfers. They take effect in order, and a refused one does not stop the others.
 
@@ -115,7 +115,7 @@ NAME_A_HOLD: Final = frozenset({LegKind.EXTEND, LegKind.CAPTURE, LegKind.RELEASE
 WITH_TWO_ACCOUNTS: Final = NAME_A_HOLD | {LegKind.TRANSFER, LegKind.HOLD}
 
 
-@frozen
+@value_class
 class Leg:
     """One step of a transaction, in the shape of the row that will record it. Programs make it with `legs`."""
 
@@ -129,7 +129,7 @@ class Leg:
     values: Values = attrs.field(default=NO_VALUES, hash=False)
 
 
-@frozen
+@value_class
 class Transaction:
     """Legs that take effect together, or not at all.
 
@@ -234,7 +234,7 @@ def in_columns(transactions: Sequence[Transaction]) -> TransactionColumns:
     return TransactionColumns(*columns, objects=dict(enumerate(transactions)))  # type: ignore[arg-type, misc]
 
 
-@frozen
+@value_class
 class SubmitTransactions:
     """Transactions that take effect in order. A refused one does not stop the others.
 
@@ -293,7 +293,7 @@ class RowDetail:
     exceeded: LimitUse | None = None  # for VELOCITY_EXCEEDED
 
 
-@frozen
+@value_class
 class TransfersDone:
     """The answer to `SubmitTransfers`: one byte for each row, a TransferStatus, ROW_ID_CONFLICT or ROW_MALFORMED.
 
@@ -307,7 +307,7 @@ class TransfersDone:
     currencies: tuple[Currency, ...] = ()  # those that the batch named and the bank has
 
 
-@frozen
+@value_class
 class TransactionDone:
     """The outcome of one transaction. `index` and `time_ns` are those of the first outcome.
 
@@ -327,7 +327,7 @@ class TransactionDone:
     beyond: tuple[int, ...] = ()  # the `beyond` of each leg (K62); empty if all are 0
 
 
-@frozen
+@value_class
 class TransactionsDone:
     """The answer to `SubmitTransactions`: one outcome for each transaction."""
 
@@ -343,7 +343,7 @@ class Malformed:
 Outcome = AccountCreated | RequestConflict | TransfersDone | TransactionsDone | Malformed
 
 
-@frozen
+@value_class
 class TransferRecord:
     """A row of the history: a transfer, or another `kind` of leg. An account that it does not name is empty."""
 

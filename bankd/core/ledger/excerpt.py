@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Final
 import attrs
 
 from bankd.core.ledger.commands import CreateAccount, SubmitTransactions, SubmitTransfers, TransferRecord
-from bankd.types import BATCH_LEGS_MAX, BATCH_TRANSFERS_MAX, OPENING_ACCOUNT, AccountId, Currency, LegKind, TxId, frozen
+from bankd.types import BATCH_LEGS_MAX, BATCH_TRANSFERS_MAX, OPENING_ACCOUNT, AccountId, Currency, LegKind, TxId
+from bankd.values.classes import value_class
 
 if TYPE_CHECKING:  # every client imports this module, and must not load the state of the ledger with it
     from bankd.core.ledger.state.blocks import OpenHold, Usage
@@ -87,7 +88,7 @@ class Names:
                 self.holds.update([id_ for id_, leg in of_legs if leg.kind is LegKind.HOLD])
 
 
-@frozen
+@value_class
 class RecordedRow:
     """A row of the history, with the sum and the number of the transfers that returned money of it (K20)."""
 

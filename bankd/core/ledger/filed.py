@@ -20,7 +20,8 @@ from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.queries import Boundary, ChangePosition, ListTransfers, Moment
 from bankd.core.ledger.reads.plan import PartEnd, Plan
 from bankd.core.ledger.state.blocks import StateHead
-from bankd.types import AccountId, LogIndex, frozen
+from bankd.types import AccountId, LogIndex
+from bankd.values.classes import value_class
 
 FILE_ROWS: Final = 262_144  # a part of the format: with another number, no node could go on with its files
 REQUEST_FILES_PER_FILE: Final = 8  # likewise. A bank has far fewer openings than transfers, and they shall leave, too
@@ -73,7 +74,7 @@ class Filed:
     request_ids: FiledIds
 
 
-@frozen
+@value_class
 class FiledTransfer:
     """A row that was read back."""
 
@@ -116,7 +117,7 @@ class RowsRead:
     requests: Mapping[str, RecordedRequest]  # by request id
 
 
-@frozen
+@value_class
 class PageWanted:
     """A part of a page of a history, all of it in files. The answer is a `PageRead`.
 
@@ -210,7 +211,7 @@ class BlocksWanted:
     row: int
 
 
-@frozen
+@value_class
 class PageRead:
     """The rows of a page in its order, and the account's balance after each (empty if the query names no account)."""
 

@@ -12,7 +12,8 @@ import attrs
 
 from bankd.core.ledger.commands import AccountRecord, Closing, HoldRecord, Outcome, TransferRecord, shown_available
 from bankd.core.ledger.excerpt import Excerpt, Names, Write
-from bankd.types import DEFAULT_CURRENCY, LEGS_MAX, NO_END, AccountId, Currency, LegKind, LogIndex, TxId, frozen
+from bankd.types import DEFAULT_CURRENCY, LEGS_MAX, NO_END, AccountId, Currency, LegKind, LogIndex, TxId
+from bankd.values.classes import value_class
 
 if TYPE_CHECKING:
     from bankd.core.ledger.state.blocks import Block, StateHead  # Clients start faster without it.
@@ -24,7 +25,7 @@ GET_HOLDS_MAX: Final = 64  # of `GetRows`: each may have 200 rows in history fil
 TURNOVER_CHANGES_MAX: Final = 500_000  # lines of groups times parts of the period; each takes 16 bytes at the node
 
 
-@frozen
+@value_class
 class GetBalance:
     account: AccountId
 
@@ -166,7 +167,7 @@ class ListAccounts:
     within: tuple[str, ...] = ()
 
 
-@frozen
+@value_class
 class Mark:
     """What ties a position to the history of its bank (marks.py).
 
@@ -177,7 +178,7 @@ class Mark:
     time_ms: int
 
 
-@frozen
+@value_class
 class Position:
     """Where the next page of a history begins. Transfers are rows, numbered from 0 since the bank's first one."""
 
@@ -186,7 +187,7 @@ class Position:
     row: int  # oldest first: the next page begins with this row; newest first: with the one before it
 
 
-@frozen
+@value_class
 class ListTransfers:
     """Recorded transfers for which all conditions hold, at most `limit` of them (1 to 1,000)."""
 
@@ -246,7 +247,7 @@ class ListChanges:
     kinds: tuple[LegKind, ...] = ()  # of rows; empty: PAYMENT_KINDS
 
 
-@frozen
+@value_class
 class ReadBlocks:
     """Some blocks of accounts, or else of rows, from the one with the number `first` on. Both count from 0."""
 
@@ -259,7 +260,7 @@ class ReadBlocks:
 NO_ENTRIES: Final = 2**64 - 1
 
 
-@frozen
+@value_class
 class ReadLog:
     """The applied entries after a log index. The ledger describes its state, and the replica adds the entries."""
 
@@ -287,7 +288,7 @@ Query = (
 )
 
 
-@frozen
+@value_class
 class BalanceFound:
     balance: int
     currency: Currency = DEFAULT_CURRENCY
@@ -363,7 +364,7 @@ class SumsFound:
     provisional: bool = False  # `at_ns` is in the future
 
 
-@frozen
+@value_class
 class TurnoverLine:
     """The figures of an account, or of several with one currency. All amounts may pass 64 bits."""
 
@@ -414,7 +415,7 @@ class AccountsPage:
     provisional: bool = False  # `at_ns` is in the future
 
 
-@frozen
+@value_class
 class TransfersPage:
     """One page of the history.
 
@@ -453,7 +454,7 @@ class Rollback:
     may_have_missed: bool  # the reader followed another history, which may lack changes up to `last_position`
 
 
-@frozen
+@value_class
 class ChangesPage:
     changes: tuple[ChangeRecord, ...]
     position: ChangePosition  # where the next page begins
@@ -463,7 +464,7 @@ class ChangesPage:
     is_unfinished: bool = attrs.field(default=False, eq=False)  # as in `TransfersPage`
 
 
-@frozen
+@value_class
 class BlocksFound:
     """Consecutive accounts or rows, of which the first has the number `first`. Past the end it is empty."""
 
@@ -473,7 +474,7 @@ class BlocksFound:
     filed: tuple[bytes, ...] = ()  # or else blocks of a history file, as they are stored
 
 
-@frozen
+@value_class
 class FirstAccount:
     """What tells one bank from all others: its first account, with the entry that opened it."""
 
@@ -482,7 +483,7 @@ class FirstAccount:
     time_ns: int
 
 
-@frozen
+@value_class
 class LogPage:
     """The newest state, and some entries on the way to it. See `ReadLogResponse` in proto/cluster.proto."""
 

@@ -10,7 +10,8 @@ Ongaro's thesis (2014): leadership transfer 3.10, ReadIndex 6.4, pre-vote 9.6.
 from enum import IntEnum, unique
 
 from bankd.core.versions import CLUSTER_VERSION_FIRST
-from bankd.types import DirectoryId, LogIndex, NodeId, Term, frozen
+from bankd.types import DirectoryId, LogIndex, NodeId, Term
+from bankd.values.classes import value_class
 
 
 @unique
@@ -22,7 +23,7 @@ class EntryType(IntEnum):
     CONFIG = 3
 
 
-@frozen
+@value_class
 class Entry:
     """One entry of the log. Raft does not read the body, except of CONFIG entries."""
 
@@ -32,7 +33,7 @@ class Entry:
     body: bytes
 
 
-@frozen
+@value_class
 class HardState:
     """What a node must not forget (paper, figure 2). It is durable before any message that relies on it is sent.
 
@@ -43,7 +44,7 @@ class HardState:
     voted_for: NodeId | None = None
 
 
-@frozen
+@value_class
 class Configuration:
     """The voters and learners.
 
@@ -72,7 +73,7 @@ class Configuration:
         return node_id not in self.members and (node_id, directory_id) in self.directory_ids
 
 
-@frozen
+@value_class
 class SnapshotRef:
     """A complete snapshot of the state after the entry (`index`, `term`). Equal `content_id`s mean equal bytes."""
 
@@ -82,7 +83,7 @@ class SnapshotRef:
     content_id: bytes
 
 
-@frozen
+@value_class
 class VoteRequest:
     to: NodeId
     sender: NodeId
@@ -93,7 +94,7 @@ class VoteRequest:
     leadership_transfer: bool = False  # voters answer although they hear a leader
 
 
-@frozen
+@value_class
 class VoteResponse:
     to: NodeId
     sender: NodeId
@@ -103,7 +104,7 @@ class VoteResponse:
     removed_index: LogIndex = LogIndex(0)  # index of the committed configuration without the candidate; 0: none
 
 
-@frozen
+@value_class
 class AppendRequest:
     to: NodeId
     sender: NodeId
@@ -114,7 +115,7 @@ class AppendRequest:
     entries: tuple[Entry, ...] = ()
 
 
-@frozen
+@value_class
 class AppendResponse:
     """Accepted: the sender's log is durable and equal to the leader's up to `match_index`.
 
@@ -131,7 +132,7 @@ class AppendResponse:
     refilling: int = 0  # the sender's nonce if it is refilling (see `refill`), else 0
 
 
-@frozen
+@value_class
 class HeartbeatRequest:
     to: NodeId
     sender: NodeId
@@ -143,7 +144,7 @@ class HeartbeatRequest:
     unanimous: bool = False  # every other voter has confirmed the barrier, not only a quorum
 
 
-@frozen
+@value_class
 class HeartbeatResponse:
     to: NodeId
     sender: NodeId
@@ -153,7 +154,7 @@ class HeartbeatResponse:
     applies_backlog: bool = False  # the sender could not serve for a while if it led (`State.applies_backlog`)
 
 
-@frozen
+@value_class
 class SnapshotRequest:
     """A chunk of a snapshot (paper section 7). Without data it asks how many bytes the receiver has."""
 
@@ -165,7 +166,7 @@ class SnapshotRequest:
     data: bytes = b""
 
 
-@frozen
+@value_class
 class SnapshotResponse:
     """The sender has the first `received_bytes` of the snapshot with this id.
 
@@ -180,7 +181,7 @@ class SnapshotResponse:
     refilling: int = 0
 
 
-@frozen
+@value_class
 class ReadIndexRequest:
     to: NodeId
     sender: NodeId
@@ -189,7 +190,7 @@ class ReadIndexRequest:
     confirms: bool = False  # the sender counts in quorums, and follows the leader now
 
 
-@frozen
+@value_class
 class ReadIndexResponse:
     to: NodeId
     sender: NodeId
@@ -199,7 +200,7 @@ class ReadIndexResponse:
     refused: bool = False
 
 
-@frozen
+@value_class
 class TimeoutNow:
     to: NodeId
     sender: NodeId

@@ -37,25 +37,26 @@ from bankd.core.raft.quorum import has_quorum, quorum_index
 from bankd.core.raft.ready import ReadRefused, ReadState
 from bankd.core.raft.replication import Replication
 from bankd.core.raft.state import State
-from bankd.types import LogIndex, NodeId, frozen
+from bankd.types import LogIndex, NodeId
+from bankd.values.classes import value_class
 
 READ_NUMBER_START_BOUND: Final = 1 << 62  # leaves enough numbers to count up within a u64
 
 
-@frozen
+@value_class
 class ReadRequest:
     origin: NodeId
     read_id: int
 
 
-@frozen
+@value_class
 class HeartbeatRound:
     number: int
     index: LogIndex
     reads: list[ReadRequest]
 
 
-@frozen
+@value_class
 class ForwardedRead:
     read_id: int
     forwarded_tick: int

@@ -26,7 +26,8 @@ from collections.abc import Mapping
 from enum import IntEnum, unique
 
 from bankd.core.raft.messages import Configuration, Entry, HardState, Message, SnapshotRef
-from bankd.types import LogIndex, NodeId, Term, frozen
+from bankd.types import LogIndex, NodeId, Term
+from bankd.values.classes import value_class
 
 
 @unique
@@ -37,7 +38,7 @@ class Role(IntEnum):
     LEADER = 4
 
 
-@frozen
+@value_class
 class Persist:
     """One write to the log: first the hard state, then the entries.
 
@@ -54,7 +55,7 @@ class Persist:
     base: SnapshotRef | None = None
 
 
-@frozen
+@value_class
 class ChunkWanted:
     """Send a follower data of one of this node's snapshots, from `offset` on. The driver decides how much."""
 
@@ -63,7 +64,7 @@ class ChunkWanted:
     offset: int
 
 
-@frozen
+@value_class
 class ChunkReceived:
     """Data of a snapshot arrived from the leader. Without data the leader asks how much is here.
 
@@ -76,7 +77,7 @@ class ChunkReceived:
     data: bytes
 
 
-@frozen
+@value_class
 class ReadState:
     """The read `read_id` can be served from a state that has applied `index`."""
 
@@ -84,14 +85,14 @@ class ReadState:
     index: LogIndex
 
 
-@frozen
+@value_class
 class ReadRefused:
     """The read `read_id` cannot be confirmed, because the leader changed or is unknown. Request it again."""
 
     read_id: int
 
 
-@frozen
+@value_class
 class RoleChanged:
     """This node's role, term or known leader changed."""
 
@@ -102,7 +103,7 @@ class RoleChanged:
     reason: str  # snake_case, for logs: "quorum_lost", "newer_term", "elected", "disk_stalled" ...
 
 
-@frozen
+@value_class
 class LogTruncated:
     """A newer leader's entries replaced this log's entries from `from_index` on. This event is only for logs.
 
@@ -113,7 +114,7 @@ class LogTruncated:
     from_index: LogIndex
 
 
-@frozen
+@value_class
 class LeadershipTransferAborted:
     """The leadership transfer to `target` ended without a new leader.
 
@@ -123,7 +124,7 @@ class LeadershipTransferAborted:
     target: NodeId
 
 
-@frozen
+@value_class
 class MessageIgnored:
     """An event for an invalid Raft message.
 
@@ -134,7 +135,7 @@ class MessageIgnored:
     reason: str  # snake_case: "second_leader_in_term", "committed_entry_contradicted", "append_malformed" ...
 
 
-@frozen
+@value_class
 class AcknowledgedEntriesLost:
     """The disk has lost durable entries (D10).
 
@@ -147,7 +148,7 @@ class AcknowledgedEntriesLost:
     index: LogIndex
 
 
-@frozen
+@value_class
 class Refilled:
     """A refilling node again has every entry that it may ever have acknowledged, durable, up to `index`.
 
@@ -157,7 +158,7 @@ class Refilled:
     index: LogIndex
 
 
-@frozen
+@value_class
 class ConfigurationChanged:
     """This node now uses another configuration.
 
@@ -170,7 +171,7 @@ class ConfigurationChanged:
     addresses: Mapping[NodeId, str]
 
 
-@frozen
+@value_class
 class Removed:
     """An event that says that this node was removed.
 
@@ -195,7 +196,7 @@ RaftEvent = (
 )
 
 
-@frozen
+@value_class
 class Ready:
     send_now: tuple[Message, ...] = ()
     persist: Persist | None = None

@@ -21,10 +21,11 @@ from bankd.core.replica.events import PeerMessage, ReplyTo
 from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.errors import Refusal
 from bankd.status import ClusterVersion, DigestReport, LeadershipMoved, MembershipReport, SnapshotTaken
-from bankd.types import LogIndex, Term, TimeNs, frozen
+from bankd.types import LogIndex, Term, TimeNs
+from bankd.values.classes import value_class
 
 
-@frozen
+@value_class
 class ReadDone:
     """An answer, the index of the state it comes from, and the maximum age of that state (0 if linearizable)."""
 
@@ -72,7 +73,7 @@ class SnapshotDue:
     version: int = CLUSTER_VERSION_FIRST  # the cluster version of that configuration, which decides the format
 
 
-@frozen
+@value_class
 class Effects:
     send_now: tuple[PeerMessage, ...] = ()
     persists: tuple[Persist, ...] = ()

@@ -33,13 +33,14 @@ from bankd.core.replica import refusals
 from bankd.core.replica.effects import AnswerCall, ReadDone
 from bankd.core.replica.events import DigestCall, ReadCall, ReplyTo
 from bankd.errors import Refusal
-from bankd.types import AGE_UNKNOWN_MS, AtLeast, Bounded, Lease, Linearizable, LogIndex, NodeId, ReadMode, Stale, frozen
+from bankd.types import AGE_UNKNOWN_MS, AtLeast, Bounded, Lease, Linearizable, LogIndex, NodeId, ReadMode, Stale
+from bankd.values.classes import value_class
 
 NS_PER_MS: Final = 1_000_000
 REFRESH_AFTER_NS: Final = 100 * NS_PER_MS  # with stale reads the known age stays near this, at ten rounds a second
 
 
-@frozen
+@value_class
 class FiledRead:
     """A read that needs transfers from history files, and the state from which it began to be answered."""
 
@@ -58,7 +59,7 @@ class FiledRead:
         return self.call.deadline_ns
 
 
-@frozen
+@value_class
 class RestOfPage(ReadCall):
     """A read whose `query` asks for the rest of a page."""
 
@@ -70,14 +71,14 @@ class RestOfPage(ReadCall):
 Waiter = ReadCall | DigestCall | FiledRead
 
 
-@frozen
+@value_class
 class Round:
     read_id: int
     started_ns: int
     calls: list[ReadCall]
 
 
-@frozen(order=True)
+@value_class(order=True)
 class IndexWait:
     """Calls that wait until `index` is applied. `order` keeps calls for the same index in the order of arrival."""
 

@@ -39,7 +39,8 @@ from typing import ClassVar, Final
 from fastcrc.crc32 import iscsi as crc32c
 
 from bankd.core.raft.messages import Entry, EntryType, HardState
-from bankd.types import LogIndex, NodeId, Term, frozen
+from bankd.types import LogIndex, NodeId, Term
+from bankd.values.classes import value_class
 
 SECTOR_BYTES: Final = 512  # the unit in which disks write
 BATCH_BYTES_MAX: Final = 2**31  # keeps lengths inside u32 with room to spare
@@ -54,14 +55,14 @@ class RecordType(IntEnum):
     BASE = 66  # index and term of the last entry that an installed snapshot covers
 
 
-@frozen
+@value_class
 class Seal:
     """Marks the end of a segment."""
 
     next_index: LogIndex
 
 
-@frozen
+@value_class
 class Base:
     """Restarts the log after this entry, which a durable snapshot covers.
 
@@ -93,7 +94,7 @@ _BACK: Final = SECTOR_BYTES - len(EDGE)  # offset of a sector's back edge
 _ENTRY_TYPES: Final = {int(entry_type): entry_type for entry_type in EntryType}
 
 
-@frozen
+@value_class
 class BatchPosition:
     """The position of a batch in the log, with the values that its header must have there."""
 
@@ -107,7 +108,7 @@ class BatchPosition:
         return self.sector * SECTOR_BYTES
 
 
-@frozen
+@value_class
 class BatchHeader:
     position: BatchPosition
     data_bytes: int  # header and records, without edges and padding
@@ -118,7 +119,7 @@ class BatchHeader:
         return padded_size(self.data_bytes)
 
 
-@frozen
+@value_class
 class Batch:
     records: tuple[Record, ...]
     size: int  # whole sectors

@@ -38,12 +38,12 @@ from bankd.storage.log.records import (
     read_header,
 )
 from bankd.storage.log.segment import SegmentHeader, header_crc
-from bankd.types import frozen
+from bankd.values.classes import value_class
 
 _ZEROS: Final = bytes(1 << 20)  # `is_zero` compares in pieces of this size
 
 
-@frozen
+@value_class
 class Sound:
     """An intact batch. `after` is the position of the next batch in this segment."""
 

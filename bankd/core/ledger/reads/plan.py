@@ -12,14 +12,15 @@ from typing import Final
 
 from bankd.core.ledger.queries import ListTransfers, page_limit
 from bankd.core.ledger.reads.conditions import ValueOf, has_value_date, indexed_keys, keys_match
-from bankd.types import LegKind, TransferStatus, frozen
+from bankd.types import LegKind, TransferStatus
+from bankd.values.classes import value_class
 
 # The bounds of a scan, for one page. The manual states both. Either takes about a second at worst.
 SELECTED_ROWS_MAX: Final = 5_000  # Each of these rows may be in another block of a file.
 BANK_ROWS_MAX: Final = 100_000  # if no index selects rows
 
 
-@frozen
+@value_class
 class Plan:
     """How to find the rows of a query."""
 
@@ -68,7 +69,7 @@ class Plan:
         return not self.by_value_date or has_value_date(self.query, value_of)
 
 
-@frozen
+@value_class
 class PartEnd:
     """Where a part of a page has ended."""
 

@@ -5,7 +5,7 @@ from typing import Protocol
 
 from bankd.errors import Refusal
 from bankd.server.node.admission.audit import Note, forwarded_answer
-from bankd.types import frozen
+from bankd.values.classes import value_class
 from bankd.wire.frames import Frame
 
 AsSeen = Callable[[Frame], Frame]  # returns what a tenant gets of an answer
@@ -22,7 +22,7 @@ class Caller(Protocol):
     def flush(self) -> None: ...
 
 
-@frozen
+@value_class
 class ForwardedCall:
     reply_to: Caller
     caller: str

@@ -12,13 +12,13 @@ from bankd.server.node.admission.access import PresentRights
 from bankd.server.node.admission.audit import Note
 from bankd.server.node.admission.tenants import RIGHTS_CHANGED
 from bankd.server.node.io.replies import Replies
-from bankd.types import frozen
+from bankd.values.classes import value_class
 from bankd.wire.requests import Request
 
 log = logging.getLogger("bankd.node.calls")
 
 
-@frozen
+@value_class
 class PendingCall:
     """One call that waits: where its answer goes, what was asked, and the estimated size of the answer."""
 

@@ -31,7 +31,8 @@ from bankd.server.node.replica_driver.calls import PendingCall
 from bankd.server.node.replica_driver.node import SHUTTING_DOWN, Node
 from bankd.server.node.replica_driver.view import mesh_status, node_status
 from bankd.server.turns.forwarding import LEADER_ONLY, check_forwarding
-from bankd.types import NodeId, frozen
+from bankd.types import NodeId
+from bankd.values.classes import value_class
 from bankd.wire.call_table import RPCS
 from bankd.wire.frames import CHECKED, FLAG_HOPPED, REQUEST, Frame
 from bankd.wire.methods import DRY_RUN, WRITES
@@ -53,7 +54,7 @@ from bankd.wire.schemas import CLUSTER_VERSION_TOO_LOW
 DEADLINE_S_DEFAULT: Final = 60.0  # for a call that names no deadline; no call gets more
 
 
-@frozen
+@value_class
 class IncomingCall:
     """One call as it arrives. Its answer names the same `call_id`."""
 
