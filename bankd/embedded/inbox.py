@@ -8,7 +8,7 @@ the node's thread *lingers*: it sleeps on the queue for a moment, instead of ret
 only while the loop has nothing to do. It cannot see its sockets meanwhile, so a client tells it when it uses one. That
 is why a node with a port, a shared folder or an async client has no inbox.
 
-Invariant: while a ticket is in the queue, the wakeup is set, or `_serve` will look at the queue again.
+Invariant: while a call is in the queue, the wakeup is set, or `_serve` will look at the queue again.
 """
 
 import sys
@@ -26,7 +26,7 @@ from bankd.client.core.pending import ClientCall
 from bankd.client.drivers.clocks import real_monotonic
 from bankd.core.ledger.queries import BalanceFound
 from bankd.embedded import forks
-from bankd.embedded.tickets import Ticket, needs_connection, submit
+from bankd.embedded.direct_calls import DirectCall, needs_connection, submit
 from bankd.server.node.replica_driver.node import Node
 from bankd.types import AccountId, LogIndex
 from bankd.wire.methods import Method
@@ -74,12 +74,12 @@ class _Wakeup:
 
 
 class Inbox:
-    """The `LocalInbox` of one `Run`. A node that ends may leave tickets unanswered: their connections close."""
+    """The `LocalInbox` of one `Run`. A node that ends may leave calls unanswered: their connections close."""
 
     def __init__(self, clock_ns: Callable[[], int]) -> None:
         self._clock_ns = clock_ns
         self._process = getpid()
-        self._queue: SimpleQueue[Ticket | None] = SimpleQueue()  # None only wakes the node's thread.
+        self._queue: SimpleQueue[DirectCall | None] = SimpleQueue()  # None only wakes the node's thread.
         self._node: Node | None = None
         self._wakeup: _Wakeup | None = None
         self._is_serving = False
@@ -95,14 +95,14 @@ class Inbox:
             return None
         if call.method is not _GET_BALANCE:
             self._last_caller = get_ident(), real_monotonic() + BUSY_THREAD_S
-        ticket = Ticket(call, deadline_s)
+        direct_call = DirectCall(call, deadline_s)
         try:
-            self._queue.put(ticket)
+            self._queue.put(direct_call)
             self._wake()
         except BaseException:  # After Ctrl-C, a write must not lie in the queue until some later call.
             self._wake()
             raise
-        return ticket.wait
+        return direct_call.wait
 
     def note_socket_use(self) -> None:
         self._last_caller = get_ident(), real_monotonic() + BUSY_THREAD_S

@@ -21,7 +21,7 @@ from bankd.client.drivers.sync_driver import SyncDriver
 from bankd.client.retry import RetryPolicy
 from bankd.client.sync import SyncBankClient, SyncClusterAdmin
 from bankd.client.toolkit.options import ONE_TRY, ClientOptions
-from bankd.embedded.tickets import Ticket, needs_connection, submit
+from bankd.embedded.direct_calls import DirectCall, needs_connection, submit
 from bankd.errors import Refusal
 from bankd.testing.cluster import Clock, Cluster, SyncClock
 from bankd.testing.faults import FaultPlan, Send
@@ -115,15 +115,15 @@ class SteppingDriver:
         return [await function() for function in functions]
 
     def _ask_node(self, call: ClientCall[Any], timeout_s: float) -> object:
-        """Hand a call to the only node, and return what `Ticket.wait` does. After None, it needs another try."""
+        """Hand a call to the only node, and return what `DirectCall.wait` does. After None, it needs another try."""
         cluster, nodes = self._cluster, self._cluster.world.running()
         if not nodes or nodes[0].spans or needs_connection(call) or call.for_node or timeout_s < STEP_S:
             return None
         deadline_s = self.now() + timeout_s
-        ticket = Ticket(call, deadline_s)
-        if not cluster.stepper.run_in_pause(partial(submit, nodes[0], [ticket])):
+        direct_call = DirectCall(call, deadline_s)
+        if not cluster.stepper.run_in_pause(partial(submit, nodes[0], [direct_call])):
             return None
-        while (answer := ticket.wait(0.0)) is None and self.now() < deadline_s:
+        while (answer := direct_call.wait(0.0)) is None and self.now() < deadline_s:
             cluster.stepper.run(cluster.world.pause)
         if isinstance(answer, Refusal) and answer.retryable:  # A rate limit ends only if the world's time passes.
             cluster.stepper.run(cluster.world.pause)

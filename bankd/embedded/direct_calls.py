@@ -27,11 +27,11 @@ _LIST_CHANGES: Final = Method.LIST_CHANGES
 
 
 def needs_connection(call: ClientCall[Any]) -> bool:
-    """Return whether a call cannot be a ticket. The node ends the wait of a watch when its connection closes."""
+    """Return whether a call cannot be direct. The node ends the wait of a watch when its connection closes."""
     return call.method is _LIST_CHANGES or not call.resend
 
 
-class Ticket(Replies):
+class DirectCall(Replies):
     """One call, and the place for its answer. `deadline_s` is by the clock of the node's event loop."""
 
     def __init__(self, call: ClientCall[Any], deadline_s: float) -> None:
@@ -77,18 +77,18 @@ class Ticket(Replies):
         """Do nothing, because the caller has its answer already."""
 
 
-def submit(node: Node | None, tickets: Iterable[Ticket]) -> None:
+def submit(node: Node | None, calls: Iterable[DirectCall]) -> None:
     """Submit calls together, so that they share a log entry. Call this in the node's thread, between two turns.
 
     It raises nothing: a failure ends the node through the task of its loop.
     """
     if node is None or not node.loop.is_running:
-        for ticket in tickets:
-            ticket.push_refusal(0, 0, SHUTTING_DOWN)
+        for call in calls:
+            call.push_refusal(0, 0, SHUTTING_DOWN)
         return
     try:
-        for ticket in tickets:
-            ticket.hand_in(node)
+        for call in calls:
+            call.hand_in(node)
         node.receiver.submit()
     except Exception as error:
         node.loop.fail(error)
