@@ -31,7 +31,7 @@ from bankd.storage.replica.files import Content, blocks_in, open_snapshot, read_
 from bankd.storage.replica.files import verify as verify_file
 from bankd.storage.replica.history_reads import HistoryFiles
 from bankd.storage.replica.indexing import Indexer
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 from bankd.storage.snapshots.format import SnapshotHeader, file_name, log_position_in
 from bankd.types import ClusterId, LogIndex, Term
 from bankd.wire.entries import decode_configuration
@@ -73,7 +73,7 @@ class SnapshotCheck:
         reader = open_snapshot(self.path)
         history, files = BackupHistory(reader), reader.header.files
         weakref.finalize(history, reader.close)  # a backup in one file has its history there
-        filed = run_blocking(Indexer(_temporary_store(ids_directory), history).add(files)) if files else None
+        filed = run_steps(Indexer(_temporary_store(ids_directory), history).add(files)) if files else None
         return read_state(reader, filed=filed).ledger, HistoryFiles(history, files)
 
 

@@ -19,7 +19,7 @@ from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.completeness import require_complete
 from bankd.storage.archive.store import ObjectCold
 from bankd.storage.history.format import file_name
-from bankd.storage.replica.jobs import Work, blocking
+from bankd.storage.replica.jobs import Work, io_step
 
 # A base is due after any of these. They bound the time of a restore.
 BASE_ROWS: Final = 1_000_000
@@ -109,8 +109,8 @@ class BaseSaver:
             # A snapshot on request makes the node drop a part of its log. So any that is half of the way here will do.
             at_least = (shipment.base + shipment.buffer.stored.index + 1) // 2
         else:
-            at_least = (yield from blocking(partial(self._source.read_log, NO_ENTRIES))).applied_index
-        state = yield from blocking(partial(self._source.state, at_least))
+            at_least = (yield from io_step(partial(self._source.read_log, NO_ENTRIES))).applied_index
+        state = yield from io_step(partial(self._source.state, at_least))
         fetched_at_s = self._clocks.monotonic_s()
         is_cold = (yield from self._catalog.listing(objects.FILES)) if state.files else {}
         doubtful = [file for file in state.files if self._must_repair or file_name(file) not in is_cold]
@@ -125,7 +125,7 @@ class BaseSaver:
     def _store_history_file(self, file: HistoryFile, state: State) -> Work[None]:
         if self._must_repair and (yield from self._is_sound(file)):
             return
-        data = yield from blocking(partial(self._source.history_file, file, state.log_index))
+        data = yield from io_step(partial(self._source.history_file, file, state.log_index))
         if self._must_repair:  # The name has the hash of the content, so this cannot harm another timeline.
             yield from self._catalog.replace(objects.history_name(file), data)
         elif not (yield from self._catalog.create(objects.history_name(file), data)):

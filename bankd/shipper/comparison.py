@@ -29,7 +29,7 @@ from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.objects import UNKNOWN_DIGEST, Fork, Point
 from bankd.storage.archive.timelines import Marks, Timeline, generation_of, heads, origin_times
 from bankd.storage.archive.together import together
-from bankd.storage.replica.jobs import Work, blocking
+from bankd.storage.replica.jobs import Work, io_step
 
 
 class Relation(Enum):
@@ -274,9 +274,9 @@ def compare(
     state of the bank.
     """
     left_at = notes.position()
-    page = yield from blocking(partial(source.read_log, NO_ENTRIES if left_at is None else left_at.end.index))
+    page = yield from io_step(partial(source.read_log, NO_ENTRIES if left_at is None else left_at.end.index))
     timelines, marks = yield from _read_timelines(catalog, left_at, generation_of(page.applied_index))
-    yield from blocking(partial(notes.find_restore, origin_times(timelines)))
+    yield from io_step(partial(notes.find_restore, origin_times(timelines)))
     if left_at is None:
         noted = None if notes.restore is None else notes.restore.start
     else:
@@ -291,7 +291,7 @@ def compare(
 def newest_since(source: LogSource, known: Point | None, asked_ns: int = 0) -> Work[tuple[Point, LogPage]]:
     """Return the bank's state now, given one that it had. What its log no longer shows counts as a client's write."""
     while True:
-        page = yield from blocking(partial(source.read_log, NO_ENTRIES if known is None else known.index))
+        page = yield from io_step(partial(source.read_log, NO_ENTRIES if known is None else known.index))
         if known is not None and known.digest == page.digest:
             return newest_point(page, asked_ns, known.last_write), page
         if known is None or known.digest != page.digest_before or not page.bodies:
@@ -317,7 +317,7 @@ def _read_timelines(catalog: Catalog, left_at: Position | None, generation: int)
 def _read_relations(source: LogSource, timelines: list[Timeline], differing: set[int]) -> Work[dict[int, Relation]]:
     relations = {}
     for timeline in timelines:
-        page = yield from blocking(partial(source.read_log, timeline.end.index))
+        page = yield from io_step(partial(source.read_log, timeline.end.index))
         relation = relation_of(timeline.end, page)
         if relation is Relation.DIFFERS:
             differing.add(timeline.number)

@@ -37,7 +37,7 @@ from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.objects import UNKNOWN_DIGEST, Current, LogSummary, Point
 from bankd.storage.archive.together import together
-from bankd.storage.replica.jobs import Work, blocking
+from bankd.storage.replica.jobs import Work, io_step
 
 INTERVAL_S: Final = 1.0
 INTERVAL_S_MIN: Final = 0.1
@@ -139,7 +139,7 @@ class Shipper:
             return False
         end, ticket = shipment.buffer.end, self._last_ticket
         asked_s, asked_ns = self._clocks.monotonic_s(), self._clocks.wall_ns()
-        page = yield from blocking(partial(self._source.read_log, end.index))
+        page = yield from io_step(partial(self._source.read_log, end.index))
         if (shipment.buffer.end.index, shipment.buffer.end.digest) != (end.index, end.digest):  # `ship` has skipped.
             return True
         if relation_of(end, page) is not Relation.CONTINUES:
@@ -276,7 +276,7 @@ class Shipper:
         first = before.index + 1
         # No earlier serial is as large as `first`. So after objects without serials, no count matches by chance.
         summary = LogSummary(before, part.end, shipment.base, serial=shipment.serial + 1 if shipment.serial else first)
-        data = yield from blocking(partial(objects.encode_log, summary, part.terms, part.types, part.bodies))
+        data = yield from io_step(partial(objects.encode_log, summary, part.terms, part.types, part.bodies))
         if (yield from self._catalog.create(objects.log_name(shipment.timeline, first), data)):
             self.counters.log_objects += 1
             self.counters.stored_bytes += len(data)

@@ -27,7 +27,7 @@ from bankd.storage.archive.probe import probe
 from bankd.storage.archive.timelines import Timeline, newest_of
 from bankd.storage.archive.together import together
 from bankd.storage.files.replaced_note import Replacement
-from bankd.storage.replica.jobs import Work, blocking
+from bankd.storage.replica.jobs import Work, io_step
 
 PATIENCE_S: Final = 3.0  # how long another shipper gets to store the entries that the nodes have dropped
 
@@ -96,7 +96,7 @@ class Joiner:
         self.conflict, self.is_opening = conflict_of(comparison), False
         if not isinstance(self.conflict, BankReplaced):
             yield from self._probe_once()
-            yield from blocking(self._notes.note_archive)
+            yield from io_step(self._notes.note_archive)
         return comparison
 
     def _judge(self, comparison: ArchiveComparison) -> Work[Replacement | None]:
@@ -109,9 +109,9 @@ class Joiner:
         if refusal is None and noted is not None and not is_lifted(noted, comparison):
             refusal = noted
         if refusal != noted:
-            yield from blocking(partial(notes.note_replacement, refusal))
+            yield from io_step(partial(notes.note_replacement, refusal))
         if refusal is not None or noted is not None:
-            yield from blocking(partial(self._source.read_log, NO_ENTRIES))  # This makes the node read the note.
+            yield from io_step(partial(self._source.read_log, NO_ENTRIES))  # This makes the node read the note.
         return refusal
 
     def _require_no_note(self) -> None:
@@ -136,7 +136,7 @@ class Joiner:
     def _begin_archive(self, own: FirstAccount | None) -> Work[None]:
         location = self._catalog.store.location
         # A new archive below an empty mount point would pass every check, and be lost with the bank's own disk.
-        if not self._must_repair and (mount := (yield from blocking(self._notes.missing_mount))):
+        if not self._must_repair and (mount := (yield from io_step(self._notes.missing_mount))):
             raise ArchiveUnusable(
                 f"the archive in {location} is gone, because nothing is mounted at {mount} "
                 "(mount its disk; `bankctl backup run --new-base` would begin a new archive without that disk)"
@@ -157,7 +157,7 @@ class Joiner:
             self._is_probed = True
 
     def _first_account(self) -> Work[FirstAccount | None]:
-        return (yield from blocking(partial(self._source.read_log, NO_ENTRIES))).first_account
+        return (yield from io_step(partial(self._source.read_log, NO_ENTRIES))).first_account
 
     def _compare(self) -> Work[ArchiveComparison]:
         return compare(self._source, self._catalog, self._notes, self.differing, self.resting_at)

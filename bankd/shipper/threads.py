@@ -23,7 +23,7 @@ from bankd.shipper.source import Clocks
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.fetching import take_step
 from bankd.storage.archive.store import Store
-from bankd.storage.replica.jobs import Work, run_blocking
+from bankd.storage.replica.jobs import Work, run_steps
 
 POLL_S: Final = 0.1  # between two rounds of a job that had nothing more to do
 HURRIED_POLL_S: Final = 0.005  # the same during the first HURRY_S after `finish`, for which a program may be waiting
@@ -159,9 +159,9 @@ class RunningShipper:
     def _run_round(self, job: Callable[[], Work[bool]]) -> bool:
         step = self._take_timed_step if job == self.core.ship else self._take_step
         if self._has_turn() or self._tickets:
-            return run_blocking(job(), step)
+            return run_steps(job(), step)
         if job == self.core.ship and not self.core.is_prepared:
-            return run_blocking(self.core.prepare(), step)
+            return run_steps(self.core.prepare(), step)
         return False
 
     def _take_timed_step(self, step: Callable[[], None]) -> None:

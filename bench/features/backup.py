@@ -27,7 +27,7 @@ from bankd.local import LocalCluster
 from bankd.storage.archive import objects
 from bankd.storage.archive.location import open_catalog
 from bankd.storage.archive.timelines import Timeline
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 from bench.harness import page, workloads
 from bench.harness.cpu import process_cpu_s, status_of
 from bench.harness.s3 import running_minio
@@ -42,7 +42,7 @@ Lines = list[list[str]]
 
 def timelines_of(archive: str) -> list[Timeline]:
     with suppress(ArchiveUnusable), open_catalog(archive) as catalog:
-        return run_blocking(catalog.survey())[0]
+        return run_steps(catalog.survey())[0]
     return []
 
 
@@ -168,8 +168,8 @@ def batches(folder: Path, store: str, seconds: float) -> Lines:
 def restore(archive: str, timeline: Timeline, folder: Path) -> list[str]:
     """Restore the first moment that has RESTORED_TRANSFERS, or else the last one."""
     with open_catalog(archive) as catalog:
-        firsts = run_blocking(catalog.log_objects(timeline.number, timeline.bases[0]))
-        ends = (run_blocking(catalog.summary(timeline.number, first)).end for first in firsts)
+        firsts = run_steps(catalog.log_objects(timeline.number, timeline.bases[0]))
+        ends = (run_steps(catalog.summary(timeline.number, first)).end for first in firsts)
         moment = next((end for end in ends if end.rows >= RESTORED_TRANSFERS), timeline.end)
     command = [sys.executable, "-m", "bankd", "restore", archive, folder, "--index", str(moment.index), "-o", "json"]
     began = time.perf_counter()

@@ -36,7 +36,7 @@ from bankd.storage.history.format import fits_format_1
 from bankd.storage.history.id_table import TableBuilder
 from bankd.storage.history.writer import HistoryWriter
 from bankd.storage.replica.indexing import Indexer
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 from bankd.storage.replica.reference_indexing import ReferenceIndexer
 from bankd.storage.snapshots.format import SnapshotHeader
 from bankd.storage.snapshots.store import SnapshotStore
@@ -124,12 +124,12 @@ def write_backup(directory: Path, history: History) -> Path:
         for page in columns.table(rows.start, balances).pages:
             writer.add_page(page)
         written.append(writer.seal(number))
-        run_blocking(indexer.add(written, collected={written[-1]: ids}))
+        run_steps(indexer.add(written, collected={written[-1]: ids}))
         if len(written) % 32 == 0:
             print(f"{len(written)} of {history.files} history files", file=sys.stderr)
-    while run_blocking(indexer.compact(written)):
+    while run_steps(indexer.compact(written)):
         pass
-    run_blocking(ReferenceIndexer(store.history).update(written))
+    run_steps(ReferenceIndexer(store.history).update(written))
     members = encode_configuration(Configuration(frozenset({"n1"}), version=CLUSTER_VERSION_NEWEST), {"n1": "n1:1"})
     place = entry.indexes[0], Term(1), entry.times[0], 0, ledger.digest
     snapshot = store.begin(SnapshotHeader(CLUSTER, *place, members, CLUSTER_VERSION_NEWEST, tuple(written)))

@@ -21,7 +21,7 @@ from bankd.core.replica.reads import with_part
 from bankd.errors import Refusal
 from bankd.server.auth.tenants import answer_as_seen, narrow
 from bankd.storage.replica import history_reads
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 from bankd.storage.replica.reference_indexing import ReferenceIndexer
 from bankd.types import LINEARIZABLE, NO_FLOOR, PAYMENT_KINDS, LegKind, TransferStatus
 from bankd.wire.client_codec import decode_list_transfers
@@ -113,7 +113,7 @@ def ledgers(transactions_of_entry, file_rows):
     old.add(*entries[ENTRIES * 2 // 3 :])
     assert len(stored.written.files) >= 2
     indexer = ReferenceIndexer(stored.store)
-    run_blocking(indexer.update(stored.written.files[: len(stored.written.files) // 2]))
+    run_steps(indexer.update(stored.written.files[: len(stored.written.files) // 2]))
     stored.references = indexer.index
     return young.ledger, old.ledger
 

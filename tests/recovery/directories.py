@@ -12,7 +12,7 @@ from bankd.storage.log.records import Base
 from bankd.storage.log.wal import Wal
 from bankd.storage.replica.history import extend_history
 from bankd.storage.replica.indexing import Indexer
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 from bankd.storage.snapshots.format import SnapshotHeader, file_name
 from bankd.storage.snapshots.store import SnapshotStore
 from bankd.wire.entries import decode_batch, encode_batch_head, encode_configuration, wrap_command
@@ -148,7 +148,7 @@ def take_snapshot(path, history, index, file_rows=0):
     if not file_rows:
         return save(path, header, list(state.blocks()))
     store = HistoryStore(OsDisk(), path / "hist")
-    filed = run_blocking(extend_history(store, Indexer(store), state, file_rows, version=HISTORY_SINCE))
+    filed = run_steps(extend_history(store, Indexer(store), state, file_rows, version=HISTORY_SINCE))
     header = attrs.evolve(header, cluster_version=HISTORY_SINCE, files=filed.files)
     return save(path, header, list(state.blocks(filed)))
 

@@ -13,7 +13,7 @@ from bankd import open_bank
 from bankd.errors import ArchiveUnusable, BankError
 from bankd.local import Process
 from bankd.storage.archive.location import open_catalog
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 from tests.waiting import GIVE_UP_S, POLL_S, wait_until
 
 HOUR_S = 3600  # With this interval, only a wait or closing ships the last write.
@@ -83,7 +83,7 @@ def shipping(cluster, archive, *flags, name="shipper", environment=None):
 
 def _timelines(catalog):
     try:
-        return [timeline for timeline in run_blocking(catalog.survey())[0] if timeline.bases]
+        return [timeline for timeline in run_steps(catalog.survey())[0] if timeline.bases]
     except ArchiveUnusable:  # There is no archive yet.
         return []
 

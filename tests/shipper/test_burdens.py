@@ -16,7 +16,7 @@ from bankd.shipper.health import Health
 from bankd.shipper.source import Clocks
 from bankd.storage.archive import objects
 from bankd.storage.archive.folder_store import FolderStore
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 from tests.requirements import needs_root
 from tests.shipper.harness import ends, opened, pay, run
 from tests.shipper.world import S, World, new_notes
@@ -36,7 +36,7 @@ def test_an_opening_lists_no_log_of_a_folder_and_the_audit_lists_it_once(monkeyp
     listing = world.store.listing
     monkeypatch.setattr(world.store, "listing", lambda folder, *rest: listed.append(folder) or listing(folder, *rest))
     shipper = world.start_shipper(notes=notes)
-    run_blocking(shipper.prepare())
+    run_steps(shipper.prepare())
     assert "timelines/000001/log" not in listed
     world.run(2)
     assert (listed.count("timelines/000001/log"), shipper.restorable.index) == (1, world.bank.index)

@@ -20,7 +20,7 @@ from bankd.shipper.notes import Notes, RestoreNote
 from bankd.storage.archive import fetching
 from bankd.storage.archive.objects import Earlier, Site
 from bankd.storage.archive.timelines import Target, choose, forks
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 from tests.markers import marked
 from tests.shipper.copy_model import CopyModel, begins_with
 from tests.shipper.world import HANG_S_MAX, World, new_notes, run_seeds, shrink_limits
@@ -117,7 +117,7 @@ class History:
         timelines = self.settle()
         assert bool(forks(timelines)) == self.model.is_forked
         if not self.model.is_forked and all(timeline.has_had_base for timeline in timelines):
-            recent, _ = run_blocking(self.world.catalog.survey(for_last_moment=True))
+            recent, _ = run_steps(self.world.catalog.survey(for_last_moment=True))
             assert {self.payments_at[choose(recent, Target()).end.digest]} == self.model.heads
 
     # What programs do

@@ -18,7 +18,7 @@ from bankd.errors import ArchiveDamaged, ArchiveUnusable, BankReplaced
 from bankd.storage.archive import fetching
 from bankd.storage.archive.check import check_archive
 from bankd.storage.archive.objects import log_name
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 from tests.markers import marked
 from tests.shipper.world import HANG_S_MAX, S, World, new_notes, run_seeds, shrink_limits
 
@@ -154,7 +154,7 @@ def test_a_lost_object_that_a_second_shipper_refills_with_other_bounds_is_no_hol
     del world.store.objects[log_name(1, first)]
     world.jobs += lagging_jobs
     world.run(3)
-    assert run_blocking(world.catalog.summary(1, first)).end.index == first + 1  # It overlaps the next object.
+    assert run_steps(world.catalog.summary(1, first)).end.index == first + 1  # It overlaps the next object.
     bank.append()
     world.run(3)
     assert not check_archive(world.catalog).faults

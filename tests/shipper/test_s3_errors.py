@@ -14,7 +14,7 @@ from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.location import open_store
 from bankd.storage.archive.probe import probe
 from bankd.storage.archive.store import ObjectCold, Patience
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 from bench.harness.s3 import BUCKET, KEY_ID, SECRET, client_of, environment_for, with_policy
 from tests import ROOT
 from tests.shipper.proxy import Error, running_proxy
@@ -126,7 +126,7 @@ def test_cold_objects_show_on_every_page_of_a_listing_and_cannot_be_read(store, 
 def test_the_probe_needs_each_of_its_requests(store, proxy, allowed):
     proxy.next_requests += [*[None] * allowed, Error(403, "AccessDenied")]
     with pytest.raises(ArchiveUnusable, match="KMS"):
-        run_blocking(probe(Catalog(store)))
+        run_steps(probe(Catalog(store)))
 
 
 def test_a_store_with_a_private_ca_and_no_trailing_checksums_needs_only_the_ca(on_s3, minio, use_store, tmp_path):
@@ -151,5 +151,5 @@ def test_the_policy_of_the_manual_is_enough_also_with_object_lock(minio, use_sto
         admin.put_object_lock_configuration(Bucket="locked", ObjectLockConfiguration=lock)
     use_store(with_policy(minio, policy))
     with closing(open_store("s3://locked/bank")) as store:
-        run_blocking(probe(Catalog(store)))
+        run_steps(probe(Catalog(store)))
         assert list(store.listing("")) == ["PROBE"]

@@ -11,7 +11,7 @@ from bankd.shipper.notes import Notes
 from bankd.shipper.verdict import Verdict, may_open, verdict_of
 from bankd.storage.archive.objects import Site
 from bankd.storage.archive.timelines import Target, choose
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 from tests.shipper.world import PAGE_ENTRIES, World
 
 ANY, YES, NO = (False, True), (True,), (False,)
@@ -63,7 +63,7 @@ def world():
 
 
 def verdict(world):
-    return run_blocking(compare(world.bank, world.catalog, world.notes, set(), None)).verdict
+    return run_steps(compare(world.bank, world.catalog, world.notes, set(), None)).verdict
 
 
 def start_and_expire(bank):
@@ -125,7 +125,7 @@ def restart_from_archive(world, bank, times):
 
 
 def recent(world):
-    return run_blocking(world.catalog.survey(for_last_moment=True))[0]
+    return run_steps(world.catalog.survey(for_last_moment=True))[0]
 
 
 def test_a_restore_reads_no_more_timelines_after_more_starts(world):

@@ -28,7 +28,7 @@ from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.pruning import plan_prune
 from bankd.storage.archive.timelines import Target, choose, forks
 from bankd.storage.archive.together import Together
-from bankd.storage.replica.jobs import blocking, next_step, run_blocking
+from bankd.storage.replica.jobs import io_step, next_step, run_steps
 from bankd.storage.snapshots.format import SnapshotHeader, decode_header, encode_header
 from bankd.types import INDEX_STEP
 from bankd.wire.entries import encode_batch_head, time_of_batch
@@ -194,7 +194,7 @@ class World:
             for deletion in (yield from plan_prune(self.catalog, timelines, KEEP_S * S, self.now_ns)):
                 log = [objects.log_name(deletion.timeline, first) for first in deletion.log_objects]
                 for name in deletion.first_names + self.random.sample(log, len(log)):
-                    yield from blocking(partial(self.store.delete, name))
+                    yield from io_step(partial(self.store.delete, name))
                     self.seen["deleted"] += 1
 
         if objects.BANK in self.store.objects and not any(job.owner == "prune" for job in self.jobs):
@@ -250,7 +250,7 @@ class World:
     # What must hold at every moment
 
     def timelines(self):
-        return run_blocking(self.catalog.survey())[0] if objects.BANK in self.store.objects else []
+        return run_steps(self.catalog.survey())[0] if objects.BANK in self.store.objects else []
 
     def forked(self):
         return [timeline.number for timeline in forks(self.timelines())]
@@ -279,7 +279,7 @@ class World:
 
     def restore(self):
         """Return the index and the digest that a restore of the last moment gives, from the newest base."""
-        timeline = choose(run_blocking(self.catalog.survey())[0], Target())
+        timeline = choose(run_steps(self.catalog.survey())[0], Target())
         index, state = self._replay(attrs.evolve(timeline, bases=timeline.bases[-1:]), may_overlap=True).popitem()
         return index, state.digest
 
@@ -291,7 +291,7 @@ class World:
             for base in timeline.bases
         ]
         states = {index: Applied(None, b"", headers[0].digest, headers[0].time_ns)}
-        firsts = run_blocking(self.catalog.log_objects(number))
+        firsts = run_steps(self.catalog.log_objects(number))
         for first in [first for first in firsts if first <= index + 1][-1:] + [
             one for one in firsts if one > index + 1
         ]:

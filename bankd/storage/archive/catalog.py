@@ -32,7 +32,7 @@ from bankd.storage.archive.timelines import KEEP, Marks, Timeline, heads, newest
 from bankd.storage.archive.together import together
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.history.format import content_hash
-from bankd.storage.replica.jobs import Work, blocking
+from bankd.storage.replica.jobs import Work, io_step
 from bankd.storage.snapshots.format import FOOTER_BYTES, HEADER_BYTES_MAX, SnapshotHeader, decode_header, sealed_bytes
 
 T = TypeVar("T")
@@ -49,19 +49,19 @@ class Catalog:
     store: Store
 
     def create(self, name: str, data: bytes) -> Work[bool]:
-        return blocking(partial(self.store.create, name, data))
+        return io_step(partial(self.store.create, name, data))
 
     def replace(self, name: str, data: bytes) -> Work[None]:
-        return blocking(partial(self.store.replace, name, data))
+        return io_step(partial(self.store.replace, name, data))
 
     def has(self, name: str) -> Work[bool]:
         try:
-            return (yield from blocking(partial(self.store.get, name, 1))) is not None
+            return (yield from io_step(partial(self.store.get, name, 1))) is not None
         except ObjectCold:
             return True
 
     def listing(self, folder: str, after: str = "") -> Work[dict[str, bool]]:
-        return blocking(partial(self.store.listing, folder, after))
+        return io_step(partial(self.store.listing, folder, after))
 
     def names(self, folder: str, after: str = "") -> Work[list[str]]:
         return list((yield from self.listing(folder, after)))
@@ -70,7 +70,7 @@ class Catalog:
 
     def get(self, name: str, bytes_max: int) -> Work[bytes]:
         """Return an object, or its first bytes."""
-        data = yield from blocking(partial(self.store.get, name, bytes_max))
+        data = yield from io_step(partial(self.store.get, name, bytes_max))
         if data is None:
             raise objects.missing(name)
         return data
@@ -90,7 +90,7 @@ class Catalog:
 
     def base(self, name: str) -> Work[bytes]:
         """Return a base. It grows with the bank, so its limit is the size in its own footer."""
-        footer = yield from blocking(partial(self.store.get_end, name, FOOTER_BYTES))
+        footer = yield from io_step(partial(self.store.get_end, name, FOOTER_BYTES))
         if (size_bytes := sealed_bytes(footer or b"")) is None:  # The reader of the snapshot names the damage.
             return (yield from self.get(name, objects.LOG_BYTES_MAX))
         return (yield from self._whole(name, size_bytes))
@@ -204,7 +204,7 @@ class Catalog:
 
     def log_until(self, timeline: int, index: int) -> Work[list[int]]:
         """Return the first indexes of the log objects that begin at this index or before it."""
-        names = yield from blocking(
+        names = yield from io_step(
             partial(self.store.listing, f"{objects.folder_of(timeline)}/log", "", f"{index:020}")
         )
         return [first for first in objects.numbers_in(names) if first <= index]

@@ -15,7 +15,7 @@ from bankd.storage.archive.objects import REPAIR
 from bankd.storage.archive.pruning import Deletion
 from bankd.storage.archive.timelines import KEEP, Timeline, fork_error, forks, newest_of, passed_over
 from bankd.storage.files.damage import SnapshotDamaged
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 from bankd.storage.snapshots.reader import check_bytes
 
 
@@ -65,7 +65,7 @@ def check_archive(catalog: Catalog) -> Findings:
 
 
 def _check_newest(catalog: Catalog, timeline: Timeline, findings: Findings) -> None:
-    if not run_blocking(catalog.has(objects.current_name(timeline.number))):
+    if not run_steps(catalog.has(objects.current_name(timeline.number))):
         findings.add(objects.missing(objects.current_name(timeline.number)))
     try:
         if timeline.bases:
@@ -82,12 +82,12 @@ def require_sound_base(catalog: Catalog, timeline: int, index: int, in_place_of:
     """
     name = objects.base_name(timeline, index)
     try:
-        header = check_bytes(name, run_blocking(catalog.base(name)))
+        header = check_bytes(name, run_steps(catalog.base(name)))
     except SnapshotDamaged as damage:
         raise objects.damaged(name, damage.expected) from damage
-    run_blocking(require_files(catalog, header.files))
+    run_steps(require_files(catalog, header.files))
     later_files = set(header.files)
     with suppress(ArchiveDamaged):
-        later_files -= set(run_blocking(catalog.base_header(in_place_of.timeline, in_place_of.bases[0])).files)
+        later_files -= set(run_steps(catalog.base_header(in_place_of.timeline, in_place_of.bases[0])).files)
     for _ in parallel_map(partial(get_history_file, catalog), later_files):
         pass

@@ -10,7 +10,7 @@ from typing import Final, TypeVar
 from bankd.core.ledger.filed import HistoryFile
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.together import Together
-from bankd.storage.replica.jobs import Work, run_blocking
+from bankd.storage.replica.jobs import Work, run_steps
 from bankd.types import Report
 
 T = TypeVar("T")
@@ -21,7 +21,7 @@ REQUESTS_AT_ONCE: Final = 8
 
 def run_requests(work: Work[T]) -> T:
     """Run work on an archive to its end, and return its result."""
-    return run_blocking(work, take_step)
+    return run_steps(work, take_step)
 
 
 def take_step(step: Callable[[], None]) -> None:
@@ -70,7 +70,7 @@ def parallel_map(call: Callable[[T], R], items: Iterable[T]) -> Generator[R, Non
 
 def get_history_file(catalog: Catalog, file: HistoryFile) -> bytes:
     """Return the content of a history file. Raises ArchiveDamaged."""
-    return run_blocking(catalog.history_file(file))
+    return run_steps(catalog.history_file(file))
 
 
 def in_mebibytes(report: Report, stage: str) -> Callable[..., None]:

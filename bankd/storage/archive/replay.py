@@ -34,7 +34,7 @@ from bankd.storage.replica.files import create, read_state
 from bankd.storage.replica.history import extend_history
 from bankd.storage.replica.history_reads import HistoryFiles, read_history
 from bankd.storage.replica.indexing import Indexer
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 from bankd.storage.snapshots.format import SnapshotHeader
 from bankd.storage.snapshots.reader import SnapshotReader
 from bankd.storage.snapshots.writer import SnapshotWriter
@@ -66,7 +66,7 @@ class Workplace:
         self._damaged: dict[HistoryFile, ArchiveDamaged] = {}
 
     def log_object(self, name: str) -> bytes:
-        return run_blocking(self.catalog.log_object(name))
+        return run_steps(self.catalog.log_object(name))
 
     def fetch_history(self, files: Sequence[HistoryFile]) -> None:
         """Download the history files that are not here yet.
@@ -124,14 +124,14 @@ class Replay:
     def _load(self, base: int) -> tuple[SnapshotHeader, Applier]:
         name = objects.base_name(self._timeline.number, base)
         try:
-            reader = SnapshotReader(Path(name), BytesFile(run_blocking(self._place.catalog.base(name))), None)
+            reader = SnapshotReader(Path(name), BytesFile(run_steps(self._place.catalog.base(name))), None)
             header = reader.header
             if header.index != base:
                 raise objects.damaged(name, f"the state of this name, not that after index {header.index}")
             if (digest := self._digest_in_log(base)) and digest != header.digest:
                 raise objects.damaged(name, f"the digest {digest.hex()}, which the log has at this index")
             self._place.fetch_history(header.files)
-            ledger = read_state(reader, filed=run_blocking(self._indexer.add(header.files, self._place.report))).ledger
+            ledger = read_state(reader, filed=run_steps(self._indexer.add(header.files, self._place.report))).ledger
         except SnapshotDamaged as damage:
             raise objects.damaged(name, damage.expected) from damage
         applied = Applied(header.term, header.configuration, header.commands_bytes)
@@ -146,7 +146,7 @@ class Replay:
         if index == self._timeline.end.index:
             return self._timeline.end.digest
         with suppress(ArchiveDamaged):
-            return run_blocking(self._place.catalog.summary(self._timeline.number, index + 1)).before.digest
+            return run_steps(self._place.catalog.summary(self._timeline.number, index + 1)).before.digest
         return objects.UNKNOWN_DIGEST
 
     def run(self, log_objects: Sequence[int], target: Target) -> None:
@@ -198,12 +198,12 @@ class Replay:
         while applier.backlog:
             applier.apply(NEVER, [])
             if (wanted := applier.wanted) is not None:
-                rows = run_blocking(read_history(HistoryFiles(history, wanted.filed.files), wanted))
+                rows = run_steps(read_history(HistoryFiles(history, wanted.filed.files), wanted))
                 assert isinstance(rows, RowsRead), "an entry wants only rows"
                 applier.supply(rows)
         rows_in_memory = ledger.transfer_count - (0 if ledger.filed is None else ledger.filed.rows)
         if rows_in_memory >= FILE_ROWS and applier.version >= HISTORY_SINCE:
-            filed = run_blocking(
+            filed = run_steps(
                 extend_history(history, self._indexer, ledger.freeze(), FILE_ROWS, version=applier.version)
             )
             assert filed is not None, "the rows fill a file"

@@ -19,7 +19,7 @@ from bankd.storage.archive.replay import (
 )
 from bankd.storage.archive.timelines import Target, Timeline
 from bankd.storage.replica.files import verify
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 from bankd.types import Report, no_report
 
 
@@ -34,7 +34,7 @@ def check_by_replay(catalog: Catalog, report: Report = no_report) -> Findings:
 
 def _replay_timeline(place: Workplace, timeline: Timeline, findings: Findings) -> None:
     """Replay from each base to the next, and from the last one to the end. Then check all rows."""
-    log_objects = run_blocking(place.catalog.log_objects(timeline.number))
+    log_objects = run_steps(place.catalog.log_objects(timeline.number))
     expected: Point | None = None  # what the log before the base has led to
     named: set[int] = set()
     for base, next_base in zip_longest(timeline.bases, timeline.bases[1:]):
@@ -96,7 +96,7 @@ def _check_bases_named(
     # A finished prune leaves one object that begins before the oldest base.
     before = [index for index in log_objects if index <= oldest]
     with suppress(ArchiveDamaged):  # The replay has reported it, if it matters.
-        if len(before) > 1 and run_blocking(catalog.summary(timeline.number, before[-1])).base:
+        if len(before) > 1 and run_steps(catalog.summary(timeline.number, before[-1])).base:
             findings.warnings.append(
                 f"the log of timeline {timeline.number} before index {oldest} has no base: "
                 "one was lost, or a prune was interrupted"

@@ -14,7 +14,7 @@ import numpy.typing as npt
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.storage.history.columns import Numbers
 from bankd.storage.history.reader import HistoryReader
-from bankd.storage.replica.jobs import Work, blocking
+from bankd.storage.replica.jobs import Work, io_step
 from bankd.types import TransferStatus
 
 BLOCKS_STEP: Final = 32  # blocks that are added up in one step of 2 to 4 ms
@@ -28,7 +28,7 @@ def balances_before(reader: HistoryReader, goal: int, balances: "array[int]", ro
     begin, end = sorted((row, goal))
     for first in range(begin - (begin - reader.first_row) % ROWS_MAX, end, BLOCKS_STEP * ROWS_MAX):
         rows = range(max(first, begin), min(first + BLOCKS_STEP * ROWS_MAX, end))
-        yield from blocking(partial(_move, reader, rows, moved, 1 if row < goal else -1))
+        yield from io_step(partial(_move, reader, rows, moved, 1 if row < goal else -1))
     return moved
 
 

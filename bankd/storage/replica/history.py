@@ -29,7 +29,7 @@ from bankd.storage.history.id_table import TableBuilder
 from bankd.storage.history.store import HistoryStore
 from bankd.storage.history.writer import HistoryWriter
 from bankd.storage.replica.indexing import Indexer
-from bankd.storage.replica.jobs import Work, blocking, run_blocking
+from bankd.storage.replica.jobs import Work, io_step, run_steps
 from bankd.storage.replica.restore import Restored, State, restore
 from bankd.storage.snapshots.format import HISTORY_FILES_MAX, filed_kinds
 from bankd.storage.snapshots.reader import SnapshotReader
@@ -63,7 +63,7 @@ def extend_history(
     due = {kind: _rows_due(state, kind, len(files[kind]), kind.file_rows(file_rows)) for kind in filed_kinds(version)}
     total = sum(len(firsts) * firsts.step for firsts in due.values())
     if total > file_rows:  # after the upgrade. Some of the files would only take room, until no node takes writes
-        yield from blocking(lambda: store.require_room(total, () if filed is None else filed.files))
+        yield from io_step(lambda: store.require_room(total, () if filed is None else filed.files))
     done = 0
     for kind, firsts in due.items():
         write: Callable[[range], Work[Written]] = partial(_write_requests, store, state)
@@ -101,7 +101,7 @@ def _write_transfers(store: HistoryStore, state: FrozenState, balances: Balances
         columns.add(block)
         ids.add(block.ids, block)
         yield None
-    table = yield from blocking(partial(columns.table, rows.start, balances))
+    table = yield from io_step(partial(columns.table, rows.start, balances))
     del columns  # they are as large as the table
     encode = partial(_encode_transfers, state, rows, table)
     return (yield from _write_file(store, RowKind.TRANSFERS, rows, table.format, encode)), ids
@@ -115,12 +115,12 @@ def _write_requests(store: HistoryStore, state: FrozenState, rows: range) -> Wor
 def _write_file(
     store: HistoryStore, kind: RowKind, rows: range, format_: int, encode: Callable[[HistoryWriter], Work[None]]
 ) -> Work[HistoryFile]:
-    writer = yield from blocking(lambda: HistoryWriter(store, kind, rows.start, len(rows), format_))
+    writer = yield from io_step(lambda: HistoryWriter(store, kind, rows.start, len(rows), format_))
     try:
         yield from encode(writer)
-        return (yield from blocking(lambda: writer.seal(rows.start // len(rows))))
+        return (yield from io_step(lambda: writer.seal(rows.start // len(rows))))
     except DiskFailed:
-        yield from blocking(writer.abandon)
+        yield from io_step(writer.abandon)
         raise
 
 
@@ -129,7 +129,7 @@ def _encode_transfers(state: FrozenState, rows: range, table: AccountTable, writ
         writer.encode(state.entry_rows(begin, end), state.transfer_rows(begin, end))
         yield None
         if count % BLOCKS_STEP == 0:
-            yield from blocking(writer.flush)
+            yield from io_step(writer.flush)
     # The pages are cut on the event loop: in a thread, each of their many small steps would wait for the
     # interpreter's lock.
     for count, page in enumerate(table.pages, 1):
@@ -164,7 +164,7 @@ def restore_newest(store: SnapshotStore, indexer: Indexer, report: Report = no_r
     for snapshot in store.snapshots:
         try:
             with closing(store.open_snapshot(snapshot)) as reader:
-                return Restored(snapshot, run_blocking(_restore_with_history(indexer, snapshot, reader, report)))
+                return Restored(snapshot, run_steps(_restore_with_history(indexer, snapshot, reader, report)))
         except SnapshotDamaged as error:
             store.mark_damaged(snapshot, str(error))
     return None

@@ -28,7 +28,7 @@ from bankd.storage.history.reader import HistoryUnreadable
 from bankd.storage.history.store import HistoryStore
 from bankd.storage.replica.history_reads import HistoryFiles, read_history
 from bankd.storage.replica.indexing import Indexer
-from bankd.storage.replica.jobs import JobQueue, SnapshotEvent, Work, blocking, keeping_pace
+from bankd.storage.replica.jobs import JobQueue, SnapshotEvent, Work, io_step, keeping_pace
 from bankd.storage.replica.reference_indexing import ReferenceIndexer
 from bankd.types import LogIndex
 
@@ -145,18 +145,18 @@ class HistoryJobs:
                 except (SnapshotDamaged, HistoryUnreadable) as error:
                     self.note_unusable(error)
         try:
-            yield from blocking(partial(self._indexer.check, following))
+            yield from io_step(partial(self._indexer.check, following))
         except SegmentUnusable as error:
             self._note_failed_segment(error)
         self.tidying.put(self._compact)  # it may have lacked room, or a history file
         with suppress(SegmentUnusable):  # The job that follows reports it.
-            yield from blocking(partial(self._references.check, following))
+            yield from io_step(partial(self._references.check, following))
         self.indexing_references.put(self._index_references)
 
     def check(self, file: HistoryFile) -> Work[None]:
         """Read a whole file. Raises SnapshotDamaged and HistoryUnreadable."""
         steps = self.store.check(file)
-        while (yield from blocking(lambda: next(steps, True))) is None:
+        while (yield from io_step(lambda: next(steps, True))) is None:
             yield None
         self.unusable.pop(file_name(file), None)
 

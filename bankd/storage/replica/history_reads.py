@@ -55,7 +55,7 @@ from bankd.storage.history.reference_index import ReferenceIndex
 from bankd.storage.replica.filed_balances import balances_before
 from bankd.storage.replica.filed_payments import read_payments
 from bankd.storage.replica.history_search import Passed, Search
-from bankd.storage.replica.jobs import Work, blocking, run_blocking
+from bankd.storage.replica.jobs import Work, io_step, run_steps
 from bankd.types import LogIndex, TimeNs
 
 BLOCKS_STEP: Final = 8
@@ -189,9 +189,9 @@ def read_history(files: HistoryFiles, wanted: Wanted) -> Work[HistoryResult]:
     if isinstance(wanted, BalancesWanted):
         return (yield from _read_balances(files, wanted))
     if isinstance(wanted, PaymentsWanted):
-        return (yield from blocking(partial(_read_payments, files, wanted)))
+        return (yield from io_step(partial(_read_payments, files, wanted)))
     if isinstance(wanted, BlocksWanted):
-        return (yield from blocking(partial(_read_blocks, files, wanted.row)))
+        return (yield from io_step(partial(_read_blocks, files, wanted.row)))
     return (yield from _read_rows(files, wanted))
 
 
@@ -200,7 +200,7 @@ def apply_entry(
 ) -> list[Outcome]:
     """Apply an entry outside of a node, and read from history files what it needs; blocks. Raises as `read_history`."""
     while isinstance(decided := ledger.apply(index, time_ns, commands), RowsWanted):
-        ledger.supply(run_blocking(_read_rows(files, decided)))
+        ledger.supply(run_steps(_read_rows(files, decided)))
     return decided
 
 
@@ -236,13 +236,13 @@ def _read_rows(files: HistoryFiles, wanted: RowsWanted) -> Work[RowsRead]:
     yield from _find(filed.ids, wanted.ids, filed.rows, note)
     transfers = dict[int, FiledTransfer]()
     for step in _steps(rows):
-        transfers.update((yield from blocking(partial(files.transfers, step))))
+        transfers.update((yield from io_step(partial(files.transfers, step))))
     request_rows, requests = set[int](), dict[str, RecordedRequest]()
     yield from _find(
         filed.request_ids, wanted.request_ids, filed.requests, lambda _, lookup: request_rows.update(lookup.rows)
     )
     for step in _steps(request_rows):
-        requests.update((yield from blocking(partial(files.requests, step))))
+        requests.update((yield from io_step(partial(files.requests, step))))
     return RowsRead(wanted, transfers, returned, requests)
 
 
@@ -250,7 +250,7 @@ def _find(index: FiledIds, ids: Sequence[str], end_row: int, note: Callable[[str
     for begin in range(0, len(ids), IDS_STEP):
         assert isinstance(index, IdIndex), f"{index!r} is not of this driver"
         step = ids[begin : begin + IDS_STEP]
-        for id_, lookup in zip(step, (yield from blocking(partial(index.find, step, end_row))), strict=True):
+        for id_, lookup in zip(step, (yield from io_step(partial(index.find, step, end_row))), strict=True):
             note(id_, lookup)
 
 
@@ -346,14 +346,14 @@ def _tested_of(read: HistoryBlock | FiledTransfer, row: int) -> tuple[Payment, i
 
 
 def _read_page(files: HistoryFiles, wanted: PageWanted) -> Work[PageRead]:
-    part = yield from blocking(partial(_FiledPart, files, wanted))
+    part = yield from io_step(partial(_FiledPart, files, wanted))
     while not part.is_done:
-        yield from blocking(part.read_some)
+        yield from io_step(part.read_some)
     read = part.result()
     if wanted.after is None:
         return read
     if wanted.step_end is not None:
-        last = yield from blocking(partial(_last_row, files, wanted.step_end))
+        last = yield from io_step(partial(_last_row, files, wanted.step_end))
         read = attrs.evolve(read, last_of_step=last)
     return (yield from _with_offsets(files, list(part.found), read, part.end))
 
@@ -371,12 +371,12 @@ def _last_row(files: HistoryFiles, index: LogIndex) -> LastRow | None:
 def _with_offsets(files: HistoryFiles, rows: list[int], read: PageRead, end: int) -> Work[PageRead]:
     """Add what a page of changes needs besides."""
     last = (end if read.end.next_row is None else read.end.next_row) - 1
-    index = LogIndex((yield from blocking(partial(files.index_of, last))))
+    index = LogIndex((yield from io_step(partial(files.index_of, last))))
     rows, indexes = [*rows, last], [*[transfer.record.index for transfer in read.transfers], index]
     row_of_entry = dict(zip(indexes, rows, strict=True))  # any of its rows
     first_rows = dict[int, int]()
     for step in _steps(row_of_entry.values()):
-        first_rows.update((yield from blocking(partial(files.first_rows_of_entries, step))))
+        first_rows.update((yield from io_step(partial(files.first_rows_of_entries, step))))
     *offsets, last_offset = [row - first_rows[row_of_entry[entry]] for row, entry in zip(rows, indexes, strict=True)]
     return attrs.evolve(read, places=tuple(offsets), behind=(index, last_offset + 1))
 
@@ -398,8 +398,8 @@ def _bounds(files: HistoryFiles, wanted: PageWanted) -> tuple[int, int]:
 
 def _read_balances(files: HistoryFiles, wanted: BalancesWanted) -> Work[BalancesRead]:
     """Move the balances towards the wanted moment, by one file at most, so that other reads need not wait long."""
-    goal, goal_index = yield from blocking(partial(_first_row_after, files, wanted.moment))
-    reader = yield from blocking(partial(files.reader_of, wanted.row - 1 if goal < wanted.row else wanted.row))
+    goal, goal_index = yield from io_step(partial(_first_row_after, files, wanted.moment))
+    reader = yield from io_step(partial(files.reader_of, wanted.row - 1 if goal < wanted.row else wanted.row))
     row = min(max(goal, reader.first_row), reader.end_row)
     balances = yield from balances_before(reader, row, wanted.balances, wanted.row)
     return BalancesRead(wanted, balances, row, goal, goal_index)

@@ -32,7 +32,7 @@ from bankd.storage.history.id_segment import Contents, Segment, SegmentUnusable,
 from bankd.storage.history.id_table import LINKING_COLUMNS, TableBuilder
 from bankd.storage.history.store import HistoryStore
 from bankd.storage.replica.history_reads import Readers
-from bankd.storage.replica.jobs import Work, blocking
+from bankd.storage.replica.jobs import Work, io_step
 from bankd.storage.replica.segment_drafts import SegmentDraft
 from bankd.types import Report, no_report
 
@@ -107,10 +107,10 @@ class Indexer:
         number, end_row, added = len(index.files), index.end_row, list[Segment]()
         if number >= len(files):
             return
-        names = yield from blocking(self._store.segment_names)
+        names = yield from io_step(self._store.segment_names)
         while number < len(files):
             file = files[number]
-            segment = yield from blocking(partial(self._open_stored, names_from(file, names), file, files))
+            segment = yield from io_step(partial(self._open_stored, names_from(file, names), file, files))
             if segment is None:
                 segment = yield from self._make(file, end_row, _ADDING, collected.get(file))
                 self.files_read += file not in collected
@@ -119,7 +119,7 @@ class Indexer:
             if not collected:
                 report("history files indexed", min(number, len(files)), len(files))
         loaded = yield from self._merge_and_load(added, _ADDING)
-        yield from blocking(partial(index.append, loaded))
+        yield from io_step(partial(index.append, loaded))
 
     def _open_stored(self, names: Sequence[str], first: HistoryFile, files: Sequence[HistoryFile]) -> Segment | None:
         """Return the first of these segments that has the ids of the right files and a sound filter.
@@ -144,22 +144,22 @@ class Indexer:
     ) -> Work[Segment]:
         """Make the segment of one file."""
         builder = collected or (yield from self._collect(file, first_row))
-        table = yield from blocking(builder.table)
+        table = yield from io_step(builder.table)
         records = len(table.ids) + len(table.links)
         contents = Contents((file,), first_row, builder.end_row, records, builder.greatest)
         with suppress(DiskFull, SegmentUnusable):
             draft = yield from SegmentDraft.begin(self._store, contents, [table], draft_name)
             return (yield from draft.finish())
-        data = yield from blocking(lambda: b"".join(encode_segment(contents, [table], filter_bits([file]))))
+        data = yield from io_step(lambda: b"".join(encode_segment(contents, [table], filter_bits([file]))))
         return Segment(partial(BytesFile, data), file.kind, file.number)
 
     def _collect(self, file: HistoryFile, first_row: int) -> Work[TableBuilder]:
-        reader = yield from blocking(lambda: self._readers.reader(file))
+        reader = yield from io_step(lambda: self._readers.reader(file))
         if reader.first_row != first_row:
             raise damaged(reader.path, 0, f"rows from {first_row} on, not {reader.first_row}")
         builder = TableBuilder(first_row)
         for row in range(first_row, reader.end_row, BLOCKS_STEP * ROWS_MAX):
-            blocks = yield from blocking(partial(reader.blocks_from, row, BLOCKS_STEP))
+            blocks = yield from io_step(partial(reader.blocks_from, row, BLOCKS_STEP))
             for count, block in enumerate(blocks, 1):
                 if isinstance(block, HistoryBlock) and block.optional.keys() & LINKING_COLUMNS:
                     rows = block.rows()
@@ -183,7 +183,7 @@ class Indexer:
                         draft = yield from self._begin_merge(group, draft_name)
                         group = [(yield from draft.finish())]
                 merged += group
-        yield from blocking(partial(_load_filters, merged))
+        yield from io_step(partial(_load_filters, merged))
         return merged
 
     def _begin_merge(self, segments: Sequence[Segment], draft_name: str) -> Work[SegmentDraft]:
@@ -192,7 +192,7 @@ class Indexer:
         It does not begin if it would take the room that writes need: it would be tried again and again.
         """
         contents = Contents.joined([segment.contents for segment in segments])
-        yield from blocking(lambda: self._store.require_room_for(sum(segment.size_bytes for segment in segments)))
+        yield from io_step(lambda: self._store.require_room_for(sum(segment.size_bytes for segment in segments)))
         return (yield from SegmentDraft.begin(self._store, contents, segments, draft_name))
 
     # Compaction
@@ -216,7 +216,7 @@ class Indexer:
         has_long_merge = self._long_merge is not None
         with suppress(DiskFull):
             yield from self._continue_long_merge(shares * _share_files(len(listed)))
-        yield from blocking(self._delete_unused)
+        yield from io_step(self._delete_unused)
         return has_long_merge
 
     def _groups(self, index: IdIndex, files: int) -> list[Sequence[Segment]]:
@@ -244,7 +244,7 @@ class Indexer:
             draft = yield from self._begin_merge(short, _TIDYING)
             yield from draft.write(len(draft.contents.files))
             merged = yield from draft.finish()
-            yield from blocking(partial(_replace, index, short, [merged]))
+            yield from io_step(partial(_replace, index, short, [merged]))
             group = [*group[: -len(short)], merged]
         if len(group) > 1 and self._long_merge is None:
             self._long_merge = _LongMerge(index, group, (yield from self._begin_merge(group, _MERGING_LONG)))
@@ -256,7 +256,7 @@ class Indexer:
         yield from merge.draft.write(files)
         if merge.draft.is_whole:
             merged = yield from merge.draft.finish()
-            yield from blocking(partial(_replace, merge.id_index, merge.segments, [merged]))
+            yield from io_step(partial(_replace, merge.id_index, merge.segments, [merged]))
         else:
             self._long_merge = merge
 
@@ -275,8 +275,8 @@ class Indexer:
         segment.has_failed = False
         with suppress(SegmentUnusable):
             for number in range(len(contents.files)):
-                yield from blocking(partial(segment.part, number, len(contents.files)))
-            yield from blocking(partial(_load_filters, [segment]))
+                yield from io_step(partial(segment.part, number, len(contents.files)))
+            yield from io_step(partial(_load_filters, [segment]))
         if not segment.has_failed:
             return
         made, end_row = list[Segment](), contents.first_row
@@ -284,7 +284,7 @@ class Indexer:
             made.append((yield from self._make(file, end_row, _TIDYING)))
             end_row = made[-1].contents.end_row
         loaded = yield from self._merge_and_load(made, _TIDYING)
-        yield from blocking(partial(index.replace, [segment], loaded))
+        yield from io_step(partial(index.replace, [segment], loaded))
 
     def _delete_unused(self) -> None:
         if not self._is_adding:  # it may have made or found segments that are in no index yet

@@ -42,7 +42,7 @@ def rest() -> None:
     """A step that does nothing, for work that is in no hurry. A node makes a long pause in its place."""
 
 
-def blocking(call: Callable[[], T]) -> Work[T]:
+def io_step(call: Callable[[], T]) -> Work[T]:
     """Let the driver make a call that may block. Returns its result, or raises its exception."""
     results: list[T] = []
     yield lambda: results.append(call())
@@ -83,7 +83,7 @@ def keeping_pace(work: Work[T], slices_due: Callable[[], int]) -> Work[T]:
             error = failure
 
 
-def run_blocking(work: Work[T], take_step: Callable[[Callable[[], None]], None] = operator.call) -> T:
+def run_steps(work: Work[T], take_step: Callable[[Callable[[], None]], None] = operator.call) -> T:
     """Run all steps in this thread, each through `take_step`. Returns the result, or raises what the work raises."""
     error: Exception | None = None
     while True:

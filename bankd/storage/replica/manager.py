@@ -53,7 +53,7 @@ from bankd.storage.history.store import ID_BYTES, LINK_BYTES, ROW_BYTES
 from bankd.storage.replica.history import extend_history
 from bankd.storage.replica.history_jobs import HistoryJobs
 from bankd.storage.replica.indexing import Indexer
-from bankd.storage.replica.jobs import JobQueue, SnapshotEvent, Work, blocking, keeping_pace
+from bankd.storage.replica.jobs import JobQueue, SnapshotEvent, Work, io_step, keeping_pace
 from bankd.storage.replica.restore import blocks_of, restore
 from bankd.storage.snapshots.format import CHUNK_BYTES, SnapshotHeader
 from bankd.storage.snapshots.reader import SnapshotReader
@@ -176,7 +176,7 @@ class SnapshotManager:
         self.sending.put(self._replace_missing)
 
     def _replace_missing(self) -> Work[None]:
-        for snapshot in (yield from blocking(self._store.forget_missing)):
+        for snapshot in (yield from io_step(self._store.forget_missing)):
             self._log_event(SnapshotEvent.DAMAGED, snapshot.index, "its file was deleted or moved")
             self._post(SnapshotUnreadable(snapshot))
 
@@ -215,15 +215,15 @@ class SnapshotManager:
             files=() if filed is None else filed.files,
         )
         try:
-            writer = yield from blocking(lambda: self._store.begin(header))
+            writer = yield from io_step(lambda: self._store.begin(header))
         except DiskFull as error:
             self._give_up(due, error)
             return
         try:
             yield from _write(due, filed, writer, self._report)
-            event = yield from blocking(lambda: self._seal(writer, filed))
+            event = yield from io_step(lambda: self._seal(writer, filed))
         except DiskFull as error:
-            yield from blocking(writer.abandon)
+            yield from io_step(writer.abandon)
             self._give_up(due, error)
             return
         self.newest_time_ns = max(self.newest_time_ns, due.time_ns)
@@ -300,11 +300,11 @@ class SnapshotManager:
             number = reader.history_at(offset)
             if number is not None:
                 return (yield from self._read_history_part(snapshot, reader.header.files, number, size, offset))
-            return (yield from blocking(lambda: reader.pread(size, offset)))
+            return (yield from io_step(lambda: reader.pread(size, offset)))
         except SnapshotDamaged as error:
             why = str(error)
             self._log_event(SnapshotEvent.DAMAGED, snapshot.index, why)
-            yield from blocking(lambda: self._store.mark_damaged(snapshot, why))
+            yield from io_step(lambda: self._store.mark_damaged(snapshot, why))
             yield from self._forget(snapshot)
             raise
 
@@ -321,7 +321,7 @@ class SnapshotManager:
                 yield from self.history.check(file)
             begin = offset - (snapshot.size_bytes - sum(file.size_bytes for file in files[number:]))
             # Not by the snapshot's reader: that may still have a file open that was replaced.
-            return (yield from blocking(lambda: self._store.history.reader(file).pread(size, begin)))
+            return (yield from io_step(lambda: self._store.history.reader(file).pread(size, begin)))
         except (SnapshotDamaged, HistoryUnreadable) as error:
             self.history.note_unusable(error)
             raise _HistoryUnusable(str(error)) from error
@@ -331,11 +331,11 @@ class SnapshotManager:
         self._lately_read.add(snapshot)
         if (reader := self._readers.get(snapshot)) is not None:
             return reader
-        reader = yield from blocking(lambda: self._store.open_snapshot(snapshot))
+        reader = yield from io_step(lambda: self._store.open_snapshot(snapshot))
         try:
             yield from _verify(reader.chunks())
         except SnapshotDamaged:
-            yield from blocking(reader.close)
+            yield from io_step(reader.close)
             raise
         if len(self._readers) >= READERS_MAX:
             yield from self._forget(next(iter(self._readers)))
@@ -348,7 +348,7 @@ class SnapshotManager:
         Snapshots that were deleted, and not read since the last one was sealed, are closed.
         That frees their room on the disk.
         """
-        pruned = yield from blocking(lambda: self._prune(covered_index))
+        pruned = yield from io_step(lambda: self._prune(covered_index))
         for snapshot in [*self._readers]:
             if snapshot not in self._store.snapshots and snapshot not in self._lately_read:
                 yield from self._forget(snapshot)
@@ -359,7 +359,7 @@ class SnapshotManager:
 
     def _forget(self, snapshot: SnapshotRef) -> Work[None]:
         if (reader := self._readers.pop(snapshot, None)) is not None:
-            yield from blocking(reader.close)
+            yield from io_step(reader.close)
 
     # Receiving
 
@@ -368,12 +368,12 @@ class SnapshotManager:
         if snapshot.index <= self._received_index or snapshot.content_id == self._ignored_content_id:
             return  # the leader asked again while it was being restored; or it cannot be restored here
         try:
-            incoming = yield from blocking(lambda: self._store.receive(snapshot))
+            incoming = yield from io_step(lambda: self._store.receive(snapshot))
         except DiskFull as error:
             self._log_event(SnapshotEvent.NOT_RECEIVED, snapshot.index, str(error))
             return
         try:
-            received_bytes = yield from blocking(lambda: incoming.write(chunk.data, chunk.offset))
+            received_bytes = yield from io_step(lambda: incoming.write(chunk.data, chunk.offset))
             self._post(ChunkWritten(snapshot, received_bytes))
             self._report(f"bytes of snapshot {snapshot.index} received", received_bytes, snapshot.size_bytes)
             if incoming.is_complete:
@@ -388,8 +388,8 @@ class SnapshotManager:
                 self._ignored_content_id = snapshot.content_id
             path = error.path if isinstance(error, SnapshotDamaged) else None
             if path is not None:  # of a history file that was here already: otherwise it would be skipped again
-                yield from blocking(lambda: self._store.history.set_aside(path))
-            yield from blocking(incoming.abandon)
+                yield from io_step(lambda: self._store.history.set_aside(path))
+            yield from io_step(incoming.abandon)
 
     def _install(self, incoming: IncomingSnapshot) -> Work[None]:
         snapshot = incoming.snapshot
@@ -398,13 +398,13 @@ class SnapshotManager:
         if fit is Fit.NOWHERE:
             self._ignored_content_id = snapshot.content_id
             self._log_event(SnapshotEvent.NOT_RECEIVED, snapshot.index, f"this node lacks memory for its {rows} rows")
-            yield from blocking(incoming.abandon)
+            yield from io_step(incoming.abandon)
             return
         if fit is Fit.INSTEAD:
             yield from self._restart_with(incoming)
         filed = yield from self._indexer.add(incoming.files, self._report)
         state = yield from restore(snapshot, incoming, self._report, filed)
-        covered_index = (yield from blocking(lambda: self._seal(incoming))).covered_index
+        covered_index = (yield from io_step(lambda: self._seal(incoming))).covered_index
         yield from self._delete_covered(covered_index)
         self._received_index = snapshot.index
         self.history.list_files(incoming.files)
@@ -423,13 +423,13 @@ class SnapshotManager:
     def _restart_with(self, incoming: IncomingSnapshot) -> Work[None]:
         """Make the snapshot durable, and have the node start from it. A crash right after that does the same."""
         yield from _verify(incoming.chunks())
-        yield from blocking(lambda: self._seal(incoming))
+        yield from io_step(lambda: self._seal(incoming))
         raise MustRestart(f"there is too little memory for snapshot {incoming.snapshot.index} beside the present state")
 
 
 def _verify(chunks: Iterator[bytes]) -> Work[None]:
     """Read all chunks, which verifies them."""
-    while (yield from blocking(lambda: next(chunks, None))) is not None:
+    while (yield from io_step(lambda: next(chunks, None))) is not None:
         pass
 
 
@@ -439,7 +439,7 @@ def _count_rows(incoming: IncomingSnapshot, filed_rows: int) -> Work[int]:
     Those in history files count less, because only their ids take memory.
     """
     chunks = incoming.chunks()
-    chunk = yield from blocking(lambda: next(chunks, b""))
+    chunk = yield from io_step(lambda: next(chunks, b""))
     head = next(blocks_of(chunk, f"snapshot {incoming.snapshot.index}"), None)
     return max(0, head.rows - filed_rows) + filed_rows // FILED_ROWS_OF_ONE if isinstance(head, StateHead) else 0
 
@@ -454,13 +454,13 @@ def _write(due: SnapshotDue, filed: Filed | None, writer: SnapshotWriter, report
     for number, block in enumerate(due.state.blocks(filed)):
         encoded = encode_block(block)
         if size + len(encoded) > CHUNK_BYTES:
-            yield from blocking(partial(_add, writer, blocks))
+            yield from io_step(partial(_add, writer, blocks))
             blocks, size = [], 0
             report(f"rows of snapshot {due.index} written", min(number * ROWS_MAX, rows), rows)
         blocks.append(encoded)
         size += len(encoded)
         yield None
-    yield from blocking(partial(_add, writer, blocks))
+    yield from io_step(partial(_add, writer, blocks))
     report(f"rows of snapshot {due.index} written", rows, rows)
 
 

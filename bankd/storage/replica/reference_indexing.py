@@ -25,7 +25,7 @@ from bankd.storage.history.id_segment import Contents, MergeInput, Segment, Segm
 from bankd.storage.history.id_table import ID, Records
 from bankd.storage.history.reference_index import ReferenceIndex, records_of, table_of
 from bankd.storage.history.store import HistoryStore
-from bankd.storage.replica.jobs import Work, blocking
+from bankd.storage.replica.jobs import Work, io_step
 from bankd.storage.replica.segment_drafts import SegmentDraft
 
 MERGED_FILES: Final = 16  # a power of two, as the parts of a segment are
@@ -52,7 +52,7 @@ class ReferenceIndexer:
           DiskFailed: also DiskFull, if a segment would take the room that writes need.
         """
         groups = [tuple(files[first : first + MERGED_FILES]) for first in range(0, len(files), MERGED_FILES)]
-        yield from blocking(partial(self._match_folder, groups))
+        yield from io_step(partial(self._match_folder, groups))
         files_read = 0
         for group in reversed(groups):
             for file in reversed(group):
@@ -100,14 +100,14 @@ class ReferenceIndexer:
                     self.index.add(segment)
 
     def _index_file(self, file: HistoryFile) -> Work[None]:
-        reader = yield from blocking(partial(self._store.reader, file))
+        reader = yield from io_step(partial(self._store.reader, file))
         records, rows = list[Records](), range(reader.first_row, reader.end_row)
         for row in () if file in self._store.without_references else rows[:: BLOCKS_STEP * ROWS_MAX]:
-            for block in (yield from blocking(partial(reader.blocks_from, row, BLOCKS_STEP))):
+            for block in (yield from io_step(partial(reader.blocks_from, row, BLOCKS_STEP))):
                 if isinstance(block, HistoryBlock) and not block.optional.keys().isdisjoint(KEY_COLUMNS):
                     records.append(records_of(block))
                     yield None
-        table = yield from blocking(partial(table_of, records))
+        table = yield from io_step(partial(table_of, records))
         contents = Contents((file,), rows.start, rows.stop, len(table.ids), "", of_references=True)
         self.index.add((yield from (yield from self._begin(contents, [table])).finish()))
 
@@ -118,8 +118,8 @@ class ReferenceIndexer:
             draft = yield from self._begin(Contents.joined([segment.contents for segment in segments]), segments)
             yield from draft.write(len(group))
             self.index.add((yield from draft.finish()))
-            yield from blocking(partial(self._store.delete_segments, [segment.contents.name for segment in segments]))
+            yield from io_step(partial(self._store.delete_segments, [segment.contents.name for segment in segments]))
 
     def _begin(self, contents: Contents, sources: Sequence[MergeInput]) -> Work[SegmentDraft]:
-        yield from blocking(partial(self._store.require_room_for, contents.records * ID.itemsize))
+        yield from io_step(partial(self._store.require_room_for, contents.records * ID.itemsize))
         return (yield from SegmentDraft.begin(self._store, contents, sources, _DRAFT))

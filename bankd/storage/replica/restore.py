@@ -27,7 +27,7 @@ from bankd.core.ledger.state.blocks import Block, StateInvalid, StateNewer
 from bankd.core.raft.messages import Configuration, SnapshotRef
 from bankd.errors import DataDirForeign, ProtocolError
 from bankd.storage.files.damage import SnapshotDamaged
-from bankd.storage.replica.jobs import Work, blocking
+from bankd.storage.replica.jobs import Work, io_step
 from bankd.storage.snapshots.format import SnapshotHeader
 from bankd.types import NodeId, Report, no_report
 from bankd.wire.entries import decode_configuration
@@ -137,7 +137,7 @@ def restore(
       DataDirForeign: a newer program wrote it.
     """
     builder, chunks = StateBuilder(f"snapshot {snapshot.index}", filed), source.chunks()
-    while (chunk := (yield from blocking(lambda: next(chunks, None)))) is not None:
+    while (chunk := (yield from io_step(lambda: next(chunks, None)))) is not None:
         yield from builder.take(chunk)
         report(f"rows of snapshot {snapshot.index} read", *builder.rows)
-    return (yield from blocking(lambda: builder.finish(source.header)))
+    return (yield from io_step(lambda: builder.finish(source.header)))

@@ -11,7 +11,7 @@ from bankd.storage.files.pending_file import PendingFile
 from bankd.storage.history.id_index import filter_bits
 from bankd.storage.history.id_segment import Contents, MergeInput, Segment, SegmentUnusable, encode_segment, parts_of
 from bankd.storage.history.store import HistoryStore
-from bankd.storage.replica.jobs import Work, blocking, rest
+from bankd.storage.replica.jobs import Work, io_step, rest
 
 T = TypeVar("T")
 
@@ -31,7 +31,7 @@ class SegmentDraft:
         cls, store: HistoryStore, contents: Contents, sources: Sequence[MergeInput], name: str
     ) -> Work["SegmentDraft"]:
         """Start writing a segment under the temporary `name`."""
-        file = yield from blocking(lambda: store.create(name))
+        file = yield from io_step(lambda: store.create(name))
         parts = encode_segment(contents, sources, 0 if contents.of_references else filter_bits(contents.files))
         return cls(contents, store, file, parts, parts_of(contents.records))
 
@@ -56,7 +56,7 @@ class SegmentDraft:
         return (yield from self._attempt(self._publish))
 
     def abandon(self) -> Work[None]:
-        yield from blocking(self._file.abandon)
+        yield from io_step(self._file.abandon)
 
     def _write_part(self) -> Work[None]:
         yield from self._attempt(self._append_next)
@@ -64,7 +64,7 @@ class SegmentDraft:
 
     def _attempt(self, call: Callable[[], T]) -> Work[T]:
         try:
-            return (yield from blocking(call))
+            return (yield from io_step(call))
         except (DiskFailed, SegmentUnusable):
             yield from self.abandon()
             raise

@@ -9,7 +9,7 @@ from bankd.errors import ArchiveUnreachable, ArchiveUnusable
 from bankd.storage.archive.folder_store import FolderStore
 from bankd.storage.archive.location import open_catalog
 from bankd.storage.archive.probe import probe
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 
 
 @pytest.mark.parametrize(
@@ -26,7 +26,7 @@ def test_a_folder_tells_lasting_errors_from_passing_ones_and_keeps_no_draft(
 ):
     monkeypatch.setattr("os.link", Mock(side_effect=OSError(number, "failed")))
     with open_catalog(str(tmp_path)) as catalog, pytest.raises(error, match=words):
-        run_blocking(probe(catalog))
+        run_steps(probe(catalog))
     assert [path for path in tmp_path.rglob("*") if path.is_file()] == []
 
 
@@ -37,5 +37,5 @@ def test_a_folder_tells_lasting_errors_from_passing_ones_and_keeps_no_draft(
 def test_a_store_that_overwrites_or_forgets_is_refused(tmp_path, monkeypatch, method, answer, words):
     monkeypatch.setattr(FolderStore, method, Mock(return_value=answer))
     with open_catalog(str(tmp_path)) as catalog, pytest.raises(ArchiveUnusable) as refused:
-        run_blocking(probe(catalog))
+        run_steps(probe(catalog))
     assert words in str(refused.value).replace(str(tmp_path), "")

@@ -13,7 +13,7 @@ from bankd.core.versions import CLUSTER_VERSION_NEWEST as NEWEST
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.replica.history import restore_newest
 from bankd.storage.replica.indexing import Indexer
-from bankd.storage.replica.jobs import SnapshotEvent, run_blocking
+from bankd.storage.replica.jobs import SnapshotEvent, run_steps
 from bankd.storage.replica.manager import SnapshotManager
 from bankd.storage.snapshots.store import SnapshotStore
 from bankd.wire.entries import encode_configuration
@@ -49,13 +49,13 @@ class Node:
     def check_history(self):
         """Read the next file, and those that were unusable."""
         self.manager.history.check_later()
-        run_blocking(self.manager.history.checking.next_work())
+        run_steps(self.manager.history.checking.next_work())
 
     def take(self, ledger):
         """Take a snapshot, and let the ledger forget what is in files."""
         due = SnapshotDue(ledger.applied_index, 1, ledger.last_time_ns, 0, MEMBERS, ledger.freeze(), NEWEST)
         self.manager.handle_effects(Effects(snapshot_due=due))
-        run_blocking(self.manager.taking.next_work())
+        run_steps(self.manager.taking.next_work())
         sealed = self.posted.pop()
         assert isinstance(sealed, SnapshotSealed)
         ledger.file(sealed.filed)
@@ -64,7 +64,7 @@ class Node:
         return sealed.snapshot
 
     def read(self, snapshot, size, offset):
-        return run_blocking(self.manager._read_part(snapshot, size, offset))
+        return run_steps(self.manager._read_part(snapshot, size, offset))
 
     def fetch(self, asked):
         """Read the newest snapshot as a client does. `asked` collects how many bytes were sent."""
@@ -87,7 +87,7 @@ class Node:
             data = self.read(snapshot, 1000, incoming.received_bytes)
             sent += len(data)
             incoming.write(data, incoming.received_bytes)
-        run_blocking(other.manager._install(incoming))
+        run_steps(other.manager._install(incoming))
         return sent
 
     def deliver(self, other):
@@ -96,7 +96,7 @@ class Node:
         while received < snapshot.size_bytes:
             chunk = ChunkReceived(snapshot, received, self.read(snapshot, 1000, received))
             other.manager.handle_effects(Effects(chunks_received=(chunk,)))
-            run_blocking(other.manager.receiving.next_work())
+            run_steps(other.manager.receiving.next_work())
             received = max(event.received_bytes for event in other.posted if isinstance(event, ChunkWritten))
         [*_, last], other.posted[:] = other.posted, []
         return isinstance(last, SnapshotReceived)

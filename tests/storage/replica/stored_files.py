@@ -8,7 +8,7 @@ from bankd.storage.history.store import HistoryStore
 from bankd.storage.replica.history import extend_history
 from bankd.storage.replica.history_reads import HistoryFiles, read_history
 from bankd.storage.replica.indexing import Indexer
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 from tests.storage.histories import new_disk
 from tests.storage.history.samples import HIST
 
@@ -27,16 +27,16 @@ class StoredFiles:
     references: ReferenceIndex = attrs.field(factory=ReferenceIndex)
 
     def take(self, state):
-        self.written = run_blocking(extend_history(self.store, self.indexer, state, self.file_rows))
-        run_blocking(self.indexer.compact(self.written.files if self.written else ()))
+        self.written = run_steps(extend_history(self.store, self.indexer, state, self.file_rows))
+        run_steps(self.indexer.compact(self.written.files if self.written else ()))
         return self.written
 
     def filed(self, *_):
         """What a start finds."""
-        return self.written and run_blocking(Indexer(HistoryStore(self.disk, HIST)).add(self.written.files))
+        return self.written and run_steps(Indexer(HistoryStore(self.disk, HIST)).add(self.written.files))
 
     def answer(self, wanted):
         self.read += 1
-        read = run_blocking(read_history(HistoryFiles(self.store, self.written.files, self.references), wanted))
+        read = run_steps(read_history(HistoryFiles(self.store, self.written.files, self.references), wanted))
         self.rows_wanted += len(read.transfers) if isinstance(read, RowsRead) else 0
         return read

@@ -8,7 +8,7 @@ from bankd.core.ledger.filed import RowKind, of_kind
 from bankd.core.ledger.queries import ChangePosition, GetHold, ListAccounts, ListHolds
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.storage.replica.history_reads import HistoryFiles, read_history
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 from bankd.types import HOLD_PARTS_MAX, HoldState, LegKind
 from bankd.wire.snapshots.rows import decode_blocks, encode_block
 from tests.core.ledger.bank import batch, create
@@ -117,7 +117,7 @@ def test_a_hold_is_read_from_the_blocks_of_its_rows_alone_and_a_retry_from_its_o
     filed.file()
     filed.forget()
     history = HistoryFiles(filed.files.store, filed.files.written.files)
-    read = run_blocking(read_history(history, filed.ledger.read(GetHold("stay"))))
+    read = run_steps(read_history(history, filed.ledger.read(GetHold("stay"))))
     assert (len(read.transfers), history.blocks_read) == (1 + HOLD_PARTS_MAX + 1, 2)
     apply_next(filed, [submit(hold("stay", 1000))])
     assert filed.files.rows_wanted == 1

@@ -18,7 +18,7 @@ from bankd.storage.history.id_segment import SegmentUnusable
 from bankd.storage.history.store import HistoryStore
 from bankd.storage.replica import indexing
 from bankd.storage.replica.indexing import Indexer
-from bankd.storage.replica.jobs import next_step, rest, run_blocking
+from bankd.storage.replica.jobs import next_step, rest, run_steps
 from bankd.types import Reason
 from tests.storage.crashes import every_interruption
 from tests.storage.histories import flips, new_disk
@@ -66,10 +66,10 @@ class History:
         return filed.ids
 
     def add(self, files=None):
-        return run_blocking(self.indexer.add(self.files[:files]))
+        return run_steps(self.indexer.add(self.files[:files]))
 
     def compact(self):
-        run_blocking(self.indexer.compact(self.files))
+        run_steps(self.indexer.compact(self.files))
 
     def restarted(self):
         return History(self.disk, self.files, self.ids)
@@ -155,7 +155,7 @@ def test_a_long_merge_ends_without_new_files_and_keeps_up_with_many_at_once(merg
 def test_a_long_merge_begins_again_after_a_start(merging_long):
     again = merging_long.restarted()
     index = again.add().ids
-    while run_blocking(again.indexer.compact(again.files)):
+    while run_steps(again.indexer.compact(again.files)):
         again.require_all_found(index)
     assert (again.segments(), drafts(again)) == ([(0, 7)], [])
 
@@ -168,7 +168,7 @@ def test_a_long_merge_begins_again_when_one_of_its_segments_is_lost(merging_long
     history.store.delete_segments(history.store.segment_names()[:1])
     with pytest.raises(SegmentUnusable):
         history.compact() if finder == "merge" else index.find(history.ids, len(history.ids))
-    while run_blocking(history.indexer.compact(history.files)):
+    while run_steps(history.indexer.compact(history.files)):
         history.require_all_found(index)
     assert (history.segments(), drafts(history)) == ([(0, 7)], [])
 

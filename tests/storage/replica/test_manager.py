@@ -7,7 +7,7 @@ from bankd.core.raft.messages import SnapshotRef
 from bankd.core.raft.ready import ChunkReceived, ChunkWanted
 from bankd.core.replica.effects import Effects, SnapshotDue
 from bankd.core.replica.events import ChunkWritten, SnapshotReceived, SnapshotUnreadable
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 from bankd.storage.replica.manager import SnapshotEvent, SnapshotManager
 from bankd.storage.snapshots.format import file_name
 from bankd.storage.snapshots.store import SnapshotStore
@@ -69,7 +69,7 @@ class Kept:
 
     def _work(self, jobs):
         while (work := jobs.next_work()) is not None:
-            run_blocking(work)
+            run_steps(work)
 
 
 def test_whole_snapshot_of_the_leaders_is_restored_and_sealed():

@@ -17,7 +17,7 @@ from bankd.storage.history.reader import HistoryReader
 from bankd.storage.history.store import HistoryStore
 from bankd.storage.replica import history_reads, history_search, reference_indexing
 from bankd.storage.replica.history_reads import HistoryFiles, read_history
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 from bankd.storage.replica.reference_indexing import ReferenceIndexer
 from bankd.types import TransferStatus
 from tests.core.ledger.bank import Bank, batch, create
@@ -101,7 +101,7 @@ class Node:
         self.blocks_read = 0
 
     def update(self, files=None):
-        return run_blocking(self.indexer.update(self.files[:files]))
+        return run_steps(self.indexer.update(self.files[:files]))
 
     def restarted(self):
         return Node(self.bank, self.disk)
@@ -114,7 +114,7 @@ class Node:
         if not isinstance(wanted, PageWanted):
             return wanted
         files = HistoryFiles(self.store, self.files, self.indexer.index)
-        read = run_blocking(read_history(files, wanted))
+        read = run_steps(read_history(files, wanted))
         self.blocks_read += files.blocks_read
         return self.ledger.filed_page(wanted, read)
 
@@ -250,8 +250,8 @@ def test_the_id_index_leaves_these_segments_alone(bank):
     node = Node(bank, files.disk)
     node.update()
     files.store.delete_segments(files.store.segment_names())
-    run_blocking(files.indexer.add(node.files))
-    run_blocking(files.indexer.compact(node.files))
+    run_steps(files.indexer.add(node.files))
+    run_steps(files.indexer.compact(node.files))
     assert len(node.segments()) == 3
 
 

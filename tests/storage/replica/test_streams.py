@@ -27,7 +27,7 @@ from bankd.storage.history.reader import HistoryUnreadable
 from bankd.storage.replica import files, history_reads
 from bankd.storage.replica.backup_folder import BackupFolder
 from bankd.storage.replica.history_reads import HistoryFiles, read_history
-from bankd.storage.replica.jobs import SnapshotEvent, next_step, run_blocking
+from bankd.storage.replica.jobs import SnapshotEvent, next_step, run_steps
 from bankd.storage.snapshots.store import SnapshotStore
 from tests.core.ledger.bank import Bank, create
 from tests.core.ledger.traffic import Traffic
@@ -114,11 +114,11 @@ def test_a_damaged_history_file_is_named_and_nothing_else_is_given_up(tmp_path, 
     damaged.write_bytes(sound[:60] + bytes([sound[60] ^ 1]) + sound[61:])
     wanted = bank.ledger.read(GetTransfer("t1"))
     node.manager.handle_effects(Effects(wanted=(wanted,)))
-    run_blocking(node.manager.history.reading_rows.next_work())
+    run_steps(node.manager.history.reading_rows.next_work())
     begin = snapshot.size_bytes - sum(file.size_bytes for file in node.store.newest_files)
     for _ in range(2):
         node.manager.handle_effects(Effects(chunks_wanted=(ChunkWanted("n2", snapshot, begin),)))
-        run_blocking(node.manager.sending.next_work())
+        run_steps(node.manager.sending.next_work())
     unread = ChunkRead(ChunkWanted("n2", snapshot, begin), None, lacks_history=True)
     assert node.posted == [HistoryRead(wanted, None), unread, unread]
     assert node.logged == [SnapshotEvent.HISTORY_DAMAGED], "once"
@@ -154,7 +154,7 @@ def test_a_merge_of_the_index_that_cannot_open_a_file_is_left_for_later(tmp_path
         raise DiskFailed(f"{path}: create failed: Too many open files")
 
     monkeypatch.setattr(OsDisk, "create", refuse)
-    run_blocking(node.manager.history.tidying.next_work())
+    run_steps(node.manager.history.tidying.next_work())
     assert node.logged == [SnapshotEvent.INDEX_NOT_TIDIED]
 
 
@@ -179,7 +179,7 @@ def test_a_short_page_does_not_wait_for_the_end_of_a_scan(tmp_path, bank, monkey
     scan, page = map(bank.ledger.read, (ListTransfers(text="tulips"), ListTransfers("a", limit=1)))
     node.manager.handle_effects(Effects(wanted=(scan, page)))
     while (work := node.manager.history.reading_pages.next_work()) is not None:
-        run_blocking(work)
+        run_steps(work)
     assert [read.wanted for read in node.posted] == [page, scan]
 
 
@@ -302,7 +302,7 @@ def test_id_that_occurs_twice_is_found_in_a_backup(tmp_path, kind, again, words)
     rows = bank.ledger._transfers.index.ids if kind == "transfer" else bank.ledger._openings._ids
     rows[again] = "t1"
     due = SnapshotDue(bank.ledger.applied_index, 1, bank.ledger.last_time_ns, 0, MEMBERS, bank.ledger.freeze(), NEWEST)
-    run_blocking(node.manager._take(due))
+    run_steps(node.manager._take(due))
     shown = []
     assert run_snapshots(next((tmp_path / "n1" / "snap").iterdir()), as_table=True, show=shown.append) == Exit.UNHEALTHY
     assert words in " ".join(shown[0].split())

@@ -11,7 +11,7 @@ from bankd.core.ledger.queries import ChangePosition, GetTransaction, ListAccoun
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.storage.replica.history_reads import HistoryFiles, read_history
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 from bankd.storage.snapshots.store import SnapshotStore
 from bankd.types import BALANCE_MAX, BALANCE_MIN, LegKind, Reason, TransferStatus
 from bankd.wire.snapshots.rows import decode_blocks, encode_block
@@ -174,7 +174,7 @@ def test_a_list_by_value_date_reads_only_the_blocks_that_may_match(account, newe
     bank.ledger.forget()
     query = ListTransfers(account, newest_first=newest_first, value_date_min="2026-11-03", value_date_max="2026-11-03")
     history = HistoryFiles(files.store, files.written.files)
-    read = run_blocking(read_history(history, bank.ledger.ledger.read(query)))
+    read = run_steps(read_history(history, bank.ledger.ledger.read(query)))
     assert sorted(one.record.tx_id for one in read.transfers) == checkout(2).row_ids[1:]
     lookups_of_account = 0 if account is None else 1
     assert (history.blocks_read, read.end.next_row) == (1 + lookups_of_account, None)

@@ -40,7 +40,7 @@ from typing import Final
 from bankd.core.replica.events import RefillMarkerRemoved
 from bankd.errors import DiskFull, MustRefill, NodeRemoved, Refusal
 from bankd.storage.peer_starts import PeerStarts
-from bankd.storage.replica.jobs import JobQueue, Work, blocking
+from bankd.storage.replica.jobs import JobQueue, Work, io_step
 from bankd.types import NodeId, Start
 from bankd.wire.hello import INDEX_KEY, Hello, boots_in_refusal, has_bootstrapped_again, is_removal
 
@@ -120,7 +120,7 @@ class KnownPeers:
     def _write(self) -> Work[None]:
         news, self._news = self._news, {}
         try:
-            yield from blocking(lambda: self._peers.note(news))
+            yield from io_step(lambda: self._peers.note(news))
         except DiskFull as error:
             self._news = news | self._news
             self._warn(str(error))
@@ -128,5 +128,5 @@ class KnownPeers:
 
 def end_refill(remove_marker: Callable[[], None], post: Callable[[RefillMarkerRemoved], None]) -> Work[None]:
     """Finish a refill: remove the marker from the disk, and only then let the node vote."""
-    yield from blocking(remove_marker)
+    yield from io_step(remove_marker)
     post(RefillMarkerRemoved())

@@ -7,7 +7,7 @@ from bankd.core.replica.events import RefillMarkerRemoved
 from bankd.errors import Code, DiskFailed, MustRefill, NodeRemoved, Refusal
 from bankd.server.node.peers.data_loss import PEERS_MAX, end_refill
 from bankd.storage.peer_starts import PeerStarts
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 from bankd.types import Start
 from bankd.wire.hello import Hello, PeerRole
 from tests.server.node.peers.helpers import DATA, A, B, a_disk, new_known_peers
@@ -19,7 +19,7 @@ OURS = Hello(PeerRole.PEER, node_id="n1", boots=4)
 def write(known):
     """Do the waiting jobs."""
     while (work := known.jobs.next_work()) is not None:
-        run_blocking(work)
+        run_steps(work)
 
 
 def older_copy(boots):
@@ -59,7 +59,7 @@ def test_starts_seen_during_a_write_are_written_by_the_next_one():
     before.record_start(N3, Start(B, 9, 9))
     assert step is not None
     step()
-    run_blocking(under_way)
+    run_steps(under_way)
     write(before)
     assert PeerStarts(disk, DATA).seen == {N2: Start(A, 2, 2), N3: Start(B, 9, 9)}
 
@@ -150,5 +150,5 @@ def test_removed_node_ends_unless_it_knows_a_newer_configuration():
 
 def test_refilled_node_may_vote_once_the_marker_is_removed_from_its_disk():
     done = []
-    run_blocking(end_refill(lambda: done.append("removed"), done.append))
+    run_steps(end_refill(lambda: done.append("removed"), done.append))
     assert done == ["removed", RefillMarkerRemoved()]

@@ -22,7 +22,7 @@ from bankd.shipper.folder_notes import ProcessNotes
 from bankd.shipper.nodes import Nodes
 from bankd.shipper.source import NO_ENTRIES, Clocks
 from bankd.storage.archive.location import open_catalog
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 from bankd.wire.entries import time_of_batch
 from tests.waiting import GIVE_UP_S, wait_until
 
@@ -82,7 +82,7 @@ class ShippedBank:
             for _ in range(2):
                 self.clock.now_ns += MINUTE_NS // 2
                 for job in (self._shipper.read, self._shipper.ship, self._shipper.save_base) * 3:
-                    while run_blocking(job()):
+                    while run_steps(job()):
                         pass
 
 

@@ -37,7 +37,7 @@ from bankd.storage.history.format import CONTENT_ID_BYTES, HistoryBlock, file_na
 from bankd.storage.history.reader import HistoryReader, SizedFile
 from bankd.storage.replica.history_reads import HistoryFiles as ReadFiles
 from bankd.storage.replica.history_reads import read_history
-from bankd.storage.replica.jobs import run_blocking
+from bankd.storage.replica.jobs import run_steps
 from bankd.types import Reason, TxId
 
 _DIRECTORY: Final = Path("/copies/hist")
@@ -124,7 +124,7 @@ class HistoryFiles:
         if isinstance(answer, PageWanted):
             page = self._pages.get(answer)
             if page is None:  # most nodes have the same state at the end
-                read = run_blocking(read_history(ReadFiles(self, tuple(self._kept)), answer))
+                read = run_steps(read_history(ReadFiles(self, tuple(self._kept)), answer))
                 assert isinstance(read, PageRead), f"{read} is no page"
                 page = self._pages[answer] = read
             return ledger.filed_page(answer, page)
@@ -143,7 +143,7 @@ class HistoryFiles:
     def _add_up(self, ledger: Ledger, wanted: BalancesWanted | PaymentsWanted) -> BalancesRead | PaymentsRead:
         """Read only the files that this ledger has. The judges may have later ones from other nodes."""
         assert ledger.filed is not None, f"a ledger without files has {wanted}"
-        read = run_blocking(read_history(ReadFiles(self, ledger.filed.files), wanted))
+        read = run_steps(read_history(ReadFiles(self, ledger.filed.files), wanted))
         assert isinstance(read, BalancesRead | PaymentsRead), f"{read} does not answer {wanted}"
         return read
 
