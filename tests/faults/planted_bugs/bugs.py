@@ -30,6 +30,8 @@ LEVEL_OF_FILE = {
     "whole_programs": 2,
     "gossip": "mesh",
 }
+# No seed reaches the code of these subjects, so each of their bugs names the quick test that must fail.
+EDGES = ("payments", "sql", "shipper", "copies", "embedded")
 
 
 @attrs.frozen
@@ -50,6 +52,7 @@ class Bug:
     changes: tuple[Change, ...]
     level: object = 1
     subject: str = ""  # the name of its file
+    test: str = ""  # for a bug of the EDGES
 
     @property
     def plan_file(self):
@@ -99,10 +102,11 @@ class _Loader(SourceFileLoader):
 def read(text, subject=""):
     """The bugs of a text, which has a blank line between them."""
     level = LEVEL_OF_FILE.get(subject, 1)
-    for part in re.split(r"\n\n(?=[a-z])", text.rstrip("\n")):
-        title, *hunks = re.split(r"^@@ ", f"{part}\n", flags=re.MULTILINE)
-        name, is_long, breaks = TITLE.fullmatch(title.strip()).groups()
-        yield Bug(name, breaks, tuple(map(_change, hunks)), "long" if is_long else level, subject)
+    for part in filter(None, re.split(r"\n\n(?=[a-z])", text.rstrip("\n"))):
+        head, *hunks = re.split(r"^@@ ", f"{part}\n", flags=re.MULTILINE)
+        title, _, test = head.strip().partition("\n? ")
+        name, is_long, breaks = TITLE.fullmatch(title).groups()
+        yield Bug(name, breaks, tuple(map(_change, hunks)), "long" if is_long else level, subject, test)
 
 
 def _change(hunk):
@@ -111,20 +115,13 @@ def _change(hunk):
     return Change(file.strip(), old, new)
 
 
-BUGS = {
-    bug.name: bug
-    for name in (
-        "consensus",
-        "replicas",
-        "driver",
-        "ledger",
-        "disks",
-        "snapshots",
-        "versions",
-        *FEATURES,
-        "reports",
-        "whole_programs",
-        "gossip",
-    )
-    for bug in read((HERE / f"{name}.diff").read_text(), name)
-}
+def _of_subjects(*subjects):
+    return {bug.name: bug for name in subjects for bug in read((HERE / f"{name}.diff").read_text(), name)}
+
+
+BUGS = _of_subjects(
+    *("consensus", "replicas", "driver", "ledger", "disks", "snapshots", "versions"),
+    *FEATURES,
+    *("reports", "whole_programs", "gossip"),
+)
+EDGE_BUGS = _of_subjects(*EDGES)

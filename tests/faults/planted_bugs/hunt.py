@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 import attrs
 
 from tests import ROOT
-from tests.faults.planted_bugs.bugs import BUGS, HERE, LEVELS
+from tests.faults.planted_bugs.bugs import BUGS, EDGE_BUGS, HERE, LEVELS
 
 SEEDS_MAX = 500  # within which a bug must be found
 HUNT_S_MAX = 7200.0
@@ -27,14 +27,15 @@ LINE = re.compile(r"\| `([a-z-]+)` \| (.+) \| (\w+) \| (\w+): ([^|]+) \| (\d+) \
 
 @attrs.frozen
 class Finding:
-    seed: int
+    seed: int  # 0: a test has found the bug
     invariant: str
     judge: str
     sentence: str = ""
     at_ns: int = 0  # of the simulated time
 
     def __str__(self):
-        return f"seed {self.seed}, {self.invariant} by {self.judge}: {self.sentence}"
+        where = f"seed {self.seed}, " if self.seed else ""
+        return f"{where}{self.invariant} by {self.judge}: {self.sentence}"
 
 
 def hunted(bug, *options):
@@ -62,6 +63,7 @@ def hunt_all(count, only_level=None):
     """
     began_s, recorded, found, faults = time.monotonic(), read_table(), {}, []
     bugs = [bug for bug in BUGS.values() if only_level in (None, bug.level)]
+    bugs += [] if only_level else EDGE_BUGS.values()
     seeds = {name: finding.seed for name, (_, _, finding) in recorded.items()}
 
     def hunt(bug):
@@ -75,10 +77,10 @@ def hunt_all(count, only_level=None):
             bug, finding = searches[search], search.result()
             print(f"{bug.name}: {finding or 'not found'}", flush=True)
             if finding is None:
-                faults.append(f"{bug.name} was not found in {count} seeds")
+                faults.append(f"{bug.name} was not found by {bug.test or f'{count} seeds'}")
             else:
                 found[bug.name] = finding
-                faults += _faults_without(bug, finding.seed, tried)
+                faults += [] if bug.test else _faults_without(bug, finding.seed, tried)
     others = {name: finding for name, (_, level, finding) in read_table().items() if only_level not in (None, level)}
     write_table(others | found)
     print(*faults, f"{len(found)} of {len(bugs)} found in {time.monotonic() - began_s:.0f} s", sep="\n")

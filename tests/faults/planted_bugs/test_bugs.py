@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from tests import ROOT
-from tests.faults.planted_bugs.bugs import BUGS, PLANS, read
+from tests.faults.planted_bugs.bugs import BUGS, EDGE_BUGS, PLANS, read
 from tests.faults.planted_bugs.hunt import SEEDS_MAX, hunted, read_table, searched
 from tests.faults.planted_bugs.kept import replay
 from tests.faults.planted_bugs.seeds import run_whole
@@ -20,7 +20,7 @@ MISFITS = ("AttributeError", "ImportError", "NameError", "TypeError")
 VICTIM = "sum-off-by-one: sums are wrong\n@@ planted_victim.py\n-    return a + b\n+    return a + b + 1\n"
 
 
-@pytest.mark.parametrize("bug", BUGS.values(), ids=lambda bug: bug.name)
+@pytest.mark.parametrize("bug", [*BUGS.values(), *EDGE_BUGS.values()], ids=lambda bug: bug.name)
 def test_a_bug_fits_the_shipped_text(bug):
     for change in bug.changes:
         source = (ROOT / change.file).read_text()
@@ -69,6 +69,14 @@ def test_a_planted_bug_is_found_again(bug):
     _, _, recorded = TABLE[bug.name]
     finding = hunted(bug, "--replay") or searched(bug, SEEDS_MAX, recorded.seed)
     assert finding is not None, f"{bug.name} is not found any more"
+    assert not finding.sentence.startswith(MISFITS), f"change the diff: {finding}"
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize("bug", EDGE_BUGS.values(), ids=lambda bug: bug.name)
+def test_a_bug_at_the_edges_fails_the_quick_test_that_it_names(bug):
+    finding = hunted(bug)
+    assert finding is not None, f"{bug.test} passes with {bug.name}"
     assert not finding.sentence.startswith(MISFITS), f"change the diff: {finding}"
 
 
