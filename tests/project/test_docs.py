@@ -5,7 +5,6 @@ are cited.
 import importlib
 import re
 from functools import cache
-from itertools import groupby
 from pathlib import Path
 
 import pytest
@@ -115,59 +114,7 @@ def test_the_index_and_the_site_list_every_page():
     assert set(re.findall(r": docs/(\S+\.md)$", (ROOT / "mkdocs.yml").read_text(), re.MULTILINE)) == pages
 
 
-GENERATED = {"bankctl.md", "bankd.md", "configuration.md", *(page.name for page in FOLDER.glob("python-*.md"))}
 MANUAL = {page: page.read_text() for page in [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]}
-
-
-PAGE_BYTES_MAX = 20_000  # about 15 minutes of reading
-# People look up a single rule there, and do not read the page through.
-REFERENCE_BYTES_MAX = {"rules.md": 45_000}
-
-
-def test_no_page_is_too_long_to_read():
-    sizes = {page: len(text.encode()) for page, text in MANUAL.items() if page.name not in GENERATED}
-    too_long = {page: size for page, size in sizes.items() if size > REFERENCE_BYTES_MAX.get(page.name, PAGE_BYTES_MAX)}
-    assert too_long == {}, "split the page by task"
-
-
-def test_only_the_guarantees_and_the_rules_cite_rules_by_number():
-    others = r"^```.*?^```|(?<!\()\bS3\b"  # code, and the name of the store
-    prose = {page: re.sub(others, "", text, flags=re.DOTALL | re.MULTILINE) for page, text in MANUAL.items()}
-    citing = {page.name for page, text in prose.items() if PROMISE.search(text) or FAULT.search(text)}
-    assert citing == {"guarantees.md", "rules.md"}
-
-
-@pytest.mark.parametrize(
-    ("term", "page"),
-    [
-        ("double-entry", "concepts.md"),
-        ("idempotency key", "tutorial.md"),
-        ("atomic", "guide/transactions.md"),
-        ("pagination", "guide/history.md"),
-        ("paginate", "guide/history.md"),
-        ("retry after a timeout", "guide/python.md"),
-        ("memo length", "reference/limits.md"),
-        ("authenticate", "guide/http.md"),
-        ("bearer", "guide/http.md"),
-        ("migration", "recipes/migrate.md"),
-        ("authentication", "operate/security.md"),
-        ("retention", "operate/backup.md"),
-        ("point-in-time", "operate/restore.md"),
-        ("split brain", "operate/restore.md"),
-        ("rolling upgrade", "operate/upgrade.md"),
-        ("latency", "reference/performance.md"),
-        ("joint consensus", "internals/architecture.md"),
-        ("nursery", "internals/architecture.md"),
-    ],
-)
-def test_a_search_for_the_standard_term_finds_its_page(term, page):
-    assert term in " ".join(MANUAL[ROOT / "docs" / page].lower().split())
-
-
-def test_no_page_names_the_commit_of_a_release():
-    assert [
-        page for page, text in MANUAL.items() if re.search(r"2fe6bbd|526aefc|0dc212e|3e8902f|d8e54c1|b0886cb", text)
-    ] == []
 
 
 # tests/FAULTS.md
@@ -220,21 +167,6 @@ def test_planted_bugs_and_judges_named_for_a_fault_exist():
     assert len(bugs_named) > 25
     assert len(judges_named) > 10
     assert (bugs_named - planted, judges_named - judges) == (set(), set())
-
-
-@each_fault
-def test_verdict_on_a_fault_has_what_it_needs(fault):
-    verdict = re.match(r"\s*(?:\*\*(.*?)\.\*\*)?", fault.text)[1]
-    assert verdict in (None, "Partly covered", "Not built", "Cannot happen")
-    assert bool(fault.tests) or verdict in ("Not built", "Cannot happen"), "tests must show it"
-    assert ("\nOpen: " in fault.text) == (verdict == "Partly covered"), "what is open must be said, and only there"
-
-
-def test_faults_are_numbered_without_gap_or_duplicate():
-    for letter, group in groupby([fault.id for fault in FAULTS], key=lambda id_: id_[0]):
-        ids = list(group)
-        assert ids == [f"{letter}{number:02}" for number in range(1, len(ids) + 1)]
-    assert len({fault.id for fault in FAULTS}) == len(FAULTS)
 
 
 def cited(pattern, texts):

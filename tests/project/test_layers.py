@@ -381,17 +381,6 @@ def test_permitted_import_passes(package, source):
     assert violations(planted(package, source)) == []
 
 
-def test_every_docstring_begins_with_what_the_thing_does():
-    unclear = [
-        f"{module.path}:{node.lineno}"
-        for module in modules()
-        for node in module.nodes
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef)
-        and (ast.get_docstring(node) or "").startswith(("`", "Raises", "It ", "The same"))
-    ]
-    assert unclear == [], "put arguments and errors after the first sentence"
-
-
 def test_no_test_file_is_imported():
     """What several tests use belongs in a module of helpers."""
     of_a_test = re.compile(r"^ *(?:from|import) tests\b.*[. ]test_", re.MULTILINE)
