@@ -1,5 +1,5 @@
-# Every command of this project. `make help` lists them; CI runs `make site`, `make test`, `make test-long` and
-# `make test-newest`.
+# Every command of this project. `make help` lists them; CI runs `make test`, `make test-newest`, `make site` and
+# `make test-long`.
 
 PY      := .venv/bin/python
 STAMP   := .venv/.installed
