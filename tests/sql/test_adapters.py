@@ -134,7 +134,7 @@ def test_top_ten_newest_twenty_and_a_trade_scan_no_long_table(app, ledger):
     def note(connection, cursor, statement, parameters, context, is_many):
         statements.append((statement, parameters))
 
-    app.pay("witness")
+    app.pay("last")
     numbers = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 5000)"
     for table, values in {
         "bankd_balances": "'a' || i, '', i",

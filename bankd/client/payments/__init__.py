@@ -5,7 +5,8 @@
 | `results` | defines a payment and a page; toolkit/party.py decides its legs, and toolkit/payments.py its figures |
 | `links` | relates a transaction to the holds that it captured and the payments that it refunded, for their texts |
 | `node_reads` | makes the calls of one list |
-| `reader` | reads the other legs, the refunds and the holds that belong to some rows |
+| `row_cache` | reads rows and holds by id, and keeps them |
+| `reader` | decides which other legs, holds and refunded payments some rows need, and makes their lines |
 | `late_captures` | finds the captures that came after the end of their hold |
 | `selection` | decides whether a payment meets the conditions of a list |
 | `cursor` | says where a list continues, and makes the page token |

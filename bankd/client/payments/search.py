@@ -16,8 +16,9 @@ from bankd.client.core.arguments import read_mode
 from bankd.client.operations import Client
 from bankd.client.payments.cursor import Cursor
 from bankd.client.payments.node_reads import NodeReads
-from bankd.client.payments.reader import PaymentReader, in_batches
+from bankd.client.payments.reader import PaymentReader
 from bankd.client.payments.results import Payment, PaymentConditions, PaymentsPage
+from bankd.client.payments.row_cache import in_batches
 from bankd.client.payments.row_source import RowSource
 from bankd.client.payments.selection import Selection, is_replaced_by_captures
 from bankd.client.results import Transfer, TransfersPage

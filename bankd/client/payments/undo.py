@@ -24,8 +24,8 @@ from bankd.client import legs
 from bankd.client.dry_run_operations import DryRunOperations
 from bankd.client.operations import Client, wall_ns
 from bankd.client.payments.node_reads import NodeReads
-from bankd.client.payments.reader import in_batches
 from bankd.client.payments.results import Payment
+from bankd.client.payments.row_cache import in_batches
 from bankd.client.payments.search import Search
 from bankd.client.payments.selection import Texts
 from bankd.client.payments.undo_leftovers import (

@@ -9,6 +9,7 @@ from bankd.client.hold_results import Hold
 from bankd.client.payments.node_reads import NodeReads
 from bankd.client.payments.reader import PaymentReader
 from bankd.client.payments.results import Payment
+from bankd.client.payments.row_cache import RowCache
 from bankd.client.payments.undo_results import Reversal
 from bankd.client.results import Transfer
 from bankd.client.toolkit.payments import captures_of
@@ -27,12 +28,12 @@ async def months_of_earlier_refunds(
     node: NodeReads, payments: Sequence[Payment], known_rows: Iterable[Transfer], zone: tzinfo
 ) -> set[str]:
     """Return the months that stay changed, because a payment counts in one, and an earlier refund of it in another."""
-    reader = PaymentReader(node, known_rows, with_originals=False)
+    cache = RowCache(node, known_rows)
     refunded = [leg for payment in payments for leg in payment.legs if leg.reversed]
-    await reader.read_refunds(refunded)
+    await cache.read_refunds(refunded)
     changed: set[str] = set()
     for leg in refunded:
-        months = {f"{booking_day(row, zone):%Y-%m}" for row in (leg, *reader.refunds_of(leg))}
+        months = {f"{booking_day(row, zone):%Y-%m}" for row in (leg, *cache.refunds_of(leg))}
         if len(months) > 1:
             changed |= months
     return changed

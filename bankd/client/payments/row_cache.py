@@ -1,0 +1,163 @@
+"""Read rows and holds by their ids, in as few calls as possible, and keep them.
+
+A call for each payment would take many times as long as the list of the rows. So one call, `GetRows`, asks for all of
+them, and the node does not send the listed rows again. A node of version 0.4.0 or older gets the single calls.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from itertools import chain
+from typing import TypeVar
+
+import attrs
+
+from bankd.client.core import calls
+from bankd.client.core.records import hold_of, transfer_of
+from bankd.client.hold_results import Hold
+from bankd.client.payments.node_reads import NodeReads
+from bankd.client.results import Transfer
+from bankd.client.toolkit.rows import transaction_id
+from bankd.client.toolkit.totals import has_moved
+from bankd.core.ledger.commands import row_ids
+from bankd.core.ledger.queries import GET_HOLDS_MAX, GET_ROWS_MAX, GetRows
+from bankd.errors import HoldNotFound, TransferNotFound
+from bankd.types import LegKind, TxId
+
+T = TypeVar("T")
+Ids = tuple[str, ...]  # of rows that go into one call. A tenant gets a header only if it asks for all legs, too.
+
+
+class RowCache:
+    """The rows and holds that were read so far. `listed` are rows that the caller has already."""
+
+    def __init__(self, node: NodeReads, listed: Iterable[Transfer] = ()) -> None:
+        self.rows: dict[str, Transfer] = {}
+        self._node = node
+        self._holds: dict[str, Hold] = {}
+        self._refunds: dict[str, dict[str, Transfer]] = {}  # by the id of the original, and then by their own
+        self._asked: set[Ids] = set()
+        self._ids_by_transaction: dict[str, Ids] = {}
+        self._keep(listed)
+
+    # Reading
+
+    async def read_rows(self, ids: Iterable[str]) -> None:
+        """Read those of these rows that are not known yet."""
+        await self._fetch([(row_id,) for row_id in ids if row_id not in self.rows])
+
+    async def read_refunds(self, legs: Sequence[Transfer]) -> None:
+        """Read all that `refunds_of` needs for these legs, whose `reversed` is set.
+
+        A node names the refunds of only one leg in a call. But one refund often pays back all legs of a transaction.
+        So each round asks for one leg of each transaction, and reads its refunds whole.
+        """
+        while legs := [leg for leg in legs if sum(row.amount for row in self.refunds_of(leg)) < leg.reversed]:
+            asked = {leg.tx_id for leg in one_per_transaction(legs)}
+            refund_ids: list[str] = []
+            for leg_id in sorted(asked):
+                refund_ids += (await self._node.run(calls.get_transfer_status(leg_id, self._node.mode))).reversals
+            await self.read_rows(refund_ids)
+            await self._read_other_legs(self._known(refund_ids))
+            legs = [leg for leg in legs if leg.tx_id not in asked]
+
+    def add_transaction(self, rows: Sequence[Transfer]) -> None:
+        """Keep all rows of a transaction, which were read with their refunds."""
+        self._keep(rows)
+        self._asked.add(self._ids_of_transaction(rows[-1]))
+
+    # What has been read
+
+    def refunds_of(self, leg: Transfer) -> Iterable[Transfer]:
+        """Return the known rows that paid a leg back."""
+        return self._refunds.get(leg.tx_id, {}).values()
+
+    def holds_placed_by(self, legs: Iterable[Transfer]) -> dict[str, Hold]:
+        """Return the holds that these legs opened, by id."""
+        return {
+            hold_id: self._with_refunds(self._holds[hold_id]) for hold_id in placed_ids(legs) if hold_id in self._holds
+        }
+
+    def _with_refunds(self, hold: Hold) -> Hold:
+        if not any(map(has_moved, hold.rows)):
+            return hold
+        return attrs.evolve(hold, rows=tuple([self.rows[row.tx_id] if has_moved(row) else row for row in hold.rows]))
+
+    def _known(self, ids: Iterable[str]) -> list[Transfer]:
+        return [self.rows[row_id] for row_id in ids if row_id in self.rows]
+
+    def _rows_of_all(self, rows: Iterable[Transfer]) -> list[Transfer]:
+        """Return the headers and the legs of the transactions of these rows."""
+        return self._known(chain.from_iterable(map(self._ids_of_transaction, one_per_transaction(rows))))
+
+    def _ids_of_transaction(self, row: Transfer) -> Ids:
+        if row.legs <= 1:
+            return (row.tx_id,)
+        if (tx_id := transaction_id(row)) not in self._ids_by_transaction:
+            self._ids_by_transaction[tx_id] = tuple(row_ids(TxId(tx_id), row.legs))
+        return self._ids_by_transaction[tx_id]
+
+    # The calls
+
+    async def _read_other_legs(self, rows: Sequence[Transfer]) -> list[Transfer]:
+        """Read the rest of the transactions of these rows, and return all their rows."""
+        await self._fetch([self._ids_of_transaction(row) for row in one_per_transaction(rows) if row.leg])
+        return self._rows_of_all(rows)
+
+    async def _fetch(self, groups: Iterable[Ids], hold_ids: Iterable[str] = ()) -> None:
+        """Ask for the groups of rows and the holds that were not asked for yet, in as few calls as possible."""
+        new_groups = [ids for ids in dict.fromkeys(groups) if ids not in self._asked]
+        self._asked.update(new_groups)
+        batches = [*in_batches(new_groups, len, GET_ROWS_MAX)]
+        holds = [hold_id for hold_id in hold_ids if hold_id not in self._holds]
+        while batches or holds:
+            answered = await self._ask(batches.pop() if batches else (), holds[:GET_HOLDS_MAX])
+            del holds[: max(answered, 1)]
+
+    async def _ask(self, groups: Sequence[Ids], hold_ids: Sequence[str]) -> int:
+        """Make one call. Return how many of the holds the node has answered for."""
+        ids = tuple(map(TxId, chain.from_iterable(groups)))
+        query = GetRows(ids, tuple([row_id for row_id in ids if row_id in self.rows]), tuple(map(TxId, hold_ids)))
+        response, index = await self._node.run(calls.get_rows(query, self._node.mode))
+        if response is None:
+            await self._ask_one_by_one(groups, hold_ids)
+            return len(hold_ids)
+        self._keep(map(transfer_of, response.rows))
+        for hold in response.holds:
+            self._holds[hold.record.hold_id] = hold_of(hold.record, index, hold.rows)
+        return len(response.holds)
+
+    async def _ask_one_by_one(self, groups: Sequence[Ids], hold_ids: Sequence[str]) -> None:
+        for ids in groups:
+            with suppress(TransferNotFound):
+                rows, _ = await self._node.run(calls.get_transaction_rows(ids[0], self._node.mode))
+                self.add_transaction(rows)
+        for hold_id in hold_ids:
+            with suppress(HoldNotFound):
+                self._holds[hold_id] = await self._node.run(calls.get_hold(hold_id, self._node.mode))
+
+    def _keep(self, rows: Iterable[Transfer]) -> None:
+        for row in rows:
+            self.rows[row.tx_id] = row
+            if row.reverses and has_moved(row):
+                self._refunds.setdefault(row.reverses, {})[row.tx_id] = row
+
+
+def in_batches(items: Sequence[T], size_of: Callable[[T], int], size_max: int) -> Iterator[Sequence[T]]:
+    """Cut items into batches whose sizes add up to at most `size_max`, which no single item exceeds."""
+    first = size = 0
+    for offset, item in enumerate(items):
+        if size + size_of(item) > size_max:
+            yield items[first:offset]
+            first, size = offset, 0
+        size += size_of(item)
+    if items:
+        yield items[first:]
+
+
+def one_per_transaction(rows: Iterable[Transfer]) -> list[Transfer]:
+    return [*{transaction_id(row): row for row in rows}.values()]
+
+
+def placed_ids(legs: Iterable[Transfer]) -> list[str]:
+    """Return the ids of the holds that these legs opened."""
+    return [leg.tx_id for leg in legs if leg.held and leg.kind is LegKind.HOLD]
