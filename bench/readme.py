@@ -19,8 +19,8 @@ RATES: Final = (
     Row("shared-client", "transfers, 64 callers share a client"),
     Row("checkouts", "checkouts, 64 callers share a client"),
     Row("card-payments", "card payments, 64 callers share a client"),
-    Row("real-transfers", "transfers, 16 worker processes"),
-    Row("real-checkouts", "checkouts, 16 worker processes"),
+    Row("real-transfers", "transfers, 16 worker processes", has_workers=True),
+    Row("real-checkouts", "checkouts, 16 worker processes", has_workers=True),
 )
 ONE_CALLER: Final = [row for row in ROWS if row.key in ("one-caller", "one-python-caller")]
 

@@ -2,6 +2,7 @@
 
 The released program comes from the project's git history. Each program has three nodes and its own client, in a worker
 process that runs this module. The two get the same work in turn, and the first changes with each round.
+The work is that of `make bench-peers`, except the real payments, which need a cluster with tokens.
 
 A round of batches has as many rows as a history file, so each includes the same snapshots and files. Its CPU time
 is counted until the nodes are idle again.
@@ -30,15 +31,16 @@ from bankd.client import BankClient
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.local import LocalCluster
 from bench.harness import page, workloads
+from bench.harness.callers import PROCESSES, WORKERS_S, run_processes
 from bench.harness.cpu import CpuMeter, process_cpu_s
 from bench.harness.table import markdown, number, with_spread
 
 ROOT: Final = Path(__file__).resolve().parents[2]
-RELEASE: Final = "b0886cb3"
+RELEASE: Final = "50b3795c"
 FILE_ROWS: Final = 262_000  # the rows of a history file, rounded down to whole batches
 CALLERS: Final = 64
 SHORT_S: Final = 0.2
-SHORT_ROUNDS: Final = 15  # short rounds for each round of batches; a single round's ratio can be off by half
+SHORT_ROUNDS: Final = 12  # short rounds for each round of batches; a single round's ratio can be off by half
 IDLE_S: Final = 0.2
 IDLE_SHARE_MAX: Final = 0.1  # the three nodes count as idle below this share of one CPU
 
@@ -52,15 +54,23 @@ class Load(NamedTuple):
 BATCHES: Final = (
     Load("batches of 1,000, `transfer_many`", "many", "many"),
     Load("the same, here with `transfer_columns`", "many", "columns"),
+    Load("`transfer_many` among 1,000 accounts", "many-1000", "many-1000"),
 )
 CALLS: Final = (
-    Load("single transfers, by their median time", "lone", "lone"),
+    Load("single blocking transfers, by their median time", "lone", "lone"),
     Load(f"transfers of {CALLERS} callers", "callers", "callers"),
+    Load(f"transfers of {CALLERS} callers into one account", "hot", "hot"),
+    Load(f"transfers of {CALLERS} connections", "connections", "connections"),
     Load(f"balance reads of {CALLERS} callers", "reads", "reads"),
     Load(f"checkouts of {CALLERS} callers", "checkouts", "checkouts"),
     Load(f"card payments of {CALLERS} callers", "cards", "cards"),
 )
-WORKS: Final = [load.of_this for load in (*BATCHES, *CALLS)]
+LONG: Final = (
+    Load(f"transfers of {PROCESSES} processes", "processes", "processes"),
+    Load(f"checkouts of {PROCESSES} processes", "processes-checkouts", "processes-checkouts"),
+    Load("failovers, by their time", "failover", "failover"),
+)
+WORKS: Final = [load.of_this for load in (*BATCHES, *CALLS, *LONG)]
 
 Figures = list[float]  # how many in a second, and the microseconds of one in the leader, a follower and the client
 Worker = Callable[[str], Figures]
@@ -69,39 +79,83 @@ Worker = Callable[[str], Figures]
 # In a worker
 
 
-async def serve(cluster: LocalCluster, accounts: int, rows: int) -> None:
+class Done(NamedTuple):
+    count: int
+    per_second: float
+    client_s: float | None = None  # the CPU time of clients in other processes
+
+
+def works_of(
+    cluster: LocalCluster, clients: Sequence[BankClient], accounts: int, rows: int, workers_s: int
+) -> Mapping[str, Callable[[], Awaitable[Done]]]:
+    client = clients[0]
+
+    async def batches(record: Callable[[BankClient, int, int], Awaitable[None]], among: int) -> Done:
+        began = time.perf_counter()
+        await record(client, rows, among)
+        return Done(rows, rows / (time.perf_counter() - began))
+
+    async def lone() -> Done:
+        work = partial(workloads.blocking_transfers, cluster, seconds=SHORT_S, accounts=accounts)
+        rate = await trio.to_thread.run_sync(work)
+        return Done(rate.done, 1 / rate.quantile_s(0.5))
+
+    async def calls(work: Callable[..., Awaitable[workloads.Rate]]) -> Done:
+        rate = await work(client, callers=CALLERS, seconds=SHORT_S, accounts=accounts)
+        return Done(rate.done, rate.per_second)
+
+    async def connections() -> Done:
+        rate = await workloads.transfers_of_each(clients, seconds=SHORT_S, accounts=accounts)
+        return Done(rate.done, rate.per_second)
+
+    async def processes(work: str) -> Done:
+        total = await trio.to_thread.run_sync(run_processes, work, accounts, workers_s, ",".join(cluster.endpoints))
+        return Done(total.transfers, total.per_second, total.cpu_s)
+
+    return {
+        "many": partial(batches, workloads.record, accounts),
+        "columns": partial(batches, workloads.record_columns, accounts),
+        "many-1000": partial(batches, workloads.record, min(accounts, 1000)),
+        "lone": lone,
+        "callers": partial(calls, workloads.transfers),
+        "hot": partial(calls, workloads.hot_transfers),
+        "connections": connections,
+        "reads": partial(calls, workloads.reads),
+        "checkouts": partial(calls, workloads.checkouts),
+        "cards": partial(calls, partial(workloads.card_payments, paid=[])),
+        "processes": partial(processes, "bank"),
+        "processes-checkouts": partial(processes, "bank-checkouts"),
+    }
+
+
+async def serve(cluster: LocalCluster, accounts: int, rows: int, workers_s: int) -> None:
     """Do the work that each line of the standard input names, and print its figures."""
     async with BankClient(cluster.endpoints, timeout_s=workloads.CALL_S_MAX) as client:
-
-        async def batches(record: Callable[[BankClient, int, int], Awaitable[None]]) -> tuple[int, float]:
-            began = time.perf_counter()
-            await record(client, rows, accounts)
-            return rows, rows / (time.perf_counter() - began)
-
-        async def calls(work: Callable[..., Awaitable[workloads.Rate]], callers: int) -> tuple[int, float]:
-            rate = await work(client, callers=callers, seconds=SHORT_S, accounts=accounts)
-            return rate.done, 1 / rate.quantile_s(0.5) if callers == 1 else rate.per_second
-
-        works: Mapping[str, Callable[[], Awaitable[tuple[int, float]]]] = {
-            "many": partial(batches, workloads.record),
-            "columns": partial(batches, workloads.record_columns),
-            "lone": partial(calls, workloads.transfers, 1),
-            "callers": partial(calls, workloads.transfers, CALLERS),
-            "reads": partial(calls, workloads.reads, CALLERS),
-            "checkouts": partial(calls, workloads.checkouts, CALLERS),
-            "cards": partial(calls, partial(workloads.card_payments, paid=[]), CALLERS),
-        }
         status = await client.cluster.node_status(endpoint=cluster.endpoints[0])
         assert status.cluster_version_max == CLUSTER_VERSION_NEWEST, "the nodes run another program than this worker"
         await workloads.open_accounts(client, accounts)
         await workloads.record(client, rows // 4, accounts)  # so that no snapshot is due at the end of a round
+    async with workloads.separate_clients(cluster.endpoints, CALLERS) as clients:
+        works = works_of(cluster, clients, accounts, rows, workers_s)
         await wait_idle(cluster)
         print(bankd.__file__, flush=True)
         while work := (await trio.to_thread.run_sync(sys.stdin.readline)).strip():
-            meter = CpuMeter.of_cluster(cluster, await trio.to_thread.run_sync(cluster.wait_leader))
-            done, per_second = await works[work]()
-            await wait_idle(cluster)
-            print(json.dumps([per_second, *meter.each_us(done).values()]), flush=True)
+            if work == "failover":  # It has no CPU times: those of the killed leader end with it.
+                figures = [1 / await workloads.failover_s(clients[0], cluster)]
+                await wait_idle(cluster)
+            else:
+                figures = await measure(cluster, works[work])
+            print(json.dumps(figures), flush=True)
+
+
+async def measure(cluster: LocalCluster, work: Callable[[], Awaitable[Done]]) -> Figures:
+    meter = CpuMeter.of_cluster(cluster, await trio.to_thread.run_sync(cluster.wait_leader))
+    done = await work()
+    await wait_idle(cluster)
+    leader_us, follower_us, client_us = meter.each_us(done.count).values()
+    if done.client_s is not None:
+        client_us = done.client_s / done.count * 1e6
+    return [done.per_second, leader_us, follower_us, client_us]
 
 
 async def wait_idle(cluster: LocalCluster) -> None:
@@ -158,7 +212,7 @@ def line(title: str, old: Sequence[Figures], new: Sequence[Figures]) -> list[str
     (old_rate, *old_us), (new_rate, *new_us) = [map(statistics.median, zip(*one, strict=True)) for one in (old, new)]
     ratios = [ours[0] / theirs[0] for theirs, ours in zip(old, new, strict=True)]
     times = [f"{number(before)} to {number(now)}" for before, now in zip(old_us, new_us, strict=True)]
-    return [title, number(old_rate), number(new_rate), with_spread(ratios), *times]
+    return [title, number(old_rate), number(new_rate), with_spread(ratios), *(times or ["", "", ""])]
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -170,15 +224,15 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--accounts", type=int, default=100_000, help="an even number (100,000)")
     parser.add_argument("--rows", type=int, default=FILE_ROWS, help=f"in a round of batches ({FILE_ROWS:,})")
     parser.add_argument(
-        "--rounds", type=int, default=4, help=f"of batches (4); other work gets {SHORT_ROUNDS} short rounds for each"
+        "--rounds", type=int, default=2, help=f"of long work (2); calls get {SHORT_ROUNDS} short rounds for each"
     )
+    parser.add_argument("--worker-seconds", type=int, default=WORKERS_S, help=f"of a round of processes ({WORKERS_S})")
     parser.add_argument(
         "--only",
         nargs="+",
         choices=WORKS,
         default=WORKS,
-        help=f"this work: many and columns are batches, lone and callers are transfers of 1 and of {CALLERS} callers "
-        "(526aefc has no checkouts or cards)",
+        help=f"this work: many and columns are batches, lone and callers are transfers of 1 and of {CALLERS} callers",
     )
     parser.add_argument("--worker", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args(argv)
@@ -186,16 +240,19 @@ def main(argv: Sequence[str] | None = None) -> int:
         parser.error(f"--rows must be a multiple of {workloads.BATCH}")
     if options.worker:
         with workloads.started_cluster() as cluster:
-            trio.run(serve, cluster, options.accounts, options.rows)
+            trio.run(serve, cluster, options.accounts, options.rows, options.worker_seconds)
         return 0
     with tempfile.TemporaryDirectory(prefix="bank-release-") as name:
         unpack(options.commit, Path(name))
-        sizes = f"--accounts={options.accounts}", f"--rows={options.rows}"
+        sizes = f"--accounts={options.accounts}", f"--rows={options.rows}", f"--worker-seconds={options.worker_seconds}"
         start = partial(started_worker, arguments=["bench.compare.beside_release", "--worker", *sizes])
-        batches, calls = [[load for load in loads if load.of_this in options.only] for loads in (BATCHES, CALLS)]
+        batches, calls, long = [
+            [one for one in loads if one.of_this in options.only] for loads in (BATCHES, CALLS, LONG)
+        ]
         with start(Path(name)) as release, start(ROOT) as this:
             lines = compare(release, this, batches, options.rounds)
             lines += compare(release, this, calls, SHORT_ROUNDS * options.rounds)
+            lines += compare(release, this, long, options.rounds)
     head = ["", f"{options.commit} (/s)", "this program (/s)", "times as fast"]
     table = markdown([*head, "leader (us)", "follower (us)", "client (us)"], lines)
     print(f"{table}\n\n{page.conditions()}")

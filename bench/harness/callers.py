@@ -7,7 +7,8 @@ its stdin:
     python -m bench.harness.callers postgres ACCOUNTS SECONDS CONNECTION
 
 With `bank-checkouts` or `postgres-checkouts`, each call also pays the fee account and the tax account. A *real*
-payment, as in `bank-real-transfers`, also has a currency, a reference and a memo. The bank also needs a token.
+payment, as in `bank-real-transfers`, also has a currency, a reference and a memo. The bank also needs a token,
+and a tenant its prefix for ids.
 """
 
 import json
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
     import psycopg
 
 PROCESSES: Final = 16
+WORKERS_S: Final = 10  # A run of 2 s would measure mostly the warm-up of the processes.
 CURRENCY: Final = "EUR"
 TRANSFER: Final = "SELECT transfer(%s, %s, %s, 1)"
 # PostgreSQL keeps a row locked until a standby has the commit, so callers that change one row take turns. Its users
@@ -108,10 +110,11 @@ def _orders() -> Iterator[tuple[str, str, str]]:
     return ((CURRENCY, f"order-{shop}-{order}", f"Your order {order}, thank you") for order in count(100_000))
 
 
-def bank_real(accounts: int, endpoints: str, token: str, *, is_checkout: bool) -> Payment:
+def bank_real(accounts: int, endpoints: str, token: str, id_prefix: str = "", *, is_checkout: bool) -> Payment:
     from bankd.client import SyncBankClient, legs
 
-    client, orders = SyncBankClient(endpoints.split(","), timeout_s=30, token=token), _orders()
+    client = SyncBankClient(endpoints.split(","), timeout_s=30, token=token, id_prefix=id_prefix)
+    orders = _orders()
     fees, tax = f"acct{accounts - 2}", f"acct{accounts - 1}"
 
     def pay(source: int, target: int) -> None:

@@ -18,6 +18,7 @@ from bench.compare.peers import bank, etcd, goals, postgres
 from bench.compare.peers.comparison import OURS, ROWS, Comparison, Row
 from bench.compare.peers.system import System, SystemFailed
 from bench.harness import page
+from bench.harness.callers import WORKERS_S
 
 ACCOUNTS: Final = 100_000
 SYSTEMS: Final[Mapping[str, Callable[[Path, int], AbstractContextManager[System]]]] = {
@@ -27,7 +28,14 @@ SYSTEMS: Final[Mapping[str, Callable[[Path, int], AbstractContextManager[System]
 }
 
 
-def compare(comparison: Comparison, systems: dict[str, System], rows: Sequence[Row], rounds: int, seconds: int) -> None:
+def compare(
+    comparison: Comparison,
+    systems: dict[str, System],
+    rows: Sequence[Row],
+    rounds: int,
+    seconds: int,
+    workers_s: int = WORKERS_S,
+) -> None:
     """A system that fails is left out from then on."""
     for round_number in range(rounds):
         tell(f"round {round_number + 1} of {rounds}")
@@ -36,7 +44,7 @@ def compare(comparison: Comparison, systems: dict[str, System], rows: Sequence[R
             for name in list(systems)[:: -1 if round_number % 2 else 1]:  # what changes over time changes all
                 if work := systems[name].works.get(row.key):
                     with leaving_out(name, systems):
-                        comparison.add(row, name, work(seconds))
+                        comparison.add(row, name, work(workers_s if row.has_workers else seconds))
 
 
 def record(systems: dict[str, System], transfers: int) -> None:
@@ -102,6 +110,9 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--systems", type=partial(named, names), default=names, help=f"some of {','.join(names)}")
     parser.add_argument("--rounds", type=int, default=5, help="how often everything is measured (5)")
     parser.add_argument("--seconds", type=int, default=2, help="how long each system does each work in a round (2)")
+    parser.add_argument(
+        "--worker-seconds", type=int, default=WORKERS_S, help=f"the same for worker processes ({WORKERS_S})"
+    )
     parser.add_argument("--accounts", type=int, default=ACCOUNTS, help="how many there are (100,000)")
     parser.add_argument(
         "--history",
@@ -115,7 +126,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     with running(options.systems, options.accounts) as systems:
         comparison = Comparison(list(systems))
         described = [f"- {name}: {system.description}" for name, system in systems.items()]
-        compare(comparison, systems, [row for row in ROWS if row.key in options.rows], options.rounds, options.seconds)
+        rows = [row for row in ROWS if row.key in options.rows]
+        compare(comparison, systems, rows, options.rounds, options.seconds, options.worker_seconds)
         if options.history:
             record(systems, int(options.history * 1_000_000))
             compare(comparison, systems, [row for row in ROWS if row.needs_history], options.rounds, options.seconds)

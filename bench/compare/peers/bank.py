@@ -1,11 +1,11 @@
 """bank-cluster: three nodes as they come, and the Python clients."""
 
 import os
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import trio
 
@@ -22,13 +22,23 @@ from bench.harness.workloads import CALL_S_MAX, Rate
 
 CALLERS: Final = 64
 SETTINGS: Final = {"storage": 'min_free = "0B"'}
+TENANT_IDS: Final = "shop-"
+TELLER: Final = 'role = "teller"\nprefixes = ["acct"]\n'
+TENANT: Final = f'{TELLER}read_prefixes = ["acct"]\ntarget_prefixes = ["acct"]\nid_prefixes = ["{TENANT_IDS}"]\n'
+
+
+class Tokens(NamedTuple):
+    """Both may pay from all accounts. The nodes also check the ids and the payees of the tenant."""
+
+    teller: str
+    tenant: str
 
 
 class Bank:
     """Servers that are up. Real payments have a cluster of their own, because one with tokens checks every call."""
 
-    def __init__(self, cluster: LocalCluster, with_tokens: LocalCluster, token: str, accounts: int) -> None:
-        self._with_tokens, self._token = with_tokens, token
+    def __init__(self, cluster: LocalCluster, with_tokens: LocalCluster, tokens: Tokens, accounts: int) -> None:
+        self._with_tokens, self._tokens = with_tokens, tokens
         self._cluster = cluster
         self._accounts = accounts
 
@@ -38,6 +48,7 @@ class Bank:
 
     @property
     def works(self) -> Mapping[str, Callable[[int], Measured]]:
+        teller, tenant = [self._tokens.teller], [self._tokens.tenant, TENANT_IDS]
         return {
             "one-caller": self._one_caller,
             "shared-client": partial(self._through_one_client, partial(workloads.transfers, callers=CALLERS)),
@@ -47,8 +58,10 @@ class Bank:
             "connections": partial(trio.run, self._connections),
             "processes": partial(self._processes, "bank"),
             "processes-checkouts": partial(self._processes, "bank-checkouts"),
-            "real-transfers": partial(self._real_payments, "bank-real-transfers"),
-            "real-checkouts": partial(self._real_payments, "bank-real-checkouts"),
+            "real-transfers": partial(self._real_payments, "bank-real-transfers", teller),
+            "tenant-transfers": partial(self._real_payments, "bank-real-transfers", tenant),
+            "real-checkouts": partial(self._real_payments, "bank-real-checkouts", teller),
+            "tenant-checkouts": partial(self._real_payments, "bank-real-checkouts", tenant),
             "batches": partial(self._through_one_client, workloads.batches),
             "batches-1000": partial(self._through_one_client, workloads.batches, accounts=1000),
             "history": partial(self._through_one_client, workloads.batches),
@@ -105,9 +118,9 @@ class Bank:
         total = callers.run_processes(work, self._accounts, seconds, ",".join(self._cluster.endpoints))
         return meter.measured(total.transfers, total.per_second, total.cpu_s)
 
-    def _real_payments(self, work: str, seconds: int) -> Measured:
+    def _real_payments(self, work: str, caller: Sequence[str], seconds: int) -> Measured:
         meter = _meter_of(self._with_tokens)
-        total = callers.run_processes(work, self._accounts, seconds, ",".join(self._with_tokens.endpoints), self._token)
+        total = callers.run_processes(work, self._accounts, seconds, ",".join(self._with_tokens.endpoints), *caller)
         return meter.measured(total.transfers, total.per_second, total.cpu_s)
 
     async def _failover(self, _seconds: int) -> Measured:
@@ -125,12 +138,15 @@ def _meter_of(cluster: LocalCluster) -> Meter:
 
 
 @contextmanager
-def _with_tokens(directory: Path, token: str, accounts: int) -> Iterator[LocalCluster]:
-    """Three nodes with accounts in a currency. The token is that of a teller, who may pay from all of them."""
-    tokens = directory / "tokens.toml"
-    auth = f'tokens = "{tokens}"\nrequired = false'  # A required token needs TLS, which the peers do not use either.
+def _with_tokens(directory: Path, tokens: Tokens, accounts: int) -> Iterator[LocalCluster]:
+    """Three nodes with accounts in a currency."""
+    path = directory / "tokens.toml"
+    auth = f'tokens = "{path}"\nrequired = false'  # A required token needs TLS, which the peers do not use either.
     with LocalCluster(directory, name="real", settings={**SETTINGS, "auth": auth}) as cluster:
-        tokens.write_text(f'[shop]\nrole = "teller"\nprefixes = ["acct"]\ntoken = "{hash_token(token)}"\n')
+        path.write_text(
+            f'[shop]\n{TELLER}token = "{hash_token(tokens.teller)}"\n'
+            f'[tenant]\n{TENANT}token = "{hash_token(tokens.tenant)}"\n'
+        )
         cluster.start()
         with cluster.client(timeout_s=CALL_S_MAX) as client:
             client.add_currency(CURRENCY, exponent=2)
@@ -151,6 +167,6 @@ def running(directory: Path, accounts: int) -> Iterator[Bank]:
                 await workloads.open_accounts(client, accounts)
 
         trio.run(open_accounts)
-        token = make_token(os.urandom(32))
-        with _with_tokens(directory / "real", token, accounts) as with_tokens:
-            yield Bank(cluster, with_tokens, token, accounts)
+        tokens = Tokens(teller=make_token(os.urandom(32)), tenant=make_token(os.urandom(32)))
+        with _with_tokens(directory / "real", tokens, accounts) as with_tokens:
+            yield Bank(cluster, with_tokens, tokens, accounts)

@@ -17,16 +17,19 @@ class Row:
     """One kind of work. `unit` is "/s", where more is better, or "ms", where less is.
 
     `our_key` is for work that a peer can do in several ways: the figures of that row are ours in this one, too.
+    `peer_key` is the same for work that only we do in several ways.
     """
 
     key: str
     name: str
     unit: str = "/s"
     our_key: str = ""
+    peer_key: str = ""
+    has_workers: bool = False  # Worker processes get a longer run.
     needs_history: bool = False
 
     def key_of(self, system: str) -> str:
-        return self.our_key if self.our_key and system == OURS else self.key
+        return (self.our_key if system == OURS else self.peer_key) or self.key
 
     def times_as_fast(self, ours: float, theirs: float) -> float:
         return ours / theirs if self.unit == "/s" else theirs / ours
@@ -43,10 +46,12 @@ ROWS: Final = (
     Row("card-payments", "64 callers, card payments: hold, then capture"),
     Row("card-payments-one-row", "the same, PostgreSQL without splitting", our_key="card-payments"),
     Row("connections", "64 connections from one process"),
-    Row("processes", "16 Python processes, one connection each"),
-    Row("processes-checkouts", "the same, checkouts of three legs"),
-    Row("real-transfers", "16 processes, real transfers"),
-    Row("real-checkouts", "16 processes, real checkouts"),
+    Row("processes", "16 Python processes, one connection each", has_workers=True),
+    Row("processes-checkouts", "the same, checkouts of three legs", has_workers=True),
+    Row("real-transfers", "16 processes, real transfers", has_workers=True),
+    Row("tenant-transfers", "the same, with a tenant's token", peer_key="real-transfers", has_workers=True),
+    Row("real-checkouts", "16 processes, real checkouts", has_workers=True),
+    Row("tenant-checkouts", "the same, with a tenant's token", peer_key="real-checkouts", has_workers=True),
     Row("batches-1000", "batches of 1,000, among 1,000 accounts"),
     Row("batches-1000-each", "the same, PostgreSQL row by row", our_key="batches-1000"),
     Row("batches", "batches of 1,000, among all accounts"),

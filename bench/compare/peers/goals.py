@@ -29,7 +29,7 @@ GOALS: Final = {
     "connections": Goal("PostgreSQL", 1.5),
     "processes": Goal("PostgreSQL", 1),
     "processes-checkouts": Goal("PostgreSQL", 1),
-    "real-transfers": Goal("PostgreSQL", 1),
+    "real-transfers": Goal("PostgreSQL", 1.25),
     "real-checkouts": Goal("PostgreSQL", 1),
     "batches-1000": Goal("PostgreSQL", 2),
     "batches": Goal("PostgreSQL", 4),

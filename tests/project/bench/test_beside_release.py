@@ -12,7 +12,7 @@ def test_each_ratio_is_of_two_runs_of_one_round_and_the_first_program_changes():
     def worker(name):
         return lambda work: asked.append((name, work)) or [next(rates), 9, 8, 7]
 
-    [line] = beside_release.compare(worker("old"), worker("new"), beside_release.BATCHES[1:], rounds=2)
+    [line] = beside_release.compare(worker("old"), worker("new"), beside_release.BATCHES[1:2], rounds=2)
     assert asked == [("old", "many"), ("new", "columns"), ("new", "columns"), ("old", "many")]
     assert line[3] == "3.50 (3.00 .. 4.00)"
 
@@ -20,6 +20,7 @@ def test_each_ratio_is_of_two_runs_of_one_round_and_the_first_program_changes():
 @pytest.mark.tools
 def test_the_workloads_still_run_with_the_released_program(capsys, monkeypatch):
     monkeypatch.setattr(beside_release, "SHORT_ROUNDS", 1)
-    assert beside_release.main(["--accounts=10", "--rows=1000", "--rounds=1"]) == 0
+    assert beside_release.main(["--accounts=200", "--rows=1000", "--rounds=1", "--worker-seconds=1"]) == 0
     [(_head, *lines)] = page.tables_of(capsys.readouterr().out)
-    assert [line[0] for line in lines] == [load.title for load in (*beside_release.BATCHES, *beside_release.CALLS)]
+    loads = *beside_release.BATCHES, *beside_release.CALLS, *beside_release.LONG
+    assert [line[0] for line in lines] == [load.title for load in loads]

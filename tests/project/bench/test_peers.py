@@ -176,6 +176,17 @@ def test_system_that_fails_is_left_out_and_the_others_go_on(capsys):
     assert capsys.readouterr().err.count("other is left out: its disk is full") == 1
 
 
+def test_worker_processes_run_for_ten_seconds_and_a_tenant_is_compared_with_the_same_run_of_the_peer():
+    ours, other = Sound(), Sound()
+    other.works = {"real-transfers": lambda seconds: Measured(float(seconds))}
+    ours.works = Sound.works | other.works | {"tenant-transfers": lambda seconds: Measured(seconds / 2)}
+    rows = [row for row in ROWS if row.key in ours.works]
+    comparison = Comparison([OURS, "other"])
+    compare(comparison, {OURS: ours, "other": other}, rows, rounds=1, seconds=2)
+    assert [comparison.of(row, OURS)[0].value for row in rows] == [2, 10, 5]
+    assert [comparison.ratios(row, "other") for row in rows] == [[], [1], [0.5]]
+
+
 @pytest.mark.parametrize("wrong", [{0: (0, 0)}, {1: (100, 0)}, {2: (0, 0)}])
 def test_books_after_card_payments_are_checked_account_by_account(wrong):
     before, after = {0: (100, 0), 1: (0, 0), 2: (0, 0)}, {0: (0, 100), 1: (97, 0), 2: (3, 0)}
