@@ -15,6 +15,7 @@ from typing import Final, TypeVar
 from bankd.base.system.inherited import close_in_children
 from bankd.base.system.os_process import around_forks
 from bankd.base.system.signal_errors import raise_if_from_signal_handler
+from bankd.values.late_numpy import importing
 
 __all__ = ["close_in_children", "guard", "holds_guard", "run_uninterrupted"]
 
@@ -25,6 +26,8 @@ T = TypeVar("T")
 guard: Final = threading.RLock()
 
 around_forks(before=guard.acquire, in_parent=guard.release, in_child=guard.release)
+# A fork takes this lock first, so it does not hold `guard` while it waits for a node's import of numpy.
+around_forks(before=importing.acquire, in_parent=importing.release, in_child=importing.release)
 
 
 def holds_guard() -> bool:

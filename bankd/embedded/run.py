@@ -44,6 +44,7 @@ from bankd.server.node.replica_driver.node import Node
 from bankd.server.node.serve import serve
 from bankd.server.node.tasks.readiness import can_read
 from bankd.types import LogIndex
+from bankd.values import late_numpy
 
 log = logging.getLogger("bankd.embedded")
 
@@ -192,6 +193,8 @@ class Run:
             _runs.add(self)
         failure: BaseException | None = None
         try:
+            if self._listens:
+                late_numpy.import_now()  # In a turn, the import would hold up the calls of other programs.
             trio.run(self._serve, clock=RealClock())
         except BaseException as error:
             failure = _cause_of(error)

@@ -119,6 +119,7 @@ ALSO_PURE = {
     "simulator.world": {"pathlib", "datetime"},
     "storage.archive.catalog": {"pathlib"},
     "values.frameworks": {"sys"},  # to see which framework asks
+    "values.late_numpy": {"numpy", "threading"},  # for a lock around the import
     "values.times": {"datetime"},
     "values.velocity_limits": {"datetime"},
     "server.auth": {"base64", "tomllib"},
@@ -133,7 +134,7 @@ NUMPY_NAMES = frozenset({
     "add", "array", "asarray", "bytes_", "diff", "flatnonzero", "frombuffer", "int64", "intp", "subtract", "uint8",
     "uint32", "uint64", "zeros",
 })  # fmt: skip
-NUMPY_IMPORTS = "import numpy as np\nimport numpy.typing as npt\n"
+NUMPY_IMPORTS = "import late_numpy as np|import numpy.typing as npt"
 FORBIDDEN_MODULES = {
     "base.config": {"os", "trio"},
     "storage": {"trio"},
@@ -191,6 +192,8 @@ def may_import_own(place, name):
         return top == "bankctl"
     if target == "__version__":
         return True
+    if innermost(target, ["values.late_numpy"]):
+        return may_import(place, "numpy")
     if innermost(place, PURE.split()) and innermost(target, NOT_FOR_THE_PURE.split()):
         return False
     narrow = innermost(place, ONLY)
@@ -219,7 +222,7 @@ def impurities(module):
         elif isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id in calls:
             yield f"line {node.lineno}: {node.func.id}()"
     if module.place in WITH_NUMPY.split():
-        code = module.source.replace(NUMPY_IMPORTS, "")
+        code = re.sub(NUMPY_IMPORTS, "", module.source)
         yield from (f"np.{name}" for name in re.findall(r"\bnp\b\.?(\w*)", code) if name not in NUMPY_NAMES)
         yield from re.findall(r"(?:import|from) numpy.*", code)
 
@@ -321,6 +324,7 @@ def test_planted_circle_is_found(source, circle):
 PLANTED = [
     ("core.ledger", "import time", "imports time"),
     ("core.ledger", "import numpy as np", "imports numpy"),
+    ("core.ledger", "from bankd.values import late_numpy", "imports bankd.values.late_numpy"),
     ("core.ledger", "from os import urandom", "imports os.urandom"),
     ("core.ledger", "def f():\n    import random", "imports random"),
     ("core.ledger", "async def apply(): ...", "line 1: async code"),

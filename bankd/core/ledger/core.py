@@ -246,7 +246,7 @@ class Ledger:
 
     def imbalance(self) -> int:
         """Add up all balances, `@opening` included. The sum must be 0 (M1). Takes about 5 ms for a million accounts."""
-        return self._accounts.arrays.total()
+        return self._accounts.total()
 
     def begin_sum(self, query: SumBalances) -> Summation:
         """Return a sum over the accounts as they are now. The ledger may apply entries between its steps."""

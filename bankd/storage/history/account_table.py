@@ -6,22 +6,26 @@ numpy.
 Limits: rows and account numbers have 32 bits.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import attrs
-import numpy as np
-import numpy.typing as npt
 
 from bankd.core.ledger.state.blocks import TransferRows
 from bankd.core.ledger.state.transfers import NO_ACCOUNT
 from bankd.storage.history.columns import pack_numbers_head
 from bankd.storage.history.format import PAGE_ENTRIES, fits_format_1
 from bankd.types import TransferStatus
+from bankd.values import late_numpy as np
+
+if TYPE_CHECKING:
+    import numpy.typing as npt
 
 _OK: Final = int(TransferStatus.COMMITTED_OK)
 
-Balances = npt.NDArray[np.int64]  # by account number
+Balances: TypeAlias = "npt.NDArray[np.int64]"  # by account number
 
 
 @attrs.frozen

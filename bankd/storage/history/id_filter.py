@@ -11,11 +11,15 @@ the processor's cache, and each range of hashes can build its part of the filter
 Source: Putze, Sanders and Singler, "Cache-, Hash- and Space-Efficient Bloom Filters" (2007), for the blocks.
 """
 
-from collections.abc import Sequence
-from typing import Final
+from __future__ import annotations
 
-import numpy as np
-import numpy.typing as npt
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from bankd.values import late_numpy as np
+
+if TYPE_CHECKING:
+    import numpy.typing as npt
 
 BLOCK_BYTES: Final = 64
 _WORDS: Final = 8
@@ -24,9 +28,8 @@ _PROBED_MIN: Final = 12  # fewer hashes are looked up faster one by one
 # The hashes of one block have equal upper bits. After multiplication by an odd number,
 # each of their bytes depends on the lower bits too.
 _MIXER: Final = 0x9E3779B97F4A7C15
-_HALF: Final = np.uint64(32)
 
-Hashes = npt.NDArray[np.uint64]
+Hashes: TypeAlias = "npt.NDArray[np.uint64]"
 
 
 def encode_part(hashes: Hashes, number: int, parts: int, blocks: int) -> bytes:
@@ -38,7 +41,7 @@ def encode_part(hashes: Hashes, number: int, parts: int, blocks: int) -> bytes:
     part = np.zeros((size, _WORDS), "<u8")
     if len(hashes):
         hashes = np.sort(hashes, kind="stable")
-        places, chosen = _places(hashes >> _HALF, blocks) - number * size, _chosen_bits(hashes)
+        places, chosen = _places(hashes >> np.uint64(32), blocks) - number * size, _chosen_bits(hashes)
         firsts = np.flatnonzero(np.diff(places, prepend=-1))
         for word in range(_WORDS):  # all at once would not fit into the processor's cache
             part[places[firsts], word] = np.bitwise_or.reduceat(_masks(chosen[:, word]), firsts)
@@ -68,7 +71,7 @@ class _ManyHashes:
     """Probes filters with many hashes, using numpy. The bit masks are computed once, because they fit every filter."""
 
     def __init__(self, hashes: Hashes) -> None:
-        self._upper_halves = hashes >> _HALF
+        self._upper_halves = hashes >> np.uint64(32)
         self._masks = _masks(_chosen_bits(hashes))
 
     def named_by(self, filter_: Filter) -> list[int]:
@@ -99,7 +102,7 @@ class _FewHashes:
 
 def _places(upper_halves: Hashes, blocks: int) -> npt.NDArray[np.int64]:
     """Return the block of each hash in a filter of `blocks` blocks."""
-    return (upper_halves * np.uint64(blocks) >> _HALF).view(np.int64)
+    return (upper_halves * np.uint64(blocks) >> np.uint64(32)).view(np.int64)
 
 
 def _chosen_bits(hashes: Hashes) -> npt.NDArray[np.uint8]:

@@ -21,17 +21,19 @@ Limits: row numbers have 32 bits. The filters take 3 bytes per id at first, and 
 ids (`filter_bits`).
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterator, Sequence
 from itertools import chain
 from typing import Final
 
 import attrs
-import numpy as np
 
 from bankd.core.ledger.filed import HistoryFile
 from bankd.storage.history.id_filter import named_by
 from bankd.storage.history.id_segment import Segment, parts_of
 from bankd.storage.history.id_table import HASH_BYTES, Table, all_rise, hash_ids, short_hashes
+from bankd.values import late_numpy as np
 
 ROWS_END: Final = 2**32  # later rows stay in memory, because the index would take their ids for new
 FILTER_BITS_MIN: Final = 13

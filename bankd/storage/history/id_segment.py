@@ -20,6 +20,8 @@ so a restored node can copy it. Its file is called `<first file>-<last file><suf
 A segment of references has no links, the pieces of its filter are empty, and its name ends in `.references.ids`.
 """
 
+from __future__ import annotations
+
 import re
 from array import array
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -29,7 +31,6 @@ from struct import Struct
 from typing import Any, Final, Protocol
 
 import attrs
-import numpy as np
 from fastcrc.crc32 import iscsi as crc32c
 
 from bankd.core.ledger.filed import HistoryFile, RowKind
@@ -37,7 +38,8 @@ from bankd.errors import DiskFailed
 from bankd.storage.files.file_names import IDS_SUFFIX, REFERENCES_SUFFIX
 from bankd.storage.history.format import CONTENT_ID_BYTES, SUFFIXES
 from bankd.storage.history.id_filter import BLOCK_BYTES, Filter, encode_part
-from bankd.storage.history.id_table import ID, LINK, UUID_LETTERS, Table, edges, short_hashes
+from bankd.storage.history.id_table import ID, ID_BYTES, LINK, LINK_BYTES, UUID_LETTERS, Table, edges, short_hashes
+from bankd.values import late_numpy as np
 
 FORMAT: Final = 8  # a segment with another number is from another build, and is rebuilt
 # Programs up to 0.4.0 write segments of references with FORMAT, and without labels. They rebuild those of this format.
@@ -81,7 +83,7 @@ class Contents:
     of_references: bool = False
 
     @classmethod
-    def joined(cls, following: Sequence["Contents"]) -> "Contents":
+    def joined(cls, following: Sequence[Contents]) -> Contents:
         return cls(
             tuple([file for one in following for file in one.files]),
             following[0].first_row,
@@ -161,8 +163,8 @@ def _encode_buckets(table: Table, first: int, count: int, buckets: int) -> list[
     id_edges, link_edges = (edges(records, first, count, buckets) for records in (table.ids, table.links))
     return [
         _COUNT.pack(behind - first)
-        + links[first * LINK.itemsize : behind * LINK.itemsize]
-        + ids[begin * ID.itemsize : end * ID.itemsize]
+        + links[first * LINK_BYTES : behind * LINK_BYTES]
+        + ids[begin * ID_BYTES : end * ID_BYTES]
         for (begin, end), (first, behind) in zip(pairwise(id_edges), pairwise(link_edges), strict=True)
     ]
 
@@ -292,7 +294,7 @@ def _read_directory(file: OpenFile) -> bytes:
 
 def _split(bucket: bytes) -> tuple[bytes, bytes]:
     """Return the records of links, and those of ids."""
-    end = _COUNT.size + _COUNT.unpack_from(bucket)[0] * LINK.itemsize
+    end = _COUNT.size + _COUNT.unpack_from(bucket)[0] * LINK_BYTES
     return bucket[_COUNT.size : end], bucket[end:]
 
 

@@ -19,28 +19,34 @@ Limits: the hash has no secret key. Clients could make ids with equal short hash
 pair. That costs a disk read, but no id is ever confused with another one.
 """
 
+from __future__ import annotations
+
 from array import array
 from collections.abc import Mapping, Sequence
 from hashlib import blake2s
-from typing import Final
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 import attrs
-import numpy as np
-import numpy.typing as npt
 
 from bankd.core.ledger.state.blocks import TransferRows
 from bankd.storage.history.id_filter import Hashes
 from bankd.types import TransferStatus
+from bankd.values import late_numpy as np
+
+if TYPE_CHECKING:
+    import numpy.typing as npt
 
 HASH_BYTES: Final = 16  # of a long hash; its first half is the short one
-ID: Final = np.dtype([("hash", "<u8"), ("row", "<u4")])
-LINK: Final = np.dtype([("hash", "<u8"), ("second_half", "<u8"), ("row", "<u4"), ("amount", "<i8")])
+ID: Final = [("hash", "<u8"), ("row", "<u4")]  # the dtypes of the two kinds of records
+LINK: Final = [("hash", "<u8"), ("second_half", "<u8"), ("row", "<u4"), ("amount", "<i8")]
+ID_BYTES: Final = 8 + 4
+LINK_BYTES: Final = 8 + 8 + 4 + 8
 LINKING_COLUMNS: Final = ("reverses", "hold")
 UUID_LETTERS: Final = 36
 _HASHER: Final = blake2s(digest_size=HASH_BYTES)
 _OK: Final = int(TransferStatus.COMMITTED_OK)
 
-Records = npt.NDArray[np.void]
+Records: TypeAlias = "npt.NDArray[np.void]"
 
 
 def hash_ids(ids: Sequence[str]) -> bytes:
@@ -75,13 +81,13 @@ class Table:
     links: Records
 
     @classmethod
-    def merged(cls, tables: Sequence["Table"]) -> "Table":
+    def merged(cls, tables: Sequence[Table]) -> Table:
         if len(tables) == 1:
             return tables[0]
         ids, links = [table.ids for table in tables], [table.links for table in tables]
         return cls(_sorted(_joined(ids)), _sorted(_joined(links)))
 
-    def part(self, number: int, parts: int) -> "Table":
+    def part(self, number: int, parts: int) -> Table:
         """Divide all hashes into `parts` equal ranges, a power of two, and return the records in range `number`."""
         ids, links = (edges(records, number, 1, parts) for records in (self.ids, self.links))
         return Table(self.ids[slice(*ids)], self.links[slice(*links)])
@@ -123,8 +129,8 @@ class TableBuilder:
     _hashes: list[bytes] = attrs.field(init=False, factory=list)  # short ones
     _rows_without_id: list[int] = attrs.field(init=False, factory=list)  # counted from `first_row`
     _link_hashes: list[bytes] = attrs.field(init=False, factory=list)  # long ones
-    _link_rows: "array[int]" = attrs.field(init=False, factory=lambda: array("I"))
-    _link_amounts: "array[int]" = attrs.field(init=False, factory=lambda: array("q"))
+    _link_rows: array[int] = attrs.field(init=False, factory=lambda: array("I"))
+    _link_amounts: array[int] = attrs.field(init=False, factory=lambda: array("q"))
 
     def add(self, ids: Sequence[str], rows: TransferRows | None = None) -> None:
         """Add the ids of the next rows; 512 take about 0.5 ms.

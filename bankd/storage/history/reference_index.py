@@ -12,16 +12,18 @@ The index may lack any file. A search then reads all of that file (storage/repli
 same rows.
 """
 
+from __future__ import annotations
+
 from collections.abc import Collection, Iterable, Sequence
 
 import attrs
-import numpy as np
 
 from bankd.core.labels import PAIR_END
 from bankd.core.ledger.filed import HistoryFile
 from bankd.storage.history.format import HistoryBlock
 from bankd.storage.history.id_segment import Segment
 from bankd.storage.history.id_table import ID, LINK, Records, Table, hash_ids, short_hashes
+from bankd.values import late_numpy as np
 
 
 def records_of(block: HistoryBlock) -> Records:

@@ -3,26 +3,29 @@
 numpy adds up some blocks at a time, so no row becomes an object.
 """
 
+from __future__ import annotations
+
 from array import array
 from collections.abc import Sequence
 from functools import partial
-from typing import Any, Final
-
-import numpy as np
-import numpy.typing as npt
+from typing import TYPE_CHECKING, Any, Final
 
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.storage.history.columns import Numbers
 from bankd.storage.history.reader import HistoryReader
 from bankd.storage.replica.jobs import Work, io_step
 from bankd.types import TransferStatus
+from bankd.values import late_numpy as np
+
+if TYPE_CHECKING:
+    import numpy.typing as npt
 
 BLOCKS_STEP: Final = 32  # blocks that are added up in one step of 2 to 4 ms
 
 _OK: Final = int(TransferStatus.COMMITTED_OK)
 
 
-def balances_before(reader: HistoryReader, goal: int, balances: "array[int]", row: int) -> Work["array[int]"]:
+def balances_before(reader: HistoryReader, goal: int, balances: array[int], row: int) -> Work[array[int]]:
     """Return the balances before row `goal`, given those before `row`. The rows between them are in this file."""
     moved = balances[:]
     begin, end = sorted((row, goal))
@@ -32,7 +35,7 @@ def balances_before(reader: HistoryReader, goal: int, balances: "array[int]", ro
     return moved
 
 
-def _move(reader: HistoryReader, rows: range, balances: "array[int]", sign: int) -> None:
+def _move(reader: HistoryReader, rows: range, balances: array[int], sign: int) -> None:
     """Apply these rows to the balances, or undo them if `sign` is -1.
 
     A balance may overflow 64 bits on the way. It wraps around, and is correct in the end.
@@ -47,7 +50,7 @@ def _move(reader: HistoryReader, rows: range, balances: "array[int]", sign: int)
     np.add.at(column, joined([block.targets for block in blocks])[part], amounts)
 
 
-def joined(columns: Sequence[Numbers], kind: type[np.integer[Any]] = np.int64) -> npt.NDArray[Any]:
+def joined(columns: Sequence[Numbers], kind: npt.DTypeLike = "int64") -> npt.NDArray[Any]:
     """Return the values of these columns as one array."""
     steps = [
         np.zeros(len(column), np.uint8) if column.steps is None else np.asarray(column.steps) for column in columns

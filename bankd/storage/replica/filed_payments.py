@@ -5,12 +5,11 @@ says which blocks may have such dates. So a month of a long history reads little
 object.
 """
 
+from __future__ import annotations
+
 from collections.abc import Mapping, Sequence
 from itertools import accumulate, islice
-from typing import Any
-
-import numpy as np
-import numpy.typing as npt
+from typing import TYPE_CHECKING, Any
 
 from bankd.core.days import day_number
 from bankd.core.ledger.filed import Payments, PaymentsRead, PaymentsWanted
@@ -19,6 +18,10 @@ from bankd.storage.history.columns import Bitmap, Numbers, RepeatedTexts
 from bankd.storage.history.format import HistoryBlock, SparseColumn
 from bankd.storage.history.reader import HistoryReader
 from bankd.storage.replica.filed_balances import BLOCKS_STEP, joined
+from bankd.values import late_numpy as np
+
+if TYPE_CHECKING:
+    import numpy.typing as npt
 
 
 def read_payments(reader: HistoryReader, wanted: PaymentsWanted, period: range, end: int) -> PaymentsRead:

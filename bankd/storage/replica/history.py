@@ -8,14 +8,13 @@ A call that blocks waits for one or two turns of a busy event loop, and for the 
 system calls. So there are few, and each does much.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable
 from contextlib import closing
 from functools import partial
 from typing import Final
 
-import numpy as np
-
-import bankd.core.ledger.state.account_arrays  # noqa: F401  (the ledger would load it while the node serves)
 from bankd.core.ledger.filed import Filed, HistoryFile, RowKind, of_kind
 from bankd.core.ledger.frozen import FrozenState
 from bankd.core.ledger.state.blocks import ROWS_MAX
@@ -35,6 +34,7 @@ from bankd.storage.snapshots.format import HISTORY_FILES_MAX, filed_kinds
 from bankd.storage.snapshots.reader import SnapshotReader
 from bankd.storage.snapshots.store import SnapshotStore
 from bankd.types import Report, no_report
+from bankd.values import late_numpy as np
 
 PAGES_STEP: Final = 8  # pages of the account table that are encoded in one step of a millisecond
 BLOCKS_STEP: Final = 256  # written at once: 5 MB, or more with memos

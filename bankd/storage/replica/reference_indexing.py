@@ -22,7 +22,7 @@ from bankd.core.ledger.reads.conditions import KEY_COLUMNS
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.storage.history.format import HistoryBlock
 from bankd.storage.history.id_segment import Contents, MergeInput, Segment, SegmentUnusable, segment_name
-from bankd.storage.history.id_table import ID, Records
+from bankd.storage.history.id_table import ID_BYTES, Records
 from bankd.storage.history.reference_index import ReferenceIndex, records_of, table_of
 from bankd.storage.history.store import HistoryStore
 from bankd.storage.replica.jobs import Work, io_step
@@ -121,5 +121,5 @@ class ReferenceIndexer:
             yield from io_step(partial(self._store.delete_segments, [segment.contents.name for segment in segments]))
 
     def _begin(self, contents: Contents, sources: Sequence[MergeInput]) -> Work[SegmentDraft]:
-        yield from io_step(partial(self._store.require_room_for, contents.records * ID.itemsize))
+        yield from io_step(partial(self._store.require_room_for, contents.records * ID_BYTES))
         return (yield from SegmentDraft.begin(self._store, contents, sources, _DRAFT))

@@ -18,7 +18,7 @@ are kept, and fewer in a large bank. If that many are unfinished, a new query fi
 from array import array
 from bisect import bisect_left
 from collections.abc import Generator, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
 
@@ -37,13 +37,11 @@ from bankd.core.ledger.queries import (
 )
 from bankd.core.ledger.reads.past_balances import Past, PastBalances
 from bankd.core.ledger.reads.patterns import Patterns
+from bankd.core.ledger.reads.turnover_columns import TurnoverColumns
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.periods import Periods
 from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import Currency, LogIndex, Reason
-
-if TYPE_CHECKING:
-    from bankd.core.ledger.reads.turnover_columns import TurnoverColumns
 
 STEP_ACCOUNTS: Final = 2_048  # 2 to 4 ms
 STEP_ROWS: Final = 8_192  # in memory: 3 ms if each has a value date
@@ -88,7 +86,7 @@ class _Line:
 class Tally:
     """The work for one question, and then its result. `question` has the log index, and names no page."""
 
-    _columns: "TurnoverColumns"
+    _columns: TurnoverColumns
 
     def __init__(self, accounts: Accounts, transfers: Transfers, past: PastBalances, question: GetTurnover) -> None:
         self.question, self.is_done, self.is_too_large = question, False, False
@@ -114,8 +112,6 @@ class Tally:
             self._wanted, self._read = None, read
 
     def _run(self) -> _Steps:
-        from bankd.core.ledger.reads.turnover_columns import TurnoverColumns  # a client's ledger may lack numpy
-
         recorded = yield from self._find_balances()
         yield None
         ordered = yield from self._assign_lines()

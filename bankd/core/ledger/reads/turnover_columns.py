@@ -6,23 +6,26 @@ comes after it. A payment is recorded in one part, and counts in the same one un
 Only plain numbers leave this module, and all of them are exact.
 """
 
+from __future__ import annotations
+
 from array import array
 from collections.abc import Iterator, Sequence
-from typing import Final
-
-import numpy as np
-import numpy.typing as npt
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from bankd.core.days import day_number
 from bankd.core.ledger.filed import Payments
 from bankd.core.ledger.queries import Boundary
 from bankd.types import Reason
+from bankd.values import late_numpy as np
+
+if TYPE_CHECKING:
+    import numpy.typing as npt
 
 CARRY_AFTER: Final = 2**30  # the sum of this many lower halves fits into 63 bits, with room to spare
 
 _LOW_BITS: Final = 32
 _LOW_MASK: Final = 2**_LOW_BITS - 1
-_Column = npt.NDArray[np.int64]
+_Column: TypeAlias = "npt.NDArray[np.int64]"
 
 
 class WideSums:
@@ -61,7 +64,7 @@ class TurnoverColumns:
     """
 
     def __init__(
-        self, boundaries: Sequence[Boundary], recorded: Sequence[int], line_of: "array[int]", lines: int
+        self, boundaries: Sequence[Boundary], recorded: Sequence[int], line_of: array[int], lines: int
     ) -> None:
         self._times = np.array([one.time_ns for one in boundaries], np.uint64)
         self._days = np.array([day_number(one.date) for one in boundaries], np.int64)

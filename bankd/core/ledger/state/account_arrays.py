@@ -10,17 +10,22 @@ outlives a call.
 Limits: numpy's integers have 64 bits, and wrap around without an error. Each function says why that does no harm.
 """
 
+from __future__ import annotations
+
 from array import array
 from collections.abc import Sequence
+from typing import TYPE_CHECKING, TypeAlias
 
 import attrs
-import numpy as np
-import numpy.typing as npt
 
 from bankd.core.ledger.state.number_cache import NumberCache
 from bankd.types import BALANCE_MAX, Reason
+from bankd.values import late_numpy as np
 
-_Column = npt.NDArray[np.int64]
+if TYPE_CHECKING:
+    import numpy.typing as npt
+
+_Column: TypeAlias = "npt.NDArray[np.int64]"
 
 
 @attrs.define(eq=False)
@@ -28,11 +33,11 @@ class AccountArrays:
     """The columns of `Accounts` that a large batch needs."""
 
     numbers: NumberCache = attrs.field(converter=NumberCache)
-    _balances: "array[int]"
-    _lowest: "array[int]"
-    _highest: "array[int]"
+    _balances: array[int]
+    _lowest: array[int]
+    _highest: array[int]
 
-    def move_by_sums(self, sources: Sequence[int], targets: Sequence[int], amounts: "array[int]") -> bool:
+    def move_by_sums(self, sources: Sequence[int], targets: Sequence[int], amounts: array[int]) -> bool:
         """Move the money of all rows, if their order cannot matter. Otherwise return False, and change nothing.
 
         An account is never lower than after all its debits and none of its credits, and never higher than after all its
@@ -53,7 +58,7 @@ class AccountArrays:
         _move(balances, payers, payees, moved)
         return True
 
-    def packed_balances(self, numbers: "array[int]") -> bytes:
+    def packed_balances(self, numbers: array[int]) -> bytes:
         """Return the balances of these accounts, with 8 bytes for each."""
         return _view(self._balances).take(np.asarray(numbers)).tobytes()
 
@@ -64,7 +69,7 @@ class AccountArrays:
 
     @staticmethod
     def replay(
-        balances: "array[int]", sources: "array[int]", targets: "array[int]", amounts: "array[int]", statuses: bytearray
+        balances: array[int], sources: array[int], targets: array[int], amounts: array[int], statuses: bytearray
     ) -> None:
         """Add to `balances` what recorded rows have moved.
 
@@ -74,7 +79,7 @@ class AccountArrays:
         _move(_view(balances), np.asarray(sources, np.intp), np.asarray(targets, np.intp), moved)
 
 
-def _view(column: "array[int]") -> _Column:
+def _view(column: array[int]) -> _Column:
     return np.frombuffer(column, np.int64)
 
 

@@ -21,7 +21,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import chain, compress, islice, repeat, takewhile
 from operator import contains, methodcaller
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
 
@@ -35,6 +35,7 @@ from bankd.core.ledger.queries import (
     page_limit,
     selected_prefixes,
 )
+from bankd.core.ledger.state.account_arrays import AccountArrays
 from bankd.core.ledger.state.blocks import AccountRows, SettingsRows
 from bankd.core.ledger.state.currencies import DEFAULT_NUMBER, Currencies
 from bankd.core.ledger.state.key_index import KeyIndex
@@ -43,9 +44,6 @@ from bankd.core.ledger.state.sorted_ids import SortedIds
 from bankd.core.ledger.state.usages import Usages, uses
 from bankd.core.ledger.validation import SYSTEM_PREFIX
 from bankd.types import BALANCE_MAX, BALANCE_MIN, NO_END, OPENING_ACCOUNT, AccountId, Currency, LogIndex, TimeNs
-
-if TYPE_CHECKING:
-    from bankd.core.ledger.state.account_arrays import AccountArrays
 
 OPENING_NUMBER: Final = 0
 LARGE_BATCH_ROWS: Final = 128  # numpy needs some time for each call, so a loop is faster for fewer rows
@@ -92,16 +90,18 @@ class Accounts:
     _sorted_ids: SortedIds = attrs.field(default=attrs.Factory(lambda own: SortedIds(own.ids), takes_self=True))
     _by_label: KeyIndex = attrs.field(init=False, factory=KeyIndex)
     large_batch_rows: int = LARGE_BATCH_ROWS  # at least 1; it changes how long a batch takes, and no result
-    _arrays: "AccountArrays | None" = attrs.field(init=False, default=None)
+    _arrays: AccountArrays | None = attrs.field(init=False, default=None)
 
     @property
-    def arrays(self) -> "AccountArrays":
-        """Works on many accounts at once. Only this loads numpy, which the ledger of a client's dry run may lack."""
+    def arrays(self) -> AccountArrays:
+        """Works on many accounts at once. It loads numpy, which the ledger of a client's dry run may lack."""
         if self._arrays is None:
-            from bankd.core.ledger.state.account_arrays import AccountArrays
-
             self._arrays = AccountArrays(self.numbers, self.balances, self.lowest, self.highest)
         return self._arrays
+
+    def total(self) -> int:
+        """Return the sum of all balances. A small bank does not import numpy for that."""
+        return sum(self.balances) if len(self.balances) < FEW_ACCOUNTS else self.arrays.total()
 
     def can_fund(self, initial_balance: int) -> bool:
         """Whether `@opening` can pay this opening balance without leaving the signed 64-bit range (K9)."""

@@ -11,21 +11,24 @@ Limits: the cache takes 32 to 64 bytes for each account, and once or twice the l
 answers for ids of CACHED_BYTES_MAX or more, and for a whole column in which one id is not ASCII.
 """
 
+from __future__ import annotations
+
 from array import array
 from collections.abc import Mapping, Sequence
 from itertools import repeat
-from typing import Final
-
-import numpy as np
-import numpy.typing as npt
+from typing import TYPE_CHECKING, Final
 
 from bankd.types import AccountId
+from bankd.values import late_numpy as np
+
+if TYPE_CHECKING:
+    import numpy.typing as npt
 
 CACHED_BYTES_MAX: Final = 64
 _WORD_BYTES: Final = 8
 _SLOT_BITS: Final = 3  # there are 8 slots for each account or more, so about 94% of the accounts have their own
 # One odd multiplier for each word of an id.
-_MULTIPLIERS: Final = np.array([pow(0x9E3779B97F4A7C15, power, 2**64) for power in range(1, 9)], np.uint64)
+_MULTIPLIERS: Final = array("Q", [pow(0x9E3779B97F4A7C15, power, 2**64) for power in range(1, 9)])
 
 
 class NumberCache:
@@ -40,7 +43,7 @@ class NumberCache:
         self._slots = np.zeros(1 << account_bits + _SLOT_BITS, np.uint32)
         self._shift = np.uint64(64 - account_bits - _SLOT_BITS)
 
-    def find(self, ids: Sequence[AccountId]) -> "array[int]":
+    def find(self, ids: Sequence[AccountId]) -> array[int]:
         """Return the number of each account, or 0 if there is none. The ids must be well formed (K5)."""
         if len(self._numbers) > len(self._ids):
             self._clear(self._ids.itemsize)
@@ -81,7 +84,7 @@ class NumberCache:
 def _hashes(padded: npt.NDArray[np.bytes_]) -> npt.NDArray[np.uint64]:
     """Return a hash of each id. Its upper bits depend on all bytes."""
     words = padded.view(np.uint64).reshape(len(padded), padded.itemsize // _WORD_BYTES)
-    sums: npt.NDArray[np.uint64] = words @ _MULTIPLIERS[: words.shape[1]]
+    sums: npt.NDArray[np.uint64] = words @ np.frombuffer(_MULTIPLIERS, np.uint64, words.shape[1])
     sums ^= sums >> np.uint64(32)  # otherwise ids that count up may crowd into few slots
-    sums *= _MULTIPLIERS[0]
+    sums *= np.uint64(_MULTIPLIERS[0])
     return sums
