@@ -16,7 +16,6 @@ from tests.sql.apps import TABLES, AsyncApp, balances_of, engine_for, on
 PAYMENT = [legs.transfer("ann", "bob", 10)]
 
 
-@pytest.mark.slow
 @on("blocking-sqlite")
 def test_wrong_setup_is_refused_at_once(app, bank, async_bank):
     async def handler(session, tx, data): ...
@@ -33,7 +32,6 @@ def test_wrong_setup_is_refused_at_once(app, bank, async_bank):
         app.on("done", "note", print)
 
 
-@pytest.mark.slow
 @on("blocking-sqlite", "async-sqlite", "django-sqlite")
 def test_entry_stays_pending_if_nothing_awaits_the_work_of_its_handler(app, ledger, caplog):
     async def deliver(): ...
@@ -82,7 +80,6 @@ def test_it_works_within_the_transaction_that_a_test_rolls_back(app, ledger):
     assert (app.notes(), balances_of(ledger)["bob"]) == ([], 10)
 
 
-@pytest.mark.slow
 @on("async-sqlite")
 def test_task_that_began_in_a_block_may_send_after_the_block(app, ledger):
     async def send_later():
@@ -128,7 +125,6 @@ def test_alembic_generates_the_tables_and_then_finds_no_change():
         assert autogenerate.compare_metadata(context, metadata) == []
 
 
-@pytest.mark.slow
 @on("blocking-sqlite", "blocking-psycopg")
 def test_top_ten_newest_twenty_and_a_trade_scan_no_long_table(app, ledger):
     def note(connection, cursor, statement, parameters, context, is_many):

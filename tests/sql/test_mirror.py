@@ -45,7 +45,6 @@ def test_mirror_follows_openings_holds_refunds_and_a_named_currency(app, age, le
     assert len(app.query(TABLES.transfers.select().where(TABLES.transfers.c.time == paid_at))) == 4
 
 
-@pytest.mark.slow
 def test_mirror_of_balances_begins_with_a_list_and_needs_a_rebuild_for_transfers(app, ledger, monkeypatch):
     monkeypatch.setattr(mirror_module, "BATCH_ROWS", 2)
     ledger.submit([legs.open("low", floor=NO_FLOOR), legs.open("high", floor=NO_FLOOR)])
@@ -69,7 +68,6 @@ def test_overtaken_mirror_applies_nothing_twice(app, ledger):
         assert app.balances() == balances_of(ledger)
 
 
-@pytest.mark.seeds
 @on_each_adapter
 def test_mirror_that_dies_at_any_step_shows_whole_transactions(app, ledger, monkeypatch):
     monkeypatch.setattr(mirror_module, "BATCH_ROWS", 2)
@@ -88,7 +86,6 @@ def test_mirror_that_dies_at_any_step_shows_whole_transactions(app, ledger, monk
     assert_mirrored(app, ledger)
 
 
-@pytest.mark.slow
 @once
 def test_mirror_refuses_another_bank_until_it_is_rebuilt(app, ledger):
     mirror = app.mirror()

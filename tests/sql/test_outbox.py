@@ -25,7 +25,6 @@ def fail(session, outcome, data):
     raise KeyError("a secret row")
 
 
-@pytest.mark.slow
 def test_repeated_entry_is_paid_and_handled_once(app, ledger):
     assert app.promise("a", labels={"order": "7"})
     assert ledger.get_transaction("a") is None
@@ -88,7 +87,6 @@ def test_begin_sees_all_earlier_entries_of_its_keys_and_those_that_their_handler
         assert app.notes() == ["b", "c"]
 
 
-@pytest.mark.slow
 def test_failing_handler_holds_up_only_its_key_and_commits_once_when_it_is_fixed(app, ledger, monkeypatch, caplog):
     def handler(session, tx, data):
         app.note(session, "a")
@@ -223,7 +221,6 @@ def test_backlog_of_more_than_one_batch_is_sent_checked_and_pruned(app, ledger):
     assert app.outbox.check().only_in_bank == tuple(f"t{number}" for number in range(1001))
 
 
-@pytest.mark.slow
 @once
 def test_undo_of_a_payment_is_not_taken_for_a_lost_entry(app, ledger):
     app.pay("a", reference="wrong")
@@ -259,7 +256,6 @@ def promise_every_kind(app):
     return [app.promise(tx_id, payment, key="k", data={"n": 1}, **NOTES) for tx_id, payment in EVERY_KIND.items()]
 
 
-@pytest.mark.seeds
 def test_tables_of_format_1_are_still_read_and_their_retries_recognized(app, ledger):
     """The file has pending entries as release 0.6.0 stored them. Never change it."""
     app.restore(json.loads(Path(__file__).with_name("format_1.json").read_text()))

@@ -15,7 +15,6 @@ from tests.sql.steps import killed_at, overtaken, raise_killed
 from tests.waiting import GIVE_UP_S, wait_until
 
 
-@pytest.mark.seeds
 def test_sender_may_die_at_every_step(app, ledger):
     for step in count():
         app.promise(f"t{step:02}", calls.spend(Prefix("an"), "bob", 1), key="k")
@@ -94,7 +93,6 @@ def test_handler_adds_to_its_key_while_begin_waits_for_it(app, ledger):
     app.race(partial(app.pay, "a", then="chain", key="k"), begin)
 
 
-@pytest.mark.clusters
 @on_each_adapter
 def test_every_failure_of_the_bank_leaves_the_entry_pending_and_a_retry_pays_once(app, faulty_ledger):
     faults, names = app.client.faults, ["lose_answer", "lose_quorum", "lose_request", "overload"]

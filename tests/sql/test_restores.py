@@ -12,8 +12,6 @@ from bankd.sql.core import requests
 from tests.sql.apps import assert_mirrored, balances_of, on_each_adapter, once
 from tests.sql.steps import killed_at, overtaken
 
-pytestmark = pytest.mark.clusters
-
 
 def move(source, target, amount=100, **options):
     return [legs.transfer(source, target, amount, **options)]

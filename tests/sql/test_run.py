@@ -20,7 +20,6 @@ def hurried(monkeypatch):
     monkeypatch.setattr(worker, "HEAD_START_NS", 0)
 
 
-@pytest.mark.faults
 @pytest.mark.usefixtures("hurried")
 @on_each_adapter
 def test_run_outlasts_an_outage_of_each_store(app, faulty_ledger, caplog):

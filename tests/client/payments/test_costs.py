@@ -8,8 +8,6 @@ from bankd.client.payments.node_reads import NodeReads
 from bankd.testing import open_memory_bank
 from tests.client.payments.shop import JOB
 
-pytestmark = pytest.mark.seeds
-
 
 def bill(bank, name, count):
     """Place holds with the texts of the job, and capture them. Return the time of the first."""

@@ -150,7 +150,6 @@ def test_list_of_held_payments_refuses_an_invalid_condition_even_without_holds(b
         bank.list_payments(state="held", leg_amount=-1)
 
 
-@pytest.mark.seeds
 def test_longest_transaction_and_many_holds_are_read_whole(shop):
     shop.submit([legs.hold("ann", "shop", 1)] * 1000, tx_id="wide")
     assert [(one.amount, len(one.holds)) for one in shop.list_payments("ann", limit=2).payments] == [
@@ -159,7 +158,6 @@ def test_longest_transaction_and_many_holds_are_read_whole(shop):
     ]
 
 
-@pytest.mark.slow
 def test_page_takes_two_calls_and_an_older_node_gives_the_same_payments():
     found = []
     for version in CARDS_SINCE - 1, CARDS_SINCE:
@@ -175,7 +173,6 @@ def test_page_takes_two_calls_and_an_older_node_gives_the_same_payments():
     assert [method for method, _ in server.requests] == [Method.LIST_TRANSFERS, Method.GET_ROWS]
 
 
-@pytest.mark.slow
 def test_bad_arguments_are_refused(shop):
     token = shop.list_payments("ann", limit=1).next_page_token
     for error, arguments in [

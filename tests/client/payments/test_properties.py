@@ -13,7 +13,7 @@ from bankd.client.payments import open_holds, reader, row_source, search
 from bankd.types import LegKind
 from tests.client.payments.histories import ACCOUNTS, random_history
 
-pytestmark = [pytest.mark.seeds, pytest.mark.parametrize("seed", range(2))]
+pytestmark = pytest.mark.parametrize("seed", range(2))
 
 
 @pytest.fixture
@@ -151,7 +151,8 @@ def test_search_finds_each_payment_once_by_its_own_and_its_inherited_texts(age, 
                 assert (word in texts_of(certain)) <= listed[line] <= (word in texts_of(certain + possible))
 
 
-def test_two_conditions_find_what_both_find_alone(bank, random):
+@pytest.mark.parametrize("step", [5, pytest.param(1, marks=pytest.mark.seeds)])
+def test_two_conditions_find_what_both_find_alone(bank, random, seed, step):
     transactions = random_history(bank, random)
     conditions = [
         *[{"state": state} for state in ("paid", "captured", "held", "refund", "refused")],
@@ -165,7 +166,7 @@ def test_two_conditions_find_what_both_find_alone(bank, random):
     ]
     alone = [(condition, {*ids(bank.iter_payments(**condition))}) for condition in conditions]
     listed = {*ids(bank.iter_payments())}  # "refused" also finds transactions that are no payments.
-    for (first, of_first), (second, of_second) in combinations(alone, 2):
+    for (first, of_first), (second, of_second) in [*combinations(alone, 2)][seed % step :: step]:
         both = first | second
         is_about_own_legs = "prefix" in both and both.keys() & {"state", "amount", "leg_amount"}
         if both.keys() != {"state"} and not is_about_own_legs:

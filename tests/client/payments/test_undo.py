@@ -13,7 +13,6 @@ def ids(payments):
     return [payment.tx_id for payment in payments]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("selection", [{"reference": "run-7"}, {"labels": {"job": "7"}}])
 def test_holds_are_named_and_left_out_until_they_are_asked_for(age, bank, selection):
     run_job(bank)
@@ -77,7 +76,6 @@ def test_selection_that_is_empty_or_too_wide_is_refused(bank):
             bank.plan_undo(**selection)
 
 
-@pytest.mark.slow
 @pytest.mark.bank(seed=1)
 def test_undo_stops_at_a_lost_answer_and_the_same_plan_pays_back_the_rest(bank, faulty_bank, monkeypatch):
     monkeypatch.setattr("bankd.client.payments.undo.LEGS_MAX", 2)
