@@ -14,7 +14,7 @@ from bankd.errors import AccountNotFound, InvalidArgument
 from bankd.wire.methods import Method
 from tests.client.fake_server import FakeServer
 from tests.client.payments.histories import random_history
-from tests.client.payments.shop import TOTALS, run_job
+from tests.client.payments.shop import JOB, TOTALS, run_job
 
 
 @pytest.fixture
@@ -136,6 +136,56 @@ def test_line_names_the_party_with_the_largest_amount(shop):
     shop.reverse_transaction("order", tx_id="back")
     assert [shop.get_payment("back", name).counterparty for name in ("ann", "shop", None)] == ["shop", "ann", "ann"]
     assert shop.get_payment("order").counterparty == "shop"
+
+
+def test_json_of_a_line_leaves_out_what_is_empty(shop):
+    shop.submit([legs.transfer("shop", "ann", 1_00, reverses="order#1")])
+    shop.transfer("ann", "card", 1, tx_id="dated", value_date="2026-01-31")
+    [line] = shop.list_payments("shop", amount=97_00)
+    full, bare = line.to_dict(), shop.get_payment("dated").to_dict()
+    assert {name: full[name] for name in full.keys() - bare.keys()} == {
+        **JOB,
+        "refunded": "100",
+        "account": "shop",
+        "passed_on": "300",
+        "balance": "11200",
+        "net_amounts": {"": "9700"},
+    }
+    assert {name: bare[name] for name in bare.keys() - full.keys()} == {"value_date": "2026-01-31"}
+
+
+def test_period_includes_its_start_and_excludes_its_end_also_for_what_a_match_leads_to(shop):
+    times = {tx_id: shop.get_payment(tx_id).time_ns for tx_id in ("bill", "room")}
+    assert ids(shop.iter_payments(text="spring", since=times["bill"], until=times["room"])) == ["bill"]
+
+
+def test_each_condition_on_texts_must_be_met_and_any_row_may_meet_it(shop):
+    for conditions, expected in [
+        ({"reference": "N-1", "labels": {"job": "7"}, "text": "night SALE"}, ["room"]),
+        ({"reference": "N-1", "labels": {"job": "8"}}, []),
+        ({"reference": "N-1", "text": "part"}, []),
+        ({"reference": "N-1", "caller": "nobody"}, []),
+        ({"labels": {"job": "7", "other": "1"}}, []),
+    ]:
+        assert ids(shop.iter_payments(**conditions)) == ids(shop.iter_payments("ann", **conditions)) == expected
+
+
+def test_later_page_has_no_payment_that_was_recorded_after_the_first(shop):
+    for conditions in {}, {"reference": "run-7"}, {"newest_first": False}, {"state": "held"}:
+        shop.hold("ann", "shop", 1)
+        before, first = ids(shop.iter_payments(**conditions)), shop.list_payments(limit=1, **conditions)
+        shop.hold("ann", "shop", 1, **JOB)
+        shop.reverse("lone", 1)
+        rest = shop.list_payments(page_token=first.next_page_token, **conditions)
+        assert sorted(ids([*first, *rest])) == sorted(before)
+
+
+def test_page_token_of_release_0_5_0_counts_transactions_and_no_refunds(shop):
+    shop.reverse("room#1", tx_id="back")
+    selection = Selection.of(None, {"reference": "N-1"})
+    for done, expected in {0: ["back", "room"], 1: []}.items():
+        token = Cursor(Stage.BY_TEXT, payments_done=done).encode(selection)
+        assert ids(shop.list_payments(reference="N-1", page_token=token)) == expected
 
 
 def test_page_token_of_release_0_5_0_is_still_read():
