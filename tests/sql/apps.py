@@ -22,7 +22,7 @@ from django.db import connections, transaction
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import sessionmaker
 
-from bankd import legs, open_bank, open_bank_async
+from bankd import TransactionRequest, errors, legs, open_bank, open_bank_async
 from bankd.backup import Archive
 from bankd.sql import django as for_django
 from bankd.sql.sqlalchemy import AsyncMirror, AsyncOutbox, Mirror, Outbox, add_tables
@@ -108,6 +108,9 @@ class App(ExitStack):
 
     def notes(self):
         return sorted(note for (note,) in self.query("SELECT note FROM notes"))
+
+    def states(self):
+        return dict(self.query("SELECT tx_id, state FROM bankd_outbox ORDER BY id"))
 
     def balances(self):
         return dict(self.query("SELECT account, balance FROM bankd_balances"))
@@ -346,6 +349,35 @@ def balances_of(bank):
 def open_accounts(bank):
     for account, balance in {"ann": 100, "bob": 0, "cy": 0}.items():
         bank.create_account(account, initial_balance=balance)
+
+
+def move(source, target, amount=100, **options):
+    return [legs.transfer(source, target, amount, **options)]
+
+
+def pay_unrecorded(app, bank, payments):
+    """Add entries in the order of their ids, and pay them in one log entry in the given order, as racing senders do."""
+    for tx_id in sorted(payments):
+        app.promise(tx_id, payments[tx_id])
+    labels = {"bankd.outbox": "shop"}
+    paid = bank.submit_many([TransactionRequest(steps, tx_id, labels=labels) for tx_id, steps in payments.items()])
+    assert {(tx.ok, tx.index) for tx in paid} == {(True, paid[0].index)}
+
+
+def assert_differs(app, tx_id, message):
+    with pytest.raises(errors.BankError, match=message) as caught:
+        app.outbox.resend()
+    assert (caught.value.reason, caught.value.metadata["client_tx_id"]) == ("RESEND_DIFFERS", tx_id)
+
+
+def reason_of(kind, function, *args, **kwargs):
+    with pytest.raises(kind) as caught:
+        function(*args, **kwargs)
+    return caught.value.reason
+
+
+def logged(caplog, level):
+    return [record.getMessage() for record in caplog.records if record.levelno == level]
 
 
 def assert_mirrored(app, bank):

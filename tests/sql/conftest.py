@@ -9,6 +9,7 @@ from tempfile import TemporaryDirectory
 import pytest
 import sqlalchemy as sa
 
+from bankd import open_bank
 from bankd.local import answers, free_ports
 from bankd.testing.session import Session
 from bench.compare.peers.system import Server, SystemFailed
@@ -128,6 +129,14 @@ def ledger(app):
     with Session(is_faulty=False) as session:
         app.use(session)
         open_accounts(bank := session.bank())
+        yield bank
+
+
+@pytest.fixture
+def restored():
+    """Another bank with the same accounts. It stands for `ledger`, restored from a backup without any payment."""
+    with open_bank(":memory:") as bank:
+        open_accounts(bank)
         yield bank
 
 

@@ -2,14 +2,15 @@
 
 import asyncio
 import re
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 import sqlalchemy as sa
-from django.db.transaction import on_commit
+from django.db.transaction import on_commit, set_autocommit
 from sqlalchemy.orm import sessionmaker
 
 from bankd import legs
+from bankd.sql.core.entries import Entries
 from bankd.sql.sqlalchemy import Mirror, Outbox, add_tables
 from tests.sql.apps import TABLES, AsyncApp, balances_of, engine_for, on
 
@@ -59,6 +60,25 @@ def test_autocommit_is_refused(app):
     with pytest.raises(ValueError, match="AUTOCOMMIT"):
         app.promise("a", key="k")
     assert not any(app.dump().values())
+
+
+@on("django-sqlite")
+def test_django_commits_an_entry_outside_of_atomic_and_needs_its_autocommit(app, ledger):
+    with patch.object(Entries, "insert", side_effect=KeyError), pytest.raises(KeyError):
+        app.outbox.add(PAYMENT, tx_id="a", key="k")
+    assert not any(app.dump().values())
+    app.outbox.add(PAYMENT, tx_id="a")
+    set_autocommit(False, app.alias)
+    with pytest.raises(ValueError, match="Django's setting AUTOCOMMIT"):
+        app.outbox.send("a")
+    assert (app.states(), ledger.get_transaction("a")) == ({"a": "pending"}, None)
+
+
+def test_tables_are_in_the_default_schema_of_the_connection():
+    add_tables(metadata := sa.MetaData(schema="shop"))
+    assert metadata.tables.keys() == {
+        f"bankd_{name}" for name in ("outbox", "queue", "keys", "checkpoints", "balances", "transfers")
+    }
 
 
 @on("blocking-sqlite")

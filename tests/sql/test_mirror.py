@@ -2,20 +2,31 @@
 
 from datetime import UTC, timedelta
 from itertools import count
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, patch
 from zoneinfo import ZoneInfo
 
 import pytest
+import sqlalchemy as sa
 from django.db import connections
 
 from bankd import NO_FLOOR, legs
 from bankd.errors import BankError
 from bankd.sql.core import mirror as mirror_module
+from bankd.sql.core.database import Database
 from bankd.testing.session import Session
 from bankd.types import BALANCE_MAX
 from tests.sql.apps import TABLES, assert_mirrored, balances_of, on, on_each_adapter, once
 from tests.sql.steps import killed_at, overtaken
 
 ODD = "'); -- :rows %s \\u0041 \" é😀"
+
+
+@pytest.fixture(autouse=True)
+def _no_unexpected_repair(caplog):
+    """A mirror rebuilds wrong balances by itself, which would hide every mistake in copying them."""
+    yield
+    assert [record for record in caplog.get_records("call") if "do not fit" in record.getMessage()] == []
 
 
 def trade(bank):
@@ -47,6 +58,7 @@ def test_mirror_follows_openings_holds_refunds_and_a_named_currency(app, age, le
 
 def test_mirror_of_balances_begins_with_a_list_and_needs_a_rebuild_for_transfers(app, ledger, monkeypatch):
     monkeypatch.setattr(mirror_module, "BATCH_ROWS", 2)
+    monkeypatch.setattr("bankd.sql.core.bank.BATCH_ROWS", 2)
     ledger.submit([legs.open("low", floor=NO_FLOOR), legs.open("high", floor=NO_FLOOR)])
     ledger.transfer("low", "high", BALANCE_MAX)
     app.mirror().catch_up()
@@ -114,6 +126,99 @@ def test_mirror_repairs_tables_from_a_backup_that_is_not_one_snapshot(app, ledge
     mirror.catch_up()
     assert_mirrored(app, ledger)
     assert "do not fit its position" in caplog.text
+    caplog.clear()
+
+
+@once
+@pytest.mark.parametrize(
+    ("accounts", "runs", "compared_s"), [(100, False, [0, 3, 6]), (101, False, [0, 6]), (3, True, [0, 60])]
+)
+def test_comparisons_are_further_apart_for_many_accounts_and_in_run(
+    app, ledger, monkeypatch, accounts, runs, compared_s
+):
+    async def read_balances(bank, index):
+        times_s.append(clock.now)
+        return await read(bank, index)
+
+    def wait(seconds):
+        clock.now += 30 if seconds else 0
+
+    if accounts > 3:
+        ledger.submit([legs.open(f"a{number}") for number in range(accounts - 3)])
+    app.mirror().catch_up()
+    read, times_s, clock = mirror_module._read_balances, [], SimpleNamespace(now=0, monotonic=lambda: clock.now)
+    monkeypatch.setattr(mirror_module, "time", clock)
+    monkeypatch.setattr(mirror_module, "_read_balances", read_balances)
+    mirror = app.mirror()
+    if runs:
+        mirror.run(stop=SimpleNamespace(is_set=lambda: clock.now > 90, wait=wait))
+    else:
+        for clock.now in 0, 3, 6:
+            mirror.catch_up()
+    assert times_s == compared_s
+
+
+@once
+def test_run_copies_a_backlog_without_a_pause_and_writes_nothing_while_the_bank_is_idle(app, ledger, monkeypatch):
+    def wait(seconds):
+        steps.append((seconds, len(app.query("SELECT * FROM bankd_transfers")), len(writes)))
+        writes.clear()
+
+    app.mirror(transfers=True).catch_up()
+    monkeypatch.setattr(mirror_module, "BATCH_ROWS", 2)
+    for _ in range(3):
+        ledger.transfer("ann", "bob", 1)
+    steps, writes = [], set()
+    sa.event.listen(
+        app.sessions.kw["bind"], "before_cursor_execute", lambda *call: "UPDATE" in call[2] and writes.add(True)
+    )
+    app.mirror(transfers=True).run(stop=SimpleNamespace(is_set=lambda: len(steps) == 3, wait=wait))
+    assert steps == [(0, 1, 1), (0.2, 3, 1), (0.2, 3, 0)]
+
+
+@once
+@pytest.mark.parametrize(
+    ("server", "client", "stored"),
+    [
+        ("UTF8", "LATIN1", "é€"),
+        ("LATIN1", "UTF8", "é\\u20ac"),
+        ("WIN1252", "UTF8", "é€"),
+        ("SQL_ASCII", "LATIN1", "é\\u20ac"),
+        ("MULE_INTERNAL", "UTF8", "\\xe9\\u20ac"),
+    ],
+)
+def test_text_is_stored_with_escapes_for_what_the_encoding_lacks(app, ledger, server, client, stored):
+    """test_sessions.py has two of these encodings on a real server."""
+    mirror = app.mirror(transfers=True)
+    with patch.object(Database, "encodings", AsyncMock(return_value=(server, client))):
+        for field in "memo", "reference":
+            ledger.transfer("ann", "bob", 1, **{field: "é€"})
+            mirror.catch_up()
+    assert app.query("SELECT memo, reference FROM bankd_transfers ORDER BY number") == [(stored, ""), ("", stored)]
+
+
+@once
+def test_mirror_retries_only_a_serialization_failure(app, ledger):
+    def fail(connection, cursor, statement, *_):
+        if statement.startswith("UPDATE bankd_balances") and codes:
+            raise sa.exc.OperationalError(statement, (), SimpleNamespace(**codes.pop()))
+
+    mirror, codes = app.mirror(), [{"pgcode": "40001"}, {"sqlstate": "40001"}, {"sqlstate": "53100"}]
+    mirror.catch_up()
+    ledger.transfer("ann", "bob", 1)
+    sa.event.listen(app.sessions.kw["bind"], "before_cursor_execute", fail)
+    with pytest.raises(sa.exc.OperationalError):
+        mirror.catch_up()
+    mirror.catch_up()
+    assert (codes, app.balances()) == ([], balances_of(ledger))
+
+
+@once
+def test_checkpoint_of_a_newer_release_is_refused(app, ledger):
+    app.mirror().catch_up()
+    app.query("""UPDATE bankd_checkpoints SET value = '{"format": 2}'""")
+    with pytest.raises(ValueError, match="a newer release"):
+        app.mirror().catch_up()
 
 
 @on("django-sqlite")

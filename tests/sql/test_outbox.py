@@ -10,15 +10,9 @@ import pytest
 from bankd import NEVER, NO_FLOOR, AtMost, Limit, Prefix, errors, legs
 from bankd.sql import Findings, Pending, calls
 from bankd.sql.core import checking
-from tests.sql.apps import balances_of, once
+from tests.sql.apps import balances_of, move, once, reason_of
 
 PAYMENT = [legs.transfer("ann", "bob", 10)]
-
-
-def reason_of(kind, function, *args, **kwargs):
-    with pytest.raises(kind) as caught:
-        function(*args, **kwargs)
-    return caught.value.reason
 
 
 def fail(session, outcome, data):
@@ -85,6 +79,27 @@ def test_begin_sees_all_earlier_entries_of_its_keys_and_those_that_their_handler
             app.add(session, PAYMENT, tx_id="d", key="z")
     with app.begin("y"):
         assert app.notes() == ["b", "c"]
+
+
+@once
+@pytest.mark.parametrize(
+    "earlier",
+    [
+        {"a": (10, "k"), "b": (move("bob", "cy", 10), "k")},
+        {"a": (10, "x"), "b": (move("bob", "cy", 10), ["x", "k"])},
+        {"a": (10, "k"), "b": (10, "y")},
+        {"a": (calls.spend(Prefix("an"), "bob", 1), "k")},
+    ],
+    ids=["one key", "behind another key", "two keys", "a call"],
+)
+def test_block_of_begin_runs_after_all_that_is_ahead_and_its_rollback_undoes_none_of_it(app, ledger, earlier):
+    for tx_id, (payment, key) in earlier.items():
+        app.promise(tx_id, payment, key=key)
+    with suppress(ZeroDivisionError), app.begin("k", "y") as session:
+        assert sorted(app.execute(session, "SELECT note FROM notes")) == [(tx_id,) for tx_id in earlier]
+        app.add(session, PAYMENT, tx_id="rolled back")
+        raise ZeroDivisionError
+    assert app.states() == dict.fromkeys(earlier, "done")
 
 
 def test_failing_handler_holds_up_only_its_key_and_commits_once_when_it_is_fixed(app, ledger, monkeypatch, caplog):
@@ -172,6 +187,20 @@ def test_cancel_refuses_an_entry_unless_the_bank_has_decided_it(app, ledger):
     app.outbox.dismiss("paid")
     assert app.outbox.send("paid").ok
     assert (app.notes(), balances_of(ledger)["bob"]) == (["CANCELLED", "CANCELLED"], 10)
+
+
+@once
+def test_cancel_is_false_for_every_other_outcome(app, ledger):
+    app.pay("paid")
+    reason_of(errors.InsufficientFunds, app.pay, "refused", 1000)
+    assert (app.outbox.cancel("paid"), app.outbox.cancel("refused")) == (False, False)
+
+
+def test_findings_name_ten_ids_of_each_kind_and_are_ok_only_without_any():
+    ids = tuple("abcdefghijk")
+    assert str(Findings(ids[:10], (), ids)).endswith("i, j); 11 stuck (a, b, c, d, e, f, g, h, i, j, ...)")
+    assert [Findings(**{kind: ids}).ok for kind in ("only_in_sql", "only_in_bank", "stuck")] == [False] * 3
+    assert Findings()
 
 
 def test_ids_keys_and_data_stay_values_and_have_limits(app, ledger):

@@ -10,7 +10,9 @@ import pytest
 from bankd import Prefix, errors, legs
 from bankd.sql import Pending, calls
 from bankd.sql.core import requests
-from tests.sql.apps import balances_of, on, on_each_adapter
+from bankd.sql.core.bank import Bank
+from bankd.sql.core.sender import Sender
+from tests.sql.apps import balances_of, on, on_each_adapter, once
 from tests.sql.steps import killed_at, overtaken, raise_killed
 from tests.waiting import GIVE_UP_S, wait_until
 
@@ -55,6 +57,28 @@ def test_cancel_stops_a_sender_on_its_way_even_if_it_dies_before_it_records(app,
     assert (app.notes(), balances_of(ledger)["bob"], app.outbox.check().ok) == (["CANCELLED"], 0, True)
 
 
+@once
+@pytest.mark.parametrize("rival", ["check", "adopt"])
+def test_adopt_that_is_overtaken_runs_its_handler_once(app, ledger, rival):
+    rivals = {
+        "check": lambda: app.outbox.check(prefix="cy", from_start=True),
+        "adopt": lambda: app.outbox.adopt("a", then="note"),
+    }
+    ledger.transfer("ann", "bob", 1, tx_id="a", labels={"bankd.outbox": "shop"})
+    with overtaken(app, Sender, "record", rivals[rival]):
+        assert app.outbox.adopt("a", then="note").ok
+    assert (app.notes(), app.states()) == (["a"], {"a": "done"})
+
+
+@once
+def test_check_that_is_overtaken_lists_each_payment_once(app, ledger):
+    for tx_id in "ab":
+        ledger.transfer("ann", "bob", 1, tx_id=tx_id, labels={"bankd.outbox": "shop"})
+        with overtaken(app, Bank, "list_transfers", app.outbox.check):
+            findings = app.outbox.check()
+    assert findings.only_in_bank == ("a", "b")
+
+
 @pytest.mark.seeds
 def test_racing_buyers_each_pay_the_present_owner_and_checks_raise_no_alarm(app, ledger):
     def buy(buyer, keys):
@@ -93,6 +117,7 @@ def test_handler_adds_to_its_key_while_begin_waits_for_it(app, ledger):
     app.race(partial(app.pay, "a", then="chain", key="k"), begin)
 
 
+@pytest.mark.clusters
 @on_each_adapter
 def test_every_failure_of_the_bank_leaves_the_entry_pending_and_a_retry_pays_once(app, faulty_ledger):
     faults, names = app.client.faults, ["lose_answer", "lose_quorum", "lose_request", "overload"]

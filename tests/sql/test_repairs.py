@@ -1,5 +1,6 @@
 """Deploys and repairs, on banks in memory. A restored bank is a new one that has made only the first payments."""
 
+import hashlib
 import logging
 from contextlib import ExitStack
 from unittest.mock import patch
@@ -8,34 +9,24 @@ from uuid import uuid4
 import pytest
 import sqlalchemy as sa
 
-from bankd import Prefix, errors, legs, open_bank
+from bankd import NEVER, Prefix, errors, open_bank
 from bankd.client import SyncBankClient
 from bankd.sql import Findings, Pending, calls
 from bankd.sql.core import resending, worker
 from bankd.sql.sqlalchemy import Mirror, Outbox
-from tests.sql.apps import METADATA, BlockingApp, balances_of, on, once, open_accounts
+from tests.sql.apps import (
+    METADATA,
+    BlockingApp,
+    balances_of,
+    logged,
+    move,
+    on,
+    once,
+    open_accounts,
+    pay_unrecorded,
+    reason_of,
+)
 from tests.waiting import wait_until
-
-
-def move(source, target, amount):
-    return [legs.transfer(source, target, amount)]
-
-
-def reason_of(call, *arguments):
-    with pytest.raises(errors.BankError) as caught:
-        call(*arguments)
-    return caught.value.reason
-
-
-def logged(caplog, level):
-    return [record.getMessage() for record in caplog.records if record.levelno == level]
-
-
-@pytest.fixture
-def restored():
-    with open_bank(":memory:") as bank:
-        open_accounts(bank)
-        yield bank
 
 
 @once
@@ -54,17 +45,20 @@ def test_entry_waits_for_every_handler_that_add_knew(app, ledger):
 def test_outbox_never_sends_or_resends_the_entries_of_another_name(app, ledger, restored):
     other = Outbox(lambda: app.client, app.sessions, name="other")
     app.promise("a", then=None)
-    assert (reason_of(other.send, "a"), reason_of(other.cancel, "a")) == ("OTHER_OUTBOX", "OTHER_OUTBOX")
+    assert (reason_of(errors.BankError, other.send, "a"), reason_of(errors.BankError, other.cancel, "a")) == (
+        "OTHER_OUTBOX",
+        "OTHER_OUTBOX",
+    )
     assert (other.flush(), ledger.get_transaction("a")) == (False, None)
     app.outbox.send("a")
     app.client = restored
-    assert (reason_of(other.resend), restored.get_transaction("a")) == ("OTHER_OUTBOX", None)
+    assert (reason_of(errors.BankError, other.resend), restored.get_transaction("a")) == ("OTHER_OUTBOX", None)
 
 
 @once
 def test_refusal_that_reaches_nobody_is_logged_as_an_error(app, ledger, caplog):
     app.promise("asked", 1000, then=None)
-    reason_of(app.outbox.send, "asked")
+    reason_of(errors.BankError, app.outbox.send, "asked")
     app.promise("begun", 1000, then=None, key="k")
     with app.begin("k"):
         pass
@@ -72,8 +66,11 @@ def test_refusal_that_reaches_nobody_is_logged_as_an_error(app, ledger, caplog):
     app.pay("behind", key="k")
     app.promise("handled", 1000)
     app.promise("flushed", 1000, then=None)
+    app.promise("conflict")
+    ledger.transfer("ann", "cy", 1, tx_id="conflict")
     app.outbox.flush()
-    assert [line.split()[0] for line in logged(caplog, logging.ERROR)] == ["begun", "ahead", "flushed"]
+    assert [line.split()[0] for line in logged(caplog, logging.ERROR)] == ["begun", "ahead", "flushed", "conflict"]
+    assert [line.split()[0] for line in logged(caplog, logging.WARNING)] == ["handled"]
 
 
 @once
@@ -84,7 +81,7 @@ def test_cancelled_call_stays_cancelled_in_a_restored_database(app, ledger, call
     dump = app.dump()
     assert app.outbox.cancel("call")
     app.restore(dump)
-    assert (reason_of(app.outbox.send, "call"), balances_of(ledger)["ann"]) == ("CANCELLED", 90)
+    assert (reason_of(errors.BankError, app.outbox.send, "call"), balances_of(ledger)["ann"]) == ("CANCELLED", 90)
 
 
 @pytest.mark.parametrize("order", [list, reversed])
@@ -105,7 +102,7 @@ def test_adopt_runs_each_handler_once_and_pays_no_follow_up_twice(app, ledger, o
     assert (app.outbox.flush(), app.outbox.check(), app.notes()) == (True, Findings(), ["a:on_done", "sword"])
     assert balances_of(ledger) == {"ann": 90, "bob": 6, "cy": 4}
     assert not app.promise("a")
-    assert reason_of(app.promise, "a", 11) == "ID_CONFLICT"
+    assert reason_of(errors.BankError, app.promise, "a", 11) == "ID_CONFLICT"
 
 
 @once
@@ -152,8 +149,9 @@ def test_handler_leaves_out_one_id_and_is_warned_of_an_unrelated_one(app, ledger
     app.pay("a", then="pay", data="a:fee")
     assert not caplog.records
     app.pay("x" * 128, then="pay", data="random")
+    app.pay("again", then="pay", data="other")
     assert len(logged(caplog, logging.WARNING)) == 1
-    assert (app.outbox.flush(), balances_of(ledger)["cy"]) == (True, 4)
+    assert (app.outbox.flush(), balances_of(ledger)["cy"]) == (True, 6)
     with pytest.raises(TypeError, match="needs a tx_id"):
         app.promise(None)
     with pytest.raises(TypeError, match=r"str\(value\)"):
@@ -166,10 +164,89 @@ def test_dismiss_frees_a_paid_entry_whose_handler_cannot_succeed(app, ledger):
     app.promise("a", then="broken", key="k")
     with pytest.raises(LookupError, match="call cancel"):
         app.outbox.dismiss("a")
-    assert reason_of(app.outbox.send, "a") == "NOT_RECORDED"
+    assert reason_of(errors.BankError, app.outbox.send, "a") == "NOT_RECORDED"
     app.outbox.dismiss("a")
     app.pay("b", key="k")
     assert (app.outbox.send("a").ok, app.outbox.check(), balances_of(ledger)["bob"]) == (True, Findings(), 20)
+
+
+@once
+def test_dismiss_records_only_what_the_bank_has_paid_as_the_entry_says(app, ledger, restored):
+    app.promise("call", calls.spend(Prefix("an"), "bob", 5), key="k")
+    app.promise("refused", 1000)
+    app.promise("other-legs", 11)
+    for tx_id, amount in {"call": 5, "refused": 1000, "other-legs": 1}.items():
+        ledger.try_submit(move("ann", "bob", amount), tx_id=tx_id, labels={"bankd.outbox": "shop"})
+    for tx_id in "call", "other-legs":
+        app.outbox.dismiss(tx_id)
+    for tx_id in "call", "refused", "absent":
+        with pytest.raises(LookupError):
+            app.outbox.dismiss(tx_id)
+    assert (app.states(), app.notes()) == ({"call": "done", "refused": "pending", "other-legs": "dismissed"}, [])
+    app.client = restored
+    assert (app.outbox.resend(), balances_of(restored)["bob"]) == (1, 5)
+
+
+@once
+def test_adopt_lets_a_pending_entry_keep_its_handler_and_runs_no_second_one(app, ledger):
+    app.on("done", "other", lambda session, tx, data: app.note(session, "other"))
+    app.on("done", "broken", lambda session, tx, data: 1 / 0)
+    app.promise("broken", then="broken")
+    pay_unrecorded(app, ledger, {"a": move("ann", "bob", 1) * 2})
+    assert reason_of(errors.IdConflict, app.outbox.adopt, "a", then="other") == "ID_CONFLICT"
+    assert app.outbox.adopt("a").ok
+    with pytest.raises(LookupError, match="only a leg: adopt a"):
+        app.outbox.adopt("a#1")
+    reason_of(Pending, app.outbox.send, "broken")
+    assert reason_of(Pending, app.outbox.adopt, "broken") == "NOT_RECORDED"
+    assert (app.notes(), app.states()["broken"]) == (["a"], "pending")
+
+
+@once
+def test_handler_that_runs_again_adds_its_adopted_call_without_a_conflict(app, ledger):
+    refund = calls.reverse_transaction("a", amount=4)
+    app.on("done", "sale", lambda session, tx, data: app.note(session, str(app.add(session, refund))))
+    dump = app.dump()
+    app.pay("a", then="sale")
+    app.outbox.flush()
+    app.restore(dump)
+    app.outbox.adopt("a:on_done")
+    app.outbox.adopt("a", then="sale")
+    assert (app.notes(), app.outbox.flush(), balances_of(ledger)["bob"]) == (["False"], True, 6)
+    assert reason_of(errors.IdConflict, app.promise, "a:on_done", refund) == "ID_CONFLICT"
+
+
+@once
+@pytest.mark.parametrize(
+    "call",
+    [
+        calls.reserve(Prefix("a"), "bob", 5, expires_in=NEVER),
+        calls.settle("job", 0),
+        calls.settle("job", 7),
+        calls.settle("job", 15, beyond_hold=True),
+        calls.reverse_transaction("sale"),
+    ],
+)
+def test_call_that_a_restored_database_sends_again_repeats_its_first_legs(app, ledger, call):
+    ledger.reserve(["ann"], "bob", 10, tx_id="job")
+    ledger.transfer("ann", "bob", 3, tx_id="sale")
+    app.promise("a", call)
+    dump = app.dump()
+    first = app.outbox.send("a")
+    ledger.create_account("amy", initial_balance=50)
+    app.restore(dump)
+    again = app.outbox.send("a")
+    assert (again, again.repeated, app.notes()) == (first, True, ["a"])
+    assert all(leg.expires_at is None for leg in first.legs if leg.kind == "hold")
+
+
+@once
+@pytest.mark.parametrize(("size", "is_hashed"), [(100, False), (101, True)])
+def test_id_that_a_handler_leaves_out_names_the_outcome_and_hashes_a_long_stem(app, ledger, size, is_hashed):
+    app.on("refused", "retry", lambda session, error, data: app.add(session, move("ann", "bob", 1)))
+    reason_of(errors.InsufficientFunds, app.pay, tx_id := "x" * size, 1000, then="retry")
+    stem = hashlib.sha256(tx_id.encode()).hexdigest()[:32] if is_hashed else tx_id
+    assert [*app.states()] == [tx_id, f"{stem}:on_refused"]
 
 
 @once
@@ -179,21 +256,6 @@ def test_check_from_the_start_finds_what_lies_before_its_checkpoint(app, ledger)
     assert app.outbox.check().ok
     app.query("DELETE FROM bankd_outbox WHERE tx_id = 'a'")
     assert (app.outbox.check().ok, app.outbox.check(from_start=True).only_in_bank) == (True, ("a",))
-
-
-@once
-def test_nothing_is_paid_into_a_restored_bank(app, ledger, restored):
-    app.pay("lost")
-    app.client = restored
-    assert (reason_of(app.pay, "new"), restored.get_transaction("new")) == ("BANK_BEHIND", None)
-
-
-@once
-@pytest.mark.parametrize("column", ["bank_index", "bank_ns"])
-def test_last_payment_must_be_in_the_log_entry_that_was_recorded(app, ledger, column):
-    app.pay("last")
-    app.query(f"UPDATE bankd_outbox SET {column} = {column} + 1")
-    assert (reason_of(app.pay, "new"), ledger.get_transaction("new")) == ("BANK_BEHIND", None)
 
 
 @once

@@ -6,36 +6,17 @@ from itertools import count
 
 import pytest
 
-from bankd import Prefix, TransactionRequest, errors, legs
+from bankd import Prefix, errors, legs
 from bankd.sql import Findings, Pending, calls
 from bankd.sql.core import requests
-from tests.sql.apps import assert_mirrored, balances_of, on_each_adapter, once
+from tests.sql.apps import assert_differs, assert_mirrored, balances_of, move, on_each_adapter, once, pay_unrecorded
 from tests.sql.steps import killed_at, overtaken
-
-
-def move(source, target, amount=100, **options):
-    return [legs.transfer(source, target, amount, **options)]
-
-
-def pay_unrecorded(app, bank, payments):
-    """Add entries in the order of their ids, and pay them in one log entry in the given order, as racing senders do."""
-    for tx_id in sorted(payments):
-        app.promise(tx_id, payments[tx_id])
-    labels = {"bankd.outbox": "shop"}
-    paid = bank.submit_many([TransactionRequest(steps, tx_id, labels=labels) for tx_id, steps in payments.items()])
-    assert {(tx.ok, tx.index) for tx in paid} == {(True, paid[0].index)}
 
 
 def assert_stopped(app, tx_id):
     with pytest.raises(Pending) as caught:
         app.outbox.send(tx_id)
     assert caught.value.reason == "BANK_BEHIND"
-
-
-def assert_differs(app, tx_id, message):
-    with pytest.raises(errors.BankError, match=message) as caught:
-        app.outbox.resend()
-    assert (caught.value.reason, caught.value.metadata["client_tx_id"]) == ("RESEND_DIFFERS", tx_id)
 
 
 @on_each_adapter

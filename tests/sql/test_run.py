@@ -1,15 +1,19 @@
 """The background work outlasts outages, pauses failing entries, logs what is stuck, and stops."""
 
+import logging
+import threading
 import time
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
 from bankd import legs
+from bankd.client.toolkit.blocking import run_blocking
 from bankd.errors import BankError, Code, Refusal
 from bankd.sql import Pending
 from bankd.sql.core import background, checking, mirror, worker
-from tests.sql.apps import on, on_each_adapter
+from tests.sql.apps import logged, on, on_each_adapter, once
 from tests.waiting import wait_until
 
 
@@ -20,6 +24,7 @@ def hurried(monkeypatch):
     monkeypatch.setattr(worker, "HEAD_START_NS", 0)
 
 
+@pytest.mark.faults
 @pytest.mark.usefixtures("hurried")
 @on_each_adapter
 def test_run_outlasts_an_outage_of_each_store(app, faulty_ledger, caplog):
@@ -41,6 +46,47 @@ def test_run_outlasts_an_outage_of_each_store(app, faulty_ledger, caplog):
         wait_until("b is paid", lambda: app.notes() == ["a", "b"] and app.balances()["bob"] == 20)
         assert (sending.done(), copying.done()) == (False, False)
     assert "the outbox works again" in caplog.text
+
+
+def test_pauses_after_failures_double_up_to_a_limit_and_only_the_first_foreign_one_has_a_traceback(caplog):
+    async def step():
+        if isinstance(result := results.pop(0), Exception):
+            raise result
+        return result
+
+    outage = BankError(Refusal(Code.UNAVAILABLE, "NO_LEADER", "there is no leader"))
+    results, waits, database = [1, *[OSError()] * 7, 2, outage], [], Mock()
+    run_blocking(
+        background.repeat("job", step, database, SimpleNamespace(is_set=lambda: not results, wait=waits.append))
+    )
+    assert (waits, database.recover.call_count) == ([1, 0.5, 1, 2, 4, 8, 10, 10, 2, 0.5], 8)
+    assert [bool(record.exc_info) for record in caplog.records] == [True, *[False] * 8]
+    assert logged(caplog, logging.WARNING) == ["the job works again"]
+
+
+@on("async-sqlite")
+@pytest.mark.usefixtures("hurried")
+def test_async_run_sends_and_mirrors_until_it_is_cancelled(app, ledger):
+    app.promise("a")
+    with app.running(app.outbox) as sending, app.running(app.mirror()) as copying:
+        wait_until("a is paid", lambda: app.notes() == ["a"] and app.balances().get("bob") == 10)
+    assert (sending.cancelled(), copying.cancelled()) == (True, True)
+
+
+@once
+def test_run_leaves_a_new_entry_to_its_process_unless_the_clock_went_back_and_stops_between_entries(
+    app, ledger, monkeypatch, caplog
+):
+    stop, ages_ns = threading.Event(), {"same": 0, "new": 10**9 - 1, "future": -1, "old": 10**9, "after-stop": 10**10}
+    app.on("done", "stop", lambda session, tx, data: stop.set())
+    for tx_id, age_ns in ages_ns.items():
+        app.promise(tx_id, then="stop" if tx_id == "old" else None)
+        app.query(f"UPDATE bankd_outbox SET added_ns = {10**11 - age_ns} WHERE tx_id = '{tx_id}'")
+    monkeypatch.setattr(worker, "time", SimpleNamespace(monotonic=time.monotonic, time_ns=lambda: 10**11))
+    app.outbox.run(stop=stop)
+    assert [tx_id for tx_id, state in app.states().items() if state == "done"] == ["future", "old"]
+    assert not caplog.records  # A check would call the others stuck.
+    wait_until("its thread ends", lambda: "bankd.sql watch" not in [thread.name for thread in threading.enumerate()])
 
 
 @on("blocking-sqlite")

@@ -12,7 +12,7 @@ from bankd.sql.core.sender import PAID_AFTER_ALL, Sender, id_conflict
 
 
 async def adopt(sender: Sender[S], tx_id: str, handler: str, data: str) -> Transaction:
-    """Record the payment as done, together with one run of the handler. Raises Pending."""
+    """Record the payment as done, together with one run of the handler. Raises Pending or IdConflict."""
     entries = sender.entries
     with sender.as_pending(tx_id):
         payment = await _own_payment(sender, tx_id)
@@ -34,13 +34,16 @@ async def adopt(sender: Sender[S], tx_id: str, handler: str, data: str) -> Trans
             if is_recorded and handler in ("", entry.handler):
                 return payment
             if is_recorded and entry.handler:
-                raise id_conflict(f"the handler {entry.handler!r} has already run for {tx_id}", tx_id)
+                break
             adopted = attrs.evolve(entry, handler=handler, data=data)
             if not is_recorded:
                 adopted = attrs.evolve(adopted, request=requests.rebuild(payment), digest=requests.digest_of(payment))
             if await sender.record(adopted, payment, None, replaces=entry) is not None:
                 return payment
-    return await adopt(sender, tx_id, handler, data)  # A check from the start has dropped the row meanwhile.
+    if entry is None:  # A check from the start has dropped the row meanwhile.
+        return await adopt(sender, tx_id, handler, data)
+    # Inside `as_pending`, this would become Pending, and the caller would retry forever.
+    raise id_conflict(f"the handler {entry.handler!r} has already run for {tx_id}", tx_id)
 
 
 async def _own_payment(sender: Sender[S], tx_id: str) -> Transaction:
