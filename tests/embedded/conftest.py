@@ -1,4 +1,7 @@
+import _thread
 import shutil
+import sys
+import threading
 
 import pytest
 
@@ -31,3 +34,11 @@ def _with_history(tmp_path_factory):
 def folder_with_history(_with_history, tmp_path):
     """The same with one history file, of transfers between two other accounts. It takes seconds to make."""
     return shutil.copytree(_with_history, tmp_path / "with_history")
+
+
+@pytest.fixture(autouse=True)
+def _trace_bare_threads(monkeypatch):
+    """Let `make coverage` and debuggers see `run_uninterrupted`, whose thread the module `threading` does not start."""
+    if (trace := threading.gettrace()) is not None:
+        start = _thread.start_new_thread
+        monkeypatch.setattr(_thread, "start_new_thread", lambda run, _: start(lambda: (sys.settrace(trace), run()), ()))

@@ -136,7 +136,6 @@ def test_program_that_knows_only_the_lock_file_is_locked_out_or_is_the_only_writ
                 OsLock(folder)
 
 
-@pytest.mark.slow
 def test_moved_bank_leaves_the_new_bank_at_its_path_alone(folder, checks_never):
     with open_bank(folder) as first:
         moved = folder.rename(folder.with_name("moved"))

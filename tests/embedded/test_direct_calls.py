@@ -1,8 +1,10 @@
-"""A write that is handed over as an object equals what the log decodes to, and gets the same result."""
+"""A call that is handed to the node as an object: it equals what the log decodes to, and keeps its deadline."""
 
 from collections import Counter
 from enum import StrEnum
+from math import inf
 from random import Random
+from types import SimpleNamespace
 
 import attrs
 import pytest
@@ -11,9 +13,12 @@ from bankd import open_bank
 from bankd.client import NO_FLOOR, legs
 from bankd.client.core.calls import transfer_row
 from bankd.client.core.transactions import transaction_row
+from bankd.client.drivers.clocks import real_monotonic
 from bankd.core.ledger.core import Ledger
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
-from bankd.errors import InvalidArgument
+from bankd.embedded.direct_calls import DirectCall, submit
+from bankd.errors import InvalidArgument, Unavailable
+from bankd.server.node.replica_driver.node import SHUTTING_DOWN
 from bankd.wire.entries import decode_batch, encode_batch_head
 from bankd.wire.requests import Write, decode_request
 from bankd.wire.responses import encode_response
@@ -112,7 +117,6 @@ def test_leg_with_another_type_than_decoding_gives_travels_as_bytes(change):
     assert [row.command() is None for row in rows] == [False, True]
 
 
-@pytest.mark.slow
 def test_node_decodes_no_plain_write_and_a_restart_gives_the_same_state(folder, monkeypatch):
     with open_bank(folder, timeout_s=60) as bank:
         bank.get_account("ann")  # The first call opens the connection.
@@ -124,3 +128,37 @@ def test_node_decodes_no_plain_write_and_a_restart_gives_the_same_state(folder, 
         digest = bank.cluster.digest(0).digest
     with bank:
         assert bank.cluster.digest(0).digest == digest
+
+
+def payment(tx_id, deadline_s):
+    return DirectCall(transfer_row("ann", "bob", 1, tx_id).lone_call(), deadline_s)
+
+
+def test_call_whose_caller_has_given_up_is_not_run(folder, monkeypatch):
+    now_s = real_monotonic()
+    calls = {name: payment(name, now_s + left_s) for name, left_s in {"long ago": -9, "now": 0, "in time": 60}.items()}
+
+    async def hand_in(node):
+        with monkeypatch.context() as patch:
+            patch.setattr("bankd.embedded.direct_calls.trio", SimpleNamespace(current_time=lambda: now_s))
+            submit(node, calls.values())
+
+    with open_bank(folder) as bank:
+        bank._node.run_in_node(hand_in)
+        assert calls["in time"].wait(60) is not None
+        assert [row.tx_id for row in bank.iter_transfers("bob")] == ["in time"]
+    assert calls["long ago"].wait(0) is calls["now"].wait(0) is None
+
+
+@pytest.mark.parametrize("node", [None, SimpleNamespace(loop=SimpleNamespace(is_running=False))])
+def test_call_for_a_node_that_has_ended_is_refused(node):
+    submit(node, [call := payment("t", inf)])
+    assert call.wait(0) is SHUTTING_DOWN
+
+
+def test_bug_in_a_direct_call_ends_the_node(monkeypatch):
+    with open_bank(":memory:") as bank:
+        bank.create_account("ann")
+        monkeypatch.setattr(DirectCall, "hand_in", lambda *_: 1 / 0)
+        with pytest.raises(Unavailable, match="ZeroDivisionError"):
+            bank.list_accounts()

@@ -42,7 +42,6 @@ def importing(tmp_path):
         yield bank
 
 
-@pytest.mark.slow
 def test_imported_bank_has_its_past_and_is_an_ordinary_folder(tmp_path):
     began = datetime.now(UTC)
     import_one_payment(tmp_path / "bank")
@@ -99,7 +98,6 @@ def test_all_rules_apply(importing):
         importing.transfer("ann", "cards", 1)
 
 
-@pytest.mark.slow
 def test_each_hold_expires_at_its_own_time_also_after_the_last_entry(tmp_path):
     with import_history(tmp_path, start=START - DAY) as bank:
         open_accounts(bank)
@@ -186,7 +184,6 @@ def check_refused_and_repeatable(folder):
         assert bank.get_balance("ann").balance == 80
 
 
-@pytest.mark.slow
 def test_import_that_fails_or_is_killed_leaves_no_bank_and_can_be_repeated(tmp_path):
     with pytest.raises(KeyboardInterrupt), import_history(tmp_path / "failed", start=START) as bank:  # noqa: PT012
         open_accounts(bank)

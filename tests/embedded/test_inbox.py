@@ -1,7 +1,6 @@
 """Calls through the inbox, and balances without a call, under signals, threads, forks and a bad disk."""
 
 import itertools
-import os
 import signal
 import subprocess
 import sys
@@ -20,6 +19,7 @@ import trio.testing
 from bankd import open_bank
 from bankd.client import NO_FLOOR, TransferRequest, legs
 from bankd.client.drivers import sockets
+from bankd.core.ledger.core import Ledger
 from bankd.embedded import inbox, make_node
 from bankd.embedded.sync import SyncEmbeddedBank
 from bankd.errors import AccountNotFound, BankError, DiskFailed, OutcomeUnknown, Unavailable
@@ -118,14 +118,22 @@ def test_timeout_and_ctrl_c_end_a_call_while_the_disk_hangs(bank, before_next, o
     assert_paid(bank, 1)
 
 
-@pytest.mark.faults
-def test_write_that_outlasts_its_connection_is_not_called_a_repeat(bank, before_next):
-    before_next["sync"] = partial(time.sleep, 4)
-    assert not bank.transfer("a", "b", 1).repeated
+def test_write_that_outlasts_its_connection_is_not_called_a_repeat(bank, monkeypatch):
+    has_dialled_again, connect, skipped_s = threading.Event(), bank._node.connect, 0.0
+
+    def hurried_clock():
+        nonlocal skipped_s
+        skipped_s += 0.05 * (not has_dialled_again.is_set())
+        return time.monotonic() + skipped_s
+
+    monkeypatch.setattr(sockets, "real_monotonic", hurried_clock)
+    monkeypatch.setattr(sockets, "INBOX_POLL_S", 0.001)
+    monkeypatch.setattr(bank._node, "connect", lambda: has_dialled_again.set() or connect())
+    monkeypatch.setattr(Ledger, "apply", lambda *entry, real=Ledger.apply: has_dialled_again.wait(60) and real(*entry))
+    assert not bank.transfer("a", "b", 1, timeout_s=3600).repeated
     assert_paid(bank, 1)
 
 
-@pytest.mark.slow
 def test_signal_handler_pays_and_closes_while_a_call_waits(bank, before_next, on_signal):
     has_begun = threading.Event()
     on_signal(lambda: (has_begun.set(), pay_and_close(bank)))
@@ -188,7 +196,6 @@ def test_signal_handler_anywhere_in_a_call_loses_and_doubles_nothing(bank, handl
 
 
 @pytest.mark.parametrize("rows", [1, 2])
-@pytest.mark.slow
 def test_failed_disk_that_is_slow_to_close_gives_no_balance(bank, before_next, rows):
     def fail():
         raise DiskFailed("a planted fault")
@@ -255,17 +262,26 @@ def test_balance_beside_a_busy_thread_makes_a_call_and_so_lets_that_thread_run(b
     assert (bank.get_balance("b").balance, balance_calls(bank)) == (1, 1)
 
 
-@pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
-@pytest.mark.slow
-def test_forked_child_gets_no_balance_of_its_copy_of_the_ledger(bank):
-    if (child := os.fork()) == 0:
-        try:
-            bank.get_balance("b")
-        except Unavailable as error:
-            os._exit(error.reason != "FORKED")
-        finally:
-            os._exit(1)
-    assert os.waitpid(child, 0)[1] == 0
+@pytest.mark.parametrize(
+    "doubt",
+    [
+        lambda box, _: box.close(),
+        lambda box, _: box.attach(None),
+        lambda box, _: setattr(box, "_process", 0),  # as in a forked child
+        lambda _, node: setattr(node, "links", {"n2": "a link"}),
+        lambda _, node: setattr(node.replica, "is_current_leader", False),
+        lambda _, node: setattr(node, "calls_under_way", 1),
+        lambda _, node: setattr(node.loop, "is_running", False),
+    ],
+)
+def test_balance_needs_a_call_if_the_ledger_may_be_out_of_date(doubt):
+    replica = SimpleNamespace(is_current_leader=True, ledger=SimpleNamespace(peek_balance=lambda *_: "a balance"))
+    node = SimpleNamespace(links={}, calls_under_way=0, replica=replica, loop=SimpleNamespace(is_running=True))
+    box = inbox.Inbox(time.time_ns)
+    box.attach(node)
+    assert box.peek_balance("a") == "a balance"
+    doubt(box, node)
+    assert box.peek_balance("a") is None
 
 
 def test_hold_that_is_due_needs_a_call(tmp_path):

@@ -48,7 +48,6 @@ def in_two_days():
 # What it keeps
 
 
-@pytest.mark.slow
 def test_folder_keeps_balances_and_outcomes_and_is_small(folder):
     with open_bank(folder) as bank:
         assert isinstance(bank, SyncBankClient)
@@ -86,7 +85,6 @@ def test_bank_in_memory_rolls_its_log_and_reads_old_transfers_from_history_files
         assert len(list(bank.iter_transfers("bob"))) == 1500
 
 
-@pytest.mark.slow
 def test_closing_finishes_a_snapshot_so_that_short_sessions_do_not_let_the_log_grow(folder):
     with open_bank(folder, settings={"storage.snapshot_every": 1}) as bank:
         index = bank.transfer("ann", "bob", 1).index
@@ -117,7 +115,6 @@ def test_holds_that_became_due_while_the_bank_was_closed_have_expired_when_it_is
         assert bank.get_hold(due.id).state is HoldState.EXPIRED
 
 
-@pytest.mark.slow
 def test_bank_without_room_opens_and_serves_reads_although_its_due_holds_cannot_expire(folder, monkeypatch):
     async def read_at_once(disk, path, memory_limit_bytes):
         return 0, None
@@ -156,7 +153,6 @@ def test_each_write_is_synced_before_its_call_returns(folder, monkeypatch):
 # Sharing
 
 
-@pytest.mark.slow
 def test_threads_share_a_bank_and_a_watch_ends_when_it_closes(folder):
     with ThreadPoolExecutor(5) as pool:
         with open_bank(folder) as bank:
@@ -214,7 +210,6 @@ def few_files():
     resource.setrlimit(resource.RLIMIT_NOFILE, before)
 
 
-@pytest.mark.slow
 def test_bank_changes_nothing_of_the_process_and_uses_no_network(tmp_path, monkeypatch, caplog, few_files):
     used = []
     for name in ("bind", "connect", "sendto"):
@@ -252,7 +247,6 @@ def test_relative_folder_stays_the_same_when_the_program_changes_its_directory(f
 # Failures
 
 
-@pytest.mark.slow
 def test_failed_disk_closes_the_bank_whose_calls_raise_the_cause(folder, monkeypatch, caplog):
     with open_bank(folder) as bank:
         bank.transfer("ann", "bob", 1)
@@ -422,7 +416,6 @@ def test_async_bank_that_is_cancelled_while_it_opens_or_runs_releases_its_folder
     open_bank(folder).close()
 
 
-@pytest.mark.slow
 def test_async_bank_whose_asyncio_task_is_cancelled_while_it_reads_its_disk_releases_its_folder(folder, monkeypatch):
     reading, may_read, real = threading.Event(), threading.Event(), environment.FolderDisk.lock
 

@@ -46,7 +46,6 @@ def unanswered_transfer(host, guest, monkeypatch):
 # Sharing and taking over
 
 
-@pytest.mark.slow
 def test_bank_outlives_its_hosts_and_the_last_one_leaves_no_socket(folder):
     with ExitStack() as stack:
         banks = [stack.enter_context(share(folder)) for _ in range(3)]
@@ -69,7 +68,6 @@ def test_closed_bank_does_not_take_over(folder):
     OsLock(folder).close()
 
 
-@pytest.mark.slow
 def test_write_whose_answer_was_lost_with_its_host_is_paid_once(folder, monkeypatch):
     with share(folder) as host, share(folder) as guest:
         with unanswered_transfer(host, guest, monkeypatch) as paying:
@@ -78,7 +76,6 @@ def test_write_whose_answer_was_lost_with_its_host_is_paid_once(folder, monkeypa
         assert balances(guest) == {"ann": 93, "bob": 7}
 
 
-@pytest.mark.slow
 def test_bank_whose_disk_has_failed_once_is_started_again(folder, monkeypatch):
     monkeypatch.setattr(Wal, "preallocate_next", lambda _: iter(()))  # Its sync could fail before the transfer is sent.
     with share(folder) as bank:
@@ -134,7 +131,6 @@ def test_async_opening_that_is_cancelled_while_it_waits_never_takes_the_folder(b
     OsLock(folder).close()
 
 
-@pytest.mark.slow
 def test_guest_never_dials_the_port_of_a_host(folder):
     """Another bank that listens there later has the same cluster id, so nothing else would tell them apart."""
     address = free_address()
@@ -150,7 +146,6 @@ def test_guest_never_dials_the_port_of_a_host(folder):
 # A folder that changes under its clients
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("then", ["nothing", "closed bank", "running bank"])
 def test_deleted_folder_is_not_made_again_and_no_new_bank_gets_old_calls(then, folder, monkeypatch):
     with share(folder) as host, share(folder) as guest, ExitStack() as stack:
@@ -170,7 +165,6 @@ def test_deleted_folder_is_not_made_again_and_no_new_bank_gets_old_calls(then, f
         assert folder.exists() == (then != "nothing")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_hosted", [False, True])
 def test_older_copy_in_the_place_of_the_bank_gets_no_calls(is_hosted, folder, tmp_path):
     copy = shutil.copytree(folder, tmp_path / "copy")
@@ -189,7 +183,6 @@ def test_older_copy_in_the_place_of_the_bank_gets_no_calls(is_hosted, folder, tm
             assert balances(guest) == {"ann": 100, "bob": 0}
 
 
-@pytest.mark.slow
 def test_folder_that_is_moved_back_is_used_again(folder):
     with share(folder) as host, share(folder) as guest:
         host.close()
@@ -214,7 +207,6 @@ def test_folder_that_is_deleted_under_its_host_takes_no_more_writes(folder):
     assert not folder.exists()
 
 
-@pytest.mark.slow
 def test_write_that_was_sent_stays_unknown_if_the_takeover_fails(folder, monkeypatch):
     with share(folder) as host, share(folder) as guest:
         with unanswered_transfer(host, guest, monkeypatch) as paying:
@@ -226,7 +218,6 @@ def test_write_that_was_sent_stays_unknown_if_the_takeover_fails(folder, monkeyp
         assert balances(bank) == {"ann": 93, "bob": 7}
 
 
-@pytest.mark.slow
 def test_process_that_can_start_no_thread_says_so_and_takes_over_later(folder, monkeypatch):
     def start(thread):
         raise RuntimeError("can't start new thread")
@@ -240,7 +231,6 @@ def test_process_that_can_start_no_thread_says_so_and_takes_over_later(folder, m
         assert balances(guest) == {"ann": 100, "bob": 0}
 
 
-@pytest.mark.slow
 def test_call_that_begins_a_takeover_waits_until_the_node_is_ready(folder):
     with share(folder) as host, share(folder) as guest:
         host.transfer("ann", "bob", 1)
@@ -248,7 +238,6 @@ def test_call_that_begins_a_takeover_waits_until_the_node_is_ready(folder):
         assert guest.cluster.node_status().role == "leader"
 
 
-@pytest.mark.slow
 def test_socket_that_is_deleted_under_its_host_is_made_again(folder, monkeypatch):
     monkeypatch.setattr(folder_socket, "CHECK_S", 0.02)
     with share(folder):
@@ -295,7 +284,6 @@ def test_bank_serves_its_own_process_where_no_socket_can_be_made(folder, caplog)
 # Hosts that do not answer
 
 
-@pytest.mark.slow
 def test_folder_that_is_not_shared_says_so_in_both_directions(folder):
     with open_bank(folder), pytest.raises(DataDirLocked, match=f"pid {os.getpid()}, .*shared=True"):
         share(folder, timeout_s=ONE_ATTEMPT_S)
@@ -303,7 +291,6 @@ def test_folder_that_is_not_shared_says_so_in_both_directions(folder):
         open_bank(folder)
 
 
-@pytest.mark.slow
 def test_opening_and_calls_wait_for_a_lock_without_a_socket(folder):
     with share(folder) as host, share(folder) as guest, ThreadPoolExecutor() as threads:
         host.close()
@@ -318,7 +305,6 @@ def test_opening_and_calls_wait_for_a_lock_without_a_socket(folder):
             assert balances(late) == {"ann": 99, "bob": 1}
 
 
-@pytest.mark.slow
 def test_calls_of_all_processes_name_bankd_serve_while_a_takeover_is_slow(folder, monkeypatch):
     reading, may_read, real = threading.Event(), threading.Event(), environment.FolderDisk.open
 
@@ -343,7 +329,6 @@ def test_calls_of_all_processes_name_bankd_serve_while_a_takeover_is_slow(folder
 # A single node
 
 
-@pytest.mark.slow
 def test_host_adds_no_node_because_no_process_could_take_over_from_it(folder):
     with share(folder, listen=free_address()) as bank, pytest.raises(BankError, match="without --shared") as raised:
         bank.cluster.add_node("n2", address=free_address(), learner=True, timeout_s=2)

@@ -1,0 +1,291 @@
+"""`backup=` with an archive in a folder: when a bank opens, which client ships, and what closing ships."""
+
+import gc
+import shutil
+import threading
+from contextlib import ExitStack, contextmanager
+
+import anyio
+import pytest
+
+from bankd.backup import Archive
+from bankd.embedded import backup, backup_locks, open_bank, open_bank_async
+from bankd.embedded.backup_locks import Turn, UnshippedWrites
+from bankd.errors import ArchiveForeign, ArchiveUnreachable, ArchiveUnusable, BankReplaced, NodeError, Unavailable
+from bankd.shipper.folder_notes import FolderNotes
+from bankd.storage.archive.folder_store import FolderStore
+from bankd.storage.files.lock import OsLock
+from bankd.storage.files.shipper_files import is_shipped
+from tests.embedded.helpers import balances
+from tests.shipper.harness import HOUR_S, ends, pay, wait_no_shipper, wait_shipped
+from tests.waiting import GIVE_UP_S
+
+
+@pytest.fixture
+def archive(tmp_path, monkeypatch):
+    """A busy machine must not end the waits for this archive. No shipper may outlive its test."""
+    monkeypatch.setattr(backup, "OPEN_S", GIVE_UP_S)
+    monkeypatch.setattr(backup, "FINISH_S", GIVE_UP_S)
+    yield str(tmp_path / "archive")
+    wait_no_shipper()
+
+
+def opened(folder, archive, opener=open_bank, **options):
+    """Open a bank whose last write is shipped only by a wait, or by closing."""
+    return opener(folder, backup=archive, **{"backup_interval_s": HOUR_S, "timeout_s": GIVE_UP_S} | options)
+
+
+def pay_blocking(folder, archive, **options):
+    with opened(folder, archive, **options) as bank:
+        return pay(bank)
+
+
+def pay_async(folder, archive):
+    async def main():
+        async with opened(folder, archive, open_bank_async) as bank:
+            return (await bank.transfer("ann", "bob", 1)).index
+
+    return anyio.run(main)
+
+
+with_both_clients = pytest.mark.parametrize("pay_once", [pay_blocking, pay_async])
+
+
+def assert_is_closed(folder):
+    OsLock(folder).close()
+    assert not is_shipped(folder)
+    assert folder not in [one._folder for one in backup._open_backups]
+
+
+@with_both_clients
+def test_closing_ships_the_last_write_and_no_new_bank_begins_in_place_of_a_lost_one(pay_once, folder, archive, caplog):
+    index = pay_once(folder, archive)
+    assert (ends(archive), caplog.messages) == ([index], [])
+    assert_is_closed(folder)
+    shutil.rmtree(folder)
+    with pytest.raises(ArchiveForeign, match="bankd restore"):
+        pay_once(folder, archive)
+    assert not folder.exists()
+
+
+@with_both_clients
+def test_folder_that_stayed_behind_pays_nothing_also_without_its_backup(pay_once, folder, archive):
+    pay_blocking(folder, archive)
+    pay_blocking(shutil.copytree(folder, folder.with_name("moved")), archive)
+    with pytest.raises(BankReplaced):
+        pay_once(folder, archive)
+    assert_is_closed(folder)
+    with open_bank(folder) as bank:
+        assert bank.try_transfer("ann", "bob", 1).error.reason == "BANK_REPLACED"
+        assert balances(bank) == {"ann": 99, "bob": 1}
+
+
+def test_old_folder_is_refused_as_soon_as_the_restored_bank_is_open(folder, archive):
+    pay_blocking(folder, archive)
+    Archive(archive).restore(restored := folder.with_name("restored"))
+    with opened(restored, archive), pytest.raises(BankReplaced):
+        pay_blocking(folder, archive)
+
+
+def test_wait_ships_without_the_turn_and_the_next_client_gets_the_turn(folder, archive):
+    with opened(folder, archive, shared=True) as first, opened(folder, archive, shared=True) as second:
+        index = pay(second)
+        second.backup.wait()
+        assert ends(archive) == [index] == [second.backup.status().stored_index]
+        first.close()
+        with pytest.raises(Unavailable, match="closed"):
+            first.backup.wait()
+        index = pay(second)
+    assert ends(archive) == [index]
+
+
+def test_program_that_ends_without_closing_ships_its_last_write(folder, archive, monkeypatch):
+    monkeypatch.setattr(backup, "_open_backups", set())
+    with opened(folder, archive) as bank:
+        index = pay(bank)
+        backup._close_all()
+        assert ends(archive) == [index]
+        with pytest.raises(Unavailable, match="closed"):
+            bank.backup.status()
+
+
+@pytest.mark.parametrize("first_call", [lambda bank: bank._node.connect().close(), lambda bank: bank.backup.status()])
+def test_forked_child_gets_a_shipper_of_its_own(first_call, folder, archive):
+    with opened(folder, archive, shared=True, backup_interval_s=0.1) as bank:
+        of_parent = bank._backup._shipping
+        of_parent.stop()  # A child has neither the threads of its parent nor its locks,
+        of_parent.process = 0  # and it has another pid.
+        first_call(bank)
+        wait_shipped(archive, pay(bank))
+
+
+@pytest.mark.filterwarnings("ignore::ResourceWarning")
+def test_opening_stops_only_the_waiting_shippers_of_dropped_clients_with_the_same_archive(folder, archive):
+    with ExitStack() as stack:
+        host = stack.enter_context(open_bank(folder, shared=True))
+        places = {"ships": archive, "waits": archive, "kept": archive, "ships elsewhere": f"{archive}-2"}
+        places["waits elsewhere"] = places["ships elsewhere"]
+        banks = {name: opened(folder, place, shared=True) for name, place in places.items()}
+        shippers = {name: bank._backup._shipping.shipper for name, bank in banks.items()}
+        for name in banks:
+            stack.callback(banks[name]._backup.close)
+        stack.enter_context(banks["kept"])
+        banks.clear()
+        gc.collect()
+        stack.enter_context(opened(folder, archive, shared=True))
+        assert [name for name, shipper in shippers.items() if shipper.is_stopped] == ["waits"]
+        pay(host)
+
+
+# A store that fails or hangs
+
+
+@contextmanager
+def broken_store(error):
+    """Each request raises this error. With None, it hangs until the end of the block."""
+    using, is_back = FolderStore._using, threading.Event()
+
+    def use(store):
+        if error is not None:
+            raise error("a planted fault")
+        is_back.wait()
+        return using(store)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(FolderStore, "_using", use)
+        patch.setattr("bankd.shipper.threads.ROUND_TRIPS", 0)
+        for wait in ("FINISH_S",) if error else ("FINISH_S", "OPEN_S", "OPEN_EMPTY_S"):
+            patch.setattr(backup, wait, 0)
+        try:
+            yield
+        finally:
+            is_back.set()
+
+
+PASTS = {
+    "missing": lambda folder, _: shutil.rmtree(folder),
+    "empty": lambda folder, _: (shutil.rmtree(folder), open_bank(folder).close()),
+    "never shipped": lambda *_: None,
+    "tried by 0.4": lambda folder, archive: FolderNotes(archive, folder).lock_path.touch(),
+    "shipped": lambda folder, archive: FolderNotes(archive, folder).note_archive(),
+}
+
+
+@pytest.mark.parametrize(
+    ("past", "fault", "refusal", "words"),
+    [
+        ("missing", ArchiveUnreachable, ArchiveUnreachable, "may hold a bank"),
+        ("empty", ArchiveUnreachable, ArchiveUnreachable, "planted fault; .* may hold a bank"),
+        ("empty", None, ArchiveUnreachable, "does not answer; .* may hold a bank"),
+        ("empty", ArchiveUnusable, ArchiveUnusable, "planted fault$"),
+        ("never shipped", ArchiveUnusable, ArchiveUnusable, "planted fault$"),
+        ("tried by 0.4", ArchiveForeign, ArchiveForeign, "planted fault$"),
+    ],
+)
+def test_bank_does_not_open_if_the_archive_may_hide_the_real_one_or_was_never_right(
+    past, fault, refusal, words, folder, archive
+):
+    PASTS[past](folder, archive)
+    with broken_store(fault), pytest.raises(NodeError, match=words) as raised:
+        opened(folder, archive)
+    assert raised.type is refusal
+    assert_is_closed(folder)
+
+
+@pytest.mark.parametrize(
+    ("past", "fault"),
+    [
+        ("never shipped", ArchiveUnreachable),
+        ("never shipped", None),
+        ("tried by 0.4", ArchiveUnusable),
+        ("shipped", ArchiveForeign),
+    ],
+)
+def test_broken_backup_stops_no_sound_bank_and_warns_at_both_ends(past, fault, folder, archive, caplog):
+    PASTS[past](folder, archive)
+    with broken_store(fault):
+        pay_blocking(folder, archive)
+    assert caplog.text.count("opens without its backup") == caplog.text.count("lacks the newest writes") == 1
+
+
+def test_new_bank_does_not_open_if_its_archive_takes_no_put(tmp_path, archive, monkeypatch):
+    def refuse(*_):
+        raise ArchiveUnusable("its disk is not mounted")
+
+    monkeypatch.setattr(FolderStore, "_draft", refuse)
+    with pytest.raises(ArchiveUnusable, match="not mounted"):
+        opened(tmp_path / "new", archive)
+    assert not (tmp_path / "new").exists()
+
+
+def test_empty_bank_waits_longer_for_a_slow_store(tmp_path, archive, monkeypatch, caplog):
+    is_asked_again, wait_prepared, using = threading.Event(), backup.Shipping.wait_prepared, FolderStore._using
+
+    def wait(shipping, timeout_s):
+        if timeout_s:
+            is_asked_again.set()
+        wait_prepared(shipping, timeout_s)
+
+    open_bank(tmp_path / "empty").close()
+    monkeypatch.setattr(backup, "OPEN_S", 0)
+    monkeypatch.setattr("bankd.shipper.threads.ROUND_TRIPS", 0)
+    monkeypatch.setattr(backup.Shipping, "wait_prepared", wait)
+    monkeypatch.setattr(FolderStore, "_using", lambda store: is_asked_again.wait(GIVE_UP_S) and using(store))
+    opened(tmp_path / "empty", archive).close()
+    assert caplog.messages == []
+
+
+# The locks
+
+
+def test_one_claim_has_the_turn_at_a_time_unless_there_is_no_lock_file(tmp_path):
+    first, second, third = turns = Turn(), Turn(), Turn()
+    assert not first.take()
+    for turn, path in zip(turns, ["lock", "lock", "missing/lock"], strict=True):
+        turn.queue(tmp_path / path)
+    assert [turn.take() for turn in turns * 2] == [True, False, True] * 2
+    first.pass_on()
+    assert second.take()
+    second.pass_on()
+    third.pass_on()
+
+
+def test_write_warns_once_if_the_folder_has_an_archive_and_no_shipper(folder, monkeypatch):
+    warnings, turn, lock_path = [], Turn(), FolderNotes("/archive", folder).lock_path
+    writes = UnshippedWrites(folder, warnings.append)
+
+    def warnings_after_a_write_at(time_s):
+        monkeypatch.setattr(backup_locks, "real_monotonic", lambda: time_s * backup_locks.LOOK_AGAIN_S)
+        writes.note_write()
+        return len(warnings)
+
+    assert warnings_after_a_write_at(0) == 0
+    turn.queue(lock_path)
+    turn.take()
+    assert warnings_after_a_write_at(1) == 0
+    turn.pass_on()
+    assert [warnings_after_a_write_at(time_s) for time_s in (1.5, 2, 9)] == [0, 1, 1]
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_client_without_the_backup_warns_of_its_write_and_not_of_a_read(shared, folder, caplog):
+    FolderNotes("/archive", folder).note_archive()
+    with open_bank(folder, shared=shared) as bank:
+        bank.list_accounts()
+        assert caplog.messages == []
+        pay(bank)
+    assert "no process ships the bank" in caplog.text
+
+
+@pytest.mark.parametrize("opener", [open_bank, open_bank_async])
+def test_wrong_use_of_backup_makes_nothing(opener, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for where, options, words in [
+        ("new", {"backup_interval_s": 1}, "given without backup"),
+        ("new", {"backup": "archive", "backup_interval_s": 0}, "must be 0.1 to 3600 seconds"),
+        (":memory:", {"backup": "archive"}, "has no backup"),
+        ("bank://127.0.0.1:1", {"backup": "archive"}, "a URL names a server"),
+    ]:
+        with pytest.raises(ValueError, match=words):
+            opener(where, **options)
+    assert list(tmp_path.iterdir()) == []
