@@ -16,14 +16,14 @@ import pytest
 
 from bankd.backup.changes import keep_timeline
 from bankd.errors import BankReplaced
-from bankd.shipper.notes import Notes, RestoreNote
+from bankd.shipper.notes import RestoreNote
 from bankd.storage.archive import fetching
 from bankd.storage.archive.objects import Earlier, Site
 from bankd.storage.archive.timelines import Target, choose, forks
 from bankd.storage.replica.jobs import run_steps
 from tests.markers import marked
 from tests.shipper.copy_model import CopyModel, begins_with
-from tests.shipper.world import HANG_S_MAX, World, new_notes, run_seeds, shrink_limits
+from tests.shipper.world import HANG_S_MAX, Folder, World, new_notes, run_seeds, shrink_limits
 
 POLL_S = 1.0
 ALONE = {"open": 4, "pay": 3, "pay_and_wait": 5, "wait": 2, "expire_hold": 2, "close": 2, "crash": 2, "lose_power": 1}
@@ -32,33 +32,6 @@ ALONE |= {"replace_by_restore": 1}
 WITH_COPIES = ALONE | {"copy": 2, "restore": 2, "pay_together": 1, "open_together": 1}
 OF_CLUSTERS = {"pay": 3, "pay_and_wait": 4, "wait": 3, "expire_hold": 2, "close": 1, "crash": 1, "pause": 1, "open": 2}
 OF_CLUSTERS |= {"idle": 0.3, "restore": 1.5, "pay_together": 1}
-
-
-class Folder(Notes):
-    """The files of a folder, and the process that has it open."""
-
-    def __init__(self, bank):
-        super().__init__(Site("the host", f"folder-{len(bank.world.banks)}"))
-        self.bank, self.shipper, self.paused_jobs = bank, None, []
-        self.note = self.synced_position = None
-        self.may_yield = False  # It may be refused although it is current: a restore or a person has passed it over.
-
-    def is_running(self):
-        return False
-
-    def replacement(self):
-        return self.note
-
-    def note_replacement(self, replacement):
-        self.note = replacement
-
-    def note_position(self, position):
-        if self._position is not None and self._position.timeline != position.timeline:
-            self.synced_position = position
-        super().note_position(position)
-
-    def lose_power(self):
-        self._position = self.synced_position
 
 
 class History:

@@ -47,6 +47,7 @@ class MemoryStore:
     def __init__(self):
         self.objects = {}
         self.puts = []
+        self.cold = set()  # names that a rule of the store has moved to a cold storage class
 
     def create(self, name, data):
         self.puts.append(name)
@@ -65,7 +66,7 @@ class MemoryStore:
     def listing(self, folder, after="", until=""):
         prefix = f"{folder}/" if folder else ""
         below = {name.removeprefix(prefix).partition("/")[0] for name in self.objects if name.startswith(prefix)}
-        return {name: False for name in sorted(below, reverse=True) if name > after}
+        return {name: prefix + name in self.cold for name in sorted(below, reverse=True) if name > after}
 
     def delete(self, name):
         self.objects.pop(name, None)
@@ -152,6 +153,34 @@ def new_notes():
     return Notes(objects.Site("the host"))
 
 
+class Folder(Notes):
+    """The files of a folder, and the process that has it open."""
+
+    def __init__(self, bank):
+        super().__init__(objects.Site("the host", f"folder-{len(bank.world.banks)}"))
+        self.bank, self.shipper, self.paused_jobs = bank, None, []
+        self.note = self.synced_position = None
+        self.is_shipped = False  # by another process
+        self.may_yield = False  # It may be refused although it is current: a restore or a person has passed it over.
+
+    def is_running(self):
+        return self.is_shipped
+
+    def replacement(self):
+        return self.note
+
+    def note_replacement(self, replacement):
+        self.note = replacement
+
+    def note_position(self, position):
+        if self._position is not None and self._position.timeline != position.timeline:
+            self.synced_position = position
+        super().note_position(position)
+
+    def lose_power(self):
+        self._position = self.synced_position
+
+
 class Job:
     def __init__(self, owner, begin, repeats=True):
         self.owner, self.begin, self.repeats = owner, begin, repeats
@@ -166,6 +195,7 @@ class World:
         self.store = MemoryStore()
         self.catalog = Catalog(self.store)
         self.banks, self.jobs, self.warnings = [], [], []
+        self.errors = {}  # how the last round of each job has failed
         self.expected_errors = ()  # besides those of faults
         self.fault_rate = 0.0
         self.seen = Counter()
@@ -221,6 +251,7 @@ class World:
             return self._delay_s()
         except (StopIteration, ArchiveUnreachable, Unavailable, *self.expected_errors) as ended:
             job.work = None
+            self.errors[job.begin] = None if isinstance(ended, StopIteration) else ended
             if not job.repeats:
                 self.jobs.remove(job)
             return 0 if getattr(ended, "value", False) else poll_s
