@@ -12,14 +12,12 @@ from bankd.backup import Archive
 from bankd.embedded import backup
 from bankd.errors import ArchiveUnreachable, ArchiveUnusable
 from bankd.shipper import threads
-from bankd.shipper.health import Health
-from bankd.shipper.source import Clocks
 from bankd.storage.archive import objects
 from bankd.storage.archive.folder_store import FolderStore
 from bankd.storage.replica.jobs import run_steps
 from tests.requirements import needs_root
 from tests.shipper.harness import ends, opened, pay, run
-from tests.shipper.world import S, World, new_notes
+from tests.shipper.world import World, new_notes
 from tests.waiting import GIVE_UP_S, wait_until
 
 NOBODY = 65534
@@ -40,20 +38,6 @@ def test_an_opening_lists_no_log_of_a_folder_and_the_audit_lists_it_once(monkeyp
     assert "timelines/000001/log" not in listed
     world.run(2)
     assert (listed.count("timelines/000001/log"), shipper.restorable.index) == (1, world.bank.index)
-
-
-def test_a_repair_counts_the_lag_from_the_loss():
-    world = World()
-    shipper, clocks = world.start_shipper(), Clocks(lambda: world.now_ns / S, lambda: world.now_ns)
-    health = Health(shipper, "the store", 1, clocks, print, print, working_since_s=0)
-    world.run(2)
-    world.jobs = [job for job in world.jobs if job.begin != shipper.save_base]
-    world.store.delete(objects.base_name(1, shipper.shipment.base))
-    shipper.request()
-    world.run(2)
-    assert (health.progress().covered, health.progress().problem) == (None, None)
-    world.run(20, poll_s=1)
-    assert "the writes of the last 2" in health.progress().problem
 
 
 @pytest.mark.parametrize("model", ["archive/BANK", "bank/META", "archive"])

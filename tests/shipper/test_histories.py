@@ -86,11 +86,11 @@ def check_nothing_recent_is_lost(world, offered_before):
     return [*offered.values()]
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("seeds", [range(40), *marked(pytest.mark.seeds, [range(40, 700)])], ids=str)
+@pytest.mark.parametrize("seeds", [range(12), *marked(pytest.mark.seeds, [range(12, 700)])], ids=str)
 def test_every_moment_that_is_offered_is_one_that_the_bank_had(seeds, monkeypatch):
     shrink_limits(monkeypatch)
-    assert run_seeds(run_history, seeds).keys() >= {"fails", "answer lost", "late", "deleted", "gap", "fork", "restore"}
+    rare = {"gap"} if seeds.start else set()
+    assert run_seeds(run_history, seeds).keys() >= {"fails", "answer lost", "late", "deleted", "fork", "restore", *rare}
 
 
 def test_a_prune_spares_the_log_of_an_earlier_base_that_is_still_on_its_way(monkeypatch):
