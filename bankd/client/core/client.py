@@ -171,6 +171,18 @@ class ClientCore:
             return None
         return connection
 
+    def is_still_idle(self, connection: Connection, call: ClientCall[T], now: float) -> bool:
+        """Return whether the last `idle_connection` certainly suits this call, too. The core must not have acted since.
+
+        Meanwhile a timer may have become due, or another thread may have found an outage.
+        """
+        return (
+            now < self.wake_at
+            and not self._outages.silences
+            and not self._outages.is_ongoing
+            and call.features in connection.features
+        )
+
     def next_call_id(self) -> int:
         self._last_call_id = call_id = self._last_call_id + 1  # a signal handler may make calls, too
         return call_id

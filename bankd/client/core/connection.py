@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from bankd.client.core.pending import ClientCall, Request
 from bankd.errors import HandshakeRefused
-from bankd.wire.frames import FRAME_BYTES_MAX, Frame, FrameDecoder, FrameKind, encode_frame
+from bankd.wire.frames import FRAME_BYTES_MAX, REQUEST, Frame, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import Hello, check_hello, decode_hello, encode_hello
 from bankd.wire.methods import NO_FEATURES, Feature, Method
 from bankd.wire.tls.names import check_owner
@@ -46,8 +46,10 @@ assert PING_AFTER_S * 2 < SILENCE_S_MAX, "a lost ping's answer must have time to
 
 def encode_call(call: ClientCall[Any], call_id: int, left_s: float) -> bytes:
     """Return the frame of a call whose caller waits for another `left_s` seconds."""
-    deadline_ms = int(min(max(left_s * 1000, 1), DEADLINE_MS_MAX))
-    return encode_frame(FrameKind.REQUEST, call.method, call_id, call.body, deadline_ms=deadline_ms)
+    left_ms = left_s * 1000
+    if not 1 <= left_ms <= DEADLINE_MS_MAX:
+        left_ms = 1 if left_ms < 1 else DEADLINE_MS_MAX
+    return encode_frame(REQUEST, call.method, call_id, call.body, deadline_ms=int(left_ms))
 
 
 class ConnectionState(Enum):

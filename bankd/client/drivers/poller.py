@@ -45,6 +45,10 @@ class Poller:
                 self._poll.unregister(sock)
             del self._reactions[sock.fileno()]
 
+    def has_ready(self) -> bool:
+        """Return whether a socket is ready now, without calling its function."""
+        return bool(self._poll.poll(0))
+
     def wait(self, seconds: float) -> bool:
         """Wait up to `seconds`, and call the functions of the sockets that are ready. Return whether there were any."""
         ready = self._poll.poll(ceil(seconds * 1000))
@@ -68,6 +72,9 @@ class SelectPoller(Poller):
 
     def forget(self, sock: socket) -> None:
         self._watched.pop(sock.fileno(), None)
+
+    def has_ready(self) -> bool:
+        return bool(self._select(0.0))
 
     def wait(self, seconds: float) -> bool:
         until = real_monotonic() + seconds

@@ -72,9 +72,11 @@ class Sockets:
         self._lone: _LoneCall | None = None  # while it waits for its answer
         self._inbox: LocalInbox | None = None  # of the local node, if the newest connection leads there
         self._socket_due_at = 0.0
+        self._standing: Connection | None = None  # It has answered a lone call, and the core has not acted since.
 
     def close(self) -> None:
         """End every call and connection."""
+        self._standing = None
         self._hand_over()
         self.core.close()
         self.flush()
@@ -102,21 +104,25 @@ class Sockets:
 
     # Calls
 
-    async def run(self, call: ClientCall[T], deadline: float) -> T:
+    def run(self, call: ClientCall[T], deadline: float) -> T:
         """Make one call, and wait for its result.
 
         Most calls are alone on an established connection, and the next bytes that arrive are their answer. The core has
         nothing to decide for such a call, so it is sent and read here, which saves much of its processor time. It is
         handed over to the core as soon as anything else happens: an error, silence, another frame, or a full socket.
+
+        A lone call leaves the core as it was. So the next call only tests what can change between two calls.
         """
         pending: Pending[T] | None = None
         lone: _LoneCall | None = None
         is_answered = False  # until then, a BankError can only come from a call in a signal handler
         try:
-            self._take_in()
+            connection, self._standing = self._standing, None
             now = real_monotonic()
-            connection = self.core.idle_connection(call) if now < deadline else None
-            if connection is None or self._unsent[connection]:  # the rest of a frame goes first
+            if connection is None or self._poller.has_ready() or not self.core.is_still_idle(connection, call, now):
+                self._take_in()
+                connection, now = self.core.idle_connection(call), real_monotonic()
+            if connection is None or now >= deadline or self._unsent[connection]:  # the rest of a frame goes first
                 pending = self.core.submit(call, deadline, now)
             else:
                 if call.for_node is not None:
@@ -132,7 +138,9 @@ class Sockets:
                     try:
                         if self._options.local_node is not None:
                             self._options.local_node.note_answer(call.method, lone.body)
-                        return call.result_of(lone.body)
+                        result = call.result_of(lone.body)
+                        self._standing = connection if lone.pending is None else None
+                        return result
                     except ProtocolError as malformed:
                         is_answered = False
                         self._lone = lone
@@ -140,7 +148,7 @@ class Sockets:
                         self.core.reject(connection, malformed, real_monotonic())
                 pending = lone.pending
                 assert pending is not None, "it was handed over"
-            await self.wait(pending)
+            self._block(pending)
             is_answered = True
             return pending.take()
         except BaseException as error:
@@ -194,6 +202,7 @@ class Sockets:
 
     def _take_in(self) -> None:
         """Read what has arrived since the last call, so that nothing is sent on a closed or silent connection."""
+        self._standing = None
         if self._lone is not None:
             self._hand_over()
         while self._sockets and self._poller.wait(0.0):
@@ -204,6 +213,9 @@ class Sockets:
 
     async def wait(self, pending: Pending[T]) -> None:
         """Block until the call is done. After an exception such as KeyboardInterrupt, the caller must `cancel` it."""
+        self._block(pending)
+
+    def _block(self, pending: Pending[T]) -> None:
         self.flush()
         while not pending.done:
             self.poll(WAIT_S_MAX)
@@ -215,6 +227,7 @@ class Sockets:
         An interrupt may have come in the middle of a frame, or before an action of the core was carried out. So all
         connections are closed, too. That also tells the nodes that the caller no longer waits.
         """
+        self._standing = None
         now = real_monotonic()
         for pending in pendings:
             self.core.cancel(pending, now)
@@ -382,6 +395,7 @@ class Sockets:
             self._write(connection)  # output that was queued meanwhile
 
     def _read(self, connection: Connection) -> None:
+        """End the lone call if exactly its answer has arrived. Pass anything else to the core."""
         try:
             data = self._sockets[connection].recv(RECEIVE_BYTES_MAX)
         except BlockingIOError:
@@ -390,13 +404,10 @@ class Sockets:
             raise_if_from_signal_handler(error)
             self._disconnected(connection, describe(error))
             return
-        if data:
-            self._receive(connection, data, real_monotonic())
-        else:
+        if not data:
             self._disconnected(connection, "closed the connection")
-
-    def _receive(self, connection: Connection, data: bytes, now: float) -> None:
-        """End the lone call if `data` is exactly its answer. Pass anything else to the core."""
+            return
+        now = real_monotonic()
         try:
             data = connection.decrypt(data, now)
         except TlsFailed as failed:

@@ -85,11 +85,14 @@ class SyncDriver:
         time.sleep(seconds)  # noqa: ASYNC251 - this driver blocks the thread of the caller
 
     async def run(self, call: ClientCall[T], timeout_s: float) -> T:
+        return self.run_until(call, real_monotonic() + timeout_s)
+
+    def run_until(self, call: ClientCall[T], give_up_at: float) -> T:
+        """Make a call without a coroutine. `give_up_at` is a time of `now`."""
         pool, turn = self._ours(), Turn()
-        give_up_at = real_monotonic() + timeout_s
         try:
             pool.acquire(turn, give_up_at)
-            return await turn.sockets.run(call, give_up_at)
+            return turn.sockets.run(call, give_up_at)
         finally:  # this is not a function of its own, because an interrupt could come when that is entered
             try:
                 if turn.lock is not None:
@@ -127,7 +130,7 @@ class SyncDriver:
         except BaseException as error:
             self._options.token.clear_frames(error)
             raise
-        finally:  # as in `run`
+        finally:  # as in `run_until`
             try:
                 if turn.lock is not None:
                     turn.lock.release()

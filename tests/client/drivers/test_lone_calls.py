@@ -11,12 +11,14 @@ from threading import Event
 
 import pytest
 
-from bankd.client import SyncBankClient, legs
+from bankd.client import RetryPolicy, SyncBankClient, legs
+from bankd.client.core import client as core_module
+from bankd.client.core import connection
 from bankd.client.core.client import ClientCore
 from bankd.client.drivers import sockets
-from bankd.client.drivers.poller import Poller
+from bankd.client.drivers.poller import Poller, SelectPoller
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
-from bankd.errors import BankError, Code, OutcomeUnknown, Refusal
+from bankd.errors import BankError, Code, OutcomeUnknown, Refusal, Unavailable
 from tests.client.fake_server import (
     Answer,
     DropAfter,
@@ -24,6 +26,7 @@ from tests.client.fake_server import (
     FakeBank,
     FakeServer,
     Garbage,
+    Hang,
     Hold,
     NeverAnswer,
     Refuse,
@@ -61,14 +64,15 @@ def standing_connection(request, tmp_path_factory):
 
 @contextmanager
 def connect(tls, ca):
-    """A client that has made a call, and its server."""
+    """A client whose last call was a lone one, and its server."""
     bank = FakeBank()
     bank.open_account("a", 1000)
     for account in ("b", "ü"):
         bank.open_account(account, 0)
     with FakeServer(bank) as server, SyncBankClient(server.address, ca=ca) as client:
         server.tls, server.reads = tls, CLUSTER_VERSION_NEWEST
-        client.get_balance("a")
+        for _ in range(2):
+            client.get_balance("a")
         yield client, server
 
 
@@ -111,6 +115,50 @@ def test_call_without_an_answer_is_unknown_at_its_deadline(standing_connection):
             client.transfer("a", "b", 7, tx_id="t", timeout_s=0.05)
         assert client.get_transfer_status("t").amount == 7
         assert server.connections == 1
+
+
+def test_usual_write_leaves_a_silent_node(standing_connection, monkeypatch):
+    for module in (connection, core_module, sockets):
+        monkeypatch.setattr(module, "PING_AFTER_S", 0.02)
+    with standing_connection() as (client, server):
+        monkeypatch.setattr(connection, "SILENCE_S_MAX", 0.5)
+        server.script(Hang())
+        assert client.transfer("a", "b", 7, tx_id="t", timeout_s=60).ok
+        assert server.tx_id_counts["t"] >= 2
+        assert client.get_balance("b").balance == 7
+
+
+@pytest.mark.parametrize("poller", [Poller, SelectPoller])
+def test_connection_that_ended_after_a_lone_call_costs_the_next_one_no_try(server, poller, monkeypatch):
+    monkeypatch.setattr(sockets, "new_poller", poller)
+    with SyncBankClient(server.address, retry=RetryPolicy(tries_max=1)) as client:
+        for _ in range(2):
+            client.get_balance("a")
+        server.drop_connections()
+        server.wait_unused()
+        assert client.transfer("a", "b", 7).ok
+
+
+def test_node_that_another_thread_has_found_silent_gets_no_lone_call(standing_connection):
+    with standing_connection() as (client, server):
+        client._options.outages.silences[server.address] = 1
+        assert client.transfer("a", "b", 7).ok
+        assert server.connections == 2
+
+
+def test_call_after_a_lone_one_ends_the_outage_that_another_thread_has_found(standing_connection):
+    with standing_connection() as (client, _server):
+        client._options.outages.begin("no leader")
+        client.transfer("a", "b", 7)
+        assert not client._options.outages.is_ongoing
+
+
+def test_closed_client_sends_nothing_after_a_lone_call(standing_connection):
+    with standing_connection() as (client, server):
+        client.close()
+        with pytest.raises(Unavailable, match="closed"):
+            client.transfer("a", "b", 7)
+        assert not server.tx_id_counts
 
 
 @contextmanager

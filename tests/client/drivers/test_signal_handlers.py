@@ -3,23 +3,36 @@
 import signal
 from functools import partial
 from itertools import count
+from types import SimpleNamespace
 
 import pytest
 
 from bankd import open_bank
 from bankd.base.system.signal_errors import SuppressOwn
-from bankd.client import SyncBankClient, TransferRequest
-from bankd.errors import OutcomeUnknown, Unavailable
+from bankd.client import SyncBankClient, TransferRequest, legs
+from bankd.errors import BankError, OutcomeUnknown, Unavailable
 from tests.client.drivers.interrupts import call_with_handler, variables_with
 
 pytestmark = pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")  # if it raises before the first step
 
+THERE_AND_BACK = [legs.transfer("a", "b", 1), legs.transfer("b", "a", 1)]
 TOKEN = "a-token-that-no-report-may-show"
 CALLS = {
     "one": lambda bank: bank.try_transfer("a", "b", 1),
     "many": lambda bank: bank.transfer_many([TransferRequest("a", "b", 1)])[0],
+    "usual transfer": lambda bank: as_result(bank.transfer, "a", "b", 1, tx_id=bank.make_tx_id()),
+    "usual transaction": lambda bank: as_result(bank.submit, THERE_AND_BACK, tx_id=bank.make_tx_id()),
 }
-each_call = pytest.mark.parametrize(("call", "is_connected"), [("one", False), ("one", True), ("many", True)])
+each_call = pytest.mark.parametrize(  # After two calls, the connection has answered a lone one.
+    ("call", "calls_before"), [("one", 0), ("one", 1), ("many", 1), ("usual transfer", 2), ("usual transaction", 2)]
+)
+
+
+def as_result(write, *arguments, tx_id):
+    try:
+        return write(*arguments, tx_id=tx_id)
+    except BankError as error:
+        return SimpleNamespace(ok=False, error=error, tx_id=tx_id)
 
 
 class Alarm(TimeoutError, RuntimeError, ValueError, KeyError, IndexError, TypeError):
@@ -49,10 +62,10 @@ def test_exception_of_a_real_handler_is_told_from_our_own(handler):
 
 @pytest.mark.seeds
 @each_call
-def test_exception_of_a_handler_reaches_the_program_without_the_token(server, call, is_connected):
+def test_exception_of_a_handler_reaches_the_program_without_the_token(server, call, calls_before):
     for moment in count(1):
         with SyncBankClient(server.address, token=lambda: TOKEN, timeout_s=60) as bank:
-            if is_connected:
+            for _ in range(calls_before):
                 bank.get_balance("a")
             outcome, has_run = call_with_handler(partial(CALLS[call], bank), ring, moment)
             if not has_run:
@@ -85,11 +98,11 @@ def pay_and_close_at(moment, bank, call):
 
 @pytest.mark.seeds
 @each_call
-def test_handler_may_pay_and_close_the_client(server, call, is_connected):
+def test_handler_may_pay_and_close_the_client(server, call, calls_before):
     server.bank.open_account("shop", 10_000)
     for moment in count(1):
         with SyncBankClient(server.address, timeout_s=60, max_in_flight=1) as bank:
-            if is_connected:
+            for _ in range(calls_before):
                 bank.get_balance("a")
             if not pay_and_close_at(moment, bank, call):
                 break
