@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from types import TracebackType
 from typing import Self
 
+from bankd.client import usual_writes
 from bankd.client.account_operations import AccountOperations
 from bankd.client.backup import SyncBackup
 from bankd.client.bank_operations import BankOperations, LocalOperations
@@ -145,13 +146,13 @@ class SyncBankClient:
     list_accounts = blocking(AccountOperations.list_accounts)
     sum_balances = blocking(AccountOperations.sum_balances)
     trial_balance = blocking(AccountOperations.trial_balance)
-    transfer = blocking(BankOperations.transfer)
+    transfer = usual_writes.transfer
     try_transfer = blocking(BankOperations.try_transfer)
     transfer_many = blocking(BankOperations.transfer_many)
     transfer_columns = blocking(BankOperations.transfer_columns)
     get_transfer_status = blocking(BankOperations.get_transfer_status)
     reverse = blocking(BankOperations.reverse)
-    submit = blocking(TransactionOperations.submit)
+    submit = usual_writes.submit
     try_submit = blocking(TransactionOperations.try_submit)
     submit_many = blocking(TransactionOperations.submit_many)
     dry_run = blocking(DryRunOperations.dry_run)

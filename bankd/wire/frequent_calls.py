@@ -3,6 +3,9 @@
 The classes of protobuf make and read the same bytes. But a program that makes one call at a time finds the processor's
 caches cold after each wait, so its time depends on how much code it runs. This module saves about a tenth of such a
 client's processor time. The decoders return None for any other answer, and leave it to protobuf.
+
+The encoders of lone writes also test their arguments. They accept only what is certainly valid, and return None for
+anything else. So their tests may be stricter than those of `core.ledger.validation`, but never more lenient.
 """
 
 from collections.abc import Mapping, Sequence
@@ -11,8 +14,9 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
-from bankd.core.columns import NO_VALUES, OPTIONAL, Values
+from bankd.core.columns import BY_NAME, NO_VALUES, Values
 from bankd.core.ledger.commands import Leg
+from bankd.core.ledger.validation import SYSTEM_PREFIX, values_well_formed
 from bankd.pb import ledger_pb2
 from bankd.pb.bank_pb2 import COMMITTED_OK, AccountId, GetBalanceRequest, GetBalanceResponse, ReadOptions
 from bankd.pb.ledger_pb2 import (
@@ -21,14 +25,16 @@ from bankd.pb.ledger_pb2 import (
     SubmitTransfersResponse,
     TransactionOutcome,
 )
-from bankd.types import LegKind, TransferStatus
+from bankd.types import BALANCE_MAX, ID_BYTES_MAX, MEMO_BYTES_MAX, REFERENCE_BYTES_MAX, LegKind, TransferStatus
 from bankd.wire.protobuf import bytes_field, bytes_tag, fixed64_tag, varint, varint_tag
 from bankd.wire.transactions import WriteResponse
 
 Committed = tuple[int, int, Mapping[str, int]]  # an entry's index and time, and the exponents of the named currencies
 
 SHORT_BYTES_MAX: Final = 123  # of an id: its length, and that of a message around it, then take a byte each
-TRANSFER_TEXTS: Final = {column.name: bytes_tag(column.number) for column in OPTIONAL if not column.kind.is_number}
+TRANSFER_TEXTS: Final = ("memo", "reference", "reverses", "currency")  # the columns that `encode_lone_transfer` knows
+_LONE_LEGS_MAX: Final = 16
+_LENGTHS: Final = [varint(size) for size in range(max(MEMO_BYTES_MAX, REFERENCE_BYTES_MAX) + 1)]
 _CURRENCIES_BYTES_MAX: Final = 128  # a longer end of an answer is not kept, because it may have megabytes
 _VARINT_BYTES_MAX: Final = 9  # 63 bits: a longer one is a negative number, or too large for an index
 
@@ -42,6 +48,7 @@ _TRANSFER: Final = b"%c%b".join(
         b"",
     ]
 )
+_MEMOS, _REFERENCES, _REVERSES, _CURRENCIES = [bytes_tag(BY_NAME[name].number) for name in TRANSFER_TEXTS]
 _INDEX: Final = varint_tag(SubmitTransfersResponse.INDEX_FIELD_NUMBER)
 _TIME: Final = fixed64_tag(SubmitTransfersResponse.TIME_NS_FIELD_NUMBER)
 _COMMITTED: Final = bytes_field(
@@ -79,20 +86,98 @@ _KINDS: Final = {
     kind: bytes_tag(ledger_pb2.Leg.DESCRIPTOR.fields_by_name[kind].number)
     for kind in (LegKind.TRANSFER, LegKind.HOLD, LegKind.CAPTURE)
 }
+_TRANSFER_KIND: Final = LegKind.TRANSFER  # A global is faster than a member of an enum.
+# The lengths of the leg and of the transfer in it, the two accounts, and the amount with the fields after it.
+_TRANSFER_LEG: Final = _LEGS + b"%c" + _KINDS[_TRANSFER_KIND] + b"%c" + _ACCOUNTS + _AMOUNT + b"%b"
+_TRANSFER_LEG_BYTES: Final = len(_SOURCE + _TARGET + _AMOUNT) + 2  # the tags and the lengths within the transfer
 
 
-def encode_lone_transfer(tx_id: str, source: str, target: str, amount: int, texts: Values = NO_VALUES) -> bytes:
-    """Return the request for one transfer. Each id has at most SHORT_BYTES_MAX bytes, and the amount is positive.
+def encode_lone_transfer(
+    tx_id: str, source: str, target: str, amount: int, memo: str, reference: str, reverses: str, currency: str
+) -> bytes | None:
+    """Return the request for one transfer, or None unless it is certainly valid."""
+    if not (
+        tx_id
+        and source
+        and target
+        and source != target
+        and source[0] != SYSTEM_PREFIX != target[0]
+        and 0 < amount <= BALANCE_MAX
+        and f"{tx_id}{source}{target}{memo}{reference}{reverses}".isprintable()  # no control character or surrogate
+    ):
+        return None
+    own_id, payer, payee, number = tx_id.encode(), source.encode(), target.encode(), varint(amount)
+    note, order, original = memo.encode(), reference.encode(), reverses.encode()
+    if (
+        len(own_id + payer + payee) > SHORT_BYTES_MAX
+        or len(note) > MEMO_BYTES_MAX
+        or len(order) > REFERENCE_BYTES_MAX
+        or len(original) > ID_BYTES_MAX
+    ):
+        return None
+    body = _TRANSFER % (len(own_id), own_id, len(payer), payer, len(payee), payee, len(number), number)
+    if note:
+        body += _MEMOS + _LENGTHS[len(note)] + note
+    if order:
+        body += _REFERENCES + _LENGTHS[len(order)] + order
+    if original:
+        body += bytes_field(_REVERSES, original)
+    if not currency:
+        return body
+    field = _currency_field(_CURRENCIES, currency)
+    return None if field is None else body + field
 
-    `texts` are valid values of the columns in TRANSFER_TEXTS.
-    """
-    ids, sources, targets, amounts = tx_id.encode(), source.encode(), target.encode(), varint(amount)
-    body = _TRANSFER % (len(ids), ids, len(sources), sources, len(targets), targets, len(amounts), amounts)
-    return body + _encode_texts(TRANSFER_TEXTS, texts) if texts else body
+
+def encode_lone_transaction(tx_id: str, legs: Sequence[Leg], memo: str, reference: str) -> bytes | None:
+    """Return the request for a few transfers that name at most a currency, or None unless it is certainly valid."""
+    if not (tx_id and 0 < len(legs) <= _LONE_LEGS_MAX and f"{tx_id}{memo}{reference}".isprintable()):
+        return None
+    own_id, note, order = tx_id.encode(), memo.encode(), reference.encode()
+    if len(own_id) > SHORT_BYTES_MAX or len(note) > MEMO_BYTES_MAX or len(order) > REFERENCE_BYTES_MAX:
+        return None
+    fields = b""
+    for leg in legs:
+        if (field := _transfer_leg(leg)) is None:
+            return None
+        fields += field
+    if note:
+        fields += _NOTES["memo"] + _LENGTHS[len(note)] + note
+    if order:
+        fields += _NOTES["reference"] + _LENGTHS[len(order)] + order
+    return bytes_field(_TRANSACTIONS, _TRANSACTION % (len(own_id), own_id, fields))
 
 
-def _encode_texts(tags: Mapping[str, bytes], texts: Values) -> bytes:
-    return b"".join([bytes_field(tag, texts[name].encode()) for name, tag in tags.items() if name in texts])
+def _transfer_leg(leg: Leg) -> bytes | None:
+    """Encode a leg for `encode_lone_transaction`. A program may pass any object, and a leg with fields of any type."""
+    if type(leg) is not Leg or leg.kind is not _TRANSFER_KIND:
+        return None
+    source, target, amount, values = leg.source, leg.target, leg.amount, leg.values
+    if not (
+        type(source) is type(target) is str
+        and type(amount) is int
+        and source
+        and target
+        and source != target
+        and source[0] != SYSTEM_PREFIX != target[0]
+        and 0 < amount <= BALANCE_MAX
+        and (source + target).isprintable()
+    ):
+        return None
+    payer, payee, tail = source.encode(), target.encode(), varint(amount)
+    if values:
+        code = values.get("currency")
+        if len(values) > 1 or type(code) is not str or (field := _currency_field(_CURRENCY, code)) is None:
+            return None
+        tail += field
+    if (size := len(payer + payee + tail) + _TRANSFER_LEG_BYTES) > SHORT_BYTES_MAX:
+        return None
+    return _TRANSFER_LEG % (size + 2, size, len(payer), payer, len(payee), payee, tail)
+
+
+@lru_cache(maxsize=64)
+def _currency_field(tag: bytes, code: str) -> bytes | None:
+    """Return the field with the code of a currency, or None if the code is empty or invalid."""
+    return bytes_field(tag, code.encode()) if code and values_well_formed(BY_NAME["currency"], (code,)) else None
 
 
 def decode_committed(body: bytes) -> Committed | None:
@@ -151,8 +236,9 @@ def encode_plain_transaction(tx_id: str, legs: Sequence[Leg], notes: Values = NO
             encoded += b"%b%c%b%c%b" % (_LEGS, size + 2, _KINDS[leg.kind], size, own)
         else:
             encoded += bytes_field(_LEGS, bytes_field(_KINDS[leg.kind], own))
-    if notes:
-        encoded += _encode_texts(_NOTES, notes)
+    for name, tag in _NOTES.items():
+        if name in notes:
+            encoded += bytes_field(tag, notes[name].encode())
     return bytes_field(_TRANSACTIONS, _TRANSACTION % (len(tx_id), tx_id.encode(), encoded))
 
 

@@ -1,5 +1,6 @@
 """What is written and read by hand is what protobuf's classes write and read."""
 
+from itertools import combinations, product
 from random import Random
 
 import pytest
@@ -7,9 +8,17 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from bankd.core.columns import to_columns
-from bankd.core.ledger.commands import Leg, Transaction, TransactionDone, TransactionsDone, TransfersDone
+from bankd.core.ledger.commands import (
+    Leg,
+    SubmitTransfers,
+    Transaction,
+    TransactionDone,
+    TransactionsDone,
+    TransfersDone,
+)
 from bankd.core.ledger.leg_validation import is_plain_transaction, validate_transaction
 from bankd.core.ledger.queries import BalanceFound
+from bankd.core.ledger.validation import validate_transfers
 from bankd.pb.bank_pb2 import GetBalanceResponse
 from bankd.pb.ledger_pb2 import SubmitTransfersResponse, TransferDetail
 from bankd.types import BALANCE_MAX, LINEARIZABLE, Currency, LegKind, Reason, TransferStatus
@@ -26,6 +35,7 @@ from bankd.wire.frequent_calls import (
     decode_committed_transaction,
     decode_latest_balance,
     encode_latest_balance,
+    encode_lone_transaction,
     encode_lone_transfer,
     encode_plain_transaction,
 )
@@ -36,14 +46,49 @@ OK = bytes([TransferStatus.COMMITTED_OK])
 
 ids = st.text(min_size=1).filter(lambda text: len(text.encode()) <= SHORT_BYTES_MAX)
 
+ODD_TEXTS = [
+    *("", "a", "@opening", "a@", "a\n", "\x7f", "\x85", "\xa0", "\u2028", "\ud800", "é", "eur", "EUR"),
+    *("x" * size for size in (100, 111, 112, 116, 117, 121, 122, 123, 124, 127, 128, 129, 256, 257)),
+    *("é" * size for size in (60, 62, 64, 65, 128, 129)),
+]
+ODD_AMOUNTS = [-1, 0, 127, 128, BALANCE_MAX, BALANCE_MAX + 1]
 
-@pytest.mark.seeds
-@given(ids, ids, ids, st.integers(1, BALANCE_MAX), st.dictionaries(st.sampled_from([*TRANSFER_TEXTS]), ids))
-@example("t", "a", "b", 1, {"memo": "é" * 100})
-def test_request_of_one_transfer_is_that_of_a_batch(tx_id, source, target, amount, texts):
-    assert encode_lone_transfer(tx_id, source, target, amount, texts) == encode_submit_transfers(
-        [tx_id], [source], [target], [amount], to_columns([texts])
-    )
+
+def with_two_odd_fields(*usual):
+    """Yield the fields with each pair of odd values in each pair of places."""
+    odd = [ODD_AMOUNTS if isinstance(field, int) else ODD_TEXTS for field in usual]
+    for first, second in combinations(range(len(usual)), 2):
+        for pair in product(odd[first], odd[second]):
+            fields = list(usual)
+            fields[first], fields[second] = pair
+            yield fields
+
+
+def test_lone_transfer_is_valid_and_has_the_bytes_of_a_batch():
+    accepted = 0
+    for fields in with_two_odd_fields("t", "a", "b", 1, "memo", "reference", "original", "JPY"):
+        if (body := encode_lone_transfer(*fields)) is not None:
+            texts = {name: text for name, text in zip(TRANSFER_TEXTS, fields[4:], strict=True) if text}
+            batch = SubmitTransfers(*[[field] for field in fields[:4]], to_columns([texts]))
+            assert validate_transfers(batch) is None, fields
+            assert body == encode_submit_transfers(*batch.columns), fields
+            accepted += 1
+    assert accepted > 1000
+
+
+def test_lone_transaction_is_valid_and_has_the_bytes_that_protobuf_makes():
+    accepted = 0
+    for fields in with_two_odd_fields("t", "a", "b", 1, "memo", "reference", "JPY"):
+        tx_id, source, target, amount, memo, reference, currency = fields
+        values = {"currency": currency} if currency else {}
+        legs = [Leg(LegKind.TRANSFER, "x", "y", 1), Leg(LegKind.TRANSFER, source, target, amount, values)]
+        if (body := encode_lone_transaction(tx_id, legs, memo, reference)) is not None:
+            notes = {name: text for name, text in (("memo", memo), ("reference", reference)) if text}
+            transaction = Transaction(tx_id, legs, notes)
+            assert validate_transaction(transaction) is None, fields
+            assert body == transactions_request([transaction]).SerializeToString(), fields
+            accepted += 1
+    assert accepted > 1000
 
 
 @given(st.integers(1, 2**63 - 1), st.integers(1, 2**64 - 1), st.sampled_from([{}, {"EUR": 2}, {"JPY": 0, "BTC": 8}]))

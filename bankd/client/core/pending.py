@@ -74,6 +74,13 @@ class ClientCall(NamedTuple, Generic[T]):  # every call makes one, and a tuple i
         return self.plain_write.read(answer)
 
 
+def write_call(
+    method: Method, body: bytes, decode: Callable[[bytes], T], features: Feature, plain: PlainWrite[T] | None = None
+) -> ClientCall[T]:
+    """Return the call of a lone transfer or transaction. The constructor is slower, above all with keywords."""
+    return tuple.__new__(ClientCall, (method, body, decode, "", True, True, features, True, None, plain))
+
+
 @attrs.define(eq=False)
 class Pending(Generic[T]):
     """One caller's wait. It lasts at most until `deadline`, in seconds of the driver's clock.

@@ -7,7 +7,7 @@ then the bytes of its transactions, one after the other, which is how protobuf w
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate
 from operator import attrgetter
-from typing import Any, ClassVar, Final, Self
+from typing import Any, ClassVar, Final, NamedTuple, Self
 
 import attrs
 
@@ -15,10 +15,11 @@ from bankd.client import legs as make_leg
 from bankd.client.core.arguments import notes, packed_labels
 from bankd.client.core.batches import BatchRow
 from bankd.client.core.call_errors import own_error
-from bankd.client.core.pending import ClientCall
+from bankd.client.core.pending import ClientCall, write_call
 from bankd.client.core.records import fields_of, refused_write
 from bankd.client.core.refusals import id_conflict
-from bankd.client.result_parts import open_class
+from bankd.client.core.transfers import open_transfer
+from bankd.client.result_parts import EXPONENT
 from bankd.client.results import Transfer, TransferRequest
 from bankd.client.toolkit.argument_types import IntLike, TextLike
 from bankd.client.toolkit.arguments import text, whole
@@ -28,10 +29,11 @@ from bankd.core.columns import NO_VALUES
 from bankd.core.ledger import commands
 from bankd.core.ledger.commands import Leg, TransactionDone, TransactionsDone, expiry_ns
 from bankd.core.ledger.leg_validation import is_plain_transaction, validate_transaction
+from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.errors import BankError, InvalidArgument, ProtocolError
 from bankd.types import BATCH_LEGS_MAX, LEGS_MAX, LegKind, LogIndex, Reason, TimeNs, TransferStatus, TxId
 from bankd.wire.frames import REQUEST_BYTES_MAX
-from bankd.wire.frequent_calls import decode_committed_transaction, encode_plain_transaction
+from bankd.wire.frequent_calls import decode_committed_transaction, encode_lone_transaction, encode_plain_transaction
 from bankd.wire.methods import Method, transaction_features
 from bankd.wire.refusal_codec import to_error
 from bankd.wire.transactions import decode_transactions_done, transactions_request, version_of_legs
@@ -42,10 +44,11 @@ assert LEGS_MAX <= GATHERED_LEGS_MAX <= BATCH_LEGS_MAX
 
 _OK, _COMMITTED_OK, _TRANSFER = Reason.OK, TransferStatus.COMMITTED_OK, LegKind.TRANSFER  # globals are faster
 _HOLD, _EXTEND, _CAPTURE, _RELEASE = LegKind.HOLD, LegKind.EXTEND, LegKind.CAPTURE, LegKind.RELEASE
+_SUBMIT: Final = Method.SUBMIT_TRANSACTIONS
+_OF_TRANSFERS: Final = transaction_features(TRANSACTIONS_SINCE)  # what a node must announce for legs that are transfers
 _NO_OUTCOME: Final = TransactionDone(None, LogIndex(0), TimeNs(0))
 _ONLY_LEGS: Final = frozenset({Leg})
 _LEG_FIELDS: Final = attrgetter("kind", "source", "target", "amount")
-_open_transfer: Final = open_class(Transfer)
 
 
 @attrs.define(eq=False, kw_only=True)
@@ -94,6 +97,42 @@ class TransactionRow(BatchRow[Transaction]):
 
     def contains(self, token: Token) -> bool:
         return token.text.encode() in self.body
+
+
+class LoneTransaction(NamedTuple):
+    """A transaction that travels alone. Its id and texts have exactly these types, but nothing is validated yet."""
+
+    tx_id: str
+    legs: tuple[Leg, ...]
+    memo: str
+    reference: str
+
+    def call(self) -> ClientCall[list[Transaction]] | None:
+        """Return the call if this is certainly a valid transaction of several transfers. Otherwise use its row."""
+        if len(self.legs) == 1:  # Its row has the id of the transaction, and no number (K23).
+            return None
+        if (body := encode_lone_transaction(*self)) is None:
+            return None
+        return write_call(_SUBMIT, body, self._decode, _OF_TRANSFERS)
+
+    def batch(self) -> "TransactionBatch":
+        return TransactionRow.batch([transaction_row(self.legs, self.tx_id, self.memo, self.reference, None, None)])
+
+    def _decode(self, body: bytes) -> list[Transaction]:
+        if (committed := decode_committed_transaction(body)) is None:
+            return self.batch().decode(body)
+        index, time_ns, exponents = committed
+        tx_id, legs, memo, reference = self
+        rows, count = [], len(legs)
+        for number, leg in enumerate(legs, 1):
+            row = open_transfer(f"{tx_id}#{number}", leg.source, leg.target, leg.amount, _COMMITTED_OK, index, time_ns)
+            row.leg, row.legs, row.memo, row.reference = number, count, memo, reference
+            if leg.values:
+                row.currency = currency = leg.values["currency"]
+                row.exponent = exponents.get(currency, EXPONENT)
+            row.__class__ = Transfer
+            rows.append(row)
+        return [new_transaction(tx_id, _COMMITTED_OK, index, time_ns, tuple(rows), None, 0, memo, reference)]
 
 
 @attrs.frozen
@@ -300,7 +339,7 @@ def _rows(
     rows = []
     for number, leg in enumerate(sent.legs, 1):
         row_id = f"{tx_id}#{number}" if count > 1 else tx_id
-        row = _open_transfer(row_id, leg.source, leg.target, leg.amount, status, index, time_ns)
+        row = open_transfer(row_id, leg.source, leg.target, leg.amount, status, index, time_ns)
         if count > 1:
             row.leg, row.legs = number, count
         if leg.values or sent.values or done.repeated or leg.kind is not _TRANSFER:

@@ -1,35 +1,38 @@
 """Batch transfers, and give each transfer its outcome."""
 
 from collections.abc import Callable, Sequence
-from functools import partial
-from itertools import repeat
+from functools import cache, partial
+from itertools import compress, repeat
 from operator import attrgetter
-from typing import ClassVar, Final, Self
+from typing import ClassVar, Final, NamedTuple, Self
 
 import attrs
 
 from bankd.client.core.batches import BatchRow
 from bankd.client.core.call_errors import own_error
-from bankd.client.core.pending import ClientCall, T
+from bankd.client.core.pending import ClientCall, PlainWrite, T, write_call
 from bankd.client.core.records import refused_write
 from bankd.client.core.refusals import id_conflict, malformed
+from bankd.client.result_parts import EXPONENT, open_class
 from bankd.client.results import Transfer, new_transfer
 from bankd.client.toolkit.argument_types import IntLike
 from bankd.client.toolkit.arguments import whole
 from bankd.client.toolkit.tokens import Token
-from bankd.core.columns import BY_NAME, NO_VALUES, OPTIONAL, REQUIRED, Values, needed_version, to_columns
+from bankd.core.columns import NO_VALUES, OPTIONAL, REQUIRED, Values, needed_version, to_columns
 from bankd.core.ledger.commands import RowDetail, SubmitTransfers, TransfersDone
-from bankd.core.ledger.validation import SYSTEM_PREFIX, rows_well_formed, validate_transfers, values_well_formed
+from bankd.core.ledger.validation import rows_well_formed, validate_transfers
 from bankd.errors import BankError, Code, Refusal
-from bankd.types import BALANCE_MAX, BATCH_TRANSFERS_MAX, ROW_ID_CONFLICT, ROW_MALFORMED, Reason, TransferStatus
+from bankd.types import BATCH_TRANSFERS_MAX, ROW_ID_CONFLICT, ROW_MALFORMED, Reason, TransferStatus
 from bankd.wire.client_codec import decode_submit_transfers, encode_submit_transfers
 from bankd.wire.frames import REQUEST_BYTES_MAX
-from bankd.wire.frequent_calls import SHORT_BYTES_MAX, TRANSFER_TEXTS, decode_committed, encode_lone_transfer
+from bankd.wire.frequent_calls import TRANSFER_TEXTS, decode_committed, encode_lone_transfer
 from bankd.wire.methods import COLUMN_FEATURES, Feature, Method
 
 # The fields of a row, in the order of the columns of SubmitTransfers.
 _FIELDS: Final = attrgetter("idempotency_key", "source", "target", "amount", "optional")
 _OK: Final = TransferStatus.COMMITTED_OK
+_SUBMIT: Final = Method.SUBMIT_TRANSFERS  # A global is faster than a member of an enum.
+_LONE_TEXTS: Final = frozenset(TRANSFER_TEXTS)
 _UNKNOWN: Final = TransferStatus.UNKNOWN
 _DETAILS: Final = ("index", "time_ns", "available", "missing", "repeated", "exceeded")  # of RowDetail and of Transfer
 _FIELD_BYTES_MAX: Final = 12  # the most that protobuf needs for a number, or for the tag and length of a text
@@ -37,6 +40,7 @@ _ROW_BYTES_MAX: Final = sum(
     _FIELD_BYTES_MAX + (0 if column.kind.is_number else column.limit) for column in REQUIRED + OPTIONAL
 )
 _set: Final = object.__setattr__  # changes a result, which is frozen, before any caller has seen it
+open_transfer: Final = open_class(Transfer)
 
 
 @attrs.define(eq=False)
@@ -58,26 +62,9 @@ class TransferRow(BatchRow[Transfer]):
 
         A batch of one row has the same bytes and the same result, but takes more time (wire/frequent_calls.py).
         """
-        tx_id, source, target, amount = self.idempotency_key, self.source, self.target, self.amount
-        for name, value in self.optional.items():
-            if name not in TRANSFER_TEXTS or not values_well_formed(BY_NAME[name], (value,)):
-                return None
-        ids = f"{tx_id}{source}{target}"
-        if (
-            tx_id
-            and source
-            and target
-            and source != target
-            and source[0] != SYSTEM_PREFIX != target[0]
-            and 0 < amount <= BALANCE_MAX
-            and len(ids) <= SHORT_BYTES_MAX
-            and ids.isascii()
-            and ids.isprintable()
-        ):
-            body = encode_lone_transfer(tx_id, source, target, amount, self.optional)
-            features, decode = COLUMN_FEATURES[self.since], partial(_decode_lone, self)
-            return ClientCall(self.method, body, decode, write=True, features=features, plain_write=self)
-        return None
+        if not _LONE_TEXTS.issuperset(self.optional):
+            return None
+        return LoneTransfer(self.idempotency_key, self.source, self.target, self.amount, **self.optional).call(self)
 
     def command(self) -> SubmitTransfers:
         """See `PlainWrite`."""
@@ -98,6 +85,41 @@ class TransferRow(BatchRow[Transfer]):
         if token.text in self.idempotency_key or token.text in self.source or token.text in self.target:
             return True
         return bool(self.optional) and any(token.text in str(value) for value in self.optional.values())
+
+
+class LoneTransfer(NamedTuple):
+    """A transfer that travels alone. Its fields have exactly these types, but their values are not validated yet."""
+
+    tx_id: str
+    source: str
+    target: str
+    amount: int
+    memo: str = ""
+    reference: str = ""
+    reverses: str = ""
+    currency: str = ""
+
+    def call(self, plain_write: PlainWrite[list[Transfer]] | None = None) -> ClientCall[list[Transfer]] | None:
+        """Return the call if the transfer is certainly valid. Otherwise `TransferBatch.validate` must decide."""
+        if (body := encode_lone_transfer(*self)) is None:
+            return None
+        features = _lone_features(self.memo != "", self.reference != "", self.reverses != "", self.currency != "")
+        return write_call(_SUBMIT, body, self._decode, features, plain_write)
+
+    def batch(self) -> "TransferBatch":
+        texts = {name: value for name in TRANSFER_TEXTS if (value := getattr(self, name))}
+        return TransferBatch(columns_of((self.tx_id,), (self.source,), (self.target,), (self.amount,), (texts,)))
+
+    def _decode(self, body: bytes) -> list[Transfer]:
+        if (committed := decode_committed(body)) is None:
+            return _decode(self.batch().read, 1, body)
+        index, time_ns, exponents = committed
+        tx_id, source, target, amount, memo, reference, reverses, currency = self
+        result = open_transfer(tx_id, source, target, amount, _OK, index, time_ns)
+        result.memo, result.reference, result.reverses = memo, reference, reverses
+        result.currency, result.exponent = currency, exponents.get(currency, EXPONENT)
+        result.__class__ = Transfer
+        return [result]
 
 
 @attrs.frozen
@@ -197,15 +219,10 @@ def _decode(read: Callable[[TransfersDone], T], rows: int, body: bytes) -> T:
     return read(decode_submit_transfers(body, rows))
 
 
-def _decode_lone(row: TransferRow, body: bytes) -> list[Transfer]:
-    committed = decode_committed(body)
-    if committed is None:
-        return _decode(row.batch([row]).read, 1, body)
-    index, time_ns, exponents = committed
-    result = new_transfer(row.idempotency_key, row.source, row.target, row.amount, _OK, index, time_ns, **row.optional)
-    if result.currency in exponents:
-        _set(result, "exponent", exponents[result.currency])
-    return [result]
+@cache
+def _lone_features(*has_texts: bool) -> Feature:
+    """Return what a node must announce for a transfer. Each argument says whether it has one of TRANSFER_TEXTS."""
+    return COLUMN_FEATURES[needed_version(dict.fromkeys(compress(TRANSFER_TEXTS, has_texts), ""))]
 
 
 def _set_exponents(results: Sequence[Transfer], done: TransfersDone) -> None:

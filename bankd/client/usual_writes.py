@@ -1,0 +1,116 @@
+"""Make the usual `transfer` and `submit` of a blocking client with as little code as possible.
+
+A worker process makes one call at a time, and finds the processor's caches cold after each wait. So its CPU time
+depends on how much different code it runs. The general methods convert their arguments, build a row that could share a
+request, and pass it through several coroutines. The methods here skip all of that.
+
+Like the fast paths of the ledger, they may accept a write, but never refuse one. They pass any other write to the
+general method, and any answer but a first success to the general decoder. So no error is decided in two places.
+"""
+
+from collections.abc import Callable
+from functools import wraps
+from typing import Any, Final, Protocol, TypeVar, cast
+
+from bankd.base.system.signal_errors import raise_if_from_signal_handler
+from bankd.client.bank_operations import BankOperations
+from bankd.client.core.batches import Batch
+from bankd.client.core.pending import ClientCall
+from bankd.client.core.transactions import LoneTransaction
+from bankd.client.core.transfers import LoneTransfer
+from bankd.client.drivers.clocks import real_monotonic
+from bankd.client.drivers.sync_driver import SyncDriver
+from bankd.client.operations import Client
+from bankd.client.results import Transfer
+from bankd.client.sending.explanations import explain
+from bankd.client.sending.writes import Done
+from bankd.client.toolkit.blocking import blocking, run_blocking
+from bankd.client.transaction_operations import TransactionOperations
+from bankd.client.transaction_results import Transaction
+from bankd.errors import BankError
+
+F = TypeVar("F", bound=Callable[..., object])
+
+_general_transfer: Final = blocking(BankOperations.transfer)
+_general_submit: Final = blocking(TransactionOperations.submit)
+
+
+class _LoneWrite(Protocol[Done]):
+    def call(self) -> ClientCall[list[Done]] | None: ...
+
+    def batch(self) -> Batch[Done]: ...
+
+
+def _in_place_of(general: F) -> Callable[[Callable[..., object]], F]:
+    """Give a method the name, the docstring and the signature of the general one, also for type checkers."""
+    return cast("Callable[[Callable[..., object]], F]", wraps(general))
+
+
+@_in_place_of(_general_transfer)
+def transfer(
+    client: Client,
+    /,
+    source: Any,
+    target: Any,
+    amount: Any,
+    *,
+    tx_id: Any = None,
+    timeout_s: float | None = None,
+    memo: Any = "",
+    reference: Any = "",
+    currency: Any = "",
+    **rare: Any,
+) -> Transfer:
+    if tx_id is None:
+        tx_id = client._driver.make_id()
+    are_texts = type(tx_id) is type(source) is type(target) is type(memo) is type(reference) is type(currency) is str
+    if are_texts and type(amount) is int and not rare:
+        write = LoneTransfer(tx_id, source, target, amount, memo, reference, "", currency)
+        if (done := _send_if_usual(client, write, timeout_s)) is not None:
+            return done
+    return _general_transfer(
+        client, source, target, amount, tx_id=tx_id, timeout_s=timeout_s, memo=memo, reference=reference,
+        currency=currency, **rare,
+    )  # fmt: skip
+
+
+@_in_place_of(_general_submit)
+def submit(
+    client: Client,
+    /,
+    legs: Any,
+    *,
+    tx_id: Any = None,
+    memo: Any = "",
+    reference: Any = "",
+    timeout_s: float | None = None,
+    **rare: Any,
+) -> Transaction:
+    if tx_id is None:
+        tx_id = client._driver.make_id()
+    if type(legs) in (list, tuple) and type(tx_id) is type(memo) is type(reference) is str and not rare:
+        write = LoneTransaction(tx_id, tuple(legs), memo, reference)
+        if (done := _send_if_usual(client, write, timeout_s)) is not None:
+            return done
+    return _general_submit(client, legs, tx_id=tx_id, memo=memo, reference=reference, timeout_s=timeout_s, **rare)
+
+
+def _send_if_usual(client: Client, write: _LoneWrite[Done], timeout_s: float | None) -> Done | None:
+    """Send the write as `send_row` does, and return its result or raise its error. None means that nothing was sent."""
+    driver, options = client._driver, client._options
+    # Other drivers must see each row, and a node in this process takes a row without decoding it.
+    if type(driver) is not SyncDriver or options.local_node is not None or (call := write.call()) is None:
+        return None
+    limit_s = options.limit_s(timeout_s)
+    if options.token.is_secret() and options.token.text.encode() in call.body:
+        return None
+    give_up_at = real_monotonic() + limit_s
+    try:
+        [done] = driver.run_until(call, give_up_at)
+    except BankError as error:
+        raise_if_from_signal_handler(error)
+        [done] = write.batch().failed(error)
+    if done.error is not None:
+        run_blocking(explain(client, done, give_up_at - real_monotonic(), None))
+        raise done.error
+    return done
