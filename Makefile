@@ -33,7 +33,7 @@ NEED_PYTHON = @test -n "$(PYTHON)" || { echo "error: PYTHON_MISSING: no Python >
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup constraints proto proto-python proto-typescript typescript docs site format check lint test test-short test-long test-windows test-newest coverage e2e demo bench bench-peers performance campaign faults planted clean
+.PHONY: help setup constraints proto proto-python proto-typescript typescript docs site format check lint test test-short test-long test-windows test-newest coverage e2e demo bench-peers performance campaign faults planted clean
 
 help:  ## list the commands
 	@sed -n 's/^\([a-z0-9-]*\):.*##  *\(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 20
@@ -168,43 +168,21 @@ e2e: $(STAMP)  ## only the tests that start real processes
 demo: $(STAMP)  ## three real nodes, a killed leader, and the money still right
 	.venv/bin/bankd demo --tour
 
-bench: $(STAMP)  ## the figures, as tables: the cluster, TLS, stalls of the event loop, the mesh
-	$(PY) -m bench
-	$(PY) -m bench --tls
-	$(PY) -m bench.loop_stalls
-	$(PY) -m bench.features.mesh
-
-bench-peers: $(STAMP)  ## the same work on PostgreSQL, etcd and this project; ROWS=one-caller,reads ROUNDS=5 SECONDS=2 choose
+bench-peers: $(STAMP)  ## the same work on PostgreSQL, etcd and this project; ROWS=one-caller,reads ROUNDS=3 SECONDS=2 choose
 	$(PY) -m bench.compare.peers $(if $(ROWS),--rows $(ROWS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SECONDS),--seconds $(SECONDS))
 
-FIGURES := --page docs/reference/performance.md bench/README.md
+# Each step is a module of bench/ that writes its own table. A step that fails does not stop the others.
+STEPS := compare.peers compare.embedded compare.old_bank compare.grpc_load features.tls scale.memory
+PAGES := docs/reference/performance.md bench/README.md
 
-performance: $(STAMP)  ## measure the figures of docs/reference/performance.md and bench/README.md again, and write them there (about an hour, on a quiet machine)
-	$(PY) -m bench.compare.peers --rounds 3 --history 2 $(FIGURES)
-	$(PY) -m bench.compare.old_bank $(FIGURES)
-	$(PY) -m bench.compare.embedded $(FIGURES)
-	$(PY) -m bench.features.quiet_watches $(FIGURES)
-	$(PY) -m bench.scale.many_accounts $(FIGURES)
-	$(PY) -m bench.features.spending $(FIGURES)
-	$(PY) -m bench.scale.many_holds $(FIGURES)
-	$(PY) -m bench.features.dry_run $(FIGURES)
-	$(PY) -m bench.scale.by_reference $(FIGURES)
-	$(PY) -m bench.scale.trial_balance $(FIGURES)
-	$(PY) -m bench.scale.turnover $(FIGURES)
-	$(PY) -m bench.features.bulk_loads $(FIGURES)
-	$(PY) -m bench.features.lookalikes $(FIGURES)
-	$(PY) -m bench.features.parquet_export $(FIGURES)
-	$(PY) -m bench.features.import_history $(FIGURES)
-	$(PY) -m bench.features.seals $(FIGURES)
-	$(PY) -m bench.features.backup $(FIGURES)
-	$(PY) -m bench.features.backup_wait $(FIGURES)
-	$(PY) -m bench.features.several_clusters $(FIGURES)
-	$(PY) -m bench.compare.web $(FIGURES)
-	$(PY) -m bench.time_shares $(FIGURES)
-	$(PY) -m bench.compare.grpc_load $(FIGURES)
-	$(PY) -m bench --rounds 2 $(FIGURES)
-	$(PY) -m bench --tls --rounds 2 $(FIGURES)
-	$(PY) -m bench.readme $(FIGURES) README.md --chart docs/reference/performance.svg
+performance: $(STAMP)  ## measure the tables of the manual again, and write them there (about 20 minutes, on a quiet machine); STEPS=scale.memory chooses
+	@failed=; \
+	for step in $(STEPS); do \
+		echo "$$(date +%T) python -m bench.$$step"; \
+		$(PY) -m bench.$$step --page $(PAGES) || failed="$$failed $$step"; \
+	done; \
+	$(PY) -m bench.readme README.md $(PAGES) || exit; \
+	test -z "$$failed" || { echo "error: steps have failed. To repeat them: make performance STEPS='$${failed# }'" >&2; exit 1; }
 
 # Seeds are drawn unless FROM says where to begin; SEEDS and HOURS both end it, whichever comes first. IN_PROCESS ignores HOURS.
 # A seed that fails becomes a test: docs/internals/testing.md, "Keep a regression".

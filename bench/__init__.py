@@ -1,1 +1,1 @@
-"""What the whole path costs, each figure beside a baseline of the same minute: `make bench`."""
+"""The benchmarks. README.md in this folder names their commands."""

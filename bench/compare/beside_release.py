@@ -255,7 +255,7 @@ def main(argv: Sequence[str] | None = None) -> int:
             lines += compare(release, this, long, options.rounds)
     head = ["", f"{options.commit} (/s)", "this program (/s)", "times as fast"]
     table = markdown([*head, "leader (us)", "follower (us)", "client (us)"], lines)
-    print(f"{table}\n\n{page.conditions()}")
+    print(f"{table}\n\n{page.stamp()}")
     return 0
 
 

@@ -165,7 +165,7 @@ def main(argv: Sequence[str] | None = None) -> int:
             with started_worker(Path(scratch), [MODULE, part]) as release, started_worker(ROOT, [MODULE, part]) as this:
                 for table in tables(release, this, options.rounds):
                     print(table, end="\n\n", flush=True)
-    print(page.conditions())
+    print(page.stamp())
     return 0
 
 

@@ -10,8 +10,6 @@ as it takes. A host is killed in a new bank, which has a few thousand transfers 
 import argparse
 import os
 import sqlite3
-import statistics
-import subprocess
 import sys
 import tempfile
 import time
@@ -25,12 +23,14 @@ from typing import Final
 from bankd.embedded import open_bank
 from bench.compare.embedded_calls import BUSY_S_MAX, compare_calls
 from bench.compare.processes import PROCESSES, Workers
-from bench.compare.threads import ACCOUNTS, THREADS, WARM_UP_S, Transfer, add_loads, measure_threads
+from bench.compare.threads import ACCOUNTS, Load, Transfer, measure_threads
 from bench.harness import page
 from bench.harness.table import Table
-from bench.harness.workloads import OPENING, account, pair
+from bench.harness.workloads import OPENING, account
 
-WARM_UP: Final = 200
+COMMAND: Final = "python -m bench.compare.embedded"
+THREADS: Final = 16
+WARM_UP_S: Final = 0.5
 LOAD_S: Final = 2.0  # how long each side is loaded in a round
 TAKEOVER_LOAD_S: Final = 0.5
 
@@ -45,19 +45,6 @@ CREATE TABLE accounts (id TEXT PRIMARY KEY, balance INTEGER NOT NULL);
 CREATE TABLE transfers (id TEXT UNIQUE, source TEXT, target TEXT, amount INTEGER, committed INTEGER, time_ns INTEGER);
 CREATE INDEX by_source ON transfers (source);
 CREATE INDEX by_target ON transfers (target);
-"""
-
-# It prints the seconds of the import, and those from there to the first transfer.
-FIRST_TRANSFER: Final = """
-import sys, time
-began = time.perf_counter()
-from bankd.embedded import node, open_bank
-imported = time.perf_counter()
-with open_bank(sys.argv[1]) as bank:
-    bank.create_account("ann", initial_balance=1)
-    bank.create_account("bob")
-    bank.transfer("ann", "bob", 1)
-    print(imported - began, time.perf_counter() - imported)
 """
 
 
@@ -93,28 +80,26 @@ def transfer_in_sqlite(database: sqlite3.Connection, source: str, target: str, a
     return committed
 
 
-def measure(transfer: Transfer, count: int) -> dict[str, float]:
-    """Return the microseconds of one transfer. The CPU time is that of all threads."""
-    latencies_s, cpu_before_s = [], time.process_time()
-    for number in range(count):
-        source, target = map(account, pair(number, ACCOUNTS))
-        began = time.perf_counter()
-        transfer(source, target, 1)
-        latencies_s.append(time.perf_counter() - began)
-    return {
-        "p50": statistics.median(latencies_s) * 1e6,
-        "p99": sorted(latencies_s)[count * 99 // 100] * 1e6,
-        "CPU time": (time.process_time() - cpu_before_s) / count * 1e6,
-    }
-
-
-def compare_threads(table: Table, transfer: Transfer, sqlite_path: Path, rounds: int) -> None:
-    with ExitStack() as opened:
-        databases = [opened.enter_context(closing(connect_sqlite(sqlite_path))) for _ in range(THREADS)]
-        sides = ([transfer] * THREADS, [partial(transfer_in_sqlite, database) for database in databases])
+def compare_threads(table: Table, folder: Path, rounds: int) -> None:
+    open_sqlite(folder / "sqlite.db").close()
+    with open_bank(folder / "bank") as bank, ExitStack() as opened:
+        for number in range(ACCOUNTS):
+            bank.create_account(account(number), initial_balance=OPENING)
+        databases = [opened.enter_context(closing(connect_sqlite(folder / "sqlite.db"))) for _ in range(THREADS)]
+        sides = ([bank.transfer] * THREADS, [partial(transfer_in_sqlite, database) for database in databases])
+        for side in sides:
+            measure_threads(side, WARM_UP_S)
         for _ in range(rounds):
             ours, theirs = (measure_threads(side, LOAD_S) for side in sides)
-            add_loads(table, f"{THREADS} threads", ours, "SQLite", theirs)
+            add_loads(table, f"{THREADS} threads", ours, theirs)
+
+
+def add_loads(table: Table, what: str, ours: Load, theirs: Load) -> None:
+    """Add the rows of one round."""
+    table.add(what, "transfers/s", ours.transfers_per_s, "SQLite", theirs.transfers_per_s)
+    table.add(f"{what} with SQLite", "transfers/s", theirs.transfers_per_s)
+    table.add(f"{what}, longest wait", "ms", ours.longest_wait_ms)
+    table.add(f"{what} with SQLite, longest wait", "ms", theirs.longest_wait_ms)
 
 
 @contextmanager
@@ -139,7 +124,7 @@ def compare_processes(table: Table, folder: Path, rounds: int) -> None:
             workers.measure(side, WARM_UP_S)
         for _ in range(rounds):
             ours, theirs = (workers.measure(side, LOAD_S) for side in sides)
-            add_loads(table, f"{PROCESSES} processes", ours, "SQLite", theirs)
+            add_loads(table, f"{PROCESSES} processes", ours, theirs)
 
 
 def measure_takeovers(table: Table, folder: Path, rounds: int) -> None:
@@ -149,42 +134,21 @@ def measure_takeovers(table: Table, folder: Path, rounds: int) -> None:
             table.add(f"{PROCESSES} processes, longest wait if the host is killed", "ms", load.longest_wait_ms)
 
 
-def compare(folder: Path, rounds: int, transfers: int) -> str:
+def compare(folder: Path, rounds: int) -> str:
     table = Table()
-    with open_bank(folder / "bank") as bank, closing(open_sqlite(folder / "sqlite.db")) as database:
-        for number in range(ACCOUNTS):
-            bank.create_account(account(number), initial_balance=OPENING)
-        sides = (bank.transfer, partial(transfer_in_sqlite, database))
-        for side in sides:
-            measure(side, WARM_UP)
-        for _ in range(rounds):
-            ours, theirs = (measure(side, transfers) for side in sides)
-            for what in ours:
-                table.add(f"transfer, {what}", "us", ours[what], "SQLite", theirs[what])
-                table.add(f"the same in SQLite, {what}", "us", theirs[what])
-        compare_threads(table, bank.transfer, folder / "sqlite.db", rounds)
+    compare_threads(table, folder, rounds)
     compare_processes(table, folder, rounds)
     measure_takeovers(table, folder / "killed", rounds)
-    for number in range(rounds):
-        printed = subprocess.check_output([sys.executable, "-c", FIRST_TRANSFER, folder / f"new-{number}"])
-        import_s, first_s = map(float, printed.split())
-        table.add("import of `bankd.embedded`, with its node", "ms", import_s * 1e3)
-        table.add("then a new folder, two accounts and a transfer", "ms", first_s * 1e3)
-    return f"{compare_calls(folder, rounds)}\n\n{table.text()}"
+    return f"{compare_calls(folder, rounds)}\n\n{table.text()}\n\nSQLite is version {sqlite3.sqlite_version}."
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    parser = argparse.ArgumentParser(prog="python -m bench.compare.embedded")
-    parser.add_argument("--rounds", type=int, default=10, help="how often each is measured (10)")
-    parser.add_argument("--transfers", type=int, default=1000, help="of each in a round (1000)")
-    page.add_option(parser)
+    parser = argparse.ArgumentParser(prog=COMMAND)
+    page.add_options(parser, rounds=3)
     options = parser.parse_args(argv)
     with tempfile.TemporaryDirectory(prefix="bank-bench-", dir=os.environ.get("BENCH_DIR")) as name:
-        figures = compare(Path(name), options.rounds, options.transfers)
-    page.publish(
-        options.page, "python -m bench.compare.embedded", f"{figures}\n\nSQLite is version {sqlite3.sqlite_version}."
-    )
-    return 0
+        figures = compare(Path(name), options.rounds)
+    return page.publish(options.page, COMMAND, figures, options.rounds)
 
 
 if __name__ == "__main__":

@@ -22,6 +22,8 @@ USERS: Final = [f"user:{user}" for user in range(100)]
 PAYEES: Final = ["shop", "fees", "tax"]
 START: Final = datetime(2022, 1, 1, tzinfo=UTC)
 CALLS: Final = 300  # in a round
+NEW_PROCESS: Final = "new process: open, read, end"
+NEW_PROCESSES: Final = 3  # in a round
 BUSY_S_MAX: Final = 60.0
 
 SCHEMA: Final = """
@@ -176,13 +178,22 @@ def _lines(name: str, kind: Kind, folder: Path, rounds: int) -> Iterator[list[st
             assert (ours.balance(user), ours.page(user)) == (theirs.balance(user), theirs.page(user))
 
 
-def compare_calls(folder: Path, rounds: int) -> str:
-    """Return a table with a line for each call."""
+def _new_process_line(folder: Path, rounds: int) -> list[str]:
+    """Time whole processes, each of which opens a small bank and reads a balance."""
 
     def program(code: str, name: str) -> list[Call]:
         return [lambda _: subprocess.run([sys.executable, "-c", code, folder / name], check=True)]
 
+    with open_bank(folder / "small") as client, closing(Sqlite(folder / "small.db", syncs=False)) as database:
+        for system in (Bank(client), database):
+            for serial in range(len(USERS)):
+                system.transfer(serial)
+    line = _line(NEW_PROCESS, program(READ_BANK, "small"), program(READ_SQLITE, "small.db"), rounds, NEW_PROCESSES)
+    return [*line[:-2], "", ""]  # The CPU times are those of this process, which only waits.
+
+
+def compare_calls(folder: Path, rounds: int) -> str:
+    """Return a table with a line for each call."""
     lines = [line for name, kind in KINDS.items() for line in _lines(name, kind, folder, rounds)]
-    programs = program(READ_BANK, "shared, not the host"), program(READ_SQLITE, "shared, not the host.db")
-    lines.append([*_line("new process: open, read, end", *programs, rounds, calls=1)[:-2], "", ""])
+    lines.append(_new_process_line(folder, rounds))
     return markdown(["one call (us)", "bank", "SQLite", "times as long", "CPU: bank", "CPU: SQLite"], lines)

@@ -6,7 +6,7 @@
               with Lifeguard and without
 
 In each direction, 5% of the messages are lost. Times are simulated, so these figures do not depend on the machine, and
-the same seed gives the same ones. bench/README.md has the tables.
+the same seed gives the same ones.
 """
 
 import argparse

@@ -3,7 +3,7 @@
 `run_processes` starts them. Each connects, makes one transfer, says that it is ready, and begins when a line arrives on
 its stdin:
 
-    python -m bench.harness.callers bank ACCOUNTS SECONDS ENDPOINTS [CA]
+    python -m bench.harness.callers bank ACCOUNTS SECONDS ENDPOINTS
     python -m bench.harness.callers postgres ACCOUNTS SECONDS CONNECTION
 
 With `bank-checkouts` or `postgres-checkouts`, each call also pays the fee account and the tax account. A *real*
@@ -80,10 +80,10 @@ def _line_of(process: subprocess.Popen[str]) -> str:
     return line
 
 
-def bank(_accounts: int, endpoints: str, ca: str | None = None) -> Payment:
+def bank(_accounts: int, endpoints: str) -> Payment:
     from bankd.client import SyncBankClient
 
-    client = SyncBankClient(endpoints.split(","), timeout_s=30, ca=ca)
+    client = SyncBankClient(endpoints.split(","), timeout_s=30)
 
     def transfer(source: int, target: int) -> None:
         client.transfer(f"acct{source}", f"acct{target}", 1)

@@ -14,6 +14,7 @@ from bankd.local import LocalCluster
 from bankd.types import NodeId
 
 TICKS_PER_SECOND: Final = os.sysconf("SC_CLK_TCK")
+PF_KTHREAD: Final = 0x00200000  # the flag of a kernel thread, from the kernel's include/linux/sched.h
 
 
 def process_cpu_s(pid: int) -> float:
@@ -71,6 +72,18 @@ def tree_cpu_s(root: int) -> float:
             return sum(_ended_children_s(stats[pid]) + process_cpu_s(pid) for pid in _with_descendants(root, stats))
         except OSError:
             pass  # one has ended since: its parent counts it now
+
+
+def other_programs_cpu_s() -> float:
+    """What all programs have used so far, except this process and its descendants.
+
+    A process that has ended counts in its parent. Kernel threads are left out, because they write our files and carry
+    our packets. In a container, the programs outside of it cannot be seen.
+    """
+    stats = _stats()
+    ours = set(_with_descendants(os.getpid(), stats))
+    others = [stat for pid, stat in stats.items() if pid not in ours and not int(stat[6]) & PF_KTHREAD]
+    return sum((int(stat[11]) + int(stat[12])) / TICKS_PER_SECOND + _ended_children_s(stat) for stat in others)
 
 
 def _with_descendants(root: int, stats: dict[int, Sequence[str]]) -> Iterable[int]:

@@ -1,4 +1,4 @@
-"""Make a bank with a long history: its backup (`write_backup`), or a cluster that runs with it (`running_bank`).
+"""Make a bank with a long history: its backup (`write_backup`), and nodes that have it (`restore`).
 
 This uses no ledger, and takes a fifth of the time of sending the transfers.
 
@@ -13,9 +13,6 @@ import time
 import uuid
 from array import array
 from collections.abc import Iterator
-from contextlib import AbstractContextManager
-from functools import partial
-from itertools import cycle, islice
 from pathlib import Path
 from typing import Final
 
@@ -47,7 +44,6 @@ from bench.harness import workloads
 
 CLUSTER: Final = ClusterId(1)
 ENTRY_NS: Final = 10_000_000  # between two log entries, each with one block of transfers
-DAY_NS: Final = 86_400 * 10**9
 
 
 @attrs.frozen
@@ -56,11 +52,6 @@ class History:
 
     transfers_min: int  # The last file is filled.
     accounts: int = 100_000  # An even number. They are opened before the first transfer.
-    days: int = 0  # The transfers are spread evenly over this many days. With 0 they follow each other closely.
-    references: bool = False  # Each transfer has a reference of its own: see `reference`.
-    callers: int = 0  # This many callers take turns, one log entry each: see `caller`.
-    amount_max: int = 1  # The amounts count from 1 to this one, again and again.
-    value_dates: bool = False  # Each transfer is dated back by 0 to 2 days.
     file_rows: int = FILE_ROWS
     end_ns: int = attrs.field(factory=time.time_ns)  # All transfers are older.
 
@@ -75,23 +66,10 @@ class History:
     def time_ns(self, row: int) -> int:
         """Return when a transfer was recorded. Row -1 gives the time at which the accounts were opened."""
         entries = self.transfers // ROWS_MAX
-        return self.end_ns - (entries - row // ROWS_MAX) * (self.days * DAY_NS // entries or ENTRY_NS)
+        return self.end_ns - (entries - row // ROWS_MAX) * ENTRY_NS
 
 
-def reference(row: int) -> str:
-    return f"inv-{row}"
-
-
-def caller(number: int) -> str:
-    return f"caller{number}"
-
-
-def running_bank(history: History, *, nodes: int = 1, grpc: bool = False) -> AbstractContextManager[LocalCluster]:
-    """Return a cluster for a `with` block, restored and started. Its folder also has the backup, in `backup`."""
-    return workloads.started_cluster(partial(restore, history, keep_backup=True), nodes=nodes, grpc=grpc)
-
-
-def restore(history: History, cluster: LocalCluster, *, keep_backup: bool = False) -> None:
+def restore(history: History, cluster: LocalCluster) -> None:
     """Give the history to all nodes of a cluster that has not started yet."""
     folder = cluster.directory / "backup"
     folder.mkdir()
@@ -99,8 +77,7 @@ def restore(history: History, cluster: LocalCluster, *, keep_backup: bool = Fals
     runs = [subprocess.Popen([*command, node.config_path], stdout=sys.stderr) for node in cluster.nodes.values()]
     if {run.wait() for run in runs} != {0}:
         raise RuntimeError("the generated backup was not restored")
-    if not keep_backup:
-        shutil.rmtree(folder)
+    shutil.rmtree(folder)
 
 
 def write_backup(directory: Path, history: History) -> Path:
@@ -144,14 +121,7 @@ def _entry(row: int, history: History) -> EntryRows:
 
 
 def _transfers(first_row: int, history: History) -> TransferRows:
-    rows, optional = np.arange(first_row, first_row + ROWS_MAX), {}
-    if history.references:
-        optional["reference"] = dict(enumerate(map(reference, rows.tolist())))
-    if history.callers:
-        optional["caller"] = dict.fromkeys(range(ROWS_MAX), caller(first_row // ROWS_MAX % history.callers))
-    if history.value_dates:
-        today = np.datetime64(history.time_ns(first_row) // DAY_NS, "D")
-        optional["value_date"] = dict(enumerate(islice(cycle([str(today - back) for back in range(3)]), ROWS_MAX)))
+    rows = np.arange(first_row, first_row + ROWS_MAX)
     sources, targets = workloads.pair(rows, history.accounts)
     no_numbers, uuids = Numbers(0, 0, None), bytearray(os.urandom(16 * ROWS_MAX))
     uuids[6::16] = b"\x40" * ROWS_MAX  # version 4
@@ -159,11 +129,11 @@ def _transfers(first_row: int, history: History) -> TransferRows:
         ids=Ids(no_numbers, Texts(no_numbers, b""), bytes(uuids)).values(),
         sources=array("I", (sources + 1).astype(np.uint32).tobytes()),
         targets=array("I", (targets + 1).astype(np.uint32).tobytes()),
-        amounts=array("q", (rows % history.amount_max + 1).astype(np.int64).tobytes()),
+        amounts=array("q", [1] * ROWS_MAX),
         statuses=bytes([TransferStatus.COMMITTED_OK]) * ROWS_MAX,
         available=array("q"),
         unknown_pairs=[],
-        optional=optional,
+        optional={},
     )
 
 

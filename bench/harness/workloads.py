@@ -16,7 +16,7 @@ from typing import Final
 import attrs
 import trio
 
-from bankd.client import BankClient, TransferRequest
+from bankd.client import BankClient, TransferRequest, legs
 from bankd.errors import DeadlineExceeded, Unavailable
 from bankd.local import LocalCluster
 
@@ -108,8 +108,6 @@ async def hot_transfers(client: BankClient, *, callers: int, seconds: float, acc
 
 async def checkouts(client: BankClient, *, callers: int, seconds: float, accounts: int = ACCOUNTS) -> Rate:
     """One transaction a call: a buyer pays a seller, a fee and a tax. The last two accounts get all fees and taxes."""
-    from bankd.client import legs  # not at the top: `beside_release` runs this module with a client that has none
-
     fees, tax = account(accounts - 2), account(accounts - 1)
 
     async def call(number: int) -> int:
@@ -129,8 +127,6 @@ async def card_payments(
 
     `paid` gets the buyer and the merchant of each payment.
     """
-    from bankd.client import legs  # not at the top: `beside_release` runs this module with a client that has none
-
     fees = account(accounts - 1)
 
     async def call(number: int) -> int:

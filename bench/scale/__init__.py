@@ -1,1 +1,1 @@
-"""Large banks: many accounts, holds and transfers, and long loads."""
+"""Large banks: many accounts, holds and transfers."""

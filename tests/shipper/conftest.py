@@ -9,8 +9,8 @@ import pytest
 from bankd.embedded import backup, open_bank
 from bankd.shipper import health
 from bankd.storage.archive import s3_store
-from bench.harness.s3 import BUCKET, running_minio
 from tests.requirements import needs
+from tests.s3 import BUCKET, running_minio
 from tests.shipper.harness import open_accounts, wait_no_shipper
 from tests.shipper.proxy import running_proxy
 from tests.waiting import GIVE_UP_S

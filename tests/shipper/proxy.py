@@ -8,7 +8,7 @@ from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import NamedTuple
 
-from bench.harness.s3 import environment_for
+from tests.s3 import environment_for
 from tests.waiting import POLL_S
 
 

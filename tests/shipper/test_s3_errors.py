@@ -15,8 +15,8 @@ from bankd.storage.archive.location import open_store
 from bankd.storage.archive.probe import probe
 from bankd.storage.archive.store import ObjectCold, Patience
 from bankd.storage.replica.jobs import run_steps
-from bench.harness.s3 import BUCKET, KEY_ID, SECRET, client_of, environment_for, with_policy
 from tests import ROOT
+from tests.s3 import BUCKET, KEY_ID, SECRET, client_of, environment_for, with_policy
 from tests.shipper.proxy import Error, running_proxy
 from tests.wire.tls.certificates import Certificates, client
 

@@ -14,8 +14,8 @@ from bankd.embedded import open_bank
 from bankd.errors import ArchiveUnusable
 from bankd.local import answers, free_ports
 from bankd.storage.archive.location import open_store
-from bench.harness.s3 import BUCKET, KEY_ID, SECRET, environment_for, with_policy
 from tests.requirements import needs
+from tests.s3 import BUCKET, KEY_ID, SECRET, environment_for, with_policy
 from tests.shipper.harness import open_accounts, pay, wait_shipped
 from tests.waiting import wait_until
 

@@ -1,4 +1,4 @@
-"""`bank.backup.wait` and `status`. `python -m bench.features.backup_wait` measures how long a wait takes."""
+"""`bank.backup.wait` and `status`."""
 
 import shutil
 import signal

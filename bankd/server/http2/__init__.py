@@ -1,8 +1,8 @@
 """A gRPC server for trio, in one event loop: it knows gRPC and HTTP/2, and no service.
 
 grpcio serves each call through several threads, which wake each other for each of its steps. Under Python's lock that
-takes 0.5 to 0.9 ms of processor time for a call that does nothing, and 0.1 ms here (bench/compare/grpc_load). A ledger
-answers in 2 ms, so this decides what a caller sees.
+takes 0.5 to 0.9 ms of processor time for a call that does nothing, and 0.1 ms here (measured for release 0.2.0). A
+ledger answers in 2 ms, so this decides what a caller sees.
 
     server.py         listens, waits for all connections in one task, and ends them gracefully
     holdings.py       counts the memory of connections, by host

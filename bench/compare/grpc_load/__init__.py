@@ -1,1 +1,1 @@
-"""gRPC callers against this project's gateway and etcd: `python -m bench.compare.grpc_load`."""
+"""A load generator for gRPC, which calls a node, a gateway or etcd."""

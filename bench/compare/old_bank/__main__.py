@@ -1,4 +1,4 @@
-"""`python -m bench.compare.old_bank` asks a bank of two years what applications ask, beside PostgreSQL.
+"""`python -m bench.compare.old_bank` asks a bank with a long history what applications ask, beside PostgreSQL.
 
 One node and one PostgreSQL server have the same rows, in the page cache, and must give the same answers. A figure is
 the CPU time of the client and the server together: the median over different accounts or payments.
@@ -34,7 +34,7 @@ from bench.harness.table import markdown, number, with_spread
 
 COMMAND: Final = "python -m bench.compare.old_bank"
 EXAMPLES: Final = 40
-QUESTION_S_MAX: Final = 1.5  # of CPU time; then no further example is asked
+QUESTION_S_MAX: Final = 1.0  # of CPU time in a round; then no further example is asked
 
 Example = Callable[[Bank | Database], object]
 
@@ -82,34 +82,34 @@ def measure(folder: Path, rows: int, only: Sequence[str], rounds: int) -> str:
             bank.newest(HOT)
             wait_until_idle(pid)
             warm(copy)
-            lines = [_compare(name, examples[:EXAMPLES], bank, pid, peer) for name, examples in asked.items()]
-            head = [
-                f"CPU time of a read, among {rows:,} rows",
-                "bank-cluster (ms)",
-                "PostgreSQL (ms)",
-                "ratio to PostgreSQL",
-            ]
-            tables = [markdown([*head, "ratio to a page from memory"], lines)]
-            if rounds:
-                warm(copy)
-                ours = readers.measure(partial(Bank, address), rounds)
-                theirs = readers.measure(partial(Database, of_database), rounds)
-                lines = [[name, with_spread(ours[name]), with_spread(theirs[name])] for name in ours]
-                lines.append(["a new process opens the bank, reads and exits (s)", with_spread(openings_s), ""])
-                tables.append(markdown(["", "bank-cluster", "PostgreSQL"], lines))
-    return "\n\n".join(tables)
+            lines = [_compare(name, examples, bank, pid, peer, rounds) for name, examples in asked.items()]
+            title = f"CPU time of a read, among {rows:,} rows"
+            reads = markdown([title, "bank-cluster (ms)", "PostgreSQL (ms)", "times as long"], lines)
+            warm(copy)
+            ours = readers.measure(partial(Bank, address), rounds)
+            theirs = readers.measure(partial(Database, of_database), rounds)
+    lines = [[name, with_spread(ours[name]), with_spread(theirs[name])] for name in ours]
+    lines.append(["a new process opens this bank, reads and exits (s)", with_spread(openings_s), ""])
+    return f"{reads}\n\n{markdown(['', 'bank-cluster', 'PostgreSQL'], lines)}"
 
 
-def _compare(name: str, examples: Sequence[Example], bank: Bank, node_pid: int, peer: Database) -> list[str]:
-    """The machine's speed changes. So the page that is the unit of the last column is measured again each time."""
+def _compare(
+    name: str, examples: Sequence[Example], bank: Bank, node_pid: int, peer: Database, rounds: int
+) -> list[str]:
+    """Return a line of the table. Each round has examples of its own, because a node caches some answers."""
     print(name, file=sys.stderr, flush=True)
-    _, page_s = _time(bank, node_pid, [ask("newest", HOT)] * EXAMPLES)
-    found, ours_s = _time(bank, node_pid, examples)
-    _time(peer, peer.pid, examples)  # This fills its buffers.
-    right, theirs_s = _time(peer, peer.pid, examples)
-    if any(one != other for one, other in zip(found, right, strict=False)):
-        raise SystemFailed(f"the answers differ: {name}")
-    return [name, *map(number, (ours_s * 1e3, theirs_s * 1e3, ours_s / theirs_s, ours_s / page_s))]
+    ours_ms, theirs_ms = [], []
+    for round_number in range(min(rounds, len(examples))):
+        asked = examples[round_number:EXAMPLES:rounds]
+        found, ours_s = _time(bank, node_pid, asked)
+        _time(peer, peer.pid, asked)  # This fills its buffers.
+        right, theirs_s = _time(peer, peer.pid, asked)
+        if any(one != other for one, other in zip(found, right, strict=False)):
+            raise SystemFailed(f"the answers differ: {name}")
+        ours_ms.append(ours_s * 1e3)
+        theirs_ms.append(theirs_s * 1e3)
+    ratios = [ours / theirs for ours, theirs in zip(ours_ms, theirs_ms, strict=True)]
+    return [name, number(median(ours_ms)), number(median(theirs_ms)), with_spread(ratios)]
 
 
 def _time(system: Bank | Database, server_pid: int, examples: Sequence[Example]) -> tuple[list[object], float]:
@@ -146,21 +146,20 @@ def serving(folder: Path) -> Iterator[tuple[str, int]]:
 
 def main(argv: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog=COMMAND)
-    parser.add_argument("--rows", type=int, default=5_000_000, help="how many rows the history has (5,000,000)")
+    parser.add_argument("--rows", type=int, default=1_000_000, help="how many rows the history has (1,000,000)")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="keep the data of both systems here, and reuse it")
     parser.add_argument("--only", nargs="+", default=[""], metavar="WORDS", help="only questions with these words")
-    parser.add_argument("--rounds", type=int, default=5, help="of the opening, and of the writer beside readers (5)")
-    page.add_option(parser)
+    page.add_options(parser, rounds=2)
     options = parser.parse_args(argv)
     with tempfile.TemporaryDirectory(prefix="bank-bench-", dir=os.environ.get("BENCH_DIR")) as scratch:
         Path(scratch).chmod(0o755)  # PostgreSQL may run as another user.
         folder = Path(options.keep or scratch, str(options.rows)).resolve()
         try:
-            page.publish(options.page, COMMAND, measure(folder, options.rows, options.only, options.rounds))
+            figures = measure(folder, options.rows, options.only, options.rounds)
         except SystemFailed as error:
             print(error, file=sys.stderr)
             return 1
-    return 0
+    return page.publish(options.page, COMMAND, figures, options.rounds)
 
 
 if __name__ == "__main__":

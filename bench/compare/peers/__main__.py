@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from bench.compare.peers import bank, etcd, goals, postgres
-from bench.compare.peers.comparison import OURS, ROWS, Comparison, Row
+from bench.compare.peers.comparison import COMMAND, OURS, ROWS, Comparison, Row
 from bench.compare.peers.system import System, SystemFailed
 from bench.harness import page
 from bench.harness.callers import WORKERS_S
@@ -45,15 +45,6 @@ def compare(
                 if work := systems[name].works.get(row.key):
                     with leaving_out(name, systems):
                         comparison.add(row, name, work(workers_s if row.has_workers else seconds))
-
-
-def record(systems: dict[str, System], transfers: int) -> None:
-    """Let each system that takes batches record so many transfers."""
-    for name, system in list(systems.items()):
-        if "history" in system.works:
-            tell(f"{name} records {transfers:,} transfers")
-            with leaving_out(name, systems):
-                system.record(transfers)
 
 
 @contextmanager
@@ -101,41 +92,41 @@ def running(names: Sequence[str], accounts: int) -> Iterator[dict[str, System]]:
         yield systems
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    keys, names = [row.key for row in ROWS if not row.needs_history], list(SYSTEMS)
-    parser = argparse.ArgumentParser(
-        prog="python -m bench.compare.peers", description=__doc__.partition("\n")[0] if __doc__ else ""
-    )
+def parse(argv: Sequence[str] | None) -> argparse.Namespace:
+    keys, names = [row.key for row in ROWS], list(SYSTEMS)
+    parser = argparse.ArgumentParser(prog=COMMAND, description=__doc__.partition("\n")[0] if __doc__ else "")
     parser.add_argument("--rows", type=partial(named, keys), default=keys, help=f"some of {','.join(keys)}")
     parser.add_argument("--systems", type=partial(named, names), default=names, help=f"some of {','.join(names)}")
-    parser.add_argument("--rounds", type=int, default=5, help="how often everything is measured (5)")
     parser.add_argument("--seconds", type=int, default=2, help="how long each system does each work in a round (2)")
     parser.add_argument(
         "--worker-seconds", type=int, default=WORKERS_S, help=f"the same for worker processes ({WORKERS_S})"
     )
     parser.add_argument("--accounts", type=int, default=ACCOUNTS, help="how many there are (100,000)")
-    parser.add_argument(
-        "--history",
-        type=float,
-        default=0,
-        metavar="MILLIONS",
-        help="then record so many transfers, and measure batches again",
-    )
-    page.add_option(parser)
+    page.add_options(parser, rounds=3)
     options = parser.parse_args(argv)
+    if options.page:
+        if (options.rows, options.systems) != (keys, names):
+            parser.error("--page measures the manual's rows on all systems, so it takes neither --rows nor --systems")
+        options.rows = [row.key for row in ROWS if row.in_manual]
+    return options
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    options = parse(argv)
+    rows = [row for row in ROWS if row.key in options.rows]
     with running(options.systems, options.accounts) as systems:
+        if options.page and len(systems) < len(SYSTEMS):
+            return page.refuse("a system did not start: see above")
         comparison = Comparison(list(systems))
-        described = [f"- {name}: {system.description}" for name, system in systems.items()]
-        rows = [row for row in ROWS if row.key in options.rows]
+        described = "\n".join(f"- {name}: {system.description}" for name, system in systems.items())
         compare(comparison, systems, rows, options.rounds, options.seconds, options.worker_seconds)
-        if options.history:
-            record(systems, int(options.history * 1_000_000))
-            compare(comparison, systems, [row for row in ROWS if row.needs_history], options.rounds, options.seconds)
-    text = "\n\n".join([comparison.speed_table(), comparison.cpu_table(), "\n".join(described)])
-    page.publish(options.page, "make bench-peers", text)
-    cpus = len(os.sched_getaffinity(0))
-    print("", goals.goals_table(comparison), goals.allowance_table(comparison, cpus), sep="\n\n")
-    return 0
+    allowance = goals.allowance_table(comparison, cpus=len(os.sched_getaffinity(0)))
+    print(comparison.cpu_table(), goals.goals_table(comparison), allowance, "", sep="\n\n")
+    figures = f"{comparison.speed_table()}\n\n{described}"
+    if options.page and len(systems) < len(SYSTEMS):
+        print(figures)
+        return page.refuse("a system has failed: see above")
+    return page.publish(options.page, COMMAND, figures, options.rounds)
 
 
 if __name__ == "__main__":

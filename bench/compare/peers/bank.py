@@ -9,7 +9,6 @@ from typing import Final, NamedTuple
 
 import trio
 
-from bankd import __version__
 from bankd.client import BankClient, TransactionRequest, legs
 from bankd.local import LocalCluster
 from bankd.server.auth.callers import hash_token, make_token
@@ -44,7 +43,7 @@ class Bank:
 
     @property
     def description(self) -> str:
-        return f"{__version__}, three nodes; client: its own, in Python"
+        return "three nodes; client: its own, in Python"
 
     @property
     def works(self) -> Mapping[str, Callable[[int], Measured]]:
@@ -64,17 +63,9 @@ class Bank:
             "tenant-checkouts": partial(self._real_payments, "bank-real-checkouts", tenant),
             "batches": partial(self._through_one_client, workloads.batches),
             "batches-1000": partial(self._through_one_client, workloads.batches, accounts=1000),
-            "history": partial(self._through_one_client, workloads.batches),
             "reads": partial(self._through_one_client, partial(workloads.reads, callers=CALLERS)),
             "failover": partial(trio.run, self._failover),
         }
-
-    def record(self, transfers: int) -> None:
-        async def run() -> None:
-            async with workloads.separate_clients(self._cluster.endpoints, 1) as [client]:
-                await workloads.record(client, transfers, self._accounts)
-
-        trio.run(run)
 
     def _one_caller(self, seconds: int) -> Measured:
         meter = self._meter()

@@ -9,6 +9,7 @@ import attrs
 from bench.compare.peers.system import Measured
 from bench.harness.table import markdown, number, with_spread
 
+COMMAND: Final = "python -m bench.compare.peers"
 OURS: Final = "bank-cluster"
 
 
@@ -26,7 +27,11 @@ class Row:
     our_key: str = ""
     peer_key: str = ""
     has_workers: bool = False  # Worker processes get a longer run.
-    needs_history: bool = False
+    in_manual: bool = True
+
+    @property
+    def title(self) -> str:
+        return f"{self.name} ({self.unit})"
 
     def key_of(self, system: str) -> str:
         return (self.our_key if system == OURS else self.peer_key) or self.key
@@ -37,28 +42,27 @@ class Row:
 
 ROWS: Final = (
     Row("one-caller", "one caller, p50", "ms"),
-    Row("one-python-caller", "the same, PostgreSQL from Python", "ms", our_key="one-caller"),
-    Row("shared-client", "64 callers in one process, which share a client"),
-    Row("hot-account", "64 callers, all paying into one account"),
+    Row("one-python-caller", "one caller in Python, p50", "ms", our_key="one-caller"),
+    Row("shared-client", "64 callers share a client: transfers"),
+    Row("hot-account", "64 callers share a client: transfers into one account"),
     Row("hot-account-one-row", "the same, PostgreSQL without splitting", our_key="hot-account"),
-    Row("checkouts", "64 callers, checkouts of three legs"),
+    Row("checkouts", "64 callers share a client: checkouts"),
     Row("checkouts-one-row", "the same, PostgreSQL without splitting", our_key="checkouts"),
-    Row("card-payments", "64 callers, card payments: hold, then capture"),
-    Row("card-payments-one-row", "the same, PostgreSQL without splitting", our_key="card-payments"),
-    Row("connections", "64 connections from one process"),
-    Row("processes", "16 Python processes, one connection each", has_workers=True),
-    Row("processes-checkouts", "the same, checkouts of three legs", has_workers=True),
-    Row("real-transfers", "16 processes, real transfers", has_workers=True),
+    Row("card-payments", "64 callers share a client: card payments"),
+    Row("card-payments-one-row", "the same, PostgreSQL without splitting", our_key="card-payments", in_manual=False),
+    Row("connections", "64 connections from one process: transfers"),
+    Row("processes", "16 worker processes: plain transfers", has_workers=True, in_manual=False),
+    Row("processes-checkouts", "16 worker processes: plain checkouts", has_workers=True, in_manual=False),
+    Row("real-transfers", "16 worker processes: real transfers", has_workers=True),
     Row("tenant-transfers", "the same, with a tenant's token", peer_key="real-transfers", has_workers=True),
-    Row("real-checkouts", "16 processes, real checkouts", has_workers=True),
+    Row("real-checkouts", "16 worker processes: real checkouts", has_workers=True),
     Row("tenant-checkouts", "the same, with a tenant's token", peer_key="real-checkouts", has_workers=True),
-    Row("batches-1000", "batches of 1,000, among 1,000 accounts"),
-    Row("batches-1000-each", "the same, PostgreSQL row by row", our_key="batches-1000"),
+    Row("batches-1000", "batches of 1,000, among 1,000 accounts", in_manual=False),
+    Row("batches-1000-each", "the same, PostgreSQL row by row", our_key="batches-1000", in_manual=False),
     Row("batches", "batches of 1,000, among all accounts"),
-    Row("batches-each", "the same, PostgreSQL row by row", our_key="batches"),
+    Row("batches-each", "the same, PostgreSQL row by row", our_key="batches", in_manual=False),
     Row("reads", "linearizable reads, 64 callers"),
     Row("failover", "kill -9 of the leader until the next success", "ms"),
-    Row("history", "batches of 1,000, after a long history", needs_history=True),
 )
 
 
@@ -105,7 +109,7 @@ class Comparison:
         for row in self.rows:
             values = [[measured.value for measured in self.of(row, system)] for system in self.systems]
             ratios = [self.ratios(row, peer) for peer in peers]
-            lines.append([f"{row.name} ({row.unit})", *map(with_spread, values), *map(with_spread, ratios)])
+            lines.append([row.title, *map(with_spread, values), *map(with_spread, ratios)])
         return markdown(head, lines)
 
     def cpu_table(self) -> str:

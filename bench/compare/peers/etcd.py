@@ -74,9 +74,6 @@ class Etcd:
                 return address
         raise SystemFailed("no member leads")
 
-    def record(self, transfers: int) -> None:
-        raise NotImplementedError("it takes no batches")
-
     @property
     def pids(self) -> list[int]:
         return [member.pid for member in self._members.values()]

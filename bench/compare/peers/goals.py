@@ -33,7 +33,6 @@ GOALS: Final = {
     "real-checkouts": Goal("PostgreSQL", 1),
     "batches-1000": Goal("PostgreSQL", 2),
     "batches": Goal("PostgreSQL", 4),
-    "history": Goal("PostgreSQL", 4),
     "reads": Goal("etcd", 2),
     "failover": Goal("etcd", 2),
 }
@@ -47,7 +46,7 @@ def goals_table(comparison: Comparison) -> str:
         reached = _median(comparison, row, OURS)
         figures = [number(_needed(comparison, row, goal)), number(reached), with_spread(shares)]
         met = "yes" if statistics.median(shares) >= 1 else "no"
-        lines.append([f"{row.name} ({row.unit})", f"{goal.times:g} x {goal.peer}", *figures, met])
+        lines.append([row.title, f"{goal.times:g} x {goal.peer}", *figures, met])
     return markdown(["", "goal, in speed", "that is", "reached", "reached / goal", "met"], lines)
 
 

@@ -143,7 +143,6 @@ class Postgres:
             "batches-each": partial(self._batches, "transfer_each", self._accounts),
             "batches-1000": partial(self._batches, "transfer_set", 1000, senders=CONTENDED_BATCH_CALLERS),
             "batches-1000-each": partial(self._batches, "transfer_each", 1000, senders=CONTENDED_BATCH_CALLERS),
-            "history": partial(self._batches, "transfer_set", self._accounts),
             "reads": partial(self._pgbench, READ),
         }
 
@@ -226,10 +225,6 @@ class Postgres:
         meter = Meter(self._cpu_s)
         total = callers.run_processes(work, self._accounts, seconds, self._address)
         return meter.measured(total.transfers, total.per_second, total.cpu_s)
-
-    def record(self, transfers: int) -> None:
-        with self._connections(BATCH_CALLERS) as connections:
-            self._send(connections, "transfer_set", self._accounts, lambda sent: sent * BATCH_CALLERS < transfers)
 
     def _batches(self, function: str, accounts: int, seconds: int, senders: int = BATCH_CALLERS) -> Measured:
         with self._connections(senders) as connections:

@@ -46,9 +46,6 @@ class System(Protocol):
     @property
     def works(self) -> Mapping[str, Callable[[int], Measured]]: ...
 
-    def record(self, transfers: int) -> None:
-        """Make so many transfers, in batches."""
-
 
 class Meter:
     """CPU time from now on, of the servers and of a client, which is this process unless told otherwise.

@@ -140,12 +140,12 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m bench.scale.long_history")
     parser.add_argument("--generated", action="store_true", help="restore the history; 100 million take 25 GB of disk")
     parser.add_argument("--millions", type=int, help="how many million transfers it has (10; generated: 100)")
-    page.add_option(parser)
+    page.add_page_option(parser)
     options = parser.parse_args(argv)
     millions = options.millions or (100 if options.generated else 10)
     text = trio.run(partial(measure, millions, generated=options.generated))
-    page.publish(options.page, "python -m bench.scale.long_history" + " --generated" * options.generated, text)
-    return 0
+    command = "python -m bench.scale.long_history" + " --generated" * options.generated
+    return page.publish(options.page, command, text, rounds=len(BATCH_TURNS))
 
 
 if __name__ == "__main__":

@@ -11,6 +11,6 @@ import bench
 @pytest.mark.slow
 def test_every_module_of_the_benchmarks_can_be_imported():
     names = [module.name for module in pkgutil.walk_packages(bench.__path__, "bench.")]
-    assert len(names) > 40
+    assert len(names) > 25
     for name in names:
         importlib.import_module(name)

@@ -4,78 +4,138 @@ import re
 
 import pytest
 
-from bench.harness.page import END, publish, start, with_figures
+from bankd import __version__
+from bench import readme
+from bench.compare import embedded, embedded_calls
+from bench.compare.peers import comparison
+from bench.compare.peers.system import Measured
+from bench.harness import cpu, page
 from bench.harness.table import markdown, number
 from tests import ROOT
 
 PAGE = """\
 # Speed
 
-<!-- figures of: make bench -->
+<!-- figures of: one -->
 old
 <!-- end of figures -->
 
 Text with a \\1.
 
-<!-- figures of: make bench-peers -->
+<!-- figures of: another -->
 <!-- end of figures -->
 """
 
 
 def test_figures_replace_the_old_ones_of_the_same_command():
-    page = with_figures(PAGE, "make bench", "new \\g<0>")
-    assert page == PAGE.replace("old\n", "\nnew \\g<0>\n\n")
-    assert with_figures(page, "make bench", "old") == with_figures(PAGE, "make bench", "old")
+    renewed = page.with_figures(PAGE, "one", f"{markdown(['', 'rate'], [['long', '1']])}\n\nnew \\g<0>")
+    assert renewed == PAGE.replace("old\n", "\n|  | rate |\n|---|---|\n| long | 1 |\n\nnew \\g<0>\n\n")
+    assert page.with_figures(renewed, "one", "old") == page.with_figures(PAGE, "one", "old")
 
 
-MEASURED = "\n\n".join([
-    markdown(["", "other"], [["one", "0"]]),
-    markdown(["", "median", "ratio"], [["baseline", "5", ""], ["one", "10", "2 x"], ["new", "15", "3 x"]]),
-    "Measured today.",
-])  # fmt: skip
+@pytest.fixture
+def path(tmp_path):
+    (tmp_path / "page").write_text(PAGE)
+    return tmp_path / "page"
 
 
-def place(*lines):
-    return "\n".join([start("make bench"), *lines, "", END])
+def let_others_use(monkeypatch, seconds):
+    """The CPUs have had 100 s since the benchmark began."""
+    monkeypatch.setattr(page, "USAGE_BEFORE", page.Usage(available_s=1000, others_s=700, stolen_s=0))
+    monkeypatch.setattr(page.Usage, "read", lambda: page.Usage(available_s=1100, others_s=700 + seconds, stolen_s=0))
 
 
-def test_table_of_a_page_keeps_its_columns_and_gets_the_rows_that_have_values_there():
-    page = place("|  | ratio |", "|---|---|", "| one | 9 x |", "| gone | 9 x |", "", "Measured long ago.")
-    renewed = place("|  | ratio |", "|---|---|", "| one | 2 x |", "| new | 3 x |", "", "Measured today.")
-    assert with_figures(page, "make bench", MEASURED) == renewed
+def test_published_figures_are_stamped_with_the_release_and_the_share_of_other_programs(path, monkeypatch):
+    let_others_use(monkeypatch, 9)
+    assert page.publish([path], "one", "new", rounds=2) == 0
+    figures, stamp = page.figures_in(path.read_text(), "one").split("\n\n")
+    assert figures == "new"
+    assert stamp.startswith(f"Release {__version__}, measured on ")
+    assert stamp.endswith("Other programs took 9% of the CPU time.")
 
 
 @pytest.mark.parametrize(
-    ("command", "second", "error"),
+    ("command", "rounds", "others_s", "reason"),
     [
-        ("make coffee", PAGE, "figures of: make coffee"),
-        ("make bench", place("|  | etcd |", "|---|---|", "| one | 1 |"), "not measured: .* etcd"),
+        ("one", 1, 0, "at least 2 rounds"),
+        ("one", 2, 11, "other programs took 11%"),
+        ("unknown", 2, 0, "0 pages have the comment"),
     ],
 )
-def test_no_page_changes_if_a_place_or_a_column_is_missing(tmp_path, command, second, error):
-    pages = {tmp_path / "first": PAGE, tmp_path / "second": second}
-    for page, text in pages.items():
-        page.write_text(text)
-    with pytest.raises(ValueError, match=error):
-        publish(list(pages), command, MEASURED)
-    assert {page: page.read_text() for page in pages} == pages
+def test_refused_figures_are_printed_and_change_no_page(path, monkeypatch, capsys, command, rounds, others_s, reason):
+    let_others_use(monkeypatch, others_s)
+    assert page.publish([path], command, "new", rounds) == 1
+    assert path.read_text() == PAGE
+    printed = capsys.readouterr()
+    assert printed.out.startswith("new\n")
+    assert reason in printed.err
 
 
-def test_the_readme_has_the_same_figures_as_the_manual():
-    readme = (ROOT / "README.md").read_text()
-    performance = (ROOT / "docs/reference/performance.md").read_text()
-    figures = readme[readme.index(start("python -m bench.readme")) :].partition(END)[0]
-    assert figures in performance
+def test_a_run_without_a_page_is_never_refused(monkeypatch):
+    let_others_use(monkeypatch, 90)
+    assert page.publish([], "one", "new", rounds=1) == 0
 
 
-def test_every_command_of_make_performance_has_a_place_in_the_pages_that_it_is_given():
-    makefile = (ROOT / "Makefile").read_text()
-    names = re.search(r"^FIGURES := --page (.*)", makefile, re.MULTILINE)[1].split()
-    pages = "".join((ROOT / name).read_text() for name in names)
-    commands = re.findall(r"\$\(PY\) (-m bench\S*(?: --tls)?) .*\$\(FIGURES\)", makefile)
-    assert len(commands) >= 14
-    for command in commands:
-        assert start("make bench-peers" if command == "-m bench.compare.peers" else f"python {command}") in pages
+def stat(parent, own_s, ended_children_s=0, flags=0):
+    """The fields of /proc/PID/stat from the state on."""
+    ticks = [seconds * cpu.TICKS_PER_SECOND for seconds in (own_s, own_s, ended_children_s, ended_children_s)]
+    return ["S", parent, 0, 0, 0, 0, flags, 0, 0, 0, 0, *[str(both // 2) for both in ticks]]
+
+
+def test_other_programs_are_neither_the_benchmark_nor_its_servers_nor_the_kernel(monkeypatch):
+    init, make, benchmark, server, backend, other, kernel = range(1, 8)
+    stats = {
+        init: stat(0, 1),
+        make: stat(init, 2, ended_children_s=500),  # The step before has ended.
+        benchmark: stat(make, 4),
+        server: stat(benchmark, 8),
+        backend: stat(server, 16),
+        other: stat(init, 32),
+        kernel: stat(0, 64, flags=cpu.PF_KTHREAD),
+    }
+    monkeypatch.setattr(cpu, "_stats", lambda: stats)
+    monkeypatch.setattr(cpu.os, "getpid", lambda: benchmark)
+    before_s = cpu.other_programs_cpu_s()
+    stats |= {benchmark: stat(make, 40, ended_children_s=9), backend: stat(server, 160), other: stat(init, 35)}
+    stats[kernel] = stat(0, 640, flags=cpu.PF_KTHREAD)
+    assert cpu.other_programs_cpu_s() - before_s == 3
+    del stats[other]
+    stats[init] = stat(0, 1, ended_children_s=35)
+    assert cpu.other_programs_cpu_s() - before_s == 3
+
+
+def manual():
+    return "".join((ROOT / name).read_text() for name in make_variable("PAGES"))
+
+
+def make_variable(name):
+    return re.search(rf"^{name} := (.*)", (ROOT / "Makefile").read_text(), re.MULTILINE)[1].split()
+
+
+def test_make_performance_measures_every_table_but_that_of_the_long_history():
+    commands = re.findall(r"<!-- figures of: python -m bench\.(.*) -->", manual())
+    assert sorted(commands) == sorted([*make_variable("STEPS"), "scale.long_history --generated"])
+
+
+def test_the_readme_has_the_figures_of_the_manual():
+    text = (ROOT / "README.md").read_text()
+    assert readme.with_figures(text, manual()) == text, "run `make performance STEPS=`"
+
+
+def test_the_readme_gets_its_rows_their_stamp_and_the_start_from_new_tables():
+    measured = comparison.Comparison([comparison.OURS, "PostgreSQL"])
+    for ours, theirs in [(1000.0, 1000.0), (2000.0, 500.0), (6000.0, 2000.0)]:
+        measured.begin_round()
+        for row in comparison.ROWS:
+            measured.add(row, comparison.OURS, Measured(ours))
+            measured.add(row, "PostgreSQL", Measured(theirs))
+    pages = page.with_figures(manual(), comparison.COMMAND, f"{measured.speed_table()}\n\n- clients\n\nA stamp.")
+    pages = page.with_figures(
+        pages, embedded.COMMAND, markdown(["", "bank"], [[embedded_calls.NEW_PROCESS, "612,345"]])
+    )
+    text = readme.with_figures((ROOT / "README.md").read_text(), pages)
+    assert "real checkouts (/s) | 2,000 | 1,000 | 3.00 (1.00 .. 4.00) |\n\nA stamp.\n" in text
+    assert "A new process needs [0.61 s]" in text
 
 
 @pytest.mark.parametrize(

@@ -1,22 +1,18 @@
 """The comparison with other databases reads and reports correctly, and their transfers keep our promises."""
 
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from uuid import UUID
-from xml.etree import ElementTree
 
 import pytest
 
-from bench import readme
 from bench.compare.grpc_load import client, services
-from bench.compare.peers import etcd, goals, plot, postgres
-from bench.compare.peers.__main__ import compare
+from bench.compare.peers import etcd, goals, postgres
+from bench.compare.peers.__main__ import SYSTEMS, compare, main, parse
 from bench.compare.peers.books import check_card_payments
 from bench.compare.peers.comparison import OURS, ROWS, Comparison
 from bench.compare.peers.system import Measured, SystemFailed
-from bench.harness.page import with_figures
-from tests import ROOT
 from tests.requirements import lacks
 
 PROGRESS = """\
@@ -138,19 +134,6 @@ def test_no_goal_is_set_against_the_slower_way_of_a_peer():
     assert not goals.GOALS.keys() & {row.key for row in ROWS if row.our_key}
 
 
-def test_the_main_rates_are_drawn_on_one_scale_and_fit_the_table_of_the_readme():
-    comparison = Comparison([OURS, readme.PEER])
-    comparison.begin_round()
-    for factor, row in enumerate([*readme.RATES, *readme.ONE_CALLER], 1):
-        comparison.add(row, OURS, Measured(200.0 * factor))
-        comparison.add(row, readme.PEER, Measured(100.0 * factor))
-    picture = ElementTree.fromstring(plot.svg(comparison, readme.RATES[:2]))
-    widths = [int(bar.get("width")) / plot.BARS for bar in picture.findall("{*}rect")[-4:]]
-    assert widths == pytest.approx([0.5, 0.25, 1, 0.5], abs=0.01)
-    page = with_figures((ROOT / "README.md").read_text(), readme.COMMAND, readme.figures(comparison))
-    assert f"| {readme.RATES[0].name} | 200 | 100 | 2.00" in page
-
-
 class Broken:
     """Works once."""
 
@@ -174,6 +157,22 @@ def test_system_that_fails_is_left_out_and_the_others_go_on(capsys):
     compare(comparison, {OURS: Sound(), "other": Broken()}, [RATE], rounds=3, seconds=2)
     assert [len(comparison.of(RATE, name)) for name in (OURS, "other")] == [3, 1]
     assert capsys.readouterr().err.count("other is left out: its disk is full") == 1
+
+
+def test_no_page_is_written_if_a_system_has_failed(tmp_path, monkeypatch, capsys):
+    for name, system in {OURS: Broken(), "PostgreSQL": Sound(), "etcd": Sound()}.items():
+        system.description = name
+        monkeypatch.setitem(SYSTEMS, name, lambda _directory, _accounts, system=system: nullcontext(system))
+    monkeypatch.setattr("signal.signal", lambda _number, _handler: None)
+    assert main(["--page", str(tmp_path / "page")]) == 1
+    assert "no page was written: a system has failed" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("flag", ["--rows=reads", "--systems=etcd"])
+def test_a_part_of_the_comparison_cannot_replace_the_table_of_the_manual(flag, capsys):
+    with pytest.raises(SystemExit):
+        parse([flag, "--page", "page"])
+    assert "neither --rows nor --systems" in capsys.readouterr().err
 
 
 def test_worker_processes_run_for_ten_seconds_and_a_tenant_is_compared_with_the_same_run_of_the_peer():

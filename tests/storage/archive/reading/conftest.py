@@ -10,7 +10,7 @@ import pytest
 
 from bankd.storage.archive import s3_store
 from bankd.storage.archive.location import open_store
-from bench.harness.s3 import BUCKET, client_of, running_minio
+from tests.s3 import BUCKET, client_of, running_minio
 from tests.storage.archive.reading.archives import Archive, objects_in
 from tests.storage.archive.reading.banks import Moment, write_archive
 

@@ -1,4 +1,4 @@
-"""Run MinIO on this machine, as the S3 store of tests and benchmarks. The program `minio` must be on PATH."""
+"""Run MinIO on this machine, as the S3 store of tests. The program `minio` must be on PATH."""
 
 import os
 import subprocess
