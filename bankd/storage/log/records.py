@@ -334,7 +334,10 @@ def _read_records(data: bytes, at: int, end: int, crc: int) -> tuple[tuple[Recor
         crc = _record_crc(crc, length, index, term, record_type, body)
         if crc != stored_crc:
             raise BatchDamaged(f"a record with checksum {crc:08x}, not {stored_crc:08x}", records)
-        record = _record(index, term, record_type, body)
+        try:
+            record = _record(index, term, record_type, body)
+        except UnicodeDecodeError:
+            raise BatchDamaged(f"a vote for a node id in UTF-8, not {shown(body, 0)}", records) from None
         if record is None:
             raise BatchDamaged(f"a record type that this program knows, not {record_type}", records)
         records.append(record)

@@ -172,4 +172,5 @@ def unfinished(data: bytes, position: BatchPosition) -> str | None:
 
 
 def _has_gap(data: bytes, offset: int, size: int) -> bool:
-    return b"\0" in edges(data[offset : offset + size].ljust(size, b"\0"))
+    """Whether an edge of these sectors is zero, or lies beyond the end of the file."""
+    return offset + size > len(data) or b"\0" in edges(data[offset : offset + size])

@@ -142,7 +142,10 @@ def parse_header(data: bytes, path: Path) -> tuple[SegmentHeader, Owner]:
     if magic != MAGIC:
         raise HeaderDamaged(f"a segment of this program, not {magic!r}")
     require_format(path, version, VERSION)
-    node_id = NodeId(sector[_HEADER.size : _HEADER.size + node_bytes].decode())
+    try:
+        node_id = NodeId(sector[_HEADER.size : _HEADER.size + node_bytes].decode())
+    except UnicodeDecodeError:
+        raise HeaderDamaged("a segment header with a node id in UTF-8") from None
     return SegmentHeader(*fields), Owner(ClusterId(cluster_id), node_id, DirectoryId(directory_id))
 
 

@@ -257,7 +257,10 @@ def _read_slot(sector: bytes, number: int, path: Path) -> Slot | None:
     crc, back = _TRAILER.unpack_from(sector, _COVERED_BYTES)
     if crc != crc32c(sector[:_COVERED_BYTES]) or back != sector[0]:
         return None
-    slot = _decode_slot(sector, path)
+    try:
+        slot = _decode_slot(sector, path)
+    except (UnicodeDecodeError, IndexError, struct.error):  # Its node ids are no texts, or its lengths do not fit.
+        return None
     return slot if sector[0] == _edge_of(slot.sequence) and slot.sequence % SLOTS == number else None
 
 
