@@ -253,7 +253,7 @@ class HistoryBlock:
 
 
 def decode_block(data: bytes, first_row: int) -> HistoryBlock:
-    """Decode a block of either format, and check that its columns fit together. No other value is checked.
+    """Decode a block of either format, and check that its columns fit together. `value_check` has the rest.
 
     Raises ValueError if the bytes are not a block that begins with this row.
     """

@@ -29,6 +29,7 @@ from bankd.storage.history.format import (
     decode_requests,
 )
 from bankd.storage.history.one_row import Layout, decode_row
+from bankd.storage.history.value_check import check_block, check_page, check_requests
 
 T = TypeVar("T")
 
@@ -132,9 +133,25 @@ class HistoryReader:
         return self._blocks(row, 1, decode_requests)[0]
 
     def blocks(self) -> Iterator[HistoryBlock]:
-        """Yield all blocks of transfers in order."""
+        """Yield all blocks of transfers in order. Check all their values, and then those of the table by account."""
+        rows, pages = range(self.first_row, self.end_row), self._directory.pages
+        yield from self._checked_blocks(decode_block, check_block)
+        for number in range(len(pages)):
+            self._parts(pages, range(number, number + 1), lambda data, _: check_page(decode_page(data), rows))
+
+    def check_requests(self) -> None:
+        """Check all values in a file of requests."""
+        for _ in self._checked_blocks(decode_requests, check_requests):
+            pass
+
+    def _checked_blocks(self, decode: Callable[[bytes, int], T], check: Callable[[T, range], None]) -> Iterator[T]:
+        def decode_and_check(data: bytes, first_row: int) -> T:
+            block = decode(data, first_row)
+            check(block, self.block_rows(first_row))
+            return block
+
         for row in range(self.first_row, self.end_row, ROWS_MAX):
-            yield self.block(row)
+            yield from self._blocks(row, 1, decode_and_check)
 
     def transfer_blocks(self, row: int, count: int) -> list[HistoryBlock]:
         """Like `blocks_from`, for a file of transfers."""

@@ -130,7 +130,10 @@ class BackupHistory:
         reader = self.reader(file)
         if list(reader.content_id())[-1] != file.content_id:
             raise damaged(reader.path, 0, f"the content {file.content_id.hex()}")
-        for block in reader.blocks() if file.kind is RowKind.TRANSFERS else ():
+        if file.kind is RowKind.REQUESTS:
+            reader.check_requests()
+            return
+        for block in reader.blocks():
             rows.add_filed(block)
 
     def close(self) -> None:
