@@ -33,7 +33,7 @@ NEED_PYTHON = @test -n "$(PYTHON)" || { echo "error: PYTHON_MISSING: no Python >
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup constraints proto proto-python proto-typescript typescript docs site format check lint test test-short test-long test-windows test-newest coverage e2e demo bench-peers performance campaign faults planted clean
+.PHONY: help setup constraints proto proto-python proto-typescript typescript docs site format check lint test test-short test-long test-windows test-newest coverage e2e demo bench-peers performance campaign faults planted fuzz clean
 
 help:  ## list the commands
 	@sed -n 's/^\([a-z0-9-]*\):.*##  *\(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 20
@@ -53,7 +53,7 @@ $(STAMP): pyproject.toml constraints.txt
 constraints:  ## renew constraints.txt: pin the newest versions that pyproject.toml allows
 	@test -x .venv/bin/uv || { $(PYTHON) -m venv .venv && $(PY) $(INSTALL) uv; }
 	.venv/bin/uv pip compile --quiet --upgrade --universal --python-version 3.11 --no-annotate --all-extras \
-		--group dev --group site --group install --custom-compile-command "make constraints" \
+		--group dev --group fuzz --group site --group install --custom-compile-command "make constraints" \
 		--output-file constraints.txt pyproject.toml
 
 proto: proto-python proto-typescript  ## generate the messages of the nodes and of clients/typescript from proto/
@@ -196,6 +196,13 @@ faults: $(STAMP)  ## real processes under real faults for MINUTES=10, from SEED=
 planted: $(STAMP)  ## search for every planted bug, and renew the table in tests/faults/planted_bugs/README.md
 	$(PY) -m tests.faults.planted_bugs --all
 
+FUZZ_TARGETS := $(basename $(notdir $(wildcard tests/fuzz/targets/[a-z]*.py)))
+
+fuzz: $(STAMP)  ## fuzz each of our parsers for MINUTES=10 of CPU time; TARGET=log chooses one of tests/fuzz/targets
+	$(PY) $(INSTALL) --group fuzz
+	@status=0; for target in $(or $(TARGET),$(FUZZ_TARGETS)); do \
+		$(PY) -m tests.fuzz $$target $(if $(MINUTES),--minutes $(MINUTES)) || status=1; done; exit $$status
+
 clean:  ## remove everything that make made
-	rm -rf .venv .mypy_cache .ruff_cache .pytest_cache .hypothesis dist $(SITE_TOOLS) $(NEWEST) .tools/coverage $(addprefix $(TYPESCRIPT)/,node_modules dist build)
+	rm -rf .venv .mypy_cache .ruff_cache .pytest_cache .hypothesis dist $(SITE_TOOLS) $(NEWEST) .tools/coverage .tools/fuzz $(addprefix $(TYPESCRIPT)/,node_modules dist build)
 	find bankd bankctl tests bench -name __pycache__ -type d -prune -exec rm -rf {} +

@@ -45,7 +45,7 @@ class Client:
     `waiting` has the calls of LATER, which a test answers, and `fields` and `timeouts_s` what came with them.
     """
 
-    def __init__(self):
+    def __init__(self, *, greets=True):
         self.host = "10.0.0.1"
         self.waiting = []
         self.fields = []
@@ -72,7 +72,8 @@ class Client:
         self.frames = []  # that came, and belong to no call
         self._encoder, self._decoder = Encoder(), Decoder()
         self._received = b""
-        self.send(PREFACE, encode_frame(SETTINGS, 0, 0))
+        if greets:
+            self.send(PREFACE, encode_frame(SETTINGS, 0, 0))
 
     def send(self, *frames):
         self.server.receive(b"".join(frames))
