@@ -3,6 +3,8 @@
 PYTEST_DONT_REWRITE: without this word, pytest warns if the package was imported before its plugin is loaded.
 """
 
+from bankd.values import result_adapters as _result_adapters
+
 __version__ = "0.7.0"
 
 __all__ = [
@@ -29,6 +31,15 @@ __all__ = [
     "open_bank",
     "open_bank_async",
 ]
+
+
+def _adapt_to_web_frameworks(cls: type) -> None:
+    from bankd.values.frameworks import adapt
+
+    adapt(cls)
+
+
+_result_adapters.append(_adapt_to_web_frameworks)  # This file runs before any class of a result exists.
 
 # Type checkers take this name as true. Importing it from `typing` would slow down every command. Without the
 # annotation, Jedi would skip the imports below, and editors would complete nothing.

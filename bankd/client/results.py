@@ -6,7 +6,7 @@ and can be passed as the `at_least` of a later read.
 
 `to_dict` returns a result ready for JSON, in the shape of `bankctl -o json`. There 64-bit numbers are text, because
 JavaScript and others would round them. Statuses are names, times are RFC 3339 in UTC, and unknown values are left out.
-A FastAPI route can return a result as it is, and answers in the same shape (bankd/values/json_result.py).
+A FastAPI route can return a result as it is, and answers in the same shape (bankd/values/frameworks.py).
 """
 
 from collections.abc import Mapping

@@ -1,4 +1,11 @@
-"""Adapt results to pydantic, which FastAPI uses, and to templates of Django and Jinja. None is imported here."""
+"""Adapt results to pydantic, which FastAPI uses, and to templates of Django and Jinja. None is imported here.
+
+FastAPI calls `dict()` on a value that it does not know. If a route has a return annotation, it asks pydantic instead.
+Both get what `to_dict` returns. Templates get the attributes.
+
+Only `bankd/__init__.py` imports this module. The client would be too late: a program may name a `Currency` in a model
+of pydantic, or load one from a pickle, without it.
+"""
 
 import sys
 from collections.abc import Mapping
@@ -11,6 +18,24 @@ from typing import Any, Final, Self
 _AS_JSON: Final = {"type": "function-plain", "function": methodcaller("to_dict"), "when_used": "json"}
 # Outside of JSON, this schema returns a value untouched. A bare "any" would ask the value for its serializer again.
 _UNTOUCHED: Final = {"type": "any", "serialization": {"type": "to-string", "when_used": "json"}}
+
+
+def adapt(cls: Any) -> None:
+    """Adapt a class that `json_result` has decorated."""
+    plain_item = cls.__getitem__
+
+    def get_item(self: Any, key: Any) -> object:
+        if isinstance(key, str):
+            if is_asked_by_django_template() and hasattr(self, key):
+                return template_value(self, key)
+            if is_asked_by_jinja_filter():
+                return filter_value(self, key)
+        return plain_item(self, key)
+
+    cls.__getitem__ = get_item
+    cls.__get_pydantic_core_schema__ = classmethod(core_schema)
+    cls.__get_pydantic_json_schema__ = classmethod(json_schema)
+    cls.__pydantic_serializer__ = SerializerAttribute()
 
 
 def core_schema(cls: type, _source: object, _handler: object) -> dict[str, Any]:

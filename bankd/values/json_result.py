@@ -1,7 +1,6 @@
 """Give the results of a client their JSON and their repr.
 
-FastAPI calls `dict()` on a value that it does not know. If a route has a return annotation, it asks pydantic instead.
-Both get what `to_dict` returns. Templates get the attributes (frameworks.py).
+`dict(result)` and `result["name"]` give what `to_dict` returns.
 """
 
 from collections.abc import Mapping
@@ -10,14 +9,14 @@ from typing import Any, TypeVar
 
 import attrs
 
-from bankd.values import frameworks
+from bankd.values import result_adapters
 
 Json = dict[str, object]
 _Class = TypeVar("_Class", bound=type)
 
 
 def json_result(cls: _Class) -> _Class:
-    """Add the methods that let a web handler return an instance as it is. A class keeps its own `to_dict`.
+    """Add the methods that let an instance be read as its JSON. A class keeps its own `to_dict`.
 
     A value class also loads the pickles of older versions, whose missing fields get their defaults. Its repr has
     only the fields that say something.
@@ -29,10 +28,6 @@ def json_result(cls: _Class) -> _Class:
     def get_item(self: Any, key: Any) -> object:
         if item_of_page is not None and not isinstance(key, str):
             return item_of_page(self, key)
-        if frameworks.is_asked_by_django_template() and isinstance(key, str) and hasattr(self, key):
-            return frameworks.template_value(self, key)
-        if frameworks.is_asked_by_jinja_filter():
-            return frameworks.filter_value(self, key)
         return self.to_dict()[key]
 
     methods: dict[str, object] = {
@@ -40,15 +35,14 @@ def json_result(cls: _Class) -> _Class:
         "keys": lambda self: self.to_dict().keys(),  # with `__getitem__`, this makes `dict(result)` work
         "__getitem__": get_item,
         "__iter__": getattr(cls, "__iter__", None),  # Without None, Python would iterate with `__getitem__`.
-        "__get_pydantic_core_schema__": classmethod(frameworks.core_schema),
-        "__get_pydantic_json_schema__": classmethod(frameworks.json_schema),
-        "__pydantic_serializer__": frameworks.SerializerAttribute(),
     }
     if attrs.has(cls):
         methods["__setstate__"] = _set_state
         methods["__repr__"] = short_repr
     for name, method in methods.items():
         setattr(cls, name, method)
+    for adapt in result_adapters:
+        adapt(cls)
     return cls
 
 

@@ -106,8 +106,8 @@ PURE = (
     "shipper.notes shipper.shipment shipper.comparison shipper.health "
     "shipper.verdict storage.archive.completeness storage.archive.together"
 )
-# Some pure parts lie above these, but must not import them: they reach the world, or are the generated messages.
-NOT_FOR_THE_PURE = "base.system base.terminal base.text.textfile pb wire.tls wire.tracing"
+# Some pure parts lie above these, but must not import them: they reach the world, or know other libraries.
+NOT_FOR_THE_PURE = "base.system base.terminal base.text.textfile pb values.frameworks wire.tls wire.tracing"
 PURE_MODULES = frozenset({
     "__future__", "abc", "array", "attrs", "bisect", "collections", "enum", "fastcrc", "functools", "hashlib",
     "heapq", "itertools", "math", "operator", "re", "struct", "textwrap", "types", "typing", "unicodedata", "zlib",
@@ -283,17 +283,33 @@ def folders_of_bankd():
     return [path.parent.name for path in ROOT.glob("bankd/*/__init__.py")]
 
 
-def find_circle(modules):
-    """Return modules of which each imports the next, the last being the first, or []."""
+def import_graph(modules):
+    """Return for each of these modules which of them it imports."""
     names = {module.name for module in modules}
-    graph = TopologicalSorter()
-    for module in modules:
-        for name in module.imports:
-            target = name if name in names else name.rpartition(".")[0]  # a module, or a name in one
-            if target in names:
-                graph.add(target, module.name)
+    return {
+        module.name: {name if name in names else name.rpartition(".")[0] for name in module.imports} & names
+        for module in modules
+    }
+
+
+def test_the_core_imports_nothing_that_knows_of_web_frameworks_even_indirectly():
+    """The package itself is left out: it joins results and frameworks, and imports the client when it is asked to."""
+    inner = {module.name: module for module in modules() if module.name != "bankd"}
+    graph = import_graph(inner.values())
+    reached, new = set(), {name for name in graph if innermost(name, ["bankd.core"])}
+    while new:
+        reached |= new
+        packages = {name.rpartition(".")[0] for name in new} & graph.keys()
+        new = packages.union(*(graph[name] for name in new)) - reached
+    assert "bankd.values.json_result" in reached
+    frameworks = re.compile("django|jinja|pydantic|fastapi|flask|starlette", re.IGNORECASE)
+    assert sorted(name for name in reached if frameworks.search(inner[name].source)) == []
+
+
+def find_circle(modules):
+    """Return modules of which each is imported by the next, the last being the first, or []."""
     try:
-        graph.prepare()
+        TopologicalSorter(import_graph(modules)).prepare()
     except CycleError as error:
         return error.args[1]
     return []
