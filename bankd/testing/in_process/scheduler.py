@@ -12,16 +12,19 @@ Limits: a stop takes effect at the end of the scheduler's current pass.
 """
 
 import random
+import sys
 import threading
 from collections.abc import Callable, Iterator, MutableSequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Any
+from typing import Any, Final
 
 import trio
-import trio._core._run as trio_run
 
 from bankd.simulator.world.random import Stream
+
+_TRIO_MODULE: Final = "trio._core._run"
+_TRIO_NAMES: Final = ("_r", "_ALLOW_DETERMINISTIC_SCHEDULING")  # its generator, and the switch for that mode
 
 _CURRENT: ContextVar["Process | None"] = ContextVar("process", default=None)
 
@@ -90,10 +93,11 @@ class Process:
 
 
 class Scheduler(random.Random):
-    """Stands in for trio's own generator while a world runs."""
+    """Stands in for trio's own generator while a world runs. Raises RuntimeError if this trio does not allow that."""
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
+        self._trio_variables = _trio_variables()
         self._stream = Stream(seed, "scheduler")
         self._held: dict[Process, list[trio.lowlevel.Task]] = {}
         self.thread = threading.current_thread()  # the thread that runs the world
@@ -117,10 +121,22 @@ class Scheduler(random.Random):
     @contextmanager
     def installed(self) -> Iterator[None]:
         """Order the trio run of `thread` by this scheduler. pytest-trio sets the same two private variables."""
-        variables = vars(trio_run)
-        before = {name: variables[name] for name in ("_r", "_ALLOW_DETERMINISTIC_SCHEDULING")}
+        variables = self._trio_variables
+        before = {name: variables[name] for name in _TRIO_NAMES}
         variables.update(_r=self, _ALLOW_DETERMINISTIC_SCHEDULING=True)
         try:
             yield
         finally:
             variables.update(before)
+
+
+def _trio_variables() -> dict[str, Any]:
+    """Return the variables of trio's scheduler. They are private, so any release of trio may change them."""
+    variables: dict[str, Any] = getattr(sys.modules.get(_TRIO_MODULE), "__dict__", {})
+    generator, switch = map(variables.get, _TRIO_NAMES)
+    if not (isinstance(generator, random.Random) and isinstance(switch, bool)):
+        raise RuntimeError(
+            f"bankd.testing does not work with trio {trio.__version__}, which has changed {' or '.join(_TRIO_NAMES)} "
+            f"in {_TRIO_MODULE} (install an older trio or a newer bank-cluster)"
+        )
+    return variables
