@@ -22,6 +22,7 @@ from anyio import EndOfStream
 from anyio.abc import ByteStream, SocketAttribute, SocketStream
 from sniffio import current_async_library_cvar
 
+from bankd.base.system.signal_errors import raise_if_from_signal_handler
 from bankd.client.drivers.clocks import is_time_frozen, real_monotonic
 from bankd.client.drivers.poller import Poller, new_poller
 
@@ -207,13 +208,20 @@ def _asyncio_loop() -> Loop:
     loop = asyncio.get_running_loop()
     new_event = partial(_FutureEvent, loop)
 
+    def is_current() -> bool:
+        try:
+            return asyncio.get_running_loop() is loop
+        except RuntimeError as no_loop:
+            raise_if_from_signal_handler(no_loop)
+            return False
+
     def new_transport(stream: ByteStream) -> Transport:
         if isinstance(stream, SocketStream) and sys.platform != "win32":  # the loop of Windows watches no sockets
             return SocketTransport(stream, _AsyncioSockets(loop), new_event)
         return Transport(stream)
 
     return Loop(
-        is_current=lambda: asyncio._get_running_loop() is loop,
+        is_current=is_current,
         now=loop.time,
         new_event=new_event,
         new_transport=new_transport,
