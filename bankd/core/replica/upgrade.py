@@ -94,9 +94,12 @@ class Upgrade(WaitingCalls[UpgradeCall]):
             return False
         if any(self._pasts.get(member) is Past.OTHER_PROGRAM for member in configuration.members):
             return False
-        # Only a change of the members records data directories. If this node's own past is unknown, a change tells
-        # nothing more.
-        return not configuration.directory_ids or self._pasts[self._raft.node_id] is Past.UNKNOWN
+        if self._pasts[self._raft.node_id] is Past.UNKNOWN:
+            # As after a restore. This node then raises the version only before the first write, which can lose no data.
+            return True
+        # A node that has left may have run an older program. Only a change of the members records directory ids.
+        have_members_changed = bool(configuration.directory_ids)
+        return not have_members_changed
 
     def _old_members(self) -> set[NodeId]:
         wanted = self._version_max

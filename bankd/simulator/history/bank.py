@@ -37,8 +37,11 @@ class Fact:
     available: int | None = None
 
 
-# A write is answered with one fact a row, a status of ROW_ID_CONFLICT telling that the recorded one has other fields
-# (those are in `asked`); a read of a balance with it, or None; a read of an outcome with the fact, or None.
+# What the bank answers:
+# - A write gets one fact for each row. If the row's id is recorded with other fields, the fact has the status
+#   ROW_ID_CONFLICT, and `asked` has the recorded fields.
+# - A read of a balance gets `BalanceFound`, or None if the account does not exist.
+# - A read of an outcome gets the recorded fact, or None if the id is not recorded.
 Answer = tuple[Fact, ...] | Fact | BalanceFound | None
 
 

@@ -51,14 +51,14 @@ NEW = CLUSTER_VERSION_NEWEST  # the cluster version that the nodes read
 
 @attrs.frozen
 class Stored:
-    """`files`: by path, below a directory for each node. `holds`: what the bank held when they were written."""
+    """`files`: by path, below a directory for each node. `expected`: what the bank held when they were written."""
 
     files: dict[Path, bytes]
-    holds: dict
+    expected: dict
 
     @property
     def last_index(self):
-        return len(self.holds["digests"])
+        return len(self.expected["digests"])
 
 
 @pytest.fixture(params=sorted(DATA.glob("*.json")), ids=lambda path: path.stem)
@@ -84,51 +84,54 @@ def test_there_is_data_of_every_cluster_version():
 
 
 async def has_everything(bank, stored):
-    """What can be asked is as it was, and what was sent gets its first answer again."""
-    holds = stored.holds
+    """Every read gives what the bank held then, and every repeated write gets its first answer.
+
+    The data of an older cluster version lacks the keys of later features, such as "holds".
+    """
+    expected = stored.expected
     accounts = (await bank.list_accounts(system=True, limit=1000)).accounts
     assert {
         one.account: [one.balance, one.initial_balance, one.created_index, one.created_ns] for one in accounts
-    } == holds["accounts"]
-    for tx_id in list(holds["transfers"])[::10]:
-        assert shown(await bank.get_transfer_status(tx_id)) == holds["transfers"][tx_id]
-    again = [TransferRequest(*first[:3], tx_id, *first[7:]) for tx_id, first in holds["transfers"].items()]
-    assert list(map(shown, await bank.transfer_many(again))) == list(holds["transfers"].values())
-    for request_id, (account, balance, opened) in holds["openings"].items():
+    } == expected["accounts"]
+    for tx_id in list(expected["transfers"])[::10]:
+        assert shown(await bank.get_transfer_status(tx_id)) == expected["transfers"][tx_id]
+    again = [TransferRequest(*first[:3], tx_id, *first[7:]) for tx_id, first in expected["transfers"].items()]
+    assert list(map(shown, await bank.transfer_many(again))) == list(expected["transfers"].values())
+    for request_id, (account, balance, opened) in expected["openings"].items():
         try:
             await bank.create_account(account, initial_balance=balance, request_id=request_id)
             assert opened, f"{request_id} was refused"
         except (AccountExists, LimitExceeded):
             assert not opened, f"{request_id} was successful"
-    if "transactions" in holds:
-        assert shown_settings((await bank.list_accounts(limit=1000)).accounts) == holds["settings"]
+    if "transactions" in expected:
+        assert shown_settings((await bank.list_accounts(limit=1000)).accounts) == expected["settings"]
         assert all(one.repeated for one in await bank.submit_many(transactions()))
-        for tx_id, legs in holds["transactions"].items():
+        for tx_id, legs in expected["transactions"].items():
             assert shown_legs(await bank.get_transaction(tx_id)) == legs
-    if "holds" in holds:
+    if "holds" in expected:
         assert all(one.repeated for one in await bank.submit_many(transactions_with_holds()))
-        assert shown_reserved((await bank.list_accounts(limit=1000)).accounts) == holds["reserved"]
-        for tx_id, legs in holds["of holds"].items():
+        assert shown_reserved((await bank.list_accounts(limit=1000)).accounts) == expected["reserved"]
+        for tx_id, legs in expected["of holds"].items():
             assert shown_hold_legs(await bank.get_transaction(tx_id)) == legs
-        for hold_id, hold in holds["holds"].items():
+        for hold_id, hold in expected["holds"].items():
             assert shown_hold(await bank.get_hold(hold_id)) == hold
-    if "periods" in holds:
+    if "periods" in expected:
         assert all(one.repeated for one in await bank.submit_many(transactions_with_periods()))
-        assert [period.to_dict() for period in await bank.list_closed_periods()] == holds["periods"]
-        for tx_id, legs in holds["of periods"].items():
+        assert [period.to_dict() for period in await bank.list_closed_periods()] == expected["periods"]
+        for tx_id, legs in expected["of periods"].items():
             assert shown_legs(await bank.get_transaction(tx_id)) == legs
-    if "ends" in holds:
+    if "ends" in expected:
         assert all(one.repeated for one in await bank.submit_many(transactions_with_spending()))
-        assert shown_ends((await bank.list_accounts(limit=1000)).accounts) == holds["ends"]
-        for tx_id, legs in holds["of spending"].items():
+        assert shown_ends((await bank.list_accounts(limit=1000)).accounts) == expected["ends"]
+        for tx_id, legs in expected["of spending"].items():
             assert shown_chain_legs(await bank.get_transaction(tx_id)) == legs
-    if "of waterfalls" in holds:
+    if "of waterfalls" in expected:
         assert all(one.repeated for one in await bank.submit_many(transactions_with_waterfalls()))
-        for tx_id, legs in holds["of waterfalls"].items():
+        for tx_id, legs in expected["of waterfalls"].items():
             assert shown_capped_legs(await bank.get_transaction(tx_id)) == legs
-    if "of cards" in holds:
+    if "of cards" in expected:
         assert all(one.repeated for one in await bank.submit_many(transactions_with_cards()))
-        for tx_id, legs in holds["of cards"].items():
+        for tx_id, legs in expected["of cards"].items():
             assert shown_card_legs(await bank.get_transaction(tx_id)) == legs
 
 
@@ -157,7 +160,7 @@ def digest_and_index(directory, capsys):
 def test_every_file_is_sound_and_the_log_leads_to_the_same_state(stored, on_disk, capsys):
     for node_id in NODES:
         digest, index = digest_and_index(on_disk / node_id, capsys)
-        assert digest == stored.holds["digests"][int(index) - 1]
+        assert digest == stored.expected["digests"][int(index) - 1]
 
 
 def test_stored_snapshot_is_a_backup_that_begins_a_new_cluster(stored, on_disk, capsys):
@@ -169,7 +172,7 @@ def test_stored_snapshot_is_a_backup_that_begins_a_new_cluster(stored, on_disk, 
     assert main(["restore", str(snapshot), str(config)]) == Exit.OK
     digest, index = digest_and_index(on_disk / "new", capsys)
     assert int(index) == INDEX_STEP
-    assert digest == stored.holds["digests"][int(snapshot.name.partition("-")[0]) - 1]
+    assert digest == stored.expected["digests"][int(snapshot.name.partition("-")[0]) - 1]
 
 
 @pytest.mark.seeds
@@ -181,7 +184,7 @@ def test_node_that_applies_the_whole_log_has_the_same_state_after_every_entry(st
             await client.bank.cluster.digest(stored.last_index, endpoint=address_of(N1))  # it answers once it is there
             digest_at = world.node(N1).replica.digest_at
             digests = [digest_at(index).hex() for index in range(1, stored.last_index + 1)]
-            assert digests == stored.holds["digests"]
+            assert digests == stored.expected["digests"]
             await has_everything(client.bank, stored)
             await have_equal_states(client.bank)
 

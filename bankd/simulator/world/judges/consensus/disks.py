@@ -83,9 +83,12 @@ class Disks:
         `before` is what was durable until then.
         """
         recovered = found.recovered
-        is_whole = not node.durable_state.term or _is_prefix(node, found)
+        had_nothing_to_lose = node.durable_state.term == 0
+        is_whole = had_nothing_to_lose or _is_prefix(node, found)
         has_new_log = found.refilling and _is_new_log(node, found)
-        if not is_whole and not has_new_log and not self._cluster.is_replaced(node):
+        # A node may lack durable writes only if it knows that and refills, or if the cluster has replaced it.
+        may_have_lost_writes = has_new_log or self._cluster.is_replaced(node)
+        if not is_whole and not may_have_lost_writes:
             raise node.violation("D1", _what_is_wrong(node, recovered))
         self._refills.process_started(node, found, before, is_whole=is_whole)
         if has_new_log:
