@@ -1,1 +1,13 @@
-"""What all programs share, and what knows nothing of the ledger: text, files, configuration and the terminal."""
+"""What several of our programs share, and what decides nothing about a payment.
+
+| part | its job |
+|---|---|
+| `text` | reads and writes what people type and see: amounts of money, times, addresses and commands |
+| `system` | calls on files, sockets, processes and signals |
+| `config` | the settings of a node and of a gateway |
+| `terminal` | the arguments, output and questions of a command |
+| `cluster_view` | joins the statuses of nodes into one view, and checks its health |
+| `extras` | says how to install an optional part of the package |
+
+It may use ids, errors and statuses, but imports nothing of `core`.
+"""

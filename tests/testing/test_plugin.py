@@ -54,6 +54,14 @@ def test_plugin_loads_in_a_pytest_that_has_no_stash():
     subprocess.run([sys.executable, "-c", program], check=True, timeout=300)
 
 
+def test_pytest_does_not_rewrite_the_asserts_of_the_package(tmp_path):
+    """pytest marks an installed package that has a plugin before it loads the plugin. Here `early` does that."""
+    (tmp_path / "early.py").write_text("import pytest\npytest.register_assert_rewrite('bankd')")
+    test = "def test_loader():\n    import bankd.money\n    assert '@pytest_ar' not in vars(bankd.money)"
+    (tmp_path / "test_loader.py").write_text(test)
+    assert "1 passed" in run_pytest(tmp_path, PYTEST_ADDOPTS="-p early")
+
+
 MISTAKES = """
 import datetime, pytest
 

@@ -16,6 +16,7 @@ from bankctl.cli import run
 from bankctl.command_table.backup import BACKUP_COMMANDS
 from bankctl.printing.output import Host
 from bankd.base.terminal.output import Stdout
+from bankd.base.terminal.parser import Command, Parser
 from bankd.cli.main import COMMANDS, main
 from bankd.local import free_ports
 from tests import ROOT
@@ -88,6 +89,13 @@ def test_every_help_fits(columns, monkeypatch):
     for words in [(), *((name, "--help") for name in COMMANDS)]:
         _, window = type_in(columns, "bankd", *words)
         assert window.broken_lines() == []
+
+
+def test_help_keeps_a_flag_with_hyphens_on_one_line(monkeypatch):
+    monkeypatch.setenv("COLUMNS", "40")
+    parser = Parser(Command("try", "", ("", ""), declare=print, run=print))
+    parser.flags.add_argument("--key", help="needs the flag --token-file-name")
+    assert "--token-file-name" in parser.format_help()
 
 
 @pytest.mark.tools

@@ -15,6 +15,7 @@ from bankd.core.gossip.local_member import LocalMember
 from bankd.core.raft.log import RaftLog
 from bankd.simulator.campaign import one
 from bankd.simulator.campaign.run import CLUSTERS, GOSSIP, Broken, Seed
+from bankd.simulator.world.cluster import _places
 from bankd.simulator.world.gossip import plan as gossip_plan
 from bankd.simulator.world.plans.plan import Crash, Freeze, Move, Open, Operation, Plan
 from bankd.types import AccountId, NodeId, TxId
@@ -235,3 +236,13 @@ def test_crashes_at_different_places_are_different_bugs():
     first = Broken("CRASH", text, 0, 0)
     assert first.kind == "CRASH at bankd.core.raft.log.merge:12"
     assert attrs.evolve(first, text=text.replace(":9", ":10")).kind == first.kind
+
+
+def test_crash_names_its_functions_without_paths():
+    def fail():
+        raise KeyError
+
+    with pytest.raises(KeyError) as crash:
+        fail()
+    outer = f"{__name__}.test_crash_names_its_functions_without_paths"
+    assert [place.partition(":")[0] for place in _places(crash.tb)] == [f"{outer}.<locals>.fail", outer]
