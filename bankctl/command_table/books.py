@@ -15,95 +15,175 @@ REPORT_PERIOD: Final = (
     Flag("--since", "in place of --month: the first day, such as 2026-01-01", "TIME", parse_moment),
     Flag("--until", "the first day after the period (default: no end)", "TIME", parse_moment),
     attrs.evolve(TIMEZONE, summary="time zone in which months and days begin, such as Europe/Zurich"),
-    Flag("--by", "value-date or time: what decides the period of a transfer", "ORDER", one_of(ORDERS), "value-date", ORDERS),
+    Flag(
+        "--by",
+        "value-date or time: what decides the period of a transfer",
+        "ORDER",
+        one_of(ORDERS),
+        "value-date",
+        ORDERS,
+    ),
     Flag("--at-index", "only what was recorded up to this log index", "INDEX", parse_count),
-)  # fmt: skip
+)
 
 CHART: Final = Flag("--chart", "the chart of accounts, which says in which class each account stands", "FILE")
 ONE_CURRENCY: Final = Flag("--currency", "only this currency (default: a report for each currency)", "CODE", parse_code)
 
 CHART_ABOUT: Final = """\
-A chart is a TOML file. Below the line `[accounts]` it has a line for each class, such as `"Liabilities:Customers" = ["wallet:*", "gifts"]`. A class
-begins with Assets, Liabilities, Equity, Income or Expenses. A pattern is an id, or a prefix that ends with `*`. A `*` between two colons
-stands for one part of an id, as in `loan:*:principal`. An id wins, and otherwise the pattern with the most characters besides `*`."""
+A chart is a TOML file. Below the line `[accounts]` it has a line for each class, such as
+`"Liabilities:Customers" = ["wallet:*", "gifts"]`. A class begins with Assets, Liabilities, Equity, Income or
+Expenses. A pattern is an id, or a prefix that ends with `*`. A `*` between two colons stands for one part of an id,
+as in `loan:*:principal`. An id wins, and otherwise the pattern with the most characters besides `*`."""
 SEE_CHART: Final = "`bankctl report balance-sheet --help` says how to write a chart."
 JOURNAL_ABOUT: Final = f"""\
-The journal begins with the balances before the period. It has one entry for each day and currency, with the net change of each class, and ends with the
-closing balances as assertions. Every sign is turned, because beancount counts a debit as positive. A name that beancount does not allow is adapted, and
-its original is kept in `class`. A default currency without a code is called NO-CODE.
+The journal begins with the balances before the period. It has one entry for each day and currency, with the net
+change of each class, and ends with the closing balances as assertions. Every sign is turned, because beancount
+counts a debit as positive. A name that beancount does not allow is adapted, and its original is kept in `class`. A
+default currency without a code is called NO-CODE.
 
 {SEE_CHART}"""
 TURNOVER_ABOUT: Final = """\
-Debits are what an account paid, and credits what it received. The figures agree with its statement. The totals of each currency follow the list: in a
-table, under "totals" in JSON, and on stderr with CSV or tab-separated text."""
+Debits are what an account paid, and credits what it received. The figures agree with its statement. The totals of
+each currency follow the list: in a table, under "totals" in JSON, and on stderr with CSV or tab-separated text."""
 SIGNS: Final = ("same", "opposite")
 RECONCILE_ABOUT: Final = """\
-The file has the columns reference and amount, or reference, debit and credit, and perhaps direction and currency. -12.50, 12.50-, (12.50) and 12.50 DR
-are the same amount. If --column gives several headings one meaning, the first that has a value counts. Notices, balances and totals are left out, and a
-warning says so. A row with the reference Total or Subtotal must equal the sum of the rows. A last row without a reference counts as the total if it
-equals that sum.
+The file has the columns reference and amount, or reference, debit and credit, and perhaps direction and currency.
+-12.50, 12.50-, (12.50) and 12.50 DR are the same amount. If --column gives several headings one meaning, the first
+that has a value counts. Notices, balances and totals are left out, and a warning says so. A row with the reference
+Total or Subtotal must equal the sum of the rows. A last row without a reference counts as the total if it equals
+that sum.
 
-All rows with one reference are added up. A reversal counts under its own reference if the file has that, and otherwise under the reference of its
-original. A capture without a reference counts under that of its hold. The exit code is 8 if anything is open. The comparison is made in memory: 100,000
-rows on each side need about 260 MB."""
+All rows with one reference are added up. A reversal counts under its own reference if the file has that, and
+otherwise under the reference of its original. A capture without a reference counts under that of its hold. The exit
+code is 8 if anything is open. The comparison is made in memory: 100,000 rows on each side need about 260 MB."""
 SEAL_CREATE_ABOUT: Final = """\
-Reads every account and every row that is recorded so far, and writes SHA-256 hashes of them. The seal has no names or amounts."""
+Reads every account and every row that is recorded so far, and writes SHA-256 hashes of them. The seal has no names
+or amounts."""
 SEAL_CHECK_ABOUT: Final = """\
-Computes the hashes again, and says which rows differ from the seal. The exit code is 8 if any differ, and otherwise 5 if a node could not be read."""
+Computes the hashes again, and says which rows differ from the seal. The exit code is 8 if any differ, and otherwise
+5 if a node could not be read."""
 
 BOOKS_COMMANDS: Final = (
     Command(
-        ("report", "balance-sheet"), "show assets, liabilities and equity at the end of a month", "bankctl.commands.books.reports:balance_sheet",
-        ("report balance-sheet --month 2026-11 --chart chart.toml", "report balance-sheet --until 2027-01-01 --chart chart.toml -o csv"), (),
-        (CHART, *REPORT_PERIOD, ONE_CURRENCY, Flag("--compare", "also show the balances at the beginning of the period"), READ),
-        about=CHART_ABOUT, timeout_s=None,
+        ("report", "balance-sheet"),
+        "show assets, liabilities and equity at the end of a month",
+        "bankctl.commands.books.reports:balance_sheet",
+        (
+            "report balance-sheet --month 2026-11 --chart chart.toml",
+            "report balance-sheet --until 2027-01-01 --chart chart.toml -o csv",
+        ),
+        (),
+        (
+            CHART,
+            *REPORT_PERIOD,
+            ONE_CURRENCY,
+            Flag("--compare", "also show the balances at the beginning of the period"),
+            READ,
+        ),
+        about=CHART_ABOUT,
+        timeout_s=None,
     ),
     Command(
-        ("report", "income"), "show income and expenses of a month", "bankctl.commands.books.reports:income",
-        ("report income --month 2026-11 --chart chart.toml --compare", "report income --since 2026-01-01 --until 2027-01-01 --chart chart.toml"), (),
-        (CHART, *REPORT_PERIOD, ONE_CURRENCY, Flag("--compare", "also show the period before, with as many months or days"), READ),
-        about=SEE_CHART, timeout_s=None,
+        ("report", "income"),
+        "show income and expenses of a month",
+        "bankctl.commands.books.reports:income",
+        (
+            "report income --month 2026-11 --chart chart.toml --compare",
+            "report income --since 2026-01-01 --until 2027-01-01 --chart chart.toml",
+        ),
+        (),
+        (
+            CHART,
+            *REPORT_PERIOD,
+            ONE_CURRENCY,
+            Flag("--compare", "also show the period before, with as many months or days"),
+            READ,
+        ),
+        about=SEE_CHART,
+        timeout_s=None,
     ),
     Command(
-        ("report", "journal"), "print the books day by day, for beancount", "bankctl.commands.books.reports:journal",
-        ("report journal --month 2026-11 --chart chart.toml", "report journal --month 2026-11 --by time --chart chart.toml"), (),
+        ("report", "journal"),
+        "print the books day by day, for beancount",
+        "bankctl.commands.books.reports:journal",
+        (
+            "report journal --month 2026-11 --chart chart.toml",
+            "report journal --month 2026-11 --by time --chart chart.toml",
+        ),
+        (),
         (CHART, *REPORT_PERIOD, READ),
-        about=JOURNAL_ABOUT, timeout_s=None, ignores=("--output", "--excel"),
+        about=JOURNAL_ABOUT,
+        timeout_s=None,
+        ignores=("--output", "--excel"),
     ),
     Command(
-        ("report", "turnover"), "list the debits and credits of each account in a month", "bankctl.commands.books.turnover:turnover",
-        ("report turnover --month 2026-11 --prefix shop:", "report turnover --since 2026-01-01 --until 2027-01-01 -o csv"), (),
+        ("report", "turnover"),
+        "list the debits and credits of each account in a month",
+        "bankctl.commands.books.turnover:turnover",
+        (
+            "report turnover --month 2026-11 --prefix shop:",
+            "report turnover --since 2026-01-01 --until 2027-01-01 -o csv",
+        ),
+        (),
         (*REPORT_PERIOD, PREFIX, Flag("--sum", "instead of the accounts, show their totals for each currency"), READ),
-        about=TURNOVER_ABOUT, timeout_s=None,
+        about=TURNOVER_ABOUT,
+        timeout_s=None,
     ),
     Command(
-        ("reconcile",), "compare an account with a bank's or payment provider's file", "bankctl.commands.books.reconcile.command:reconcile",
-        ("reconcile payouts.csv --account ext:cards --month 2026-11", "reconcile bank.xlsx --account bank --month 2026-11 --signs opposite"),
+        ("reconcile",),
+        "compare an account with a bank's or payment provider's file",
+        "bankctl.commands.books.reconcile.command:reconcile",
+        (
+            "reconcile payouts.csv --account ext:cards --month 2026-11",
+            "reconcile bank.xlsx --account bank --month 2026-11 --signs opposite",
+        ),
         (FILE,),
         (
             Flag("--account", "the account that the file is about (required)", "ACCOUNT"),
             *REPORT_PERIOD,
-            Flag("--signs", "same if a plus or a credit in the file is money to the account, else opposite (default: as most references show)", "SIGNS", one_of(SIGNS), offers=SIGNS),
-            Flag("--fee-column", "heading of a column with fees, whose sum is compared too; may be repeated", "HEADING", collect=tuple),
+            Flag(
+                "--signs",
+                "same if a plus or a credit in the file is money to the account, else opposite (default: as most "
+                "references show)",
+                "SIGNS",
+                one_of(SIGNS),
+                offers=SIGNS,
+            ),
+            Flag(
+                "--fee-column",
+                "heading of a column with fees, whose sum is compared too; may be repeated",
+                "HEADING",
+                collect=tuple,
+            ),
             Flag("--fee-reference", "the reference under which the ledger has the sum of these fees", "REFERENCE"),
             Flag("--only-open", "list only what is open; the totals still cover all"),
-            Flag("--skip-other-currencies", "leave out the rows whose column currency names another one than the account's"),
+            Flag(
+                "--skip-other-currencies",
+                "leave out the rows whose column currency names another one than the account's",
+            ),
             *FILE_FLAGS,
         ),
-        about=RECONCILE_ABOUT, timeout_s=None,
+        about=RECONCILE_ABOUT,
+        timeout_s=None,
     ),
     Command(
-        ("seal", "create"), "write a file that proves later that the history is unchanged", "bankctl.commands.books.seal:create",
+        ("seal", "create"),
+        "write a file that proves later that the history is unchanged",
+        "bankctl.commands.books.seal:create",
         ("seal create november.seal", "seal create november.seal --backup bank.snap"),
         (Argument("file", "FILE", "the seal to write; it must not exist", takes_file=True),),
         (BACKUP, Flag("--node", "node to read from (default: a follower, if there is one)", "NODE")),
-        about=SEAL_CREATE_ABOUT, timeout_s=None,
+        about=SEAL_CREATE_ABOUT,
+        timeout_s=None,
     ),
     Command(
-        ("seal", "check"), "check that nothing was changed that a seal covers", "bankctl.commands.books.seal:check",
+        ("seal", "check"),
+        "check that nothing was changed that a seal covers",
+        "bankctl.commands.books.seal:check",
         ("seal check november.seal", "seal check november.seal --backup bank.snap"),
         (Argument("file", "FILE", "a seal", takes_file=True),),
         (BACKUP, Flag("--node", "check only this node (default: every node)", "NODE")),
-        about=SEAL_CHECK_ABOUT, timeout_s=None,
+        about=SEAL_CHECK_ABOUT,
+        timeout_s=None,
     ),
-)  # fmt: skip
+)

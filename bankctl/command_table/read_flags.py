@@ -13,8 +13,12 @@ ORDERS: Final = ("time", "value-date")
 READ: Final = Flag(
     "--read",
     "linearizable, stale, bounded:TIME or at-least:INDEX, which sees the write at INDEX unless a restore has lost it",
-    "MODE", parse_read_mode, "linearizable", READS, env="BANKCTL_READ",
-)  # fmt: skip
+    "MODE",
+    parse_read_mode,
+    "linearizable",
+    READS,
+    env="BANKCTL_READ",
+)
 SINCE: Final = Flag("--since", "only what was recorded from this time on, such as 2026-11-01", "TIME", parse_moment)
 UNTIL: Final = Flag("--until", "only what was recorded before this time", "TIME", parse_moment)
 MONTH: Final = Flag("--month", "a month, such as 2026-11", "MONTH", parse_month)
@@ -60,3 +64,9 @@ FILE_FLAGS: Final = (  # see bankctl/batch/source/loading.py
         offers=("major", "minor"),
     ),
 )
+WIDE: Final = Flag(
+    "--wide",
+    "always give CSV the columns for currencies, labels, transactions and holds (default: if the first page needs "
+    "them; a later value causes a warning)",
+)
+BATCH_DRY_RUN: Final = Flag("--dry-run", "say what would be refused, and why, and send nothing")

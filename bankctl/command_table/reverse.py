@@ -13,19 +13,20 @@ from bankctl.parsing.command_types import Argument, Command, Flag
 from bankctl.parsing.values import check_amount
 
 REVERSE_ABOUT: Final = """\
-Moves money from the account that was paid to the one that paid. The original transfer stays as it is, and `bankctl status` shows what was
-returned of it. All reversals of a transfer together never return more than it moved. Without --amount, the command sends and records nothing if
-nothing is left to return.
-**A part is returned again each time**, unless you give the reversal an id with --tx-id.
+Moves money from the account that was paid to the one that paid. The original transfer stays as it is, and
+`bankctl status` shows what was returned of it. All reversals of a transfer together never return more than it moved.
+Without --amount, the command sends and records nothing if nothing is left to return. **A part is returned again each
+time**, unless you give the reversal an id with --tx-id.
 
-For a whole transaction, one new transaction returns what is left of each of its transfers and captures, last first. Its other legs are not
-undone, and no hold opens again. With --amount it returns only that much, and all payments of the transaction must have gone to one account,
-or be one waterfall.
+For a whole transaction, one new transaction returns what is left of each of its transfers and captures, last first.
+Its other legs are not undone, and no hold opens again. With --amount it returns only that much, and all payments of
+the transaction must have gone to one account, or be one waterfall.
 
-Without TX_ID, it reverses all payments that match --reference, --label and --caller, between --since and --until. It shows their count and total, and
-asks. It takes whole transactions, at most 100,000 legs, and is safe to run again. The exit code is 1 if some were refused, and 3 if none matches.
-Open holds, and captures that match only through their holds, are left out with a warning, unless you give --holds.
-This form has no time limit unless you give --timeout."""
+Without TX_ID, it reverses all payments that match --reference, --label and --caller, between --since and --until. It
+shows their count and total, and asks. It takes whole transactions, at most 100,000 legs, and is safe to run again.
+The exit code is 1 if some were refused, and 3 if none matches. Open holds, and captures that match only through
+their holds, are left out with a warning, unless you give --holds. This form has no time limit unless you give
+--timeout."""
 SEE_HELP: Final = "see bankctl reverse --help"
 
 OF_ONE: Final = (

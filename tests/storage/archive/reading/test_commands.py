@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from bankctl.command_table import COMMANDS, REMOTE
+from bankctl.command_table import COMMANDS
+from bankctl.command_table.operations import REMOTE
 from bankd.backup import shipping
 from bankd.base.text.times import rfc3339
 from bankd.errors import Exit

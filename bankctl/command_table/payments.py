@@ -1,0 +1,165 @@
+"""The commands that send transfers and files of them, and show outcomes and holds."""
+
+from typing import Final
+
+import attrs
+
+from bankctl.command_table.operations import CONFIRMING
+from bankctl.command_table.read_flags import (
+    BATCH_DRY_RUN,
+    FILE,
+    FILE_FLAGS,
+    READ,
+    TIMEZONE,
+)
+from bankctl.command_table.transactions import (
+    HOLD,
+    HOW_TO_PAY,
+    LABEL,
+    MEMO,
+    PAYMENT,
+    REFERENCE,
+    TO_CEILING,
+    VALUE_DATE,
+)
+from bankctl.parsing.command_types import Argument, Command, Flag
+from bankctl.parsing.values import (
+    parse_count,
+    parse_run,
+)
+
+HOLDS_ABOUT: Final = """\
+A hold is due from its expiry time until the ledger has ended it, which usually takes less than a second. It still
+counts as held, and cannot be captured. Ended holds are in `bankctl history --kind hold`, and `bankctl hold show`
+says how one ended."""
+TX_ID_ABOUT: Final = (
+    "The id is an idempotency key: it moves money once. With --tx-id it is safe to run the same command again."
+)
+KEEP_DATES: Final = Flag("--keep-dates", "for an export: give each payment without a value date the day of its time")
+BATCH_ABOUT: Final = """\
+A file names its columns: from, to, amount, and optionally tx_id, memo, reference, reverses, currency, value_date,
+labels and transaction. Files are read as spreadsheets and Windows save them. All rows are checked before the first
+is sent, and a value with two possible meanings is refused. Rows with the same value in the column transaction take
+effect together, or not at all. Workbooks need the extra `xlsx`, and Parquet files the extra `parquet`.
+
+Amounts have the decimals of their accounts' currency, and may have its sign or code. JSON has minor units:
+{"from":"a","to":"b","amount":1250}. In Parquet, whole numbers and floats need --units, and accounts and ids must be
+text. No amount is rounded, so a float with more than 15 digits is refused.
+
+An id moves money once. So the same file can be sent again after a crash: it continues, and nothing is paid twice. A
+row without an id gets one that is computed from all payments of the file, from --run and from --id-prefix. These two
+flags may have 75 bytes together. **A file without ids pays all its rows again if you edit it, or change one of these
+flags.** Only a file that was begun without a prefix keeps its ids when you add one.
+
+Rows with the accounts and the amount of a payment of the last 40 days get a warning. A file that was plainly paid
+before is refused. This check reads about 3,000 payments, or three for every ten rows of a larger file. It may go on
+for a second with --confirm or with fewer than 5,000 rows.
+
+A dry run needs only permission to read, and warns if your token may not send the file. A tenant needs permission to
+send it. The dry run asks in parts of 1,000 rows, and says if the bank changed between them. With --read stale, a row
+that was just paid may show as `would be committed`.
+
+In JSON and CSV results, `group` is the row's value in the column transaction, and `cause_row` is the row that got
+the transaction refused. In JSON, `exceeded` names the velocity limit that refused a row, and `repeated` marks a row
+that was decided before."""
+
+TRANSFER: Final = Command(
+    ("transfer",),
+    "move money from one account to another",
+    "bankctl.commands.payments.transfers:transfer",
+    ("transfer acct1 acct2 30.00", "transfer acct1 acct2 30.00 --tx-id rent-2025-01"),
+    PAYMENT,
+    (
+        Flag("--tx-id", "idempotency key: the id of this transfer (default: a new one)", "ID"),
+        MEMO,
+        REFERENCE,
+        VALUE_DATE,
+        LABEL,
+        *HOW_TO_PAY,
+        TO_CEILING,
+    ),
+    about=TX_ID_ABOUT,
+)
+
+LIST_HOLDS: Final = Command(
+    ("hold", "list"),
+    "list the holds that are open or due, sorted by id",
+    "bankctl.commands.holds:list_open",
+    ("hold list", "hold list ann -o csv"),
+    (Argument("account", "ACCOUNT", "only holds from or to this account", required=False),),
+    (
+        Flag("--after", "list only holds after this one", "HOLD", default=""),
+        Flag("--limit", "list at most this many (default: all)", "COUNT", parse_count),
+        READ,
+    ),
+    about=HOLDS_ABOUT,
+    timeout_s=None,
+)
+
+SHOW_HOLD: Final = Command(
+    ("hold", "show"),
+    "show what a hold still holds, or how it ended",
+    "bankctl.commands.holds:show",
+    ("hold show stay-4", "hold show order-7#1 -o json"),
+    (HOLD,),
+    (READ,),
+    about=(
+        "Lists the hold with its captures, releases and expiry. In CSV and JSON lines, each of these rows has the "
+        "state of the hold as hold_state.\nThe exit code is 1 if the hold was refused, and 3 if it is not recorded."
+    ),
+)
+
+STATUS: Final = Command(
+    ("status",),
+    "show the outcome of a transfer, or a transaction with its legs",
+    "bankctl.commands.payments.transfers:status",
+    ("status rent-2025-01", "status rent-2025-01 -o json"),
+    (Argument("tx_id", "TX_ID", "the id of the transfer or the transaction"),),
+    (READ,),
+    about="The exit code is 0 if it was committed, 1 if it was refused, and 3 if it is not recorded.",
+)
+
+BATCH: Final = Command(
+    ("batch",),
+    "send the transfers of a file",
+    "bankctl.commands.batch.command:batch",
+    ("batch payments.csv --confirm", "batch payments.txt --format jsonl -o csv"),
+    (FILE,),
+    (
+        *FILE_FLAGS,
+        Flag("--from", "the account that pays, for a file without the column from", "ACCOUNT"),
+        Flag("--run", "pay a file without ids again, once for each name", "NAME", parse_run),
+        *CONFIRMING,
+        Flag(
+            "--expect-total",
+            'refuse a file with another total, such as 3900.00; for several currencies repeat it, as in "1630 JPY"',
+            "AMOUNT",
+            collect=tuple,
+        ),
+        Flag("--expect-rows", "refuse a file with another number of payments", "COUNT", parse_count),
+        Flag(
+            "--refuse-lookalikes",
+            "refuse a file if a row is a possible duplicate of a payment of the last 40 days, or if that cannot be "
+            "ruled out in 10 s",
+        ),
+        Flag("--allow-lookalikes", "pay a file although it is a possible duplicate of one that was paid"),
+        Flag(
+            "--force-expired",
+            "for an export: force the payments from accounts with a spend_until, which may have passed since; needs "
+            "a manager's permissions",
+        ),
+        Flag(
+            "--keep-forced",
+            "for an export: force the payments that were forced, and all captures; needs a manager's permissions",
+        ),
+        KEEP_DATES,
+        Flag("--keep-days", "an older name of --keep-dates", same_as=KEEP_DATES.word),
+        attrs.evolve(
+            TIMEZONE, summary="with --keep-dates: the time zone of your books, such as Europe/Zurich", needs=KEEP_DATES
+        ),
+        BATCH_DRY_RUN,
+        attrs.evolve(READ, summary=f"with --dry-run: {READ.summary}", needs=BATCH_DRY_RUN),
+    ),
+    about=BATCH_ABOUT,
+    timeout_s=None,
+)
