@@ -7,6 +7,7 @@ import pickle
 import attrs
 import pytest
 
+import bankd
 from bankctl.commands.accounts import account as accounts
 from bankctl.commands.payments import transfers
 from bankctl.printing.columns import to_json
@@ -191,3 +192,10 @@ def test_rollback_says_what_is_lost_and_what_to_do(may_have_missed, advice):
     assert "after 7.0 are lost" in str(rollback)
     assert advice in str(rollback)
     assert rollback.to_dict() == {"last_position": "7.0", "may_have_missed": may_have_missed}
+
+
+def test_answer_to_a_single_transfer_is_a_frozen_transfer():
+    with bankd.open_bank(":memory:") as bank:
+        bank.create_account("ann", initial_balance=1)
+        bank.create_account("bob")
+        assert type(bank.transfer("ann", "bob", 1)) is Transfer
