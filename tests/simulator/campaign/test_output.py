@@ -58,7 +58,7 @@ def check(quoted, printed):
 
 @pytest.mark.tools
 def test_page_quotes_the_table_of_a_real_campaign(tmp_path):
-    words = ["--from", "26", "--count", "6", "--nodes", "3", "--seconds", "5", "--jobs", "2"]
+    words = ["--from", "44", "--count", "6", "--nodes", "3", "--seconds", "5", "--jobs", "2"]
     check(quoted("6 seeds in "), ran(tmp_path, *words).stdout)
 
 
