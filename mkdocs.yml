@@ -86,6 +86,7 @@ nav:
       - Guarantees: docs/reference/guarantees.md
       - Rules: docs/reference/rules.md
       - Limits: docs/reference/limits.md
+      - Searches: docs/reference/searches.md
       - The outbox: docs/reference/outbox.md
       - Compatibility: docs/reference/compatibility.md
       - Python calls: docs/reference/python-api.md
