@@ -98,8 +98,8 @@ class TransferStatus(IntEnum):
 class Reason(IntEnum):
     """What the ledger decided about a row, and why. Rows store these numbers, so they are never reused.
 
-    A member equals its name, such as "INSUFFICIENT_FUNDS", so it also equals the `reason` of an error. Only sets and
-    dicts tell the two apart: to test for several reasons, use a tuple.
+    Compare a member with `is`, and use its `name` in logs. A member also equals its name, and so the `reason` of an
+    error. But sets and dicts tell the two apart, so look its `name` up in those of strings.
 
     The first five values equal the statuses of the gRPC API bank.v1. That enum cannot grow, because released clients
     fail on unknown values. So a response carries the closest `status`, and also the name of the reason.
