@@ -111,7 +111,7 @@ def open_bank(
       ArchiveUnusable: `backup` names a wrong place, or the key is wrong. Its subclass `ArchiveForeign` means that the
         archive holds another bank, which may be the one whose folder was lost. A bank that has shipped there before
         opens, and warns.
-      BankReplaced: the bank has gone on elsewhere, after a move or a restore. From then on the folder takes no writes.
+      BankReplaced: the folder is out of date, as after a move or a restore. From then on it takes no writes.
         It still opens without `backup`, for reads.
       ArchiveUnreachable: the bank is empty, and the store does not say whether it holds one.
       NodeError: the bank cannot start for another reason, which the message explains.
