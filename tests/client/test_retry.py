@@ -40,7 +40,7 @@ def test_client_that_found_no_room_on_a_node_waits_as_long_as_that_asks():
     full = Refusal(Code.RESOURCE_EXHAUSTED, "TOO_MANY_CONNECTIONS", "", retryable=True, retry_after_ms=500)
     connector.connection_lost(connector.connections[0], full)
     assert connector.ensure_connection(now=0.0)
-    assert (connector.connections, connector.retry_at) == ([], 0.5)
+    assert (connector.connections, connector.rounds.retry_at) == ([], 0.5)
 
 
 @pytest.mark.parametrize(

@@ -43,7 +43,8 @@ from bankd.client.core.call_errors import (
 )
 from bankd.client.core.coalescer import Coalescer, rows_after
 from bankd.client.core.connection import PING_AFTER_S, Connection, ConnectionState
-from bankd.client.core.connector import Action, Connector, KnownCluster
+from bankd.client.core.connector import Action, Connector
+from bankd.client.core.known_cluster import KnownCluster
 from bankd.client.core.outages import LEADERLESS
 from bankd.client.core.pending import AnyPending, ClientCall, Pending, Request
 from bankd.client.retry import Backoff
@@ -193,7 +194,7 @@ class ClientCore:
         """Take over a call that the driver itself sent at the time `now`. From here on it is like any other."""
         pending: Pending[T] = Pending(call.idempotency_key, deadline, admitted=True)
         self.wake_at = min(self.wake_at, deadline, now + PING_AFTER_S)
-        self._connector.timeout_s = deadline - now
+        self._connector.dialer.timeout_s = deadline - now
         connection.sent(Request(call, (pending,), deadline), call_id, now)
         self._in_flight += 1  # comes last, because an interrupt may come in any of the calls above
         return pending
@@ -238,7 +239,7 @@ class ClientCore:
 
     def connected(self, connection: Connection) -> None:
         """Record that the driver has made the connection."""
-        self._connector.connected(connection)
+        self._connector.dialer.greet(connection)
 
     def received(self, connection: Connection, data: bytes, now: float, *, is_decrypted: bool = False) -> None:
         """Handle bytes from the socket. `is_decrypted` says that they have been through `connection.decrypt`."""
@@ -327,7 +328,7 @@ class ClientCore:
             elif item.call.traced:
                 pending.span = self._spans.begin(item.call.method)
         self.wake_at = min(self.wake_at, pending.deadline)
-        self._connector.timeout_s = pending.deadline - now
+        self._connector.dialer.timeout_s = pending.deadline - now
         if self._outages.silences:
             self._connector.leave_if_reported_silent()
         if self._connector.search.next_address:
@@ -454,7 +455,7 @@ class ClientCore:
             return
         self._outages.refused(connection.address, request.call, refusal)
         can_succeed = request.refuse_try(refusal)
-        if self._connector.may_renew_token(refusal) and not request.has_renewed_token:
+        if self._connector.dialer.may_renew_token(refusal) and not request.has_renewed_token:
             self._renew_token(connection, call_id, now)
         elif (rows_max := rows_after(refusal, request)) is not None:
             self._remove(connection, call_id, request)
@@ -507,7 +508,7 @@ class ClientCore:
         return connection_error(connection.address, why) if folder is None else folder.explain_silence()
 
     def _give_up_waiting(self) -> None:
-        refusal = unreachable(self._connector.failure)
+        refusal = unreachable(self._connector.rounds.failure)
         queue, self._queue = self._queue, []
         for request in queue:
             self._fail(request, final_error(refusal))
@@ -560,7 +561,7 @@ class ClientCore:
 
     def _connection_failure(self) -> Refusal | None:
         """Return why there is no connection, or None if there is one."""
-        return self._connector.failure if self._connector.current is None else None
+        return self._connector.rounds.failure if self._connector.current is None else None
 
     def _drop_abandoned(self, now: float) -> None:
         self._has_cancelled = False
@@ -622,8 +623,8 @@ class ClientCore:
 
     def _connection_times(self, now: float) -> Iterator[float]:
         yield from (check for connection in self._connector.connections if (check := connection.next_check) is not None)
-        if self._connector.retry_at > now and (self._queue or self._coalescer.rows):
-            yield self._connector.retry_at
+        if self._connector.rounds.retry_at > now and (self._queue or self._coalescer.rows):
+            yield self._connector.rounds.retry_at
 
 
 def _make_spans() -> "CallSpans | None":

@@ -20,7 +20,7 @@ import attrs
 
 from bankd.base.system.signal_errors import SuppressOwn
 from bankd.client.core.call_errors import lock_timeout
-from bankd.client.core.connector import KnownCluster
+from bankd.client.core.known_cluster import KnownCluster
 from bankd.client.drivers.clocks import real_monotonic
 from bankd.client.drivers.sockets import Sockets
 from bankd.client.toolkit.options import ClientOptions

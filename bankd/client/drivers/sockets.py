@@ -23,7 +23,8 @@ from bankd.base.system.signal_errors import SuppressOwn, is_from_signal_handler,
 from bankd.client.core.call_errors import describe, outcome_unknown
 from bankd.client.core.client import ClientCore
 from bankd.client.core.connection import PING_AFTER_S, Connection, encode_call
-from bankd.client.core.connector import KnownCluster, OpenConnection
+from bankd.client.core.connector import OpenConnection
+from bankd.client.core.known_cluster import KnownCluster
 from bankd.client.core.pending import ClientCall, Pending
 from bankd.client.drivers.clocks import real_monotonic
 from bankd.client.drivers.name_lookup import NameLookup, look_up

@@ -3,7 +3,7 @@
 import pytest
 
 from bankd.client.core.connection import ConnectionState
-from bankd.client.core.connector import HEAD_START_S_MIN
+from bankd.client.core.dialer import HEAD_START_S_MIN
 from bankd.client.core.endpoints import HOPS_MAX
 from bankd.client.core.leader_search import LEADER_SOUGHT_EVERY_S
 from bankd.wire.frames import FLAG_HOPPED

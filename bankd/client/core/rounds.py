@@ -1,0 +1,84 @@
+"""Decide whether and when a client without a connection tries the nodes again, and remember why they have failed.
+
+A *round* tries each known node once (endpoints.py). When all have failed, the first of these cases decides:
+
+    case                                               the waiting calls
+    no node refused the client, and some are excused   wait, and the round tries the excused nodes again
+    a Hello is late, and a new round cannot help       wait for that Hello
+    a node refused the client, or no try is left       fail with `failure`
+    otherwise                                          wait for a new round at `retry_at`, without the late nodes
+
+A node *refuses* the client if a retry cannot help, as with a wrong token or another cluster.
+"""
+
+from collections.abc import Set
+from math import inf
+
+from bankd.client.core.endpoints import Endpoints
+from bankd.client.retry import Backoff
+from bankd.client.toolkit.options import ClientOptions
+from bankd.client.toolkit.tokens import TOKEN_UNUSABLE
+from bankd.errors import Refusal
+
+
+class Rounds:
+    """The failed tries of one connector to reach a node."""
+
+    def __init__(self, options: ClientOptions, endpoints: Endpoints, backoff: Backoff) -> None:
+        self.failure: Refusal | None = None  # why the last connection failed; None once a node has answered
+        self.retry_at = -inf  # no connection is opened before this time
+        self.has_renewed_token = False  # after a refusal, in this round
+        self.partly_tried: set[str] = set()  # names of which some addresses have failed since the last Hello
+        self._failed_rounds = 0  # in a row
+        self._endpoints = endpoints
+        self._backoff = backoff
+        self._outages = options.outages
+        self._is_shared_folder = options.shared_folder is not None
+
+    @property
+    def allows_second_try(self) -> bool:
+        return self._backoff.allows(1)
+
+    @property
+    def _is_refused(self) -> bool:
+        return self.failure is not None and not self.failure.retryable
+
+    def greeted(self) -> None:
+        """Start the count again, because a node has sent its Hello."""
+        self._failed_rounds = 0
+        self.has_renewed_token = False
+        self.partly_tried.clear()
+
+    def note_failure(self, failure: Refusal) -> None:
+        """Record why a connection has failed.
+
+        An earlier refusal is kept, because it explains more, unless a former host of a shared folder may have sent it.
+        """
+        if not self._is_refused or self._is_shared_folder:
+            self.failure = failure
+
+    def note_token(self, failure: Refusal | None) -> None:
+        """Record why the program's function gave no token. None means that it has given one."""
+        if failure is not None or (self.failure is not None and self.failure.reason == TOKEN_UNUSABLE):
+            self.failure = failure
+
+    def retry_excused(self) -> bool:
+        """Allow the excused nodes to be tried again in this round. Return whether there are any."""
+        return not self._is_refused and self._endpoints.retry_excused()
+
+    def end(self, late: Set[str], now: float) -> bool:
+        """End a round in which every node has failed, or is `late` with its Hello. Return whether calls should wait."""
+        if late and not self._is_new_round_useful(late):
+            return True
+        if self.failure is not None and not self._is_refused and not late and not self._is_shared_folder:
+            self._outages.begin(self.failure.message)  # In a shared folder, this is how the host usually changes.
+        self._failed_rounds += 1
+        self.has_renewed_token = False
+        self._endpoints.begin_round(without=late)
+        wait_s = 0.0 if self.failure is None else self.failure.retry_after_ms / 1000
+        self.retry_at = now + self._backoff.delay_s(self._failed_rounds, at_least_s=wait_s)
+        return self._backoff.allows(self._failed_rounds) and not self._is_refused
+
+    def _is_new_round_useful(self, late: Set[str]) -> bool:
+        has_other_node = any(address not in late for address in self._endpoints.known)
+        return has_other_node and not self._is_refused and self._backoff.allows(self._failed_rounds + 1)
