@@ -46,16 +46,6 @@ def describe(error: BaseException) -> str:
     return strerror(number).lower() if number else str(cause) or type(cause).__name__
 
 
-def connection_error(address: str, why: str) -> Refusal:
-    """Return the refusal for a connection that failed."""
-    return Refusal(Code.UNAVAILABLE, "NO_ENDPOINT", f"{address}: {why}", retryable=True)
-
-
-def tls_error(address: str, why: str) -> Refusal:
-    """Return the refusal for a failure of TLS, such as a rejected certificate. Trying again does not help."""
-    return Refusal(Code.UNAVAILABLE, "TLS_FAILED", f"{address}: {why}")
-
-
 def too_old(node_id: str, software: str) -> Refusal:
     """Return the refusal for a call that the node does not know, or of which it would ignore a part."""
     message = f"{node_id} runs {software or 'an older program'}, which does not know all of this call; nothing was sent"

@@ -17,9 +17,18 @@ The life of a call
    waiting are left out. A shared request is split if its transfers might not be refused alone (coalescer.py).
 4. At its deadline it ends with the most precise error that is true (call_errors.py).
 
-Invariant: a request in progress is in exactly one place, either the queue or the calls of one connection.
+Invariant: a call that has not ended is in exactly one of these places.
 
-Limits: at most `max_in_flight` calls are in progress. Further ones wait in `_backlog`.
+    place                it waits there for
+    `_backlog`           `_in_flight`, the number of calls in the other places, to fall below `max_in_flight`
+    `_coalescer.rows`    other rows to share a request with, and the next write to the current connection
+    `_queue`             a connection, or the end of its backoff
+    `connection.calls`   its answer
+
+Only a *lone call* is in none of them. The blocking driver sends it by itself on an idle connection, and hands it over
+with `sent` if anything happens but its answer (drivers/sockets.py).
+
+This module moves calls between these places. connector.py decides which connections exist.
 """
 
 from collections import deque
@@ -27,16 +36,13 @@ from collections.abc import Callable, Iterator, Sequence
 from math import inf
 from typing import TYPE_CHECKING, Final, TypeVar
 
-import attrs
-
+from bankd.client.core import connection_failures
 from bankd.client.core.batches import AnyRow, BatchRow
 from bankd.client.core.call_errors import (
     ErrorFor,
     closed_error,
-    connection_error,
     deadline_error,
     final_error,
-    tls_error,
     too_old,
     unreachable,
     with_cause,
@@ -148,6 +154,36 @@ class ClientCore:
         """Start a transfer or a transaction that may share a request with others. The caller has set `row.deadline`."""
         self._start(row, row, now)
 
+    def cancel(self, pending: Pending[T], now: float) -> None:
+        """Record that a caller stopped waiting.
+
+        A request without callers is cancelled. One with other callers continues, and leaves this one out if it is sent
+        again.
+        """
+        if pending.done:
+            return
+        pending.done = True
+        if pending.span is not None:
+            pending.span.end(CANCELLED)
+        self._in_flight -= pending.admitted
+        self._has_cancelled = True
+        self.wake_at = min(self.wake_at, now)  # one pass then drops the requests of all callers that leave together
+
+    def close(self) -> None:
+        """End every call and connection."""
+        self.closed = True
+        for request in self._requests():
+            self._fail(request, closed_error)
+        for pending in self._callers_without_request():
+            self._finish(pending, closed_error(None, pending.idempotency_key))
+        self._queue.clear()
+        self._backlog.clear()
+        self._coalescer.rows.clear()
+        for connection in list(self._connector.connections):
+            self._connector.close(connection)
+
+    # Lone calls
+
     def idle_connection(self, call: ClientCall[T]) -> Connection | None:
         """Return the connection on which the driver may send this call itself, or None if the core must handle it.
 
@@ -207,34 +243,6 @@ class ClientCore:
             self._finish(pending)
             self._remove(connection, call_id, request)
 
-    def cancel(self, pending: Pending[T], now: float) -> None:
-        """Record that a caller stopped waiting.
-
-        A request without callers is cancelled. One with other callers continues, and leaves this one out if it is sent
-        again.
-        """
-        if pending.done:
-            return
-        pending.done = True
-        if pending.span is not None:
-            pending.span.end(CANCELLED)
-        self._in_flight -= pending.admitted
-        self._has_cancelled = True
-        self.wake_at = min(self.wake_at, now)  # one pass then drops the requests of all callers that leave together
-
-    def close(self) -> None:
-        """End every call and connection."""
-        self.closed = True
-        for request in self._requests():
-            self._fail(request, closed_error)
-        for pending in self._callers_without_request():
-            self._finish(pending, closed_error(None, pending.idempotency_key))
-        self._queue.clear()
-        self._backlog.clear()
-        self._coalescer.rows.clear()
-        for connection in list(self._connector.connections):
-            self._connector.close(connection)
-
     # What happened to connections
 
     def connected(self, connection: Connection) -> None:
@@ -255,25 +263,14 @@ class ClientCore:
             self.reject(connection, error, now)
         self._admit_waiting(now)
 
-    def reject(self, connection: Connection, error: ProtocolError | TlsFailed | HandshakeRefused, now: float) -> None:
+    def reject(self, connection: Connection, error: connection_failures.Rejection, now: float) -> None:
         """Close a connection because of what arrived on it, and retry its calls elsewhere."""
-        address = connection.address if self._shared_folder is None else self._shared_folder.host
-        if isinstance(error, HandshakeRefused):
-            failure = attrs.evolve(error.refusal, message=f"{address}: {error.refusal.message}")
-        elif isinstance(error, TlsFailed):
-            failure = tls_error(address, str(error))
-        elif connection.state is ConnectionState.OPENING:  # most likely the port of a gateway or of another program
-            failure = connection_error(address, f"no bankd node listens there: {error}")
-        else:
-            failure = connection_error(address, f"broke the protocol: {error}")
-        self._connection_lost(connection, failure, now)
+        self._connection_lost(connection, connection_failures.rejected(connection, error, self._shared_folder), now)
         self._admit_waiting(now)
 
     def disconnected(self, connection: Connection, why: str, now: float) -> None:
         """Record that the connection broke or could not be made, and retry its calls elsewhere."""
-        if connection.agrees_on_tls:
-            why = f"{why}, and was sent TLS (does the node take only plain text?)"
-        self._connection_lost(connection, self._no_answer(connection, why), now)
+        self._connection_lost(connection, connection_failures.broken(connection, why, self._shared_folder), now)
         self._admit_waiting(now)
 
     def turned_away(self, connection: Connection, refusal: Refusal, now: float) -> None:
@@ -495,17 +492,11 @@ class ClientCore:
         self.wake_at = min((self.wake_at, *self._connection_times(now)))
 
     def _handle_silence(self, connection: Connection, now: float) -> None:
-        who = "the DNS server" if connection.is_resolving else "the node"
-        failure = self._no_answer(connection, f"{who} did not answer")
+        failure = connection_failures.silent(connection, self._shared_folder)
         if connection.state is not ConnectionState.OPENING:
             self._outages.found_silent(connection.address, connection.silences_before, failure.message)
         if not self._connector.keep_late(connection, failure):
             self._connection_lost(connection, failure, now)
-
-    def _no_answer(self, connection: Connection, why: str) -> Refusal:
-        """Return the refusal for a connection that ended or is silent. A shared folder knows more about the cause."""
-        folder = self._shared_folder
-        return connection_error(connection.address, why) if folder is None else folder.explain_silence()
 
     def _give_up_waiting(self) -> None:
         refusal = unreachable(self._connector.rounds.failure)
