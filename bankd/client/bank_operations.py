@@ -316,8 +316,8 @@ async def _rest(client: Client, original: Transfer, tx_id: TextLike | None, left
             sent = await run(client, calls.get_transfer_status(tx_id, LINEARIZABLE), left_s())
     if sent is None:
         return original.amount - original.reversed
-    if reversals.is_part([sent], [original]):
+    if reversals.is_partial_reversal([sent], [original]):
         original = await run(client, calls.get_transfer_status(original.tx_id, LINEARIZABLE), left_s())
-        if reversals.is_part([sent], [original]):
-            raise reversals.id_of_a_part(sent.tx_id, original.tx_id)
+        if reversals.is_partial_reversal([sent], [original]):
+            raise reversals.conflict_with_partial(sent.tx_id, original.tx_id)
     return sent.amount

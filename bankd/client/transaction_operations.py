@@ -298,9 +298,9 @@ async def _to_pay_back(
         with suppress(TransferNotFound):
             sent = await lookups.transaction(text("tx_id", tx_id))
     if amount is not None:
-        return reversals.parts(first, sent, amount)
-    if sent is not None and reversals.is_part(sent.legs, first.legs):
+        return reversals.plan_partial_reversal(first, sent, amount)
+    if sent is not None and reversals.is_partial_reversal(sent.legs, first.legs):
         first = await lookups.transaction(original)
-        if reversals.is_part(sent.legs, first.legs):
-            raise reversals.id_of_a_part(sent.tx_id, original)
-    return reversals.rests(first, sent)
+        if reversals.is_partial_reversal(sent.legs, first.legs):
+            raise reversals.conflict_with_partial(sent.tx_id, original)
+    return reversals.plan_full_reversal(first, sent)

@@ -30,34 +30,37 @@ from bankd.types import PAYMENT_KINDS, REVERSALS_MAX, LegKind
 LEGS_NAMED_MAX: Final = 5  # in one message
 
 
-def is_part(sent: Sequence[Transfer], original: Sequence[Transfer]) -> bool:
-    """Whether the rows `sent` are a partial reversal: they paid back rows of `original`, and something is still left.
+def is_partial_reversal(recorded: Sequence[Transfer], original: Sequence[Transfer]) -> bool:
+    """Return whether the rows `recorded` have paid back rows of `original`, and something is still left of it.
 
-    A true answer counts only if `original` was read after `sent`: a retry may overlap with the first try.
+    A true answer counts only if `original` was read after `recorded`: a retry may overlap with the first try.
     """
     paid = _paid(original)
-    took_effect = all(row.ok and row.reverses in paid for row in sent)
+    took_effect = all(row.ok and row.reverses in paid for row in recorded)
     return took_effect and any(row.reversed < row.amount for row in paid.values())
 
 
-def id_of_a_part(tx_id: str, original: str) -> IdConflict:
+def conflict_with_partial(tx_id: str, original: str) -> IdConflict:
     """Return the error for a full reversal whose `tx_id` already belongs to a partial reversal."""
     message = f"id {tx_id} is recorded for a reversal of only a part of {original}, so the rest needs a new id"
     metadata = {"client_tx_id": tx_id, "reverses": original, "differs": "amount"}
     return IdConflict(Refusal(Code.ALREADY_EXISTS, "ID_CONFLICT", message, metadata=metadata))
 
 
-def rests(original: Transaction, sent: Transaction | None, amount: int = 0) -> list[tuple[Transfer, int]]:
-    """Return the legs to pay back, last first, each with its amount. `sent` is recorded under the id of the reversal.
+def plan_full_reversal(
+    original: Transaction, recorded: Transaction | None, amount: int = 0
+) -> list[tuple[Transfer, int]]:
+    """Return the legs to pay back, last first, each with all that is left of it.
 
-    `amount` only goes into the error.
+    `recorded` is the transaction that already has the id of this reversal, if any. If it reverses `original`, this is a
+    retry, and gets its amounts. `amount` only goes into the error.
 
     Raises:
       InvalidReversal: nothing is left.
     """
     paid = _paid(original.legs)
-    if sent is not None and all(leg.reverses in paid for leg in sent.legs):
-        return [(paid[leg.reverses], leg.amount) for leg in sent.legs]
+    if recorded is not None and all(leg.reverses in paid for leg in recorded.legs):
+        return [(paid[leg.reverses], leg.amount) for leg in recorded.legs]
     if left := [(leg, leg.amount - leg.reversed) for leg in paid.values() if leg.reversed < leg.amount]:
         return left
     why = "was reversed already" if paid else "moved no money"
@@ -66,27 +69,30 @@ def rests(original: Transaction, sent: Transaction | None, amount: int = 0) -> l
     raise nothing_to_reverse(original.tx_id, f"transaction {original.tx_id} {why}", amount)
 
 
-def parts(original: Transaction, sent: Transaction | None, amount: int) -> list[tuple[Transfer, int]]:
-    """Return the legs to pay back as `rests` does, but only so much of them that the total is `amount`.
+def plan_partial_reversal(
+    original: Transaction, recorded: Transaction | None, amount: int
+) -> list[tuple[Transfer, int]]:
+    """Return the first legs of `plan_full_reversal`, with amounts whose total is `amount`.
 
     Raises:
       InvalidArgument: the payments have several targets or currencies, and are not one waterfall.
-      IdConflict: `sent` is not a reversal of `original` with this total.
+      IdConflict: `recorded` is not a reversal of `original` with this total.
       InvalidReversal: less than `amount` is left.
     """
     paid = _paid(original.legs)
     if not is_one_waterfall(original.legs):
         advice = _refund_advice(original, amount)
         check_one_target(original.tx_id, paid.values(), advice + hidden_waterfall_note(paid.values()))
-    if sent is not None:
-        is_reversal = all(leg.reverses in paid for leg in sent.legs)
-        if not is_reversal or sum([leg.amount for leg in sent.legs]) != amount:
-            raise id_conflict(sent.tx_id, ["amount" if is_reversal else "reverses"], None)
-    found, missing = [], amount
-    for leg, rest in rests(original, sent, amount):
-        found.append((leg, min(rest, missing)))
-        if (missing := missing - rest) <= 0:
-            return found
+    if recorded is not None:
+        is_reversal = all(leg.reverses in paid for leg in recorded.legs)
+        if not is_reversal or sum([leg.amount for leg in recorded.legs]) != amount:
+            raise id_conflict(recorded.tx_id, ["amount" if is_reversal else "reverses"], None)
+    plan, missing = [], amount
+    for leg, available in plan_full_reversal(original, recorded, amount):
+        plan.append((leg, min(available, missing)))
+        missing -= available
+        if missing <= 0:
+            return plan
     left = amount - missing
     message = (
         f"{left} of transaction {original.tx_id} is left to reverse, {amount} needed (minor units): nothing was sent"
