@@ -14,7 +14,7 @@ import trio
 from bankd.client.core.pending import ClientCall
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Refusal
-from bankd.server.node.io.replies import CallResult, Replies, encode_result
+from bankd.server.node.io.replies import CallResult, Replies
 from bankd.server.node.replica_driver.node import SHUTTING_DOWN, Node
 from bankd.server.node.tasks.session import DEADLINE_S_DEFAULT, IncomingCall, Session
 from bankd.wire.entries import wrap_command
@@ -61,11 +61,13 @@ class DirectCall(Replies):
         Session(node, self).take(IncomingCall(call.method, 0, call.body, ceil(left_s * 1000), request=write), now_s)
 
     def push_result(self, method: int, call_id: int, request: Request, result: CallResult) -> Refusal | None:
-        answer = encode_result(method, request, result) if self._command is None else result
-        if isinstance(answer, Refusal):
-            return answer
-        self._answers.put(answer)
+        if self._command is None:
+            return super().push_result(method, call_id, request, result)
+        self._answers.put(result)
         return None
+
+    def push_response(self, method: int, call_id: int, body: bytes) -> None:
+        self._answers.put(body)
 
     def push_refusal(self, method: int, call_id: int, refusal: Refusal) -> None:
         self._answers.put(refusal)

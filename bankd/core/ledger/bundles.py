@@ -3,6 +3,7 @@
 A request costs a node many times as much as one row of a request, so calls that arrive together share one.
 
 - Transfers become the rows of one batch. The ledger decides rows one after the other, exactly as it decides calls.
+- Transactions become the transactions of one request, which the ledger decides one after the other, too.
 - Linearizable balances share one linearizable read, `SHARED_READ`. It begins after all of them have arrived, so in the
   turn that answers it, `Ledger.balances` is fresh enough for all of them.
 
@@ -13,10 +14,10 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from bankd.core.columns import BY_NAME
-from bankd.core.ledger.commands import SubmitTransfers, TransfersDone
+from bankd.core.ledger.commands import SubmitTransactions, SubmitTransfers, TransactionsDone, TransfersDone
 from bankd.core.ledger.queries import GetBalance
 from bankd.errors import Refusal
-from bankd.types import OPENING_ACCOUNT
+from bankd.types import OPENING_ACCOUNT, Currency
 
 SHARED_READ: Final = GetBalance(OPENING_ACCOUNT)  # every bank has this account
 
@@ -39,6 +40,35 @@ def split_outcome(done: TransfersDone, sizes: Iterable[int]) -> list[TransfersDo
         parts.append(TransfersDone(index, time_ns, outcomes[begin:end], own, done.currencies))
         begin = end
     return parts
+
+
+def split_transfers(batch: SubmitTransfers, done: TransfersDone) -> list[TransfersDone]:
+    """Return the outcome of each call, which has sent one row. Usually all calls get the same object."""
+    codes, rows = batch.optional.get("currency", ()), len(done.outcomes)
+    if not done.details and len(set(done.outcomes)) == 1 and len(set(codes)) <= 1:
+        return [TransfersDone(done.index, done.time_ns, done.outcomes[:1], done.details, done.currencies)] * rows
+    return [
+        TransfersDone(own.index, own.time_ns, own.outcomes, own.details, _named(done.currencies, codes[row : row + 1]))
+        for row, own in enumerate(split_outcome(done, [1] * rows))
+    ]
+
+
+def split_transactions(command: SubmitTransactions, done: TransactionsDone) -> list[TransactionsDone]:
+    """Return the outcome of each call, which has sent one transaction. Usually all calls get the same object."""
+    sent, first_leg = command.transactions, 0
+    codes = [values.get("currency", "") for values in sent.values] if done.currencies else []
+    if done.outcomes.count(done.outcomes[0]) == len(sent.tx_ids) and len(set(codes)) <= 1:
+        return [TransactionsDone(done.outcomes[:1], done.currencies)] * len(sent.tx_ids)
+    parts = []
+    for outcome, legs in zip(done.outcomes, sent.leg_counts, strict=True):
+        parts.append(TransactionsDone([outcome], _named(done.currencies, codes[first_leg : first_leg + legs])))
+        first_leg += legs
+    return parts
+
+
+def _named(currencies: Sequence[Currency], codes: Sequence[str]) -> tuple[Currency, ...]:
+    """Return those currencies of a bundle that one call has named, in the order of that call."""
+    return tuple([currency for code in dict.fromkeys(codes) for currency in currencies if currency.code == code])
 
 
 def split_refusal(refusal: Refusal, calls: int) -> list[Refusal | None]:

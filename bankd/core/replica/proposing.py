@@ -56,8 +56,8 @@ class Proposer:
             now_ns < self._quick_until_ns
             and self._raft.commit_index < self._raft.last_index
             and now_ns - self._proposed_ns < LATE_COMMIT_NS
-            and len(writes.queued) < GATHERED_WRITES_MAX
-            and writes.queued_bytes <= SMALL_WRITE_BYTES * len(writes.queued)
+            and writes.queued_calls < GATHERED_WRITES_MAX
+            and writes.queued_bytes <= SMALL_WRITE_BYTES * writes.queued_calls
         )
 
     def elected(self) -> None:

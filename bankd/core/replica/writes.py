@@ -40,18 +40,20 @@ class Writes:
         self.queued: list[WriteCall] = []  # not proposed yet
         self._proposed: dict[LogIndex, ProposedEntry] = {}
         self.queued_bytes = 0
+        self.queued_calls = 0  # of clients: a bundle counts as all its calls
         self.count = 0
         self.last_proposed_ns = 0  # when this node proposed the last of its entries that it has applied
 
     def queue(self, call: WriteCall) -> None:
         self.queued.append(call)
         self.queued_bytes += len(call.raw)
+        self.queued_calls += call.calls
         self.count += 1
 
     def take_queued(self) -> list[WriteCall]:
         """Remove and return all queued writes. The caller must propose or answer each."""
         calls, self.queued = self.queued, []
-        self.queued_bytes = 0
+        self.queued_bytes = self.queued_calls = 0
         self.count -= len(calls)
         return calls
 
@@ -102,6 +104,7 @@ class Writes:
         if expired:
             self.queued = [call for call in self.queued if call.deadline_ns > now_ns]
             self.queued_bytes = sum(len(call.raw) for call in self.queued)
+            self.queued_calls = sum(call.calls for call in self.queued)
             self.count -= len(expired)
         return expired
 

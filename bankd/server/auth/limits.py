@@ -29,22 +29,23 @@ class CallLimiter:
         self._left = slots_max
         self._taken: dict[str, int] = {}
 
-    def check(self, caller: str) -> Refusal | None:
-        """Return why there is no slot for a call, or None if there is one."""
-        if self._taken.get(caller, 0) < TIMES_LEFT * self._left:
+    def check(self, caller: str, calls: int = 1) -> Refusal | None:
+        """Return why there is no slot for the last of so many calls, or None if there is one for each."""
+        left = self._left - calls + 1
+        if self._taken.get(caller, 0) + calls - 1 < TIMES_LEFT * left:
             return None
-        return TOO_MANY_OF_ONE if self._left > 0 else refusals.overloaded()
+        return TOO_MANY_OF_ONE if left > 0 else refusals.overloaded()
 
-    def take(self, caller: str) -> None:
-        """Take a slot for a call that begins to wait."""
-        self._left -= 1
-        self._taken[caller] = self._taken.get(caller, 0) + 1
+    def take(self, caller: str, calls: int = 1) -> None:
+        """Take a slot for each call that begins to wait."""
+        self._left -= calls
+        self._taken[caller] = self._taken.get(caller, 0) + calls
 
-    def give_back(self, caller: str) -> None:
-        """Free the slot of a call that is answered."""
-        self._left += 1
-        if self._taken[caller] > 1:
-            self._taken[caller] -= 1
+    def give_back(self, caller: str, calls: int = 1) -> None:
+        """Free the slots of calls that are answered."""
+        self._left += calls
+        if self._taken[caller] > calls:
+            self._taken[caller] -= calls
         else:
             del self._taken[caller]
 
@@ -63,17 +64,17 @@ class Rates:
         )
         self._due_s: dict[str, float] = {}  # by caller: the earliest time of its next call
 
-    def count(self, caller: str, now_s: float, calls: int = 1) -> int:
-        """Count as many of these calls as are allowed, and return their number. The others must get `refusal`."""
+    def count(self, caller: str, now_s: float, calls: int = 1) -> bool:
+        """Count calls, and return True. Return False if the first one is not allowed: it must get `refusal`."""
         due_s, earliest_s = self._due_s.get(caller, -inf), now_s - BURST_S
         if due_s > now_s:
-            return 0
-        if due_s < earliest_s:
-            due_s = earliest_s
-        if calls > 1:
-            calls = min(calls, 1 + int((now_s - due_s) / self._interval_s))
-        self._due_s[caller] = due_s + calls * self._interval_s
-        return calls
+            return False
+        self._due_s[caller] = (earliest_s if due_s < earliest_s else due_s) + calls * self._interval_s
+        return True
+
+    def allows(self, caller: str, now_s: float, calls: int) -> bool:
+        """Whether each of so many calls would be allowed now. This counts none of them."""
+        return max(self._due_s.get(caller, -inf), now_s - BURST_S) + (calls - 1) * self._interval_s <= now_s
 
     def forget_idle(self, now_s: float) -> None:
         """Forget callers that may make a whole burst again. Called once a second."""

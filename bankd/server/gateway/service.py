@@ -37,7 +37,7 @@ from bankd.errors import BankError, Code, OutcomeUnknown, Refusal
 from bankd.pb import ledger_pb2
 from bankd.server.grpc.backend import Answer, Forget, nothing, opening_unknown, our_fault, request_id_field
 from bankd.server.grpc.errors import to_refusal
-from bankd.server.grpc.shared_answers import transaction_answers, transfer_answers
+from bankd.wire.bundles import transaction_answers, transfer_answers
 from bankd.wire.call_table import RPCS
 from bankd.wire.client_codec import decode_submit_transfers, encode_submit_transfers
 from bankd.wire.frames import REQUEST_BYTES_MAX

@@ -7,8 +7,8 @@ without a request id is tried only once: a second attempt could not be distingui
 
 An answer to an attempt that was given up is ignored. The plan says which ids are reused on purpose (`draw.calls`).
 
-Clients with odd numbers stand for gRPC clients: a node may join the first attempts at their single transfers and
-linearizable balances into bundles (`bundles`).
+A node may join the first attempt at a call with the calls of other clients (`bundles`). That applies to all transfers
+and transactions, and to the linearizable balances of clients with odd numbers, which stand for gRPC clients.
 
 Limits: a client does not lose connections. Its messages are late or lost.
 """
@@ -25,7 +25,7 @@ from bankd.simulator.world.clocks import MS
 from bankd.simulator.world.context import Context
 from bankd.simulator.world.links import drawn_delay_ns
 from bankd.simulator.world.network import ClientCall, typical_delay_ns
-from bankd.simulator.world.plans.plan import Move, NetworkOdds, Operation, Request
+from bankd.simulator.world.plans.plan import Move, NetworkOdds, Operation, Request, Submit
 from bankd.simulator.world.random import PPM, Stream
 from bankd.simulator.world.recorder import HistoryRecorder
 from bankd.simulator.world.requests import encoded, origin_of, resolved, version_needed
@@ -117,7 +117,6 @@ class Client:
         request = resolved(request, self._seen_index)
         self._recorder.called(now_ns, self.number, number, request)
         method, body = encoded(request)
-        joinable = request if self.number % 2 and self._attempts == 1 and _is_joinable(request) else None
         call = ClientCall(
             method,
             body,
@@ -125,7 +124,7 @@ class Client:
             partial(self._return_answer, number),
             origin=origin_of(request),
             version_needed=version_needed(request),
-            joinable=joinable,
+            is_joinable=self._attempts == 1 and _is_joinable(request, is_grpc=self.number % 2 == 1),
         )
         if not self._is_lost():
             context.queue.after(self._delay_ns(), self._send_call, self._target, call)
@@ -189,10 +188,10 @@ class Client:
         return drawn_delay_ns(self._typical_ns, self._stream)
 
 
-def _is_joinable(request: Request) -> bool:
-    if isinstance(request, Move):
-        return len(request.tx_ids) == 1 and not request.caller
-    return isinstance(request, Balance) and request.mode == LINEARIZABLE
+def _is_joinable(request: Request, *, is_grpc: bool) -> bool:
+    if isinstance(request, Balance):
+        return is_grpc and request.mode == LINEARIZABLE
+    return isinstance(request, Move | Submit)
 
 
 assert max(FOLLOWS_HINT_PPM, RETURNS_PPM) <= PPM

@@ -28,7 +28,7 @@ from bankd.simulator.world.clocks import EventQueue
 from bankd.simulator.world.links import Path, drawn_delay_ns
 from bankd.simulator.world.peers import Peers
 from bankd.simulator.world.plans.plan import Link as LinkName
-from bankd.simulator.world.plans.plan import NetworkOdds, Request, Storm
+from bankd.simulator.world.plans.plan import NetworkOdds, Storm
 from bankd.simulator.world.random import Stream
 from bankd.types import DirectoryId, NodeId
 from bankd.wire.hello import Hello
@@ -52,7 +52,7 @@ class ClientCall:
     forwarded: bool = False
     origin: bytes = b""  # This is the encoded Origin that the node adds when it has checked the caller's rights.
     version_needed: int = CLUSTER_VERSION_FIRST  # The client does not send this call to a program that reads less.
-    joinable: Request | None = None  # If this is set, the node may join this request with others (`bundles`).
+    is_joinable: bool = False  # The node may join this request with others (`bundles`).
 
 
 class Endpoint(Protocol):

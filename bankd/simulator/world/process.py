@@ -179,7 +179,7 @@ class Process:
 
     def take_call(self, call: ClientCall) -> None:
         """Take a client's call. If it may be joined with others, it waits for them until the next turn."""
-        if call.joinable is None or not self._machine.turn_ns:
+        if not call.is_joinable or not self._machine.turn_ns:
             self._handle(call)
             return
         self._unbundled.append(call)
@@ -218,7 +218,7 @@ class Process:
             call.answer(call_id)
             return
         back = partial(network.carry, leader_id, name, self._later, 0, self._pass_answer, leader_id, call_id)
-        network.forward(name, leader_id, attrs.evolve(call, forwarded=True, joinable=None, answer=back))
+        network.forward(name, leader_id, attrs.evolve(call, forwarded=True, is_joinable=False, answer=back))
 
     def _pass_answer(self, leader_id: NodeId, call_id: int, result: Result) -> None:
         if (call := self._forwarded[leader_id].take(call_id)) is not None:

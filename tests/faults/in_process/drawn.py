@@ -27,6 +27,8 @@ REST_S = 5.0
 CLIENTS = 4
 DRIFT_PPM_MAX = 100_000
 WALLED_PPM = 300_000
+WORKERS = 3
+WITH_WORKERS_PPM = 400_000
 ONCE = RetryPolicy(tries_max=1)
 
 
@@ -124,6 +126,15 @@ def _client(world, stream):
     return client
 
 
+def _workers(world, seed, ids):
+    """Return the workloads of clients on one machine. Its network has no delay, so their calls arrive together."""
+    first = world.make_client()
+    for node_id in world.node_ids:
+        world.network.path(f"c{first.number}", node_id)._delay_us = 0
+    clients = [first, *[world.make_client(beside=first) for _ in range(WORKERS - 1)]]
+    return [Workload(client, Stream(seed, f"calls of worker {client.number}"), ids) for client in clients]
+
+
 async def _live(world, seed, seconds, fault_sequences, operators):
     stream = Stream(seed, "life")
     for host in world.hosts.values():
@@ -131,6 +142,7 @@ async def _live(world, seed, seconds, fault_sequences, operators):
     ids = []
     habits = Stream(seed, "habits")
     workloads = [Workload(_client(world, habits), Stream(seed, f"calls {n}"), ids) for n in range(CLIENTS)]
+    workers = _workers(world, seed, ids) if Stream(seed, "workers").chance(WITH_WORKERS_PPM) else []
     await world.start()
     async with world.clients_open():
         await workloads[0].open_accounts()
@@ -138,6 +150,8 @@ async def _live(world, seed, seconds, fault_sequences, operators):
             async with trio.open_nursery() as nursery:
                 for workload in workloads:
                     nursery.start_soon(workload.run)
+                if workers:
+                    nursery.start_soon(workers[0].run_beside, workers[1:])
                 for fault_sequence in fault_sequences:
                     nursery.start_soon(fault_sequence.run)
                 for operator in operators:

@@ -36,8 +36,19 @@ def test_place_is_free_again_after_the_answer():
 
 def test_calls_that_come_together_are_counted_as_if_they_came_one_by_one():
     together, alone = Rates(8), Rates(8)  # an eighth is exact: with other rates, rounding may allow one call more
-    for now_s, calls in [(0.0, 3), (0.0, 20), (0.0, 2), (0.3, 5), (0.4, 1), (9.0, 50)]:
-        assert together.count("web", now_s, calls) == sum(alone.count("web", now_s) for _ in range(calls))
+    for now_s, calls in [(0.0, 3), (0.0, 6), (0.0, 2), (0.3, 3), (0.4, 1), (9.0, 10), (20.0, 9)]:
+        are_allowed = together.allows("web", now_s, calls)
+        assert are_allowed == (sum(alone.count("web", now_s) for _ in range(calls)) == calls)
+        for count in [calls] if are_allowed else [1] * calls:
+            together.count("web", now_s, count)
+
+
+def test_calls_that_come_together_get_slots_exactly_if_each_would_get_one():
+    for taken in range(20):
+        limiter = CallLimiter(20)
+        limiter.take("web", taken)
+        most = sum(limiter.check("web", calls) is None for calls in range(1, 30))
+        assert most == fill(limiter, "web")
 
 
 def test_caller_beyond_its_rate_is_refused_and_others_are_not():  # X05

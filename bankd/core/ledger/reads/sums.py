@@ -7,9 +7,10 @@ through the copy in steps, between which the ledger applies further entries. The
 Limits: for a million accounts the copy takes 24 MB. So only one sum is computed at a time.
 """
 
+from array import array
 from collections import Counter
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, cast
 
 import attrs
 
@@ -18,7 +19,8 @@ from bankd.core.ledger.commands import has_ended, shown_available
 from bankd.core.ledger.filed import BalancesWanted
 from bankd.core.ledger.queries import BalanceSum, Moment, SumBalances, SumsFound, selected_prefixes
 from bankd.core.ledger.reads.past_balances import Past, PastBalances
-from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
+from bankd.core.ledger.state.account_arrays import count_by_group, sum_by_group
+from bankd.core.ledger.state.accounts import FEW_ACCOUNTS, OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.settings import DEFAULT_BOUNDS
 from bankd.types import LogIndex
 
@@ -73,27 +75,46 @@ class Summation:
     def step(self) -> SumsFound | None:
         """Add some of the balances. Return the sums if none is left."""
         begin, end = self._next, min(self._next + STEP_ACCOUNTS, len(self._balances))
-        sums, balances, currencies = self._sums, self._balances, self._currency_numbers
         if self._few is None:
             numbers = self._matching(range(begin, end))
         else:
-            end = len(balances)
+            end = len(self._balances)
             numbers = self._matching([number for number in self._few if begin <= number < end])
+        # A small bank does not import numpy for a sum.
+        if isinstance(numbers, range) and len(numbers) >= FEW_ACCOUNTS and not self._is_past:
+            self._add_columns(slice(begin, end))
+        else:
+            self._add_each(numbers, slice(begin, end))
+        if self._time_ns is not None:
+            self._add_unavailable(numbers, self._time_ns)
+        self._next = end
+        if end < len(self._balances):
+            return None
+        return SumsFound(tuple(map(self._sum_of, sorted(self._counts))), self._index, self._provisional)
+
+    def _add_columns(self, numbers: slice) -> None:
+        """Add a range of present accounts. Every node does that again and again, for its metrics."""
+        currencies = self._currency_numbers[numbers]
+        self._counts.update(count_by_group(currencies))
+        for column, totals in (
+            (self._balances, self._sums),
+            (self._held, self._held_sums),
+            (self._incoming, self._incoming_sums),
+        ):
+            for currency, total in sum_by_group(cast("array[int]", column[numbers]), currencies).items():
+                totals[currency] += total
+
+    def _add_each(self, numbers: Sequence[int], within: slice) -> None:
+        sums, balances, currencies = self._sums, self._balances, self._currency_numbers
         for number in numbers:
             sums[currencies[number]] += balances[number]
         for number in numbers if self._is_past else ():
             if balances[number] > 0:
                 self._positive_sums[currencies[number]] += balances[number]
         for column, totals in ((self._held, self._held_sums), (self._incoming, self._incoming_sums)):
-            for number in numbers if column and (self._few or any(column[begin:end])) else ():
+            for number in numbers if column and (self._few or any(column[within])) else ():
                 totals[currencies[number]] += column[number]
-        if self._time_ns is not None:
-            self._add_unavailable(numbers, self._time_ns)
         self._counts.update(map(currencies.__getitem__, numbers))
-        self._next = end
-        if end < len(balances):
-            return None
-        return SumsFound(tuple(map(self._sum_of, sorted(self._counts))), self._index, self._provisional)
 
     def _add_unavailable(self, numbers: Sequence[int], time_ns: int) -> None:
         """Most accounts can pay exactly their balance, so only the others are looked at."""

@@ -79,6 +79,22 @@ class AccountArrays:
         _move(_view(balances), np.asarray(sources, np.intp), np.asarray(targets, np.intp), moved)
 
 
+def sum_by_group(column: array[int], groups: array[int]) -> dict[int, int]:
+    """Return the sum of the values in each group, and perhaps leave out a 0. Halves are added, as in `total`."""
+    values, places = _view(column), np.asarray(groups, np.intp)
+    if not values.any():
+        return {}
+    upper, lower = np.zeros((2, int(places.max()) + 1), np.int64)
+    np.add.at(upper, places, values >> 32)
+    np.add.at(lower, places, values & 0xFFFF_FFFF)
+    return {int(group): (int(upper[group]) << 32) + int(lower[group]) for group in np.flatnonzero(upper | lower)}
+
+
+def count_by_group(groups: array[int]) -> dict[int, int]:
+    """Return how often each group occurs."""
+    return sum_by_group(array("q", [1]) * len(groups), groups)
+
+
 def _view(column: array[int]) -> _Column:
     return np.frombuffer(column, np.int64)
 

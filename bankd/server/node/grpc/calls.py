@@ -8,7 +8,7 @@ while there is no leader or after its answer was lost. The client's `RetryState`
 call without a result ends as "not done" or as "unknown". This module only schedules the tries.
 
 Writes reach the node in groups (`WriteGroups`). The transfers, transactions or balances that one caller asks for
-together are one request (bundles.py). Later tries go alone, so a call that is refused gets a refusal of its own.
+together are one request (tasks/bundles.py). Later tries go alone.
 
 A write that waits for a leader is not tried before there is one. The waiting calls are then tried in slices, and all
 other tasks of the node run between two slices. After a failure there may be thousands of calls, and the heartbeats of a
@@ -16,7 +16,7 @@ new leader must not wait for them.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from functools import partial
 from math import inf
 from os import urandom
@@ -32,18 +32,18 @@ from bankd.core.replica import refusals
 from bankd.errors import Refusal
 from bankd.server.grpc.backend import Answer, Forget, nothing, our_fault
 from bankd.server.grpc.errors import TOKEN_NEEDED
-from bankd.server.node.grpc.bundles import BUNDLE_CALLS_MAX, BUNDLED, BUNDLED_BYTES_MAX, Part
 from bankd.server.node.grpc.call import RetriedCall, WriteGroups, late_error
 from bankd.server.node.grpc.caller import Caller, NodeAnswer
 from bankd.server.node.io.fair_queue import SLICE_S
 from bankd.server.node.io.sender import AutoResetEvent
 from bankd.server.node.monitor.health import STARTING, Health
 from bankd.server.node.replica_driver.node import Node
-from bankd.server.turns.forwarding import CallCount
+from bankd.wire.bundles import BUNDLED_BYTES_MAX
 from bankd.wire.client_codec import without_repeats
 from bankd.wire.methods import WRITES, Method
 from bankd.wire.tracing.setup import is_on
 
+BUNDLED: Final = frozenset({Method.TRANSFER, Method.SUBMIT_TRANSACTIONS, Method.GET_BALANCE})
 CALLERS_MAX: Final = 1000  # above this number, callers without a call in progress are forgotten
 TIMER_S: Final = 0.005  # the shortest time between two checks of the waiting calls
 TIMER_S_PER_CALL: Final = 5e-6  # added for each call; many times what checking one takes
@@ -74,7 +74,6 @@ class NodeCalls:
         self._lost_leader = False  # the leader was lost, and no write was answered since
         self._groups = WriteGroups()
         self._unbundled: defaultdict[Caller, list[RetriedCall]] = defaultdict(list)  # first tries since the last flush
-        self._bundled_balances = CallCount()
         self._woken = AutoResetEvent()
         self._is_answering = False
         self._closed = False
@@ -217,23 +216,16 @@ class NodeCalls:
     def _send_bundles(self) -> None:
         while self._unbundled:
             caller, tried = self._unbundled.popitem()
-            for call in self._bundle(caller, tried) if len(tried) > 1 else tried:
-                if call.number in self._calls:  # otherwise it has ended meanwhile
-                    self._attempt(_send_on, call, caller)
-
-    def _bundle(self, caller: Caller, tried: Sequence[RetriedCall]) -> list[RetriedCall]:
-        """Send as many calls as possible in bundles, and return the others."""
-        waiting = [call for call in tried if call.number in self._calls]
-        alone: list[RetriedCall] = []
-        for first in range(0, len(waiting), BUNDLE_CALLS_MAX):
-            calls = waiting[first : first + BUNDLE_CALLS_MAX]
+            calls = [call for call in tried if call.number in self._calls]  # the others have ended meanwhile
+            if len(calls) == 1:
+                self._attempt(_send_on, calls[0], caller)
+                continue
             try:
-                alone += caller.send_bundle(calls) if len(calls) > 1 else calls
+                caller.send_together(calls)
             except Exception:  # the calls are retried alone, so only the one that causes this fails
                 our_fault()
                 for call in calls:
                     self._refused(call, refusals.outcome_unknown(None), self._clock())
-        return alone
 
     def follow_node(self) -> None:
         """Notice if the node has restarted within its process. It loses its calls then, like a connection that breaks.
@@ -242,7 +234,7 @@ class NodeCalls:
         """
         node = self._health.node
         if node is not self._node:
-            self._node, self._callers, self._bundled_balances = node, {}, CallCount()
+            self._node, self._callers = node, {}
             self._unbundled.clear()
             for call in list(self._calls.values()):
                 if call.is_sent:
@@ -260,7 +252,7 @@ class NodeCalls:
             return None
         if len(self._callers) >= CALLERS_MAX:
             self._callers = {key: caller for key, caller in self._callers.items() if caller.replies.busy}
-        caller = Caller(node, name, host, rights, self._take, self._bundled_balances)
+        caller = Caller(node, name, host, rights, self._take)
         self._callers[token, host, writes] = caller
         return caller
 
@@ -273,24 +265,19 @@ class NodeCalls:
             self._is_answering = False
 
     def _take_answers(self, answers: Iterable[NodeAnswer]) -> None:
-        for number, part in answers:
+        for number, answer in answers:
             call = self._calls.get(number)
             if call is not None:  # otherwise its caller has stopped waiting, or it was sent again
-                self._attempt(self._take_answer, call, part)
+                self._attempt(self._take_answer, call, answer)
 
-    def _take_answer(self, call: RetriedCall, part: Part) -> None:
-        if isinstance(part, bytes):
-            self._lost_leader = self._lost_leader and call.method not in WRITES
-            answer = without_repeats(call.method, part) if call.in_doubt else part
-            self._end(call)
-            call.answer(answer)
-        elif part is not None:
-            self._refused(call, part, self._clock())
-        else:  # its bundle had no answer for it, and it has had no effect
-            self._leave_group(call)
-            call.is_sent = False
-            self._try(call, self._clock())
-            self._woken.set()
+    def _take_answer(self, call: RetriedCall, answer: bytes | Refusal) -> None:
+        if isinstance(answer, Refusal):
+            self._refused(call, answer, self._clock())
+            return
+        self._lost_leader = self._lost_leader and call.method not in WRITES
+        response = without_repeats(call.method, answer) if call.in_doubt else answer
+        self._end(call)
+        call.answer(response)
 
     def _refused(self, call: RetriedCall, refusal: Refusal, now_s: float) -> None:
         self._leave_group(call)

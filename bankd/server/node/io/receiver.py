@@ -2,7 +2,7 @@
 
 The task waits for all connections at once, reads what has arrived on each, and submits all of it to the loop together.
 So the calls of many connections share one turn, one log entry and one write, and the answers on each connection leave
-in one send.
+in one send. Lone writes may even share one request (tasks/bundles.py).
 
 Other nodes are read immediately. Clients are read while the time slice lasts, and after that in turn (fair_queue.py).
 Until then their data waits in the kernel, which slows them down.
@@ -10,7 +10,7 @@ Until then their data waits in the kernel, which slows them down.
 If the other side breaks the protocol, only its connection ends: the error is raised in the task that owns it.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from functools import partial
 from typing import Final, Protocol
 
@@ -34,6 +34,10 @@ class Outbox(Protocol):
     def flush(self) -> None: ...
 
 
+class Bundle(Protocol):
+    def admit(self) -> None: ...
+
+
 class Receiver:
     """The connections of one node, and what they have received since the last `submit`."""
 
@@ -44,6 +48,8 @@ class Receiver:
         self.messages: list[Event] = []
         self.calls: list[ReplicaCall] = []
         self.unsent: dict[Outbox, None] = {}  # outboxes that the next `submit` flushes
+        self.bundles: dict[Hashable, Bundle] = {}  # calls that the next `submit` admits together (tasks/bundles.py)
+        self.bundled_bytes = 0  # the size of their requests
         self._submit = submit
 
     async def run(self) -> None:
@@ -57,8 +63,16 @@ class Receiver:
                     receive()
                 self.submit()
 
+    def admit_bundles(self) -> None:
+        """Admit the calls that have waited for others."""
+        bundles, self.bundles, self.bundled_bytes = self.bundles, {}, 0
+        for bundle in bundles.values():
+            bundle.admit()
+
     def submit(self) -> None:
         """Submit what was received to the loop, and flush the outboxes in `unsent`."""
+        if self.bundles:
+            self.admit_bundles()
         if self.messages or self.calls:
             messages, self.messages = self.messages, []
             calls, self.calls = self.calls, []

@@ -27,6 +27,7 @@ class Replies(ABC):
         `caller` names who gets the answers, for the limits per caller (bankd/server/auth/limits.py).
         """
         self.caller = caller
+        self.calls = 1  # how many calls one answer is for; only a bundle has more (tasks/bundles.py)
         self.note_refusal: Callable[[int, Refusal], None] | None = None  # gets each refusal and its method, for the log
         self.closed = False
         self.expected_bytes = 0  # estimated size of the answers still due
@@ -36,9 +37,20 @@ class Replies(ABC):
         self.writes_stall = False
         self._bytes = 0  # queued for a socket, if there is one
 
-    @abstractmethod
     def push_result(self, method: int, call_id: int, request: Request, result: CallResult) -> Refusal | None:
         """Queue a result. If it turns out to be a refusal, such as "not found", queue nothing and return that."""
+        if isinstance(result, ReadDone):
+            body = encode_response(method, request, result.answer, index=result.index, age_ms=result.age_ms)
+        else:
+            body = encode_response(method, request, result)
+        if isinstance(body, Refusal):
+            return body
+        self.push_response(method, call_id, body)
+        return None
+
+    @abstractmethod
+    def push_response(self, method: int, call_id: int, body: bytes) -> None:
+        """Queue a result that is already encoded."""
 
     @abstractmethod
     def push_refusal(self, method: int, call_id: int, refusal: Refusal) -> None: ...
@@ -77,10 +89,3 @@ class Replies(ABC):
         self.expected_bytes -= size
         if is_write:
             self.expected_write_bytes -= size
-
-
-def encode_result(method: int, request: Request, result: CallResult) -> bytes | Refusal:
-    """Return the response to a call, or the refusal that its result turns out to be."""
-    if isinstance(result, ReadDone):
-        return encode_response(method, request, result.answer, index=result.index, age_ms=result.age_ms)
-    return encode_response(method, request, result)

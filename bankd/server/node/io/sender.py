@@ -22,12 +22,11 @@ from typing import Final
 import trio
 
 from bankd.errors import Refusal
-from bankd.server.node.io.replies import CallResult, Replies, encode_result
+from bankd.server.node.io.replies import Replies
 from bankd.server.node.io.tls_stream import TlsStream
 from bankd.server.node.io.transport import Transport
 from bankd.wire.frames import FLAG_HOPPED, RESPONSE, Frame, FrameKind, encode_frame
 from bankd.wire.refusal_codec import encode_refusal
-from bankd.wire.requests import Request
 
 # The size of one send by the task. A connection that reads that much between two checks is not stalled.
 PIECE_BYTES: Final = 64 * 1024
@@ -121,12 +120,8 @@ class FrameSender(Replies):
         self._bytes += len(frame)
         return self._bytes <= self._uncounted_bytes or self._relieve()
 
-    def push_result(self, method: int, call_id: int, request: Request, result: CallResult) -> Refusal | None:
-        body = encode_result(method, request, result)
-        if isinstance(body, Refusal):
-            return body
+    def push_response(self, method: int, call_id: int, body: bytes) -> None:
         self.push(encode_frame(RESPONSE, method, call_id, body))
-        return None
 
     def push_refusal(self, method: int, call_id: int, refusal: Refusal) -> None:
         self.push(encode_frame(FrameKind.ERROR, method, call_id, encode_refusal(refusal)))

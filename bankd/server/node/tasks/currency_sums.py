@@ -15,7 +15,7 @@ from bankd.status import CurrencySum
 from bankd.types import DEFAULT_CURRENCY
 
 INTERVAL_S_MIN: Final = 1.0
-INTERVAL_S_PER_ACCOUNT: Final = 2e-5  # about a hundred times as long as the sum takes
+INTERVAL_S_PER_ACCOUNT: Final = 2e-5  # many hundred times as long as the sum takes
 
 
 async def add_up_currencies(node: Node) -> None:

@@ -1,7 +1,8 @@
 """Read the frames of one accepted connection: requests of a client or a peer, and Raft messages of a peer.
 
 Raft messages are handled immediately. Requests wait for their caller's turn (io/fair_queue.py), and then go to the
-connection's `Session`. The answers leave through its `FrameSender`.
+connection's `Session`. The answers leave through its `FrameSender`. A leader may join the only write of a client
+with those of other connections (bundles.py).
 
 While that sender is congested, the connection accepts no more requests, so a caller that does not read its answers
 cannot ask for more. The node stops reading from a client. It keeps reading from a peer and refuses its requests,
@@ -31,12 +32,13 @@ from bankd.server.node.admission.audit import AuditTrail
 from bankd.server.node.io.receiver import Reader
 from bankd.server.node.io.sender import FrameSender
 from bankd.server.node.replica_driver.node import Node
+from bankd.server.node.tasks.bundles import offer
 from bankd.server.node.tasks.session import IncomingCall, Session
 from bankd.types import LINEARIZABLE, OPENING_ACCOUNT, NodeId
 from bankd.wire.client_codec import encode_get_balance
 from bankd.wire.frames import CHECKED, FLAG_SKIPPED, ITEM, REQUEST, TRACE, Frame, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import Hello, PeerRole
-from bankd.wire.methods import RAFT, Method
+from bankd.wire.methods import RAFT, WRITES, Method
 from bankd.wire.peers.origins import split_checked
 from bankd.wire.peers.raft_codec import decode_message
 
@@ -161,6 +163,8 @@ class Connection:
                 self._session.take(self._call_in(frame), turns.now_s, denied)
             elif frame.body == _GATEWAY_PROBE and frame.method == Method.GET_BALANCE and not self.has_rights:
                 self._session.refuse_probe(self._call_in(frame))
+            elif frame.method in WRITES and self._may_bundle:
+                offer(self._session, self._call_in(frame), turns.now_s)
             else:
                 self._session.take(self._call_in(frame), turns.now_s)
         self._received.unsent[self.sender] = None
@@ -173,6 +177,14 @@ class Connection:
             self._nursery.start_soon(self._wait_room)
         else:
             self._reader.post(self._take_requests)
+
+    @property
+    def _may_bundle(self) -> bool:
+        """Whether the present write may wait for the end of the pass. No later request of this connection overtakes it.
+
+        A follower forwards each write alone, so that the leader counts it.
+        """
+        return self.peer is None and not self._requests and not self.sender.busy and self._node.replica.leads
 
     async def _wait_room(self) -> None:
         """Sleep until the connection can take requests again."""

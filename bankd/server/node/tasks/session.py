@@ -2,7 +2,8 @@
 
 A call comes in as an `IncomingCall`, and its answer goes to the caller's `Replies`. So the same rights, limits, audit
 log, traces and counters apply to both protocols. `Session.take` refuses a call, forwards it to the leader, or queues it
-in the node's receiver, which submits the calls of all sessions to the loop together.
+in the node's receiver, which submits the calls of all sessions to the loop together. A bundle of calls takes the same
+way, as one call that counts several times in the limits (bundles.py).
 
 A request stays in the caller's own bytes until it is admitted, because these bytes go to the leader and into the log.
 The name of an authenticated caller goes beside them, as the origin of its write (wire/peers/origins.py).
@@ -67,6 +68,12 @@ class IncomingCall:
     origin: bytes = b""  # who sent a write that a peer has checked and forwarded
     request: Request | None = None  # what `body` decodes to, if a client in this process has it
 
+    @property
+    def deadline_s(self) -> float:
+        """How long the node may work on the call."""
+        deadline_s = self.deadline_ms / 1000
+        return deadline_s if 0 < deadline_s < DEADLINE_S_DEFAULT else DEADLINE_S_DEFAULT
+
 
 @attrs.define(eq=False)
 class Session:
@@ -75,21 +82,20 @@ class Session:
     `peer` is the node that forwards the calls, or None for a client. `rights` is None if calls are not checked.
     """
 
-    _node: Node
+    node: Node
     replies: Replies
     peer: NodeId | None = None
-    _rights: PresentRights | None = None
+    rights: PresentRights | None = None
     _audit: AuditTrail | None = None
 
     @property
     def has_rights(self) -> bool:
-        return self._rights is None or self._rights() is not None
+        return self.rights is None or self.rights() is not None
 
     @property
-    def sees_all(self) -> bool:
-        """Whether its caller has no read prefixes."""
-        rights = None if self._rights is None else self._rights()
-        return rights is None or not rights.read_prefixes
+    def rights_now(self) -> Rights | None:
+        """The caller's rights, or None if it is unknown or calls are not checked."""
+        return None if self.rights is None else self.rights()
 
     def take(self, call: IncomingCall, now_s: float, denied: Refusal | None = None, is_counted: bool = False) -> None:
         """Handle a call that arrived at `now_s`. It gets exactly one answer, now or later.
@@ -100,41 +106,49 @@ class Session:
         Raises:
           ProtocolError: its trace is malformed.
         """
-        node, replies = self._node, self.replies
+        if (refusal := self.admit(call, now_s, denied, is_counted)) is not None:
+            self.refuse(call, refusal)
+
+    def admit(
+        self, call: IncomingCall, now_s: float, denied: Refusal | None = None, is_counted: bool = False
+    ) -> Refusal | None:
+        """Like `take`, but if a check refuses the call, return that refusal. Nothing is answered or logged then."""
+        node, replies = self.node, self.replies
         request: Request | Refusal | None = denied or call.request
         origin = call.origin
         within: Within = ()
-        if denied is None and self._rights is not None:
-            request, origin = self._authorize(call, rights := self._rights())
+        if denied is None and self.rights is not None:
+            request, origin = self._authorize(call, rights := self.rights())
             within = () if rights is None else rights.read_prefixes
         if self.peer is not None and self.peer not in node.book.addresses:
             # The peer has a node's certificate but is no member, so no member has checked the call.
-            self.refuse(call, refusals.not_leader(node.replica.raft.leader_id))
-        elif isinstance(request, Refusal):
+            return refusals.not_leader(node.replica.raft.leader_id)
+        if isinstance(request, Refusal):
             # The refusal names the leader, as the Hello does.
-            self.refuse(call, attrs.evolve(request, leader_id=node.replica.raft.leader_id or ""))
-        elif node.draining:
-            self.refuse(call, SHUTTING_DOWN)
-        elif replies.congested and (call.method in WRITES or not replies.congested_by_writes):
-            self.refuse(call, refusals.overloaded())
-        elif self.peer is None and not is_counted and not node.rates.count(replies.caller, now_s):
-            self.refuse(call, node.rates.refusal)
-        elif call.method in LEADER_ONLY and not node.replica.leads:
+            return attrs.evolve(request, leader_id=node.replica.raft.leader_id or "")
+        if node.draining:
+            return SHUTTING_DOWN
+        if replies.congested and (call.method in WRITES or not replies.congested_by_writes):
+            return refusals.overloaded()
+        if self.peer is None and not is_counted and not node.rates.count(replies.caller, now_s):
+            return node.rates.refusal
+        if call.method in LEADER_ONLY and not node.replica.leads:
             self._forward(call, origin, request, within)
-        elif (refusal := (limiter := node.limiter_for(call.method)).check(replies.caller)) is not None:
-            self.refuse(call, refusal)
-        elif isinstance(
-            request := request or decode_request(call.method, call.body, node.replica.versions, origin), Refusal
-        ):
-            self.refuse(call, request)
-        else:
-            self._submit(self._admit(call, request, limiter, within), int((now_s + _deadline_s(call)) * 1e9))
+            return None
+        limiter = node.limiter_for(call.method)
+        if (refusal := limiter.check(replies.caller, replies.calls)) is not None:
+            return refusal
+        request = request or decode_request(call.method, call.body, node.replica.versions, origin)
+        if isinstance(request, Refusal):
+            return request
+        self._submit(self._reserve(call, request, limiter, within), int((now_s + call.deadline_s) * 1e9))
+        return None
 
     def refuse(self, call: IncomingCall, refusal: Refusal) -> None:
         """Refuse a call, and record that in the audit log, the trace and the counters."""
-        if refusal.reason == CLUSTER_VERSION_TOO_LOW and self._node.replica.awaits_first_raise:
+        if refusal.reason == CLUSTER_VERSION_TOO_LOW and self.node.replica.awaits_first_raise:
             refusal = refusals.first_raise_pending()  # a program's first write is often a transaction
-            self._node.loop.wake()
+            self.node.loop.wake()
         self._refuse(call, refusal, self._follow(call)[0])
 
     def refuse_probe(self, call: IncomingCall) -> None:
@@ -142,17 +156,17 @@ class Session:
 
         It comes every second. In the counters and the audit log it would hide the callers that really lack a token.
         """
-        refusal = attrs.evolve(UNAUTHENTICATED, leader_id=self._node.replica.raft.leader_id or "")
-        self.replies.push_refusal(call.method, call.call_id, self._node.book.with_address(refusal))
+        refusal = attrs.evolve(UNAUTHENTICATED, leader_id=self.node.replica.raft.leader_id or "")
+        self.replies.push_refusal(call.method, call.call_id, self.node.book.with_address(refusal))
 
     def _refuse(self, call: IncomingCall, refusal: Refusal, note: Note | None) -> None:
         if note is not None:
             note(refusal)
-        self._node.refuse(self.replies, call.call_id, call.method, refusal)
+        self.node.refuse(self.replies, call.call_id, call.method, refusal)
 
     def _authorize(self, call: IncomingCall, rights: Rights | None) -> tuple[Request | Refusal | None, bytes]:
         """Return why the client may not make this call, or else its request if that is decoded. Return its origin."""
-        replica = self._node.replica
+        replica = self.node.replica
         if rights is None or call.method not in WRITES:
             refusal = check_call(rights, call.method)
             if rights is None or refusal is not None or not rights.read_prefixes:
@@ -169,38 +183,39 @@ class Session:
         The origin goes to every leader that knows origins, because the cluster version may be raised before the call
         arrives. An older leader records no callers, and gets no transactions.
         """
-        link, (note, trace) = self._node.leader_link, self._follow(call)
+        link, (note, trace) = self.node.leader_link, self._follow(call)
         leader, was_forwarded = None if link is None else link.peer_hello, bool(call.flags & FLAG_HOPPED)
-        refusal = check_forwarding(self._node.replica, leader, call.method, call.body, was_forwarded=was_forwarded)
+        refusal = check_forwarding(self.node.replica, leader, call.method, call.body, was_forwarded=was_forwarded)
         if refusal is None and link is not None:
             kind, body = REQUEST, call.body
             if origin and leader is not None and leader.cluster_version_max >= TRANSACTIONS_SINCE:
                 kind, body = CHECKED, join_checked(origin, body)
             frame = Frame(kind, call.flags, call.method, call.deadline_ms, call.call_id, body)
             as_seen = partial(forwarded_as_seen, within, request) if within else None
-            refusal = link.forward(frame, self.replies, trio.current_time() + _deadline_s(call), note, trace, as_seen)
-            self._node.receiver.unsent[link] = None
+            refusal = link.forward(frame, self.replies, trio.current_time() + call.deadline_s, note, trace, as_seen)
+            self.node.receiver.unsent[link] = None
         if refusal is not None:
             self._refuse(call, refusal, note)
 
-    def _admit(self, call: IncomingCall, request: Request, limiter: CallLimiter, within: Within) -> PendingCall:
+    def _reserve(self, call: IncomingCall, request: Request, limiter: CallLimiter, within: Within) -> PendingCall:
         """Reserve a place for the call and room for its answer. `Node.answer` gives both back."""
         replies, method, room = self.replies, call.method, RPCS[call.method].estimate_answer_bytes(request)
         note = None if call.trace is None and method not in FOLLOWED else self._follow(call)[0]
         replies.expect_answer(room, method in WRITES)
-        limiter.take(replies.caller)
+        limiter.take(replies.caller, replies.calls)
         # A call that may have changed something always gets its outcome: a refusal would say that it had no effect.
-        rights = None if method in LEADER_ONLY else self._rights
+        rights = None if method in LEADER_ONLY else self.rights
         if rights is not None and method == DRY_RUN:
             request = with_rights(request, rights())
         return PendingCall(replies, call.call_id, method, request, room, note, rights, within)
 
     def _submit(self, call: PendingCall, deadline_ns: int) -> None:
         """Queue an admitted call for the loop."""
-        node, request = self._node, call.request
+        node, request = self.node, call.request
         calls = node.receiver.calls
         if isinstance(request, Write):
-            calls.append(WriteCall(call, request.command, request.raw, deadline_ns, node.replica.versions.now))
+            version = node.replica.versions.now
+            calls.append(WriteCall(call, request.command, request.raw, deadline_ns, version, call.replies.calls))
         elif not isinstance(request, Read):
             self._submit_cluster_call(call, deadline_ns)
         elif not request.wait_ms:
@@ -212,7 +227,7 @@ class Session:
 
     def _submit_cluster_call(self, call: PendingCall, deadline_ns: int) -> None:
         """Queue a call about the cluster for the loop, or answer it if that needs no turn of the loop."""
-        node, request = self._node, call.request
+        node, request = self.node, call.request
         calls = node.receiver.calls
         match request:
             case GetDigest():
@@ -244,11 +259,6 @@ class Session:
         """Return what passes the call's answer to the audit log and to its span, and the trace for the leader."""
         audit = self._audit
         note = None if audit is None or call.method not in FOLLOWED else audit.follow(call.method, call.body)
-        if call.trace is None or self._node.spans is None:
+        if call.trace is None or self.node.spans is None:
             return note, b""
-        return self._node.spans.follow(call.method, call.trace, note)
-
-
-def _deadline_s(call: IncomingCall) -> float:
-    deadline_s = call.deadline_ms / 1000
-    return deadline_s if 0 < deadline_s < DEADLINE_S_DEFAULT else DEADLINE_S_DEFAULT
+        return self.node.spans.follow(call.method, call.trace, note)

@@ -8,7 +8,7 @@ from bankd.core.ledger.reads import sums
 from bankd.core.ledger.state import accounts
 from bankd.types import BALANCE_MAX, NO_FLOOR
 from tests.core.ledger.bank import Bank, create
-from tests.core.ledger.legs import currency, open_, pay, submit, update
+from tests.core.ledger.legs import currency, hold, open_, pay, submit, update
 
 GOLD = pack_labels({"tier": "gold"})
 
@@ -65,6 +65,22 @@ def test_a_sum_may_pass_64_bits():
         )
         submit(bank, name, *legs)
     assert summed(bank.ledger.read(SumBalances("rich:"))) == {"": (2 * BALANCE_MAX, 2)}
+
+
+@pytest.mark.parametrize("step_accounts", [1, 3, 100])
+@pytest.mark.parametrize("system", [False, True])
+def test_a_sum_by_columns_equals_the_sum_account_by_account(monkeypatch, step_accounts, system):
+    bank = shops()
+    for name, amount in (("a", BALANCE_MAX), ("b", BALANCE_MAX), ("c", 2**32 - 1), ("d", 2**32)):
+        opened = open_(f"ext:{name}", floor=NO_FLOOR), open_(f"rich:{name}")
+        submit(bank, name, *opened, pay(f"ext:{name}", f"rich:{name}", amount))
+    submit(bank, "held", hold("shop:2", "shop:1", 7), hold("shop:3", "ext:yen", 2, currency="JPY"))
+    one_by_one = bank.ledger.read(SumBalances(system=system))
+    assert [(one.held, one.incoming) for one in one_by_one.sums] == [(7, 7), (2, 2)]
+    monkeypatch.setattr(sums, "STEP_ACCOUNTS", step_accounts)
+    monkeypatch.setattr(sums, "FEW_ACCOUNTS", 0)
+    monkeypatch.delattr(sums.Summation, "_add_each")
+    assert bank.ledger.read(SumBalances(system=system)) == one_by_one
 
 
 def test_a_sum_is_of_the_moment_when_it_began_and_a_later_one_does_not_share_it(monkeypatch):

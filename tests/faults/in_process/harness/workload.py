@@ -19,6 +19,7 @@ TIMEOUTS_S = (0.3, 1.0, 4.0)
 UNEQUAL_TIMEOUTS_S = (0.02, 0.1, 4.0)  # The short ones end while a refused request waits for its next try.
 CANCELLED_PPM = 100_000
 CANCELLED_AFTER_S = (0.002, 0.2, 1.0)
+REPEATED_PPM = 200_000
 TRIES_MAX = 5
 IDS_KEPT = 8
 
@@ -49,6 +50,18 @@ class Workload:
             while not isinstance(await self._client.open(account, OPENING), Opened):
                 await self._pause()
 
+    async def run_beside(self, others):
+        """Until cancelled, make one transfer in the same moment as each of the others. A leader bundles such calls."""
+        while True:
+            await self._pause()
+            timeouts_s = [self._stream.pick(TIMEOUTS_S)]
+            async with trio.open_nursery() as nursery:
+                for workload in (self, *others):
+                    nursery.start_soon(workload._move_or_repeat, timeouts_s)
+
+    async def _move_or_repeat(self, timeouts_s):
+        await (self._repeat(timeouts_s[0]) if self._stream.chance(REPEATED_PPM) else self._move(timeouts_s))
+
     async def _call(self):
         calls = (self._move, self._move, self._move, self._move_many, self._look, self._look, self._ask, self._repeat)
         with trio.move_on_after(self._stream.pick(CANCELLED_AFTER_S) if self._stream.chance(CANCELLED_PPM) else inf):
@@ -72,11 +85,11 @@ class Workload:
             if await self._client.move(*row, tx_id=tx_id, timeout_s=self._stream.pick(timeouts_s)) is not None:
                 return
 
-    async def _repeat(self):
+    async def _repeat(self, timeout_s=None):
         """An id of before, on purpose: sometimes with another amount."""
         if self._ids:
             tx_id, (source, target, amount) = self._stream.pick(self._ids)
-            await self._client.move(source, target, amount + self._stream.below(2), tx_id=tx_id)
+            await self._client.move(source, target, amount + self._stream.below(2), tx_id=tx_id, timeout_s=timeout_s)
 
     async def _move_many(self):
         rows = [self._row() for _ in range(self._stream.between(2, ROWS_MAX))]

@@ -3,6 +3,7 @@
 from bankd.errors import Refusal
 from bankd.pb import bank_pb2, ledger_pb2
 from bankd.types import NO_FLOOR
+from bankd.wire.entries import decode_batch
 from bankd.wire.methods import Method
 from tests.server.gateway.harness.calls import transfer_request
 
@@ -27,6 +28,13 @@ def begin_together(callers, method, bodies, timeout_s=60.0, **caller):
 async def answers_to(world, all_answers):
     await world.wait_until(lambda: all(all_answers))
     return [answer for [answer] in all_answers]
+
+
+def last_commands(node):
+    """Return the commands in the last entry of a node's log. A bundle is one of them."""
+    raft = node.replica.raft
+    [entry] = raft.entries_after(raft.last_index - 1, 1 << 20)
+    return decode_batch(entry.body).commands
 
 
 def outcome(answer):

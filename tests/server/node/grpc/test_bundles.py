@@ -10,13 +10,13 @@ from bankd.server.auth.callers import Caller, hash_token, make_token
 from bankd.server.auth.callers import Callers as KnownCallers
 from bankd.server.auth.limits import Rates
 from bankd.server.auth.roles import Rights, Role
-from bankd.server.node.grpc.bundles import BALANCES_WAITING_MAX, BUNDLE_CALLS_MAX
 from bankd.server.node.peers.forwarding import ForwardedCall
+from bankd.server.node.tasks.bundles import BALANCES_WAITING_MAX, BUNDLE_CALLS_MAX
 from bankd.types import LINEARIZABLE, AtLeast, Stale
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind
 from bankd.wire.methods import Method
-from tests.server.node.grpc.bundles import UNKNOWN_FIELD, answers_to, begin_together, outcome, pay
+from tests.server.node.grpc.bundles import UNKNOWN_FIELD, answers_to, begin_together, last_commands, outcome, pay
 from tests.server.node.grpc.callers import OPEN, balance_of, callers_of, callers_that_lose_their_leader
 from tests.server.node.scenarios import in_world
 
@@ -68,7 +68,8 @@ async def test_transfers_that_come_together_are_one_request_and_keep_their_texts
         bodies = [pay("t0"), pay("t1", 2, memo="rent", reference="R-7"), pay("t2", 3)]
         await answers_to(world, begin_together(callers, Method.TRANSFER, bodies))
         answered = callers.health.node.counters.answered
-        assert (answered[Method.SUBMIT_TRANSFERS], answered[Method.TRANSFER]) == (1, 0)
+        assert (answered[Method.SUBMIT_TRANSFERS], answered[Method.TRANSFER]) == (0, 3)
+        assert len(last_commands(callers.health.node)) == 1
         records = [callers.health.node.replica.ledger._transfers.find(f"t{number}") for number in range(3)]
         assert [(one.source, one.target, one.amount, one.optional) for one in records] == [
             ("a", "b", 1, {}),
@@ -189,11 +190,13 @@ async def test_many_balances_are_few_requests_up_to_what_one_turn_may_answer(wor
     await world.start()
     async with callers_of(world, await world.wait_leader()) as callers:
         bodies = [codec.encode_get_balance("a", LINEARIZABLE)] * (BALANCES_WAITING_MAX + 10)
+        node = callers.health.node
         for times in (1, 2):
-            answers = await answers_to(world, begin_together(callers, Method.GET_BALANCE, bodies))
-            assert {codec.decode_get_balance(answer)[0] for answer in answers} == {100}
-            requests = callers.health.node.counters.answered[Method.GET_BALANCE]
-            assert requests == times * (BALANCES_WAITING_MAX // BUNDLE_CALLS_MAX + 10)
+            all_answers = begin_together(callers, Method.GET_BALANCE, bodies)
+            assert node.waiting_calls == len(bodies)
+            assert node.replica.waiting_calls == BALANCES_WAITING_MAX // BUNDLE_CALLS_MAX + 10
+            assert {codec.decode_get_balance(answer)[0] for answer in await answers_to(world, all_answers)} == {100}
+            assert node.counters.answered[Method.GET_BALANCE] == times * len(bodies)
 
 
 @pytest.mark.clusters

@@ -12,6 +12,7 @@ from tests.server.node.grpc.bundles import (
     YEN,
     answers_to,
     begin_together,
+    last_commands,
     move,
     outcome,
     outcomes,
@@ -43,7 +44,6 @@ def with_holds(name):
 async def test_holds_limits_and_balances_get_the_same_answers_together_as_alone(world, at_leader):
     await world.start()
     leader = await world.wait_leader()
-    answered = world.node(leader).counters.answered
     async with callers_of(world, leader if at_leader else world.followers()[0]) as callers:
 
         async def together(method, bodies):
@@ -51,9 +51,8 @@ async def test_holds_limits_and_balances_get_the_same_answers_together_as_alone(
 
         await together(SUBMIT, [YEN, LIMITED])
         alone = [outcomes(await callers.ask(SUBMIT, body)) for body in with_holds("alone")]
-        before = answered[SUBMIT]
         assert list(map(outcomes, await together(SUBMIT, with_holds("together")))) == alone
-        assert answered[SUBMIT] == before + 1
+        assert [len(one.transactions) for one in last_commands(world.node(leader))] == [len(alone)]
         assert [one.outcomes[0].exceeded.limit.direction for one in alone] == ["", "", "", "", "out", "", "in"]
         assert [len(one.currencies) for one in alone] == [1, 0, 1, 1, 0, 1, 0]
 
@@ -62,7 +61,7 @@ async def test_holds_limits_and_balances_get_the_same_answers_together_as_alone(
         )
         uses = [outcome(answer).exceeded for answer in paid]
         assert [(use.limit.period, use.amount) for use in uses] == [("", 0), ("day", 4), ("", 0), ("week", 0)]
-        assert answered[Method.SUBMIT_TRANSFERS] == 1
+        assert list(map(len, last_commands(world.node(leader)))) == [4]
 
         await callers.ask(SUBMIT, submit("stay", step("hold", amount=30)))
         found = await together(Method.GET_BALANCE, [codec.encode_get_balance(one, LINEARIZABLE) for one in "ab"])

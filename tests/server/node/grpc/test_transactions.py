@@ -43,7 +43,8 @@ async def test_transactions_get_the_same_answers_together_as_alone(world, at_lea
         alone = [outcomes(await callers.ask(SUBMIT, body)) for body in recorded("alone")]
         before = answered[SUBMIT]
         assert list(map(outcomes, await answers_to(world, begin_together(callers, SUBMIT, recorded("x"))))) == alone
-        assert answered[SUBMIT] == before + 2  # the call with two transactions goes alone
+        # A follower forwards a bundle as one call. The call with two transactions goes alone.
+        assert answered[SUBMIT] == before + (len(alone) if at_leader else 2)
         for number, body in enumerate(REFUSED):
             expected = [alone[0], outcomes(await callers.ask(SUBMIT, body)), alone[0]]
             bodies = [recorded(f"before {number}")[0], body, recorded(f"after {number}")[0]]
@@ -105,7 +106,10 @@ async def test_calls_of_two_callers_keep_their_own_names_and_rights(world, at_le
         denied = {tx_id for tx_id, [answer] in answers.items() if isinstance(answer, Refusal)}
         assert denied == {"a submits from b", "b submits from a"}
         assert all(recorded_callers(world, tx_id) == (tx_id[0],) for tx_id in answers.keys() - denied)
-        assert world.node(leader).counters.answered[Method.SUBMIT_TRANSFERS] == 2
+        assert (
+            world.node(leader).counters.answered[Method.TRANSFER if at_leader else Method.SUBMIT_TRANSFERS]
+            == 2 + 2 * at_leader
+        )
 
 
 @pytest.mark.slow

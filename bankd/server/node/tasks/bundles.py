@@ -1,0 +1,194 @@
+"""Gather the calls that arrive together into bundles, and give each call its own answer. Both protocols do that here.
+
+`offer` keeps a call until the receiver's pass ends. Calls share a bundle if they have the same method, shape
+(wire/bundles.py), caller, rights and deadline. A bundle enters the node through `Session.admit`, as one call does. It
+counts as all its calls in the limits of its caller.
+
+If that admission refuses the bundle, no trace of it is left, and each call is taken alone. So a call that is malformed,
+forbidden or over a limit gets its own refusal, counter and audit line, and the others get their outcomes.
+"""
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Final, cast
+
+import attrs
+
+from bankd.core.ledger.bundles import join_transfers, split_refusal
+from bankd.core.ledger.commands import TransactionsDone, TransfersDone
+from bankd.core.replica import refusals
+from bankd.core.replica.effects import ReadDone
+from bankd.errors import ProtocolError, Refusal
+from bankd.server.auth.roles import Rights
+from bankd.server.node.io.replies import CallResult, Replies
+from bankd.server.node.replica_driver.node import Node
+from bankd.server.node.tasks.session import IncomingCall, Session
+from bankd.wire.bundles import Part, join_parts, read_part, transaction_answers, transfer_answers, write_answers
+from bankd.wire.client_codec import decode_submit_transfers
+from bankd.wire.frames import RESPONSE, Frame
+from bankd.wire.methods import WRITES, Method
+from bankd.wire.refusal_codec import decode_refusal
+from bankd.wire.requests import Request, Write
+from bankd.wire.responses import encode_balance
+
+BUNDLE_CALLS_MAX: Final = 256  # this many calls take a few milliseconds
+GATHERED_BYTES_MAX: Final = 64 * 1024  # of all bundles; it limits the decoding that is left for the end of a pass
+# The limit for all bundles together. One turn may have to answer all of them, while other reads are answered in slices.
+BALANCES_WAITING_MAX: Final = 512
+
+Answer = bytes | Refusal | None  # None means that the call has had no effect, and must go alone
+
+
+def offer(session: Session, call: IncomingCall, now_s: float, *, may_run_late: bool = False) -> None:
+    """Take a call now, or together with others when the receiver's pass ends. It gets exactly one answer.
+
+    `may_run_late` says that the protocol itself ends the call at its deadline. Then it can share a bundle with calls
+    that have other deadlines, and the bundle gets the latest.
+    """
+    replies, receiver = session.replies, session.node.receiver
+    found = None if call.trace is not None or replies.congested else read_part(call.method, call.body)
+    if found is None:
+        session.take(call, now_s)
+        return
+    (shape, part), rights = found, session.rights_now
+    # Rights are equal even if their callers differ, and each write is recorded under its caller's name.
+    caller = replies.caller, rights, rights and rights.caller
+    key = call.method, shape, caller, None if may_run_late else call.deadline_ms
+    bundle = cast("_Bundle | None", receiver.bundles.get(key))
+    if bundle is None:
+        bundle = receiver.bundles[key] = _Bundle(rights, now_s, [], [], [])
+    bundle.sessions.append(session)
+    bundle.calls.append(call)
+    bundle.parts.append(part)
+    receiver.bundled_bytes += len(call.body)
+    if len(bundle.calls) >= BUNDLE_CALLS_MAX or receiver.bundled_bytes >= GATHERED_BYTES_MAX:
+        receiver.admit_bundles()
+
+
+@attrs.define(eq=False)
+class _Bundle:
+    """Calls that can share a request. The three lists have an item for each call."""
+
+    rights: Rights | None
+    arrived_s: float
+    sessions: list[Session]
+    calls: list[IncomingCall]
+    parts: list[Part]
+
+    def admit(self) -> None:
+        """Admit the calls as one request, or else one by one."""
+        if len(self.calls) > 1 and self._admit_together():
+            return
+        for session, call in zip(self.sessions, self.calls, strict=True):
+            session.take(call, self.arrived_s)
+            session.node.receiver.unsent[session.replies] = None
+
+    def _admit_together(self) -> bool:
+        first, method, count = self.sessions[0], self.calls[0].method, len(self.calls)
+        node, caller = first.node, first.replies.caller
+        if not node.rates.allows(caller, self.arrived_s, count):
+            return False
+        if method == Method.GET_BALANCE and not self._may_share_read(node):
+            return False
+        replies = _SharedReplies(node, self)
+        # A write is checked with the rights that all its calls arrived with. A read is checked again for its answer.
+        rights = first.rights if first.rights is None or method not in WRITES else lambda: self.rights
+        joined_method, body = join_parts(method, self.parts)
+        joined = IncomingCall(joined_method, 0, body, max([call.deadline_ms for call in self.calls]))
+        if Session(node, replies, rights=rights).admit(joined, self.arrived_s, is_counted=True) is not None:
+            return False
+        node.rates.count(caller, self.arrived_s, count)
+        node.receiver.unsent[replies] = None
+        replies.is_forwarded = replies.forwarded_calls > 0
+        return True
+
+    def _may_share_read(self, node: Node) -> bool:
+        if self.rights is not None and self.rights.read_prefixes:
+            return False  # The session would not see which accounts the bundle asks for.
+        return node.bundled_balances + len(self.calls) <= BALANCES_WAITING_MAX
+
+
+class _SharedReplies(Replies):
+    """Takes the one answer to a bundle, and gives each call its part."""
+
+    def __init__(self, node: Node, bundle: _Bundle) -> None:
+        super().__init__(bundle.sessions[0].replies.caller)
+        self.calls = len(bundle.calls)
+        self.is_forwarded = False  # Only the node that answers a call counts it.
+        self._node = node
+        self._bundle = bundle
+        self._method = bundle.calls[0].method
+        self._outboxes = {session.replies: None for session in bundle.sessions}
+
+    def expect_answer(self, size: int, is_write: bool) -> None:
+        for outbox in self._outboxes:
+            outbox.expect_answer(size // len(self._outboxes) + 1, is_write)
+        self._node.calls_under_way += self.calls - 1  # The node counts the request itself.
+        self._node.bundled_balances += 0 if is_write else self.calls
+
+    def end_expected_answer(self, size: int, is_write: bool) -> None:
+        for outbox in self._outboxes:
+            outbox.end_expected_answer(size // len(self._outboxes) + 1, is_write)
+        self._node.calls_under_way -= self.calls - 1
+        self._node.bundled_balances -= 0 if is_write else self.calls
+
+    def push_result(self, method: int, call_id: int, request: Request, result: CallResult) -> Refusal | None:
+        if isinstance(result, ReadDone):  # This turn answers the shared read, so the ledger is fresh enough.
+            ledger, clock_ns = self._node.replica.ledger, self._node.replica.clock_ns
+            index, balances = ledger.applied_index, ledger.balances(self._bundle.parts, clock_ns)
+            self._answer_each([None if found is None else encode_balance(found, index) for found in balances])
+        elif isinstance(request, Write) and isinstance(result, TransfersDone | TransactionsDone):
+            self._answer_each(write_answers(self._method, request, result))
+        else:  # The ledger has found the whole command malformed, and has recorded nothing.
+            self._answer_each([None] * self.calls)
+        return None
+
+    def push_refusal(self, method: int, call_id: int, refusal: Refusal) -> None:
+        self._answer_each(split_refusal(refusal, self.calls))
+
+    def push_forwarded(self, method: int, call_id: int, answer: Frame) -> None:
+        try:
+            if answer.kind is RESPONSE:
+                self.push_response(method, call_id, answer.body)
+            else:
+                self.push_refusal(method, call_id, decode_refusal(answer.body))
+        except ProtocolError:  # The leader had the calls, and its answer cannot be read.
+            self.push_refusal(method, call_id, refusals.outcome_unknown(None))
+
+    def push_response(self, method: int, call_id: int, body: bytes) -> None:
+        """Split the leader's response. Raises ProtocolError if it does not fit the bundle."""
+        parts = self._bundle.parts
+        if self._method == Method.SUBMIT_TRANSACTIONS:
+            self._answer_each(transaction_answers(parts, body))
+        else:
+            assert self._method == Method.TRANSFER, "a follower bundles only the calls of gRPC, and forwards no read"
+            self._answer_each(transfer_answers(join_transfers(parts), decode_submit_transfers(body, len(parts))))
+
+    def flush(self) -> None:
+        for outbox in self._outboxes:
+            outbox.flush()
+
+    def _answer_each(self, answers: Sequence[Answer]) -> None:
+        node, bundle, method, answered = self._node, self._bundle, self._method, 0
+        for session, call, answer in zip(bundle.sessions, bundle.calls, answers, strict=True):
+            if isinstance(answer, bytes):
+                session.replies.push_response(method, call.call_id, answer)
+                answered += 1
+            elif answer is None:  # The node may be in the middle of a turn, so the call waits for its caller's turn.
+                node.receiver.turns.post(self.caller, partial(self._take_alone, session, call))
+            elif self.is_forwarded:
+                session.replies.push_refusal(method, call.call_id, answer)
+            else:
+                node.refuse(session.replies, call.call_id, method, answer)
+        if answered and not self.is_forwarded:
+            node.counters.answered[method] += answered
+
+    def _take_alone(self, session: Session, call: IncomingCall) -> None:
+        """Take a call again, with the time that it has left."""
+        node, now_s = self._node, self._node.receiver.turns.now_s
+        left_ms = int((self._bundle.arrived_s + call.deadline_s - now_s) * 1000)
+        if left_ms > 0:
+            session.take(attrs.evolve(call, deadline_ms=left_ms), now_s, is_counted=True)
+        else:
+            session.refuse(call, refusals.deadline_passed(node.replica.raft.leader_id))
+        node.receiver.unsent[session.replies] = None

@@ -1,0 +1,164 @@
+"""Join the requests of several calls into one, and split its response. `core/ledger/bundles.py` says why.
+
+protobuf reads two requests, one after the other, as one request with the rows of both. So batches of one transfer, and
+requests with one transaction, are joined without being decoded. But any bytes may arrive, and none may become part of
+another call's row. So a request is joined only if
+
+- each of its fields has a length, and the last one ends where the request ends. Otherwise it would swallow the
+  beginning of the next request;
+- it has exactly one value in each of its columns, and no other field. Otherwise the later values would shift;
+- the other requests have the same columns. That is its *shape*.
+
+What is inside a field stays there, whatever it is. If it is invalid, the joined request is refused as a whole.
+
+The fields of Transfer and GetBalance are not repeated. So each such request is parsed alone.
+"""
+
+from collections.abc import Sequence
+from itertools import combinations, repeat
+from operator import attrgetter
+from typing import Any, Final
+
+from google.protobuf.message import DecodeError
+
+from bankd.core.columns import BY_NAME, NO_VALUES, OPTIONAL, REQUIRED
+from bankd.core.ledger.bundles import SHARED_READ, join_transfers, split_outcome, split_transactions, split_transfers
+from bankd.core.ledger.commands import SubmitTransactions, SubmitTransfers, TransactionsDone, TransfersDone
+from bankd.errors import ProtocolError, Refusal
+from bankd.pb.bank_pb2 import LINEARIZABLE, GetBalanceRequest, TransferRequest
+from bankd.pb.ledger_pb2 import SubmitTransactionsRequest, SubmitTransactionsResponse, SubmitTransfersRequest
+from bankd.types import Linearizable, TransferStatus, TxId
+from bankd.wire.client_codec import encode_get_balance, encode_submit_transfers
+from bankd.wire.methods import Method
+from bankd.wire.protobuf import bytes_tag, parse
+from bankd.wire.requests import Write
+from bankd.wire.responses import encode_response
+
+BUNDLED_BYTES_MAX: Final = 1024  # of one call's request; a transfer with the longest ids and texts fits
+
+# What a call adds to a bundle: the bytes of its request, the row of a Transfer, or the account of a GetBalance.
+Part = Any
+
+# A global is faster than a member of an enum.
+_TRANSFER, _TRANSFERS, _TRANSACTIONS = Method.TRANSFER, Method.SUBMIT_TRANSFERS, Method.SUBMIT_TRANSACTIONS
+_BALANCE: Final = Method.GET_BALANCE
+
+# A shape is the tags of a request's fields. Each of these tags is one byte, and says that a length follows.
+_ONE_TRANSACTION: Final = frozenset({bytes_tag(SubmitTransactionsRequest.TRANSACTIONS_FIELD_NUMBER)})
+_ONE_TRANSFER: Final = frozenset(
+    b"".join(bytes_tag(column.number) for column in (*REQUIRED, *optional))
+    for count in range(len(OPTIONAL) + 1)
+    for optional in combinations(OPTIONAL, count)
+)
+_FIELDS_MAX: Final = len(REQUIRED) + len(OPTIONAL)
+[_AMOUNTS] = bytes_tag(SubmitTransfersRequest.AMOUNTS_FIELD_NUMBER)
+_CONTINUED: Final = bytes(range(0x80, 0x100))  # the bytes of a varint that are not its last one
+
+_ROW: Final = attrgetter("client_tx_id.id", "from.id", "to.id", "amount", *BY_NAME)
+_ANY_BALANCE: Final = encode_get_balance(SHARED_READ.account, Linearizable())
+
+
+def read_part(method: int, body: bytes) -> tuple[bytes, Part] | None:
+    """Return the shape of a request and its part of a bundle, or None if the call must go alone."""
+    if len(body) > BUNDLED_BYTES_MAX:
+        return None
+    if method == _TRANSFERS:
+        return (shape, body) if (shape := _read_shape(body)) in _ONE_TRANSFER else None
+    if method == _TRANSACTIONS:
+        return (shape, body) if (shape := _read_shape(body)) in _ONE_TRANSACTION else None
+    try:
+        if method == _TRANSFER:
+            return _read_transfer(body)
+        return _read_balance(body) if method == _BALANCE else None
+    except DecodeError:
+        return None
+
+
+def _read_shape(body: bytes) -> bytes:
+    """Return the first byte of each field, as if a length followed it. Return no bytes if such fields do not fit."""
+    tags, at, size = bytearray(), 0, len(body)
+    while at + 2 <= size and len(tags) < _FIELDS_MAX:
+        tag, length = body[at], body[at + 1]
+        at += 2
+        if length >= 0x80 and at < size:  # A length with a third byte is read as 16,384 or more, which does not fit.
+            length += (body[at] << 7) - 0x80
+            at += 1
+        if tag == _AMOUNTS and len(body[at : at + length].lstrip(_CONTINUED)) != 1:
+            return b""  # This column is packed: its one field may have several amounts, or none.
+        tags.append(tag)
+        at += length
+    return bytes(tags) if at == size else b""
+
+
+def _read_transfer(body: bytes) -> tuple[bytes, Part] | None:
+    request = TransferRequest.FromString(body)
+    size = request.ByteSize()
+    request.DiscardUnknownFields()
+    return (b"", _ROW(request)) if request.ByteSize() == size else None
+
+
+def _read_balance(body: bytes) -> tuple[bytes, Part] | None:
+    request = GetBalanceRequest.FromString(body)
+    return (b"", request.account.id) if not request.HasField("read") or request.read.mode == LINEARIZABLE else None
+
+
+def join_parts(method: int, parts: Sequence[Part]) -> tuple[int, bytes]:
+    """Return the method and the request for calls with this method and the same shape."""
+    if method == _TRANSFER:
+        return _TRANSFERS, encode_submit_transfers(*join_transfers(parts).columns)
+    return method, _ANY_BALANCE if method == _BALANCE else b"".join(parts)
+
+
+def write_answers(method: int, write: Write, done: TransfersDone | TransactionsDone) -> Sequence[bytes | Refusal]:
+    """Return the answer to each call of this method that was joined into `write`."""
+    command = write.command
+    outcomes: Sequence[TransfersDone | TransactionsDone]
+    if isinstance(done, TransactionsDone):
+        assert isinstance(command, SubmitTransactions), f"{command} has no transactions"
+        outcomes = split_transactions(command, done)
+    else:
+        assert isinstance(command, SubmitTransfers), f"{command} has no transfers"
+        if method == _TRANSFER:
+            return transfer_answers(command, done)
+        outcomes = split_transfers(command, done)
+    if all(outcome is outcomes[0] for outcome in outcomes):
+        return [encode_response(method, write, outcomes[0])] * len(outcomes)
+    return [encode_response(method, write, outcome) for outcome in outcomes]
+
+
+def transfer_answers(batch: SubmitTransfers, done: TransfersDone) -> list[bytes | Refusal]:
+    """Return the answer to the Transfer call of each row."""
+    tx_ids = batch.tx_ids
+    if not (done.details or done.currencies) and done.outcomes.count(TransferStatus.COMMITTED_OK) == len(tx_ids):
+        return [_answer_to(tx_ids[0], "", done)] * len(tx_ids)  # the usual case: all rows get the same bytes
+    codes = batch.optional.get("currency") or repeat("")
+    return list(map(_answer_to, tx_ids, codes, split_outcome(done, [1] * len(tx_ids))))
+
+
+def _answer_to(tx_id: TxId, currency: str, done: TransfersDone) -> bytes | Refusal:
+    """Encode the outcome of one row. Of its request, an answer needs only the id and the currency."""
+    row = SubmitTransfers((tx_id,), (), (), (), {"currency": (currency,)} if currency else NO_VALUES)
+    return encode_response(Method.TRANSFER, Write(Method.TRANSFER, row, b""), done)
+
+
+def transaction_answers(requests: Sequence[bytes], answer: bytes) -> list[bytes]:
+    """Return the answer to each of these requests of one transaction. Raises ProtocolError if `answer` does not fit."""
+    shared = parse(SubmitTransactionsResponse, answer)
+    if len(shared.outcomes) != len(requests):
+        raise ProtocolError(f"{len(shared.outcomes)} outcomes for {len(requests)} transactions")
+    currencies = {currency.code: currency for currency in shared.currencies}
+    answers = []
+    for request, outcome in zip(requests, shared.outcomes, strict=True):
+        own = SubmitTransactionsResponse()
+        own.outcomes.append(outcome)
+        if currencies:
+            own.currencies.extend([currencies[code] for code in _codes_in(request) if code in currencies])
+        answers.append(own.SerializeToString())
+    return answers
+
+
+def _codes_in(request: bytes) -> list[str]:
+    """Return the currencies that the legs of a valid request name, each once and in their order."""
+    [transaction] = SubmitTransactionsRequest.FromString(request).transactions
+    steps = [getattr(leg, leg.WhichOneof("kind") or "", None) for leg in transaction.legs]
+    return [*{getattr(step, "currency", ""): None for step in steps}]
