@@ -1,4 +1,4 @@
-"""What is asked of a cluster to change its members, in which order, and when it is given up."""
+"""`replace_node` removes a node that has a new disk, adds it again, and asks until each change is done."""
 
 import attrs
 import pytest
@@ -19,77 +19,90 @@ from tests.bankctl.commands.asking import node
 from tests.bankctl.statuses import MEMBERS
 
 N3 = NodeId("n3")
-REMOVE, ADD = (
-    ChangeMembers((), frozenset({N3}), is_dry=False),
-    ChangeMembers((Newcomer(N3),), frozenset(), is_dry=False),
-)
+OLD_DISK, NEW_DISK = DirectoryId(1), DirectoryId(2)
+
+# The requests of the client.
+REMOVE = ChangeMembers((), frozenset({N3}), is_dry=False)
+ADD = ChangeMembers((Newcomer(N3),), frozenset(), is_dry=False)
+
+# The answers of the leader. It refuses to add n3 while n3 runs with its old disk, and while n3 is down.
 DONE = MembershipReport(LogIndex(5), (NodeId("n1"), NodeId("n2")), (), is_done=True)
 UNDER_WAY = attrs.evolve(DONE, is_done=False)
-FORMER, ABSENT = (to_error(refusal(N3)) for refusal in (refusals.former_member, refusals.node_not_seen))
+STILL_HAS_OLD_DISK = to_error(refusals.former_member(N3))
+NOT_RUNNING = to_error(refusals.node_not_seen(N3))
 
 
-class Script:
-    """A driver whose changes take a second each and get these answers. `statuses`: what the nodes say before."""
+class ScriptedDriver:
+    """A driver without nodes. Each request for a change takes a second, and gets the next of the `answers`.
 
-    def __init__(self, *answers, statuses=None):
-        self._statuses = statuses or statuses_of(member=1, there=2)
-        self.asked = []
+    n3 runs with its new disk, and the leader knows it as a member with `member_disk`.
+    """
+
+    def __init__(self, *answers, member_disk=OLD_DISK):
+        self.requests = []
+        self._statuses = statuses_of(member_disk)
         self._answers = iter(answers)
         self._now = 0.0
 
     def now(self):
         return self._now
 
-    async def run_all(self, functions):
+    async def run_all(self, _status_calls):
         return self._statuses
 
     async def run(self, call, timeout_s):
         if call.method == Method.GET_NODE_STATUS:
-            return self._statuses[0][1]
+            _address, status_of_leader = self._statuses[0]
+            return status_of_leader
         self._now += 1.0
-        self.asked.append(decode_request(call.method, call.body))
+        self.requests.append(decode_request(call.method, call.body))
         answer = next(self._answers)
         if isinstance(answer, BankError):
             raise answer
         return answer
 
 
-def statuses_of(*, member, there):
-    """The leader knows n3 with the one data directory, and n3 runs with the other."""
-    members = (*MEMBERS[:2], attrs.evolve(MEMBERS[2], identity=DirectoryId(member)))
-    return [node(1, members=members), node(2), node(3, incarnation=DirectoryId(there))]
+def statuses_of(member_disk):
+    """Return the address and the status of the leader n1, of n2, and of n3."""
+    members = (*MEMBERS[:2], attrs.evolve(MEMBERS[2], identity=member_disk))
+    return [node(1, members=members), node(2), node(3, incarnation=NEW_DISK)]
 
 
-def come_back(script, watch=None, *, timeout_s=60.0):
-    """Replace n3 by itself, with another disk."""
-    admin = ClusterAdmin(script, ClientOptions(("n1:1",)))
+def replace_n3(driver, watch=None, *, timeout_s=60.0):
+    admin = ClusterAdmin(driver, ClientOptions(("n1:1",)))
     return run_blocking(admin.replace_node("n3", "n3", watch=watch, timeout_s=timeout_s))
 
 
-def test_node_with_another_disk_is_removed_and_added_once_it_is_there():
-    told = []
-    script = Script(UNDER_WAY, DONE, FORMER, ABSENT, UNDER_WAY, DONE)
-    assert come_back(script, told.append) == DONE
-    assert script.asked == [REMOVE, REMOVE, ADD, ADD, ADD, ADD]
-    assert [(report.awaited, report.is_done) for report in told[2:4]] == [(N3, False)] * 2
+def test_node_with_a_new_disk_is_removed_and_added_once_it_runs():
+    reports = []
+    driver = ScriptedDriver(UNDER_WAY, DONE, STILL_HAS_OLD_DISK, NOT_RUNNING, UNDER_WAY, DONE)
+    assert replace_n3(driver, reports.append) == DONE
+    assert driver.requests == [REMOVE, REMOVE, ADD, ADD, ADD, ADD]
+    after_the_two_refusals = reports[2:4]
+    assert [(report.awaited, report.is_done) for report in after_the_two_refusals] == [(N3, False)] * 2
 
 
 def test_node_that_is_a_member_with_its_new_disk_already_is_not_removed_again():
-    """The command was ended while it caught up, and is given once more."""
-    script = Script(DONE, statuses=statuses_of(member=2, there=2))
-    come_back(script)
-    assert script.asked == [ADD]
-    assert not is_member_with_its_disk("n3", statuses_of(member=1, there=2)[:2]), "it may be started later"
+    """An operator has stopped the command while n3 caught up, and runs it again."""
+    driver = ScriptedDriver(DONE, member_disk=NEW_DISK)
+    replace_n3(driver)
+    assert driver.requests == [ADD]
 
 
-@pytest.mark.parametrize(("last", "reason"), [(ABSENT, "NODE_NOT_SEEN"), (UNDER_WAY, "CHANGE_UNDER_WAY")])
+def test_node_that_does_not_answer_does_not_count_as_a_member_with_its_disk():
+    """It may be started later, with a new disk."""
+    *without_n3, _n3 = statuses_of(OLD_DISK)
+    assert not is_member_with_its_disk("n3", without_n3)
+
+
+@pytest.mark.parametrize(("last", "reason"), [(NOT_RUNNING, "NODE_NOT_SEEN"), (UNDER_WAY, "CHANGE_UNDER_WAY")])
 def test_change_that_takes_too_long_ends_with_what_is_missing(last, reason):
     with pytest.raises(BankError) as ended:
-        come_back(Script(DONE, last), timeout_s=2.0)
+        replace_n3(ScriptedDriver(DONE, last), timeout_s=2.0)
     assert ended.value.reason == reason
     assert isinstance(ended.value, OutcomeUnknown) == (last is UNDER_WAY)
 
 
-def test_any_other_refusal_ends_it():
+def test_refused_removal_is_not_tried_again():
     with pytest.raises(BankError, match="no running node has the name n3"):
-        come_back(Script(ABSENT))  # nothing was removed yet
+        replace_n3(ScriptedDriver(NOT_RUNNING))
