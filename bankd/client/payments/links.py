@@ -121,8 +121,6 @@ class LinkedTransaction:
 
     def _refunded_legs(self, legs: Sequence[Transfer]) -> list[tuple["LinkedTransaction", list[Transfer]]]:
         """Return each transaction that these legs refunded, with its refunded legs in their original order."""
-        if not self.originals:
-            return []
         by_transaction = defaultdict[LinkedTransaction, list[Transfer]](list)
         for leg in legs:
             if leg.reverses in self.originals:
@@ -140,10 +138,9 @@ class LinkedTransaction:
     def _captures_of_purchase(self) -> list[Transfer]:
         """Its captures, if they and their holds agree in their texts. Otherwise they are of several purchases."""
         captures = [leg for leg in self.transaction.legs if leg.kind is LegKind.CAPTURE]
-        if len(captures) > 1:
-            for rows in captures, self._captured_holds(captures):
-                if len({(row.memo, row.reference) for row in rows}) > 1:
-                    return []
+        for rows in captures, self._captured_holds(captures):
+            if len({(row.memo, row.reference) for row in rows}) > 1:
+                return []
         return captures
 
     def _purchase_settled_by(self, legs: Sequence[Transfer]) -> list[Transfer]:

@@ -10,7 +10,7 @@ from bankd.client.payments.node_reads import NodeReads
 from bankd.client.payments.reader import PaymentReader
 from bankd.client.payments.results import Payment
 from bankd.client.payments.row_cache import RowCache
-from bankd.client.payments.undo_results import Reversal
+from bankd.client.payments.undo_results import Reversal, UndoOutcome
 from bankd.client.results import Transfer
 from bankd.client.toolkit.payments import captures_of
 from bankd.client.toolkit.rows import transaction_id
@@ -63,14 +63,14 @@ def has_unrefunded_charge(payment: Payment) -> bool:
 
 
 async def as_carried_out(node: NodeReads, reversals: Sequence[Reversal]) -> tuple[list[Reversal], list[Payment]]:
-    """Return these reversals with what they have really released, and the captures of their holds since the plan.
+    """Return these sent reversals with what they have really released, and the captures of their holds since the plan.
 
     A refund names its amount, but a release takes whatever the hold has by then.
     """
     holds = [
         leg
         for reversal in reversals
-        if _has_taken_effect(reversal)
+        if reversal.outcome is not UndoOutcome.REFUSED
         for leg, _ in reversal.parts
         if leg.kind is LegKind.HOLD
     ]
@@ -82,10 +82,6 @@ async def as_carried_out(node: NodeReads, reversals: Sequence[Reversal]) -> tupl
     await reader.read([*new_captures.values()])
     lines = [reader.lines(row)[0] for row in new_captures.values()]
     return [_with_released(reversal, now) for reversal in reversals], [*filter(has_unrefunded_charge, lines)]
-
-
-def _has_taken_effect(reversal: Reversal) -> bool:
-    return reversal.result is not None and reversal.result.ok
 
 
 def _with_released(reversal: Reversal, holds: Mapping[str, Hold]) -> Reversal:

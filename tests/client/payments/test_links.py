@@ -3,7 +3,7 @@
 import pytest
 
 from bankd import books
-from bankd.client import NO_FLOOR, legs
+from bankd.client import NO_FLOOR, TransactionRequest, legs
 
 ACCOUNTS = ["ann", "ben", "card", "shop", "fees"]
 
@@ -108,6 +108,19 @@ def test_late_capture_inherits_only_from_a_hold_that_was_placed_earlier_between_
     shop.submit([legs.capture(named, 5, source="ann", target="card", beyond_hold=True)], tx_id="late")
     shop.hold("ann", "card", 5, tx_id="later", memo="Secret")
     assert shown(shop, "late", ["ann"]) == {"ann": ""}
+
+
+def test_capture_in_the_log_entry_of_its_hold_inherits_from_it(shop):
+    hold = legs.hold("ann", "card", 5, memo="Now", reference="Now")
+    shop.submit_many([TransactionRequest([hold], "ann-now"), TransactionRequest([capture("ann-now")], "order")])
+    assert shown(shop, "order", ["ann"]) == {"ann": "Now"}
+
+
+def test_texts_pass_through_only_one_refund(shop):
+    shop.submit([pay("ann", "shop", "Pots")], tx_id="first")
+    shop.submit([pay("shop", "ann", reverses="first"), pay("ann", "shop")], tx_id="swap")
+    shop.reverse("swap#2", tx_id="back")
+    assert [line.memo for line in shop.iter_payments("ann", state="refund")] == ["", "Pots"]
 
 
 def test_reconcile_takes_the_reference_of_each_leg_or_of_the_hold_that_it_settles(shop):

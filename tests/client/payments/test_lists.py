@@ -7,6 +7,7 @@ from random import Random
 import pytest
 
 from bankd.client import NO_FLOOR, SyncBankClient, TransferRequest, legs
+from bankd.client.payments import reader
 from bankd.client.payments.cursor import Cursor, Stage
 from bankd.client.payments.selection import Selection
 from bankd.core.versions import CARDS_SINCE
@@ -74,7 +75,7 @@ def test_state_follows_refunds_and_the_end_of_a_hold(shop):
         ("committed", 6_00, 0, False),
     ]
     assert shop.get_payment("order", "shop").amount == 97_00
-    assert shop.get_payment("order", "card") is shop.get_payment("nothing") is None
+    assert shop.get_payment("order", "card") is shop.get_payment("order", "") is shop.get_payment("nothing") is None
 
 
 def test_exchange_has_a_total_in_each_currency(shop):
@@ -157,6 +158,33 @@ def test_json_of_a_line_leaves_out_what_is_empty(shop):
 def test_period_includes_its_start_and_excludes_its_end_also_for_what_a_match_leads_to(shop):
     times = {tx_id: shop.get_payment(tx_id).time_ns for tx_id in ("bill", "room")}
     assert ids(shop.iter_payments(text="spring", since=times["bill"], until=times["room"])) == ["bill"]
+
+
+def test_conditions_on_states_amounts_and_legs(shop):
+    shop.try_submit([legs.open("ann")], tx_id="reopen")
+    shop.submit([legs.open("gym"), legs.release("open", source="ann", target="shop")], reference="no-payment")
+    shop.submit([legs.transfer("ann", "gym", 1), legs.transfer("shop", "fees", 2)], tx_id="two", reference="two")
+    shop.clock.advance(timedelta(days=8))
+    for conditions, expected in [
+        ({"amount": [-5_00, 3_00]}, ["order", "lone"]),
+        ({"state": "captured"}, ["room", "bill"]),
+        ({"state": ["refused", "released"]}, ["reopen", "open"]),
+        ({"state": "refused", "reference": "no-payment"}, []),
+        ({"reference": "no-payment"}, []),
+        ({"reference": "two", "prefix": "ann", "leg_amount": 1}, ["two"]),
+        ({"reference": "two", "prefix": "ann", "leg_amount": 2}, []),
+        ({"where": lambda payment: payment.amount == 7}, ["other"]),
+    ]:
+        assert ids(shop.iter_payments(**conditions)) == expected, conditions
+
+
+def test_plain_payments_take_the_shortcuts(shop, monkeypatch):
+    monkeypatch.setattr(reader, "make_lines", None)
+    assert [shop.get_payment("order", "fees").amount, shop.get_payment("other").amount] == [3_00, 7]
+    shop.capture("open", tx_id="bought")
+    assert shop.get_payment("bought").amount == 26_00
+    monkeypatch.setattr(reader, "LinkedTransaction", None)
+    assert shop.get_payment("other").amount == 7
 
 
 def test_each_condition_on_texts_must_be_met_and_any_row_may_meet_it(shop):

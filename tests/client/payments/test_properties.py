@@ -13,7 +13,7 @@ from bankd.client.payments import open_holds, reader, row_source, search
 from bankd.types import LegKind
 from tests.client.payments.histories import ACCOUNTS, random_history
 
-pytestmark = pytest.mark.parametrize("seed", range(2))
+pytestmark = pytest.mark.parametrize("seed", [pytest.param(0, marks=pytest.mark.seeds), 1])
 
 
 @pytest.fixture

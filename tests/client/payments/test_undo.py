@@ -7,7 +7,9 @@ import pytest
 
 from bankd.client import NO_FLOOR, TransactionRequest, legs
 from bankd.client.payments import node_reads, undo
+from bankd.client.payments.row_cache import RowCache
 from bankd.errors import InvalidArgument, NotAllowed, OutcomeUnknown
+from bankd.types import HOLD_PARTS_MAX
 from tests.client.payments.shop import THROUGH_HOLDS, TOTALS, run_job
 
 
@@ -86,9 +88,17 @@ def test_reversals_can_keep_the_days_that_are_open(bank):
 
 
 def test_selection_that_is_empty_or_too_wide_is_refused(bank):
-    for selection in {}, {"caller": "job"}, {"prefix": "a"}, {"labels": {}}, {"reference": "", "labels": {"job": "7"}}:
+    for selection in (
+        {},
+        {"caller": "job"},
+        {"since": 1},
+        {"prefix": "a"},
+        {"labels": {}},
+        {"reference": "", "labels": {"job": "7"}},
+    ):
         with pytest.raises(ValueError, match=r"needs a selection|is empty"):
             bank.plan_undo(**selection)
+    assert bank.plan_undo(caller="job", since=1).reversals == ()
 
 
 @pytest.mark.bank(seed=1)
@@ -167,6 +177,54 @@ def test_two_runs_pay_back_exactly_once_whatever_happens_after_the_plan(payroll,
     assert payroll.get_balance("firm").balance == 0
 
 
+def test_run_that_another_overtakes_before_its_dry_run_plans_nothing(payroll):
+    def overtake(step, done, total):
+        if step == "dry run":
+            MEANWHILE["another run pays"](payroll)
+
+    plan = payroll.plan_undo(reference="job", on_progress=overtake)
+    assert [*outcomes(plan).values()] == ["already reversed"] * 2
+
+
+def test_payment_with_legs_that_the_caller_does_not_see_is_not_paid_back_in_part(payroll, monkeypatch):
+    def without_ben(cache, rows):
+        keep(cache, [row for row in rows if row.target != "ben"])
+
+    payroll.submit([legs.transfer("firm", name, 1) for name in ("ann", "ben")], reference="both")
+    keep = RowCache._keep
+    monkeypatch.setattr(RowCache, "_keep", without_ben)
+    [refused] = payroll.plan_undo(reference="both").refused
+    assert "do not see all its legs" in str(refused.error)
+
+
+@pytest.mark.parametrize("captures", [None, HOLD_PARTS_MAX], ids=["it reserved nothing", "it is full"])
+def test_capture_beyond_a_hold_that_takes_none_is_undone(payroll, captures):
+    payroll.submit([legs.open("poor")])
+    source = "firm" if captures else "poor"
+    payroll.submit([legs.hold(source, "ann", 1000, up_to=True)], tx_id="tab", reference="tab")
+    accounts = {"source": source, "target": "ann", "final": False}
+    if captures:
+        payroll.submit([legs.capture("tab", 1, **accounts)] * captures)
+    payroll.submit([legs.capture("tab", 5, beyond_hold=True, force=True, **accounts)], tx_id="late")
+    assert "late" in ids(payroll.plan_undo(reference="tab", holds=True).payments)
+
+
+def test_time_limit_covers_the_whole_call_and_without_one_each_request_has_a_minute(payroll, monkeypatch):
+    def noting(function):
+        def call(*arguments, timeout_s, **options):
+            limits_s.append(timeout_s)
+            return function(*arguments, timeout_s=timeout_s, **options)
+
+        return call
+
+    for owner, name in (undo.DryRunOperations, "dry_run"), (undo.TransactionOperations, "submit_many"):
+        monkeypatch.setattr(owner, name, noting(getattr(owner, name)))
+    limits_s = []
+    payroll.plan_undo(reference="job", timeout_s=5000)
+    payroll.undo(payroll.plan_undo(reference="job"))
+    assert limits_s == [pytest.approx(4500, abs=500), None, 60]
+
+
 def test_next_plan_passes_over_an_id_whose_reversal_was_refused(payroll):
     plan = payroll.plan_undo(reference="job")
     payroll.transfer("ben", "firm", 1)
@@ -184,6 +242,7 @@ def test_plan_selects_neither_refusals_nor_refunds_and_names_the_refunds_of_othe
     payroll.release(payroll.hold("firm", "ann", 3, tx_id="ended", reference="job"))
     plan = payroll.plan_undo(reference="job")
     assert (ids(plan.payments), plan.totals, ids(plan.refunds)) == (["ben", "ann"], {"": 19}, ["other-back"])
+    assert payroll.plan_undo(reference="job", keep_dates=True).other_months == ()
     assert outcomes(payroll.plan_undo(reference="job", holds=True)) == {"ended": "already reversed", **outcomes(plan)}
 
 

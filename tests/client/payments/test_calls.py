@@ -29,16 +29,22 @@ SMALL_STEPS = {  # so that a short history needs several of each
 def write_history(bank):
     """After the job of shop.py in the accounts `t:`, Ben uses his cafe, and the job has refunds and a late capture."""
     run_job(bank, "t:")
-    bank.submit([legs.open("ben", floor=NO_FLOOR), legs.open("cafe")], tx_id="ben")
+    bank.submit([legs.open("ben", floor=NO_FLOOR), *map(legs.open, ["cafe", "t:fees2", "t:gym"])], tx_id="ben")
     for number in range(1, 7):
         bank.transfer("ben", "cafe", 3, tx_id=f"tea{number}", memo="Tea")
     makers = [legs.hold, *[legs.transfer] * 8, legs.hold]
-    bank.submit_many([TransactionRequest([make("ben", "cafe", 4)], f"rush{n}") for n, make in enumerate(makers)])
+    bank.submit_many(
+        [
+            TransactionRequest([make("ben", "cafe", 4)], f"rush{n}", "Rush", f"R{n // 2}")
+            for n, make in enumerate(makers)
+        ]
+    )
     bank.release(bank.hold("ben", "cafe", 5, tx_id="tab", reference="tab"), tx_id="tab-end")
-    bank.try_submit([legs.transfer("cafe", "ben", 999)], tx_id="refused")
+    refused = [legs.hold("t:gym", "ben", 999), legs.capture("stay", 1, source="t:ann", target="t:card")]
+    bank.try_submit([*refused, legs.transfer("cafe", "ben", 3, reverses="tea1")], tx_id="refused", reference="tab")
     bank.reverse("lone", 1_00, tx_id="lone-back")
     bank.capture("stay", 2_00, beyond_hold=True, tx_id="minibar")
-    bank.reverse_transaction("room", tx_id="room-back")
+    bank.reverse_transaction("room", tx_id="room-back", reference="noise")
     bank.hold("t:shop", "t:fees", 8, tx_id="deposit", **JOB)
     bank.capture("deposit", 1, final=False, tx_id="part")
     bank.transfer("ben", "cafe", 3, tx_id="last", memo="Tea")
@@ -58,6 +64,10 @@ class Searches(Transcript):
     def do_tenant(self, *prefixes):
         """From now on the node says that the caller has these prefixes. It still hides no row."""
         self.prefixes = prefixes
+
+    def do_old_node(self):
+        """From now on the node knows no prefixes."""
+        self.prefixes = None
 
     def do_list(self, *words):
         arguments, token = self.arguments(words), ""
@@ -90,7 +100,8 @@ class Searches(Transcript):
     async def run_call(self, run, node, call):
         read, response = decode_request(call.method, call.body), await run(node, call)
         if read.query == GetRows():
-            response = attrs.evolve(response[0], read_prefixes=self.prefixes), response[1]
+            found = None if self.prefixes is None else attrs.evolve(response[0], read_prefixes=self.prefixes)
+            response = found, response[1]
         self.output.append(
             self.describe(read.query, response) + " (linearizable)" * isinstance(read.mode, Linearizable)
         )
