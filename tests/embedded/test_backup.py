@@ -109,12 +109,16 @@ def test_program_that_ends_without_closing_ships_its_last_write(folder, archive,
             bank.backup.status()
 
 
+def imitate_fork(bank):
+    of_parent = bank._backup._shipping
+    of_parent.stop()  # A child has neither the threads of its parent nor its locks,
+    of_parent.process = 0  # and it has another pid.
+
+
 @pytest.mark.parametrize("first_call", [lambda bank: bank._node.connect().close(), lambda bank: bank.backup.status()])
 def test_forked_child_gets_a_shipper_of_its_own(first_call, folder, archive):
     with opened(folder, archive, shared=True, backup_interval_s=0.1) as bank:
-        of_parent = bank._backup._shipping
-        of_parent.stop()  # A child has neither the threads of its parent nor its locks,
-        of_parent.process = 0  # and it has another pid.
+        imitate_fork(bank)
         first_call(bank)
         wait_shipped(archive, pay(bank))
 
@@ -206,6 +210,13 @@ def test_broken_backup_stops_no_sound_bank_and_warns_at_both_ends(past, fault, f
     with broken_store(fault):
         pay_blocking(folder, archive)
     assert caplog.text.count("opens without its backup") == caplog.text.count("lacks the newest writes") == 1
+
+
+def test_forked_child_does_not_trust_an_archive_that_has_not_answered_its_parent(folder, archive):
+    with broken_store(None), opened(folder, archive, shared=True) as bank:
+        imitate_fork(bank)
+        core = bank._backup._own_shipping().shipper.core
+        assert (core.is_prepared, core.joiner.is_opening) == (False, True)
 
 
 def test_new_bank_does_not_open_if_its_archive_takes_no_put(tmp_path, archive, monkeypatch):

@@ -101,7 +101,6 @@ def test_new_bank_leads_and_has_the_newest_version_without_waiting_for_an_electi
     assert "election_timeout" not in caplog.text
 
 
-@pytest.mark.slow
 def test_holds_that_became_due_while_the_bank_was_closed_have_expired_when_it_is_open(folder):
     with open_bank(folder) as bank:
         bank.create_account("rich", initial_balance=10**6)
