@@ -49,7 +49,7 @@ def in_folder(tmp_path):
     return str(tmp_path / "archive")
 
 
-@pytest.fixture(params=["in_folder", "on_s3"])
+@pytest.fixture(params=["in_folder", pytest.param("on_s3", marks=pytest.mark.tools)])
 def archive(request):
     return request.getfixturevalue(request.param)
 

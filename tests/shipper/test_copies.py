@@ -24,7 +24,7 @@ from tests.bankctl.harness import bankctl
 from tests.shipper.harness import ends, opened, pay, run
 from tests.waiting import GIVE_UP_S, wait_until
 
-pytestmark = [pytest.mark.faults, pytest.mark.usefixtures("patience")]
+pytestmark = pytest.mark.usefixtures("patience")
 
 
 def second_of(folder, archive, how="copy"):
@@ -78,6 +78,7 @@ def test_the_folder_that_stayed_behind_is_refused_until_it_is_kept(folder, archi
     assert_refused(second, archive, "was kept in its place")
 
 
+@pytest.mark.faults
 def test_verify_shows_the_refusal_of_an_intact_folder(folder, in_folder, capsys):
     run(second := second_of(folder, in_folder), in_folder)
     assert_refused(folder, in_folder)
@@ -85,6 +86,7 @@ def test_verify_shows_the_refusal_of_an_intact_folder(folder, in_folder, capsys)
     assert re.search(f"takes no writes.*{second}.* backup keep ", capsys.readouterr().out)
 
 
+@pytest.mark.faults
 def test_a_file_from_before_an_earlier_restore_needs_keep(folder, in_folder, tmp_path):
     run(folder, in_folder)
     file, first, second = (tmp_path / name for name in ("bank.snap", "first", "second"))
@@ -167,6 +169,7 @@ def test_only_a_person_stops_a_bank_that_runs(folder, in_folder, how):
         production.backup.wait()
 
 
+@pytest.mark.faults
 def test_an_idle_old_bank_makes_no_fork_and_claims_no_later_moment(folder, in_folder):
     new = second_of(folder, in_folder, "restore")
     with opened(folder, in_folder) as old:
@@ -181,6 +184,7 @@ def test_an_idle_old_bank_makes_no_fork_and_claims_no_later_moment(folder, in_fo
     assert (before.state, before.until_ns < after.since_ns) == ("superseded", True)
 
 
+@pytest.mark.faults
 @pytest.mark.parametrize("then", ["closes", "pays", "is kept"])
 def test_the_expiry_of_a_hold_in_an_idle_old_bank_makes_no_fork(folder, in_folder, tmp_path, monkeypatch, then):
     skipped_ns, archive = [0], Archive(in_folder)
@@ -210,6 +214,7 @@ def test_the_expiry_of_a_hold_in_an_idle_old_bank_makes_no_fork(folder, in_folde
         assert archive.check()
 
 
+@pytest.mark.faults
 def test_starts_of_the_old_folder_do_not_disturb_a_move(folder, in_folder, caplog):
     new = second_of(folder, in_folder)
     for _ in range(4):
@@ -219,6 +224,7 @@ def test_starts_of_the_old_folder_do_not_disturb_a_move(folder, in_folder, caplo
     assert_refused(folder, in_folder)
 
 
+@pytest.mark.faults
 def test_a_snapshot_of_a_closed_folder_is_no_gap(folder, in_folder, tmp_path, caplog):
     run(folder, in_folder)
     assert bankctl("--data", str(folder), "snapshot", "save", str(tmp_path / "bank.snap")).exit is Exit.OK
@@ -227,6 +233,7 @@ def test_a_snapshot_of_a_closed_folder_is_no_gap(folder, in_folder, tmp_path, ca
     assert caplog.text == ""
 
 
+@pytest.mark.faults
 def test_older_files_under_newer_notes_are_refused(folder, in_folder):
     older = second_of(folder, in_folder)
     run(folder, in_folder)
@@ -244,6 +251,7 @@ def test_a_restore_is_refused_by_any_path_if_the_old_bank_has_paid_since(folder,
     run(tmp_path / "back", mounted)  # A named moment gives up the later writes.
 
 
+@pytest.mark.faults
 def test_neither_a_lost_archive_nor_an_earlier_choice_lifts_the_note(folder, in_folder, tmp_path):
     new = second_of(folder, in_folder, "restore")
     Archive(in_folder).keep(1)
@@ -258,6 +266,7 @@ def test_neither_a_lost_archive_nor_an_earlier_choice_lifts_the_note(folder, in_
     assert run(folder, in_folder) == Archive(in_folder).check().index
 
 
+@pytest.mark.faults
 def test_dropping_the_other_timeline_lifts_the_note(folder, in_folder):
     run(second_of(folder, in_folder, "restore"), in_folder)
     assert_refused(folder, in_folder)
@@ -265,6 +274,7 @@ def test_dropping_the_other_timeline_lifts_the_note(folder, in_folder):
     assert run(folder, in_folder) == Archive(in_folder).check().index
 
 
+@pytest.mark.faults
 def test_keep_needs_a_bank_and_obeys_its_timeout(folder, in_folder, monkeypatch):
     run(folder, in_folder)
     assert bankctl("backup", "keep", in_folder).exit is Exit.USAGE

@@ -15,7 +15,7 @@ from tests.embedded import workers
 from tests.shipper.harness import HOUR_S, ends, pay, python, wait_no_shipper, wait_shipped
 from tests.waiting import GIVE_UP_S, wait_for_line, wait_until, whole_log
 
-pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("patience")]
+pytestmark = pytest.mark.usefixtures("patience")
 
 FORKING = """
 import os, sys
@@ -56,6 +56,7 @@ def test_an_async_bank_ships_when_it_is_cancelled_and_refuses_to_replace_a_lost_
         anyio.run(use, folder.with_name("lost"), backend=backend)
 
 
+@pytest.mark.slow
 def test_asyncio_cancels_only_the_wait_for_the_last_writes(folder, in_folder):
     async def use():
         bank = open_bank_async(folder, backup=in_folder, backup_interval_s=HOUR_S)
@@ -83,6 +84,7 @@ def test_another_bank_is_refused_and_its_folder_is_released(folder, in_folder, t
             bank.create_account(words)
 
 
+@pytest.mark.tools
 def test_an_empty_bank_waits_for_a_slow_store_and_does_not_open_without_one(tmp_path, on_s3, store, monkeypatch):
     monkeypatch.setattr(backup, "OPEN_S", 0)
     open_bank(tmp_path / "empty", backup=on_s3).close()
@@ -92,6 +94,7 @@ def test_an_empty_bank_waits_for_a_slow_store_and_does_not_open_without_one(tmp_
             open_bank(tmp_path / name, backup=on_s3)
 
 
+@pytest.mark.tools
 def test_a_store_that_is_down_only_warns_at_the_opening_later_and_at_the_end(folder, on_s3, store, caplog, monkeypatch):
     store.fault = "fails"
     with open_bank(folder, backup=on_s3, backup_interval_s=0.1) as bank:
@@ -113,6 +116,7 @@ def test_a_store_that_is_down_only_warns_at_the_opening_later_and_at_the_end(fol
     assert len(ends(on_s3)) == 1
 
 
+@pytest.mark.tools
 def test_a_put_that_hangs_holds_up_no_write_and_is_reported(folder, on_s3, store, caplog, monkeypatch):
     monkeypatch.setattr(s3_store, "SILENCE_S", HOUR_S)  # A folder on a server that is gone has no timeout either.
     with open_bank(folder, backup=on_s3, backup_interval_s=0.1) as bank:
@@ -126,6 +130,7 @@ def test_a_put_that_hangs_holds_up_no_write_and_is_reported(folder, on_s3, store
     assert ends(on_s3) == [index]
 
 
+@pytest.mark.slow
 def test_another_opener_of_a_shared_folder_takes_over(folder, in_folder):
     with open_bank(folder, backup=in_folder, shared=True) as first:
         wait_shipped(in_folder, pay(first))
@@ -135,12 +140,14 @@ def test_another_opener_of_a_shared_folder_takes_over(folder, in_folder):
     assert len(ends(in_folder)) == 1
 
 
+@pytest.mark.tools
 def test_a_forked_child_ships_after_its_parent_has_died_although_it_never_closes(folder, on_s3, tmp_path):
     with python(tmp_path / "program.log", "-c", FORKING, folder, on_s3) as program:
         wait_shipped(on_s3, int(wait_for_line(program, "^paid").split()[1]))
     assert "Traceback" not in whole_log(program)
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize(("flags", "archive"), [(["--preload"], "on_s3"), ([], "in_folder")], indirect=["archive"])
 def test_gunicorn_ships_every_payment_of_its_recycled_workers(flags, archive, folder, tmp_path, monkeypatch):
     application = workers.APPLICATION.replace("shared=True", f"shared=True, backup={archive!r}")

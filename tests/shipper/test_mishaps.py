@@ -22,7 +22,7 @@ from tests.shipper.harness import ends, open_accounts, opened, pay, run
 from tests.storage.archive.reading.archives import objects_in
 from tests.waiting import GIVE_UP_S
 
-pytestmark = [pytest.mark.faults, pytest.mark.usefixtures("patience")]
+pytestmark = pytest.mark.usefixtures("patience")
 
 
 def states(archive):
@@ -40,6 +40,7 @@ def restored(folder, in_folder):
 # Two banks
 
 
+@pytest.mark.faults
 def test_the_old_machine_does_not_open_until_it_is_kept(folder, in_folder, restored):
     run(restored, in_folder)
     before = objects_in(Path(in_folder))
@@ -58,6 +59,7 @@ def test_the_old_machine_does_not_open_until_it_is_kept(folder, in_folder, resto
     assert states(in_folder) == ["superseded", "replaced", "current"]
 
 
+@pytest.mark.faults
 def test_workers_that_start_together_on_the_old_machine_are_all_refused(folder, in_folder, restored):
     run(restored, in_folder)
     with ThreadPoolExecutor(4) as threads:
@@ -81,6 +83,7 @@ def test_a_scheduled_run_on_the_old_machine_is_refused_too(folder, in_folder, re
     assert objects_in(Path(in_folder)) == before
 
 
+@pytest.mark.faults
 def test_a_run_beside_a_replaced_bank_without_a_backup_stops_that_bank(folder, in_folder, restored):
     run(restored, in_folder)
     with open_bank(folder, shared=True) as bank:
@@ -90,6 +93,7 @@ def test_a_run_beside_a_replaced_bank_without_a_backup_stops_that_bank(folder, i
     assert states(in_folder) == ["superseded", "current"]
 
 
+@pytest.mark.faults
 def test_the_old_machine_is_sent_to_the_newest_of_several_restored_banks(folder, in_folder, restored):
     run(restored, in_folder)
     Archive(in_folder).restore(third := folder.with_name("third"))
@@ -98,6 +102,7 @@ def test_the_old_machine_is_sent_to_the_newest_of_several_restored_banks(folder,
         run(folder, in_folder)
 
 
+@pytest.mark.faults
 def test_keeping_an_earlier_timeline_of_the_right_bank_warns_and_can_be_undone(folder, in_folder):
     run(folder, in_folder)
     bankctl("--data", str(folder), "backup", "run", in_folder, "--once", "--new-base")
@@ -115,6 +120,7 @@ def test_a_report_of_version_0_4_after_the_restore_is_a_fork(in_folder, restored
     assert states(in_folder) == ["fork", "fork"]
 
 
+@pytest.mark.faults
 def test_a_staging_copy_that_pays_beside_the_bank_is_a_fork_until_one_is_kept(folder, in_folder, tmp_path, caplog):
     archive = Archive(in_folder)
     with opened(folder, in_folder) as production:
@@ -139,6 +145,7 @@ def test_a_staging_copy_that_pays_beside_the_bank_is_a_fork_until_one_is_kept(fo
     assert archive.check()
 
 
+@pytest.mark.faults
 def test_a_fork_that_a_wait_has_found_is_in_the_status_of_its_process(folder, in_folder, tmp_path):
     with opened(folder, in_folder, shared=True) as first, opened(folder, in_folder, shared=True) as second:
         first.backup.wait()
@@ -150,6 +157,7 @@ def test_a_fork_that_a_wait_has_found_is_in_the_status_of_its_process(folder, in
         assert not second.backup.status().ok
 
 
+@pytest.mark.faults
 def test_a_restore_does_not_supersede_a_bank_that_has_paid_since(folder, in_folder, restored):
     run(folder, in_folder)
     with pytest.raises(BankReplaced):
@@ -161,6 +169,7 @@ def test_a_restore_does_not_supersede_a_bank_that_has_paid_since(folder, in_fold
 # A broken archive
 
 
+@pytest.mark.faults
 @pytest.mark.parametrize("by", ["shipping", "a restore", "version 0.4"])
 def test_a_folder_remembers_an_archive_that_has_vanished(folder, in_folder, restored, caplog, by):
     shutil.rmtree(in_folder)
@@ -170,6 +179,7 @@ def test_a_folder_remembers_an_archive_that_has_vanished(folder, in_folder, rest
     assert "is gone, so a new one begins" in caplog.text
 
 
+@pytest.mark.faults
 def test_a_bank_waits_for_the_mount_of_its_archive(folder, tmp_path, caplog):
     needs_root()
     mount, archive = tmp_path / "backup disk", str(tmp_path / "backup disk" / "archive")
@@ -214,6 +224,7 @@ def test_a_bank_opens_beside_a_damaged_archive_and_ships_after_the_repair(folder
     assert (checked.faults, checked.timeline, checked.index) == ((), 2, index)
 
 
+@pytest.mark.faults
 def test_a_short_program_reaches_a_store_that_is_slower_than_its_time_to_close(tmp_path, in_folder, monkeypatch):
     using = FolderStore._using
     monkeypatch.setattr(FolderStore, "_using", lambda store: time.sleep(0.2) or using(store))
@@ -225,6 +236,7 @@ def test_a_short_program_reaches_a_store_that_is_slower_than_its_time_to_close(t
     assert ends(in_folder) == [index]
 
 
+@pytest.mark.faults
 def test_a_write_without_a_backup_warns_once_unless_a_process_ships(folder, in_folder, caplog):
     def warnings_of(*words):
         return bankctl("--data", str(folder), *words).err.count("the backup lacks this write")

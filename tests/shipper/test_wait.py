@@ -18,7 +18,7 @@ from bankd.shipper import health
 from tests.shipper.harness import HOUR_S, ends, open_accounts, pay, python
 from tests.waiting import GIVE_UP_S, wait_for_line, wait_until
 
-pytestmark = [pytest.mark.faults, pytest.mark.usefixtures("patience")]
+pytestmark = pytest.mark.usefixtures("patience")
 
 # For each line, children of this program open the bank. The last one pays, waits, and kills them all.
 KILLED = """
@@ -77,6 +77,7 @@ def opened(folder, archive, **options):
         yield bank
 
 
+@pytest.mark.faults
 @pytest.mark.processes
 @pytest.mark.parametrize(("archive", "kills"), [("in_folder", 50), ("on_s3", 4)], indirect=["archive"])
 def test_a_payment_outlives_its_machine_once_the_wait_has_returned(folder, archive, kills):
@@ -93,6 +94,7 @@ def test_a_payment_outlives_its_machine_once_the_wait_has_returned(folder, archi
                 assert sorted(row.tx_id for row in bank.iter_transfers("bob")) == sorted(paid)
 
 
+@pytest.mark.faults
 @pytest.mark.processes
 def test_a_wait_does_not_need_the_process_that_ships_and_the_status_shows_it_frozen(folder, in_folder, monkeypatch):
     with open_bank(folder, shared=True), python(folder.with_name("log"), "-c", SHIPPING, folder, in_folder) as other:
@@ -107,6 +109,7 @@ def test_a_wait_does_not_need_the_process_that_ships_and_the_status_shows_it_fro
             assert "has not reported" in bank.backup.status().problem
 
 
+@pytest.mark.faults
 def test_the_waits_of_several_openers_keep_one_timeline(folder, in_folder):
     def pay_and_wait(bank):
         for _ in range(10):

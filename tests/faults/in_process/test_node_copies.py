@@ -15,8 +15,6 @@ from bankd.simulator.history.records import BalanceFound, Moved
 from bankd.testing.in_process.world import ELECTION_TIMEOUT_S
 from tests.faults.in_process.harness.client import client_of, open_two, pays_through
 
-pytestmark = pytest.mark.faults
-
 LONG_S = 5 * ELECTION_TIMEOUT_S
 
 
@@ -106,6 +104,7 @@ async def test_copy_behind_a_firewall_names_no_original_and_exits_when_it_opens(
     await cluster.wait_until(lambda: original_named_by(copy) == "n2:1")
 
 
+@pytest.mark.faults
 @pytest.mark.world(nodes=1)
 async def test_single_node_at_a_new_address_grows_without_naming_its_old_one(cluster, client, faults):
     await open_two(client)
@@ -118,6 +117,7 @@ async def test_single_node_at_a_new_address_grows_without_naming_its_old_one(clu
     assert cluster.node("n2").hello().address_of("n1") == "new-n1:1"
 
 
+@pytest.mark.faults
 @pytest.mark.world(nodes=1)
 async def test_second_cluster_that_has_met_the_first_does_not_join_it(cluster, client, faults, caplog):
     await open_two(client)
@@ -140,6 +140,7 @@ async def test_second_cluster_that_has_met_the_first_does_not_join_it(cluster, c
     assert original_named_by(staging[1]) == "n2:1"
 
 
+@pytest.mark.faults
 @pytest.mark.parametrize("old_machines", [1, pytest.param(2, marks=pytest.mark.world(nodes=5))])
 async def test_moved_node_restarts_beside_a_minority_of_the_old_machines(cluster, faults, old_machines):
     await faults.kill(*cluster.node_ids)
@@ -161,6 +162,7 @@ async def test_node_moves_at_once_after_a_loss_of_power(cluster, faults):
     await cluster.wait_until(lambda: cluster.node("n2").has_caught_up)
 
 
+@pytest.mark.faults
 async def test_frozen_machine_that_wakes_up_is_told_where_its_successor_is(cluster, faults):
     old = cluster.move_to("new", "n2")
     old.process.stop()
@@ -191,6 +193,7 @@ async def test_what_a_copy_has_acknowledged_is_not_forgotten_with_it(cluster, cl
     assert await client.balance("b") == BalanceFound(42)
 
 
+@pytest.mark.faults
 async def test_copy_that_was_refilled_is_accepted_or_refused_by_its_start(cluster, client, faults):
     """While it was refilled, others may have met a process of its name that went on from what the copy lacks."""
     await open_two(client)

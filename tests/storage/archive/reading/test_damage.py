@@ -119,7 +119,6 @@ def test_the_next_base_stores_a_deleted_history_file_again(archive, old_bank):
     assert archive.run("check --replay").exit is Exit.OK
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("part", [-2, -1])
 def test_a_restore_skips_no_missing_log_object(archive, part):
     name = archive.log()[part]
@@ -177,7 +176,6 @@ def rewrite_last_entry(archive, body):
     return name
 
 
-@pytest.mark.slow
 def test_the_digest_finds_a_change_that_the_checksums_miss_also_behind_the_target(archive, moments):
     name = rewrite_last_entry(archive, encode_batch_head(moments[-1].time_ns, 1))
     for said in (faults_of(archive), refusal_of(archive), refusal_of(archive, f"--index {index_in(name)}")):

@@ -43,7 +43,6 @@ def test_a_replay_that_writes_history_files_itself_gives_the_same_digests(archiv
     assert bankd("verify new").exit is Exit.OK
 
 
-@pytest.mark.slow
 def test_both_ends_that_list_shows_can_be_restored(archive, moments):
     [shown] = archive.timelines()
     for moment, time, index in ((moments[0], "since", "first_index"), (moments[-1], "until", "last_index")):
@@ -86,7 +85,6 @@ def test_a_moment_in_a_gap_is_refused_and_both_sides_are_kept(archive, old_bank,
     assert archive.digest(f"--until {rfc3339(moments[5].time_ns)}") == moments[5].digest
 
 
-@pytest.mark.slow
 def test_a_restored_bank_has_the_money_and_knows_the_old_ids(archive):
     assert archive.restore("new").exit is Exit.OK
     with open_bank("new", settings=SETTINGS, create=False) as bank:
