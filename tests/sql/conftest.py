@@ -141,6 +141,13 @@ def restored():
 
 
 @pytest.fixture
+def no_mirror_repair(caplog):
+    """A mirror rebuilds wrong balances by itself, which would hide every mistake in copying them."""
+    yield
+    assert [record for record in caplog.get_records("call") if "do not fit" in record.getMessage()] == []
+
+
+@pytest.fixture
 def faulty_ledger(app):
     """The same on three nodes. Only the calls of `app.client` meet its `faults`."""
     with Session(is_faulty=True, seed=1) as session:

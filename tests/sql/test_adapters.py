@@ -6,6 +6,7 @@ from unittest.mock import Mock, patch
 
 import pytest
 import sqlalchemy as sa
+from django.db import connections
 from django.db.transaction import on_commit, set_autocommit
 from sqlalchemy.orm import sessionmaker
 
@@ -72,6 +73,16 @@ def test_django_commits_an_entry_outside_of_atomic_and_needs_its_autocommit(app,
     with pytest.raises(ValueError, match="Django's setting AUTOCOMMIT"):
         app.outbox.send("a")
     assert (app.states(), ledger.get_transaction("a")) == ({"a": "pending"}, None)
+
+
+@on("django-sqlite")
+def test_django_drops_its_connection_after_a_failure_but_not_inside_atomic(app):
+    with patch.object(connections[app.alias], "close") as close:
+        with app.transaction():
+            app.outbox._database.recover()
+        close.assert_not_called()
+        app.outbox._database.recover()
+        close.assert_called_once()
 
 
 def test_tables_are_in_the_default_schema_of_the_connection():

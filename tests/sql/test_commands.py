@@ -6,7 +6,6 @@ import threading
 from importlib import import_module
 from io import StringIO
 from types import SimpleNamespace
-from unittest.mock import patch
 
 import pytest
 from django.core.management import CommandError, call_command
@@ -21,12 +20,10 @@ pytestmark = on("django-sqlite")
 
 
 @pytest.fixture(autouse=True)
-def _project(app, ledger):
+def _project(app, ledger, monkeypatch):
     module = SimpleNamespace(outbox=app.outbox, mirror=app.mirror(), other=app.new_outbox())
-    with (
-        patch.dict(sys.modules, the_shop=module),
-        override_settings(BANKD_OUTBOX="the_shop.outbox", BANKD_MIRROR="the_shop.mirror"),
-    ):
+    monkeypatch.setitem(sys.modules, "the_shop", module)
+    with override_settings(BANKD_OUTBOX="the_shop.outbox", BANKD_MIRROR="the_shop.mirror"):
         yield
 
 

@@ -11,6 +11,7 @@ import sqlalchemy as sa
 from django.db import connections
 
 from bankd import NO_FLOOR, legs
+from bankd.client.toolkit.blocking import run_blocking
 from bankd.errors import BankError
 from bankd.sql.core import mirror as mirror_module
 from bankd.sql.core.database import Database
@@ -21,12 +22,7 @@ from tests.sql.steps import killed_at, overtaken
 
 ODD = "'); -- :rows %s \\u0041 \" é😀"
 
-
-@pytest.fixture(autouse=True)
-def _no_unexpected_repair(caplog):
-    """A mirror rebuilds wrong balances by itself, which would hide every mistake in copying them."""
-    yield
-    assert [record for record in caplog.get_records("call") if "do not fit" in record.getMessage()] == []
+pytestmark = pytest.mark.usefixtures("no_mirror_repair")
 
 
 def trade(bank):
@@ -211,6 +207,23 @@ def test_mirror_retries_only_a_serialization_failure(app, ledger):
         mirror.catch_up()
     mirror.catch_up()
     assert (codes, app.balances()) == ([], balances_of(ledger))
+
+
+@once
+def test_position_moves_on_past_rows_that_are_not_copied(app, ledger):
+    app.mirror().catch_up()
+    before = app.dump()["bankd_checkpoints"]
+    ledger.hold("ann", "bob", 1)
+    app.mirror().catch_up()
+    assert app.dump()["bankd_checkpoints"] != before
+
+
+@pytest.mark.parametrize(("server", "expected"), [("SQL_ASCII", '[["é"]]'), ("LATIN1", '[["\\u00e9"]]')])
+def test_rows_travel_with_escapes_unless_the_server_cannot_decode_them(server, expected):
+    database = SimpleNamespace(encodings=AsyncMock(return_value=(server, "UTF8")))
+    assert run_blocking(Database.rows_json(database, None, [["e"]])) == '[["e"]]'
+    database.encodings.assert_not_called()
+    assert run_blocking(Database.rows_json(database, None, [["é"]])) == expected
 
 
 @once

@@ -6,10 +6,12 @@ from datetime import date, timedelta
 from pathlib import Path
 
 import pytest
+import sqlalchemy as sa
 
 from bankd import NEVER, NO_FLOOR, AtMost, Limit, Prefix, errors, legs
 from bankd.sql import Findings, Pending, calls
-from bankd.sql.core import checking
+from bankd.sql.core import checking, entries, worker
+from bankd.sql.core.database import BATCH_ROWS
 from tests.sql.apps import balances_of, move, once, reason_of
 
 PAYMENT = [legs.transfer("ann", "bob", 10)]
@@ -102,6 +104,30 @@ def test_block_of_begin_runs_after_all_that_is_ahead_and_its_rollback_undoes_non
     assert app.states() == dict.fromkeys(earlier, "done")
 
 
+@once
+def test_begin_keeps_its_lock_while_it_finishes_one_entry_and_a_rollback_leaves_that_pending(app, ledger):
+    app.promise("a", key="k")
+    with pytest.raises(ZeroDivisionError) as caught, app.begin("k"):  # `caught` keeps the frames of the block alive.
+        raise ZeroDivisionError
+    assert (caught.type, app.states(), app.notes()) == (ZeroDivisionError, {"a": "pending"}, [])
+    assert (app.outbox.send("a").repeated, app.notes(), balances_of(ledger)["bob"]) == (True, ["a"], 10)
+
+
+@once
+def test_keys_are_locked_once_and_in_order_and_a_handler_does_not_wait_for_its_own(app, ledger):
+    def note_lock(connection, cursor, statement, parameters, *_):
+        if "INSERT INTO bankd_keys" in statement:
+            locked.append(parameters[0])
+
+    locked = []
+    sa.event.listen(app.sessions.kw["bind"], "before_cursor_execute", note_lock)
+    app.on("done", "chain", lambda session, tx, data: app.add(session, PAYMENT, key=["a", "e"]))
+    with app.begin("d", "c") as session:
+        app.add(session, PAYMENT, tx_id="in the block", key="c")
+    app.pay("alone", then="chain", key=["b", "a"])
+    assert locked == ["c", "d", "a", "b", "e"]
+
+
 def test_failing_handler_holds_up_only_its_key_and_commits_once_when_it_is_fixed(app, ledger, monkeypatch, caplog):
     def handler(session, tx, data):
         app.note(session, "a")
@@ -149,6 +175,8 @@ def test_process_that_cannot_handle_an_entry_sends_nothing(app, ledger):
     with pytest.raises(ValueError, match="no handler has the name 'typo'"):
         app.promise("a", then="typo")
     app.promise("a")
+    assert reason_of(Pending, app.new_outbox().send, "a") == "HANDLER_UNKNOWN"
+    app.query("UPDATE bankd_outbox SET outcome = ''")  # as release 0.6.0 stores it
     assert reason_of(Pending, app.new_outbox().send, "a") == "HANDLER_UNKNOWN"
     for change in ("format = 2", "format = 1, request = replace(request, 'amount', 'new_field')"):
         app.query(f"UPDATE bankd_outbox SET {change}")
@@ -237,17 +265,21 @@ def test_pruned_entry_keeps_its_id_and_its_outcome(app, ledger):
     assert app.notes() == ["a", "b"]
 
 
-@pytest.mark.seeds
 @once
-def test_backlog_of_more_than_one_batch_is_sent_checked_and_pruned(app, ledger):
+@pytest.mark.parametrize("batch_rows", [2, pytest.param(BATCH_ROWS, marks=pytest.mark.seeds)])
+def test_backlog_of_more_than_one_batch_is_sent_checked_and_pruned(app, ledger, monkeypatch, batch_rows):
+    for module in checking, worker:
+        monkeypatch.setattr(module, "BATCH_ROWS", batch_rows)
+    for name in "_PENDING", "_PRUNE":
+        monkeypatch.setattr(entries, name, getattr(entries, name).replace(str(BATCH_ROWS), str(batch_rows)))
     with app.transaction() as session:
-        for number in range(1001):
+        for number in range(batch_rows + 1):
             app.add(session, [legs.open(f"new:{number}")], tx_id=f"t{number}", key=f"k{number}")
     assert app.outbox.flush()
-    assert app.outbox.prune(keep=timedelta(0)) == 1001
+    assert app.outbox.prune(keep=timedelta(0)) == batch_rows + 1
     assert app.query("SELECT * FROM bankd_keys") == []
     app.query("DELETE FROM bankd_outbox")
-    assert app.outbox.check().only_in_bank == tuple(f"t{number}" for number in range(1001))
+    assert app.outbox.check().only_in_bank == tuple(f"t{number}" for number in range(batch_rows + 1))
 
 
 @once

@@ -4,7 +4,7 @@ The restored bank is a new one in memory. test_restores.py restores real backups
 """
 
 from contextlib import suppress
-from datetime import date
+from datetime import date, timedelta
 from itertools import product
 from random import Random
 from types import SimpleNamespace
@@ -96,6 +96,36 @@ def test_resend_does_not_send_an_entry_that_waits_behind_the_lost_one(app, ledge
     assert reason_of(Pending, app.outbox.send, "later") == "BANK_BEHIND"
 
 
+@pytest.mark.parametrize("first", ["needed", "spent"])
+def test_unrecorded_payment_is_resent_whether_it_was_added_earlier_or_later(app, ledger, restored, first):
+    payments = {"needed": move("ann", "bob", 10), "spent": move("bob", "cy", 10)}
+    for tx_id in sorted(payments, key=lambda tx_id: tx_id != first):
+        app.promise(tx_id, payments[tx_id], key=tx_id)
+    ledger.submit(payments["needed"], tx_id="needed", labels={"bankd.outbox": "shop"})
+    app.outbox.send("spent")
+    app.client = restored
+    assert (app.outbox.resend(), balances_of(restored)) == (1, balances_of(ledger))
+
+
+def test_resend_takes_neither_a_smaller_hold_nor_another_payment_under_a_pruned_id(app, ledger, restored):
+    app.pay("pruned")
+    app.outbox.prune(keep=timedelta(0))
+    app.pay("hold", [legs.hold("ann", "bob", 100, up_to=True)])
+    restored.transfer("ann", "bob", 11, tx_id="pruned")
+    app.client = restored
+    assert_differs(app, "pruned", "prune has erased")
+    app.outbox.dismiss("pruned")
+    assert_differs(app, "hold", r"amounts \[89\], and first had \[90\]")
+
+
+def test_check_reads_again_if_the_bank_has_its_last_id_at_another_time(app, ledger, restored):
+    for bank, tx_ids in (ledger, ["old", "last"]), (restored, ["last"]):
+        for tx_id in tx_ids:
+            bank.transfer("ann", "bob", 1, tx_id=tx_id, labels={"bankd.outbox": "shop"})
+        app.client = bank
+        assert app.outbox.check() == Findings(only_in_bank=tuple(tx_ids))
+
+
 @pytest.mark.parametrize(("up_to", "message"), [(False, "ann had 5"), (True, r"amounts \[5\], and first had \[10\]")])
 def test_resend_stops_if_another_client_writes_after_the_dry_run(app, ledger, restored, up_to, message):
     app.pay("first", 1)
@@ -122,6 +152,7 @@ def test_adopted_payment_is_resent_with_all_its_fields_unless_a_leg_is_no_transf
         texts = {"memo": "all", "reference": "order", "value_date": date(2025, 2, 2)}
         ledger.submit(steps, tx_id=tx_id, labels={"bankd.outbox": "shop", "a": "b"}, **texts)
         app.outbox.adopt(tx_id)
+        assert not app.promise(tx_id, steps)
     app.client = restored
     for tx_id in "hold", "nothing":
         assert_differs(app, tx_id, "adopted without its legs")

@@ -12,6 +12,8 @@ from bankd.sql.core import requests
 from tests.sql.apps import assert_differs, assert_mirrored, balances_of, move, on_each_adapter, once, pay_unrecorded
 from tests.sql.steps import killed_at, overtaken
 
+pytestmark = pytest.mark.usefixtures("no_mirror_repair")
+
 
 def assert_stopped(app, tx_id):
     with pytest.raises(Pending) as caught:

@@ -64,6 +64,18 @@ def test_pauses_after_failures_double_up_to_a_limit_and_only_the_first_foreign_o
     assert logged(caplog, logging.WARNING) == ["the job works again"]
 
 
+@once
+@pytest.mark.usefixtures("hurried")
+def test_only_the_transactions_of_run_begin_with_its_limits(app, ledger, monkeypatch):
+    monkeypatch.setattr(worker, "LIMITS", "INSERT INTO notes VALUES ('limits')")
+    app.on("done", "look", lambda session, tx, data: seen.append(len(app.execute(session, "SELECT * FROM notes"))))
+    seen = []
+    app.pay("sent", then="look")
+    app.promise("run", then="look")
+    app.outbox.run(stop=SimpleNamespace(is_set=lambda: len(seen) == 2, wait=id))
+    assert seen[0] == 0 < seen[1]
+
+
 @on("async-sqlite")
 @pytest.mark.usefixtures("hurried")
 def test_async_run_sends_and_mirrors_until_it_is_cancelled(app, ledger):

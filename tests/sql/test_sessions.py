@@ -2,15 +2,17 @@
 
 import asyncio
 from contextlib import ExitStack, suppress
+from types import SimpleNamespace
 
 import pytest
 import sqlalchemy as sa
 from django.db import transaction
 from sqlalchemy.ext.asyncio import async_scoped_session, async_sessionmaker, create_async_engine
-from sqlalchemy.orm import scoped_session, sessionmaker
+from sqlalchemy.orm import registry, scoped_session, sessionmaker
 
 from bankd import legs
 from bankd.sql import Pending
+from bankd.sql.core import pools
 from bankd.sql.sqlalchemy import AsyncOutbox, Mirror, Outbox
 from tests.sql.apps import METADATA, DjangoApp, balances_of, engine_for, on, once
 
@@ -91,12 +93,68 @@ def test_requests_that_hold_the_whole_pool_get_through_begin_and_send(app, ledge
 
 
 @once
+def test_outboxes_of_an_engine_share_one_second_pool_in_each_process(app, ledger, monkeypatch):
+    def connections_after_use(engine):
+        Outbox(ledger, sessionmaker(engine), name="shop").flush()
+        return len(opened)
+
+    engine, opened = engine_for(app.url), []
+    sa.event.listen(engine, "connect", lambda *_: opened.append(True))
+    assert [connections_after_use(bind) for bind in (engine, engine.execution_options(logging_token="x"))] == [1, 1]
+    with monkeypatch.context() as forked:
+        forked.setattr(pools, "os", SimpleNamespace(getpid=lambda: 0))
+        assert connections_after_use(engine) == 2
+        engine.dispose()
+    assert connections_after_use(engine) == 2
+    engine.dispose()
+
+
+def test_database_in_memory_keeps_its_one_connection(bank):
+    METADATA.create_all(engine := sa.create_engine("sqlite://"))
+    assert Outbox(bank, sessionmaker(engine), name="shop").flush()
+    engine.dispose()
+
+
+@once
+def test_block_of_begin_sees_what_a_handler_has_changed_through_objects_and_through_sql(app, ledger):
+    class Balance:
+        pass
+
+    def handler(session, tx, data):
+        kept.append(session.get(Balance, "ann"))
+        kept[0].currency = "EUR"
+        session.execute(sa.text("UPDATE bankd_balances SET balance = 2"))
+
+    registry().map_imperatively(Balance, METADATA.tables["bankd_balances"])
+    app.query("INSERT INTO bankd_balances VALUES ('ann', '', 1)")
+    app.sessions.configure(autoflush=False)
+    app.on("done", "change", handler)
+    app.promise("a", then="change", key="k")
+    kept = []
+    with app.begin("k") as session:
+        assert (session.get(Balance, "ann").balance, kept[0].currency) == (2, "EUR")
+
+
+@once
+def test_scoped_session_that_had_no_session_or_no_scope_is_left_so(app, ledger):
+    def no_scope():
+        raise RuntimeError("working outside of an application context")
+
+    unused = scoped_session(app.sessions)
+    for scoped in unused, scoped_session(app.sessions, no_scope):
+        assert Outbox(ledger, scoped, name="shop").flush()
+    assert not unused.registry.has()
+
+
+@once
 def test_sessions_that_do_not_say_where_the_tables_are_get_refused(app, ledger):
     translated = app.observer.execution_options(schema_translate_map={None: "acme"})
     with pytest.raises(ValueError, match="schema_translate_map"):
         Outbox(ledger, sessionmaker(translated), name="shop")
     with pytest.raises(ValueError, match="schema_translate_map"), sessionmaker(translated).begin() as session:
         app.add(session, PAYMENT, tx_id="a")
+    with pytest.raises(ValueError, match="schema_translate_map"):
+        Outbox(ledger, sessionmaker(execution_options=translated.get_execution_options()), name="shop")
     with pytest.raises(ValueError, match="pass its engine as `bind`"):
         Outbox(ledger, sessionmaker(binds={METADATA.tables["notes"]: app.observer}), name="shop")
 

@@ -42,7 +42,7 @@ class Change:
 
     @property
     def module(self):
-        return self.file.removesuffix(".py").replace("/", ".")
+        return self.file.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
 
 
 @attrs.frozen
