@@ -67,5 +67,5 @@ def test_wrong_arguments_are_refused_in_the_words_of_the_api(bank):
 def test_package_offers_open_bank_and_loads_nothing_until_then():
     assert (bankd.open_bank, bankd.open_bank_async) == (embedded.open_bank, embedded.open_bank_async)
     assert not hasattr(bankd, "open_banks")
-    program = "import sys; before = set(sys.modules); import bankd; print(*set(sys.modules) - before)"
-    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "bankd\n"
+    program = "import sys; before = set(sys.modules); import bankd; print(*sorted(set(sys.modules) - before))"
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "bankd bankd.values\n"

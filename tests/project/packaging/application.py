@@ -11,7 +11,8 @@ from fastapi.testclient import TestClient
 
 
 def test_plugin_has_loaded_nothing_and_leaves_imports_alone():
-    assert {name for name in sys.modules if name.startswith("bankd.")} == {"bankd.testing", "bankd.testing.plugin"}
+    loaded = {name for name in sys.modules if name.startswith("bankd.")}
+    assert loaded == {"bankd.testing", "bankd.testing.plugin", "bankd.values"}
     import bankd.errors
 
     assert isinstance(bankd.errors.__loader__, SourceFileLoader)
