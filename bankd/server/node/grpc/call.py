@@ -38,6 +38,7 @@ class RetriedCall(RetryState):
     trace: bytes
     opening: CreateAccount | None = None  # as the caller sent it
     number: int = 0  # identifies the present try
+    is_counted: bool = False  # whether its next try was already counted towards its caller's rate
     group: Group | None = None  # the group of a write that the node has
 
     @property

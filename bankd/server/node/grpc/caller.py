@@ -11,12 +11,12 @@ from bankd.server.node.admission.audit import AuditTrail
 from bankd.server.node.grpc.call import RetriedCall
 from bankd.server.node.io.replies import Replies
 from bankd.server.node.replica_driver.node import Node
-from bankd.server.node.tasks.bundles import offer
+from bankd.server.node.tasks.bundles import Answer, offer
 from bankd.server.node.tasks.session import DEADLINE_S_DEFAULT, IncomingCall, Session
 from bankd.wire.frames import RESPONSE, Frame
 from bankd.wire.refusal_codec import decode_refusal
 
-NodeAnswer = tuple[int, bytes | Refusal]  # a call's number and its answer
+NodeAnswer = tuple[int, Answer]  # a call's number and its answer
 Take = Callable[[Iterable[NodeAnswer]], None]
 
 
@@ -41,8 +41,8 @@ class Caller:
         return rights.id_prefixes[0] if rights is not None and rights.id_prefixes else ""
 
     def send(self, call: RetriedCall) -> None:
-        now_s = self._clock()
-        self._session.take(_incoming(call, now_s), now_s)
+        now_s, is_counted, call.is_counted = self._clock(), call.is_counted, False
+        self._session.take(_incoming(call, now_s), now_s, is_counted=is_counted)
         self._node.receiver.unsent[self.replies] = None
 
     def send_together(self, calls: Sequence[RetriedCall]) -> None:
@@ -78,6 +78,10 @@ class _Answers(Replies):
             self._answers.append((call_id, answer.body if answer.kind is RESPONSE else decode_refusal(answer.body)))
         except ProtocolError:  # the leader had the call, and its answer cannot be read
             self.push_refusal(method, call_id, refusals.outcome_unknown(None))
+
+    def hand_back(self, call_id: int) -> bool:
+        self._answers.append((call_id, None))
+        return True
 
     def flush(self) -> None:
         if self._answers:

@@ -270,14 +270,19 @@ class NodeCalls:
             if call is not None:  # otherwise its caller has stopped waiting, or it was sent again
                 self._attempt(self._take_answer, call, answer)
 
-    def _take_answer(self, call: RetriedCall, answer: bytes | Refusal) -> None:
-        if isinstance(answer, Refusal):
+    def _take_answer(self, call: RetriedCall, answer: bytes | Refusal | None) -> None:
+        if isinstance(answer, bytes):
+            self._lost_leader = self._lost_leader and call.method not in WRITES
+            response = without_repeats(call.method, answer) if call.in_doubt else answer
+            self._end(call)
+            call.answer(response)
+        elif answer is not None:
             self._refused(call, answer, self._clock())
-            return
-        self._lost_leader = self._lost_leader and call.method not in WRITES
-        response = without_repeats(call.method, answer) if call.in_doubt else answer
-        self._end(call)
-        call.answer(response)
+        else:  # its bundle had no answer for it, and it has had no effect
+            self._leave_group(call)
+            call.is_sent, call.is_counted = False, True
+            self._try(call, self._clock())
+            self._woken.set()
 
     def _refused(self, call: RetriedCall, refusal: Refusal, now_s: float) -> None:
         self._leave_group(call)

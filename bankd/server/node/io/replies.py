@@ -59,6 +59,10 @@ class Replies(ABC):
     def push_forwarded(self, method: int, call_id: int, answer: Frame) -> None:
         """Queue the RESPONSE or ERROR frame with which the leader has answered a forwarded call."""
 
+    def hand_back(self, call_id: int) -> bool:
+        """Return a call that has had no effect to its protocol, which sends it again. Return False if it cannot."""
+        return False
+
     @abstractmethod
     def flush(self) -> None:
         """Pass the queued answers on. This never waits."""

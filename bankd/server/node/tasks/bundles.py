@@ -174,8 +174,10 @@ class _SharedReplies(Replies):
             if isinstance(answer, bytes):
                 session.replies.push_response(method, call.call_id, answer)
                 answered += 1
-            elif answer is None:  # The node may be in the middle of a turn, so the call waits for its caller's turn.
-                node.receiver.turns.post(self.caller, partial(self._take_alone, session, call))
+            elif answer is None:
+                if not session.replies.hand_back(call.call_id):
+                    # The node may be in the middle of a turn, so the call waits for its caller's turn.
+                    node.receiver.turns.post(self.caller, partial(self._take_alone, session, call))
             elif self.is_forwarded:
                 session.replies.push_refusal(method, call.call_id, answer)
             else:

@@ -234,3 +234,35 @@ async def test_transfers_whose_answer_from_the_leader_cannot_be_read_end_as_unkn
         assert [(one.reason, one.metadata["client_tx_id"]) for one in answers] == [
             ("OUTCOME_UNKNOWN", f"t{number}") for number in range(calls)
         ]
+
+
+@in_world()
+async def test_call_that_is_given_up_is_not_sent_again_when_its_bundle_is_refused(world):
+    await world.start()
+    await world.wait_leader()
+    async with callers_of(world, world.followers()[0]) as callers:
+        before, answers = await balance_of(callers, "b"), []
+        give_up = callers.calls.begin(Method.TRANSFER, pay("gone"), 60, answers.append)
+        callers.calls.begin(Method.TRANSFER, pay("invalid", 0), 60, answers.append)
+        callers.calls.flush()
+        give_up()
+        await trio.sleep(1)
+        assert (len(answers), await balance_of(callers, "b")) == (1, before)
+
+
+@in_world()
+async def test_exception_in_the_second_try_of_a_call_ends_only_that_call(world, monkeypatch):
+    await world.start()
+    await world.wait_leader()
+    async with callers_of(world, world.followers()[0]) as callers:
+        link = callers.health.node.leader_link
+        forward = link.forward
+
+        def fail_for_one(frame, *others):
+            if frame.method == Method.TRANSFER and b"bad" in frame.body:
+                raise ValueError("a bug")
+            return forward(frame, *others)
+
+        monkeypatch.setattr(link, "forward", fail_for_one)
+        answers = await answers_to(world, begin_together(callers, Method.TRANSFER, [pay("t"), pay("bad"), pay("", 0)]))
+        assert [isinstance(answer, bytes) for answer in answers] == [True, False, False]
