@@ -51,6 +51,8 @@ class Forwarded(Protocol):
     @property
     def caller(self) -> str: ...
     @property
+    def calls(self) -> int: ...  # more than one for a bundle
+    @property
     def method(self) -> int: ...
     @property
     def deadline_s(self) -> float: ...
@@ -81,10 +83,10 @@ class ForwardedCalls(Generic[F]):
 
     def add(self, call: F) -> int | Refusal:
         """Return the id under which the call must be sent, or a refusal if too many calls wait."""
-        if (refusal := self._limiter.check(call.caller)) is not None:
+        if (refusal := self._limiter.check(call.caller, call.calls)) is not None:
             return refusal
-        self._limiter.take(call.caller)
-        self._total.waiting += 1
+        self._limiter.take(call.caller, call.calls)
+        self._total.waiting += call.calls
         self._last_id += 1
         self._calls[self._last_id] = call
         return self._last_id
@@ -93,8 +95,8 @@ class ForwardedCalls(Generic[F]):
         """Remove and return the call with this id, which the driver then answers. Return None if it has its answer."""
         call = self._calls.pop(call_id, None)
         if call is not None:
-            self._limiter.give_back(call.caller)
-            self._total.waiting -= 1
+            self._limiter.give_back(call.caller, call.calls)
+            self._total.waiting -= call.calls
         return call
 
     def expire(self, now_s: float) -> None:

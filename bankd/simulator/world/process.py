@@ -90,6 +90,7 @@ class ForwardedCall:
     deadline_s: float
     answer: Callable[[Result], None]
     caller: str = CALLER
+    calls: int = 1
 
     def refuse(self, refusal: Refusal) -> None:
         self.answer(refusal)

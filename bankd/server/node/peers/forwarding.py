@@ -15,6 +15,7 @@ class Caller(Protocol):
     """Receives the answer. It is the `Replies` of a caller, or this node itself (peer_status.py)."""
 
     caller: str
+    calls: int
     forwarded_calls: int
 
     def push_refusal(self, method: int, call_id: int, refusal: Refusal) -> None: ...
@@ -31,6 +32,10 @@ class ForwardedCall:
     deadline_s: float
     note: Note | None  # It gets the answer too, for the log.
     as_seen: AsSeen | None = None
+
+    @property
+    def calls(self) -> int:
+        return self.reply_to.calls
 
     def pass_answer(self, answer: Frame) -> None:
         """Queue the leader's answer for the next flush."""

@@ -138,6 +138,8 @@ class _SharedReplies(Replies):
             index, balances = ledger.applied_index, ledger.balances(self._bundle.parts, clock_ns)
             self._answer_each([None if found is None else encode_balance(found, index) for found in balances])
         elif isinstance(request, Write) and isinstance(result, TransfersDone | TransactionsDone):
+            for outbox in self._outboxes:
+                outbox.writes_stall = False
             self._answer_each(write_answers(self._method, request, result))
         else:  # The ledger has found the whole command malformed, and has recorded nothing.
             self._answer_each([None] * self.calls)

@@ -21,6 +21,7 @@ class ThisNode:
     """Stands in for a client's connection in calls that this node makes. The answer goes to the call's `note`."""
 
     caller = ""
+    calls = 1
     forwarded_calls = 0
 
     def push_refusal(self, method: int, call_id: int, refusal: Refusal) -> None:

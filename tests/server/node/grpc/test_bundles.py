@@ -266,3 +266,20 @@ async def test_exception_in_the_second_try_of_a_call_ends_only_that_call(world, 
         monkeypatch.setattr(link, "forward", fail_for_one)
         answers = await answers_to(world, begin_together(callers, Method.TRANSFER, [pay("t"), pay("bad"), pay("", 0)]))
         assert [isinstance(answer, bytes) for answer in answers] == [True, False, False]
+
+
+@in_world(max_in_flight=9)
+async def test_each_forwarded_call_of_a_bundle_takes_a_slot_of_the_follower(world):  # K13
+    await world.start()
+    await world.wait_leader()
+    async with callers_of(world, world.followers()[0]) as callers:
+        await callers.ask(Method.TRANSFER, pay("first"))
+        for follower in world.followers():
+            world.hosts[follower].committer.hang()
+        begun = begin_together(callers, Method.TRANSFER, [pay(f"t{number}") for number in range(6)])
+        await trio.sleep(0.02)
+        assert callers.health.node.waiting_calls == 6
+        for follower in world.followers():
+            world.hosts[follower].committer.release()
+        assert all(isinstance(answer, bytes) for answer in await answers_to(world, begun))
+        assert callers.health.node.waiting_calls == 0
