@@ -164,6 +164,8 @@ def _transfer_leg(leg: Leg) -> bytes | None:
     ):
         return None
     payer, payee, tail = source.encode(), target.encode(), varint(amount)
+    if type(values) is not dict:
+        return None
     if values:
         code = values.get("currency")
         if len(values) > 1 or type(code) is not str or (field := _currency_field(_CURRENCY, code)) is None:

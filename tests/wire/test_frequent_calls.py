@@ -76,6 +76,11 @@ def test_lone_transfer_is_valid_and_has_the_bytes_of_a_batch():
     assert accepted > 1000
 
 
+@pytest.mark.parametrize("values", [None, ["x"], ()])
+def test_leg_with_values_of_another_type_is_left_to_the_general_code(values):
+    assert encode_lone_transaction("t", [Leg(LegKind.TRANSFER, "a", "b", 1, values)], "", "") is None
+
+
 def test_lone_transaction_is_valid_and_has_the_bytes_that_protobuf_makes():
     accepted = 0
     for fields in with_two_odd_fields("t", "a", "b", 1, "memo", "reference", "JPY"):
