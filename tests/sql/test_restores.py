@@ -9,7 +9,18 @@ import pytest
 from bankd import Prefix, errors, legs
 from bankd.sql import Findings, Pending, calls
 from bankd.sql.core import requests
-from tests.sql.apps import assert_differs, assert_mirrored, balances_of, move, on_each_adapter, once, pay_unrecorded
+from bankd.sql.sqlalchemy import Outbox
+from tests.sql.apps import (
+    METADATA,
+    BlockingApp,
+    assert_differs,
+    assert_mirrored,
+    balances_of,
+    move,
+    on_each_adapter,
+    once,
+    pay_unrecorded,
+)
 from tests.sql.steps import killed_at, overtaken
 
 pytestmark = pytest.mark.usefixtures("no_mirror_repair")
@@ -171,3 +182,33 @@ def test_check_lists_exactly_what_a_restored_database_lacks_twice(app, age, ledg
         app.outbox.dismiss("open#1")
         assert app.outbox.check().ok
         assert (app.notes(), balances_of(ledger)) == (["CANCELLED", "kept", "pending", "spend"], balances)
+
+
+@once
+def test_resend_takes_the_older_of_two_lost_generations_first(app, site):
+    oldest = site.backup()
+    app.pay("z", move("ann", "bob"))
+    site.restore(site.backup())
+    app.pay("a", move("bob", "cy"))
+    site.restore(oldest)
+    assert (app.outbox.resend(), balances_of(site.bank)["cy"]) == (2, 100)
+
+
+@once
+def test_two_outboxes_keep_their_order_after_one_has_tried_alone_and_after_a_second_restore(app, site, tmp_path):
+    with BlockingApp(app.url.set(database=str(tmp_path / "game.db"))) as game:
+        METADATA.create_all(game.observer)
+        game.outbox = Outbox(lambda: app.client, game.sessions, name="game")
+        backups = [site.backup(), site.backup()]
+        game.pay("1", move("ann", "bob"), then=None)
+        app.pay("2", move("bob", "cy"))
+        game.pay("3", move("cy", "ann"), then=None)
+        site.bank.create_account("dan")
+        app.pay("4", move("ann", "dan"))
+        site.restore(backups.pop())
+        assert_differs(app, "2", "bob had 0")
+        with pytest.raises(errors.BankError, match="4 cannot be resent"):
+            app.outbox.resend(game.outbox)
+        site.restore(backups.pop())
+        site.bank.create_account("dan")
+        assert (app.outbox.resend(game.outbox), balances_of(site.bank)["dan"]) == (4, 100)

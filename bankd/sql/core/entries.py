@@ -31,7 +31,6 @@ from typing import Any, Final, Generic
 import attrs
 
 from bankd.sql.core.database import BATCH_ROWS, FORMAT, Database, Rows, S, Statement, with_rows
-from bankd.types import INDEX_STEP
 
 
 class State(StrEnum):
@@ -261,13 +260,8 @@ class Entries(Generic[S]):
         newest = await self._select(f"{_SELECT} {_DONE_BETWEEN} ORDER BY bank_index DESC LIMIT 1", low=low, high=high)
         return newest[0] if newest else None
 
-    async def mark_lost(self, low: int, high: int) -> None:
-        """Mark the payments of these log indexes as lost, and rank them before those of older generations of the log.
-
-        If a second restore interrupts a `resend`, the payments that were resent have the highest indexes. Yet they
-        must go first again. The rank follows from the index alone, so the ranks of several outboxes can be compared.
-        """
-        shift = 2 * (high // INDEX_STEP * INDEX_STEP)
+    async def mark_lost(self, low: int, high: int, shift: int) -> None:
+        """Mark the payments of these log indexes as lost. The rank of each is its index less `shift`."""
         update = f"UPDATE bankd_outbox SET state = 'lost', bank_index = bank_index - :shift {_DONE_BETWEEN}"
         await self._execute_alone(update, shift=shift, low=low, high=high)
 

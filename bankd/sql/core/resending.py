@@ -13,7 +13,7 @@ All lost payments are marked before the first is sent. So the senders stay stopp
 """
 
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import groupby, takewhile
 from math import factorial
 from random import Random
@@ -26,6 +26,7 @@ from bankd.sql.core.bank import Bank
 from bankd.sql.core.checking import lost_ranges
 from bankd.sql.core.entries import Entry, State
 from bankd.sql.core.sender import Sender, failure
+from bankd.types import INDEX_STEP
 
 BATCH_LEGS: Final = 200  # A batch must fit into one request, because only that keeps its order.
 ORDERS_MAX: Final = 200  # dry runs in one search; enough for every order of 5 payments
@@ -39,9 +40,7 @@ Senders = Mapping[Entry, Sender[Any]]  # says for some entries whose tables they
 
 async def resend(senders: Sequence[Sender[Any]]) -> int:
     """Resend all lost payments of outboxes that have one client, and return their number."""
-    for sender in senders:
-        for low, high in await lost_ranges(sender):
-            await sender.entries.mark_lost(low, high)
+    await _mark_lost(senders)
     bank, count = senders[0].bank, 0
     while lost := await _first_lost(senders):
         groups = [list(group) for _, group in groupby(lost, lambda entry: entry.bank_index)]
@@ -57,6 +56,34 @@ async def resend(senders: Sequence[Sender[Any]]) -> int:
                 if difference := _difference(entry, requests.decided(transaction)):
                     raise _differs(entry, difference)  # Another client has written since the dry run.
     return count
+
+
+async def _mark_lost(senders: Sequence[Sender[Any]]) -> None:
+    """Mark the lost payments, the newest generation of the log first. All outboxes rank a generation alike."""
+    generations: dict[int, dict[Sender[Any], tuple[int, int]]] = {}
+    for sender in senders:
+        for low, high in await lost_ranges(sender):
+            generations.setdefault(high // INDEX_STEP, {})[sender] = low, high
+    for generation, ranges in sorted(generations.items(), reverse=True):
+        shift = await _shift(senders, generation, ranges)
+        for sender, (low, high) in ranges.items():
+            await sender.entries.mark_lost(low, high, shift)
+
+
+async def _shift(senders: Sequence[Sender[Any]], generation: int, unmarked: Collection[Sender[Any]]) -> int:
+    """Return how far below their log indexes the lost payments of a generation rank.
+
+    That is 0, unless a second restore has interrupted a `resend`. The payments that were resent then have the highest
+    indexes, yet they must go before all that are marked already.
+    """
+    shift = 0
+    for sender in senders:
+        for first in await sender.entries.first_lost(1):
+            marked = first.bank_index // INDEX_STEP
+            # Another outbox may have marked this same generation, alone or before a crash. The ranks then fit already.
+            if marked < generation or sender in unmarked:
+                shift = max(shift, (generation - marked + 1) * INDEX_STEP)
+    return shift
 
 
 async def _first_lost(senders: Sequence[Sender[Any]]) -> Senders:
