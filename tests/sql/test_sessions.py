@@ -1,7 +1,7 @@
 """The sessions, pools and databases that applications have. These tests also run on the oldest SQLAlchemy."""
 
 import asyncio
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, nullcontext, suppress
 from types import SimpleNamespace
 
 import pytest
@@ -203,3 +203,30 @@ def test_add_inside_begin_refuses_another_session_unless_the_entry_has_its_own_k
                 app.add(other, PAYMENT, tx_id="a", key=key)
         if app.url.drivername != "sqlite":  # SQLite has one writer.
             assert app.add(other, PAYMENT, tx_id="a", key="own")
+
+
+class Note:
+    def __init__(self, note):
+        self.note = note
+
+
+registry().map_imperatively(Note, METADATA.tables["notes"], primary_key=METADATA.tables["notes"].c.note)
+
+
+@once
+@pytest.mark.parametrize("change", ["new", "dirty", "deleted", "none"])
+def test_begin_rolls_back_if_the_session_that_it_displaces_has_changes(app, ledger, change):
+    scoped = scoped_session(app.sessions)
+    outbox = Outbox(ledger, scoped, name="shop")
+    app.query(NOTE)
+    loaded = scoped.get(Note, "paid")
+    if change == "new":
+        scoped.add(Note("order"))
+    if change == "deleted":
+        scoped.delete(loaded)
+    ending = nullcontext() if change == "none" else pytest.raises(RuntimeError, match="inside the block")
+    with ending, outbox.begin("k"):
+        loaded.note = "changed" if change == "dirty" else "paid"
+        outbox.add(scoped, PAYMENT, tx_id="a")
+    scoped.remove()
+    assert app.states() == ({"a": "pending"} if change == "none" else {})

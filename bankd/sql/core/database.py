@@ -68,6 +68,9 @@ class Database(ABC, Generic[S]):
         """Return the session of the `transaction` that this thread or task is in, if callers can have another one."""
         return None
 
+    def check_displaced(self, session: S) -> None:
+        """Raise RuntimeError if an open `transaction` has taken the place of a caller's session that has changes."""
+
     def time_zone(self) -> tzinfo:
         """Return the zone in which `with_rows` takes a timestamp."""
         return UTC

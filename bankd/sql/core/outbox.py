@@ -103,6 +103,7 @@ class OutboxBase(Generic[S]):
                         yield session
                     finally:
                         del self._begun[session]
+                    self._database.check_displaced(session)
                     return
             with _as_unavailable():
                 for tx_id in ahead:
@@ -371,6 +372,8 @@ class BlockingOutbox(OutboxBase[S]):
         Raises:
           Unavailable: an earlier entry cannot be finished now, and the block has not run. `metadata["ahead"]` has the
             id of that entry, and `reason` is as in `Pending`.
+          RuntimeError: the outbox has a scoped session, whose session from before the block has unflushed changes.
+            They would not commit with the block, so the block is rolled back.
         """
         block = self._begin(key_set([key, *more_keys]))
         session = run_blocking(block.__aenter__())

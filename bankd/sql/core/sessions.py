@@ -43,6 +43,7 @@ class _Sessions(Database[S]):
         self._given_scopes = [sessions] if isinstance(sessions, self.scoped_class) else []
         self._factory = sessions.session_factory if self._given_scopes else sessions
         self._scopes = WeakSet[Any](self._given_scopes)  # and those that `add` has got
+        self._displaced: dict[S, list[Any]] = {}  # what the scoped session stood for before each open transaction
         _check_factory(self._factory, self.factory_class)
 
     def session_behind(self, session: Any) -> Any:
@@ -60,6 +61,14 @@ class _Sessions(Database[S]):
         caller = _caller()
         return next((own.session for own in _open.get() if own.database is self and own.caller == caller), None)
 
+    def check_displaced(self, session: S) -> None:
+        for other in self._displaced[session]:
+            if other.new or other.deleted or any(other.is_modified(row) for row in other.dirty):
+                raise RuntimeError(
+                    "the session from before begin has changes that would not commit with the block, so the block is "
+                    "rolled back: load, add and change your rows inside the block, or commit before it"
+                )
+
     @contextmanager
     def _entered(self, session: S) -> Iterator[None]:
         """Refuse a second transaction of the same caller, which could wait forever for the locks of the first."""
@@ -69,9 +78,11 @@ class _Sessions(Database[S]):
             raise _NotCommitted(message)
         _open.set(inner := [*outer, _Open(self, session, _caller())])
         try:
-            with _standing_for(session, self._given_scopes):
+            with _standing_for(session, self._given_scopes) as displaced:
+                self._displaced[session] = displaced
                 yield
         finally:
+            self._displaced.pop(session, None)
             inner.clear()
             _open.set(outer)
 
@@ -153,8 +164,9 @@ def _caller() -> object:
 
 
 @contextmanager
-def _standing_for(session: object, scopes: Iterable[Any]) -> Iterator[None]:
-    """Make scoped sessions stand for this session, and give the caller its own sessions back afterwards."""
+def _standing_for(session: object, scopes: Iterable[Any]) -> Iterator[list[Any]]:
+    """Make scoped sessions stand for this session. Yield the caller's own sessions, which it gets back afterwards."""
+    displaced = []
     with ExitStack() as stack:
         for registry in [scoped.registry for scoped in scopes]:
             try:
@@ -162,11 +174,12 @@ def _standing_for(session: object, scopes: Iterable[Any]) -> Iterator[None]:
             except RuntimeError:  # There is no scope, such as Flask's application context, so no code can use it.
                 continue
             if has_session:
+                displaced.append(registry())
                 stack.callback(registry.set, registry())
             else:
                 stack.callback(registry.clear)
             registry.set(session)
-        yield
+        yield displaced
 
 
 def _check_factory(sessions: Any, kind: type[Any]) -> None:
