@@ -230,3 +230,32 @@ def test_begin_rolls_back_if_the_session_that_it_displaces_has_changes(app, ledg
         outbox.add(scoped, PAYMENT, tx_id="a")
     scoped.remove()
     assert app.states() == ({"a": "pending"} if change == "none" else {})
+
+
+@once
+@pytest.mark.parametrize("is_given", [True, False], ids=["given", "seen by add"])
+def test_handler_may_remove_the_scoped_session(app, ledger, is_given):
+    def handler(session, tx, data):
+        session.add(Note("paid"))
+        scoped.remove()
+
+    scoped = scoped_session(app.sessions)
+    outbox = Outbox(ledger, scoped if is_given else app.sessions, name="shop")
+    outbox.on_done("note")(handler)
+    outbox.add(scoped, PAYMENT, tx_id="a", then="note")
+    scoped.commit()
+    assert (outbox.send("a").ok, app.notes()) == (True, ["paid"])
+
+
+@on("async-sqlite")
+def test_async_handler_may_remove_the_scoped_session(app, ledger):
+    async def handler(session, tx, data):
+        scoped.add(Note("paid"))
+        await scoped.remove()
+
+    scoped = async_scoped_session(app.sessions, asyncio.current_task)
+    outbox = AsyncOutbox(app.client, scoped, name="shop")
+    outbox.on_done("note")(handler)
+    app.promise("a", then="note")
+    outbox.on_refused("note")(handler)
+    assert (app.portal.call(outbox.send, "a").ok, app.notes()) == (True, ["paid"])

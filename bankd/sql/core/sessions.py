@@ -86,6 +86,16 @@ class _Sessions(Database[S]):
             inner.clear()
             _open.set(outer)
 
+    @contextmanager
+    def _lent(self, session: S, sync_session: Session) -> Iterator[None]:
+        """Make the scoped sessions stand for the session of a handler."""
+        with ExitStack() as stack:
+            stack.enter_context(_standing_for(session, self._scopes))
+            if self._scopes:  # Their `remove` closes the session, which would roll the outcome back.
+                sync_session.close = lambda: None  # type: ignore[method-assign]
+                stack.callback(delattr, sync_session, "close")
+            yield
+
 
 class BlockingDatabase(_Sessions[Session]):
     client_class, factory_class, scoped_class = SyncBankClient, sessionmaker, scoped_session
@@ -103,7 +113,7 @@ class BlockingDatabase(_Sessions[Session]):
         return _execute(session, statement, parameters)
 
     async def call_handler(self, session: Session, handler: Handler, outcome: object, data: object) -> None:
-        with _standing_for(session, self._scopes), _around_handler(session):
+        with self._lent(session, session), _around_handler(session):
             call_blocking(handler, session, outcome, data)
             session.flush()
 
@@ -133,7 +143,7 @@ class AsyncDatabase(_Sessions[AsyncSession]):
         return await session.run_sync(_execute, statement, parameters)
 
     async def call_handler(self, session: AsyncSession, handler: Handler, outcome: object, data: object) -> None:
-        with _standing_for(session, self._scopes), _around_handler(session.sync_session):
+        with self._lent(session, session.sync_session), _around_handler(session.sync_session):
             # A plain function cannot await its queries, so the payment would be recorded without them.
             if not isawaitable(result := handler(session, outcome, data)):
                 raise TypeError("the handler of an AsyncOutbox must be async, and await its queries")
