@@ -259,3 +259,22 @@ def test_async_handler_may_remove_the_scoped_session(app, ledger):
     app.promise("a", then="note")
     outbox.on_refused("note")(handler)
     assert (app.portal.call(outbox.send, "a").ok, app.notes()) == (True, ["paid"])
+
+
+@once
+@pytest.mark.parametrize("is_given", [True, False], ids=["given", "seen by add"])
+def test_new_scope_of_a_handler_has_its_session_if_the_outbox_was_given_the_scoped_session(app, ledger, is_given):
+    def handler(session, tx, data):
+        scopes.append("as of app.app_context()")
+        assert (scoped() is session) == is_given
+        scoped.add(Note("paid"))
+        scoped.remove()
+        scopes.pop()
+
+    scopes = ["request"]
+    scoped = scoped_session(app.sessions, lambda: scopes[-1])
+    outbox = Outbox(ledger, scoped if is_given else app.sessions, name="shop")
+    outbox.on_done("note")(handler)
+    outbox.add(scoped, PAYMENT, tx_id="a", then="note")
+    scoped.commit()
+    assert (outbox.send("a").ok, app.notes()) == (True, ["paid"] if is_given else [])

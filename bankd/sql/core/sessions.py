@@ -2,7 +2,7 @@
 
 import asyncio
 import threading
-from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from contextvars import ContextVar
 from functools import cache
@@ -45,6 +45,9 @@ class _Sessions(Database[S]):
         self._scopes = WeakSet[Any](self._given_scopes)  # and those that `add` has got
         self._displaced: dict[S, list[Any]] = {}  # what the scoped session stood for before each open transaction
         _check_factory(self._factory, self.factory_class)
+        for scoped in self._given_scopes:
+            if not isinstance(scoped.registry.createfunc, _SessionOfScope):
+                scoped.registry.createfunc = _SessionOfScope(scoped.registry.createfunc)
 
     def session_behind(self, session: Any) -> Any:
         if not isinstance(session, self.scoped_class):
@@ -91,6 +94,8 @@ class _Sessions(Database[S]):
         """Make the scoped sessions stand for the session of a handler."""
         with ExitStack() as stack:
             stack.enter_context(_standing_for(session, self._scopes))
+            for scoped in self._given_scopes:
+                stack.enter_context(scoped.registry.createfunc.lending(session))
             if self._scopes:  # Their `remove` closes the session, which would roll the outcome back.
                 sync_session.close = lambda: None  # type: ignore[method-assign]
                 stack.callback(delattr, sync_session, "close")
@@ -153,6 +158,31 @@ class AsyncDatabase(_Sessions[AsyncSession]):
 
 class _NotCommitted(LookupError, RuntimeError):
     """A call came before the commit. `send` promises a LookupError for that, and Django raises a RuntimeError."""
+
+
+class _SessionOfScope:
+    """Makes the session for each new scope of a scoped session. In a handler, that is the handler's session.
+
+    A handler may open a scope, such as Flask's application context. A new session there would drop its changes.
+    """
+
+    def __init__(self, create: Callable[[], object]) -> None:
+        self._create = create
+        self._lent: dict[object, list[object]] = {}  # by thread or task; the innermost handler comes last
+
+    def __call__(self) -> object:
+        return lent[-1] if (lent := self._lent.get(_caller())) else self._create()
+
+    @contextmanager
+    def lending(self, session: object) -> Iterator[None]:
+        lent = self._lent.setdefault(caller := _caller(), [])
+        lent.append(session)
+        try:
+            yield
+        finally:
+            lent.pop()
+            if not lent:
+                del self._lent[caller]
 
 
 class _Open(NamedTuple):
