@@ -173,9 +173,12 @@ def test_dismiss_frees_a_paid_entry_whose_handler_cannot_succeed(app, ledger):
 @once
 def test_dismiss_records_only_what_the_bank_has_paid_as_the_entry_says(app, ledger, restored):
     app.promise("call", calls.spend(Prefix("an"), "bob", 5), key="k")
+    dump = app.dump()
+    app.outbox.send("call")
+    app.restore(dump)
     app.promise("refused", 1000)
     app.promise("other-legs", 11)
-    for tx_id, amount in {"call": 5, "refused": 1000, "other-legs": 1}.items():
+    for tx_id, amount in {"refused": 1000, "other-legs": 1}.items():
         ledger.try_submit(move("ann", "bob", amount), tx_id=tx_id, labels={"bankd.outbox": "shop"})
     for tx_id in "call", "other-legs":
         app.outbox.dismiss(tx_id)
@@ -185,6 +188,19 @@ def test_dismiss_records_only_what_the_bank_has_paid_as_the_entry_says(app, ledg
     assert (app.states(), app.notes()) == ({"call": "done", "refused": "pending", "other-legs": "dismissed"}, [])
     app.client = restored
     assert (app.outbox.resend(), balances_of(restored)["bob"]) == (1, 5)
+
+
+@once
+@pytest.mark.parametrize("labels", [{}, {"bankd.outbox": "shop"}])
+@pytest.mark.parametrize("call", [calls.reverse_transaction("sale"), calls.spend(Prefix("an"), "bob", 5)])
+def test_dismiss_does_not_take_another_payment_for_that_of_a_call(app, ledger, call, labels):
+    app.pay("sale")
+    ledger.transfer("ann", "cy", 7, tx_id="a", labels=labels)
+    app.promise("a", call, key="k")
+    app.outbox.dismiss("a")
+    assert reason_of(errors.IdConflict, app.outbox.send, "a") == "ID_CONFLICT"
+    assert (app.states()["a"], app.query("SELECT * FROM bankd_queue")) == ("dismissed", [])
+    assert balances_of(ledger) == {"ann": 83, "bob": 10, "cy": 7}
 
 
 @once

@@ -99,11 +99,15 @@ class Sender(Generic[S]):
                 return False
             self.require_own(entry)
             await self.require_last_payment(await self.entries.last_payment())
-            outcome = await self._submit(entry) if requests.has_legs(entry) else payment
-            if isinstance(outcome, Transaction) and not requests.has_legs(entry):
-                rebuilt = attrs.evolve(entry, request=requests.rebuild(payment), handler="")
-                return await self.record(rebuilt, outcome, None, replaces=entry) is not None
-            return isinstance(await self.record(attrs.evolve(entry, handler=""), outcome, None), Transaction)
+            # The id is paid, so sending moves no money. It shows whether the payment is that of this entry.
+            planned = entry.request if requests.has_legs(entry) else await self._plan(entry)
+            skipped = attrs.evolve(entry, handler="")
+            if isinstance(planned, BankError):
+                outcome: Outcome = planned
+            else:
+                skipped = attrs.evolve(skipped, request=planned)
+                outcome = await self._submit(skipped)
+            return isinstance(await self.record(skipped, outcome, None, replaces=entry), Transaction)
 
     def require_own(self, entry: Entry) -> None:
         """Refuse an entry of another outbox, whose handlers may work on other tables."""
