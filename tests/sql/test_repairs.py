@@ -166,6 +166,9 @@ def test_dismiss_frees_a_paid_entry_whose_handler_cannot_succeed(app, ledger):
         app.outbox.dismiss("a")
     assert reason_of(errors.BankError, app.outbox.send, "a") == "NOT_RECORDED"
     app.outbox.dismiss("a")
+    for then in "broken", "note", None:
+        with pytest.raises(LookupError, match="was dismissed"):
+            app.outbox.adopt("a", then=then)
     app.pay("b", key="k")
     assert (app.outbox.send("a").ok, app.outbox.check(), balances_of(ledger)["bob"]) == (True, Findings(), 20)
 

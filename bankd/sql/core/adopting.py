@@ -8,7 +8,7 @@ from bankd.sql.core import requests
 from bankd.sql.core.database import S
 from bankd.sql.core.entries import State
 from bankd.sql.core.results import Pending
-from bankd.sql.core.sender import PAID_AFTER_ALL, Sender, id_conflict
+from bankd.sql.core.sender import DISMISSED_HANDLER, PAID_AFTER_ALL, Sender, id_conflict
 
 
 async def adopt(sender: Sender[S], tx_id: str, handler: str, data: str) -> Transaction:
@@ -28,7 +28,7 @@ async def adopt(sender: Sender[S], tx_id: str, handler: str, data: str) -> Trans
                 raise
     with sender.as_pending(tx_id):
         while (entry := await entries.find(tx_id)) is not None:
-            if entry.state == State.DISMISSED:
+            if entry.state == State.DISMISSED or entry.handler == DISMISSED_HANDLER:
                 raise LookupError(f"{tx_id} was dismissed, so it is never handled again")
             is_recorded = entry.state in (State.DONE, State.LOST)
             if is_recorded and handler in ("", entry.handler):

@@ -34,6 +34,7 @@ from bankd.types import BALANCE_MAX
 Outcome = Transaction | BankError
 
 TOMBSTONE_LABEL: Final = "bankd.cancelled"  # marks the refused transaction with which `cancel` uses an id up
+DISMISSED_HANDLER: Final = "bankd.dismissed"  # replaces the handler of an entry that `dismiss` records as done
 
 
 @attrs.define(eq=False)
@@ -101,7 +102,7 @@ class Sender(Generic[S]):
             await self.require_last_payment(await self.entries.last_payment())
             # The id is paid, so sending moves no money. It shows whether the payment is that of this entry.
             planned = entry.request if requests.has_legs(entry) else await self._plan(entry)
-            skipped = attrs.evolve(entry, handler="")
+            skipped = attrs.evolve(entry, handler=DISMISSED_HANDLER)
             if isinstance(planned, BankError):
                 outcome: Outcome = planned
             else:
