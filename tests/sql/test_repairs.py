@@ -123,6 +123,18 @@ def test_adopt_works_after_a_wrong_add_and_its_payment_can_be_resent(app, ledger
 
 
 @once
+@pytest.mark.parametrize(("given", "delivered"), [("right", "right"), (None, "added")])
+def test_adopt_delivers_the_data_that_it_is_given_or_says_that_it_is_too_late(app, ledger, given, delivered):
+    app.on("done", "sale", lambda session, tx, data: app.note(session, data))
+    ledger.submit(move("ann", "bob", 10), tx_id="a", labels={"bankd.outbox": "shop"})
+    app.promise("a", then="sale", data="added", key="k")
+    for _ in range(2):
+        assert app.outbox.adopt("a", then="sale", data=given).ok
+    assert reason_of(errors.IdConflict, app.outbox.adopt, "a", then="sale", data="late") == "ID_CONFLICT"
+    assert (app.notes(), app.query("SELECT * FROM bankd_queue"), balances_of(ledger)["bob"]) == ([delivered], [], 10)
+
+
+@once
 def test_adopt_refuses_what_is_not_its_open_payment(app, ledger):
     dump = app.dump()
     app.pay("dismissed")

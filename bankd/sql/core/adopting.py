@@ -6,7 +6,7 @@ from bankd.client import Transaction
 from bankd.core.labels import OUTBOX_LABEL
 from bankd.sql.core import requests
 from bankd.sql.core.database import S
-from bankd.sql.core.entries import State
+from bankd.sql.core.entries import Entry, State
 from bankd.sql.core.results import Pending
 from bankd.sql.core.sender import DISMISSED_HANDLER, PAID_AFTER_ALL, Sender, id_conflict
 
@@ -20,7 +20,7 @@ async def adopt(sender: Sender[S], tx_id: str, handler: str, data: str) -> Trans
         async with entries.transaction() as session:
             await entries.note_paid(session, [tx_id], PAID_AFTER_ALL)
         entry = await entries.find(tx_id)
-    if entry is not None and entry.state == State.PENDING:
+    if entry is not None and entry.state == State.PENDING and not _has_other_data(entry, handler, data):
         try:  # Its own handler and data go first. Another handler may just have added it.
             await sender.finish(tx_id, is_for_caller=True)
         except Pending as error:
@@ -31,7 +31,7 @@ async def adopt(sender: Sender[S], tx_id: str, handler: str, data: str) -> Trans
             if entry.state == State.DISMISSED or entry.handler == DISMISSED_HANDLER:
                 raise LookupError(f"{tx_id} was dismissed, so it is never handled again")
             is_recorded = entry.state in (State.DONE, State.LOST)
-            if is_recorded and handler in ("", entry.handler):
+            if is_recorded and handler in ("", entry.handler) and not _has_other_data(entry, handler, data):
                 return payment
             if is_recorded and entry.handler:
                 break
@@ -43,7 +43,12 @@ async def adopt(sender: Sender[S], tx_id: str, handler: str, data: str) -> Trans
     if entry is None:  # A check from the start has dropped the row meanwhile.
         return await adopt(sender, tx_id, handler, data)
     # Inside `as_pending`, this would become Pending, and the caller would retry forever.
-    raise id_conflict(f"the handler {entry.handler!r} has already run for {tx_id}", tx_id)
+    raise id_conflict(f"the handler {entry.handler!r} has already run for {tx_id}, with the data of its entry", tx_id)
+
+
+def _has_other_data(entry: Entry, handler: str, data: str) -> bool:
+    """Whether `adopt` was given a handler and data, and the entry has other data. A pruned entry has none."""
+    return bool(handler and entry.data) and data not in ("null", entry.data)
 
 
 async def _own_payment(sender: Sender[S], tx_id: str) -> Transaction:

@@ -291,12 +291,13 @@ class OutboxOperations(OutboxBase[S]):
         """Record a payment of this outbox as the bank has it, run the `on_done` handler once, and return the payment.
 
         Call it for the ids in `only_in_bank`, or after a wrong `add` of such an id. The payment is not made again, and
-        a repeated call runs no handler. `then` and `data` are as in `add`. If the id is pending, that entry is
-        finished as in `send`, and `then` and `data` count only if that fails.
+        a repeated call runs no handler. `then` and `data` are as in `add`. If the id is pending with other `data`,
+        they replace those of the entry. Any other pending entry is finished as in `send`, and they count only if that
+        fails.
 
         Raises:
           LookupError: the bank has no such payment of this outbox, or the id was dismissed.
-          IdConflict: the payment is recorded, and a handler of another name has run.
+          IdConflict: the payment is recorded, and a handler has run that had another name or other `data`.
           Pending: the bank, the database or the handler failed. Call again.
           ValueError: no `on_done` handler has the name `then`.
         """
