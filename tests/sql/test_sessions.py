@@ -1,6 +1,8 @@
 """The sessions, pools and databases that applications have. These tests also run on the oldest SQLAlchemy."""
 
 import asyncio
+import gc
+import weakref
 from contextlib import ExitStack, nullcontext, suppress
 from types import SimpleNamespace
 
@@ -109,8 +111,20 @@ def test_outboxes_of_an_engine_share_one_second_pool_in_each_process(app, ledger
     engine.dispose()
 
 
-def test_database_in_memory_keeps_its_one_connection(bank):
-    METADATA.create_all(engine := sa.create_engine("sqlite://"))
+@once
+def test_second_pool_does_not_keep_its_engine_alive(app, ledger):
+    engine = engine_for(app.url)
+    sa.event.listen(engine, "checkin", lambda connection, record: record.close())  # Python warns of open connections.
+    assert Outbox(ledger, sessionmaker(engine), name="shop").flush()
+    engine = weakref.ref(engine)
+    gc.collect()
+    assert engine() is None
+
+
+@pytest.mark.parametrize("pool", [sa.SingletonThreadPool, sa.QueuePool])
+@pytest.mark.parametrize("path", ["", "/:memory:", "/file::memory:?uri=true", "/file:shop?mode=memory&uri=true"])
+def test_database_in_memory_keeps_its_one_connection(bank, path, pool):
+    METADATA.create_all(engine := sa.create_engine(f"sqlite://{path}", poolclass=pool))
     assert Outbox(bank, sessionmaker(engine), name="shop").flush()
     engine.dispose()
 

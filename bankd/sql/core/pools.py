@@ -8,14 +8,12 @@ import os
 import threading
 from functools import cache
 from typing import Any
-from weakref import WeakKeyDictionary
 
 import sqlalchemy as sa
 from sqlalchemy.engine.base import OptionEngine
 from sqlalchemy.orm import Session
 
 _lock = threading.Lock()
-_pools = WeakKeyDictionary[sa.Engine, dict[int, sa.Pool]]()  # for each engine, by the id of the process
 
 
 class _SecondEngine(OptionEngine):
@@ -35,19 +33,31 @@ def use_second_pool(session: Session) -> None:
 
 def _second_engine(bind: sa.Engine | sa.Connection) -> sa.Engine | sa.Connection:
     # Other pools have no limit, or keep the one connection to a database in memory.
-    if isinstance(bind, sa.Connection | _SecondEngine) or not isinstance(bind.pool, sa.QueuePool):
+    if (
+        isinstance(bind, sa.Connection | _SecondEngine)
+        or not isinstance(bind.pool, sa.QueuePool)
+        or _is_in_memory(bind.url)
+    ):
         return bind
     engine = _SecondEngine(bind, {})
     engine.pool = _second_pool(bind)
     return engine
 
 
+def _is_in_memory(url: sa.URL) -> bool:
+    """Whether this is SQLite without a file, where a new connection would find an empty database."""
+    has_no_file = url.database in (None, "", ":memory:", "file::memory:") or url.query.get("mode") == "memory"
+    return url.get_backend_name() == "sqlite" and has_no_file
+
+
 def _second_pool(engine: sa.Engine) -> sa.Pool:
     while isinstance(engine, OptionEngine):
         engine = engine._proxied
     with _lock:
-        if (pools := _pools.get(engine)) is None:
-            pools = _pools[engine] = {}
+        # A pool refers to its engine, so even a WeakKeyDictionary of pools would keep the engine alive.
+        is_first = "_bankd_pools" not in vars(engine)
+        pools: dict[int, sa.Pool] = vars(engine).setdefault("_bankd_pools", {})  # by the id of the process
+        if is_first:
             sa.event.listen(engine, "engine_disposed", lambda _: _dispose(pools))
         if os.getpid() not in pools:
             pools[os.getpid()] = engine.pool.recreate()
