@@ -261,6 +261,21 @@ def test_handler_may_remove_the_scoped_session(app, ledger, is_given):
     assert (outbox.send("a").ok, app.notes()) == (True, ["paid"])
 
 
+@once
+def test_commit_of_a_scoped_session_that_only_add_has_got_waits_for_the_outcome(app, ledger):
+    def handler(session, tx, data):
+        scoped.add(Note("paid"))
+        scoped.commit()
+        assert app.notes() == []
+
+    scoped = scoped_session(app.sessions)
+    outbox = Outbox(ledger, app.sessions, name="shop")
+    outbox.on_done("note")(handler)
+    outbox.add(scoped, PAYMENT, tx_id="a", then="note")
+    scoped.commit()
+    assert (outbox.send("a").ok, app.notes()) == (True, ["paid"])
+
+
 @on("async-sqlite")
 def test_async_handler_may_remove_the_scoped_session(app, ledger):
     async def handler(session, tx, data):

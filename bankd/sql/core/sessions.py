@@ -99,6 +99,9 @@ class _Sessions(Database[S]):
             if self._scopes:  # Their `remove` closes the session, which would roll the outcome back.
                 sync_session.close = lambda: None  # type: ignore[method-assign]
                 stack.callback(delattr, sync_session, "close")
+            if len(self._scopes) > len(self._given_scopes):  # In 0.6.0, a handler had to commit such a scoped session.
+                sync_session.commit = sync_session.flush  # type: ignore[method-assign]
+                stack.callback(delattr, sync_session, "commit")
             yield
 
 
