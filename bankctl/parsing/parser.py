@@ -242,7 +242,7 @@ def refuse_unknown_flags(grammar: Grammar, command: Command, given: Iterable[str
     own = {flag.name: flag.word for flag in grammar.flags_of(command)}
     for name in given:
         if name not in own:
-            word = f"--{name.replace('_', '-')}"
+            word = f"--{name.removesuffix('_').replace('_', '-')}"  # The name of --from is `from_`.
             raise usage(f"{command.typed} has no flag {word}{suggestion(word, own.values())}", see(command))
 
 

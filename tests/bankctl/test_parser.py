@@ -111,6 +111,7 @@ def test_words_become_a_command_with_values(line, command, values):
         ("version --txid 7", "unknown flag --txid (see bankctl version --help)"),
         ("--txid 7 transfer a b 1", "unknown flag --txid; did you mean --tx-id? (see bankctl --help)"),
         ("version --read stale", "version has no flag --read"),
+        ("transfer --from ann --to bob 5", "transfer has no flag --from (see"),
         ("version --quiet=1", "--quiet takes no value"),
         ("balance a --read", "--read needs a value"),
         ("balance a -o", "-o needs a value"),
