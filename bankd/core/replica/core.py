@@ -90,7 +90,8 @@ QUEUED_BYTES_MAX: Final = 64 * 1024 * 1024  # of writes that wait until a new le
 SWEEP_TICKS: Final = 4  # expired calls are looked for every few ticks
 COMPARE_TICKS: Final = 10 * SWEEP_TICKS  # 20 heartbeats, 2 s in bankd: a few dozen bytes between any two nodes
 GATHERED_ENTRIES_MAX: Final = 32  # together they take less than 1 ms
-GATHERED_BYTES_MAX: Final = 1024  # of an entry: applying a larger one takes long enough by itself
+GATHERED_BYTES_MAX: Final = 4096  # of an entry: applying a larger one takes long enough by itself
+BACKLOG_BYTES_MAX: Final = 16 * 1024  # of the gathered entries, by estimate: applying them takes a few milliseconds
 PASSES_MAX: Final = 3  # in one ready(): pass 1 may release a proposal, pass 2 logs it, pass 3 sends what is left
 NOT_FOR_RAFT: Final = (DigestNotice, ClockRequest, ClockResponse)
 
@@ -431,7 +432,8 @@ class Replica:
             or self._has_ticked
             or self._must_apply
             or len(backlog) >= GATHERED_ENTRIES_MAX
-            or len(backlog[-1].body) > GATHERED_BYTES_MAX
+            or (size := len(backlog[-1].body)) > GATHERED_BYTES_MAX
+            or size * len(backlog) > BACKLOG_BYTES_MAX
             or self.leads
         )
 
