@@ -220,6 +220,10 @@ class Replica:
         due = self.raft.ticks_until_due
         return min(due, SWEEP_TICKS - self._ticks % SWEEP_TICKS) if self.waiting_calls else due
 
+    def expects_crowd(self, now_ns: int) -> bool:
+        """Whether this leader gathers the small writes of several callers. Calls then need not be read at once."""
+        return self._may_propose and self._proposer.expects_crowd(now_ns)
+
     def digest_at(self, index: LogIndex) -> bytes | None:
         """Return the state digest after `index`, or None if it is no longer kept or not yet known."""
         return self._applier.digests.at(index)

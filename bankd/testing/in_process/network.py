@@ -249,18 +249,22 @@ class MemoryPoller:
 
     def __init__(self) -> None:
         self._added: dict[End, Receive] = {}
+        self._urgent: set[End] = set()
         self._lot = ParkingLot()
 
-    def add(self, end: Transport, receive: Receive) -> None:
+    def add(self, end: Transport, receive: Receive, *, is_urgent: bool) -> None:
         assert isinstance(end, End)
         assert end not in self._added
         self._added[end] = receive
+        if is_urgent:
+            self._urgent.add(end)
         end.poller = self
         self.wake()
 
     def remove(self, end: Transport) -> None:
         assert isinstance(end, End)
         del self._added[end]
+        self._urgent.discard(end)
         end.poller = None
 
     def wake(self) -> None:
@@ -269,6 +273,11 @@ class MemoryPoller:
     async def wait(self) -> None:
         await checkpoint()
         while not self.ready():
+            await self._lot.park()
+
+    async def wait_urgent(self) -> None:
+        await checkpoint()
+        while not any(end.is_ready for end in self._urgent):
             await self._lot.park()
 
     def ready(self) -> list[Receive]:

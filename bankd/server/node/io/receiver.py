@@ -7,6 +7,9 @@ in one send. Lone writes may even share one request (tasks/bundles.py).
 Other nodes are read immediately. Clients are read while the time slice lasts, and after that in turn (fair_queue.py).
 Until then their data waits in the kernel, which slows them down.
 
+While a leader gathers writes for its next entry, clients are *hushed*: they do not wake this task, and are read when a
+follower's answer does, or after HUSHED_S_MAX. A call costs far less in a row of calls than alone, with cold caches.
+
 If the other side breaks the protocol, only its connection ends: the error is raised in the task that owns it.
 """
 
@@ -26,6 +29,7 @@ from bankd.wire.frames import HEADER_BYTES, Frame, FrameDecoder
 CLIENT_BYTES: Final = 16 * 1024  # of one read: small calls for one turn
 NODE_BYTES: Final = 64 * 1024
 LARGE_FRAME_BYTES: Final = 256 * 1024  # of one read in the middle of a large frame
+HUSHED_S_MAX: Final = 0.005  # So long may a read wait unseen, if no follower answers.
 
 Take = Callable[[list[Frame]], None]
 
@@ -51,17 +55,29 @@ class Receiver:
         self.bundles: dict[Hashable, Bundle] = {}  # calls that the next `submit` admits together (tasks/bundles.py)
         self.bundled_bytes = 0  # the size of their requests
         self._submit = submit
+        self._is_hushed = False
+        self._hushed_wait = trio.CancelScope()
 
     async def run(self) -> None:
         """Receive until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.turns.run)
             while True:
-                await self.poller.wait()
+                if self._is_hushed:
+                    with trio.move_on_after(HUSHED_S_MAX) as self._hushed_wait:
+                        await self.poller.wait_urgent()
+                else:
+                    await self.poller.wait()
                 self.turns.begin()
                 for receive in self.poller.ready():
                     receive()
                 self.submit()
+
+    def hush(self, is_hushed: bool) -> None:
+        """Say whether clients are hushed. If not, they are read at once again."""
+        self._is_hushed = is_hushed
+        if not is_hushed:
+            self._hushed_wait.cancel()
 
     def admit_bundles(self) -> None:
         """Admit the calls that have waited for others."""
@@ -132,7 +148,7 @@ class Reader:
         if self.paused and not self._sender.closed:
             receive = self._receive_in_turn if self._is_client else self._receive_now
             # This may fail: the system limits how many descriptors can be watched.
-            self._receiver.poller.add(self._sender.transport, receive)
+            self._receiver.poller.add(self._sender.transport, receive, is_urgent=not self._is_client)
             self.paused = False
 
     def post(self, work: QueuedCall) -> None:

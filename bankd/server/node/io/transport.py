@@ -37,9 +37,10 @@ class Transport(trio.abc.Stream):
 class Poller(Protocol):
     """Finds the transports that can be read or have ended. A transport with unread data is reported again."""
 
-    def add(self, transport: Transport, receive: Receive) -> None: ...
+    def add(self, transport: Transport, receive: Receive, *, is_urgent: bool) -> None: ...
     def remove(self, transport: Transport) -> None: ...  # call it before closing: the descriptor may be reused
     async def wait(self) -> None: ...  # waits until a transport is ready; only one task may wait
+    async def wait_urgent(self) -> None: ...  # the same, but may go on waiting while no urgent transport is ready
     def ready(self) -> list[Receive]: ...  # returns the callbacks of the ready transports
     def close(self) -> None: ...
 
@@ -92,25 +93,43 @@ class TcpPoller:
         self._selector = make_selector()
         self._descriptor = self._selector.fileno()
         self._receives: dict[int, Receive] = {}  # by descriptor
+        self._urgent_selector = make_selector()
+        self._urgent: set[int] = set()
 
-    def add(self, transport: Transport, receive: Receive) -> None:
+    def add(self, transport: Transport, receive: Receive, *, is_urgent: bool) -> None:
         assert isinstance(transport, TcpTransport), "the environment mixes two kinds of connections"
-        self._selector.register(transport.socket.fileno(), READ)
-        self._receives[transport.socket.fileno()] = receive
+        descriptor = transport.socket.fileno()
+        self._selector.register(descriptor, READ)
+        if is_urgent:
+            try:
+                self._urgent_selector.register(descriptor, READ)
+            except OSError:
+                self._selector.unregister(descriptor)
+                raise
+            self._urgent.add(descriptor)
+        self._receives[descriptor] = receive
 
     def remove(self, transport: Transport) -> None:
         assert isinstance(transport, TcpTransport), "the environment mixes two kinds of connections"
-        del self._receives[transport.socket.fileno()]
-        self._selector.unregister(transport.socket.fileno())
+        descriptor = transport.socket.fileno()
+        del self._receives[descriptor]
+        self._selector.unregister(descriptor)
+        if descriptor in self._urgent:
+            self._urgent.remove(descriptor)
+            self._urgent_selector.unregister(descriptor)
 
     async def wait(self) -> None:
         await trio.lowlevel.wait_readable(self._descriptor)
+
+    async def wait_urgent(self) -> None:
+        await trio.lowlevel.wait_readable(self._urgent_selector.fileno())
 
     def ready(self) -> list[Receive]:
         return [self._receives[descriptor] for descriptor, _ in self._selector.poll(0, len(self._receives) or 1)]
 
     def close(self) -> None:
         self._selector.close()
+        self._urgent_selector.close()
 
 
 class SelectPoller:
@@ -120,7 +139,7 @@ class SelectPoller:
         self._receives: dict[int, Receive] = {}  # by descriptor
         self._waiting = trio.CancelScope()
 
-    def add(self, transport: Transport, receive: Receive) -> None:
+    def add(self, transport: Transport, receive: Receive, *, is_urgent: bool) -> None:
         assert isinstance(transport, TcpTransport), "the environment mixes two kinds of connections"
         self._receives[transport.socket.fileno()] = receive
         self._waiting.cancel()
@@ -137,6 +156,8 @@ class SelectPoller:
             for descriptor in self._receives:
                 nursery.start_soon(self._end_wait_when_readable, descriptor)
             await trio.sleep_forever()
+
+    wait_urgent = wait
 
     async def _end_wait_when_readable(self, descriptor: int) -> None:
         if not self._waiting.cancel_called:  # Otherwise the socket may have been closed before this task began.

@@ -6,6 +6,7 @@ A turn has no await, and whatever it hands on is queued without blocking, within
 Under load this sleep makes the batches: events that other tasks post before the loop runs again join the same turn.
 While at most one call waits, there is nothing to gather, and `post_now` takes the turn itself. That saves a lone caller
 one pass of the scheduler at every hop. A single node commits by its own sync, so it takes the turn that answers, too.
+Nor is there anything to gather while clients are hushed (io/receiver.py), or to serve during a sync.
 
 A failed turn or write ends the node in one place, whichever task noticed it: the loop's task raises the error. A
 replica whose effects were carried out only in part must not continue, and a connection must not treat the error as its
@@ -71,6 +72,8 @@ class ReplicaLoop:
         self.commits = RecentDurations()  # the times from the proposal of an entry until it takes effect
         self.disk = DiskWriter(durable=self._durable, failed=self.fail)
         self.is_running = False  # from the start of `run` until it is cancelled, or until the first failure
+        self.hush: Callable[[bool], None] = lambda _: None  # tells the receiver whether clients may wake it
+        self._is_hushed = False
         self._watch = watch
         self._wall_ns = wall_ns
         self._last_proposed_ns = replica.last_proposed_ns  # identifies the last commit that was counted
@@ -102,7 +105,7 @@ class ReplicaLoop:
         No turn may call this. It raises nothing: a turn that fails ends the node through `run`.
         """
         self.turns.events += events
-        if self.replica.waiting_calls > LONE_CALLS_MAX:
+        if self.replica.waiting_calls > LONE_CALLS_MAX and not self._is_hushed:
             self._wake.set()
             return
         self._is_posting, self._needs_turn = True, False
@@ -179,6 +182,9 @@ class ReplicaLoop:
         effects = replica.ready(self._wall_ns(), now_ns)
         if self._watch is not None:
             self._watch(stepped, effects)
+        if replica.expects_crowd(now_ns) is not self._is_hushed:
+            self._is_hushed = not self._is_hushed
+            self.hush(self._is_hushed)
         if replica.ledger.applied_index != applied_index:
             self.applying.add(perf_counter() - began_s)
             if (proposed_ns := replica.last_proposed_ns) != self._last_proposed_ns:
@@ -188,7 +194,7 @@ class ReplicaLoop:
 
     def write(self, effects: Effects) -> None:
         calls = self.replica.waiting_calls + len(effects.replies) + self.forwarded.waiting
-        is_busy = calls > LONE_CALLS_MAX or self.replica.raft.confirms_reads
+        is_busy = (calls > LONE_CALLS_MAX and not self._is_hushed) or self.replica.raft.confirms_reads
         for persist in effects.persists:
             self.disk.submit(persist, SYNC_S_MAX_BUSY if is_busy else SYNC_S_MAX_ALONE)
 

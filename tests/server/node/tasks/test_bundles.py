@@ -10,9 +10,10 @@ from bankd.pb import ledger_pb2
 from bankd.server.auth.callers import Caller, Callers, hash_token, make_token
 from bankd.server.auth.limits import Rates
 from bankd.server.auth.roles import Rights, Role
+from bankd.server.node.io.receiver import HUSHED_S_MAX
 from bankd.testing.in_process.world import CLUSTER
-from bankd.types import NO_FLOOR
-from bankd.wire.client_codec import encode_submit_transfers
+from bankd.types import NO_FLOOR, Stale
+from bankd.wire.client_codec import encode_get_balance, encode_submit_transfers
 from bankd.wire.frames import FrameKind
 from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import Method
@@ -221,3 +222,21 @@ async def test_connection_that_closes_takes_no_answer_from_the_others(world):
     await gone.stream.aclose()
     assert reasons([await connection.receive() for connection in others]) == ["ok"] * 2
     assert workers.node.waiting_calls == 0
+
+
+@in_world()
+async def test_read_does_not_wait_for_followers_that_leave_a_crowd_waiting(world):
+    workers = await workers_of(world)
+    reader = await world.dial(workers.node.replica.raft.leader_id)
+    workers.node.replica._proposer._quick_until_ns = 2**63  # as on a fast network
+    for follower in world.followers():
+        world.hosts[follower].process.block()
+    connections = await workers.send(TRANSFERS, [pay(f"t{number}") for number in range(3)])
+    await trio.sleep(0.001)
+    assert workers.node.receiver._is_hushed
+    with trio.fail_after(2 * HUSHED_S_MAX):
+        await reader.call(Method.GET_BALANCE, encode_get_balance("a", Stale()))
+    for follower in world.followers():
+        await world.hosts[follower].process.resume()
+    assert reasons([await connection.receive() for connection in connections]) == ["ok"] * 3
+    assert not workers.node.receiver._is_hushed
