@@ -210,10 +210,14 @@ class SnapshotStore:
 
     def forget_missing(self) -> list[SnapshotRef]:
         """Return the snapshots that another program has deleted, and no longer list them."""
-        if self._directory.name not in self._disk.listdir(self._directory.parent):
+        try:
+            names = self._disk.listdir(self._directory)
+        except DiskFailed:  # Asking first would miss a directory that goes between the two questions.
+            if self._directory.name in self._disk.listdir(self._directory.parent):
+                raise
             self._disk.mkdir(self._directory)
             self._disk.fsync_dir(self._directory.parent)
-        names = self._disk.listdir(self._directory)
+            names = []
         missing = [stored.ref for stored in self._snapshots if stored.name not in names]
         self._snapshots = [stored for stored in self._snapshots if stored.name in names]
         return missing
