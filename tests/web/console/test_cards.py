@@ -10,7 +10,7 @@ pytestmark = pytest.mark.processes
 
 
 @pytest.mark.slow
-def test_extension_only_reserves_and_a_capture_without_an_open_hold_shows_nothing_of_it(tmp_path):
+def test_extension_only_reserves_and_a_capture_without_an_open_hold_keeps_its_texts(tmp_path):
     with open_bank(tmp_path / "bank", shared=True) as bank, console(tmp_path / "bank", anonymous="read") as web:
         bank.submit([legs.open("ann", floor=-900_00), legs.open("card")])
         stay = bank.hold("ann", "card", 450_00, memo="Hotel Alpina")
@@ -22,7 +22,7 @@ def test_extension_only_reserves_and_a_capture_without_an_open_hold_shows_nothin
     assert "What was reserved" in more
     assert "Extension of the expiry" in longer
     assert ("20.00 beyond the hold" in tip, "Hotel Alpina" in tip) == (True, True)
-    assert ("without an open hold" in late, "Hotel Alpina" in late) == (True, False)
+    assert ("without an open hold" in late, "Hotel Alpina" in late) == (True, True)
 
 
 @pytest.mark.slow
