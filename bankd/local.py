@@ -1,4 +1,4 @@
-"""Run a cluster of real `bankd` processes on this machine: for the demo, the tests and the benchmarks.
+"""Run a cluster of real `bankd` processes on this machine: for an application's tests, and for ours.
 
 Every node gets a configuration file, a data directory and a log file under one folder. Ports are
 free ones of the loopback interface. Nothing is hidden: what is started here is what an operator

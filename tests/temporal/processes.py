@@ -10,7 +10,7 @@ GIVE_UP_S = 240.0  # A step of a killed worker is repeated after 10 s, and a fai
 
 def needs_temporal():
     if shutil.which("temporal") is None:
-        lacks("temporal is not installed (conda-forge has it as temporalio-cli; see .ci/run)")
+        lacks("temporal is not installed (see .ci/run)")
 
 
 async def wait_for(condition, pause_s=0.05):

@@ -1,1 +1,1 @@
-"""Calls on files that all programs share: those that differ between systems, temporary files, and their errors."""
+"""Calls on files, sockets, processes and signals that all programs share, and their errors."""

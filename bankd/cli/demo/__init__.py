@@ -1,6 +1,6 @@
 """`bankd demo`: a whole cluster on this machine, as real processes.
 
-`run` starts the cluster (`local_cluster`). Then `tour` shows a killed leader and ends by itself, or `play` keeps the
+`run` starts the cluster (`bankd.local`). Then `tour` shows a killed leader and ends by itself, or `play` keeps the
 cluster running until Ctrl-C. `expected_balances` holds the balances that the cluster must have. With `--web`,
 `marketplace` makes payments for the console to show, and `past` imports three months of them.
 """
