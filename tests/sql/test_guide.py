@@ -52,7 +52,6 @@ class Orders(TestCase):
 """
 
 
-@pytest.mark.slow
 def test_repeated_sale_neither_pays_nor_takes_the_item_from_its_next_owner(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     for code in (python_of(GUIDE), python_of(GUIDE).replace("# 70", "# 115")):

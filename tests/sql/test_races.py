@@ -117,6 +117,16 @@ def test_handler_adds_to_its_key_while_begin_waits_for_it(app, ledger):
     app.race(partial(app.pay, "a", then="chain", key="k"), begin)
 
 
+@once
+def test_entry_whose_answer_was_lost_is_finished_later_and_pays_once(app, faulty_ledger):
+    app.client.faults.lose_answer()
+    with pytest.raises(Pending):
+        app.pay("a", 1)
+    assert (app.notes(), balances_of(faulty_ledger)["bob"]) == ([], 1)
+    assert app.outbox.flush()
+    assert (app.notes(), balances_of(faulty_ledger)["bob"]) == (["a"], 1)
+
+
 @pytest.mark.clusters
 @on_each_adapter
 def test_every_failure_of_the_bank_leaves_the_entry_pending_and_a_retry_pays_once(app, faulty_ledger):
