@@ -2,6 +2,7 @@
 
 import io
 from contextlib import redirect_stdout
+from tempfile import TemporaryDirectory
 
 import pytest
 
@@ -26,8 +27,10 @@ class _Failures(list):
 def run(test):
     """Return the first failure of the test, or None. Raises RuntimeError if there is no such quick test."""
     failures = _Failures()
-    with redirect_stdout(io.StringIO()) as output:
-        code = pytest.main(["--exitfirst", "--tb=line", "-p", "no:cacheprovider", test], [failures])
+    # In pytest's usual folder, two runs that end together race to delete the same old files.
+    with TemporaryDirectory() as folder, redirect_stdout(io.StringIO()) as output:
+        options = ["--exitfirst", "--tb=line", "-p", "no:cacheprovider", f"--basetemp={folder}"]
+        code = pytest.main([*options, test], [failures])
     if code not in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED) or bool(code) != bool(failures):
         raise RuntimeError(f"{test} did not run as a quick test:\n{output.getvalue()}")
     return failures[0] if failures else None
