@@ -55,8 +55,8 @@ class _Sessions(Database[S]):
         if session not in self._scopes:
             self._scopes = WeakSet([*self._scopes, session])  # Another thread may be iterating over the old set.
             log.warning(
-                "add got a scoped session that the outbox was not made with: pass it as `sessions`, or the background "
-                "process loses what handlers change through it"
+                "the outbox was not made with the scoped session that add got: pass it as `sessions`, or the "
+                "background process loses what handlers change through it"
             )
         return session()
 
