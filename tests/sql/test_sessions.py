@@ -121,7 +121,7 @@ def test_second_pool_does_not_keep_its_engine_alive(app, ledger):
     assert engine() is None
 
 
-@pytest.mark.parametrize("pool", [sa.SingletonThreadPool, sa.QueuePool])
+@pytest.mark.parametrize("pool", [sa.pool.SingletonThreadPool, sa.QueuePool])
 @pytest.mark.parametrize("path", ["", "/:memory:", "/file::memory:?uri=true", "/file:shop?mode=memory&uri=true"])
 def test_database_in_memory_keeps_its_one_connection(bank, path, pool):
     METADATA.create_all(engine := sa.create_engine(f"sqlite://{path}", poolclass=pool))
