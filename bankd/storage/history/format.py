@@ -286,6 +286,8 @@ def _decode_optional(reader: ColumnReader) -> dict[str, SparseColumn]:
     for number in reader.numbers().values() if reader.has_more else ():
         if number not in NUMBERED:
             raise ValueError(f"a block with the column {number}, which this program does not know")
+        if NUMBERED[number].name in optional:
+            raise ValueError(f"a block that has the column {number} twice")
         optional[NUMBERED[number].name] = _decode_numbered(reader, NUMBERED[number].kind)
     return optional
 
