@@ -11,6 +11,7 @@ from bankd.server.auth.callers import Caller, Callers, hash_token, make_token
 from bankd.server.auth.limits import Rates
 from bankd.server.auth.roles import Rights, Role
 from bankd.server.node.io.receiver import HUSHED_S_MAX
+from bankd.server.node.io.sender import FrameSender
 from bankd.testing.in_process.world import CLUSTER
 from bankd.types import NO_FLOOR, Stale
 from bankd.wire.client_codec import encode_get_balance, encode_submit_transfers
@@ -240,3 +241,17 @@ async def test_read_does_not_wait_for_followers_that_leave_a_crowd_waiting(world
         await world.hosts[follower].process.resume()
     assert reasons([await connection.receive() for connection in connections]) == ["ok"] * 3
     assert not workers.node.receiver._is_hushed
+
+
+@in_world()
+async def test_result_of_a_bundle_ends_the_stall_of_each_connection(world, monkeypatch):
+    workers, stalled, expect_answer = await workers_of(world), [], FrameSender.expect_answer
+
+    def stall(sender, size, is_write):
+        expect_answer(sender, size, is_write)
+        sender.writes_stall = True
+        stalled.append(sender)
+
+    monkeypatch.setattr(FrameSender, "expect_answer", stall)
+    assert reasons(await workers.ask(TRANSFERS, [pay("t0"), pay("t1")])) == ["ok"] * 2
+    assert [sender.writes_stall for sender in stalled] == [False] * 2
