@@ -79,9 +79,13 @@ def test_only_the_transactions_of_run_begin_with_its_limits(app, ledger, monkeyp
 @on("async-sqlite")
 @pytest.mark.usefixtures("hurried")
 def test_async_run_sends_and_mirrors_until_it_is_cancelled(app, ledger):
+    # One at a time: a cancelled job discards a connection of their pool, and the other job would open a new one.
+    # aiosqlite never closes a connection whose opening is cancelled.
     app.promise("a")
-    with app.running(app.outbox) as sending, app.running(app.mirror()) as copying:
-        wait_until("a is paid", lambda: app.notes() == ["a"] and app.balances().get("bob") == 10)
+    with app.running(app.outbox) as sending:
+        wait_until("a is paid", lambda: app.notes() == ["a"])
+    with app.running(app.mirror()) as copying:
+        wait_until("a is mirrored", lambda: app.balances().get("bob") == 10)
     assert (sending.cancelled(), copying.cancelled()) == (True, True)
 
 
