@@ -13,7 +13,7 @@ import attrs
 from bankd.core.ledger.queries import LogPage
 from bankd.core.raft.messages import EntryType
 from bankd.storage.archive.objects import Point
-from bankd.wire.entries import is_empty_batch, time_of_batch
+from bankd.wire.entries import is_client_write, time_of_batch
 
 BYTES_MAX: Final = 128 << 20  # some ten seconds of batches at full speed, or an hour of 100 transfers a second
 OBJECT_BYTES: Final = 8 << 20  # With so many, a log object is put without waiting for the interval.
@@ -40,9 +40,9 @@ class Part:
 
 
 def last_write_after(before: Point, page: LogPage) -> bytes:
-    """Return `Point.last_write` after the entries of a page. This is the one place that discounts expiries."""
+    """Return `Point.last_write` after the entries of a page."""
     for kind, body, digest in zip(reversed(page.types), reversed(page.bodies), reversed(page.digests), strict=True):
-        if kind == EntryType.COMMANDS and not is_empty_batch(body):
+        if is_client_write(kind, body):
             return digest
     return before.last_write
 

@@ -16,7 +16,7 @@ from typing import Final
 from google.protobuf.message import DecodeError
 
 from bankd.core.ledger.commands import Command, SubmitTransactions, SubmitTransfers, Unreadable
-from bankd.core.raft.messages import Configuration
+from bankd.core.raft.messages import Configuration, EntryType
 from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST, TRANSACTIONS_SINCE, unreadable_version
 from bankd.errors import ProtocolError, UnknownEntryVersion
 from bankd.pb import entry_pb2 as pb
@@ -91,12 +91,12 @@ def decode_batch(body: bytes, version_max: int = CLUSTER_VERSION_NEWEST) -> Deco
     return DecodedBatch(TimeNs(batch.time_ns), [_command(one, version) for one in batch.commands[:]], version)
 
 
-def is_empty_batch(body: bytes) -> bool:
-    """Return whether the body of a COMMANDS entry has no command. A leader proposes such an entry to expire holds."""
+def is_client_write(entry_type: int, body: bytes) -> bool:
+    """Return whether an entry has a command. To expire holds, a leader proposes a COMMANDS entry without any."""
     try:
-        return not pb.SealedBatch.FromString(body).commands
+        return entry_type == EntryType.COMMANDS and bool(pb.SealedBatch.FromString(body).commands)
     except DecodeError:
-        return False
+        return True
 
 
 def time_of_batch(body: bytes) -> TimeNs:

@@ -44,6 +44,7 @@ from bankd.wire.entries import (
     decode_configuration,
     encode_batch_head,
     encode_configuration,
+    is_client_write,
     time_of_batch,
 )
 from bankd.wire.snapshots.rows import encode_block, with_index
@@ -110,7 +111,9 @@ class Replay:
         self._place = place
         self._timeline = timeline
         self._indexer = Indexer(place.history)
-        self._header, self._applier = self._load(base)
+        logged = self._state_in_log(base)
+        self._header, self._applier = self._load(base, logged.digest)
+        self._write_digest = logged.write_digest
         self._unproven: tuple[str, Point, Sequence[Entry]] | None = None  # the rest of the object with the target
         self.proven = self._as_offered(self.reached)
         self.bases_named: set[int] = set()  # by the log objects that were read
@@ -119,16 +122,16 @@ class Replay:
     def reached(self) -> Point:
         """The present state, with the time of its last write."""
         ledger = self._applier.ledger
-        return Point(ledger.applied_index, ledger.digest, ledger.last_time_ns)
+        return Point(ledger.applied_index, ledger.digest, ledger.last_time_ns, write_digest=self._write_digest)
 
-    def _load(self, base: int) -> tuple[SnapshotHeader, Applier]:
+    def _load(self, base: int, digest: bytes) -> tuple[SnapshotHeader, Applier]:
         name = objects.base_name(self._timeline.number, base)
         try:
             reader = SnapshotReader(Path(name), BytesFile(run_steps(self._place.catalog.base(name))), None)
             header = reader.header
             if header.index != base:
                 raise objects.damaged(name, f"the state of this name, not that after index {header.index}")
-            if (digest := self._digest_in_log(base)) and digest != header.digest:
+            if digest and digest != header.digest:
                 raise objects.damaged(name, f"the digest {digest.hex()}, which the log has at this index")
             self._place.fetch_history(header.files)
             ledger = read_state(reader, filed=run_steps(self._indexer.add(header.files, self._place.report))).ledger
@@ -141,13 +144,13 @@ class Replay:
         )
         return header, Applier(ledger, applied, *codecs, Writes(), NO_SNAPSHOTS)
 
-    def _digest_in_log(self, index: int) -> bytes:
-        """Return the digest at this index if a log object ends there. A base of another history has sound checksums."""
+    def _state_in_log(self, index: int) -> Point:
+        """Return the state at this index if a log object ends there. A base of another history has sound checksums."""
         if index == self._timeline.end.index:
-            return self._timeline.end.digest
+            return self._timeline.end
         with suppress(ArchiveDamaged):
-            return run_steps(self._place.catalog.summary(self._timeline.number, index + 1)).before.digest
-        return objects.UNKNOWN_DIGEST
+            return run_steps(self._place.catalog.summary(self._timeline.number, index + 1)).before
+        return Point(index, objects.UNKNOWN_DIGEST)
 
     def run(self, log_objects: Sequence[int], target: Target) -> None:
         """Apply the entries up to the target. `log_objects` are the first indexes of the timeline's objects."""
@@ -171,16 +174,29 @@ class Replay:
             raise self._missing_next()
         if summary.before.index == self.reached.index:
             self._compare(name, summary.before)
-        entries = entries[self.reached.index - summary.before.index :]
+        applied = self.reached.index - summary.before.index  # A base can lie within an object.
         if target.is_before(summary.end.index, summary.end.time_ns):
-            for count, entry in enumerate(entries):
+            for count, entry in enumerate(entries[applied:], applied):
                 if target.is_before(entry.index, time_of_batch(entry.body) if entry.type is EntryType.COMMANDS else 0):
-                    self._apply(entries[:count])
+                    self._apply_part(summary.before, entries[:count])
                     self._unproven = name, summary.end, entries[count:]
                     return True
-        self._apply(entries)
+        self._apply(entries[applied:])
         self._compare(name, summary.end)
         return self.proven.time_ns == target.until_ns
+
+    def _apply_part(self, before: Point, entries: Sequence[Entry]) -> None:
+        """Go to the end of an object's first entries, and note the digest after their last write of a client.
+
+        An object has that digest only for its two ends. Without it, an expiry before the target would count as a write.
+        """
+        last_write = next((entry for entry in reversed(entries) if is_client_write(entry.type, entry.body)), None)
+        if last_write is None:
+            self._write_digest = before.write_digest
+        else:
+            self._apply(entries[self.reached.index - before.index : last_write.index - before.index])
+            self._write_digest = self.reached.digest
+        self._apply(entries[self.reached.index - before.index :])
 
     def prove(self) -> None:
         """Go on to the end of the object that has the target, and compare the digest there.
@@ -215,6 +231,7 @@ class Replay:
         if (found := self.reached.digest) != expected.digest:
             digests = f"the digest {found.hex()} of the replay at index {expected.index}, not {expected.digest.hex()}"
             raise objects.damaged(name, digests)
+        self._write_digest = expected.write_digest
         self.proven = self._as_offered(self.reached)
 
     def _as_offered(self, point: Point) -> Point:

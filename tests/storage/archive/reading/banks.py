@@ -63,10 +63,13 @@ class ShippedBank:
         return self.bank.transfer_many([TransferRequest("ann", "bob", 1, tx_id=tx_id) for tx_id in tx_ids])
 
     def let_hold_expire(self, tx_id):
-        """Wait for the leader's own entry. Otherwise it would race with the next write, and the indexes would vary."""
         self.bank.hold("ann", "bob", 30, tx_id=tx_id, expires_in=timedelta(seconds=5))
+        self.wait_for_expiry(60)
+
+    def wait_for_expiry(self, after_s):
+        """Wait for the leader's own entry. Otherwise it would race with the next write, and the indexes would vary."""
         placed = self.newest().applied_index
-        self.clock.now_ns += MINUTE_NS
+        self.clock.now_ns += after_s * 10**9
         wait_until("the hold has expired", lambda: self.newest().applied_index > placed)
 
     def ship(self, *, base=False):

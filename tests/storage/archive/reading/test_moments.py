@@ -1,5 +1,6 @@
 """Each moment of an archive is a state that the bank had, and other moments are refused."""
 
+from datetime import timedelta
 from itertools import pairwise
 from pathlib import Path
 
@@ -9,6 +10,9 @@ from bankd.base.text.times import rfc3339
 from bankd.embedded import open_bank
 from bankd.errors import Exit
 from bankd.storage.archive import replay
+from bankd.storage.archive.catalog import Catalog
+from bankd.storage.archive.extract import extracting
+from bankd.storage.archive.timelines import Target
 from tests.bankctl.harness import bankctl
 from tests.storage.archive.reading.archives import bankd
 from tests.storage.archive.reading.banks import FILE_ROWS, SETTINGS, shipped_bank
@@ -41,6 +45,24 @@ def test_a_replay_that_writes_history_files_itself_gives_the_same_digests(archiv
     assert archive.restore("new").exit is Exit.OK
     assert {path.name for path in Path("new/hist").glob("*.rows")} >= stored
     assert bankd("verify new").exit is Exit.OK
+
+
+def test_no_expiry_is_the_last_write_of_a_restored_moment(archive, old_bank):
+    with shipped_bank(old_bank, archive, minute=60) as shipped:
+        shipped.ship()
+        for seconds in (1000, 2000, 3000):
+            shipped.bank.hold("ann", "bob", 1, expires_in=timedelta(seconds=seconds))
+        written, expiries = shipped.newest(), []
+        for has_base in (False, True, False):  # after a write of its object, at a base, and first in an object
+            shipped.wait_for_expiry(1001)
+            expiries.append(shipped.newest().applied_index)
+            if has_base:
+                shipped.ship(base=True)
+        shipped.pay("later")
+        shipped.ship()
+    for index in expiries:
+        with extracting(Catalog(archive.store), Target(index=index)) as extracted:
+            assert extracted.reached.last_write == written.digest != extracted.reached.digest
 
 
 def test_both_ends_that_list_shows_can_be_restored(archive, moments):
