@@ -81,7 +81,8 @@ class ArchiveComparison:
 
     @property
     def may_open(self) -> bool:
-        return may_open(self.verdict, is_taken_over=self.successor is not None, is_new_rewind=self._is_new_rewind)
+        is_new_rewind = self._is_unshipped_rewind and not self.is_overruled_rewind
+        return may_open(self.verdict, is_taken_over=self.successor is not None, is_new_rewind=is_new_rewind)
 
     @cached_property
     def heads(self) -> list[Timeline]:
@@ -106,12 +107,23 @@ class ArchiveComparison:
     @property
     def _has_unshipped_write(self) -> bool:
         """A person's rewind counts as one: it changes the history, and the archive must learn of it."""
-        return self._shipped is None or self._shipped.last_write != self.now.last_write or self._is_new_rewind
+        return self._shipped is None or self._shipped.last_write != self.now.last_write or self._is_unshipped_rewind
 
     @property
-    def _is_new_rewind(self) -> bool:
+    def _is_unshipped_rewind(self) -> bool:
         has_never_shipped = self.left_at is None and self.own is None
         return has_never_shipped and self.restore is not None and not self.restore.is_of_last_moment
+
+    @property
+    def is_overruled_rewind(self) -> bool:
+        """Whether a person has chosen a bank since this one was rewound: with `keep`, or by opening another restore.
+
+        The later choice counts. Otherwise the mere start of a forgotten folder would fork the real bank's archive.
+        """
+        if self.restore is None or not self._is_unshipped_rewind:
+            return False
+        has_kept = 0 < self.restore.as_of_ns < self.marks.choice.time_ns
+        return has_kept or any(head.generation >= self.generation for head in self.heads)
 
     @property
     def successor(self) -> Timeline | None:

@@ -17,6 +17,7 @@ class RestoreNote:
     is_of_last_moment: bool = False
     start: Point | None = None  # the restored state, at `index`; None: version 0.6 or an earlier one wrote the note
     given_up: tuple[bytes, ...] = ()  # the last write of each head that a named moment or timeline gives up
+    as_of_ns: int = 0  # the `newest_time_ns` of the archive; 0: version 0.6 or an earlier one wrote the note
 
     def accounts_for(self, head: Timeline, next_number: int) -> bool:
         """Return whether the restore has given up this head, or the archive is an older copy, with nothing new."""

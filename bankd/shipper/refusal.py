@@ -78,6 +78,9 @@ def _gone_on_in(other: Timeline, comparison: ArchiveComparison) -> Replacement:
     if other.origin is not None and comparison.is_later_restore(other):
         began = f"began timeline {other.number} at {rfc3339(other.origin.start.seen_ns)}"
         return _note(comparison, other.number, f"a restored {where} {began}")
+    if comparison.is_overruled_rewind:
+        why = f"the {where} was kept or has taken over since this folder was restored, in {extent}"
+        return _note(comparison, other.number, why)
     if comparison.restore is not None and comparison.left_at is None:
         why = f"the {where} has written since this folder was restored, in {extent}"
         return attrs.evolve(_note(comparison, other.number, why), advice=_RESTORE_AGAIN)

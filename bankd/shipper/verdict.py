@@ -44,6 +44,7 @@ def may_open(verdict: Verdict, *, is_taken_over: bool, is_new_rewind: bool) -> b
 
     `is_taken_over`: a bank that was restored from this one has opened. The old machine must not pay beside it.
     `is_new_rewind`: a person has restored this bank to a named moment, so it lacks the later writes on purpose.
+    No `keep` and no other restore has overruled that since.
     """
     if verdict is Verdict.CURRENT:
         return not is_taken_over

@@ -18,7 +18,7 @@ from bankd.shipper.comparison import compare
 from bankd.shipper.notes import RestoreNote
 from bankd.storage.archive import objects
 from bankd.storage.archive.objects import Choice, Earlier, Point, Site
-from bankd.storage.archive.timelines import Target, choose, heads, origin_times
+from bankd.storage.archive.timelines import Target, choose, heads, newest_time_ns, origin_times
 from bankd.storage.replica.jobs import run_steps
 from tests.shipper.harness import HOUR_S
 from tests.shipper.world import Address, Folder, World
@@ -172,7 +172,8 @@ class Story:
         start = attrs.evolve(end, index=folder.bank.index)
         ends = tuple(Earlier(one.number, one.end.index, one.end.digest, differs=False) for one in timelines)
         given_up = () if history is None else tuple(head.end.last_write for head in heads(timelines))
-        folder.restore = RestoreNote(start.index, ends, origin_times(timelines), history is None, start, given_up)
+        origins, as_of_ns = origin_times(timelines), newest_time_ns(timelines)
+        folder.restore = RestoreNote(start.index, ends, origins, history is None, start, given_up, as_of_ns)
 
     def restore_file(self, name, history):
         self.restore(name, history)

@@ -123,6 +123,15 @@ def test_a_write_that_takes_no_socket_is_refused_too(folder, in_folder, monkeypa
     assert any(posted.args[1].plain_write for posted in post.call_args_list)
 
 
+def test_a_keep_overrules_an_earlier_restore_to_a_named_moment(folder, in_folder):
+    archive, rewound = Archive(in_folder), folder.with_name("rewound")
+    archive.restore(rewound, index=run(folder, in_folder))
+    run(folder, in_folder)
+    archive.keep(1)
+    assert_refused(rewound, in_folder, "was kept or has taken over since this folder was restored")
+    assert archive.check().faults == ()
+
+
 def test_a_noted_folder_opens_for_reads_with_a_due_hold_and_does_not_grow(folder):
     with open_bank(folder) as bank:
         pay(bank)

@@ -49,6 +49,12 @@ def test_the_examples_of_the_manual(story):
     a_file_from_before_an_earlier_restore="""
         run a; restore_file b a; restore_file c a; run b; open c -> BankReplaced; keep c; run c""",
     a_rewind_only_counts_once="run a; run a; restore b a; run b; copy b c; run b; open c -> BankReplaced",
+    the_second_of_two_rewinds="""
+        run a; run a; restore b a; restore c a; run b; open c -> BankReplaced.* host:b was kept or has taken over
+        heads -> ab.; keep c; run c; heads -> ac.""",
+    a_rewind_from_before_a_keep="run a; run a; restore b a; run a; keep a; open b -> BankReplaced; heads -> aaa.",
+    the_copy_of_a_rewind_that_was_given_up="""
+        run a; run a; restore b a; copy b c; open c; close c; keep a; open b -> BankReplaced; heads -> aa.""",
     a_replaced_bank="run a; copy a b; run b; keep a; open b -> BankReplaced.* was kept in its place",
     another_bank="run a; copy a b; replace b; open b -> ArchiveForeign.* another bank",
     an_empty_bank="run a; copy a b; empty b; open b -> ArchiveForeign.* is empty",
@@ -69,6 +75,7 @@ def test_a_folder_that_is_not_the_bank_does_not_open(story):
     a_rewind="run a; run a; restore b a; open b; wait b; heads -> a.; timelines -> first restore.",
     a_rewind_whose_old_bank_has_paid_since="""
         run a; run a; restore b a; run a; open b; wait b -> ArchiveForked; timelines -> first fork.""",
+    a_rewind_after_a_keep="run a; run a; keep a; restore b a; run a; open b; wait b -> ArchiveForked",
     a_restore_from_a_file="run a; run a; restore_file b a; run b; heads -> ab.",
     a_restore_with_an_older_archive="""
         run a; save_archive; run a; restore b; put_archive_back; run b; heads -> aab.""",
