@@ -68,6 +68,7 @@ class ArchiveComparison:
     now: Point  # the bank's newest state, after the archive was read
     archive: str
     folder: str  # of the bank; empty for a server
+    shipped_by_copy: Point | None  # see `_last_shipped_by_copy`
 
     # The verdict, and its facts
 
@@ -212,7 +213,7 @@ class ArchiveComparison:
     def _shipped(self) -> Point | None:
         """The bank's newest state that has reached the archive."""
         ends = [timeline.end for timeline in self.timelines if timeline is self.own or self._had_end_of(timeline)]
-        return _furthest([*ends, self._noted])
+        return _furthest([*ends, self._noted, self.shipped_by_copy])
 
     # What the shipper does next
 
@@ -296,8 +297,10 @@ def compare(
     relations = yield from _read_relations(source, timelines, differing)
     had = [one.end for one in timelines if relations[one.number] in _HAD_STATE or one.end.digest == page.digest]
     now, _ = yield from newest_since(source, _furthest([*had, noted, last_seen]))
+    others = [one.end for one in timelines if relations[one.number] is Relation.DIFFERS]
+    by_copy = yield from _last_shipped_by_copy(source, _furthest([*had, noted]), now, others)
     archive, folder = catalog.store.location, notes.site.folder
-    return ArchiveComparison(timelines, relations, marks, left_at, noted, notes.restore, now, archive, folder)
+    return ArchiveComparison(timelines, relations, marks, left_at, noted, notes.restore, now, archive, folder, by_copy)
 
 
 def newest_since(source: LogSource, known: Point | None, asked_ns: int = 0) -> Work[tuple[Point, LogPage]]:
@@ -314,6 +317,30 @@ def newest_since(source: LogSource, known: Point | None, asked_ns: int = 0) -> W
         if last_write != known.last_write:  # The bank has written, and may do so faster than this can read.
             return newest_point(page, asked_ns, page.digest), page
         known = Point(index, page.digests[-1], write_digest=last_write)
+
+
+def _last_shipped_by_copy(
+    source: LogSource, shipped: Point | None, now: Point, ends: list[Point]
+) -> Work[Point | None]:
+    """Search the bank's log after `shipped` for the last writes of other timelines, and return the newest match.
+
+    A folder can be copied with unshipped writes. The copy ships them, and then its own starts and expiries. So the end
+    of that timeline differs from this bank's log, although this bank has all its writes.
+    """
+    if shipped is None or shipped.last_write == now.last_write:
+        return None
+    ends = [end for end in ends if generation_of(end.index) == generation_of(now.index)]
+    last_writes = {end.last_write for end in ends}
+    index, last_index, match = shipped.index, max((end.index for end in ends), default=0), None
+    while index < last_index:
+        page = yield from io_step(partial(source.read_log, index))
+        if not page.digests:
+            break
+        for digest in page.digests:
+            index += 1
+            if digest in last_writes:
+                match = Point(index, digest)
+    return match
 
 
 def _read_timelines(catalog: Catalog, left_at: Position | None, generation: int) -> Work[tuple[list[Timeline], Marks]]:

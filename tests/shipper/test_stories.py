@@ -34,6 +34,7 @@ def test_the_examples_of_the_manual(story):
 @stories(
     older_files_under_newer_notes="run a; copy a b; run a; copy_notes a b; open b -> BankReplaced",
     a_copy_that_has_paid_without_its_backup="run a; copy a b; run a; pay b; open b -> BankReplaced",
+    a_copy_that_has_only_some_of_the_new_writes="run a; pay a; copy a b; run a; pay b; open b -> BankReplaced",
     a_copy_without_notes="run a; copy a b; run a; pay b; lose_notes b; open b -> BankReplaced",
     a_copy_that_has_forgotten_its_digests="run a; copy a b; run a; forget b; forget b; open b -> BankReplaced",
     the_old_machine="run a; restore b; open b; open a -> BankReplaced.* a restored bank on host:b",
@@ -70,6 +71,9 @@ def test_a_folder_that_is_not_the_bank_does_not_open(story):
     without_notes_and_digests="run a; pay a; forget a; lose_notes a; run a; heads -> aaa.",
     after_starts_and_expiries_of_a_copy="""
         run a; copy a b; open b; expire b; close b; forget b; open b; close b; run a; heads -> aa.""",
+    after_a_copy_has_shipped_its_writes="""
+        run a; pay a; pay a; pay a; pay a; pay a; copy a b; open b; expire b; close b; pay a; run a
+        heads -> aaaaaaaa.; open b -> BankReplaced""",
     after_a_rehearsal_beside_it="open a; pay a; wait a; restore b; open b; close b; pay a; close a; run a",
     after_an_idle_restore_from_a_file="run a; restore_file b a; open b; close b; run a; heads -> aa.",
     a_rewind="run a; run a; restore b a; open b; wait b; heads -> a.; timelines -> first restore.",
