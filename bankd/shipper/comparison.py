@@ -296,7 +296,7 @@ def compare(
         noted = None if relation_of(left_at.end, page) is Relation.DIFFERS else left_at.end
     relations = yield from _read_relations(source, timelines, differing)
     had = [one.end for one in timelines if relations[one.number] in _HAD_STATE or one.end.digest == page.digest]
-    now, _ = yield from newest_since(source, _furthest([*had, noted, last_seen]))
+    now, _ = yield from newest_since(source, _furthest([*had, noted, last_seen, _last_covered(notes, page)]))
     others = [one.end for one in timelines if relations[one.number] is Relation.DIFFERS]
     by_copy = yield from _last_shipped_by_copy(source, _furthest([*had, noted]), now, others)
     archive, folder = catalog.store.location, notes.site.folder
@@ -317,6 +317,15 @@ def newest_since(source: LogSource, known: Point | None, asked_ns: int = 0) -> W
         if last_write != known.last_write:  # The bank has written, and may do so faster than this can read.
             return newest_point(page, asked_ns, page.digest), page
         known = Point(index, page.digests[-1], write_digest=last_write)
+
+
+def _last_covered(notes: Notes, page: LogPage) -> Point | None:
+    """Return the state in the folder's last report of progress, if the bank still has that digest.
+
+    A bank that rests ships no expiries. Once a snapshot has hidden them, only this report shows that no client wrote.
+    """
+    covered = None if (progress := notes.progress()) is None else progress.covered
+    return covered if covered is not None and covered.write_digest and covered.digest == page.digest else None
 
 
 def _last_shipped_by_copy(

@@ -15,7 +15,7 @@ from bankd.backup.changes import keep_timeline
 from bankd.core.ledger.queries import FirstAccount
 from bankd.errors import NodeError
 from bankd.shipper.comparison import compare
-from bankd.shipper.notes import RestoreNote
+from bankd.shipper.notes import Progress, RestoreNote
 from bankd.storage.archive import objects
 from bankd.storage.archive.objects import Choice, Earlier, Point, Site
 from bankd.storage.archive.timelines import Target, choose, heads, newest_time_ns, origin_times
@@ -123,6 +123,7 @@ class Story:
         shipper = self.folders[name].shipper
         shipper.finish()
         failure = self._run_until(shipper, lambda: shipper.is_finished)
+        self.folders[name].reported = Progress(shipper.covered, failure, self.world.now_ns)
         self.crash(name)
         return failure
 

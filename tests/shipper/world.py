@@ -159,7 +159,7 @@ class Folder(Notes):
     def __init__(self, bank):
         super().__init__(objects.Site("the host", f"folder-{len(bank.world.banks)}"))
         self.bank, self.shipper, self.paused_jobs = bank, None, []
-        self.note = self.synced_position = None
+        self.note = self.synced_position = self.reported = None
         self.is_shipped = False  # by another process
         self.may_yield = False  # It may be refused although it is current: a restore or a person has passed it over.
 
@@ -177,8 +177,11 @@ class Folder(Notes):
             self.synced_position = position
         super().note_position(position)
 
+    def progress(self):
+        return self.reported
+
     def lose_power(self):
-        self._position = self.synced_position
+        self._position, self.reported = self.synced_position, None
 
 
 class Job:
