@@ -33,6 +33,7 @@ FINISH_S: Final = 5.0  # how long a program that ends waits for the last writes 
 ROUND_TRIPS: Final = 30
 STEPS_TIMED: Final = 8  # The slowest of the last steps of `ship` counts as a round trip. Many steps only ask the bank.
 SLOW_STORE_S_MAX: Final = 30.0
+FROZEN_S: Final = 1.0  # If a wait for POLL_S takes longer than this, the process was frozen.
 RETRY_S_MAX: Final = 2.0  # After failures the pause doubles up to this.
 BASE_RETRY_S_MAX: Final = 20.0  # Each try of a base may make a node write and send a whole snapshot.
 NOTE_PROGRESS_S: Final = 0.5  # how often the other processes of a folder are told, if nothing changes
@@ -97,13 +98,17 @@ class RunningShipper:
     def wait_for_store(self, is_reached: Callable[[], object], timeout_s: float) -> bool:
         """Wait as `wait_until` does, but longer for a store that is slow and works.
 
-        Otherwise a short program would end before its first put, at every run.
+        Otherwise a short program would end before its first put, at every run. Time in which the process was frozen
+        does not count: the store would seem to be down, and an outdated folder would open unchecked.
         """
-        began_s = real_monotonic()
+        waited_s, polled_at_s = 0.0, real_monotonic()
         while not self.wait_until(is_reached, min(timeout_s, POLL_S)):
+            now_s = real_monotonic()
+            waited_s += min(now_s - polled_at_s, FROZEN_S)
+            polled_at_s = now_s
             round_trip_s = max(self._steps_s.copy())
             needed_s = 0 if self.health.failure else min(ROUND_TRIPS * round_trip_s, SLOW_STORE_S_MAX)
-            if real_monotonic() >= began_s + max(timeout_s, needed_s):
+            if waited_s >= max(timeout_s, needed_s):
                 return False
         return True
 

@@ -157,3 +157,14 @@ def test_a_program_that_ends_waits_longer_only_for_a_slow_store_that_works(monke
     began_s = clock.now_s
     assert not shipper.wait_for_store(lambda: False, FINISH_S)
     assert clock.now_s - began_s == pytest.approx(waits_s, abs=2 * threads.POLL_S)
+
+
+def test_a_frozen_process_does_not_take_its_pause_for_an_outage_of_the_store(monkeypatch):
+    def sleep(seconds):
+        clock.now_s = max(clock.now_s + seconds, HOUR_S)
+
+    clock = SimpleNamespace(now_s=0, sleep=sleep, time_ns=lambda: 0)
+    monkeypatch.setattr(threads, "time", clock)
+    monkeypatch.setattr(threads, "real_monotonic", lambda: clock.now_s)
+    shipper = RunningShipper(None, World().store, new_notes(), 1, warn=print, inform=print)
+    assert shipper.wait_for_store(lambda: clock.now_s > HOUR_S + 1, FINISH_S)
