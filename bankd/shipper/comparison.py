@@ -119,7 +119,7 @@ class ArchiveComparison:
     def is_overruled_rewind(self) -> bool:
         """Whether a person has chosen a bank since this one was rewound: with `keep`, or by opening another restore.
 
-        The later choice counts. Otherwise the mere start of a forgotten folder would fork the real bank's archive.
+        If it is diverged, it is then refused. The mere start of a forgotten folder would fork the real bank's archive.
         """
         if self.restore is None or not self._is_unshipped_rewind:
             return False
@@ -296,7 +296,8 @@ def compare(
         noted = None if relation_of(left_at.end, page) is Relation.DIFFERS else left_at.end
     relations = yield from _read_relations(source, timelines, differing)
     had = [one.end for one in timelines if relations[one.number] in _HAD_STATE or one.end.digest == page.digest]
-    now, _ = yield from newest_since(source, _furthest([*had, noted, last_seen, _last_covered(notes, page)]))
+    covered = yield from _last_covered(source, notes)
+    now, _ = yield from newest_since(source, _furthest([*had, noted, last_seen, covered]))
     others = [one.end for one in timelines if relations[one.number] is Relation.DIFFERS]
     by_copy = yield from _last_shipped_by_copy(source, _furthest([*had, noted]), now, others)
     archive, folder = catalog.store.location, notes.site.folder
@@ -319,13 +320,16 @@ def newest_since(source: LogSource, known: Point | None, asked_ns: int = 0) -> W
         known = Point(index, page.digests[-1], write_digest=last_write)
 
 
-def _last_covered(notes: Notes, page: LogPage) -> Point | None:
-    """Return the state in the folder's last report of progress, if the bank still has that digest.
+def _last_covered(source: LogSource, notes: Notes) -> Work[Point | None]:
+    """Return the state in the folder's last report of progress, if the bank has or had that state.
 
     A bank that rests ships no expiries. Once a snapshot has hidden them, only this report shows that no client wrote.
     """
     covered = None if (progress := notes.progress()) is None else progress.covered
-    return covered if covered is not None and covered.write_digest and covered.digest == page.digest else None
+    if covered is None or not covered.write_digest:
+        return None
+    page = yield from io_step(partial(source.read_log, covered.index))
+    return covered if covered.digest in (page.digest, page.digest_before) else None
 
 
 def _last_shipped_by_copy(

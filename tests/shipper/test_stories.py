@@ -77,6 +77,9 @@ def test_a_folder_that_is_not_the_bank_does_not_open(story):
     after_a_snapshot_has_hidden_the_expiry_of_a_copy_that_rested="""
         run a; copy a b; forget a; open a; close a; open b; expire b; close b; forget b; open b; close b
         run a; heads -> aa.""",
+    after_that_copy_has_expired_another_hold="""
+        run a; copy a b; forget a; open a; close a; open b; expire b; idle 1; compact b; close b; expire b
+        open b; close b; run a; heads -> aa.""",
     after_a_rehearsal_beside_it="open a; pay a; wait a; restore b; open b; close b; pay a; close a; run a",
     after_an_idle_restore_from_a_file="run a; restore_file b a; open b; close b; run a; heads -> aa.",
     a_rewind="run a; run a; restore b a; open b; wait b; heads -> a.; timelines -> first restore.",

@@ -8,8 +8,10 @@ import pytest
 
 from bankd.errors import ArchiveUnreachable
 from bankd.shipper import threads
+from bankd.shipper.notes import Notes, Progress
 from bankd.shipper.threads import FINISH_S, ROUND_TRIPS, SLOW_STORE_S_MAX, RunningShipper
 from bankd.storage.archive import objects
+from bankd.storage.archive.objects import Point
 from tests.shipper.harness import HOUR_S, wait_no_shipper
 from tests.shipper.world import World, new_notes
 from tests.waiting import GIVE_UP_S, wait_until
@@ -56,6 +58,13 @@ def test_a_shipper_reports_each_step_and_stores_the_last_write_when_it_finishes(
     assert world.restore()[0] == world.bank.index
     assert [progress.covered and progress.covered.index for progress in world.noted] == [None, 2, 3]
     assert (world.log, len(set(map(id, world.closed)))) == (["shipping to timeline 1 of the store"], 3)
+
+
+def test_the_first_report_of_a_shipper_keeps_what_the_last_one_had_covered(world, monkeypatch):
+    covered = Point(world.bank.index, world.bank.log[world.bank.index].digest)
+    monkeypatch.setattr(Notes, "progress", lambda _: Progress(covered, None, 0))
+    wait_stored(world.start())
+    assert world.noted[0].covered == covered
 
 
 def test_an_idle_shipper_shows_that_it_is_not_frozen(world, monkeypatch):
