@@ -196,7 +196,7 @@ class ArchiveComparison:
 
     def is_proven(self, timeline: Timeline) -> bool:
         """Return whether the bank certainly has all writes of a timeline."""
-        known = [point.last_write for point in (self.now, self._noted) if point is not None]
+        known = [point.last_write for point in (self.now, self._noted, self.shipped_by_copy) if point is not None]
         return self._had_end_of(timeline) or timeline.end.last_write in known
 
     @cached_property

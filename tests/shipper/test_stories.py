@@ -73,7 +73,7 @@ def test_a_folder_that_is_not_the_bank_does_not_open(story):
         run a; copy a b; open b; expire b; close b; forget b; open b; close b; run a; heads -> aa.""",
     after_a_copy_has_shipped_its_writes="""
         run a; pay a; pay a; pay a; pay a; pay a; copy a b; open b; expire b; close b; pay a; run a
-        heads -> aaaaaaaa.; open b -> BankReplaced""",
+        heads -> aaaaaaaa.; warnings -> none; open b -> BankReplaced""",
     after_a_snapshot_has_hidden_the_expiry_of_a_copy_that_rested="""
         run a; copy a b; forget a; open a; close a; open b; expire b; close b; forget b; open b; close b
         run a; heads -> aa.""",
