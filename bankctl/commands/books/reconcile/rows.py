@@ -112,8 +112,9 @@ class CsvRows:
         header = self._header
         if not header.line:
             return [str(number) for number in range(1, len(header.keys) + 1)]
-        headings = next(cells for line, cells in csv_rows(self._text, header.separator) if line == header.line)
-        assert isinstance(headings, list)
+        headings = next((cells for line, cells in csv_rows(self._text, header.separator) if line == header.line), None)
+        if not isinstance(headings, list):
+            raise ValueError("a quote in or above the column names is not closed (close it, or delete the title)")
         return headings
 
     def __iter__(self) -> Iterator[Row | Fault]:
