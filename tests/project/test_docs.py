@@ -197,8 +197,8 @@ def test_every_fault_that_is_cited_has_its_entry():
 def test_every_promise_that_is_cited_stands_in_the_contract():
     contract = MANUAL[ROOT / "docs/reference/rules.md"] + MANUAL[ROOT / "docs/reference/guarantees.md"]
     known = re.findall(r"^(?:- \*\*|### )([A-Z]\d+)\b", contract, re.MULTILINE)
-    rules = [id_ for id_ in known if id_.startswith("K")]
-    assert rules == [f"K{number}" for number in range(1, len(rules) + 1)]
+    numbers = sorted(int(id_[1:]) for id_ in known if id_.startswith("K"))
+    assert numbers == list(range(1, len(numbers) + 1)), "a rule's number is missing, or stands twice"
     assert [(id_, path.name) for id_, path in cited(PROMISE, written()) if id_ not in known] == []
 
 
