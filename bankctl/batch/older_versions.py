@@ -330,9 +330,9 @@ def changed_steps(old: Sequence[Payment], present: Mapping[int, Payment]) -> lis
     `present` has today's rows by line. A transaction is compared as a whole, because legs in two readings could come
     apart.
     """
-    lone = [[place] for place, row in enumerate(old) if not row.transaction]
+    single = [[place] for place, row in enumerate(old) if not row.transaction]
     steps: list[ChangedStep] = []
-    for places in (*lone, *groups_of(old).values()):
+    for places in (*single, *groups_of(old).values()):
         pairs = [(old[place], present.get(old[place].line)) for place in places]
         if any(now is None or sent_values(now) != sent_values(then) for then, now in pairs):
             keeps_its_id = all(now is not None and now.row_id == then.row_id for then, now in pairs)

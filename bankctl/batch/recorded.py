@@ -178,10 +178,10 @@ def split_warning(payments: Sequence[Payment]) -> str | None:
     """Return a warning if rows look like legs, but lack the columns that say so, as in older exports."""
     if not payments or not payments[0].is_recorded:
         return None
-    lone = next((row for row in payments if not row.legs and _LEG_ID.fullmatch(row.tx_id)), None)
-    if lone is None:
+    single = next((row for row in payments if not row.legs and _LEG_ID.fullmatch(row.tx_id)), None)
+    if single is None:
         return None
     return (
-        f"{lone.tx_id} in line {lone.line} looks like a leg of a transaction, but is sent as a transfer of its own "
+        f"{single.tx_id} in line {single.line} looks like a leg of a transaction, but is sent as a transfer of its own "
         "(to keep transactions whole, export them to a new file)"
     )

@@ -34,7 +34,7 @@ def number_legs(payments: list[Payment]) -> list[Fault]:
     faults: list[Fault] = []
     for places in groups_of(payments).values():
         rows = [payments[place] for place in places]
-        if len(rows) == 1 or rows[0].is_recorded:  # a lone transfer, or legs that have their numbers
+        if len(rows) == 1 or rows[0].is_recorded:  # a single transfer, or legs that have their numbers
             continue
         labels: dict[str, str] = {}
         faults += [*size_faults(rows), *id_faults(rows), *merge_labels(rows, labels)]

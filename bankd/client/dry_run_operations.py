@@ -89,8 +89,8 @@ class DryRunOperations(Client, Protocol):
             if on_progress is not None:
                 on_progress(len(parts.results))
         match parts.results:
-            case [Transfer() | Transaction() as lone]:  # The real call would explain its refusal, too.
-                await explain(self, lone, left_s(), None, parts.indexes[0])
+            case [Transfer() | Transaction() as single]:  # The real call would explain its refusal, too.
+                await explain(self, single, left_s(), None, parts.indexes[0])
         return DryRunResult(tuple(parts.results), parts.indexes[0], parts.indexes[-1], parts.is_denied)
 
 

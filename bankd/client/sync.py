@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from types import TracebackType
 from typing import Self
 
-from bankd.client import usual_writes
+from bankd.client import fast_path
 from bankd.client.account_operations import AccountOperations
 from bankd.client.backup import SyncBackup
 from bankd.client.bank_operations import BankOperations, LocalOperations
@@ -146,13 +146,13 @@ class SyncBankClient:
     list_accounts = blocking(AccountOperations.list_accounts)
     sum_balances = blocking(AccountOperations.sum_balances)
     trial_balance = blocking(AccountOperations.trial_balance)
-    transfer = usual_writes.transfer
+    transfer = fast_path.transfer
     try_transfer = blocking(BankOperations.try_transfer)
     transfer_many = blocking(BankOperations.transfer_many)
     transfer_columns = blocking(BankOperations.transfer_columns)
     get_transfer_status = blocking(BankOperations.get_transfer_status)
     reverse = blocking(BankOperations.reverse)
-    submit = usual_writes.submit
+    submit = fast_path.submit
     try_submit = blocking(TransactionOperations.try_submit)
     submit_many = blocking(TransactionOperations.submit_many)
     dry_run = blocking(DryRunOperations.dry_run)

@@ -101,7 +101,7 @@ class SteppingDriver:
         return await self._call(lambda driver: driver.run(call, timeout_s), is_write=call.write)
 
     async def run_row(self, row: BatchRow[T], timeout_s: float) -> T:
-        if self._is_direct and (call := row.lone_call()) is not None:
+        if self._is_direct and (call := row.single_call()) is not None:
             answer = self._ask_node(call, timeout_s)
             if not isinstance(answer, Refusal | None):
                 return call.result_of(answer)[0]

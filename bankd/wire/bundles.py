@@ -130,7 +130,7 @@ def transfer_answers(batch: SubmitTransfers, done: TransfersDone) -> list[bytes 
     """Return the answer to the Transfer call of each row."""
     tx_ids = batch.tx_ids
     if not (done.details or done.currencies) and done.outcomes.count(TransferStatus.COMMITTED_OK) == len(tx_ids):
-        return [_answer_to(tx_ids[0], "", done)] * len(tx_ids)  # the usual case: all rows get the same bytes
+        return [_answer_to(tx_ids[0], "", done)] * len(tx_ids)  # the fast path: all rows get the same bytes
     codes = batch.optional.get("currency") or repeat("")
     return list(map(_answer_to, tx_ids, codes, split_outcome(done, [1] * len(tx_ids))))
 

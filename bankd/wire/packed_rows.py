@@ -1,4 +1,4 @@
-"""Send the usual rows of a page as one JSON array, which C encodes and decodes as a whole.
+"""Send most rows of a page as one JSON array, which C encodes and decodes as a whole.
 
 A message for each row costs several times as much. A row in the array is itself an array:
 

@@ -57,7 +57,7 @@ BATCHES: Final = (
     Load("`transfer_many` among 1,000 accounts", "many-1000", "many-1000"),
 )
 CALLS: Final = (
-    Load("single blocking transfers, by their median time", "lone", "lone"),
+    Load("single blocking transfers, by their median time", "single", "single"),
     Load(f"transfers of {CALLERS} callers", "callers", "callers"),
     Load(f"transfers of {CALLERS} callers into one account", "hot", "hot"),
     Load(f"transfers of {CALLERS} connections", "connections", "connections"),
@@ -95,7 +95,7 @@ def works_of(
         await record(client, rows, among)
         return Done(rows, rows / (time.perf_counter() - began))
 
-    async def lone() -> Done:
+    async def single() -> Done:
         work = partial(workloads.blocking_transfers, cluster, seconds=SHORT_S, accounts=accounts)
         rate = await trio.to_thread.run_sync(work)
         return Done(rate.done, 1 / rate.quantile_s(0.5))
@@ -116,7 +116,7 @@ def works_of(
         "many": partial(batches, workloads.record, accounts),
         "columns": partial(batches, workloads.record_columns, accounts),
         "many-1000": partial(batches, workloads.record, min(accounts, 1000)),
-        "lone": lone,
+        "single": single,
         "callers": partial(calls, workloads.transfers),
         "hot": partial(calls, workloads.hot_transfers),
         "connections": connections,
@@ -232,7 +232,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         nargs="+",
         choices=WORKS,
         default=WORKS,
-        help=f"this work: many and columns are batches, lone and callers are transfers of 1 and of {CALLERS} callers",
+        help=f"this work: many and columns are batches, single and callers are transfers of 1 and of {CALLERS} callers",
     )
     parser.add_argument("--worker", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args(argv)

@@ -59,14 +59,14 @@ def draw_leg(choice):
 
 
 def draw_call(choice):
-    """Return the call of a lone write, or None if the client would not make one."""
+    """Return the call of a single write, or None if the client would not make one."""
     tx_id, memo, reference = map(choice, (IDS, TEXTS, TEXTS))
     if choice([True, False]):
         texts = {"currency": choice(CURRENCIES), "reverses": choice(["", "", "t1"]), "reference": reference}
-        return transfer_row(*choice(PAIRS), choice(AMOUNTS), tx_id, memo=memo, **texts).lone_call()
+        return transfer_row(*choice(PAIRS), choice(AMOUNTS), tx_id, memo=memo, **texts).single_call()
     try:
         parts = [draw_leg(choice) for _ in range(choice([1, 1, 2, 3]))]
-        return transaction_row(parts, tx_id, memo, reference, choice([None, "2026-01-02"]), None).lone_call()
+        return transaction_row(parts, tx_id, memo, reference, choice([None, "2026-01-02"]), None).single_call()
     except (InvalidArgument, ValueError):
         return None
 
@@ -131,7 +131,7 @@ def test_node_decodes_no_plain_write_and_a_restart_gives_the_same_state(folder, 
 
 
 def payment(tx_id, deadline_s):
-    return DirectCall(transfer_row("ann", "bob", 1, tx_id).lone_call(), deadline_s)
+    return DirectCall(transfer_row("ann", "bob", 1, tx_id).single_call(), deadline_s)
 
 
 def test_call_whose_caller_has_given_up_is_not_run(folder, monkeypatch):

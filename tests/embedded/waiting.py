@@ -33,7 +33,7 @@ def time_runs_out(when=lambda: True):
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(sockets.Sockets, "poll", poll)
-        patch.setattr(sockets, "PING_AFTER_S", POLL_S)  # A lone call waits this long before it polls.
+        patch.setattr(sockets, "PING_AFTER_S", POLL_S)  # The fast path waits this long before it polls.
         yield
 
 

@@ -68,7 +68,7 @@ def test_columns_have_the_transactions_that_the_messages_have(version):
 
 @pytest.mark.slow
 @given(st.lists(st.randoms(use_true_random=True), min_size=2, max_size=3))
-def test_lone_transactions_of_one_entry_are_read_and_judged_as_each_would_be_alone(randoms):
+def test_single_transactions_of_one_entry_are_read_and_judged_as_each_would_be_alone(randoms):
     requests = [pb.SubmitTransactionsRequest.FromString(draw_request(random, 1)) for random in randoms]
     expected = [decode_transaction(request.transactions[0]) for request in requests]
     commands = list(map(decode_transactions, requests))

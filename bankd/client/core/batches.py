@@ -66,7 +66,7 @@ class BatchRow(Pending[T]):
         """Return how many of these rows, from the first on, fit into one request."""
         return len(rows)
 
-    def lone_call(self) -> ClientCall[list[T]] | None:
+    def single_call(self) -> ClientCall[list[T]] | None:
         """Return a call for only this row, if it is certainly valid. Otherwise it must go through `batch`."""
         raise NotImplementedError
 

@@ -45,7 +45,7 @@ from bankd.types import LINEARIZABLE, AccountId, Currency, LegKind, LogIndex, Re
 from bankd.values.copies import evolve
 from bankd.wire import client_codec as codec
 from bankd.wire.call_table import RPC_OF
-from bankd.wire.frequent_calls import SHORT_BYTES_MAX, decode_latest_balance, encode_latest_balance
+from bankd.wire.fast_path import SHORT_BYTES_MAX, decode_latest_balance, encode_latest_balance
 from bankd.wire.hello import PROGRAM_TOO_OLD
 from bankd.wire.methods import Feature, Method
 from bankd.wire.refusal_codec import to_error

@@ -25,8 +25,8 @@ Invariant: a call that has not ended is in exactly one of these places.
     `_queue`             a connection, or the end of its backoff
     `connection.calls`   its answer
 
-Only a *lone call* is in none of them. The blocking driver sends it by itself on an idle connection, and hands it over
-with `sent` if anything happens but its answer (drivers/sockets.py).
+Only a call on the fast path is in none of them. The blocking driver sends it by itself on an idle connection, and hands
+it over with `sent` if anything happens but its answer (drivers/sockets.py).
 
 This module moves calls between these places. connector.py decides which connections exist.
 """
@@ -117,7 +117,7 @@ class ClientCore:
         return list(self._connector.connections)
 
     @property
-    def has_lone_caller(self) -> bool:
+    def has_single_caller(self) -> bool:
         """Whether exactly one call is in progress, and more are unlikely to come within a moment."""
         return self._in_flight == 1 and not (self._coalescer.crowd and self._coalescer.rows)
 
@@ -182,7 +182,7 @@ class ClientCore:
         for connection in list(self._connector.connections):
             self._connector.close(connection)
 
-    # Lone calls
+    # The fast path
 
     def idle_connection(self, call: ClientCall[T]) -> Connection | None:
         """Return the connection on which the driver may send this call itself, or None if the core must handle it.

@@ -2,7 +2,7 @@
 
 The first transfer is sent immediately. While GATHERED_IN_PROGRESS_MAX such requests are in progress, further transfers
 wait, and then travel in one request. So the busier the callers are, the larger the batches become. This needs no timer,
-and a lone caller never waits. It is Nagle's algorithm (RFC 896), one layer up.
+and a single caller never waits. It is Nagle's algorithm (RFC 896), one layer up.
 
 Callers that were answered together come back together. If a crowd of them shared one request, client and cluster would
 take turns and never work at the same time, and the other request would cost a log entry for a straggler. So a crowd
@@ -55,7 +55,7 @@ class Coalescer:
 
     def take(self) -> tuple[Request | None, list[tuple[AnyRow, Refusal]]]:
         """Return the next request, and the invalid rows that were left out of it, each with its refusal."""
-        if len(self.rows) == 1 and (call := self.rows[0].lone_call()) is not None:
+        if len(self.rows) == 1 and (call := self.rows[0].single_call()) is not None:
             rows, self.rows = self.rows, []
             return self._request(call, rows), []
         rows = self._take_rows()
@@ -72,7 +72,7 @@ class Coalescer:
     def split(self, refused: Request, rows_max: int) -> list[Request]:
         """Return requests of at most `rows_max` rows for the callers that still wait, in order.
 
-        The refused try does not count, since a lone caller would not have made it. Earlier tries do: if one may have
+        The refused try does not count, since a single caller would not have made it. Earlier tries do: if one may have
         taken effect, that holds for each row.
         """
         rows = [row for row in cast("Sequence[AnyRow]", refused.pendings) if not row.done]

@@ -56,18 +56,18 @@ class Opening:
     """A valid request to open an account, as a batch of one row."""
 
     command: CreateAccount
-    _lone: ClientCall[Account]
+    _single: ClientCall[Account]
 
     def call(self) -> ClientCall[list[Account | BankError]]:
-        lone = self._lone
-        return ClientCall(lone.method, lone.body, self._decode, lone.idempotency_key, write=True)
+        single = self._single
+        return ClientCall(single.method, single.body, self._decode, single.idempotency_key, write=True)
 
     def failed(self, error: BankError) -> list[Account | BankError]:
         return [error]
 
     def _decode(self, body: bytes) -> list[Account | BankError]:
         try:
-            return [self._lone.decode(body)]
+            return [self._single.decode(body)]
         except (AccountExists, LimitExceeded) as error:
             return [error.with_traceback(None)]
 

@@ -28,12 +28,12 @@ from bankd.client.transaction_results import Transaction, TransactionRequest, ne
 from bankd.core.columns import NO_VALUES
 from bankd.core.ledger import commands
 from bankd.core.ledger.commands import Leg, TransactionDone, TransactionsDone, expiry_ns
-from bankd.core.ledger.leg_validation import is_plain_transaction, validate_transaction
+from bankd.core.ledger.leg_validation import fits_fast_path, validate_transaction
 from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.errors import BankError, InvalidArgument, ProtocolError
 from bankd.types import BATCH_LEGS_MAX, LEGS_MAX, LegKind, LogIndex, Reason, TimeNs, TransferStatus, TxId
+from bankd.wire.fast_path import decode_committed_transaction, encode_checked_transaction, encode_fast_transaction
 from bankd.wire.frames import REQUEST_BYTES_MAX
-from bankd.wire.frequent_calls import decode_committed_transaction, encode_lone_transaction, encode_plain_transaction
 from bankd.wire.methods import Method, transaction_features
 from bankd.wire.refusal_codec import to_error
 from bankd.wire.transactions import decode_transactions_done, transactions_request, version_of_legs
@@ -58,7 +58,7 @@ class TransactionRow(BatchRow[Transaction]):
     method: ClassVar[Method] = Method.SUBMIT_TRANSACTIONS
     transaction: commands.Transaction
     body: bytes
-    is_plain: bool = False  # see `is_plain_transaction`
+    is_fast: bool = False  # see `fits_fast_path`
 
     @classmethod
     def batch(cls, rows: Sequence[Self]) -> "TransactionBatch":
@@ -69,14 +69,14 @@ class TransactionRow(BatchRow[Transaction]):
     def fitting(cls, rows: Sequence[Self]) -> int:
         return sum([legs <= GATHERED_LEGS_MAX for legs in accumulate([len(row.transaction.legs) for row in rows])])
 
-    def lone_call(self) -> ClientCall[list[Transaction]]:
+    def single_call(self) -> ClientCall[list[Transaction]]:
         features = transaction_features(self.since)
-        return ClientCall(self.method, self.body, self._decode_lone, write=True, features=features, plain_write=self)
+        return ClientCall(self.method, self.body, self._decode_single, write=True, features=features, plain_write=self)
 
     def command(self) -> commands.SubmitTransactions | None:
         """See `PlainWrite`. The command shares no object that the caller could change."""
         sent, legs = self.transaction, self.transaction.legs
-        if not (self.is_plain and all(map(_has_exact_types, legs))):
+        if not (self.is_fast and all(map(_has_exact_types, legs))):
             return None
         kinds, sources, targets, amounts = zip(*map(_LEG_FIELDS, legs), strict=True)
         values = [{**leg.values} if leg.values else NO_VALUES for leg in legs]
@@ -89,7 +89,7 @@ class TransactionRow(BatchRow[Transaction]):
         exponents = {currency.code: currency.exponent for currency in done.currencies}
         return [_result(self.transaction, done.outcomes[0], exponents)]
 
-    def _decode_lone(self, body: bytes) -> list[Transaction]:
+    def _decode_single(self, body: bytes) -> list[Transaction]:
         if (committed := decode_committed_transaction(body)) is None:
             return self.batch([self]).decode(body)
         index, time_ns, exponents = committed
@@ -99,8 +99,8 @@ class TransactionRow(BatchRow[Transaction]):
         return token.text.encode() in self.body
 
 
-class LoneTransaction(NamedTuple):
-    """A transaction that travels alone. Its id and texts have exactly these types, but nothing is validated yet."""
+class FastTransaction(NamedTuple):
+    """A transaction for the fast path. Its id and texts have exactly these types, but nothing is validated yet."""
 
     tx_id: str
     legs: tuple[Leg, ...]
@@ -111,7 +111,7 @@ class LoneTransaction(NamedTuple):
         """Return the call if this is certainly a valid transaction of several transfers. Otherwise use its row."""
         if len(self.legs) == 1:  # Its row has the id of the transaction, and no number (K23).
             return None
-        if (body := encode_lone_transaction(*self)) is None:
+        if (body := encode_fast_transaction(*self)) is None:
             return None
         return write_call(_SUBMIT, body, self._decode, _OF_TRANSFERS)
 
@@ -202,7 +202,7 @@ def leg_batches(valid: commands.SubmitTransfers, requests: Sequence[object], fir
     return [LegBatch(sent) for sent in gather(rows, LEGS_MAX)]
 
 
-def lone_batch(transaction: commands.Transaction) -> TransactionBatch:
+def single_batch(transaction: commands.Transaction) -> TransactionBatch:
     """Return a request with only this valid transaction."""
     body = transactions_request((transaction,)).SerializeToString()
     return TransactionBatch([transaction], body, version_of_legs(transaction.legs))
@@ -216,15 +216,15 @@ def transaction_row(
     if not (memo == reference == "" and value_date is labels is None):
         values = notes(memo, reference, value_date, packed_labels(labels))
     transaction = commands.Transaction(TxId(text("tx_id", tx_id)), _legs(legs), values)
-    if is_plain := is_plain_transaction(transaction.tx_id, transaction.legs, values):
-        body = encode_plain_transaction(transaction.tx_id, transaction.legs, values)
+    if is_fast := fits_fast_path(transaction.tx_id, transaction.legs, values):
+        body = encode_checked_transaction(transaction.tx_id, transaction.legs, values)
     elif (refusal := validate_transaction(transaction)) is None:
         body = transactions_request((transaction,)).SerializeToString()
     else:
         raise to_error(refusal)
     since = version_of_legs(transaction.legs)
     return TransactionRow(
-        idempotency_key=transaction.tx_id, since=since, transaction=transaction, body=body, is_plain=is_plain
+        idempotency_key=transaction.tx_id, since=since, transaction=transaction, body=body, is_fast=is_fast
     )
 
 

@@ -24,15 +24,15 @@ from bankd.core.ledger.validation import rows_well_formed, validate_transfers
 from bankd.errors import BankError, Code, Refusal
 from bankd.types import BATCH_TRANSFERS_MAX, ROW_ID_CONFLICT, ROW_MALFORMED, Reason, TransferStatus
 from bankd.wire.client_codec import decode_submit_transfers, encode_submit_transfers
+from bankd.wire.fast_path import TRANSFER_TEXTS, decode_committed, encode_fast_transfer
 from bankd.wire.frames import REQUEST_BYTES_MAX
-from bankd.wire.frequent_calls import TRANSFER_TEXTS, decode_committed, encode_lone_transfer
 from bankd.wire.methods import COLUMN_FEATURES, Feature, Method
 
 # The fields of a row, in the order of the columns of SubmitTransfers.
 _FIELDS: Final = attrgetter("idempotency_key", "source", "target", "amount", "optional")
 _OK: Final = TransferStatus.COMMITTED_OK
 _SUBMIT: Final = Method.SUBMIT_TRANSFERS  # A global is faster than a member of an enum.
-_LONE_TEXTS: Final = frozenset(TRANSFER_TEXTS)
+_FAST_PATH_TEXTS: Final = frozenset(TRANSFER_TEXTS)
 _UNKNOWN: Final = TransferStatus.UNKNOWN
 _DETAILS: Final = ("index", "time_ns", "available", "missing", "repeated", "exceeded")  # of RowDetail and of Transfer
 _FIELD_BYTES_MAX: Final = 12  # the most that protobuf needs for a number, or for the tag and length of a text
@@ -57,14 +57,14 @@ class TransferRow(BatchRow[Transfer]):
     def batch(cls, rows: Sequence[Self]) -> "TransferBatch":
         return TransferBatch(columns_of(*zip(*map(_FIELDS, rows), strict=True)))
 
-    def lone_call(self) -> ClientCall[list[Transfer]] | None:
-        """Return the call of an ordinary transfer that travels alone, or None if it is invalid or unusual.
+    def single_call(self) -> ClientCall[list[Transfer]] | None:
+        """Return the call of a transfer that travels alone, or None if it is invalid or does not fit the fast path.
 
-        A batch of one row has the same bytes and the same result, but takes more time (wire/frequent_calls.py).
+        A batch of one row has the same bytes and the same result, but takes more time (wire/fast_path.py).
         """
-        if not _LONE_TEXTS.issuperset(self.optional):
+        if not _FAST_PATH_TEXTS.issuperset(self.optional):
             return None
-        return LoneTransfer(self.idempotency_key, self.source, self.target, self.amount, **self.optional).call(self)
+        return FastTransfer(self.idempotency_key, self.source, self.target, self.amount, **self.optional).call(self)
 
     def command(self) -> SubmitTransfers:
         """See `PlainWrite`."""
@@ -87,7 +87,7 @@ class TransferRow(BatchRow[Transfer]):
         return bool(self.optional) and any(token.text in str(value) for value in self.optional.values())
 
 
-class LoneTransfer(NamedTuple):
+class FastTransfer(NamedTuple):
     """A transfer that travels alone. Its fields have exactly these types, but their values are not validated yet."""
 
     tx_id: str
@@ -101,9 +101,9 @@ class LoneTransfer(NamedTuple):
 
     def call(self, plain_write: PlainWrite[list[Transfer]] | None = None) -> ClientCall[list[Transfer]] | None:
         """Return the call if the transfer is certainly valid. Otherwise `TransferBatch.validate` must decide."""
-        if (body := encode_lone_transfer(*self)) is None:
+        if (body := encode_fast_transfer(*self)) is None:
             return None
-        features = _lone_features(self.memo != "", self.reference != "", self.reverses != "", self.currency != "")
+        features = _features_of_texts(self.memo != "", self.reference != "", self.reverses != "", self.currency != "")
         return write_call(_SUBMIT, body, self._decode, features, plain_write)
 
     def batch(self) -> "TransferBatch":
@@ -220,7 +220,7 @@ def _decode(read: Callable[[TransfersDone], T], rows: int, body: bytes) -> T:
 
 
 @cache
-def _lone_features(*has_texts: bool) -> Feature:
+def _features_of_texts(*has_texts: bool) -> Feature:
     """Return what a node must announce for a transfer. Each argument says whether it has one of TRANSFER_TEXTS."""
     return COLUMN_FEATURES[needed_version(dict.fromkeys(compress(TRANSFER_TEXTS, has_texts), ""))]
 

@@ -323,11 +323,11 @@ class AioDriver:
             channel.scope.cancel()
 
     def _send(self, channel: _Channel) -> None:
-        """Write immediately for a lone caller or a server. Under load leave it to the writer, so that calls gather."""
+        """Write immediately for a single caller or a server. Under load the writer does, so that calls gather."""
         assert channel.transport is not None, "the writer is idle, so there is a transport"
         if channel.connection.is_idle and channel.transport.has_unread():
             return  # most likely the connection has ended: the reader goes first, and flushes again
-        if self._core.has_lone_caller or self._together is not None:
+        if self._core.has_single_caller or self._together is not None:
             self._write_now(channel)
             if channel.left_over:
                 self._wake_writer(channel)

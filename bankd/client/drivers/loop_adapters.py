@@ -1,8 +1,8 @@
 """Adapt trio and asyncio to the async driver, where anyio lacks a feature or is slower.
 
 Each call waits for one event, so the events here are as cheap as each loop allows. Incoming bytes are read from the
-socket as soon as the loop sees them, so that only the callers' tasks are woken. The request of a lone caller is written
-to the socket immediately, and everything else goes through anyio's stream.
+socket as soon as the loop sees them, so that only the callers' tasks are woken. The request of a single caller is
+written to the socket immediately, and everything else goes through anyio's stream.
 """
 
 import asyncio

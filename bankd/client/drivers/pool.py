@@ -1,6 +1,6 @@
 """Give each thread that is in a call of a blocking client a connection of its own.
 
-A thread takes the first `Sockets` that are free, so a lone caller always gets the same ones, and further connections
+A thread takes the first `Sockets` that are free, so a single caller always gets the same ones, and further connections
 are made only when calls overlap. If all are in use, threads wait in the order of their arrival.
 
 An interrupt such as Ctrl-C can come between any two steps. So a `Turn` names its sockets before their lock is tried,

@@ -44,8 +44,8 @@ INTERRUPTED: Final = "a call in a signal handler failed meanwhile: send it again
 
 
 @attrs.define(eq=False)
-class _LoneCall:
-    """A call that was sent without the core. It ends with the `body` of its answer, or as `pending` in the core."""
+class _FastCall:
+    """A call on the fast path. It ends with the `body` of its answer, or as `pending` in the core."""
 
     connection: Connection
     call: ClientCall[Any]
@@ -70,10 +70,12 @@ class Sockets:
         self._resolving: Connection | None = None  # the core waits for one look-up at a time
         self._lookups: dict[str, NameLookup] = {}  # by address; a try continues with what the last one left
         self._poller = new_poller()
-        self._lone: _LoneCall | None = None  # while it waits for its answer
+        self._fast: _FastCall | None = None  # while it waits for its answer
         self._inbox: LocalInbox | None = None  # of the local node, if the newest connection leads there
         self._socket_due_at = 0.0
-        self._standing: Connection | None = None  # It has answered a lone call, and the core has not acted since.
+        self._standing: Connection | None = (
+            None  # It has answered a call on the fast path, and the core has not acted since.
+        )
 
     def close(self) -> None:
         """End every call and connection."""
@@ -112,10 +114,10 @@ class Sockets:
         nothing to decide for such a call, so it is sent and read here, which saves much of its processor time. It is
         handed over to the core as soon as anything else happens: an error, silence, another frame, or a full socket.
 
-        A lone call leaves the core as it was. So the next call only tests what can change between two calls.
+        This fast path leaves the core as it was. So the next call only tests what can change between two calls.
         """
         pending: Pending[T] | None = None
-        lone: _LoneCall | None = None
+        fast: _FastCall | None = None
         is_answered = False  # until then, a BankError can only come from a call in a signal handler
         try:
             connection, self._standing = self._standing, None
@@ -128,26 +130,26 @@ class Sockets:
             else:
                 if call.for_node is not None:
                     call = call.for_node(connection.features)
-                lone = self._lone = _LoneCall(connection, call, self.core.next_call_id(), deadline, now)
-                if self._inbox is None or not self._ask_inbox(self._inbox, lone):
-                    self._send(connection, connection.encrypt(encode_call(call, lone.call_id, deadline - now)))
-                while self._lone is lone:
+                fast = self._fast = _FastCall(connection, call, self.core.next_call_id(), deadline, now)
+                if self._inbox is None or not self._ask_inbox(self._inbox, fast):
+                    self._send(connection, connection.encrypt(encode_call(call, fast.call_id, deadline - now)))
+                while self._fast is fast:
                     if not self._poller.wait(min(deadline - now, PING_AFTER_S)):
                         self._hand_over()
-                if lone.body is not None:
+                if fast.body is not None:
                     is_answered = True
                     try:
                         if self._options.local_node is not None:
-                            self._options.local_node.note_answer(call.method, lone.body)
-                        result = call.result_of(lone.body)
-                        self._standing = connection if lone.pending is None else None
+                            self._options.local_node.note_answer(call.method, fast.body)
+                        result = call.result_of(fast.body)
+                        self._standing = connection if fast.pending is None else None
                         return result
                     except ProtocolError as malformed:
                         is_answered = False
-                        self._lone = lone
+                        self._fast = fast
                         self._hand_over()
                         self.core.reject(connection, malformed, real_monotonic())
-                pending = lone.pending
+                pending = fast.pending
                 assert pending is not None, "it was handed over"
             self._block(pending)
             is_answered = True
@@ -157,43 +159,43 @@ class Sockets:
                 raise
             self._options.token.clear_frames(error)
             self._hand_over()
-            if lone is not None:
-                pending = lone.pending
+            if fast is not None:
+                pending = fast.pending
             self.cancel(() if pending is None else (pending,))
             if call.write and isinstance(error, BankError):
                 raise outcome_unknown(call.idempotency_key, INTERRUPTED) from error
             raise
 
-    def _ask_inbox(self, inbox: LocalInbox, lone: _LoneCall) -> bool:
+    def _ask_inbox(self, inbox: LocalInbox, fast: _FastCall) -> bool:
         """Make the first try through the inbox, or return False. The call then has its `body`, or is in the core.
 
         It counts as sent on its connection. So the core decides as usual after a refusal, silence, or the node's end.
         """
-        now = lone.sent_at
-        if now >= self._socket_due_at or (wait := inbox.post(lone.call, lone.deadline)) is None:
+        now = fast.sent_at
+        if now >= self._socket_due_at or (wait := inbox.post(fast.call, fast.deadline)) is None:
             return False
-        while (answer := wait(min(max(lone.deadline - now, 0.0), INBOX_POLL_S))) is None:
+        while (answer := wait(min(max(fast.deadline - now, 0.0), INBOX_POLL_S))) is None:
             self._hand_over()
             self.poll(0.0)
             self.flush()
-            if lone.call_id not in lone.connection.calls:  # The core has ended this try.
+            if fast.call_id not in fast.connection.calls:  # The core has ended this try.
                 answer = wait(0.0)
                 break
             now = real_monotonic()
         if isinstance(answer, Refusal):
             self._hand_over()
-            self.core.refused(lone.connection, lone.call_id, answer, real_monotonic())
+            self.core.refused(fast.connection, fast.call_id, answer, real_monotonic())
         elif answer is not None:
-            lone.body, self._lone = answer, None
-            if lone.pending is not None:
-                self.core.take_back(lone.connection, lone.call_id, lone.pending, now)
+            fast.body, self._fast = answer, None
+            if fast.pending is not None:
+                self.core.take_back(fast.connection, fast.call_id, fast.pending, now)
         return True
 
     def _hand_over(self) -> None:
-        """Hand the lone call over to the core, if there is one."""
-        lone, self._lone = self._lone, None
-        if lone is not None:
-            lone.pending = self.core.sent(lone.connection, lone.call, lone.call_id, lone.deadline, lone.sent_at)
+        """Hand the call on the fast path over to the core, if there is one."""
+        fast, self._fast = self._fast, None
+        if fast is not None:
+            fast.pending = self.core.sent(fast.connection, fast.call, fast.call_id, fast.deadline, fast.sent_at)
 
     def submit(self, call: ClientCall[T], timeout_s: float) -> Pending[T]:
         """Start a call. `flush` sends it."""
@@ -204,7 +206,7 @@ class Sockets:
     def _take_in(self) -> None:
         """Read what has arrived since the last call, so that nothing is sent on a closed or silent connection."""
         self._standing = None
-        if self._lone is not None:
+        if self._fast is not None:
             self._hand_over()
         while self._sockets and self._poller.wait(0.0):
             self.flush()
@@ -396,7 +398,7 @@ class Sockets:
             self._write(connection)  # output that was queued meanwhile
 
     def _read(self, connection: Connection) -> None:
-        """End the lone call if exactly its answer has arrived. Pass anything else to the core."""
+        """End the call on the fast path if exactly its answer has arrived. Pass anything else to the core."""
         try:
             data = self._sockets[connection].recv(RECEIVE_BYTES_MAX)
         except BlockingIOError:
@@ -415,8 +417,8 @@ class Sockets:
             self._hand_over()
             self.core.reject(connection, failed, now)
             return
-        if (lone := self._lone) and (body := sole_response(data, lone.call_id)) is not None:
-            lone.body, self._lone = body, None
+        if (fast := self._fast) and (body := sole_response(data, fast.call_id)) is not None:
+            fast.body, self._fast = body, None
         else:
             self._hand_over()
             self.core.received(connection, data, now, is_decrypted=True)

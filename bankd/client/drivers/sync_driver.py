@@ -103,7 +103,7 @@ class SyncDriver:
                 pool.end_turn(turn)
 
     async def run_row(self, row: BatchRow[T], timeout_s: float) -> T:
-        call = row.lone_call()
+        call = row.single_call()
         if call is None:
             batch = row.batch([row])
             if (refusal := batch.validate()) is not None:

@@ -12,7 +12,7 @@ from typing import Any, Final, Protocol, TypeVar
 from bankd.client.core import calls
 from bankd.client.core.batches import Batch
 from bankd.client.core.call_errors import in_row
-from bankd.client.core.transactions import lone_batch
+from bankd.client.core.transactions import single_batch
 from bankd.client.core.transfers import TransferBatch
 from bankd.client.operations import Client, run
 from bankd.client.toolkit.answers import is_repeated
@@ -77,7 +77,7 @@ def _each_alone(batch: Writes[Any]) -> Iterator[Writes[Any]]:
     if isinstance(command, SubmitTransfers):
         yield from (TransferBatch(command.slice(row, row + 1)) for row in range(len(command)))
     elif isinstance(command, SubmitTransactions):
-        yield from map(lone_batch, command.transactions)
+        yield from map(single_batch, command.transactions)
     else:
         yield batch
 

@@ -1,4 +1,4 @@
-"""Hand writes to the driver. Every write to the ledger passes through here, except those of client/usual_writes.py."""
+"""Hand writes to the driver. Every write to the ledger passes through here, except those of client/fast_path.py."""
 
 from collections.abc import Container, Iterable, Iterator, Sequence
 from itertools import chain

@@ -10,7 +10,7 @@ For each transaction, the first rule that applies decides:
 Whether an id is new depends on no rule, and the answer to a retry never changes. So consecutive transactions are done
 in four passes: add the new ids, decide the new transactions, record all their rows together, and answer.
 
-The passes work on columns. A fast path accepts the usual transactions in them (`usual_transactions`). Each other one
+The passes work on columns. A fast path accepts most transactions in them (`transaction_fast_path`). Each other one
 becomes an object for each row while the rules decide it, and then goes back into the columns.
 
 A transaction begins and ends within one call of `Ledger.apply`. That is why no read and no snapshot can show half of
@@ -46,7 +46,7 @@ from bankd.core.ledger.rules import Rules, Verdict
 from bankd.core.ledger.state.blocks import TransferRows
 from bankd.core.ledger.state.currencies import DEFAULT_NUMBER
 from bankd.core.ledger.state.transfers import NO_ACCOUNT, WITH_AVAILABLE, Original, named_rows, places
-from bankd.core.ledger.usual_transactions import FastPath, NewRows
+from bankd.core.ledger.transaction_fast_path import FastPath, NewRows
 from bankd.types import PAYMENT_KINDS, ROW_ID_CONFLICT, LegKind, LogIndex, Reason, TimeNs, TxId
 
 # A global is faster than a member of an enum.

@@ -118,14 +118,14 @@ def _decide_new(recorder: Recorder, rows: SubmitTransfers) -> Answers:
         sources = list(map(accounts.numbers.get, rows.sources, repeat(NO_ACCOUNT)))
         targets = list(map(accounts.numbers.get, rows.targets, repeat(NO_ACCOUNT)))
     answers = Answers(bytearray([_OK]) * len(sources), {})
-    plain = (
-        _plain_sources(recorder, rows, sources, targets)
+    fast_sources = (
+        _fast_path_sources(recorder, rows, sources, targets)
         if optional or len(accounts.currencies.by_number) > 1
         else sources
     )
     rules = None
-    if not (is_large and accounts.arrays.move_by_sums(plain, targets, amounts)):
-        for row in move(accounts.balances, accounts.lowest, accounts.highest, plain, targets, rows.amounts):
+    if not (is_large and accounts.arrays.move_by_sums(fast_sources, targets, amounts)):
+        for row in move(accounts.balances, accounts.lowest, accounts.highest, fast_sources, targets, rows.amounts):
             rules = rules or _SlowPath(recorder, rows, sources, targets, answers)
             rules.decide(row)
     if "currency" in optional:
@@ -159,7 +159,7 @@ def move(
     targets: Sequence[int],
     amounts: Sequence[int],
 ) -> Iterator[int]:
-    """Move money row after row, where both balances stay within their bounds. Yield each other row when its turn comes.
+    """Move money row after row, where both balances stay within their bounds. Yield each other row before going on.
 
     Sources and targets are account numbers, which differ in each row, unless both are NO_ACCOUNT. Some bounds are set
     so that no row passes them: those of NO_ACCOUNT, of an account whose state forbids the transfer, and of an account
@@ -173,7 +173,7 @@ def move(
             yield row
 
 
-def _plain_sources(
+def _fast_path_sources(
     recorder: Recorder, rows: SubmitTransfers, sources: Sequence[int], targets: Sequence[int]
 ) -> Sequence[int]:
     """Return the sources for `move`, with NO_ACCOUNT in the rows that need other rules besides the bounds."""

@@ -10,7 +10,7 @@ contains, and nothing is raised.
 | `validation`, `leg_validation` | check requests without any state |
 | `rules`, `reversals` | decide one leg |
 | `apply_transfers`, `apply_transactions`, `recording` | decide and record batches of transfers, and transactions |
-| `usual_transactions` | the fast path for transactions |
+| `transaction_fast_path` | the fast path for transactions |
 | `apply_expiries` | ends the holds that are due |
 | `openings` | decides requests to open an account |
 | `state/` | accounts, settings, currencies, open holds, closed periods, and the rows of the history with indexes |

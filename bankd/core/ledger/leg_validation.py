@@ -78,8 +78,8 @@ _FIELDS: Final[Mapping[LegKind, Set[str]]] = {
     LegKind.EXTEND: _OF_EVERY_LEG | {"currency", "hold", "expires_in_ms", "never_expires"},
 }
 _TRANSFER: Final = LegKind.TRANSFER  # a global is faster than a member of an enum
-_PLAIN_LEGS_MAX: Final = 16
-_PLAIN_SHAPES: Final = frozenset(
+_FAST_PATH_LEGS_MAX: Final = 16
+_FAST_PATH_SHAPES: Final = frozenset(
     (kind, *names)
     for kind, *own in ([_TRANSFER], [LegKind.HOLD], [LegKind.CAPTURE, "hold"], [LegKind.CAPTURE, "hold", "rest"])
     for names in chain(permutations(own), permutations([*own, "currency"]))
@@ -92,7 +92,7 @@ def validate_transactions(command: SubmitTransactions, *, first_row: int = 0) ->
         return refuse(BATCH_EMPTY, "a request must have at least one transaction")
     if (refusal := validate_leg_count(command.leg_count)) is not None:
         return refusal
-    if _are_plain_and_valid(command.transactions):
+    if _columns_fit_fast_path(command.transactions):
         return None
     for row, transaction in enumerate(command.transactions, first_row):
         if (refusal := validate_transaction(transaction)) is not None:
@@ -114,7 +114,7 @@ def transactions_well_formed(command: SubmitTransactions) -> bool:
     sent = command.transactions
     return (
         bool(sent.tx_ids)
-        and (_are_plain_and_valid(sent) or not any(map(validate_transaction, sent)))
+        and (_columns_fit_fast_path(sent) or not any(map(validate_transaction, sent)))
         and (not command.caller or texts_well_formed((command.caller,), STORED["caller"].limit))
     )
 
@@ -126,12 +126,12 @@ def check_together(commands: Sequence[Command]) -> None:
     """
     parts = [command.transactions for command in commands if type(command) is SubmitTransactions]
     unchecked = [part for part in parts if part.tx_ids and not part.is_checked]
-    if len(unchecked) > 1 and _are_plain_and_valid(TransactionColumns.join(unchecked)):
+    if len(unchecked) > 1 and _columns_fit_fast_path(TransactionColumns.join(unchecked)):
         for part in unchecked:
             part.is_checked = True
 
 
-def _are_plain_and_valid(sent: TransactionColumns) -> bool:
+def _columns_fit_fast_path(sent: TransactionColumns) -> bool:
     """Whether these transactions are valid, have no labels or chains, and have only legs between two accounts.
 
     That is checked column by column, in a fraction of the time. If it is false, they may be valid nevertheless.
@@ -142,7 +142,7 @@ def _are_plain_and_valid(sent: TransactionColumns) -> bool:
         return False
     notes, values, amounts = list(filter(None, sent.notes)), list(filter(None, sent.values)), sent.amounts
     shapes = {(kind, *own) for kind, own in zip(sent.kinds, sent.values, strict=True) if own or kind is not _TRANSFER}
-    if not (all(starmap(_is_plain_shape, shapes)) and all(map(_OF_EVERY_LEG.issuperset, notes))):
+    if not (all(starmap(_shape_fits_fast_path, shapes)) and all(map(_OF_EVERY_LEG.issuperset, notes))):
         return False
     # A leg with `rest` must have the amount 0. So it counts as 1 if it has, and else as the invalid 0.
     if values and "rest" in chain(*shapes):
@@ -158,7 +158,7 @@ def _are_plain_and_valid(sent: TransactionColumns) -> bool:
 
 
 @lru_cache(maxsize=256)
-def _is_plain_shape(kind: LegKind, *names: str) -> bool:
+def _shape_fits_fast_path(kind: LegKind, *names: str) -> bool:
     """Whether a leg between two accounts may have these fields together, whatever the other legs are."""
     fits = kind in WITH_TWO_ACCOUNTS and _FIELDS[kind] >= set(names) and _OF_CHAINS.isdisjoint(names)
     return fits and not _contradiction(kind, dict.fromkeys(names, 1))
@@ -173,7 +173,7 @@ def _are_valid_values(rows: Sequence[Values]) -> bool:
     return all(map(all, columns.values())) and columns_well_formed(columns)
 
 
-def is_plain_transaction(tx_id: str, legs: Sequence[Leg], notes: Values = NO_VALUES) -> bool:
+def fits_fast_path(tx_id: str, legs: Sequence[Leg], notes: Values = NO_VALUES) -> bool:
     """Whether this is a valid transaction of a few transfers, holds and captures, with short ids in ASCII.
 
     It has no labels, and its legs name at most a currency, a hold and `rest`. A client asks this first, which takes a
@@ -188,7 +188,7 @@ def is_plain_transaction(tx_id: str, legs: Sequence[Leg], notes: Values = NO_VAL
         if not (source and target and source != target and SYSTEM_PREFIX not in (source[0], target[0])):
             return False
         if values or kind is not _TRANSFER:
-            if (kind, *values) not in _PLAIN_SHAPES:
+            if (kind, *values) not in _FAST_PATH_SHAPES:
                 return False
             if "currency" in values and _validate_recent_value("currency", values["currency"], False):
                 return False
@@ -202,7 +202,7 @@ def is_plain_transaction(tx_id: str, legs: Sequence[Leg], notes: Values = NO_VAL
         ids += source, target
     text = "".join(ids)
     is_short = len(text) <= HEADER_ID_BYTES_MAX or max(map(len, ids)) <= HEADER_ID_BYTES_MAX
-    return 0 < len(legs) <= _PLAIN_LEGS_MAX and is_short and all(ids) and text.isascii() and text.isprintable()
+    return 0 < len(legs) <= _FAST_PATH_LEGS_MAX and is_short and all(ids) and text.isascii() and text.isprintable()
 
 
 def validate_transaction(transaction: Transaction) -> Refusal | None:

@@ -88,7 +88,7 @@ class TransferRow(BatchRow[bytes | Refusal]):
         body, split = encode_submit_transfers(*batch.columns), partial(_split_transfers, batch)
         return SharedRequest(cls.method, body, split, needed_features(batch))
 
-    def lone_call(self) -> ClientCall[list[bytes | Refusal]]:
+    def single_call(self) -> ClientCall[list[bytes | Refusal]]:
         return self.batch([self]).call()
 
 
@@ -114,7 +114,7 @@ class TransactionRow(BatchRow[bytes]):
     def fitting(cls, rows: Sequence[Self]) -> int:
         return sum([legs <= GATHERED_LEGS_MAX for legs in accumulate([row.legs for row in rows])])
 
-    def lone_call(self) -> ClientCall[list[bytes]]:
+    def single_call(self) -> ClientCall[list[bytes]]:
         return self.batch([self]).call()
 
 
@@ -152,8 +152,8 @@ class BankGateway:
                 return self._forward(batch, timeout_s, answer)
             case Write(command=SubmitTransactions(transactions=[only])) if len(body) <= GATHERED_BYTES_MAX:
                 since = version_of_legs(only.legs)
-                lone = TransactionRow(idempotency_key=only.tx_id, since=since, body=body, legs=len(only.legs))
-                return self._gather(lone, timeout_s, answer)
+                single = TransactionRow(idempotency_key=only.tx_id, since=since, body=body, legs=len(only.legs))
+                return self._gather(single, timeout_s, answer)
             case Write(command=SubmitTransactions(transactions=transactions)):
                 since = version_of_legs(leg for transaction in transactions for leg in transaction.legs)
                 batch = _write(method, body, transactions[0].tx_id, transaction_features(since))

@@ -94,7 +94,7 @@ def _decode_leg(message: pb.Leg) -> Leg:
     fields = message.ListFields()  # in the order of their numbers
     if len(fields) == 1 and _NAMES[fields[0][0]] == "transfer":
         own = fields[0][1].ListFields()
-        if len(own) == 3 and _NAMES[own[2][0]] == "amount":  # the usual leg, which has nothing else
+        if len(own) == 3 and _NAMES[own[2][0]] == "amount":  # the fast path: a leg that has nothing else
             return Leg(_TRANSFER, own[0][1], own[1][1], own[2][1])
     kind = _NO_KIND
     values: dict[str, Any] = {}
@@ -175,7 +175,7 @@ def transactions_request(transactions: Iterable[Transaction]) -> pb.SubmitTransa
         message = request.transactions.add(**message_fields(values)) if values else request.transactions.add()
         message.tx_id, add_leg = transaction.tx_id, message.legs.add
         for leg in transaction.legs:
-            if leg.kind is _TRANSFER and not leg.values:  # the usual leg: this takes half the time of keywords
+            if leg.kind is _TRANSFER and not leg.values:  # the fast path: this takes half the time of keywords
                 transfer = add_leg().transfer
                 transfer.source, transfer.target, transfer.amount = leg.source, leg.target, leg.amount
             else:

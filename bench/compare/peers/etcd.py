@@ -30,7 +30,7 @@ MISSING: Final = (
     "the server that the package starts is not needed: systemctl disable --now etcd)"
 )
 CALLERS: Final = 64
-LONE: Final = CALLERS  # this caller makes the transfers of the failover
+FAILOVER_CALLER: Final = CALLERS  # this caller makes the transfers of the failover
 TRY_S: Final = 0.2  # a member waits 7 s for a leader that is gone
 RETRY_S: Final = 0.01
 
@@ -61,7 +61,7 @@ class Etcd:
         opening = str(services.OPENING).encode()
         puts = [
             services.put(services.account(caller, side).encode(), opening)
-            for caller in range(LONE + 1)
+            for caller in range(FAILOVER_CALLER + 1)
             for side in "ab"
         ]
         client.run(self.callers.program, [self.leader()], services.Etcd.put_method, [puts], connections=1)
@@ -97,7 +97,7 @@ class Etcd:
         """Kill the leader; milliseconds until a transfer has succeeded. Starts it again."""
         leader = self.leader()
         service = self.callers.service
-        [transfer] = service.transfers(LONE, 1)
+        [transfer] = service.transfers(FAILOVER_CALLER, 1)
         with ExitStack() as stack:
             channels = [stack.enter_context(grpc.insecure_channel(address)) for address in self._members]
             for channel in channels:

@@ -86,7 +86,7 @@ async def _compare(*banks: Bank) -> Rows:
     rows.append(_row("single transfers, 64 callers (/s)", [rate.per_second for rate in rates]))
     rows.append(_row("latency of these transfers, p99 (ms)", [rate.quantile_s(0.99) * 1e3 for rate in rates]))
     await add_restart("64 callers")
-    await banks[-1].lone_transfers()
+    await banks[-1].single_transfers()
     rows.append(
         ["restart of a killed node, after a load of one caller (s)", "", number(await banks[-1].restart_s()), ""]
     )

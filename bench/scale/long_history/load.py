@@ -72,7 +72,7 @@ class Bank:
 
         return await _timed(range(rows), send, callers)
 
-    async def lone_transfers(self) -> None:
+    async def single_transfers(self) -> None:
         """One for each log entry, until the log is as long as it gets, and a snapshot is nearly due."""
         entries = SNAPSHOT_ROWS // ENTRY_ROWS
         missing = -((await self.status()).applied_index + SHORT_OF_FILE) % entries

@@ -38,7 +38,7 @@ def ready(table):
     return connection
 
 
-def test_lone_transfer_goes_immediately():
+def test_single_transfer_goes_immediately():
     table = Table.of()
     connection = ready(table)
     row = table.transfer()
@@ -83,7 +83,7 @@ def test_half_of_a_crowd_need_not_wait_for_the_rest_and_a_straggler_waits_for_mo
     for _ in range(CROWD_MIN // 2):
         assert not table.core.has_many_rows
         table.transfer()
-        assert not table.core.has_lone_caller
+        assert not table.core.has_single_caller
     assert table.core.has_many_rows
     [half] = table.sent(connection)
     straggler = table.transfer()
@@ -99,7 +99,7 @@ def test_caller_that_is_left_of_a_crowd_never_waits_and_is_soon_alone_again():
         table.transfer()
         table.answer(connection, table.sent(connection)[0])
     table.transfer()
-    assert table.core.has_lone_caller
+    assert table.core.has_single_caller
 
 
 def test_batch_is_bounded():
@@ -477,4 +477,4 @@ def test_longest_transactions_that_may_share_a_request_fit_into_it():
 def test_outcome_that_does_not_fit_its_transaction_breaks_the_protocol(outcome):
     body = ledger_pb2.SubmitTransactionsResponse(outcomes=[outcome]).SerializeToString()
     with pytest.raises(ProtocolError):
-        Table.of().transaction("t").lone_call().decode(body)
+        Table.of().transaction("t").single_call().decode(body)

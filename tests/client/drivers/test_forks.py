@@ -18,7 +18,7 @@ STEP_NS = 2_000_000_000  # that a clock is set back by
 
 
 def test_parent_and_child_speak_on_connections_of_their_own(server, client):
-    for _ in range(2):  # The second call is a lone one, and leaves its connection standing.
+    for _ in range(2):  # The second call takes the fast path, and leaves its connection standing.
         client.transfer("a", "b", 1)
     assert in_child(lambda: client.transfer("a", "b", 2).amount) == 2
     assert client.transfer("a", "b", 3).amount == 3

@@ -24,7 +24,7 @@ CALLS = {
 
 @pytest.mark.seeds
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")  # if the interrupt comes before its first step
-@pytest.mark.parametrize(  # After two calls, the connection has answered a lone one.
+@pytest.mark.parametrize(  # After two calls, the connection has answered one on the fast path.
     ("call", "calls_before"),
     [("balance", 0), ("balance", 1), ("transfers", 0), ("transfers", 2), ("transfer", 2), ("transaction", 2)],
 )
@@ -43,6 +43,6 @@ def test_client_works_after_an_interrupt_at_any_moment(call, calls_before, monke
                 again = other_thread.submit(client.get_balance, "a", timeout_s=5)
                 assert again.result().account == "a", moment
                 with monkeypatch.context() as patch:
-                    patch.delattr(ClientCore, "received")  # a lone call needs no core
+                    patch.delattr(ClientCore, "received")  # the fast path needs no core
                     assert client.get_balance("a").account == "a", moment
     assert moment > 20

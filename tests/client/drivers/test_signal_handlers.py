@@ -20,11 +20,11 @@ TOKEN = "a-token-that-no-report-may-show"
 CALLS = {
     "one": lambda bank: bank.try_transfer("a", "b", 1),
     "many": lambda bank: bank.transfer_many([TransferRequest("a", "b", 1)])[0],
-    "usual transfer": lambda bank: as_result(bank.transfer, "a", "b", 1, tx_id=bank.make_tx_id()),
-    "usual transaction": lambda bank: as_result(bank.submit, THERE_AND_BACK, tx_id=bank.make_tx_id()),
+    "fast transfer": lambda bank: as_result(bank.transfer, "a", "b", 1, tx_id=bank.make_tx_id()),
+    "fast transaction": lambda bank: as_result(bank.submit, THERE_AND_BACK, tx_id=bank.make_tx_id()),
 }
-each_call = pytest.mark.parametrize(  # After two calls, the connection has answered a lone one.
-    ("call", "calls_before"), [("one", 0), ("one", 1), ("many", 1), ("usual transfer", 2), ("usual transaction", 2)]
+each_call = pytest.mark.parametrize(  # After two calls, the connection has answered one on the fast path.
+    ("call", "calls_before"), [("one", 0), ("one", 1), ("many", 1), ("fast transfer", 2), ("fast transaction", 2)]
 )
 
 

@@ -14,7 +14,7 @@ EVERY = 5
 
 
 def alone(policy=NO_SNAPSHOTS):
-    """A lone node that leads, and has applied its no-op at index 1."""
+    """A single node that leads, and has applied its no-op at index 1."""
     return led(N1, snapshot_policy=policy)
 
 

@@ -19,7 +19,7 @@ from bankd.core.gossip.messages import (
 from bankd.errors import HandshakeRefused, ProtocolError
 from bankd.pb import bank_pb2
 from bankd.types import Start
-from bankd.wire import client_codec, frequent_calls, hello
+from bankd.wire import client_codec, fast_path, hello
 from bankd.wire.call_table import RPCS
 from bankd.wire.dry_run import decode_dry_response, encode_dry_request
 from bankd.wire.frames import HELLO_BYTES_MAX, FrameKind, encode_frame, sole_response
@@ -112,9 +112,9 @@ def read_frame(frame):
             origin, body = split_checked(frame.body)
             decode_request(frame.method, body, origin=origin)
         case FrameKind.RESPONSE:
-            frequent_calls.decode_committed(frame.body)
-            frequent_calls.decode_committed_transaction(frame.body)
-            frequent_calls.decode_latest_balance(frame.body)
+            fast_path.decode_committed(frame.body)
+            fast_path.decode_committed_transaction(frame.body)
+            fast_path.decode_latest_balance(frame.body)
             if reader := (sound_frames.RESPONSE_READERS | MORE_RESPONSE_READERS).get(frame.method):
                 reader(frame.body)
         case _:

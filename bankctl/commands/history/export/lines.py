@@ -223,7 +223,7 @@ class ChangeFeed:
         rows: list[Row] = [{**NO_CODE, **row, "position": lines.position_of(line)} for row in self.rows(found)]
         rows = rows if lines.is_wide else [*map(as_narrow, rows)]
         # The default currency may have got its code since. Earlier programs marked fewer texts in CSV, and left
-        # out the values that came with cluster versions 10 to 12. With those of 11, a lone leg also lost `asked`.
+        # out the values that came with cluster versions 10 to 12. With those of 11, a single leg also lost `asked`.
         rows += [{**row, **dict.fromkeys([column.key for column in OF_CARDS])} for row in rows]
         if has_rare_values(OF_WATERFALLS, rows):
             earlier = [{**row, **dict.fromkeys([column.key for column in OF_WATERFALLS])} for row in rows]

@@ -78,7 +78,7 @@ class WriteGroups:
     """Lets the writes of many gRPC callers share few log entries.
 
     Writes that arrive together are a group. While GROUPS_MAX groups wait for their answers, further writes are held,
-    and become the next group. A lone caller never waits for others.
+    and become the next group. A single caller never waits for others.
     """
 
     def __init__(self) -> None:

@@ -1,6 +1,6 @@
 """Serve the gRPC services in a node's own event loop, at `listen.grpc` and `listen.grpc_tls`.
 
-A node answers a lone call sooner than a gateway does, because no second process has to wake up. Clients are read in
+A node answers a single call sooner than a gateway does, because no second process has to wake up. Clients are read in
 turns (server/node/io/fair_queue.py), so a flood of calls delays neither heartbeats nor other clients.
 
 The ports are open as long as the process runs. Calls that arrive while the node reads its data wait until their

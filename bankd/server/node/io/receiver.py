@@ -2,7 +2,7 @@
 
 The task waits for all connections at once, reads what has arrived on each, and submits all of it to the loop together.
 So the calls of many connections share one turn, one log entry and one write, and the answers on each connection leave
-in one send. Lone writes may even share one request (tasks/bundles.py).
+in one send. Single writes may even share one request (tasks/bundles.py).
 
 Other nodes are read immediately. Clients are read while the time slice lasts, and after that in turn (fair_queue.py).
 Until then their data waits in the kernel, which slows them down.

@@ -4,9 +4,9 @@ A turn has no await, and whatever it hands on is queued without blocking, within
 (docs/internals/architecture.md). One task takes the turns, and sleeps while there are no events.
 
 Under load this sleep makes the batches: events that other tasks post before the loop runs again join the same turn.
-While at most one call waits, there is nothing to gather, and `post_now` takes the turn itself. That saves a lone caller
-one pass of the scheduler at every hop. A single node commits by its own sync, so it takes the turn that answers, too.
-Nor is there anything to gather while clients are hushed (io/receiver.py), or to serve during a sync.
+While at most one call waits, there is nothing to gather, and `post_now` takes the turn itself. That saves the
+caller one pass of the scheduler at every hop. A single node commits by its own sync, so it takes the turn that answers,
+too. Nor is there anything to gather while clients are hushed (io/receiver.py), or to serve during a sync.
 
 A failed turn or write ends the node in one place, whichever task noticed it: the loop's task raises the error. A
 replica whose effects were carried out only in part must not continue, and a connection must not treat the error as its
@@ -34,10 +34,10 @@ from bankd.server.turns.forwarding import CallCount
 from bankd.server.turns.ticks import NEVER_NS
 from bankd.server.turns.turns import EffectHandler, Turns
 
-LONE_CALLS_MAX: Final = 1
+INLINE_CALLS_MAX: Final = 1
 # These limits say how long a sync may hold up the event loop. The alternative is a hand-over to the thread and back,
 # which costs as much processor time as the rest of a transfer.
-SYNC_S_MAX_ALONE: Final = 0.005  # For a lone call: half of the shortest heartbeat interval.
+SYNC_S_MAX_ALONE: Final = 0.005  # For a single call: half of the shortest heartbeat interval.
 SYNC_S_MAX_BUSY: Final = 0.001  # For when other calls could be served in that time.
 # Timers are set this much late, because converting to seconds may round down to just before the tick.
 LATE_NS: Final = 1_000
@@ -100,12 +100,12 @@ class ReplicaLoop:
         self._wake.set()
 
     def post_now(self, events: Sequence[Event]) -> None:
-        """Post the events of one receive, and take the turn immediately if at most LONE_CALLS_MAX calls wait.
+        """Post the events of one receive, and take the turn immediately if at most INLINE_CALLS_MAX calls wait.
 
         No turn may call this. It raises nothing: a turn that fails ends the node through `run`.
         """
         self.turns.events += events
-        if self.replica.waiting_calls > LONE_CALLS_MAX and not self._is_hushed:
+        if self.replica.waiting_calls > INLINE_CALLS_MAX and not self._is_hushed:
             self._wake.set()
             return
         self._is_posting, self._needs_turn = True, False
@@ -194,7 +194,7 @@ class ReplicaLoop:
 
     def write(self, effects: Effects) -> None:
         calls = self.replica.waiting_calls + len(effects.replies) + self.forwarded.waiting
-        is_busy = (calls > LONE_CALLS_MAX and not self._is_hushed) or self.replica.raft.confirms_reads
+        is_busy = (calls > INLINE_CALLS_MAX and not self._is_hushed) or self.replica.raft.confirms_reads
         for persist in effects.persists:
             self.disk.submit(persist, SYNC_S_MAX_BUSY if is_busy else SYNC_S_MAX_ALONE)
 

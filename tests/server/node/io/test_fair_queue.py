@@ -55,7 +55,7 @@ async def test_callers_take_turns_however_many_connections_they_have(mock_clock)
     assert done.index("web") < 10
 
 
-async def test_lone_caller_never_waits(mock_clock):
+async def test_single_caller_never_waits(mock_clock):
     queue = FairQueue(lambda: None)
     for _ in range(100):
         queue.begin()

@@ -30,7 +30,7 @@ PAGE = codec.encode_read(ListAccounts("", ACCOUNTS, False), LINEARIZABLE)
 GET = codec.encode_get_balance("a", LINEARIZABLE)
 
 
-class LoneNode:
+class SingleNode:
     def __init__(self, node, address):
         self.node = node
         self._address = address
@@ -53,7 +53,7 @@ class LoneNode:
 
 
 @asynccontextmanager
-async def lone_node(directory):
+async def single_node(directory):
     """A cluster of one, with a thousand accounts of the longest names."""
     address = f"127.0.0.1:{free_ports(1)[0]}"
     config = attrs.evolve(
@@ -76,11 +76,11 @@ async def lone_node(directory):
 
             nursery.start_soon(partial(serve, config, environment, shutdown, on_started=on_started))
             await is_up.wait()
-            lone = LoneNode(started[0], address)
-            async with aclosing(lone):
-                await lone.wait_leads()
-                await open_accounts(await lone.dial())
-                yield lone
+            single = SingleNode(started[0], address)
+            async with aclosing(single):
+                await single.wait_leads()
+                await open_accounts(await single.dial())
+                yield single
             shutdown.set()
 
 
@@ -93,22 +93,22 @@ async def open_accounts(caller):
 
 @pytest.mark.faults
 async def test_client_that_never_reads_costs_a_bounded_outbox_and_delays_no_other_client(tmp_path):  # N07
-    async with lone_node(tmp_path) as lone:
-        deaf = await lone.dial()
+    async with single_node(tmp_path) as single:
+        deaf = await single.dial()
         request = encode_frame(FrameKind.REQUEST, Method.LIST_ACCOUNTS, 1, PAGE)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(deaf.stream.send_all, request * 100_000)  # gigabytes of answers
-            caller = await lone.dial()
+            caller = await single.dial()
             for _ in range(200):
                 assert (await caller.call(Method.GET_BALANCE, GET)).kind is FrameKind.ERROR  # no such account
-                assert lone.node.calls_under_way < 20
+                assert single.node.calls_under_way < 20
             nursery.cancel_scope.cancel()
 
 
 @pytest.mark.faults
 async def test_small_calls_in_a_burst_are_all_answered_while_the_connection_is_congested(tmp_path):
-    async with lone_node(tmp_path) as lone:
-        caller = await lone.dial()
+    async with single_node(tmp_path) as single:
+        caller = await single.dial()
         count = 2 * CONGESTED_BYTES // 128
         frames = [encode_frame(FrameKind.REQUEST, Method.GET_BALANCE, number, GET) for number in range(count)]
         async with trio.open_nursery() as nursery:

@@ -103,7 +103,7 @@ async def test_failure_is_raised_by_the_loop_and_not_in_the_task_that_posted(out
         await loop.run()
 
 
-async def test_single_node_answers_a_lone_write_without_its_task():
+async def test_single_node_answers_one_write_without_its_task():
     outside = Nowhere()
     loop, _ = make(outside)
     for _ in range(TICKS):

@@ -1,10 +1,10 @@
-"""Encode the most frequent calls by hand, and decode their usual answers: a transfer, a balance, a plain transaction.
+"""The fast path of the client's codec: encode a transfer, a short transaction or a balance by hand, and decode success.
 
 The classes of protobuf make and read the same bytes. But a program that makes one call at a time finds the processor's
 caches cold after each wait, so its time depends on how much code it runs. This module saves about a tenth of such a
 client's processor time. The decoders return None for any other answer, and leave it to protobuf.
 
-The encoders of lone writes also test their arguments. They accept only what is certainly valid, and return None for
+The `encode_fast_` functions also test their arguments. They accept only what is certainly valid, and return None for
 anything else. So their tests may be stricter than those of `core.ledger.validation`, but never more lenient.
 """
 
@@ -32,8 +32,8 @@ from bankd.wire.transactions import WriteResponse
 Committed = tuple[int, int, Mapping[str, int]]  # an entry's index and time, and the exponents of the named currencies
 
 SHORT_BYTES_MAX: Final = 123  # of an id: its length, and that of a message around it, then take a byte each
-TRANSFER_TEXTS: Final = ("memo", "reference", "reverses", "currency")  # the columns that `encode_lone_transfer` knows
-_LONE_LEGS_MAX: Final = 16
+TRANSFER_TEXTS: Final = ("memo", "reference", "reverses", "currency")  # the columns that `encode_fast_transfer` knows
+_LEGS_MAX: Final = 16
 _LENGTHS: Final = [varint(size) for size in range(max(MEMO_BYTES_MAX, REFERENCE_BYTES_MAX) + 1)]
 _CURRENCIES_BYTES_MAX: Final = 128  # a longer end of an answer is not kept, because it may have megabytes
 _VARINT_BYTES_MAX: Final = 9  # 63 bits: a longer one is a negative number, or too large for an index
@@ -92,7 +92,7 @@ _TRANSFER_LEG: Final = _LEGS + b"%c" + _KINDS[_TRANSFER_KIND] + b"%c" + _ACCOUNT
 _TRANSFER_LEG_BYTES: Final = len(_SOURCE + _TARGET + _AMOUNT) + 2  # the tags and the lengths within the transfer
 
 
-def encode_lone_transfer(
+def encode_fast_transfer(
     tx_id: str, source: str, target: str, amount: int, memo: str, reference: str, reverses: str, currency: str
 ) -> bytes | None:
     """Return the request for one transfer, or None unless it is certainly valid."""
@@ -128,9 +128,9 @@ def encode_lone_transfer(
     return None if field is None else body + field
 
 
-def encode_lone_transaction(tx_id: str, legs: Sequence[Leg], memo: str, reference: str) -> bytes | None:
+def encode_fast_transaction(tx_id: str, legs: Sequence[Leg], memo: str, reference: str) -> bytes | None:
     """Return the request for a few transfers that name at most a currency, or None unless it is certainly valid."""
-    if not (tx_id and 0 < len(legs) <= _LONE_LEGS_MAX and f"{tx_id}{memo}{reference}".isprintable()):
+    if not (tx_id and 0 < len(legs) <= _LEGS_MAX and f"{tx_id}{memo}{reference}".isprintable()):
         return None
     own_id, note, order = tx_id.encode(), memo.encode(), reference.encode()
     if len(own_id) > SHORT_BYTES_MAX or len(note) > MEMO_BYTES_MAX or len(order) > REFERENCE_BYTES_MAX:
@@ -148,7 +148,7 @@ def encode_lone_transaction(tx_id: str, legs: Sequence[Leg], memo: str, referenc
 
 
 def _transfer_leg(leg: Leg) -> bytes | None:
-    """Encode a leg for `encode_lone_transaction`. A program may pass any object, and a leg with fields of any type."""
+    """Encode a leg for `encode_fast_transaction`. A program may pass any object, and a leg with fields of any type."""
     if type(leg) is not Leg or leg.kind is not _TRANSFER_KIND:
         return None
     source, target, amount, values = leg.source, leg.target, leg.amount, leg.values
@@ -222,8 +222,8 @@ def _exponents(response: WriteResponse, rest: bytes) -> Mapping[str, int] | None
     return {one.code: one.exponent for one in currencies} if has_only_these else None
 
 
-def encode_plain_transaction(tx_id: str, legs: Sequence[Leg], notes: Values = NO_VALUES) -> bytes:
-    """Return the request for one plain transaction (`leg_validation.is_plain_transaction`)."""
+def encode_checked_transaction(tx_id: str, legs: Sequence[Leg], notes: Values = NO_VALUES) -> bytes:
+    """Return the request for one transaction that `leg_validation.fits_fast_path` has accepted."""
     encoded = b""
     for leg in legs:
         source, target = leg.source.encode(), leg.target.encode()

@@ -1,4 +1,4 @@
-"""The usual transactions take a fast path. No outcome, digest, snapshot or history file shows that."""
+"""Most transactions take a fast path. No outcome, digest, snapshot or history file shows that."""
 
 from collections import Counter
 from itertools import count
@@ -42,7 +42,7 @@ OTHERS = ["deep", "high", "limited:out", "limited:in", "ends", "closed", "yen", 
 
 @attrs.define
 class Draw:
-    """Draws transactions for the state of a bank. Most are usual, or pass a bound by one unit, or just reach it."""
+    """Draws transactions for the state of a bank. Most need no rule, or pass a bound by one unit, or just reach it."""
 
     random: Random
     bank: TimedBank
@@ -78,7 +78,7 @@ class Draw:
     def leg(self, leg_id):
         kind = self.random.random()
         if kind < 0.08:
-            return self.unusual_leg()
+            return self.leg_with_a_rule()
         if kind < 0.35 and self.holds:
             hold_id, source, target, held = self.holds.pop(self.random.randrange(len(self.holds)))
             source, target = self.one_of(
@@ -111,7 +111,7 @@ class Draw:
         named = {"currency": "JPY"} if source == "yen" else self.seldom({"currency": "EUR"}, {"currency": "JPY"}, {})
         return {**named, **self.seldom({"memo": "own"}, {"value_date": "2026-10-31"}, {"value_date": "2026-11-01"})}
 
-    def unusual_leg(self):
+    def leg_with_a_rule(self):
         old = self.random.choice(self.sent[-3:] or [transaction("setup", SETUP[-2])])
         first, hold_id, source, target, _ = old.legs[0], *self.random.choice(self.holds or [("none", "a", "b", 1)])
         is_late = len(self.sent) > 60

@@ -16,7 +16,7 @@ from bankd.core.ledger.commands import (
     TransactionsDone,
     TransfersDone,
 )
-from bankd.core.ledger.leg_validation import is_plain_transaction, validate_transaction
+from bankd.core.ledger.leg_validation import fits_fast_path, validate_transaction
 from bankd.core.ledger.queries import BalanceFound
 from bankd.core.ledger.validation import validate_transfers
 from bankd.pb.bank_pb2 import GetBalanceResponse
@@ -28,16 +28,16 @@ from bankd.wire.client_codec import (
     encode_get_balance,
     encode_submit_transfers,
 )
-from bankd.wire.frequent_calls import (
+from bankd.wire.fast_path import (
     SHORT_BYTES_MAX,
     TRANSFER_TEXTS,
     decode_committed,
     decode_committed_transaction,
     decode_latest_balance,
+    encode_checked_transaction,
+    encode_fast_transaction,
+    encode_fast_transfer,
     encode_latest_balance,
-    encode_lone_transaction,
-    encode_lone_transfer,
-    encode_plain_transaction,
 )
 from bankd.wire.responses import encode_balance, encode_transfers
 from bankd.wire.transactions import decode_transactions_done, encode_transactions_done, transactions_request
@@ -64,10 +64,10 @@ def with_two_odd_fields(*usual):
             yield fields
 
 
-def test_lone_transfer_is_valid_and_has_the_bytes_of_a_batch():
+def test_fast_transfer_is_valid_and_has_the_bytes_of_a_batch():
     accepted = 0
     for fields in with_two_odd_fields("t", "a", "b", 1, "memo", "reference", "original", "JPY"):
-        if (body := encode_lone_transfer(*fields)) is not None:
+        if (body := encode_fast_transfer(*fields)) is not None:
             texts = {name: text for name, text in zip(TRANSFER_TEXTS, fields[4:], strict=True) if text}
             batch = SubmitTransfers(*[[field] for field in fields[:4]], to_columns([texts]))
             assert validate_transfers(batch) is None, fields
@@ -78,16 +78,16 @@ def test_lone_transfer_is_valid_and_has_the_bytes_of_a_batch():
 
 @pytest.mark.parametrize("values", [None, ["x"], ()])
 def test_leg_with_values_of_another_type_is_left_to_the_general_code(values):
-    assert encode_lone_transaction("t", [Leg(LegKind.TRANSFER, "a", "b", 1, values)], "", "") is None
+    assert encode_fast_transaction("t", [Leg(LegKind.TRANSFER, "a", "b", 1, values)], "", "") is None
 
 
-def test_lone_transaction_is_valid_and_has_the_bytes_that_protobuf_makes():
+def test_fast_transaction_is_valid_and_has_the_bytes_that_protobuf_makes():
     accepted = 0
     for fields in with_two_odd_fields("t", "a", "b", 1, "memo", "reference", "JPY"):
         tx_id, source, target, amount, memo, reference, currency = fields
         values = {"currency": currency} if currency else {}
         legs = [Leg(LegKind.TRANSFER, "x", "y", 1), Leg(LegKind.TRANSFER, source, target, amount, values)]
-        if (body := encode_lone_transaction(tx_id, legs, memo, reference)) is not None:
+        if (body := encode_fast_transaction(tx_id, legs, memo, reference)) is not None:
             notes = {name: text for name, text in (("memo", memo), ("reference", reference)) if text}
             transaction = Transaction(tx_id, legs, notes)
             assert validate_transaction(transaction) is None, fields
@@ -203,8 +203,8 @@ def test_whatever_is_read_as_a_balance_is_what_protobuf_reads(body):
         assert decode_get_balance(body)[:3] == (*read, 0)
 
 
-def plain_or_not(random):
-    """Return the fields of a transaction that is plain, or has one fault, or one thing that is not plain."""
+def fitting_or_not(random):
+    """Return the fields of a transaction that fits the fast path, or has one fault, or one thing that does not fit."""
 
     def seldom(usual, *others):
         return random.choice(others) if random.random() < 0.04 else usual
@@ -228,12 +228,13 @@ def plain_or_not(random):
 
 
 @pytest.mark.slow
-def test_a_plain_transaction_is_valid_and_has_the_bytes_that_protobuf_makes():
+def test_checked_transaction_is_valid_and_has_the_bytes_that_protobuf_makes():
     random = Random(1)
-    plain = [Transaction(*one) for one in [plain_or_not(random) for _ in range(3000)] if is_plain_transaction(*one)]
-    assert 1000 < len(plain) < 2500
-    for one in plain:
+    fitting = [Transaction(*one) for one in [fitting_or_not(random) for _ in range(3000)] if fits_fast_path(*one)]
+    assert 1000 < len(fitting) < 2500
+    for one in fitting:
         assert validate_transaction(one) is None, one
         assert (
-            encode_plain_transaction(one.tx_id, one.legs, one.values) == transactions_request([one]).SerializeToString()
+            encode_checked_transaction(one.tx_id, one.legs, one.values)
+            == transactions_request([one]).SerializeToString()
         )

@@ -1,6 +1,6 @@
-"""The fast path for transactions: accept the usual ones, and leave all others to the rules.
+"""The fast path for transactions: accept those that need no rule, and leave all others to the rules.
 
-A transaction is *usual* if each of its legs is a transfer, a hold or a final capture that keeps its accounts within the
+It accepts a transaction if each of its legs is a transfer, a hold or a final capture that keeps its accounts within the
 bounds `lowest` and `highest` (`state/accounts.py`), and has no value that needs a rule, such as `up_to` or `reverses`.
 
 Like the fast path of `apply_transfers`, this one only accepts. At the first leg that it is not sure of, it takes back
@@ -31,7 +31,7 @@ _CAPTURE: Final = LegKind.CAPTURE
 _HEADER: Final = LegKind.TRANSACTION
 
 # A value that is not listed sends its transaction to the rules. So a new column is safe until it is added here.
-_USUAL_VALUES: Final = frozenset(
+_FAST_PATH_VALUES: Final = frozenset(
     {"memo", "reference", "labels", "value_date", "currency", "expires_in_ms", "never_expires", "hold", "rest"}
     | {"beyond_hold"}  # `_end_hold` accepts only a capture that its hold covers.
 )
@@ -71,7 +71,7 @@ class NewRows:
 
 
 class FastPath:
-    """Accepts the usual transactions among some new rows."""
+    """Accepts the transactions among some new rows that need no rule."""
 
     def __init__(self, recorder: Recorder, rows: NewRows) -> None:
         self._recorder = recorder
@@ -81,7 +81,7 @@ class FastPath:
         self._undo_holds: list[tuple[int, Callable[[OpenHold], None], OpenHold]] = []  # each with its row
 
     def accept(self, transactions: range) -> Iterator[int]:
-        """Let the usual ones of these transactions take effect, in order. Yield each other one when its turn comes."""
+        """Let these transactions take effect, in order. Yield each one that needs the rules, before going on."""
         accounts, rows = self._accounts, self._rows
         balances, lowest, highest = accounts.balances, accounts.lowest, accounts.highest
         currency_of = accounts.settings.currencies
@@ -112,7 +112,7 @@ class FastPath:
     def _read_values(self, row: int) -> int | None:
         """Return the number of the currency that a row names, or None if one of its values needs the rules."""
         values = self._rows.values[row]
-        if not _USUAL_VALUES.issuperset(values):
+        if not _FAST_PATH_VALUES.issuperset(values):
             return None
         if "value_date" in values and values["value_date"] <= self._recorder.periods.last_day:
             return None

@@ -1,4 +1,4 @@
-"""Make the usual `transfer` and `submit` of a blocking client with as little code as possible.
+"""The fast path for `transfer` and `submit` of a blocking client, which runs as little code as possible.
 
 A worker process makes one call at a time, and finds the processor's caches cold after each wait. So its CPU time
 depends on how much different code it runs. The general methods convert their arguments, build a row that could share a
@@ -16,8 +16,8 @@ from bankd.base.system.signal_errors import raise_if_from_signal_handler
 from bankd.client.bank_operations import BankOperations
 from bankd.client.core.batches import Batch
 from bankd.client.core.pending import ClientCall
-from bankd.client.core.transactions import LoneTransaction
-from bankd.client.core.transfers import LoneTransfer
+from bankd.client.core.transactions import FastTransaction
+from bankd.client.core.transfers import FastTransfer
 from bankd.client.drivers.clocks import real_monotonic
 from bankd.client.drivers.sync_driver import SyncDriver
 from bankd.client.operations import Client
@@ -35,7 +35,7 @@ _general_transfer: Final = blocking(BankOperations.transfer)
 _general_submit: Final = blocking(TransactionOperations.submit)
 
 
-class _LoneWrite(Protocol[Done]):
+class _FastWrite(Protocol[Done]):
     def call(self) -> ClientCall[list[Done]] | None: ...
 
     def batch(self) -> Batch[Done]: ...
@@ -65,8 +65,8 @@ def transfer(
         tx_id = client._driver.make_id()
     are_texts = type(tx_id) is type(source) is type(target) is type(memo) is type(reference) is type(currency) is str
     if are_texts and type(amount) is int and not rare:
-        write = LoneTransfer(tx_id, source, target, amount, memo, reference, "", currency)
-        if (done := _send_if_usual(client, write, timeout_s)) is not None:
+        write = FastTransfer(tx_id, source, target, amount, memo, reference, "", currency)
+        if (done := _try_fast_path(client, write, timeout_s)) is not None:
             return done
     return _general_transfer(
         client, source, target, amount, tx_id=tx_id, timeout_s=timeout_s, memo=memo, reference=reference,
@@ -89,13 +89,13 @@ def submit(
     if tx_id is None:
         tx_id = client._driver.make_id()
     if type(legs) in (list, tuple) and type(tx_id) is type(memo) is type(reference) is str and not rare:
-        write = LoneTransaction(tx_id, tuple(legs), memo, reference)
-        if (done := _send_if_usual(client, write, timeout_s)) is not None:
+        write = FastTransaction(tx_id, tuple(legs), memo, reference)
+        if (done := _try_fast_path(client, write, timeout_s)) is not None:
             return done
     return _general_submit(client, legs, tx_id=tx_id, memo=memo, reference=reference, timeout_s=timeout_s, **rare)
 
 
-def _send_if_usual(client: Client, write: _LoneWrite[Done], timeout_s: float | None) -> Done | None:
+def _try_fast_path(client: Client, write: _FastWrite[Done], timeout_s: float | None) -> Done | None:
     """Send the write as `send_row` does, and return its result or raise its error. None means that nothing was sent."""
     driver, options = client._driver, client._options
     # Other drivers must see each row, and a node in this process takes a row without decoding it.

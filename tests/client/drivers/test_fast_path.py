@@ -1,4 +1,4 @@
-"""A lone call of the blocking client is made without the core, and handed over to it when anything unusual happens.
+"""On its fast path the blocking client skips the core, and hands a call over when anything but its answer comes.
 
 The caller does not notice.
 """
@@ -64,7 +64,7 @@ def standing_connection(request, tmp_path_factory):
 
 @contextmanager
 def connect(tls, ca):
-    """A client whose last call was a lone one, and its server."""
+    """A client whose last call took the fast path, and its server."""
     bank = FakeBank()
     bank.open_account("a", 1000)
     for account in ("b", "ü"):
@@ -87,8 +87,8 @@ def result_of(call, client):
 @pytest.mark.parametrize("step", STEPS, ids=repr)
 def test_answer_does_not_depend_on_the_way(standing_connection, call, step, monkeypatch):
     seen = []
-    for is_lone in (True, False):
-        if not is_lone:
+    for is_fast in (True, False):
+        if not is_fast:
             monkeypatch.setattr(ClientCore, "idle_connection", lambda _core, _call: None)
         with standing_connection() as (client, server):
             server.script(step)
@@ -100,7 +100,7 @@ def test_answer_does_not_depend_on_the_way(standing_connection, call, step, monk
     assert seen[0] == seen[1]
 
 
-def test_lone_call_needs_no_core(standing_connection, monkeypatch):
+def test_fast_path_needs_no_core(standing_connection, monkeypatch):
     with standing_connection() as (client, _server), monkeypatch.context() as patch:
         patch.delattr(ClientCore, "received")
         assert client.transfer("a", "b", 7).amount == 7
@@ -117,7 +117,7 @@ def test_call_without_an_answer_is_unknown_at_its_deadline(standing_connection):
         assert server.connections == 1
 
 
-def test_usual_write_leaves_a_silent_node(standing_connection, monkeypatch):
+def test_fast_write_leaves_a_silent_node(standing_connection, monkeypatch):
     for module in (connection, core_module, sockets):
         monkeypatch.setattr(module, "PING_AFTER_S", 0.02)
     with standing_connection() as (client, server):
@@ -129,7 +129,7 @@ def test_usual_write_leaves_a_silent_node(standing_connection, monkeypatch):
 
 
 @pytest.mark.parametrize("poller", [Poller, SelectPoller])
-def test_connection_that_ended_after_a_lone_call_costs_the_next_one_no_try(server, poller, monkeypatch):
+def test_connection_that_ended_after_a_fast_call_costs_the_next_one_no_try(server, poller, monkeypatch):
     monkeypatch.setattr(sockets, "new_poller", poller)
     with SyncBankClient(server.address, retry=RetryPolicy(tries_max=1)) as client:
         for _ in range(2):
@@ -139,21 +139,21 @@ def test_connection_that_ended_after_a_lone_call_costs_the_next_one_no_try(serve
         assert client.transfer("a", "b", 7).ok
 
 
-def test_node_that_another_thread_has_found_silent_gets_no_lone_call(standing_connection):
+def test_node_that_another_thread_has_found_silent_gets_no_fast_call(standing_connection):
     with standing_connection() as (client, server):
         client._options.outages.silences[server.address] = 1
         assert client.transfer("a", "b", 7).ok
         assert server.connections == 2
 
 
-def test_call_after_a_lone_one_ends_the_outage_that_another_thread_has_found(standing_connection):
+def test_call_after_a_fast_one_ends_the_outage_that_another_thread_has_found(standing_connection):
     with standing_connection() as (client, _server):
         client._options.outages.begin("no leader")
         client.transfer("a", "b", 7)
         assert not client._options.outages.is_ongoing
 
 
-def test_closed_client_sends_nothing_after_a_lone_call(standing_connection):
+def test_closed_client_sends_nothing_after_a_fast_call(standing_connection):
     with standing_connection() as (client, server):
         client.close()
         with pytest.raises(Unavailable, match="closed"):
@@ -266,8 +266,8 @@ class DamagingSocket(socket):
 def test_damaged_answer_has_the_same_effect_with_and_without_the_core(standing_connection, monkeypatch):
     monkeypatch.setattr(sockets, "socket", DamagingSocket)
     seen = []
-    for is_lone in (True, False):
-        if not is_lone:
+    for is_fast in (True, False):
+        if not is_fast:
             monkeypatch.setattr(ClientCore, "idle_connection", lambda _core, _call: None)
         with standing_connection() as (client, server):
             DamagingSocket.is_damaging = True

@@ -10,7 +10,7 @@ from uuid import UUID
 import attrs
 import pytest
 
-from bankd.client import BankClient, SyncBankClient, legs, usual_writes
+from bankd.client import BankClient, SyncBankClient, fast_path, legs
 from bankd.client.core import client as core_module
 from bankd.client.core.transfers import TransferRow
 from bankd.client.drivers.sync_driver import SyncDriver
@@ -23,7 +23,7 @@ from tests.markers import marked
 TOKEN = "a-token-that-is-long-enough"
 PAY = legs.transfer("a", "b", 1)
 SHORT = {"transfer": SyncBankClient.transfer, "submit": SyncBankClient.submit}
-GENERAL = {"transfer": usual_writes._general_transfer, "submit": usual_writes._general_submit}
+GENERAL = {"transfer": fast_path._general_transfer, "submit": fast_path._general_submit}
 
 
 class Name(StrEnum):
@@ -44,7 +44,7 @@ ODD_LEGS = [
 
 
 def draw_writes(random, count):
-    """Yield the method, the arguments and the keywords of writes. Most are usual, or odd in one place."""
+    """Yield the method, the arguments and the keywords of writes. Most fit the fast path, or are odd in one place."""
 
     def seldom(usual, others):
         return random.choice(others) if random.random() < 0.05 else usual
@@ -106,7 +106,7 @@ def calls(monkeypatch):
 
 @pytest.mark.parametrize("seed", [1, *marked(pytest.mark.seeds, range(2, 5))])
 def test_both_ways_send_the_same_and_give_the_same(seed, calls, monkeypatch):
-    monkeypatch.setattr(TransferRow, "lone_call", lambda _row: None)  # So the general way shares no encoder.
+    monkeypatch.setattr(TransferRow, "single_call", lambda _row: None)  # So the general way shares no encoder.
     monkeypatch.setattr(explanations, "LOOK_S_MAX", 60)
     successes = 0
     with bank_of_two_currencies() as short, bank_of_two_currencies() as general:
@@ -120,10 +120,10 @@ def test_both_ways_send_the_same_and_give_the_same(seed, calls, monkeypatch):
     assert 150 < successes < 280
 
 
-def test_usual_writes_need_no_general_method(monkeypatch):
+def test_fast_path_needs_no_general_method(monkeypatch):
     with bank_of_two_currencies() as client:
-        monkeypatch.delattr(usual_writes, "_general_transfer")
-        monkeypatch.delattr(usual_writes, "_general_submit")
+        monkeypatch.delattr(fast_path, "_general_transfer")
+        monkeypatch.delattr(fast_path, "_general_submit")
         texts = {"memo": "Thank you, Zoë", "reference": "order-1"}
         assert client.transfer("yen", "ü", 5, currency="JPY", **texts).exponent == 0
         assert client.submit([PAY, legs.transfer("yen", "ü", 5, currency="JPY")], **texts).legs[1].exponent == 0
@@ -142,7 +142,7 @@ OLD_NODE_WRITES = [
 def test_old_node_gets_no_write_with_a_field_that_it_would_ignore(server, client, version, known):
     server.reads = version
     for name, arguments, named in OLD_NODE_WRITES:
-        for _ in range(2):  # The write follows a lone call.
+        for _ in range(2):  # The write follows a call on the fast path.
             client.get_balance("a")
         outcome_of(SHORT[name], client, arguments, named)
     assert [*server.tx_id_counts] == [named["tx_id"] for _, _, named in OLD_NODE_WRITES[:known]]
@@ -154,7 +154,7 @@ def test_token_of_a_function_stays_out_of_the_first_write(server):
     assert not server.tx_id_counts
 
 
-def test_each_usual_write_of_a_program_that_traces_has_a_span(server, monkeypatch):
+def test_each_fast_write_of_a_program_that_traces_has_a_span(server, monkeypatch):
     class Spans:
         def begin(self, method):
             begun.append(method.name)
