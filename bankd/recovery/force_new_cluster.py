@@ -206,7 +206,7 @@ def create_cluster(survivor: Survivor, config: Config, disk: Disk, new_u64: Call
         files=survivor.history.listed,
     )
     state = survivor.ledger.freeze()
-    blocks = map(encode_block, state.blocks(state.filed))
+    blocks = map(encode_block, state.blocks(state.spilled))
     # Only known peers may refill this node if its directory is damaged later. So far it knows only itself.
     itself = {old.node_id: Start(identity.directory_id, boots=0, nonce=0)}
     options = wal_options(config, new_u64)

@@ -14,9 +14,9 @@ from pathlib import Path
 import attrs
 
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import FiledIds
 from bankd.core.ledger.frozen import FrozenState
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, AccountsPage, ListAccounts
+from bankd.core.ledger.spilled import SpilledIds
 from bankd.core.ledger.state.blocks import RequestRows, StateInvalid, TransferRows
 from bankd.errors import NodeError
 from bankd.recovery.findings import DAMAGED, SOUND, FileLine, Finding
@@ -79,18 +79,22 @@ def with_ids_checked(snapshot: SnapshotCheck) -> SnapshotCheck:
 
 def find_repeated_id(ledger: Ledger, files: HistoryFiles) -> Finding | None:
     """Return the damage if an id in the history files occurs a second time, there or in memory."""
-    state, filed = ledger.freeze(), ledger.filed
-    if filed is None:
+    state, spilled = ledger.freeze(), ledger.spilled
+    if spilled is None:
         return None
 
     def recent(kind: type[TransferRows | RequestRows]) -> Iterable[Sequence[str]]:
-        return (block.ids for block in state.blocks(filed) if isinstance(block, kind))
+        return (block.ids for block in state.blocks(spilled) if isinstance(block, kind))
 
     try:
         expected = _repeated(
-            "transfer", filed.ids, filed.rows, lambda row: files.transfer(row).record.tx_id, recent(TransferRows)
+            "transfer", spilled.ids, spilled.rows, lambda row: files.transfer(row).record.tx_id, recent(TransferRows)
         ) or _repeated(
-            "request", filed.request_ids, filed.requests, lambda row: files.requests([row])[0][0], recent(RequestRows)
+            "request",
+            spilled.request_ids,
+            spilled.requests,
+            lambda row: files.requests([row])[0][0],
+            recent(RequestRows),
         )
     except (NodeError, SegmentUnusable) as error:
         expected = f"transfers that can be read, not {error}"
@@ -98,7 +102,7 @@ def find_repeated_id(ledger: Ledger, files: HistoryFiles) -> Finding | None:
 
 
 def _repeated(
-    what: str, index: FiledIds, end_row: int, id_in: Callable[[int], str], recent: Iterable[Sequence[str]]
+    what: str, index: SpilledIds, end_row: int, id_in: Callable[[int], str], recent: Iterable[Sequence[str]]
 ) -> str | None:
     """Return what was expected instead. `recent`: the ids in memory, some at a time."""
     assert isinstance(index, IdIndex), "a ledger without an index of its ids"

@@ -13,8 +13,8 @@ import attrs
 
 from bankd.base.system.temporary import temporary_folder
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import RowKind
 from bankd.core.ledger.frozen import FrozenState
+from bankd.core.ledger.spilled import RowKind
 from bankd.core.ledger.state.blocks import ROWS_MAX, Block
 from bankd.core.raft.messages import Configuration
 from bankd.core.versions import CLUSTER_VERSION_FIRST
@@ -73,8 +73,8 @@ class SnapshotCheck:
         reader = open_snapshot(self.path)
         history, files = BackupHistory(reader), reader.header.files
         weakref.finalize(history, reader.close)  # a backup in one file has its history there
-        filed = run_steps(Indexer(_temporary_store(ids_directory), history).add(files)) if files else None
-        return read_state(reader, filed=filed).ledger, HistoryFiles(history, files)
+        spilled = run_steps(Indexer(_temporary_store(ids_directory), history).add(files)) if files else None
+        return read_state(reader, spilled=spilled).ledger, HistoryFiles(history, files)
 
 
 def _temporary_store(ids_directory: Path | None) -> HistoryStore:
@@ -162,8 +162,8 @@ def difference(snapshot: SnapshotCheck, ledger: Ledger, configuration: bytes | N
         return f"the configuration that the log has there, {members}, not {others}"
     state = ledger.freeze()
     with closing(open_snapshot(snapshot.path)) as reader, closing(BackupHistory(reader)) as history:
-        filed = history.filed()
-        for own, other in zip_longest(state.blocks(filed), blocks_in(reader)):
+        spilled = history.spilled()
+        for own, other in zip_longest(state.blocks(spilled), blocks_in(reader)):
             if own != other:
                 return f"the same rows as after replaying the log: {_kind(own)} that differ from {_kind(other)} in the file"  # noqa: E501
         for file in reader.header.files:

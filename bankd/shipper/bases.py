@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 import attrs
 
-from bankd.core.ledger.filed import HistoryFile
+from bankd.core.ledger.spilled import HistoryFile
 from bankd.errors import ArchiveDamaged
 from bankd.shipper.shipment import Counters, Shipment, is_stored
 from bankd.shipper.source import NO_ENTRIES, Clocks, LogSource, State

@@ -11,8 +11,8 @@ from typing import Final, TypeVar
 from bankd.client import SyncBankClient
 from bankd.client.toolkit.options import ONE_TRY
 from bankd.client.toolkit.reads import NodeReader, known_endpoints, read_log
-from bankd.core.ledger.filed import HistoryFile
 from bankd.core.ledger.queries import LogPage
+from bankd.core.ledger.spilled import HistoryFile
 from bankd.errors import BankError, Code, Refusal, SnapshotNotFound
 from bankd.shipper.source import State
 from bankd.status import SnapshotTaken

@@ -3,9 +3,9 @@
 from collections.abc import Callable
 from typing import NamedTuple, Protocol
 
-from bankd.core.ledger.filed import HistoryFile
 from bankd.core.ledger.queries import NO_ENTRIES as NO_ENTRIES
 from bankd.core.ledger.queries import LogPage
+from bankd.core.ledger.spilled import HistoryFile
 
 
 class State(NamedTuple):

@@ -21,7 +21,7 @@ import numpy as np
 
 from bankd.core.ledger.commands import CreateAccount
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import FILE_ROWS, HistoryFile, RowKind
+from bankd.core.ledger.spilled import FILE_ROWS, HistoryFile, RowKind
 from bankd.core.ledger.state.blocks import ROWS_MAX, AccountRows, Block, EntryRows, StateHead, TransferRows
 from bankd.core.raft.messages import Configuration
 from bankd.core.versions import CLUSTER_VERSION_NEWEST

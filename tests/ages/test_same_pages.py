@@ -105,11 +105,11 @@ def ledgers(transactions_of_entry, file_rows):
         drawn = [draw_transaction(random, f"t{entry}-{one}", names) for one in range(transactions_of_entry)]
         entries.append([Transaction(f"open{entry}", [open_(names[-1])]), *drawn])
     entries = [[SubmitTransactions(one, caller=random.choice(CALLERS))] for one in entries]
-    young, old = Books(entries), Books(filed=True)
+    young, old = Books(entries), Books(spilled=True)
     stored = old.ledger.files
     stored.file_rows = file_rows
     old.add(*entries[: ENTRIES * 2 // 3])
-    old.filed = False
+    old.spilled = False
     old.add(*entries[ENTRIES * 2 // 3 :])
     assert len(stored.written.files) >= 2
     indexer = ReferenceIndexer(stored.store)

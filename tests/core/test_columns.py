@@ -206,8 +206,8 @@ def test_value_comes_back_from_a_snapshot_and_from_a_history_file(column):
     restored = builder.finish()
     assert [restored.read(GetTransfer(tx_id)).record.optional for tx_id in ("t0", "t1")] == expected
     entries, rows = [block for block in blocks if isinstance(block, EntryRows | TransferRows)]
-    filed = history_format.decode_block(history_format.encode_block(entries, rows), 0)
-    assert [filed.transfer(row).record.optional for row in (0, 1)] == expected
+    spilled = history_format.decode_block(history_format.encode_block(entries, rows), 0)
+    assert [spilled.transfer(row).record.optional for row in (0, 1)] == expected
 
 
 def test_columns_without_a_value_are_left_out():

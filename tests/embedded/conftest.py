@@ -5,7 +5,7 @@ import threading
 
 import pytest
 
-from bankd.core.ledger.filed import FILE_ROWS
+from bankd.core.ledger.spilled import FILE_ROWS
 from bankd.embedded import open_bank
 
 

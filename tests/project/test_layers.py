@@ -94,7 +94,7 @@ ONLY = {
     "simulator.world": f"{VALUES} base.config core server.node.peers.address_book server.node.peers.data_loss "
     "server.turns simulator storage wire",
     "bankctl": f"{CORE_VALUES} base.cluster_view base.extras base.system base.terminal base.text books client "
-    "core.ledger.filed.HistoryFile "
+    "core.ledger.spilled.HistoryFile "
     "core.ledger.queries.PAGE_RECORDS_MAX core.ledger.validation embedded shipper storage.archive "
     "backup storage.replica wire.tracing.setup",
 }

@@ -148,9 +148,9 @@ def take_snapshot(path, history, index, file_rows=0):
     if not file_rows:
         return save(path, header, list(state.blocks()))
     store = HistoryStore(OsDisk(), path / "hist")
-    filed = run_steps(extend_history(store, Indexer(store), state, file_rows, version=HISTORY_SINCE))
-    header = attrs.evolve(header, cluster_version=HISTORY_SINCE, files=filed.files)
-    return save(path, header, list(state.blocks(filed)))
+    spilled = run_steps(extend_history(store, Indexer(store), state, file_rows, version=HISTORY_SINCE))
+    header = attrs.evolve(header, cluster_version=HISTORY_SINCE, files=spilled.files)
+    return save(path, header, list(state.blocks(spilled)))
 
 
 def long_history():

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import attrs
 import pytest
 
-from bankd.core.ledger.filed import HistoryFile
 from bankd.core.ledger.queries import LogPage
+from bankd.core.ledger.spilled import HistoryFile
 from bankd.errors import BankError, Code, Refusal, SnapshotNotFound, Unavailable
 from bankd.shipper import nodes
 from bankd.shipper.nodes import READ_S, READ_S_MAX, Nodes

@@ -14,8 +14,8 @@ from typing import NamedTuple
 import attrs
 
 from bankd.backup.new_cluster import base_index_after
-from bankd.core.ledger.filed import HistoryFile, RowKind
 from bankd.core.ledger.queries import FirstAccount, LogPage
+from bankd.core.ledger.spilled import HistoryFile, RowKind
 from bankd.core.raft.messages import EntryType
 from bankd.errors import ArchiveUnreachable, Code, Refusal, Unavailable
 from bankd.pb.entry_pb2 import SealedBatch

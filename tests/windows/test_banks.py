@@ -14,7 +14,7 @@ from bankd import open_bank, open_bank_async
 from bankd.base.system.os_files import lock_file
 from bankd.cli.main import main
 from bankd.client import NO_FLOOR, legs
-from bankd.core.ledger.filed import FILE_ROWS
+from bankd.core.ledger.spilled import FILE_ROWS
 from bankd.errors import AddressUnusable, DataDirLocked
 from bankd.local import free_ports
 from bankd.storage.files.disk import OsDisk

@@ -2,8 +2,8 @@
 
 import pytest
 
-from bankd.core.ledger.filed import BlocksWanted
 from bankd.core.ledger.queries import BlocksFound, ReadBlocks
+from bankd.core.ledger.spilled import BlocksWanted
 from bankd.errors import ProtocolError
 from bankd.server.auth.roles import PERMISSION_DENIED, Rights, Role, check_call
 from bankd.storage.history.format import decode_block
@@ -12,7 +12,7 @@ from bankd.wire.methods import Method
 from bankd.wire.snapshots import block_reads
 from bankd.wire.snapshots.block_reads import decode_blocks_found, encode_blocks_found
 from tests.core.ledger.bank import Bank, batch, create
-from tests.core.ledger.history_files import FiledLedger
+from tests.core.ledger.history_files import SpilledLedger
 from tests.storage.replica.stored_files import StoredFiles
 
 IDS = [f"t{number}" for number in range(4200)]
@@ -21,7 +21,7 @@ IDS = [f"t{number}" for number in range(4200)]
 def ask(ledger, of_accounts, first):
     found = ledger.read(ReadBlocks(of_accounts, first))
     if isinstance(found, BlocksWanted):
-        found = ledger.filed_page(found, ledger.files.answer(found))
+        found = ledger.spilled_page(found, ledger.files.answer(found))
     return decode_blocks_found(encode_blocks_found(found), of_accounts, first)
 
 
@@ -29,7 +29,7 @@ def ids_from(ledger, row):
     """Yield the ids of each answer."""
     while (found := ask(ledger, False, row)).head.transfers > row:
         ids = [id_ for _, rows in found.parts for id_ in rows.ids]
-        for block in found.filed:
+        for block in found.spilled:
             ids += decode_block(block, found.first + len(ids)).ids.values()
         yield ids[row - found.first :]
         row = found.first + len(ids)
@@ -37,10 +37,10 @@ def ids_from(ledger, row):
 
 @pytest.fixture(scope="module")
 def ledger():
-    bank = Bank(FiledLedger(files=StoredFiles(file_rows=1536)))
+    bank = Bank(SpilledLedger(files=StoredFiles(file_rows=1536)))
     bank.apply(create("ann", 5000), create("bob"))
     bank.apply(batch(*[(id_, "ann", "bob", 1) for id_ in IDS[:2000]]))
-    bank.ledger.file()
+    bank.ledger.spill()
     bank.ledger.forget()
     bank.apply(batch(*[(id_, "ann", "bob", 1) for id_ in IDS[2000:]]))
     return bank.ledger

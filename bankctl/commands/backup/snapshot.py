@@ -43,7 +43,7 @@ from bankd.status import SnapshotTaken
 from bankd.types import LINEARIZABLE, Stale
 
 if TYPE_CHECKING:
-    from bankd.core.ledger.filed import HistoryFile
+    from bankd.core.ledger.spilled import HistoryFile
     from bankd.storage.replica.files import Found
 
 TAKEN: Final = (

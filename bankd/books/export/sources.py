@@ -12,8 +12,8 @@ from typing import Protocol, TypeVar, cast
 
 from bankd.client import SyncBankClient
 from bankd.client.toolkit.reads import NodeReader
-from bankd.core.ledger.filed import RowKind, of_kind
 from bankd.core.ledger.queries import BlocksFound, ReadBlocks
+from bankd.core.ledger.spilled import RowKind, of_kind
 from bankd.core.ledger.state.blocks import ROWS_MAX, AccountRows, EntryRows, StateHead, TransferRows
 from bankd.core.ledger.state.entry_runs import EntryRuns
 from bankd.errors import BankError, NotAllowed, ProtocolError
@@ -116,7 +116,9 @@ def _decode_rows(row: int, body: bytes) -> list[HistoryBlock]:
     found, blocks = decode_blocks_found(body, False, row), list[HistoryBlock]()
     first_row = found.first
     try:
-        for data in found.filed or [encode_block(*cast("tuple[EntryRows, TransferRows]", one)) for one in found.parts]:
+        for data in found.spilled or [
+            encode_block(*cast("tuple[EntryRows, TransferRows]", one)) for one in found.parts
+        ]:
             blocks.append(decode_block(data, first_row))
             first_row += len(blocks[-1])
     except ValueError as error:
@@ -150,7 +152,7 @@ class BackupSource:
         return head
 
     def blocks(self, begin: int, end: int) -> Iterator[HistoryBlock]:
-        filed = self._history.filed()
+        spilled = self._history.spilled()
         for file in of_kind(self._snapshot.header.files, RowKind.TRANSFERS):
             reader = self._history.reader(file)
             if begin < reader.end_row:
@@ -158,7 +160,7 @@ class BackupSource:
                     raise damaged(reader.path, 0, f"the content {file.content_id.hex()}")
                 for row in range(reader.block_rows(max(begin, reader.first_row)).start, reader.end_row, ROWS_MAX):
                     yield reader.block(row)
-        yield from self._blocks_in_snapshot(0 if filed is None else filed.rows, begin)
+        yield from self._blocks_in_snapshot(0 if spilled is None else spilled.rows, begin)
 
     def _blocks_in_snapshot(self, first_row: int, begin: int) -> Iterator[HistoryBlock]:
         runs = EntryRuns()

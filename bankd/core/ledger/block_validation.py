@@ -184,15 +184,15 @@ def verify_requests(rows: RequestRows, head: StateHead, last_index: int, account
             require(fits, f"answer {answer} to a request, which does not fit the accounts")
 
 
-def verify_entries(rows: EntryRows, head: StateHead, last_first_row: int, last: Moment, filed_rows: int) -> None:
+def verify_entries(rows: EntryRows, head: StateHead, last_first_row: int, last: Moment, spilled_rows: int) -> None:
     """Validate a block of log entries.
 
     `last_first_row` and `last` are those of the previous entry. `last_first_row` is -1 for the first one.
 
-    The first entry is that of the last of the `filed_rows` in history files, if there are any.
+    The first entry is that of the last of the `spilled_rows` in history files, if there are any.
     """
     _require_equal_lengths(rows.first_rows, rows.indexes, rows.times)
-    require(last != NO_MOMENT or rows.first_rows[0] <= max(filed_rows - 1, 0), "transfers before the first entry")
+    require(last != NO_MOMENT or rows.first_rows[0] <= max(spilled_rows - 1, 0), "transfers before the first entry")
     require(_ascends(rows.first_rows, last_first_row + 1, head.transfers - 1), "entries out of order")
     require(all(map(lt, rows.first_rows, islice(rows.first_rows, 1, None))), "an entry without transfers")
     _require_moments(rows.indexes, rows.times, head, last)

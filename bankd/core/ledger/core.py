@@ -15,15 +15,15 @@ contains, and nothing is raised.
 | `openings` | decides requests to open an account |
 | `state/` | accounts, settings, currencies, open holds, closed periods, and the rows of the history with indexes |
 | `reads/` | pages of the history, of changes and of past accounts, holds, sums, turnover, and dry runs |
-| `filed` | rows and requests that have left the memory for history files |
+| `spilled` | rows and requests that have left the memory for history files |
 | `digest` | the state digest |
 | `frozen` | the state at one log index in blocks, for snapshots |
 | `restore`, `block_validation` | make a ledger from these blocks |
 | `excerpt`, `partial_ledger` | the part that certain commands need, and a small ledger that decides them with it |
 
-The oldest transfers and requests leave the memory when the driver has written them to history files (`file`, then
-`forget` step by step). Nothing else changes: where the ledger may need one of them, it says so instead of answering
-(`RowsWanted`, `PageWanted`), and has changed nothing.
+The oldest transfers and requests leave the memory when the driver has written them to history files (`note_spilled`,
+then `forget` step by step). Nothing else changes: where the ledger may need one of them, it says so instead of
+answering (`RowsWanted`, `PageWanted`), and has changed nothing.
 
 Invariants: M1 to M10 of docs/reference/guarantees.md, and `applied_index` takes every log index once, in order.
 """
@@ -49,18 +49,6 @@ from bankd.core.ledger.commands import (
     row_ids,
 )
 from bankd.core.ledger.digest import EMPTY_DIGEST, chained
-from bankd.core.ledger.filed import (
-    AS_FOR_ENTRY,
-    BalancesRead,
-    BlocksWanted,
-    Filed,
-    PageRead,
-    PageWanted,
-    PaymentsRead,
-    RowsRead,
-    RowsWanted,
-    Wanted,
-)
 from bankd.core.ledger.frozen import FrozenState
 from bankd.core.ledger.leg_validation import check_together, transactions_well_formed
 from bankd.core.ledger.openings import Openings
@@ -113,6 +101,18 @@ from bankd.core.ledger.reads.rows import find_holds, find_rows
 from bankd.core.ledger.reads.sums import Summation, Sums
 from bankd.core.ledger.reads.turnover import Turnovers
 from bankd.core.ledger.recording import Recorder
+from bankd.core.ledger.spilled import (
+    AS_FOR_ENTRY,
+    BalancesRead,
+    BlocksWanted,
+    PageRead,
+    PageWanted,
+    PaymentsRead,
+    RowsRead,
+    RowsWanted,
+    Spilled,
+    Wanted,
+)
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.blocks import StateHead
 from bankd.core.ledger.state.holds import Holds
@@ -232,9 +232,9 @@ class Ledger:
         return self._transfers.reversal_count
 
     @property
-    def filed(self) -> Filed | None:
+    def spilled(self) -> Spilled | None:
         """What history files have; None: nothing."""
-        return self._transfers.filed
+        return self._transfers.spilled
 
     def rows_since(self, index: LogIndex) -> int:
         """Return how many of the rows in memory were recorded after this log index."""
@@ -261,7 +261,9 @@ class Ledger:
         `time_ns` is the timestamp of the entry, an unsigned 64-bit number. Leaders never write an earlier one than
         before (K15). If there is one nevertheless, the previous timestamp counts: recorded times never decrease.
         """
-        if (filed := self._transfers.filed) is not None and (wanted := self._unread_by_entry(filed, index, commands)):
+        if (spilled := self._transfers.spilled) is not None and (
+            wanted := self._unread_by_entry(spilled, index, commands)
+        ):
             return wanted
         self._advance(index)
         self.last_time_ns = max(self.last_time_ns, time_ns)
@@ -312,15 +314,15 @@ class Ledger:
             self._supplied = read.wanted
             self._transfers.read_back = ReadBack(read.transfers, read.returned, read.requests)
 
-    def _unread_by_entry(self, filed: Filed, index: LogIndex, commands: Sequence[Command]) -> RowsWanted | None:
+    def _unread_by_entry(self, spilled: Spilled, index: LogIndex, commands: Sequence[Command]) -> RowsWanted | None:
         supplied = self._supplied
-        if supplied is not None and index in supplied.entries and supplied.filed is filed:
+        if supplied is not None and index in supplied.entries and supplied.spilled is spilled:
             return None
-        return self._unread(filed, range(index, index + 1), *_in_doubt(filed, commands))
+        return self._unread(spilled, range(index, index + 1), *_in_doubt(spilled, commands))
 
     def _unread(
         self,
-        filed: Filed,
+        spilled: Spilled,
         entries: range,
         ids: Sequence[str],
         request_ids: Sequence[str] = (),
@@ -329,7 +331,7 @@ class Ledger:
         """Return what to ask for, or None if no id is in doubt, or these have just been supplied."""
         wanted = None
         if ids or request_ids:
-            wanted = RowsWanted(filed, entries, tuple(dict.fromkeys(ids)), tuple(dict.fromkeys(request_ids)), listed)
+            wanted = RowsWanted(spilled, entries, tuple(dict.fromkeys(ids)), tuple(dict.fromkeys(request_ids)), listed)
             if wanted == self._supplied:
                 return None
         self._supplied, self._transfers.read_back = None, NOTHING_READ
@@ -343,50 +345,50 @@ class Ledger:
         `entries` and `listed` are as in `RowsWanted`. The sums of reversals count all rows in files, also those still
         in memory.
         """
-        filed, supplied = self.filed, self._supplied
-        if filed is None:
+        spilled, supplied = self.spilled, self._supplied
+        if spilled is None:
             return None
         if not entries:
             ids = [tx_id for tx_id in ids if self._transfers.index.find(tx_id) is None]
         at_hand: set[str] = set()
-        if supplied is not None and supplied.filed is filed and supplied.entries == entries:
+        if supplied is not None and supplied.spilled is spilled and supplied.entries == entries:
             # The rows that another read had listed may not have been read back.
             at_hand = set(supplied.ids) - (supplied.listed - listed)
         if at_hand.issuperset(ids):
             return None
-        in_doubt = filed.ids.in_doubt(ids)
-        return None if at_hand.issuperset(in_doubt) else self._unread(filed, entries, in_doubt, listed=listed)
+        in_doubt = spilled.ids.in_doubt(ids)
+        return None if at_hand.issuperset(in_doubt) else self._unread(spilled, entries, in_doubt, listed=listed)
 
-    def file(self, filed: Filed) -> None:
+    def note_spilled(self, spilled: Spilled) -> None:
         """The driver has written the oldest rows to history files. They leave the memory by `forget`.
 
         If a snapshot of the leader has replaced the state meanwhile, that may have more files already.
         """
-        known = self._transfers.filed
-        if known is None or len(filed.files) > len(known.files):
-            self._transfers.filed = filed
+        known = self._transfers.spilled
+        if known is None or len(spilled.files) > len(known.files):
+            self._transfers.spilled = spilled
 
     @property
     def can_forget(self) -> bool:
         """Whether something in memory is also in history files."""
-        transfers, filed = self._transfers, self.filed
-        return filed is not None and (
-            transfers.first_row < filed.rows
-            or self._openings.first_row < filed.requests
+        transfers, spilled = self._transfers, self.spilled
+        return spilled is not None and (
+            transfers.first_row < spilled.rows
+            or self._openings.first_row < spilled.requests
             or bool(transfers.index.sparse)
         )
 
     def forget(self) -> None:
         """Free a part of the memory of rows that are in history files, if `can_forget`."""
-        transfers, openings, filed = self._transfers, self._openings, self.filed
-        assert filed is not None, "no row is in a history file"
-        if transfers.first_row < filed.rows:
-            end = min(transfers.first_row + FORGET_ROWS, filed.rows)
+        transfers, openings, spilled = self._transfers, self._openings, self.spilled
+        assert spilled is not None, "no row is in a history file"
+        if transfers.first_row < spilled.rows:
+            end = min(transfers.first_row + FORGET_ROWS, spilled.rows)
             self._history.forget(end)
             transfers.forget(end)
-        elif openings.first_row < filed.requests:
-            end = min(openings.first_row + FORGET_ROWS, filed.requests)
-            openings.forget(end, is_last=end == filed.requests)
+        elif openings.first_row < spilled.requests:
+            end = min(openings.first_row + FORGET_ROWS, spilled.requests)
+            openings.forget(end, is_last=end == spilled.requests)
         else:
             transfers.index.shrink()
 
@@ -430,7 +432,7 @@ class Ledger:
     def read(self, query: Query, clock_ns: int = 0) -> Answer | Wanted:
         """Answer from the current state, or return what is needed from history files.
 
-        In the second case, `supply` what was read and read again, or call `filed_page`. The log's time stands still
+        In the second case, `supply` what was read and read again, or call `spilled_page`. The log's time stands still
         while no entry is written. So holds, velocity limits and the ends of accounts are shown as of `clock_ns`, if
         that is later (K41).
         """
@@ -539,14 +541,14 @@ class Ledger:
         """A mark that fits every position up to the applied index."""
         return mark_at(self._marks.bank, self.last_time_ns)
 
-    def filed_page(self, wanted: PageWanted | BlocksWanted, read: PageRead) -> Answer:
+    def spilled_page(self, wanted: PageWanted | BlocksWanted, read: PageRead) -> Answer:
         """Return the page that the driver has read from history files."""
         if isinstance(wanted, BlocksWanted):
-            return BlocksFound(wanted.head, read.first_row, filed=read.blocks)
+            return BlocksFound(wanted.head, read.first_row, spilled=read.blocks)
         if wanted.after is not None:
-            changes = self._changes.filed_page(wanted, wanted.after, read, self.applied_index)
+            changes = self._changes.spilled_page(wanted, wanted.after, read, self.applied_index)
             return attrs.evolve(changes, mark=self._mark)
-        return evolve(self._history.filed_page(wanted, read), mark=self._mark)
+        return evolve(self._history.spilled_page(wanted, read), mark=self._mark)
 
     def freeze(self) -> FrozenState:
         """Return the current state. It stays the same while this ledger applies further entries."""
@@ -593,18 +595,18 @@ def with_next_entry(wanted: RowsWanted, commands: Sequence[Command]) -> RowsWant
 
     Files never change, so the answer holds whatever the entries before it do.
     """
-    ids, request_ids = _in_doubt(wanted.filed, commands)
+    ids, request_ids = _in_doubt(wanted.spilled, commands)
     return RowsWanted(
-        wanted.filed,
+        wanted.spilled,
         range(wanted.entries.start, wanted.entries.stop + 1),
         tuple(dict.fromkeys((*wanted.ids, *ids))),
         tuple(dict.fromkeys((*wanted.request_ids, *request_ids))),
     )
 
 
-def _in_doubt(filed: Filed, commands: Sequence[Command]) -> tuple[Sequence[str], Sequence[str]]:
+def _in_doubt(spilled: Spilled, commands: Sequence[Command]) -> tuple[Sequence[str], Sequence[str]]:
     ids, request_ids = _ids_in(commands)
-    return filed.ids.in_doubt(ids), filed.request_ids.in_doubt(request_ids)
+    return spilled.ids.in_doubt(ids), spilled.request_ids.in_doubt(request_ids)
 
 
 def _ids_in(commands: Sequence[Command]) -> tuple[Sequence[str], Sequence[str]]:

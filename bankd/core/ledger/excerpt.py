@@ -23,7 +23,7 @@ Write = CreateAccount | SubmitTransfers | SubmitTransactions
 # and incoming, and its velocity limits. Thousands are copied in one step, and a tuple is the fastest to make.
 AccountCopy = tuple[int, str, "Bounds", str, int, int, tuple["Usage", ...]]
 HoldCopy = tuple[AccountId, AccountId, "OpenHold"]  # with its source and its target, whose numbers in it mean nothing
-Opening = tuple[str, int, int, int]  # the fields of a `filed.RecordedRequest`
+Opening = tuple[str, int, int, int]  # the fields of a `spilled.RecordedRequest`
 
 LEG_WEIGHT: Final = BATCH_TRANSFERS_MAX // BATCH_LEGS_MAX  # a leg counts as this many transfers (K16)
 

@@ -6,8 +6,8 @@ from itertools import islice
 
 import attrs
 
-from bankd.core.ledger.filed import Filed
 from bankd.core.ledger.openings import Openings
+from bankd.core.ledger.spilled import Spilled
 from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.blocks import (
     ROWS_MAX,
@@ -63,9 +63,9 @@ class FrozenState:
         return self._openings.first_row
 
     @property
-    def filed(self) -> Filed | None:
+    def spilled(self) -> Spilled | None:
         """What is in history files already."""
-        return self._transfers.filed
+        return self._transfers.spilled
 
     def request_rows(self, begin: int, end: int) -> RequestRows:
         """Return these requests, for a history file."""
@@ -83,19 +83,19 @@ class FrozenState:
         """Return by number what each account held before `first_row`, or its opening balance if it was opened later."""
         return self._transfers.first_balances_of(self.head.accounts + 1)
 
-    def blocks(self, filed: Filed | None = None) -> Iterator[Block]:
+    def blocks(self, spilled: Spilled | None = None) -> Iterator[Block]:
         """Yield the head and the blocks of `state.blocks`. Making one block takes less than 1 ms.
 
-        `filed`: what is in history files, and so not in the blocks. The ledger may apply entries between any two
+        `spilled`: what is in history files, and so not in the blocks. The ledger may apply entries between any two
         blocks. Each call begins with the head again.
         """
-        begin, end = 0 if filed is None else filed.rows, self.head.transfers
+        begin, end = 0 if spilled is None else spilled.rows, self.head.transfers
         runs = self._transfers.runs
         row = runs.first_row_of_entry(begin - 1) if begin else 0  # see the invariant of `EntryRuns`
         yield attrs.evolve(self.head, entries=runs.count(row, end))
         for first, behind in _cuts(0, self.head.accounts):
             yield self._accounts.rows(first, behind, self._balances, self._settings, self._usages)
-        for first, behind in _cuts(0 if filed is None else filed.requests, self.head.requests):
+        for first, behind in _cuts(0 if spilled is None else spilled.requests, self.head.requests):
             yield self._openings.rows(first, behind)
         while row < end:
             entries, row = runs.rows(row, end, ROWS_MAX)

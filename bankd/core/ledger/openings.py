@@ -24,7 +24,7 @@ from struct import pack
 import attrs
 
 from bankd.core.ledger.commands import AccountCreated, CreateAccount, Malformed, RequestConflict
-from bankd.core.ledger.filed import RecordedRequest
+from bankd.core.ledger.spilled import RecordedRequest
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.blocks import RequestAnswer, RequestRows
 from bankd.core.ledger.validation import validate_create_account
@@ -58,16 +58,16 @@ class Openings:
         index: LogIndex,
         time_ns: TimeNs,
         trace: list[bytes],
-        filed: Mapping[str, RecordedRequest],
+        spilled: Mapping[str, RecordedRequest],
     ) -> AccountCreated | RequestConflict | Malformed:
         """Open the account, or return why not.
 
-        Append what the state digest must cover to `trace`. `filed` has the request, if a history file has it.
+        Append what the state digest must cover to `trace`. `spilled` has the request, if a history file has it.
         """
         if validate_create_account(command) is not None:
             trace.append(b"malformed")
             return Malformed()
-        outcome = self._recorded_answer(command, filed) or self._decide_new(command, index, time_ns)
+        outcome = self._recorded_answer(command, spilled) or self._decide_new(command, index, time_ns)
         self._trace(command, outcome, trace)
         return outcome
 
@@ -112,9 +112,9 @@ class Openings:
         return RecordedRequest(self._named[at], self._initial_balances[at], self._answers[at], self._indexes[at])
 
     def _recorded_answer(
-        self, command: CreateAccount, filed: Mapping[str, RecordedRequest]
+        self, command: CreateAccount, spilled: Mapping[str, RecordedRequest]
     ) -> AccountCreated | RequestConflict | None:
-        first = None if command.request_id is None else self.find(command.request_id) or filed.get(command.request_id)
+        first = None if command.request_id is None else self.find(command.request_id) or spilled.get(command.request_id)
         if first is None:
             return None
         same = {

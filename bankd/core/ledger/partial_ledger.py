@@ -27,8 +27,8 @@ from bankd.core.ledger.excerpt import (
     slices,
     weight,
 )
-from bankd.core.ledger.filed import FiledTransfer, RecordedRequest, RowsWanted
 from bankd.core.ledger.openings import Openings
+from bankd.core.ledger.spilled import RecordedRequest, RowsWanted, SpilledTransfer
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.blocks import OpenHold
 from bankd.core.ledger.state.holds import Holds
@@ -100,23 +100,23 @@ class State:
         """Return the numbers of those of the accounts that exist."""
         return [number for number in map(self.accounts.numbers.get, accounts) if number is not None]
 
-    def copy_rows(self, ids: Iterable[TxId], filed: ReadBack, end: int) -> Iterator[tuple[TxId, RecordedRow]]:
-        """Yield the rows with these ids that are before row `end`. `filed` has those that history files have."""
+    def copy_rows(self, ids: Iterable[TxId], spilled: ReadBack, end: int) -> Iterator[tuple[TxId, RecordedRow]]:
+        """Yield the rows with these ids that are before row `end`. `spilled` has those that history files have."""
         transfers = self.transfers
         for tx_id in ids:
-            if (row := filed.by_id.get(tx_id)) is not None:
-                record = transfers.complete(filed.rows[row])
+            if (row := spilled.by_id.get(tx_id)) is not None:
+                record = transfers.complete(spilled.rows[row])
             elif (row := transfers.index.find(tx_id)) is not None and row < end:
                 record = transfers.record_at(row)
             else:
                 continue
-            returned, reversals = transfers.returned(tx_id, filed, end)
+            returned, reversals = transfers.returned(tx_id, spilled, end)
             yield tx_id, RecordedRow(record, returned, reversals)
 
-    def copy_requests(self, ids: Iterable[TxId], filed: ReadBack, until_index: int) -> Iterator[tuple[TxId, Opening]]:
+    def copy_requests(self, ids: Iterable[TxId], spilled: ReadBack, until_index: int) -> Iterator[tuple[TxId, Opening]]:
         """Yield the requests with these ids that were recorded up to this log index."""
         for request_id in ids:
-            opening = self.openings.find(request_id) or filed.requests.get(request_id)
+            opening = self.openings.find(request_id) or spilled.requests.get(request_id)
             if opening is not None and opening.index <= until_index:
                 yield request_id, (opening.account, opening.initial_balance, opening.answer, opening.index)
 
@@ -149,14 +149,14 @@ def decide(
                 work = 0
                 yield
         outcomes.append(_join(parts))
-    filed = state.transfers.read_back
+    spilled = state.transfers.read_back
     kept = Excerpt(state.accounts.currencies.by_number, state.copy_accounts(state.numbers(keep.accounts), {}))
-    kept.requests.update(state.copy_requests(keep.requests, filed, index + 1))
+    kept.requests.update(state.copy_requests(keep.requests, spilled, index + 1))
     kept.totals = state.copy_totals(index + 1, time_ns, state.holds.placed, excerpt.totals.of_callers)
     holds = excerpt.holds | ended | state.copy_holds(map(state.holds.find, keep.holds))
     kept.holds = {id_: holds[id_] for id_ in keep.holds if id_ in holds}
     for ids in cut(keep.rows, STEP_ROWS):
-        kept.rows.update(state.copy_rows(ids, filed, len(state.transfers)))
+        kept.rows.update(state.copy_rows(ids, spilled, len(state.transfers)))
         yield
     return outcomes, kept
 
@@ -193,14 +193,14 @@ def _restore(excerpt: Excerpt) -> Steps[State]:
                     accounts.set_usages(len(accounts.ids) - 1, usages)
         yield
     number_of, other = accounts.numbers.get, accounts.numbers[_OTHER_ACCOUNT]
-    rows: list[FiledTransfer] = []
+    rows: list[SpilledTransfer] = []
     for records in cut([row.record for row in excerpt.rows.values()], STEP_ACCOUNTS):
         for record in records:
             names = (record.source, record.target)
             source, target = [
                 NO_ACCOUNT if not id_ or id_ in record.missing else number_of(id_, other) for id_ in names
             ]
-            rows.append(FiledTransfer(source, target, record))
+            rows.append(SpilledTransfer(source, target, record))
         yield
     transfers = Transfers(accounts)
     transfers.index = TransferIndex(len(rows))

@@ -471,7 +471,7 @@ class BlocksFound:
     head: "StateHead"
     first: int  # Blocks from files may begin before the row that was asked for.
     parts: "tuple[tuple[Block, ...], ...]" = ()  # each has AccountRows, or EntryRows and their TransferRows
-    filed: tuple[bytes, ...] = ()  # or else blocks of a history file, as they are stored
+    spilled: tuple[bytes, ...] = ()  # or else blocks of a history file, as they are stored
 
 
 @value_class

@@ -7,7 +7,7 @@ It continues exactly as the original: with the same answers, retries and digests
         builder.add(block)
     ledger = builder.finish()
 
-If the state has history files, `LedgerBuilder(filed)` names them.
+If the state has history files, `LedgerBuilder(spilled)` names them.
 
 Each block is checked before it is added. So the result is a ledger with all its invariants, or `StateInvalid`. Blocks
 may have any number of rows except 0. Memory is allocated for rows that arrive, not for those that the head announces.
@@ -35,8 +35,8 @@ from bankd.core.ledger.block_validation import (
     verify_transfers,
 )
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import Filed
 from bankd.core.ledger.openings import Openings
+from bankd.core.ledger.spilled import Spilled
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.blocks import (
     AccountRows,
@@ -59,7 +59,7 @@ from bankd.types import BALANCE_MAX, BALANCE_MIN
 class LedgerBuilder:
     """Owns the unfinished ledger. After an error it must not be used any more."""
 
-    _filed: Filed | None = None
+    _spilled: Spilled | None = None
     _head: StateHead | None = attrs.field(init=False, default=None)
     # The number of rows that must still come, by kind, in order.
     _missing: dict[type[Block], int] = attrs.field(init=False, factory=dict)
@@ -76,9 +76,9 @@ class LedgerBuilder:
     _last_entry: Moment = attrs.field(init=False, default=NO_MOMENT)
 
     def __attrs_post_init__(self) -> None:
-        self._transfers = Transfers(self._accounts, self._filed)
+        self._transfers = Transfers(self._accounts, self._spilled)
         self._holds = Holds(self._accounts)
-        self._openings = Openings(self._accounts, 0 if self._filed is None else self._filed.requests)
+        self._openings = Openings(self._accounts, 0 if self._spilled is None else self._spilled.requests)
 
     def add(self, block: Block) -> None:
         """Add the next block.
@@ -120,7 +120,7 @@ class LedgerBuilder:
         require(not missing, f"rows that are missing: {missing}")
         require(self._openings_sum + head.opening_balance == 0, "@opening did not pay the opening balances")  # K7
         require(not any(self._sums.values()), "the balances do not add up to 0")  # M1
-        if self._filed is not None:
+        if self._spilled is not None:
             self._derive_first_balances()
         return Ledger(
             applied_index=head.applied_index,
@@ -146,15 +146,15 @@ class LedgerBuilder:
     def _add_head(self, head: StateHead) -> None:
         require(self._head is None, "a second head")
         verify_head(head)
-        filed_rows, filed_requests = self._transfers.first_row, self._openings.first_row
-        require(filed_requests <= head.requests, f"{head.requests} requests, and {filed_requests} in history files")
-        require(filed_rows <= head.transfers, f"{head.transfers} transfers, and {filed_rows} in history files")
+        spilled_rows, spilled_requests = self._transfers.first_row, self._openings.first_row
+        require(spilled_requests <= head.requests, f"{head.requests} requests, and {spilled_requests} in history files")
+        require(spilled_rows <= head.transfers, f"{head.transfers} transfers, and {spilled_rows} in history files")
         self._head = head
         self._missing = {
             AccountRows: head.accounts,
-            RequestRows: head.requests - filed_requests,
+            RequestRows: head.requests - spilled_requests,
             EntryRows: head.entries,
-            TransferRows: head.transfers - filed_rows,
+            TransferRows: head.transfers - spilled_rows,
             HoldRows: head.holds,
         }
         self._accounts.balances[OPENING_NUMBER] = self._sums[DEFAULT_NUMBER] = head.opening_balance

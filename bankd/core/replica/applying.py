@@ -28,12 +28,12 @@ import attrs
 
 from bankd.core.ledger.commands import Command
 from bankd.core.ledger.core import Ledger, with_next_entry
-from bankd.core.ledger.filed import RowsRead, RowsWanted
+from bankd.core.ledger.spilled import RowsRead, RowsWanted
 from bankd.core.raft.configurations import ConfigurationCodec
 from bankd.core.raft.messages import Entry, EntryType
 from bankd.core.replica import refusals
 from bankd.core.replica.comparison import DigestRing
-from bankd.core.replica.costs import FILED_ROW_NS, applying_ns
+from bankd.core.replica.costs import SPILLED_ROW_NS, applying_ns
 from bankd.core.replica.effects import Reply
 from bankd.core.replica.snapshot_policy import Counts, SnapshotPolicy
 from bankd.core.replica.writes import Writes
@@ -194,7 +194,7 @@ class Applier:
             budget_ns -= applying_ns(size, commands, reversals - reversals_before, legs - legs_before)
             reversals_before, legs_before = reversals, legs
             if self._rows_supplied:
-                budget_ns -= FILED_ROW_NS * self._rows_supplied
+                budget_ns -= SPILLED_ROW_NS * self._rows_supplied
                 self._rows_supplied = 0
         return budget_ns
 

@@ -33,8 +33,8 @@ from collections.abc import Sequence
 from typing import Final, assert_never
 
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import RowsRead, RowsWanted
 from bankd.core.ledger.queries import Query, ReadLog
+from bankd.core.ledger.spilled import RowsRead, RowsWanted
 from bankd.core.raft.core import Raft
 from bankd.core.raft.messages import Configuration, SnapshotRef
 from bankd.core.raft.ready import LeadershipTransferAborted, Persist, Ready, Role, RoleChanged
@@ -74,7 +74,7 @@ from bankd.core.replica.log_reads import with_entries
 from bankd.core.replica.membership_changes import MembershipChanges
 from bankd.core.replica.past_programs import Past
 from bankd.core.replica.proposing import Proposer
-from bankd.core.replica.reads import FiledRead, Reads, RestOfPage, Waiter, with_part
+from bankd.core.replica.reads import Reads, RestOfPage, SpilledRead, Waiter, with_part
 from bankd.core.replica.snapshot_policy import NO_SNAPSHOTS, SnapshotPolicy
 from bankd.core.replica.snapshots import Snapshots
 from bankd.core.replica.upgrade import Upgrade
@@ -347,7 +347,7 @@ class Replica:
                     self._want_again(self._unreadable)
 
     def _want_again(self, wanted: RowsWanted) -> None:
-        if wanted.filed is self.ledger.filed:
+        if wanted.spilled is self.ledger.spilled:
             self._history.want(wanted, for_entry=True)
         else:  # the ledger has other files now, perhaps with another index. The entry asks by itself
             self._applier.wanted = None
@@ -541,15 +541,15 @@ class Replica:
         kinds: set[type[Query]] = set()  # of the unprepared ones: one step in a turn does for all of a kind
         clock_ns = self.clock_ns
         for call in self._reads.take_answerable(self.ledger.applied_index):
-            result: Result | FiledRead
+            result: Result | SpilledRead
             if isinstance(call, DigestCall):
                 result = self._applier.report_digest(call.index)
-            elif isinstance(call, FiledRead):
-                if (filed := self._reads.answer_filed(call, self.ledger, self._now_ns, clock_ns)) is None:
+            elif isinstance(call, SpilledRead):
+                if (spilled := self._reads.answer_spilled(call, self.ledger, self._now_ns, clock_ns)) is None:
                     unprepared.append(call.call)
                     self._answer_ns_left -= costs.PREPARE_NS
                     continue
-                result = filed
+                result = spilled
             elif type(call.query) in kinds:
                 unprepared.append(call)
                 continue
@@ -573,16 +573,16 @@ class Replica:
         for call in (*unprepared[1:], *unprepared[:1]):  # another one has the next step: it may need no more than that
             self._reads.put_back(call)
 
-    def _conclude(self, call: Waiter, result: Result | FiledRead) -> ReadCall | None:
+    def _conclude(self, call: Waiter, result: Result | SpilledRead) -> ReadCall | None:
         """Answer a read, or let it wait for history files. If its page is unfinished, return the call for the rest."""
-        if isinstance(result, FiledRead):
+        if isinstance(result, SpilledRead):
             self._reads.wait_for_files(result)
             self._history.want(result.wanted)
             self._answer_ns_left -= costs.READ_NS
             return None
         self._answer_ns_left -= costs.answering_ns(result, self.ledger.account_count)
         if isinstance(result, ReadDone) and not isinstance(call, DigestCall):
-            whole = with_part(call.call if isinstance(call, FiledRead) else call, result, self._now_ns)
+            whole = with_part(call.call if isinstance(call, SpilledRead) else call, result, self._now_ns)
             if isinstance(whole, ReadCall):
                 return whole
             result = whole
@@ -592,7 +592,7 @@ class Replica:
     def _answer(self, reply_to: ReplyTo, result: Result) -> None:
         self._replies.append(Reply(reply_to, result))
 
-    def _answer_all(self, calls: Sequence[ReplicaCall | FiledRead], refusal: Refusal) -> None:
+    def _answer_all(self, calls: Sequence[ReplicaCall | SpilledRead], refusal: Refusal) -> None:
         for call in calls:
             self._answer(call.reply_to, refusal)
 

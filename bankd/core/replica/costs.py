@@ -34,7 +34,7 @@ ANSWER_NS_MAX: Final = 10_000_000  # answering reads, on top of it
 
 ENTRY_NS: Final = 20_000  # an entry of a single transfer takes 26 us: 20 for the entry, 4 for the command, 2 by size
 COMMAND_NS: Final = 4_000
-FILED_ROW_NS: Final = 3_000  # a row from a history file that an entry needed: found again, and compared
+SPILLED_ROW_NS: Final = 3_000  # a row from a history file that an entry needed: found again, and compared
 BYTE_NS: Final = 25  # a row of 65 bytes takes about 1.6 us, decoding included
 REVERSAL_NS: Final = 5_000  # more than another transfer: the original and its earlier reversals are looked up
 LEG_NS: Final = 12_000  # to decode and decide one leg of a transaction, one of a leg's values, or one expiry

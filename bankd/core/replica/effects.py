@@ -11,9 +11,9 @@ from typing import NamedTuple
 import attrs
 
 from bankd.core.ledger.commands import Outcome
-from bankd.core.ledger.filed import Wanted
 from bankd.core.ledger.frozen import FrozenState
 from bankd.core.ledger.queries import Answer
+from bankd.core.ledger.spilled import Wanted
 from bankd.core.raft.ready import ChunkReceived, ChunkWanted, Persist, RaftEvent
 from bankd.core.replica import refusals
 from bankd.core.replica.comparison import DigestsDiffer, Diverged

@@ -9,7 +9,7 @@ Invariant: the driver is asked for nothing that it is reading already.
 from collections.abc import Container
 from typing import Final
 
-from bankd.core.ledger.filed import Wanted
+from bankd.core.ledger.spilled import Wanted
 
 READING_MAX: Final = 8  # for clients
 

@@ -26,9 +26,9 @@ from typing import Final, assert_never
 import attrs
 
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import BlocksWanted, HistoryResult, PageRead, PageWanted, Wanted
 from bankd.core.ledger.queries import BalanceFound, ChangesPage
 from bankd.core.ledger.reads.full_pages import joined, may_stop_early, rest_of
+from bankd.core.ledger.spilled import BlocksWanted, HistoryResult, PageRead, PageWanted, Wanted
 from bankd.core.replica import refusals
 from bankd.core.replica.effects import AnswerCall, ReadDone
 from bankd.core.replica.events import DigestCall, ReadCall, ReplyTo
@@ -41,7 +41,7 @@ REFRESH_AFTER_NS: Final = 100 * NS_PER_MS  # with stale reads the known age stay
 
 
 @value_class
-class FiledRead:
+class SpilledRead:
     """A read that needs transfers from history files, and the state from which it began to be answered."""
 
     call: ReadCall
@@ -68,7 +68,7 @@ class RestOfPage(ReadCall):
     half_time_ns: int  # halfway from the first part to the deadline
 
 
-Waiter = ReadCall | DigestCall | FiledRead
+Waiter = ReadCall | DigestCall | SpilledRead
 
 
 @value_class
@@ -99,7 +99,7 @@ class Reads:
         self.waiting: list[IndexWait] = []  # a heap by index; each has at least one call
         self.refresh: IndexWait | None = None  # a round without calls, which only updates the age
         self.answerable: deque[Waiter] = deque()  # `take_answerable` returns them
-        self.in_files: dict[Wanted, list[FiledRead]] = {}  # reads that wait for the driver; at least one for each
+        self.in_files: dict[Wanted, list[SpilledRead]] = {}  # reads that wait for the driver; at least one for each
         self._order = 0
         self._last_read_id = 0
         self._refresh_wanted = False
@@ -210,7 +210,7 @@ class Reads:
         self.count += 1
         self.answerable.append(call)
 
-    def wait_for_files(self, read: FiledRead) -> None:
+    def wait_for_files(self, read: SpilledRead) -> None:
         """Let a read wait for the driver."""
         self.count += 1
         self.in_files.setdefault(read.wanted, []).append(read)
@@ -220,24 +220,24 @@ class Reads:
         for read in self.in_files.pop(wanted, ()):
             self.answerable.append(attrs.evolve(read, result=result))
 
-    def history_unreadable(self, wanted: Wanted) -> Sequence[FiledRead]:
+    def history_unreadable(self, wanted: Wanted) -> Sequence[SpilledRead]:
         """The driver cannot read this. Remove and return the calls that wait for it."""
         calls = self.in_files.pop(wanted, [])
         self.count -= len(calls)
         return calls
 
-    def answer_filed(
-        self, read: FiledRead, ledger: Ledger, now_ns: int, clock_ns: int
-    ) -> ReadDone | Refusal | FiledRead | None:
+    def answer_spilled(
+        self, read: SpilledRead, ledger: Ledger, now_ns: int, clock_ns: int
+    ) -> ReadDone | Refusal | SpilledRead | None:
         """Answer a read for which the driver has read history files. Return None if it must be prepared further."""
         if isinstance(read.wanted, PageWanted | BlocksWanted):
             assert isinstance(read.result, PageRead), f"{read.result} is no page"
-            return ReadDone(ledger.filed_page(read.wanted, read.result), read.index, read.age_ms)
+            return ReadDone(ledger.spilled_page(read.wanted, read.result), read.index, read.age_ms)
         assert not isinstance(read.result, PageRead | None), f"{read.result} has no rows or balances"
         ledger.supply(read.result)
         return self.answer(read.call, ledger, now_ns, clock_ns) if ledger.prepare(read.call.query) else None
 
-    def answer(self, call: ReadCall, ledger: Ledger, now_ns: int, clock_ns: int) -> ReadDone | Refusal | FiledRead:
+    def answer(self, call: ReadCall, ledger: Ledger, now_ns: int, clock_ns: int) -> ReadDone | Refusal | SpilledRead:
         """Answer a read from the state of this ledger, or return what it needs from history files."""
         if not ledger.applied_index:
             return refusals.no_state()
@@ -247,7 +247,7 @@ class Reads:
             return refusals.too_old(age_ms, call.mode.max_age_ms)
         answer = ledger.read(call.query, clock_ns)
         if isinstance(answer, Wanted):
-            return FiledRead(call, answer, ledger.applied_index, age_ms)
+            return SpilledRead(call, answer, ledger.applied_index, age_ms)
         return ReadDone(answer, ledger.applied_index, age_ms)
 
     def expire(self, now_ns: int) -> list[Waiter]:

@@ -31,7 +31,7 @@ from typing import Final, NamedTuple
 
 import attrs
 
-from bankd.core.ledger.filed import FILE_ROWS
+from bankd.core.ledger.spilled import FILE_ROWS
 from bankd.types import LogIndex
 
 NEVER: Final = 2**63

@@ -126,8 +126,8 @@ class Snapshots:
         match event:
             case SnapshotSealed():
                 self.in_progress_index = None
-                if event.filed is not None:
-                    self._applier.ledger.file(event.filed)
+                if event.spilled is not None:
+                    self._applier.ledger.note_spilled(event.spilled)
                     self.can_forget = self._applier.ledger.can_forget
                 self._became_durable(event.snapshot, event.covered_index, answer)
             case SnapshotFailed():

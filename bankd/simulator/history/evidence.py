@@ -1,6 +1,6 @@
 """Gather from a history what is known of every id and every log index.
 
-One pass over the records; after `gather` everything is filed by log index, ready to be replayed:
+One pass over the records; after `gather` everything is grouped by log index, ready to be replayed:
 
 - `groups`: what was decided at an index, each id once, however many answers mention it. Answers that contradict each
   other (one id at two indexes, or with two outcomes) are findings already.

@@ -206,7 +206,7 @@ class Refusal(Exception):
 
 @attrs.define(slots=False)
 class Books:
-    """The state of the bank. Holds and reversible payments are filed by the ids of their legs."""
+    """The state of the bank. Holds and reversible payments are kept by the ids of their legs."""
 
     accounts: MutableMapping[AccountId, Account] = attrs.field(factory=lambda: {OPENING_ACCOUNT: Account()})
     holds: MutableMapping[str, ReferenceHold] = attrs.field(factory=dict)

@@ -140,7 +140,7 @@ class Process:
             replica, self, self, now_ns=self._now_ns, quiet_ticks_max=ping_interval_ticks(machine.config)
         )
         self._turns.ticks.start(self._now_ns, tick_s(machine.config))
-        if replica.ledger.filed is not None or replica.versions.newest >= HISTORY_SINCE:
+        if replica.ledger.spilled is not None or replica.versions.newest >= HISTORY_SINCE:
             self._later(HISTORY_CHECK_NS, self._check_history)
 
     @property

@@ -17,7 +17,7 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.filed import PageWanted, RowsWanted
+from bankd.core.ledger.spilled import PageWanted, RowsWanted
 from bankd.core.raft.messages import HeartbeatRequest, HeartbeatResponse
 from bankd.core.replica.clocks import ClockMessage
 from bankd.core.replica.comparison import DigestNotice

@@ -12,7 +12,7 @@ from typing import Final, TypeVar
 
 import attrs
 
-from bankd.core.ledger.filed import HistoryFile
+from bankd.core.ledger.spilled import HistoryFile
 from bankd.errors import ArchiveDamaged, ArchiveUnusable
 from bankd.storage.archive import objects
 from bankd.storage.archive.objects import (

@@ -9,7 +9,7 @@ Version 0.4 wrote no serials, so the bisection reads the head of each of its obj
 
 from collections.abc import Sequence
 
-from bankd.core.ledger.filed import HistoryFile
+from bankd.core.ledger.spilled import HistoryFile
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.objects import LogSummary

@@ -7,7 +7,7 @@ from contextlib import suppress
 from threading import Thread
 from typing import Final, TypeVar
 
-from bankd.core.ledger.filed import HistoryFile
+from bankd.core.ledger.spilled import HistoryFile
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.together import Together
 from bankd.storage.replica.jobs import Work, run_steps

@@ -13,7 +13,7 @@ from pathlib import Path
 import attrs
 
 from bankd.base.system.temporary import temporary_folder
-from bankd.core.ledger.filed import FILE_ROWS, HistoryFile, RowsRead
+from bankd.core.ledger.spilled import FILE_ROWS, HistoryFile, RowsRead
 from bankd.core.raft.configurations import ConfigurationCodec
 from bankd.core.raft.messages import Entry, EntryType
 from bankd.core.replica.applying import Applied, Applier, EntryCodec
@@ -134,7 +134,7 @@ class Replay:
             if digest and digest != header.digest:
                 raise objects.damaged(name, f"the digest {digest.hex()}, which the log has at this index")
             self._place.fetch_history(header.files)
-            ledger = read_state(reader, filed=run_steps(self._indexer.add(header.files, self._place.report))).ledger
+            ledger = read_state(reader, spilled=run_steps(self._indexer.add(header.files, self._place.report))).ledger
         except SnapshotDamaged as damage:
             raise objects.damaged(name, damage.expected) from damage
         applied = Applied(header.term, header.configuration, header.commands_bytes)
@@ -214,16 +214,16 @@ class Replay:
         while applier.backlog:
             applier.apply(NEVER, [])
             if (wanted := applier.wanted) is not None:
-                rows = run_steps(read_history(HistoryFiles(history, wanted.filed.files), wanted))
+                rows = run_steps(read_history(HistoryFiles(history, wanted.spilled.files), wanted))
                 assert isinstance(rows, RowsRead), "an entry wants only rows"
                 applier.supply(rows)
-        rows_in_memory = ledger.transfer_count - (0 if ledger.filed is None else ledger.filed.rows)
+        rows_in_memory = ledger.transfer_count - (0 if ledger.spilled is None else ledger.spilled.rows)
         if rows_in_memory >= FILE_ROWS and applier.version >= HISTORY_SINCE:
-            filed = run_steps(
+            spilled = run_steps(
                 extend_history(history, self._indexer, ledger.freeze(), FILE_ROWS, version=applier.version)
             )
-            assert filed is not None, "the rows fill a file"
-            ledger.file(filed)
+            assert spilled is not None, "the rows fill a file"
+            ledger.note_spilled(spilled)
             while ledger.can_forget:
                 ledger.forget()
 
@@ -254,14 +254,14 @@ class Replay:
             digest=state.head.digest,
             configuration=applier.configuration,
             cluster_version=applier.version,
-            files=() if state.filed is None else state.filed.files,
+            files=() if state.spilled is None else state.spilled.files,
         )
         path = self._place.history.directory / "replayed.state"
         OsDisk().mkdir(path.parent)
         draft = create(path)
         try:
             writer = SnapshotWriter(draft, header, lambda *_: draft.publish(path.name))
-            blocks = map(encode_block, state.blocks(state.filed))
+            blocks = map(encode_block, state.blocks(state.spilled))
             writer.add(with_index(next(blocks), index))
             for block in blocks:
                 writer.add(block)

@@ -12,7 +12,7 @@ import attrs
 from fastcrc.crc32 import iscsi as crc32c
 
 from bankd.core.days import day_number
-from bankd.core.ledger.filed import RowKind
+from bankd.core.ledger.spilled import RowKind
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.storage.history.columns import ColumnReader, Numbers, encode_numbers
 

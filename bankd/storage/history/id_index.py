@@ -29,7 +29,7 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.filed import HistoryFile
+from bankd.core.ledger.spilled import HistoryFile
 from bankd.storage.history.id_filter import named_by
 from bankd.storage.history.id_segment import Segment, parts_of
 from bankd.storage.history.id_table import HASH_BYTES, Table, all_rise, hash_ids, short_hashes

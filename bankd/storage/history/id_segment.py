@@ -33,7 +33,7 @@ from typing import Any, Final, Protocol
 import attrs
 from fastcrc.crc32 import iscsi as crc32c
 
-from bankd.core.ledger.filed import HistoryFile, RowKind
+from bankd.core.ledger.spilled import HistoryFile, RowKind
 from bankd.errors import DiskFailed
 from bankd.storage.files.file_names import IDS_SUFFIX, REFERENCES_SUFFIX
 from bankd.storage.history.format import CONTENT_ID_BYTES, SUFFIXES

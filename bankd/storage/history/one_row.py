@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from bankd.core.columns import FIXED, NUMBERED, Kind
 from bankd.core.ledger.commands import TransferRecord
-from bankd.core.ledger.filed import FiledTransfer
+from bankd.core.ledger.spilled import SpilledTransfer
 from bankd.storage.history.columns import BYTES, CODES, NEGATIVE, NUMBERS, UUID_BYTES, sum_of, uuid_text
 from bankd.types import AccountId, Reason
 
@@ -43,7 +43,7 @@ class Layout(NamedTuple):
     numbered: tuple[tuple[str, int, int], ...]  # the same, and a bit for each row with a value
 
 
-def decode_row(row: int, data: bytes, first_row: int, layouts: dict[int, Layout]) -> FiledTransfer | None:
+def decode_row(row: int, data: bytes, first_row: int, layouts: dict[int, Layout]) -> SpilledTransfer | None:
     """Return what `decode_block(data, first_row).transfer(row)` does, or None if only that can tell.
 
     `layouts` keeps the layouts of the blocks of this file, by their first rows.
@@ -81,7 +81,7 @@ def _layout(data: bytes) -> Layout:
     return Layout._make([*required, tuple(fixed), tuple(numbered)])
 
 
-def _row(data: bytes, layout: Layout, row: int, place: int) -> FiledTransfer | None:
+def _row(data: bytes, layout: Layout, row: int, place: int) -> SpilledTransfer | None:
     indexes, times, ids, sources, targets, amounts, reasons, fixed, numbered = layout
     if _number(data, reasons, place)[0] != _OK_NUMBER:
         return None
@@ -97,7 +97,7 @@ def _row(data: bytes, layout: Layout, row: int, place: int) -> FiledTransfer | N
     index, time_ns = _number(data, indexes, run)[0], _number(data, times, run)[0]
     tx_id, amount = _id(data, ids, place)[0], _number(data, amounts, place)[0]
     record = TransferRecord(tx_id, _NO_ID, _NO_ID, amount, _COMMITTED, index, time_ns, None, values, 0, (), (), _OK)
-    return FiledTransfer(_number(data, sources, place)[0], _number(data, targets, place)[0], record)
+    return SpilledTransfer(_number(data, sources, place)[0], _number(data, targets, place)[0], record)
 
 
 def _number(data: bytes, at: int, place: int | None) -> tuple[Any, int]:

@@ -14,7 +14,7 @@ from typing import Final, Protocol, TypeVar
 from fastcrc.crc32 import iscsi as crc32c
 
 from bankd.core.days import day_number
-from bankd.core.ledger.filed import FiledTransfer, RowKind
+from bankd.core.ledger.spilled import RowKind, SpilledTransfer
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.errors import DiskFailed
 from bankd.storage.files.damage import damaged
@@ -102,7 +102,7 @@ class HistoryReader:
         """Return the block of transfers that has this row."""
         return self._blocks(row, 1, decode_block)[0]
 
-    def transfer(self, row: int) -> FiledTransfer:
+    def transfer(self, row: int) -> SpilledTransfer:
         """Return one transfer. For several of one block, `block` is quicker."""
         parts, (number, in_block) = self._directory.blocks, divmod(row - self._directory.first_row, ROWS_MAX)
         begin = parts.begins[number]

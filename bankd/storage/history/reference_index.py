@@ -19,7 +19,7 @@ from collections.abc import Collection, Iterable, Sequence
 import attrs
 
 from bankd.core.labels import PAIR_END
-from bankd.core.ledger.filed import HistoryFile
+from bankd.core.ledger.spilled import HistoryFile
 from bankd.storage.history.format import HistoryBlock
 from bankd.storage.history.id_segment import Segment
 from bankd.storage.history.id_table import ID, LINK, Records, Table, hash_ids, short_hashes

@@ -21,7 +21,7 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.filed import HistoryFile
+from bankd.core.ledger.spilled import HistoryFile
 from bankd.errors import DiskFailed
 from bankd.storage.files.cached_reads import CURRENT, CachedFile, WouldBlock
 from bankd.storage.files.damage import damaged, pread_or_damaged

@@ -4,8 +4,8 @@ Each call is one bounded piece of work. Encoding takes a fraction of a milliseco
 `flush` and `seal` block on the disk.
 """
 
-from bankd.core.ledger.filed import HistoryFile, RowKind
 from bankd.core.ledger.reads.conditions import KEY_COLUMNS
+from bankd.core.ledger.spilled import HistoryFile, RowKind
 from bankd.core.ledger.state.blocks import EntryRows, RequestRows, TransferRows
 from bankd.storage.history.account_table import EncodedPage, encode_array
 from bankd.storage.history.directory import PartsBuilder, ValueDatesBuilder, encode_end, encode_head

@@ -106,7 +106,7 @@ def add_up_accounts(state: FrozenState) -> AccountTotals:
 
 def account_blocks(state: FrozenState) -> Iterator[tuple[AccountRows, SettingsRows]]:
     """Yield the blocks of accounts, each with its settings. Later blocks are never built."""
-    for block in islice(state.blocks(state.filed), 1, None):
+    for block in islice(state.blocks(state.spilled), 1, None):
         if not isinstance(block, AccountRows):
             return
         yield block, block.settings or SettingsRows.defaults(len(block.ids))

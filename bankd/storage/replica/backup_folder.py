@@ -10,7 +10,7 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.filed import HistoryFile
+from bankd.core.ledger.spilled import HistoryFile
 from bankd.errors import DataDirForeign, FileUnusable
 from bankd.storage.files.damage import SnapshotDamaged as SnapshotDamaged  # for those who call `fetch`
 from bankd.storage.files.pending_file import PendingFile

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import attrs
 
-from bankd.core.ledger.filed import Filed, HistoryFile, RowKind
 from bankd.core.ledger.frozen import FrozenState
+from bankd.core.ledger.spilled import HistoryFile, RowKind, Spilled
 from bankd.core.ledger.state.blocks import StateInvalid
 from bankd.errors import FileUnusable
 from bankd.storage.files.damage import SnapshotDamaged, damaged, pread_or_damaged
@@ -94,7 +94,7 @@ class BackupHistory:
             self._readers[file] = HistoryReader(path, BackupFile(path, opened))
         return self._readers[file]
 
-    def filed(self) -> Filed | None:
+    def spilled(self) -> Spilled | None:
         """Return what the snapshot's state has in files, without an index of ids.
 
         Raises SnapshotDamaged: their rows have gaps.
@@ -105,7 +105,7 @@ class BackupHistory:
             if reader.first_row != ends[file.kind]:
                 raise damaged(reader.path, 0, f"rows from {ends[file.kind]} on, not {reader.first_row}")
             ends[file.kind] = reader.end_row
-        return Filed(ends[RowKind.TRANSFERS], files, AnyIds(), ends[RowKind.REQUESTS], AnyIds()) if files else None
+        return Spilled(ends[RowKind.TRANSFERS], files, AnyIds(), ends[RowKind.REQUESTS], AnyIds()) if files else None
 
     def check(self, state: FrozenState, watch: Callable[[int], object]) -> Counter[str]:
         """Read and check all rows (`row_check`). Return how many are neither transfers nor captures, by kind.
@@ -134,7 +134,7 @@ class BackupHistory:
             reader.check_requests()
             return
         for block in reader.blocks():
-            rows.add_filed(block)
+            rows.add_spilled(block)
 
     def close(self) -> None:
         for file in self._opened:

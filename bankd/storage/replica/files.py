@@ -23,7 +23,7 @@ import attrs
 from bankd.base.system.file_errors import unreadable, unwritable
 from bankd.base.system.os_files import open_file
 from bankd.base.system.temporary import temporary_path
-from bankd.core.ledger.filed import Filed
+from bankd.core.ledger.spilled import Spilled
 from bankd.core.ledger.state.blocks import Block
 from bankd.core.raft.messages import Configuration
 from bankd.errors import DataDirForeign, DiskFailed, DiskFull, FileUnusable, ProtocolError
@@ -175,19 +175,21 @@ def _last_write_ns(backup: Path) -> int:
     return 0
 
 
-def read_state(reader: SnapshotReader, watch: Watch = lambda _size, _total: None, filed: Filed | None = None) -> State:
+def read_state(
+    reader: SnapshotReader, watch: Watch = lambda _size, _total: None, spilled: Spilled | None = None
+) -> State:
     """Read the whole snapshot and return the state that it is.
 
-    `filed`: its history files; None: they are looked for, and ids in them are not known.
+    `spilled`: its history files; None: they are looked for, and ids in them are not known.
 
     Raises:
       SnapshotDamaged: its bytes, its rows or its header are wrong.
       DataDirForeign: a newer program wrote it.
     """
-    if filed is None:
+    if spilled is None:
         with closing(BackupHistory(reader)) as history:
-            filed = history.filed()
-    builder = StateBuilder(str(reader.path), filed)
+            spilled = history.spilled()
+    builder = StateBuilder(str(reader.path), spilled)
     for chunk in reader.chunks():
         for _ in builder.take(chunk):
             pass

@@ -15,8 +15,8 @@ from contextlib import closing
 from functools import partial
 from typing import Final
 
-from bankd.core.ledger.filed import Filed, HistoryFile, RowKind, of_kind
 from bankd.core.ledger.frozen import FrozenState
+from bankd.core.ledger.spilled import HistoryFile, RowKind, Spilled, of_kind
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.core.raft.messages import SnapshotRef
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
@@ -30,7 +30,7 @@ from bankd.storage.history.writer import HistoryWriter
 from bankd.storage.replica.indexing import Indexer
 from bankd.storage.replica.jobs import Work, io_step, run_steps
 from bankd.storage.replica.restore import Restored, State, restore
-from bankd.storage.snapshots.format import HISTORY_FILES_MAX, filed_kinds
+from bankd.storage.snapshots.format import HISTORY_FILES_MAX, spilled_kinds
 from bankd.storage.snapshots.reader import SnapshotReader
 from bankd.storage.snapshots.store import SnapshotStore
 from bankd.types import Report, no_report
@@ -49,7 +49,7 @@ def extend_history(
     file_rows: int,
     report: Report = no_report,
     version: int = CLUSTER_VERSION_NEWEST,
-) -> Work[Filed | None]:
+) -> Work[Spilled | None]:
     """Write as many files as the rows in memory fill. Return all that the state has then, or None if there is none.
 
     `file_rows`: of a file of transfers. `version`: the cluster's.
@@ -58,12 +58,12 @@ def extend_history(
       SnapshotDamaged, HistoryUnreadable: an earlier file is needed, and cannot be read.
       DiskFull: there is no room. What was written stays.
     """
-    filed = state.filed
-    files = {kind: of_kind(() if filed is None else filed.files, kind) for kind in RowKind}
-    due = {kind: _rows_due(state, kind, len(files[kind]), kind.file_rows(file_rows)) for kind in filed_kinds(version)}
+    spilled = state.spilled
+    files = {kind: of_kind(() if spilled is None else spilled.files, kind) for kind in RowKind}
+    due = {kind: _rows_due(state, kind, len(files[kind]), kind.file_rows(file_rows)) for kind in spilled_kinds(version)}
     total = sum(len(firsts) * firsts.step for firsts in due.values())
     if total > file_rows:  # after the upgrade. Some of the files would only take room, until no node takes writes
-        yield from io_step(lambda: store.require_room(total, () if filed is None else filed.files))
+        yield from io_step(lambda: store.require_room(total, () if spilled is None else spilled.files))
     done = 0
     for kind, firsts in due.items():
         write: Callable[[range], Work[Written]] = partial(_write_requests, store, state)
@@ -73,12 +73,12 @@ def extend_history(
         for first in firsts:
             file, ids = yield from write(range(first, first + firsts.step))
             files[kind] += (file,)
-            filed = yield from indexer.add(
+            spilled = yield from indexer.add(
                 [file for listed in files.values() for file in listed], collected={file: ids}
             )
             done += firsts.step
             report("rows written to history files", done, total)
-    return filed
+    return spilled
 
 
 def _rows_due(state: FrozenState, kind: RowKind, files: int, file_rows: int) -> range:
@@ -173,5 +173,5 @@ def restore_newest(store: SnapshotStore, indexer: Indexer, report: Report = no_r
 def _restore_with_history(
     indexer: Indexer, snapshot: SnapshotRef, reader: SnapshotReader, report: Report
 ) -> Work[State]:
-    filed = yield from indexer.add(reader.header.files, report)
-    return (yield from restore(snapshot, reader, report, filed))
+    spilled = yield from indexer.add(reader.header.files, report)
+    return (yield from restore(snapshot, reader, report, spilled))

@@ -1,4 +1,4 @@
-"""Read history files for the ledger: rows by id, pages, past balances, or payments (core/ledger/filed.py).
+"""Read history files for the ledger: rows by id, pages, past balances, or payments (core/ledger/spilled.py).
 
 A step reads a few blocks in the driver's thread, some milliseconds each, so that the event loop hardly waits for the
 interpreter's lock.
@@ -15,26 +15,6 @@ import attrs
 
 from bankd.core.ledger.commands import Command, Outcome
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import (
-    BalancesRead,
-    BalancesWanted,
-    BlocksWanted,
-    FiledIds,
-    FiledTransfer,
-    HistoryFile,
-    HistoryResult,
-    LastRow,
-    PageRead,
-    PageWanted,
-    PaymentsRead,
-    PaymentsWanted,
-    RecordedRequest,
-    RowKind,
-    RowsRead,
-    RowsWanted,
-    Wanted,
-    of_kind,
-)
 from bankd.core.ledger.queries import Moment
 from bankd.core.ledger.reads.conditions import (
     Payment,
@@ -46,16 +26,36 @@ from bankd.core.ledger.reads.conditions import (
 )
 from bankd.core.ledger.reads.plan import Part, PartEnd, in_page_order
 from bankd.core.ledger.reads.within import LOWERING_FLAGS, sees_row
+from bankd.core.ledger.spilled import (
+    BalancesRead,
+    BalancesWanted,
+    BlocksWanted,
+    HistoryFile,
+    HistoryResult,
+    LastRow,
+    PageRead,
+    PageWanted,
+    PaymentsRead,
+    PaymentsWanted,
+    RecordedRequest,
+    RowKind,
+    RowsRead,
+    RowsWanted,
+    SpilledIds,
+    SpilledTransfer,
+    Wanted,
+    of_kind,
+)
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.storage.history.format import HistoryBlock
 from bankd.storage.history.id_index import Found, IdIndex
 from bankd.storage.history.id_segment import Segment
 from bankd.storage.history.reader import HistoryReader
 from bankd.storage.history.reference_index import ReferenceIndex
-from bankd.storage.replica.filed_balances import balances_before
-from bankd.storage.replica.filed_payments import read_payments
 from bankd.storage.replica.history_search import Passed, Search
 from bankd.storage.replica.jobs import Work, io_step, run_steps
+from bankd.storage.replica.spilled_balances import balances_before
+from bankd.storage.replica.spilled_payments import read_payments
 from bankd.types import LogIndex, TimeNs
 
 BLOCKS_STEP: Final = 8
@@ -112,10 +112,10 @@ class HistoryFiles:
         """Return the segment of the index by reference that covers this row, if there is a usable one."""
         return self.references.segment_of(self.files[row // self.file_rows])
 
-    def transfer(self, row: int) -> FiledTransfer:
+    def transfer(self, row: int) -> SpilledTransfer:
         return self.block_of(row).transfer(row)
 
-    def alone(self, row: int) -> FiledTransfer | None:
+    def alone(self, row: int) -> SpilledTransfer | None:
         """Read a row without the rest of its block. Return None if that is at hand, or if the last row was near."""
         is_near, self._last_row = abs(row - self._last_row) < NEAR_ROWS, row
         if is_near or (self._block is not None and row in self._block):
@@ -123,7 +123,7 @@ class HistoryFiles:
         self.blocks_read += 1
         return self.reader_of(row).transfer(row)
 
-    def transfers(self, rows: Sequence[int]) -> dict[int, FiledTransfer]:
+    def transfers(self, rows: Sequence[int]) -> dict[int, SpilledTransfer]:
         of_block = Counter(row // ROWS_MAX for row in rows)
         alone = {row: self.alone(row) for row in rows if of_block[row // ROWS_MAX] == 1}
         return {row: alone.get(row) or self.transfer(row) for row in rows}
@@ -223,7 +223,7 @@ def _read_rows(files: HistoryFiles, wanted: RowsWanted) -> Work[RowsRead]:
     A log entry gets only one row for each id. It may have many ids, and all rows that refer to them might not fit into
     memory.
     """
-    filed, rows, returned = wanted.filed, set[int](), dict[str, tuple[int, int]]()
+    spilled, rows, returned = wanted.spilled, set[int](), dict[str, tuple[int, int]]()
 
     def note(id_: str, lookup: Found) -> None:
         if lookup.reversals or id_ not in wanted.listed:
@@ -233,20 +233,20 @@ def _read_rows(files: HistoryFiles, wanted: RowsWanted) -> Work[RowsRead]:
         if lookup.reversals:
             returned[id_] = sum(lookup.reversals.values()), len(lookup.reversals)
 
-    yield from _find(filed.ids, wanted.ids, filed.rows, note)
-    transfers = dict[int, FiledTransfer]()
+    yield from _find(spilled.ids, wanted.ids, spilled.rows, note)
+    transfers = dict[int, SpilledTransfer]()
     for step in _steps(rows):
         transfers.update((yield from io_step(partial(files.transfers, step))))
     request_rows, requests = set[int](), dict[str, RecordedRequest]()
     yield from _find(
-        filed.request_ids, wanted.request_ids, filed.requests, lambda _, lookup: request_rows.update(lookup.rows)
+        spilled.request_ids, wanted.request_ids, spilled.requests, lambda _, lookup: request_rows.update(lookup.rows)
     )
     for step in _steps(request_rows):
         requests.update((yield from io_step(partial(files.requests, step))))
     return RowsRead(wanted, transfers, returned, requests)
 
 
-def _find(index: FiledIds, ids: Sequence[str], end_row: int, note: Callable[[str, Found], None]) -> Work[None]:
+def _find(index: SpilledIds, ids: Sequence[str], end_row: int, note: Callable[[str, Found], None]) -> Work[None]:
     for begin in range(0, len(ids), IDS_STEP):
         assert isinstance(index, IdIndex), f"{index!r} is not of this driver"
         step = ids[begin : begin + IDS_STEP]
@@ -261,7 +261,7 @@ def _steps(rows: Iterable[int]) -> Iterator[list[int]]:
         yield [row for of_block in step for row in of_block]
 
 
-class _FiledPart:
+class _SpilledPart:
     """A part of a page in the making."""
 
     def __init__(self, files: HistoryFiles, wanted: PageWanted) -> None:
@@ -279,7 +279,7 @@ class _FiledPart:
         self._candidates = Search(files, self._plan, wanted.ids).rows(self._part.window)
         self._rows_read = 0
         self._kinds = deciding_kinds(wanted.query)
-        self._transfers: list[FiledTransfer] = []
+        self._transfers: list[SpilledTransfer] = []
         self.found: dict[int, int] = {}  # their rows, each with the account's balance
         self.is_done = False
         self.read_some()
@@ -315,38 +315,40 @@ class _FiledPart:
         if not self._plan.selects(value_of):
             self._part.pass_over(row)
             return
-        query, filed = self._plan.query, None
+        query, spilled = self._plan.query, None
         has_payment = not tests_payments(query) or row in matching_payments(query, self._ids, [payment])
         if has_payment and row_matches(query, reason, value_of):
-            filed = alone or self._files.block_of(row).transfer(row)
-        if filed is None or self._is_hidden(filed):
+            spilled = alone or self._files.block_of(row).transfer(row)
+        if spilled is None or self._is_hidden(spilled):
             self._part.offer(row, matches=False)
         else:
-            self._offer(row, filed, balance)
+            self._offer(row, spilled, balance)
 
-    def _offer(self, row: int, filed: FiledTransfer, balance: int) -> None:
+    def _offer(self, row: int, spilled: SpilledTransfer, balance: int) -> None:
         if self._part.offer(row, matches=True):
-            self._transfers.append(filed)
+            self._transfers.append(spilled)
             self.found[row] = balance
 
-    def _is_hidden(self, filed: FiledTransfer) -> bool:
+    def _is_hidden(self, spilled: SpilledTransfer) -> bool:
         """Whether a tenant must not see this row. If it were removed later, the short page would show it."""
         within, ids = self._plan.query.within, self._ids
-        if not within or LOWERING_FLAGS.isdisjoint(filed.record.optional):
+        if not within or LOWERING_FLAGS.isdisjoint(spilled.record.optional):
             return False
-        return not sees_row(within, attrs.evolve(filed.record, source=ids[filed.source], target=ids[filed.target]))
+        return not sees_row(
+            within, attrs.evolve(spilled.record, source=ids[spilled.source], target=ids[spilled.target])
+        )
 
 
-def _tested_of(read: HistoryBlock | FiledTransfer, row: int) -> tuple[Payment, int, ValueOf]:
+def _tested_of(read: HistoryBlock | SpilledTransfer, row: int) -> tuple[Payment, int, ValueOf]:
     """Return what the conditions need of a row. Of a block, they decode only the values that they ask for."""
-    if isinstance(read, FiledTransfer):
+    if isinstance(read, SpilledTransfer):
         return (row, read.source, read.target, read.record.amount), read.record.reason, read.record.optional.get
     at = row - read.first_row
     return (row, read.sources[at], read.targets[at], read.amounts[at]), read.statuses[at], partial(read.value, row)
 
 
 def _read_page(files: HistoryFiles, wanted: PageWanted) -> Work[PageRead]:
-    part = yield from io_step(partial(_FiledPart, files, wanted))
+    part = yield from io_step(partial(_SpilledPart, files, wanted))
     while not part.is_done:
         yield from io_step(part.read_some)
     read = part.result()

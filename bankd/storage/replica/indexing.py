@@ -21,7 +21,7 @@ from functools import partial
 from itertools import groupby, takewhile
 from typing import Final, NamedTuple
 
-from bankd.core.ledger.filed import Filed, HistoryFile, RowKind, of_kind
+from bankd.core.ledger.spilled import HistoryFile, RowKind, Spilled, of_kind
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.errors import DiskFull
 from bankd.storage.files.damage import damaged
@@ -76,7 +76,7 @@ class Indexer:
         files: Sequence[HistoryFile],
         report: Report = no_report,
         collected: Mapping[HistoryFile, TableBuilder] | None = None,
-    ) -> Work[Filed | None]:
+    ) -> Work[Spilled | None]:
         """Index all files that a snapshot lists, and return them for its ledger.
 
         `collected`: ids that need not be read.
@@ -93,7 +93,7 @@ class Indexer:
             return None
         ids, request_ids = self._indexes[RowKind.TRANSFERS], self._indexes[RowKind.REQUESTS]
         rows, requests = (self._indexes[kind].rows_in(len(of_kind(files, kind))) for kind in RowKind)
-        return Filed(rows, tuple(files), ids, requests, request_ids)
+        return Spilled(rows, tuple(files), ids, requests, request_ids)
 
     def _add(
         self, kind: RowKind, files: Sequence[HistoryFile], report: Report, collected: Mapping[HistoryFile, TableBuilder]

@@ -29,7 +29,7 @@ from typing import Final
 import attrs
 
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import FILE_ROWS, Filed, HistoryFile, RowKind, of_kind
+from bankd.core.ledger.spilled import FILE_ROWS, HistoryFile, RowKind, Spilled, of_kind
 from bankd.core.ledger.state.blocks import ROWS_MAX, StateHead
 from bankd.core.raft.messages import SnapshotRef
 from bankd.core.raft.ready import ChunkReceived, ChunkWanted
@@ -70,7 +70,7 @@ from bankd.wire.operator_calls import (
 from bankd.wire.snapshots.rows import encode_block
 
 SENT_BYTES: Final = 512 << 10  # of a file in one message: a follower writes and syncs that in some milliseconds
-FILED_ROWS_OF_ONE: Final = 80  # so many in history files take the memory of one that is not
+SPILLED_ROWS_OF_ONE: Final = 80  # so many in history files take the memory of one that is not
 # A snapshot with a history file has some 1,400 slices, so it is done after a sixth of the next file.
 ROWS_PER_SLICE: Final = 32
 CHUNKS_WAITING_MAX: Final = 16  # one for each follower, and one from the leader; the rest are repeated requests
@@ -138,10 +138,10 @@ class SnapshotManager:
 
         In a bank that has had holds, every row may be one that changes a hold, as when many expire together.
         """
-        filed = ledger.filed
-        if ledger.transfer_count - (0 if filed is None else filed.rows) < self._file_rows:
+        spilled = ledger.spilled
+        if ledger.transfer_count - (0 if spilled is None else spilled.rows) < self._file_rows:
             return 0
-        newest = () if filed is None else of_kind(filed.files, RowKind.TRANSFERS)[-1:]  # with memos it is larger
+        newest = () if spilled is None else of_kind(spilled.files, RowKind.TRANSFERS)[-1:]  # with memos it is larger
         sizes = [ROW_BYTES * self._file_rows, *[file.size_bytes + ID_BYTES * self._file_rows for file in newest]]
         return max(sizes) + (LINK_BYTES * self._file_rows if ledger.holds_placed else 0)
 
@@ -190,19 +190,19 @@ class SnapshotManager:
         return keeping_pace(self._take(due), lambda: due.state.later_rows // ROWS_PER_SLICE)
 
     def _take(self, due: SnapshotDue) -> Work[None]:
-        filed = None
+        spilled = None
         try:
             if due.version >= HISTORY_SINCE:
-                filed = yield from extend_history(
+                spilled = yield from extend_history(
                     self._store.history, self._indexer, due.state, self._file_rows, self._report, due.version
                 )
         except (DiskFull, SnapshotDamaged, HistoryUnreadable) as error:
             # What cannot be read was just written, and is in no snapshot. The next one writes it again.
             self._give_up(due, error)
             return
-        yield from self._write(due, filed)
+        yield from self._write(due, spilled)
 
-    def _write(self, due: SnapshotDue, filed: Filed | None) -> Work[None]:
+    def _write(self, due: SnapshotDue, spilled: Spilled | None) -> Work[None]:
         header = SnapshotHeader(
             cluster_id=self._cluster_id,
             index=due.index,
@@ -212,7 +212,7 @@ class SnapshotManager:
             digest=due.state.head.digest,
             configuration=due.configuration,
             cluster_version=due.version,
-            files=() if filed is None else filed.files,
+            files=() if spilled is None else spilled.files,
         )
         try:
             writer = yield from io_step(lambda: self._store.begin(header))
@@ -220,8 +220,8 @@ class SnapshotManager:
             self._give_up(due, error)
             return
         try:
-            yield from _write(due, filed, writer, self._report)
-            event = yield from io_step(lambda: self._seal(writer, filed))
+            yield from _write(due, spilled, writer, self._report)
+            event = yield from io_step(lambda: self._seal(writer, spilled))
         except DiskFull as error:
             yield from io_step(writer.abandon)
             self._give_up(due, error)
@@ -232,10 +232,10 @@ class SnapshotManager:
         self._log_event(SnapshotEvent.TAKEN, due.index, f"{event.snapshot.size_bytes} bytes, {pruned} segments deleted")
         self._post(event)
 
-    def _seal(self, file: SnapshotWriter | IncomingSnapshot, filed: Filed | None = None) -> SnapshotSealed:
+    def _seal(self, file: SnapshotWriter | IncomingSnapshot, spilled: Spilled | None = None) -> SnapshotSealed:
         snapshot = file.seal()
         self.sealed_bytes = self._store.size_bytes
-        return SnapshotSealed(snapshot, self._store.covered_index, filed)
+        return SnapshotSealed(snapshot, self._store.covered_index, spilled)
 
     def _give_up(self, due: SnapshotDue, error: DiskFull | SnapshotDamaged | HistoryUnreadable) -> None:
         self._log_event(SnapshotEvent.GIVEN_UP, due.index, str(error))
@@ -402,8 +402,8 @@ class SnapshotManager:
             return
         if fit is Fit.INSTEAD:
             yield from self._restart_with(incoming)
-        filed = yield from self._indexer.add(incoming.files, self._report)
-        state = yield from restore(snapshot, incoming, self._report, filed)
+        spilled = yield from self._indexer.add(incoming.files, self._report)
+        state = yield from restore(snapshot, incoming, self._report, spilled)
         covered_index = (yield from io_step(lambda: self._seal(incoming))).covered_index
         yield from self._delete_covered(covered_index)
         self._received_index = snapshot.index
@@ -433,7 +433,7 @@ def _verify(chunks: Iterator[bytes]) -> Work[None]:
         pass
 
 
-def _count_rows(incoming: IncomingSnapshot, filed_rows: int) -> Work[int]:
+def _count_rows(incoming: IncomingSnapshot, spilled_rows: int) -> Work[int]:
     """How many rows the snapshot has, by its head.
 
     Those in history files count less, because only their ids take memory.
@@ -441,17 +441,17 @@ def _count_rows(incoming: IncomingSnapshot, filed_rows: int) -> Work[int]:
     chunks = incoming.chunks()
     chunk = yield from io_step(lambda: next(chunks, b""))
     head = next(blocks_of(chunk, f"snapshot {incoming.snapshot.index}"), None)
-    return max(0, head.rows - filed_rows) + filed_rows // FILED_ROWS_OF_ONE if isinstance(head, StateHead) else 0
+    return max(0, head.rows - spilled_rows) + spilled_rows // SPILLED_ROWS_OF_ONE if isinstance(head, StateHead) else 0
 
 
-def _write(due: SnapshotDue, filed: Filed | None, writer: SnapshotWriter, report: Report) -> Work[None]:
+def _write(due: SnapshotDue, spilled: Spilled | None, writer: SnapshotWriter, report: Report) -> Work[None]:
     """Encode the state block by block, a slice each, and write it in chunks.
 
     Joining a chunk takes longer than a slice.
     """
     blocks: list[bytes] = []
-    size, rows = 0, due.state.head.rows - (0 if filed is None else filed.rows + filed.requests)
-    for number, block in enumerate(due.state.blocks(filed)):
+    size, rows = 0, due.state.head.rows - (0 if spilled is None else spilled.rows + spilled.requests)
+    for number, block in enumerate(due.state.blocks(spilled)):
         encoded = encode_block(block)
         if size + len(encoded) > CHUNK_BYTES:
             yield from io_step(partial(_add, writer, blocks))

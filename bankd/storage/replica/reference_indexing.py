@@ -17,8 +17,8 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.filed import HistoryFile
 from bankd.core.ledger.reads.conditions import KEY_COLUMNS
+from bankd.core.ledger.spilled import HistoryFile
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.storage.history.format import HistoryBlock
 from bankd.storage.history.id_segment import Contents, MergeInput, Segment, SegmentUnusable, segment_name

@@ -21,8 +21,8 @@ from typing import Final, Protocol
 import attrs
 
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import Filed
 from bankd.core.ledger.restore import LedgerBuilder
+from bankd.core.ledger.spilled import Spilled
 from bankd.core.ledger.state.blocks import Block, StateInvalid, StateNewer
 from bankd.core.raft.messages import Configuration, SnapshotRef
 from bankd.errors import DataDirForeign, ProtocolError
@@ -54,10 +54,10 @@ class StateBuilder:
       DataDirForeign: a newer program wrote it.
     """
 
-    def __init__(self, name: str, filed: Filed | None = None) -> None:
-        """Start with an empty ledger. `filed` has the history files that the snapshot's header lists."""
+    def __init__(self, name: str, spilled: Spilled | None = None) -> None:
+        """Start with an empty ledger. `spilled` has the history files that the snapshot's header lists."""
         self._name = name
-        self._ledger = LedgerBuilder(filed)
+        self._ledger = LedgerBuilder(spilled)
 
     def take(self, chunk: bytes) -> Iterator[None]:
         """Add the next chunk, one block in each step of a few milliseconds."""
@@ -125,18 +125,18 @@ class SnapshotSource(Protocol):
 
 
 def restore(
-    snapshot: SnapshotRef, source: SnapshotSource, report: Report = no_report, filed: Filed | None = None
+    snapshot: SnapshotRef, source: SnapshotSource, report: Report = no_report, spilled: Spilled | None = None
 ) -> Work[State]:
     """Build the state, a block a slice.
 
-    Reading the next chunk is a call that blocks, and so are the last checks, which go through all accounts. `filed`:
+    Reading the next chunk is a call that blocks, and so are the last checks, which go through all accounts. `spilled`:
     its history files.
 
     Raises:
       SnapshotDamaged: the file is damaged, holds no valid ledger, or its header does not match it.
       DataDirForeign: a newer program wrote it.
     """
-    builder, chunks = StateBuilder(f"snapshot {snapshot.index}", filed), source.chunks()
+    builder, chunks = StateBuilder(f"snapshot {snapshot.index}", spilled), source.chunks()
     while (chunk := (yield from io_step(lambda: next(chunks, None)))) is not None:
         yield from builder.take(chunk)
         report(f"rows of snapshot {snapshot.index} read", *builder.rows)

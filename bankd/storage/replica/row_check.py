@@ -57,7 +57,7 @@ class RowCheck:
             self._currencies.extend(settings.currencies)
         self._unfinished: _Transaction | None = None
 
-    def add_filed(self, block: HistoryBlock) -> None:
+    def add_spilled(self, block: HistoryBlock) -> None:
         """Check the next block of a history file. The ids of plain transfers are not decoded."""
         if self._unfinished or "kind" in block.optional or "leg" in block.optional:
             self.add(block.entries(), block.rows())

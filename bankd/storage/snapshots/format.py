@@ -48,8 +48,8 @@ import attrs
 import zstandard
 from fastcrc.crc32 import iscsi as crc32c
 
-from bankd.core.ledger.filed import HistoryFile, RowKind, of_kind
-from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST, FILED_REQUESTS_SINCE, HISTORY_SINCE
+from bankd.core.ledger.spilled import HistoryFile, RowKind, of_kind
+from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST, HISTORY_SINCE, SPILLED_REQUESTS_SINCE
 from bankd.errors import DataDirForeign
 from bankd.storage.files.damage import damaged
 from bankd.storage.files.file_names import SNAPSHOT, SNAPSHOT_SUFFIX, STATE_SUFFIX
@@ -135,15 +135,15 @@ def encode_header(header: SnapshotHeader) -> bytes:
     return _with_crc(fixed + rest)
 
 
-def filed_kinds(cluster_version: int) -> list[RowKind]:
+def spilled_kinds(cluster_version: int) -> list[RowKind]:
     """Return which rows go to history files in a cluster of this version."""
-    since = {RowKind.TRANSFERS: HISTORY_SINCE, RowKind.REQUESTS: FILED_REQUESTS_SINCE}
+    since = {RowKind.TRANSFERS: HISTORY_SINCE, RowKind.REQUESTS: SPILLED_REQUESTS_SINCE}
     return [kind for kind in RowKind if cluster_version >= since[kind]]
 
 
 def _encode_files(header: SnapshotHeader) -> bytes:
     encoded, listed = b"", list[HistoryFile]()
-    for kind in filed_kinds(header.cluster_version):
+    for kind in spilled_kinds(header.cluster_version):
         files = of_kind(header.files, kind)
         assert len(files) <= HISTORY_FILES_MAX, f"{len(files)} history files"
         encoded += _LENGTH.pack(len(files)) + b"".join(
@@ -162,7 +162,7 @@ def _decode_files(data: bytes, version: int) -> tuple[tuple[HistoryFile, ...], b
     Return the files and the remaining bytes, or None if the lists are longer than the data.
     """
     files = list[HistoryFile]()
-    for kind in filed_kinds(version - 1):
+    for kind in spilled_kinds(version - 1):
         if len(data) < _LENGTH.size:
             return None
         end = _LENGTH.size + _LENGTH.unpack_from(data)[0] * _HISTORY_FILE.size

@@ -19,7 +19,7 @@ from typing import Final
 
 import zstandard
 
-from bankd.core.ledger.filed import HistoryFile
+from bankd.core.ledger.spilled import HistoryFile
 from bankd.core.raft.messages import SnapshotRef
 from bankd.storage.files.damage import damaged, pread_or_damaged
 from bankd.storage.files.disk import BytesFile, Disk, DiskFile

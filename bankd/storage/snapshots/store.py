@@ -23,7 +23,7 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.filed import HistoryFile
+from bankd.core.ledger.spilled import HistoryFile
 from bankd.core.raft.messages import SnapshotRef
 from bankd.core.versions import CLUSTER_VERSION_NEWEST, HISTORY_SINCE
 from bankd.errors import DataDirForeign, DiskFailed

@@ -21,7 +21,7 @@ from pathlib import Path
 import attrs
 import zstandard
 
-from bankd.core.ledger.filed import HistoryFile
+from bankd.core.ledger.spilled import HistoryFile
 from bankd.core.raft.messages import SnapshotRef
 from bankd.storage.files.damage import damaged
 from bankd.storage.files.pending_file import PendingFile

@@ -9,7 +9,7 @@ from functools import partial
 import trio
 
 from bankd.base.config import Config
-from bankd.core.ledger.filed import FILE_ROWS
+from bankd.core.ledger.spilled import FILE_ROWS
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.server.node.io.disk import Committer, OnDurable, OnFailed
 from bankd.server.node.io.environment import Environment

@@ -19,7 +19,7 @@ from bankd.base.config.settings import (
     RaftSection,
     StorageSection,
 )
-from bankd.core.ledger.filed import FILE_ROWS
+from bankd.core.ledger.spilled import FILE_ROWS
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.server.node.replica_driver.node import Node
 from bankd.simulator.world.plans.plan import DiskOdds

@@ -18,7 +18,7 @@ def encode_blocks_found(found: BlocksFound) -> bytes:
     parts = [b"".join(map(encode_block, part)) for part in found.parts]
     fitting = len([*takewhile(lambda size: size <= ANSWER_BYTES_MAX, accumulate(map(len, parts)))])
     state = b"".join([encode_block(found.head), *parts[: max(fitting, 1)]])
-    return pb.ReadBlocksResponse(state=state, first=found.first, filed=found.filed).SerializeToString()
+    return pb.ReadBlocksResponse(state=state, first=found.first, filed=found.spilled).SerializeToString()
 
 
 def decode_blocks_found(body: bytes, of_accounts: bool, first: int) -> BlocksFound:

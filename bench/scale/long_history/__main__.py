@@ -18,7 +18,7 @@ from typing import Final
 import trio
 
 from bankd.client import BankClient
-from bankd.core.ledger.filed import FILE_ROWS
+from bankd.core.ledger.spilled import FILE_ROWS
 from bankd.local import LocalCluster
 from bankd.storage.files.file_names import HISTORY, IDS_SUFFIX, SNAPSHOTS
 from bench.harness import page, workloads
@@ -127,8 +127,8 @@ def _sizes(bank: Bank, transfers: int) -> Rows:
     directory = bank.cluster.directory / next(iter(bank.cluster.nodes))
     files = {path: path.stat().st_size for path in (directory / HISTORY).iterdir()}
     index = sum(size for path, size in files.items() if path.suffix == IDS_SUFFIX)
-    filed = transfers // FILE_ROWS * FILE_ROWS
-    each = f"{number((sum(files.values()) - index) / filed)} + {number(index / filed)}"
+    spilled = transfers // FILE_ROWS * FILE_ROWS
+    each = f"{number((sum(files.values()) - index) / spilled)} + {number(index / spilled)}"
     snapshot = max(path.stat().st_size for path in (directory / SNAPSHOTS).iterdir())
     return [
         ["disk for a transfer, in files + in the index (bytes)", "", each, ""],

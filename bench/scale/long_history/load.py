@@ -10,7 +10,7 @@ import attrs
 import trio
 
 from bankd.client import BankClient
-from bankd.core.ledger.filed import FILE_ROWS
+from bankd.core.ledger.spilled import FILE_ROWS
 from bankd.core.replica.snapshot_policy import ENTRY_ROWS, SNAPSHOT_ROWS
 from bankd.local import LocalCluster
 from bankd.status import NodeStatus

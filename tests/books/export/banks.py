@@ -11,14 +11,14 @@ from bankd.books.export.history import HISTORY
 from bankd.core.columns import STORED, Kind
 from bankd.core.labels import unpack_labels
 from bankd.core.ledger.commands import AccountRecord
-from bankd.core.ledger.filed import BlocksWanted
 from bankd.core.ledger.queries import ChangePosition, ListAccounts, ListChanges
+from bankd.core.ledger.spilled import BlocksWanted
 from bankd.core.velocity import unpack_limits, unpack_use
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.types import NO_CEILING, NO_END, NO_FLOOR, PAYMENT_KINDS, LegKind, Reason
 from tests.bankctl.harness import bankctl
 from tests.client.fake_server import FakeBank, FakeServer
-from tests.core.ledger.history_files import FiledLedger
+from tests.core.ledger.history_files import SpilledLedger
 from tests.storage.replica.stored_files import StoredFiles
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -26,7 +26,7 @@ DAY_NS = 86_400 * 10**9
 NOVEMBER_NS = (date(2026, 11, 1) - EPOCH.date()).days * DAY_NS
 
 
-class ServedLedger(FiledLedger):
+class ServedLedger(SpilledLedger):
     """`before_read` is called with each query, and may change the bank."""
 
     before_read = staticmethod(lambda query: None)
@@ -34,22 +34,22 @@ class ServedLedger(FiledLedger):
     def read(self, query, clock_ns=0):
         self.before_read(query)
         answer = super().read(query)
-        return self.filed_page(answer, self.files.answer(answer)) if isinstance(answer, BlocksWanted) else answer
+        return self.spilled_page(answer, self.files.answer(answer)) if isinstance(answer, BlocksWanted) else answer
 
 
 class Books:
-    """A bank whose entries are `days` apart, from November 2026 on. It has history files of 8 rows if `filed`."""
+    """A bank whose entries are `days` apart, from November 2026 on. It has history files of 8 rows if `spilled`."""
 
-    def __init__(self, entries=(), *, days=0, filed=False):
-        self.ledger, self.days, self.filed = ServedLedger(files=StoredFiles()), days, filed
+    def __init__(self, entries=(), *, days=0, spilled=False):
+        self.ledger, self.days, self.spilled = ServedLedger(files=StoredFiles()), days, spilled
         self.add(*entries)
 
     def add(self, *entries):
         for commands in entries:
             index = self.ledger.applied_index + 1
             self.ledger.apply(index, NOVEMBER_NS + (index - 1) * self.days * DAY_NS + index * 10**9 + 789, commands)
-        if self.filed:
-            self.ledger.file()
+        if self.spilled:
+            self.ledger.spill()
             self.ledger.forget()
 
     @contextmanager

@@ -21,9 +21,9 @@ TRANSACTIONS = [
 ]
 
 
-def spending(*, filed):
+def spending(*, spilled):
     late = batch(*[(f"late{number}", "ended", "shop", 1) for number in range(8)])
-    return Books([[create("ann", 100), create("shop")], [SubmitTransactions(TRANSACTIONS)], [late]], filed=filed)
+    return Books([[create("ann", 100), create("shop")], [SubmitTransactions(TRANSACTIONS)], [late]], spilled=spilled)
 
 
 UUID = "0193a7c2-5e4f-7abc-8def-0123456789a"

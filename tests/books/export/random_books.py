@@ -31,7 +31,7 @@ class RandomBooks(Books):
     """
 
     def __init__(self, seed, *, file_rows, rows_of_entry, code=""):
-        super().__init__(filed=bool(file_rows))
+        super().__init__(spilled=bool(file_rows))
         self.ledger.files.file_rows = file_rows
         self.random, self.names, self.made, self.now_ns = Random(seed), ["ext"], 0, NOVEMBER_NS
         self.code = code

@@ -48,7 +48,7 @@ def small(monkeypatch):
 @pytest.mark.seeds
 def test_a_run_after_each_entry_gives_the_files_of_a_single_run(tmp_path):
     entries = [OPEN, paid("a", 2), [create("cy", 5)], [], paid("b", 9), paid("c"), [create("di", 1), *paid("d")]]
-    books, added = Books(days=5, filed=True), []
+    books, added = Books(days=5, spilled=True), []
     for entry in entries:
         books.add(entry)
         added.append(int(books.export(tmp_path / "often", "-o", "json").json["added"]))
@@ -113,7 +113,7 @@ def watch_steps(monkeypatch, on_step):
 @pytest.mark.faults
 @pytest.mark.parametrize("later", [[paid("b", 7), paid("c")], shop.ENTRIES[2:5]], ids=["plain", "new code"])
 def test_export_that_is_killed_at_any_step_has_whole_entries_once_and_is_continued(later, tmp_path, monkeypatch):
-    books = Books([shop.ENTRIES[0], [create("bob"), *paid("a", 2)]], days=12, filed=True)  # Entries straddle blocks.
+    books = Books([shop.ENTRIES[0], [create("bob"), *paid("a", 2)]], days=12, spilled=True)  # Entries straddle blocks.
     folder, states = tmp_path / "books", []
     books.export(folder)
     books.add(*later)
@@ -175,7 +175,7 @@ def test_full_disk_and_ctrl_c_leave_whole_files_and_say_how_to_go_on(error, code
         if name == "write_table" and files_in(tmp_path):
             raise error
 
-    books = Books([OPEN, paid("a", 7), paid("b", 7)], filed=True)
+    books = Books([OPEN, paid("a", 7), paid("b", 7)], spilled=True)
     with monkeypatch.context() as patch:
         watch_steps(patch, fail)
         ran = books.export(tmp_path)
@@ -301,7 +301,7 @@ def test_export_asks_a_follower_or_the_node_that_is_named(tmp_path):
 
 @pytest.mark.slow
 def test_next_node_goes_on_where_one_fails(tmp_path):
-    books = Books([OPEN, paid("a", 30)], filed=True)
+    books = Books([OPEN, paid("a", 30)], spilled=True)
     with books.nodes(2) as servers:
         servers[1].script(*[Answer()] * 4, Refuse(Refusal(Code.DATA_LOSS, "HISTORY_DAMAGED", "a file is damaged")))
         ran = export(tmp_path, "--endpoints", servers[0].address)

@@ -79,7 +79,7 @@ def write_file(path, booked, random):
 @HISTORIES
 def test_every_item_is_that_of_duckdb(tmp_path, seed, file_rows, rows_of_entry):
     books = BooksWithReferences(seed, file_rows=file_rows, rows_of_entry=rows_of_entry)
-    assert bool(books.ledger.filed) == bool(file_rows)
+    assert bool(books.ledger.spilled) == bool(file_rows)
     file, statuses = tmp_path / "file.csv", set()
     with served(books, tmp_path / "export") as (_, sql), books.nodes() as [server]:
         for period, at_index in questions(books, 3 if rows_of_entry > 10 else 9):

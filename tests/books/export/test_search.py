@@ -90,7 +90,7 @@ def expected(sql, search):
 @pytest.mark.usefixtures("short_pages")
 def test_a_search_has_the_rows_that_duckdb_finds(tmp_path, seed, file_rows, rows_of_entry, count):
     books, with_rows = LabelledBooks(seed, file_rows=file_rows, rows_of_entry=rows_of_entry), 0
-    assert bool(books.ledger.filed) == bool(file_rows)
+    assert bool(books.ledger.spilled) == bool(file_rows)
     with served(books, tmp_path) as (bank, sql):
         for search in searches(books.random, count):
             wanted, found, token = expected(sql, search), [], None
@@ -113,9 +113,9 @@ def pages_of_tenant(books, **conditions):
         query = attrs.evolve(query, position=page.next)
 
 
-@pytest.mark.parametrize("filed", [False, True], ids=["in memory", "in files"])
+@pytest.mark.parametrize("spilled", [False, True], ids=["in memory", "in files"])
 @pytest.mark.usefixtures("short_pages")
-def test_the_pages_of_a_tenant_do_not_depend_on_rows_that_it_does_not_see(filed):
+def test_the_pages_of_a_tenant_do_not_depend_on_rows_that_it_does_not_see(spilled):
     def bank(label, amount):
         own, others = {"labels": pack_labels({"job": "7"})}, {"labels": pack_labels({"job": label})}
         opened = [create(name, 10**6) for name in ("a:1", "a:2", "a:3", "ab", "b")] + [create("empty", 0)]
@@ -127,7 +127,7 @@ def test_the_pages_of_a_tenant_do_not_depend_on_rows_that_it_does_not_see(filed)
             )
             for number in range(12)
         ]
-        return Books([opened, *[[entry] for entry in entries]], filed=filed)
+        return Books([opened, *[[entry] for entry in entries]], spilled=spilled)
 
     one, other = bank("7", 5), bank("8", 900)
     for conditions in ({}, {"labels": pack_labels({"job": "7"})}, {"amount_max": 5}):
@@ -168,7 +168,7 @@ def test_a_prefix_reads_only_the_blocks_of_few_accounts_and_a_bounded_part_for_m
 ):
     monkeypatch.setattr(history, "MERGED_ACCOUNTS_MAX", merged_max)
     monkeypatch.setattr(history_reads, "BLOCKS_MAX", 3)
-    books = Books(filed=True)
+    books = Books(spilled=True)
     books.ledger.files.file_rows = 2048
     others = [Transaction(f"t{number}", [pay("b", "c", 1)]) for number in range(2047)]
     opened = [create(name, 10**6) for name in ("a:1", "a:2", "b", "c")]

@@ -11,12 +11,12 @@ from tests.books.export.logs import spending
 
 @pytest.mark.slow
 def test_export_has_chains_and_ends(tmp_path):
-    books = spending(filed=True)
+    books = spending(spilled=True)
     assert books.export(tmp_path).exit is Exit.OK
     assert_exported(tmp_path, books.ledger)
 
 
-@pytest.mark.parametrize("filed", [False, True])
-def test_no_page_of_a_tenant_counts_the_legs_that_gave_nothing(filed):
+@pytest.mark.parametrize("spilled", [False, True])
+def test_no_page_of_a_tenant_counts_the_legs_that_gave_nothing(spilled):
     query = ListTransfers("shop", kinds=(LegKind.EMPTY, LegKind.HOLD), within=("shop",))
-    assert [row.tx_id for row in spending(filed=filed).ledger.read(query).records] == ["held#2"]
+    assert [row.tx_id for row in spending(spilled=spilled).ledger.read(query).records] == ["held#2"]

@@ -54,7 +54,7 @@ def assert_balances(sql, folder, ledger):
 @pytest.mark.parametrize("source", ["files", *marked(pytest.mark.tools, ["memory", "backup"])])
 @pytest.mark.parametrize("log", LOGS)
 def test_export_has_every_value_of_every_row_and_duckdb_finds_every_balance(log, source, tmp_path, sql):
-    books, folder = Books(LOGS[log], filed=source == "files"), tmp_path / "books"
+    books, folder = Books(LOGS[log], spilled=source == "files"), tmp_path / "books"
     if source == "backup":
         ran = export(folder, "--backup", shop.backup_of(Books(LOGS[log]).ledger.ledger, tmp_path))
     else:
@@ -69,7 +69,7 @@ def test_export_has_every_value_of_every_row_and_duckdb_finds_every_balance(log,
 def test_small_batches_and_a_second_run_give_the_same_rows(log, tmp_path, monkeypatch):
     monkeypatch.setattr(history, "BATCH_ROWS", 5)
     monkeypatch.setattr("bankd.books.export.folder.BATCH_ROWS", 5)
-    books = Books(filed=True)
+    books = Books(spilled=True)
     for entries in (LOGS[log][:-1], LOGS[log][-1:]):
         books.add(*entries)
         assert books.export(tmp_path).exit is Exit.OK

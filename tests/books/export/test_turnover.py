@@ -8,7 +8,7 @@ from bankd.client import SyncBankClient
 from bankd.core.ledger.queries import GetTurnover
 from bankd.core.ledger.reads import past_balances, turnover, turnover_columns
 from bankd.errors import AccountNotFound
-from bankd.storage.replica import filed_payments
+from bankd.storage.replica import spilled_payments
 from tests.books.export.random_books import HISTORIES, RandomBooks, day, questions, served
 from tests.storage.replica.shop import submit
 
@@ -51,7 +51,7 @@ def small_steps(monkeypatch):
     monkeypatch.setattr(turnover, "PAGE_CHANGES_MAX", 60)
     monkeypatch.setattr(turnover_columns, "CARRY_AFTER", 40)
     monkeypatch.setattr(past_balances, "UNDONE_ROWS_MAX", 30)
-    monkeypatch.setattr(filed_payments, "BLOCKS_STEP", 2)
+    monkeypatch.setattr(spilled_payments, "BLOCKS_STEP", 2)
     monkeypatch.setattr("bankd.client.turnover.PAGE_RECORDS_MAX", 9)
 
 
@@ -64,7 +64,7 @@ def figures(lines):
 @HISTORIES
 def test_every_figure_is_that_of_duckdb(tmp_path, seed, file_rows, rows_of_entry):
     books, largest = RandomBooks(seed, file_rows=file_rows, rows_of_entry=rows_of_entry), 0
-    assert bool(books.ledger.filed) == bool(file_rows)
+    assert bool(books.ledger.spilled) == bool(file_rows)
     with served(books, tmp_path) as (bank, sql):
         for period, at_index in questions(books, 15):
             asked = {**period, "at_index": at_index, "prefix": books.random.choice(["", "", "w:"])}
@@ -138,6 +138,6 @@ def test_a_turnover_goes_on_in_the_middle_of_a_block_when_its_rows_have_left_the
     query = GetTurnover()
     for _ in range(steps):
         books.ledger.prepare(query)
-    books.ledger.files.file_rows, books.filed = 16, True
+    books.ledger.files.file_rows, books.spilled = 16, True
     books.add()
     assert books.ledger.read(query) == expected

@@ -82,7 +82,7 @@ def published_changes(books):
 @pytest.mark.slow
 @pytest.mark.parametrize("log", [*LOGS, "chains"])
 def test_auditor_computes_the_same_seal_from_the_description_on_the_page(log, file):
-    books = Books(LOGS[log], filed=True) if log in LOGS else spending(filed=True)
+    books = Books(LOGS[log], spilled=True) if log in LOGS else spending(spilled=True)
     assert seal(books, "create", file).exit is Exit.OK
     changes, code = published_changes(books), books.ledger.currencies[0].code
     accounts = [change.opened for change in changes if change.HasField("opened")]
@@ -111,11 +111,11 @@ def test_seal_that_an_auditor_has_kept_still_matches_its_backup(version):
 @pytest.mark.parametrize("log", LOGS)
 def test_every_seal_stays_valid_in_memory_in_history_files_and_in_a_backup(log, tmp_path):
     """In one of the logs, the default currency gets its code meanwhile."""
-    filed, backup = Books(LOGS[log], filed=True), shop.backup_of(Books(LOGS[log]).ledger.ledger, tmp_path)
+    spilled, backup = Books(LOGS[log], spilled=True), shop.backup_of(Books(LOGS[log]).ledger.ledger, tmp_path)
     for entries in (0, 2, 4, len(LOGS[log])):
         file = tmp_path / f"{entries}.seal"
         assert seal(Books(LOGS[log][:entries]), "create", file).exit is Exit.OK
-        assert seal(filed, "check", file).exit is Exit.OK
+        assert seal(spilled, "check", file).exit is Exit.OK
         assert bankctl("seal", "check", str(file), "--backup", str(backup)).exit is Exit.OK
 
 

@@ -9,7 +9,6 @@ import attrs
 from bankd.core.labels import pack_labels
 from bankd.core.ledger import core
 from bankd.core.ledger.commands import AccountRecord, TransactionsDone, TransfersDone
-from bankd.core.ledger.filed import BalancesWanted
 from bankd.core.ledger.queries import (
     ChangePosition,
     GetAccount,
@@ -26,13 +25,14 @@ from bankd.core.ledger.queries import (
     SumBalances,
 )
 from bankd.core.ledger.reads import history, past_balances, sums
+from bankd.core.ledger.spilled import BalancesWanted
 from bankd.core.ledger.state import account_index, holds, key_index, records_by_account, sorted_records
 from bankd.simulator.reference.bank import ReferenceBank, is_same_outcome
 from bankd.simulator.reference.reads import BankAt, listed, sums_of
 from bankd.types import ROW_ID_CONFLICT, ROW_MALFORMED, LegKind, Reason, TransferStatus
 from tests.core.ledger.aimed_calls import Aimed, AimedWithHolds
 from tests.core.ledger.bank import said
-from tests.core.ledger.history_files import FiledLedger, Files
+from tests.core.ledger.history_files import Files, SpilledLedger
 from tests.core.ledger.reads.change_pages import changes
 from tests.core.ledger.traffic import restored, statement
 
@@ -80,7 +80,7 @@ def reasons_in(outcome):
 @attrs.define(eq=False)
 class Pair:
     random: Random
-    ledger: FiledLedger
+    ledger: SpilledLedger
     bank: ReferenceBank
     draw: Aimed
     seen: Counter = attrs.field(factory=Counter)
@@ -102,7 +102,9 @@ class Pair:
         while not ledger.prepare(query):
             pass
         answer = ledger.read(query)
-        return ledger.filed_page(answer, ledger.files.answer(answer)) if isinstance(answer, BalancesWanted) else answer
+        return (
+            ledger.spilled_page(answer, ledger.files.answer(answer)) if isinstance(answer, BalancesWanted) else answer
+        )
 
     def at(self, index=0):
         return BankAt(self.bank, index or self.bank.index)
@@ -268,7 +270,7 @@ def legs_of_chains(bank):
 def compare(seed, files, kind, *, entries=60):
     """Return how often each answer was given. With `files`, rows leave the memory at random moments."""
     random, bank = Random(seed), ReferenceBank()
-    ledger = FiledLedger(files=files or Files(file_rows=10**6))
+    ledger = SpilledLedger(files=files or Files(file_rows=10**6))
     ledger.meanwhile = lambda: ledger.forget(random.randrange(2))
     has_holds = issubclass(kind, AimedWithHolds)
     draw = kind(seed, bank, edges=[0, 0.3][seed % 2], plain=[15, 0, 0][seed % 3])
@@ -286,13 +288,13 @@ def compare(seed, files, kind, *, entries=60):
             pair.check_sums()
         if random.random() < 0.2:
             ledger.forget()
-            ledger.file()
+            ledger.spill()
         if random.random() < 0.1:
             ledger.forget()
-            ledger.file()
+            ledger.spill()
             ledger.forget()
-            digest, (filed, blocks) = ledger.digest, ledger.blocks()
-            ledger.ledger = restored(filed, blocks)
+            digest, (spilled, blocks) = ledger.digest, ledger.blocks()
+            ledger.ledger = restored(spilled, blocks)
             assert (ledger.digest, ledger.blocks()[1]) == (digest, blocks)
     again = iter([draw.sent()])
     pair.apply(lambda: next(again, None) or draw.command())

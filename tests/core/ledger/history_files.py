@@ -7,11 +7,11 @@ import attrs
 
 from bankd.core.ledger.commands import TransferRecord
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import (
+from bankd.core.ledger.reads import history
+from bankd.core.ledger.reads.plan import Part, in_page_order
+from bankd.core.ledger.spilled import (
     BalancesRead,
     BalancesWanted,
-    Filed,
-    FiledTransfer,
     HistoryFile,
     PageRead,
     PageWanted,
@@ -20,9 +20,9 @@ from bankd.core.ledger.filed import (
     RowKind,
     RowsRead,
     RowsWanted,
+    Spilled,
+    SpilledTransfer,
 )
-from bankd.core.ledger.reads import history
-from bankd.core.ledger.reads.plan import Part, in_page_order
 from bankd.core.ledger.state.transfers import WITH_AVAILABLE, missing_accounts
 from bankd.types import Reason, TransferStatus
 
@@ -31,14 +31,14 @@ OK = TransferStatus.COMMITTED_OK
 
 @attrs.define(eq=False)
 class Files:
-    """All rows that were ever filed.
+    """All rows that were ever spilled.
 
     New ids are often in doubt, and a look-up often brings the `extra_rows` besides those that it must.
     """
 
     file_rows: int = 8
     extra_rows: tuple[int, ...] = (0, 5)
-    transfers: list[FiledTransfer] = attrs.field(factory=list)
+    transfers: list[SpilledTransfer] = attrs.field(factory=list)
     balances: list[tuple[int, int]] = attrs.field(factory=list)  # of source and target after each
     requests: list[tuple[str, RecordedRequest]] = attrs.field(factory=list)
     read: int = 0  # how often the ledger asked
@@ -48,7 +48,7 @@ class Files:
         balances = {}
         assert state.first_row <= len(self.transfers)
         for row in range(state.first_row, state.head.transfers // self.file_rows * self.file_rows):
-            transfer = filed_transfer(state.transfer_rows(row, row + 1), state.entry_rows(row, row + 1))
+            transfer = spilled_transfer(state.transfer_rows(row, row + 1), state.entry_rows(row, row + 1))
             after = []
             for number, sign in ((transfer.source, -1), (transfer.target, 1)):
                 balance = balances.get(number, state.first_balances()[number])
@@ -64,17 +64,17 @@ class Files:
             if row == len(self.requests):
                 self.requests.append((rows.ids[0], request))
             assert self.requests[row] == (rows.ids[0], request), "files differ"
-        return self.filed(state.head.transfers // self.file_rows, state.head.requests // self.file_rows)
+        return self.spilled(state.head.transfers // self.file_rows, state.head.requests // self.file_rows)
 
-    def filed(self, files, request_files=0):
+    def spilled(self, files, request_files=0):
         listed = [HistoryFile(bytes([number]) * 16, 100 + number, number) for number in range(files)]
         listed += [HistoryFile(bytes(16), 50, number, RowKind.REQUESTS) for number in range(request_files)]
         ids, request_ids = (
-            FiledIds(lambda: {transfer.record.tx_id for transfer in self.transfers}, bool(self.extra_rows)),
-            FiledIds(lambda: {request_id for request_id, _ in self.requests}, bool(self.extra_rows)),
+            SpilledIds(lambda: {transfer.record.tx_id for transfer in self.transfers}, bool(self.extra_rows)),
+            SpilledIds(lambda: {request_id for request_id, _ in self.requests}, bool(self.extra_rows)),
         )
-        filed = Filed(files * self.file_rows, tuple(listed), ids, request_files * self.file_rows, request_ids)
-        return filed if listed else None
+        spilled = Spilled(files * self.file_rows, tuple(listed), ids, request_files * self.file_rows, request_ids)
+        return spilled if listed else None
 
     def answer(self, wanted):
         self.read += 1
@@ -96,7 +96,7 @@ class Files:
 
     def _rows(self, wanted):
         transfers, returned = {}, {}
-        for row, transfer in enumerate(self.transfers[: wanted.filed.rows]):
+        for row, transfer in enumerate(self.transfers[: wanted.spilled.rows]):
             record = transfer.record
             reverses = record.status is OK and record.reverses in wanted.ids
             is_extra = row in self.extra_rows and len(wanted.ids) % 3
@@ -106,7 +106,7 @@ class Files:
             if reverses:
                 amount, count = returned.get(record.reverses, (0, 0))
                 returned[record.reverses] = amount + record.amount, count + 1
-        requests = {id_: one for id_, one in self.requests[: wanted.filed.requests] if id_ in wanted.request_ids}
+        requests = {id_: one for id_, one in self.requests[: wanted.spilled.requests] if id_ in wanted.request_ids}
         return RowsRead(wanted, transfers, returned, requests)
 
     def _page(self, wanted: PageWanted):
@@ -169,7 +169,7 @@ def matches(query, record):
     )
 
 
-def filed_transfer(rows, entries):
+def spilled_transfer(rows, entries):
     """Return the only row of a block, as it comes from a file."""
     source, target = rows.unknown_pairs[0] if rows.unknown_pairs else ("", "")
     record = TransferRecord(
@@ -185,11 +185,11 @@ def filed_transfer(rows, entries):
         optional={name: values[0] for name, values in rows.optional.items()},
         missing=missing_accounts((source, target), rows.sources[0], rows.targets[0]) if source else (),
     )
-    return FiledTransfer(rows.sources[0], rows.targets[0], record)
+    return SpilledTransfer(rows.sources[0], rows.targets[0], record)
 
 
 @attrs.frozen(eq=False)
-class FiledIds:
+class SpilledIds:
     """`recorded` returns the ids in files, also in those that the ledger does not know yet."""
 
     recorded: object
@@ -201,7 +201,7 @@ class FiledIds:
 
 
 @attrs.define(eq=False)
-class FiledLedger:
+class SpilledLedger:
     """A ledger with its driver. It answers as a ledger that has everything in memory.
 
     `meanwhile`: what else happens while the driver reads from files.
@@ -228,14 +228,14 @@ class FiledLedger:
             self.ledger.supply(self.files.answer(answer))
         if isinstance(answer, PageWanted):
             self.meanwhile()
-            return self.ledger.filed_page(answer, self.files.answer(answer))
+            return self.ledger.spilled_page(answer, self.files.answer(answer))
         return answer
 
-    def file(self):
+    def spill(self):
         """Write all files that are complete. The rows leave the memory with `forget`."""
-        filed = self.files.take(self.ledger.freeze())
-        if filed is not None:
-            self.ledger.file(filed)
+        spilled = self.files.take(self.ledger.freeze())
+        if spilled is not None:
+            self.ledger.note_spilled(spilled)
 
     def forget(self, steps=None):
         while self.ledger.can_forget and steps != 0:
@@ -243,7 +243,7 @@ class FiledLedger:
             steps = None if steps is None else steps - 1
 
     def blocks(self):
-        """A snapshot after the last call of `file`."""
+        """A snapshot after the last call of `spill`."""
         counts = self.ledger.transfer_count, self.ledger.request_count
-        filed = self.files.filed(*[count // self.files.file_rows for count in counts])
-        return filed, list(self.ledger.freeze().blocks(filed))
+        spilled = self.files.spilled(*[count // self.files.file_rows for count in counts])
+        return spilled, list(self.ledger.freeze().blocks(spilled))

@@ -18,7 +18,7 @@ from bankd.core.ledger.state.number_cache import CACHED_BYTES_MAX, NumberCache
 from bankd.core.ledger.state.transfer_index import TransferIndex
 from bankd.types import BALANCE_MAX, BALANCE_MIN, NO_FLOOR, ROW_ID_CONFLICT, ROW_MALFORMED, Reason
 from tests.core.ledger.bank import Bank, batch, create
-from tests.core.ledger.history_files import FiledLedger, Files
+from tests.core.ledger.history_files import Files, SpilledLedger
 from tests.core.ledger.legs import currency, hold, open_, pay, transaction, update
 
 NEVER = 2**63
@@ -47,7 +47,7 @@ UNUSUAL = ["limited", "yen", "no-debits", "no-credits", "frozen", "closed", "gho
 
 
 def bank_with(large_batch_rows, files=None):
-    bank = Bank() if files is None else Bank(FiledLedger(files=files))
+    bank = Bank() if files is None else Bank(SpilledLedger(files=files))
     bank.ledger.set_large_batch_rows(large_batch_rows)
     [done] = bank.apply(SubmitTransactions([transaction("setup", *SETUP)]))
     assert done.outcomes[0].reason is Reason.OK
@@ -140,7 +140,7 @@ def shown(bank):
     """The state as text, in which a number of numpy differs from an int."""
     ledger = bank.ledger
     state = ledger.freeze()
-    return repr((list(state.blocks(ledger.filed)), state.first_balances(), ledger.read(ListTransfers(account="a"))))
+    return repr((list(state.blocks(ledger.spilled)), state.first_balances(), ledger.read(ListTransfers(account="a"))))
 
 
 @pytest.mark.slow
@@ -164,7 +164,7 @@ def test_outcomes_digests_snapshots_and_files_are_those_of_the_loop(monkeypatch,
             assert sums.ledger.read(asked) == loop.ledger.read(asked)
             for bank in (loop, sums):
                 if step % 50 == 0:
-                    bank.ledger.file()
+                    bank.ledger.spill()
                 bank.ledger.forget(steps=1)
         assert shown(sums) == shown(loop)
         assert attrs.astuple(sums.ledger.files)[2:5] == attrs.astuple(loop.ledger.files)[2:5]

@@ -24,7 +24,7 @@ from bankd.wire.requests import decode_request
 from tests.core.ledger.bank import Bank, batch, create
 from tests.core.ledger.dry_runs import answer, banks_after, dry_run, real_answers, request_of
 from tests.core.ledger.dry_runs import small as small
-from tests.core.ledger.history_files import FiledLedger
+from tests.core.ledger.history_files import SpilledLedger
 
 ACCOUNTS = ("a", "b", "c", "d", "e")
 
@@ -109,21 +109,21 @@ def test_the_answers_are_those_of_the_real_calls(seed):
 def test_rows_in_history_files_count_also_while_more_of_them_leave_the_memory(seed):
     random = Random(seed)
     traffic = Traffic(random)
-    plain, filed = banks_after(traffic, 20, Bank(), Bank(FiledLedger()))
-    filed.ledger.file()
+    plain, spilled = banks_after(traffic, 20, Bank(), Bank(SpilledLedger()))
+    spilled.ledger.spill()
     for _ in range(15):
         commands = [traffic.command()]
-        assert filed.apply(*commands) == plain.apply(*commands)
+        assert spilled.apply(*commands) == plain.apply(*commands)
 
     def meanwhile():
-        filed.ledger.forget(random.randrange(2))
-        if not filed.ledger.can_forget and random.random() < 0.1:
-            filed.ledger.file()
+        spilled.ledger.forget(random.randrange(2))
+        if not spilled.ledger.can_forget and random.random() < 0.1:
+            spilled.ledger.spill()
 
-    commands, asked = [traffic.command() for _ in range(15)], filed.ledger.files.read
-    filed.ledger.meanwhile = meanwhile
-    assert dry_run(filed.ledger, commands, meanwhile=meanwhile).results == real_answers(plain, commands)
-    assert filed.ledger.files.read > asked
+    commands, asked = [traffic.command() for _ in range(15)], spilled.ledger.files.read
+    spilled.ledger.meanwhile = meanwhile
+    assert dry_run(spilled.ledger, commands, meanwhile=meanwhile).results == real_answers(plain, commands)
+    assert spilled.ledger.files.read > asked
 
 
 @pytest.mark.parametrize("seed", range(12))
@@ -153,14 +153,14 @@ def pay_often(bank):
 
 def write_file(bank):
     bank.submit(*[(f"x{number}", "b", "a", 1) for number in range(8)])
-    bank.ledger.file()
+    bank.ledger.spill()
     bank.ledger.forget()
 
 
 @pytest.mark.parametrize("change", [freeze_a, pay_often, write_file])
 def test_a_state_that_cannot_be_had_any_more_gives_way_to_the_present_one_and_the_index_says_so(change, monkeypatch):
     monkeypatch.setattr(dry_runs, "UNDONE_ROWS_MAX", 8)
-    [bank] = banks_after(None, 0, Bank(FiledLedger()))
+    [bank] = banks_after(None, 0, Bank(SpilledLedger()))
     change(bank)
     commands = [batch(("t", "a", "b", 105))]
     run = dry_run(bank.ledger, commands, at_index=1)

@@ -14,7 +14,7 @@ from bankd.core.ledger.queries import GetAccount, ListHolds
 from bankd.types import BALANCE_MAX, NO_END, NO_FLOOR, Reason
 from bankd.wire.snapshots.rows import encode_block
 from tests.core.ledger.both_banks import make_small
-from tests.core.ledger.history_files import FiledLedger
+from tests.core.ledger.history_files import SpilledLedger
 from tests.core.ledger.legs import capture, close_period, currency, hold, open_, pay, release, transaction, update
 from tests.core.ledger.timed_bank import DAY, MS, TimedBank, moment, town
 from tests.storage.replica.stored_files import StoredFiles
@@ -142,7 +142,7 @@ def decided(monkeypatch):
 
 
 def bank_with(*, uses_fast_path, large_batch_rows):
-    bank = TimedBank(FiledLedger(files=StoredFiles(file_rows=64)), time_ns=START_NS)
+    bank = TimedBank(SpilledLedger(files=StoredFiles(file_rows=64)), time_ns=START_NS)
     bank.ledger.ledger.uses_fast_path = uses_fast_path
     bank.ledger.set_large_batch_rows(large_batch_rows)
     [done] = bank.apply(SubmitTransactions([transaction("setup", *SETUP)]))
@@ -152,10 +152,10 @@ def bank_with(*, uses_fast_path, large_batch_rows):
 
 def stored(bank):
     """Return the history files, whose names have a hash of their content, and the bytes of a snapshot."""
-    bank.ledger.file()
+    bank.ledger.spill()
     bank.ledger.forget()
-    filed, blocks = bank.ledger.blocks()
-    return filed and filed.files, list(map(encode_block, blocks))
+    spilled, blocks = bank.ledger.blocks()
+    return spilled and spilled.files, list(map(encode_block, blocks))
 
 
 def compare(seed, entries):
@@ -170,7 +170,7 @@ def compare(seed, entries):
         seen.update(one.reason for done in answers if isinstance(done, TransactionsDone) for one in done.outcomes)
         if entry % 40 == 0:
             assert stored(fast) == stored(slow)
-    assert fast.ledger.filed.files
+    assert fast.ledger.spilled.files
     return seen
 
 

@@ -12,7 +12,7 @@ from bankd.core.ledger.restore import LedgerBuilder
 from bankd.core.ledger.state import account_index, transfers
 from bankd.types import TransferStatus
 from tests.core.ledger.bank import Bank, batch, create
-from tests.core.ledger.history_files import FiledLedger
+from tests.core.ledger.history_files import SpilledLedger
 from tests.core.ledger.reads.change_pages import changes
 from tests.core.ledger.reads.history_pages import pages
 
@@ -104,8 +104,8 @@ def statement(ledger, conditions):
     return found[0].balance, lines
 
 
-def restored(filed, blocks):
-    builder = LedgerBuilder(filed)
+def restored(spilled, blocks):
+    builder = LedgerBuilder(spilled)
     for block in blocks:
         builder.add(block)
     return builder.finish()
@@ -118,48 +118,48 @@ def compare(files, seed, entries=60):
     and another question is answered.
     """
     random = Random(seed)
-    plain, filed, traffic = Bank(), Bank(FiledLedger(files=files)), RepeatedTraffic(random)
+    plain, spilled, traffic = Bank(), Bank(SpilledLedger(files=files)), RepeatedTraffic(random)
 
     def ask_for_transfer():
         tx_id = random.choice(traffic.sent)[0]
-        assert filed.status(tx_id) == plain.status(tx_id)
+        assert spilled.status(tx_id) == plain.status(tx_id)
 
     def meanwhile():
-        filed.ledger.forget(random.randrange(3))
-        if not filed.ledger.can_forget and random.random() < 0.1:
-            filed.ledger.file()
+        spilled.ledger.forget(random.randrange(3))
+        if not spilled.ledger.can_forget and random.random() < 0.1:
+            spilled.ledger.spill()
         if random.random() < 0.3:
             ask_for_transfer()
 
-    filed.ledger.meanwhile = meanwhile
+    spilled.ledger.meanwhile = meanwhile
     accounts = [create(account, 200) for account in ACCOUNTS[:4]]
-    assert filed.apply(*accounts) == plain.apply(*accounts)
+    assert spilled.apply(*accounts) == plain.apply(*accounts)
     for _ in range(entries):
         commands = traffic.commands()
-        assert filed.apply(*commands) == plain.apply(*commands)
-        assert filed.ledger.digest == plain.ledger.digest
+        assert spilled.apply(*commands) == plain.apply(*commands)
+        assert spilled.ledger.digest == plain.ledger.digest
         if random.random() < 0.2:
-            filed.ledger.forget()
-            filed.ledger.file()
-        filed.ledger.forget(random.randrange(3))
+            spilled.ledger.forget()
+            spilled.ledger.spill()
+        spilled.ledger.forget(random.randrange(3))
         ask_for_transfer()
         conditions = traffic.query(plain.ledger)
-        assert statement(filed.ledger, conditions) == statement(plain.ledger, conditions), conditions
+        assert statement(spilled.ledger, conditions) == statement(plain.ledger, conditions), conditions
         after = ChangePosition(random.randrange(plain.ledger.applied_index + 2), random.randrange(8))
         asked = {"account": conditions["account"], "limit": conditions["limit"]}
-        assert changes(filed.ledger, after, **asked) == changes(plain.ledger, after, **asked), (after, asked)
-        changed = filed.ledger.ledger.accounts_changed_since(after.index)
+        assert changes(spilled.ledger, after, **asked) == changes(plain.ledger, after, **asked), (after, asked)
+        changed = spilled.ledger.ledger.accounts_changed_since(after.index)
         assert changed in (None, plain.ledger.accounts_changed_since(after.index))
         if random.random() < 0.1:
-            filed.ledger.forget()
-            filed.ledger.file()
-            filed.ledger.forget()
-            restored_from, blocks = filed.ledger.blocks()
-            filed.ledger.ledger = restored(restored_from, blocks)
-            assert filed.ledger.blocks()[1] == blocks
+            spilled.ledger.forget()
+            spilled.ledger.spill()
+            spilled.ledger.forget()
+            restored_from, blocks = spilled.ledger.blocks()
+            spilled.ledger.ledger = restored(restored_from, blocks)
+            assert spilled.ledger.blocks()[1] == blocks
     assert files.read > 50
-    assert filed.ledger.ledger.freeze().first_row > 100
-    assert filed.ledger.ledger.freeze().first_request >= 24
+    assert spilled.ledger.ledger.freeze().first_row > 100
+    assert spilled.ledger.ledger.freeze().first_request >= 24
     records = [plain.status(tx_id) for tx_id, *_ in traffic.sent]
-    assert [filed.status(tx_id) for tx_id, *_ in traffic.sent] == records
+    assert [spilled.status(tx_id) for tx_id, *_ in traffic.sent] == records
     assert any(record and len(record.reversals) == transfers.REVERSALS_MAX for record in records)

@@ -6,8 +6,8 @@ import pytest
 
 from bankd.core.ledger import core, partial_ledger
 from bankd.core.ledger.commands import TransfersDone
-from bankd.core.ledger.filed import FILE_ROWS, PageWanted, RowsWanted
 from bankd.core.ledger.queries import DryRun, GetTransfer, ListTransfers, TransferFound, TransfersPage
+from bankd.core.ledger.spilled import FILE_ROWS, PageWanted, RowsWanted
 from bankd.core.raft.messages import SnapshotRef
 from bankd.core.replica import applying, history_reads
 from bankd.core.replica.core import COMPARE_TICKS
@@ -27,15 +27,15 @@ from tests.core.ledger.bank import restored
 from tests.core.ledger.history_files import Files
 from tests.core.replica.group import ELECTION_TICKS, N1, N2, N3, NEVER_NS, Group, create, refusal, transfer
 
-FILED = 8
+SPILLED = 8
 
 
-class FiledGroup(Group):
+class SpilledGroup(Group):
     """A group whose members ask for history files. `files`: what n1 has written."""
 
     def __init__(self, *names, **settings):
         self.wanted = []
-        self.files = Files(FILED, extra_rows=())
+        self.files = Files(SPILLED, extra_rows=())
         super().__init__(names or (N1, N2, N3), **settings)
 
     def carry_out(self, name):
@@ -48,7 +48,7 @@ class FiledGroup(Group):
         self.settle()
         return self.answers.get(list(self.answers)[-1])
 
-    def file(self):
+    def spill(self):
         """A snapshot of n1 is durable, with its history files."""
         self.step(N1, Calls((SnapshotCall(f"snapshot {len(self.answers)}", 0, NEVER_NS),)))
         due = self.snapshots_due[N1][-1]
@@ -79,14 +79,14 @@ def group(monkeypatch):
 
 
 def with_history(*names, **settings):
-    group = FiledGroup(*names, **settings)
+    group = SpilledGroup(*names, **settings)
     group.elect(N1)
     for account in ("a", "b"):
         group.write(N1, account, create(account, 100))
-    for number in range(FILED + 1):
+    for number in range(SPILLED + 1):
         group.submit(f"t{number}")
-    group.file()
-    assert group.replicas[N1].ledger.freeze().first_row == FILED
+    group.spill()
+    assert group.replicas[N1].ledger.freeze().first_row == SPILLED
     return group
 
 
@@ -155,10 +155,10 @@ def test_a_damaged_file_that_a_later_entry_needs_holds_up_no_earlier_one(group):
 
 
 def test_rows_that_were_read_ahead_do_not_count_once_there_are_more_files(group):  # K3
-    for number in range(FILED):
+    for number in range(SPILLED):
         group.submit(f"u{number}")
     wait_behind_an_entry(group, "t1", "u0")
-    group.file()
+    group.spill()
     while group.wanted:
         group.bring()
     assert group.answers["u0 again"].details[0].repeated
@@ -270,10 +270,10 @@ def test_a_snapshot_asked_for_while_an_entry_waits_has_the_state_before_it(group
     assert group.snapshots_due[N1][-1].index == applied(group)
 
 
-def test_the_next_snapshot_begins_when_the_ledger_has_forgotten_what_the_last_one_filed(monkeypatch):
+def test_the_next_snapshot_begins_when_the_ledger_has_forgotten_what_the_last_one_spilled(monkeypatch):
     monkeypatch.setattr(core, "FORGET_ROWS", 3)
     group = with_history(N1)
-    for number in range(FILED):
+    for number in range(SPILLED):
         group.submit(f"u{number}")
     group.step(N1, Calls((SnapshotCall("second", 0, NEVER_NS),)))
     due = group.snapshots_due[N1][-1]
@@ -284,7 +284,7 @@ def test_the_next_snapshot_begins_when_the_ledger_has_forgotten_what_the_last_on
     assert group.carry_out(N1).more
     while group.snapshots_due[N1][-1] is due:
         group.carry_out(N1)
-    assert group.snapshots_due[N1][-1].state.first_row == 2 * FILED
+    assert group.snapshots_due[N1][-1].state.first_row == 2 * SPILLED
 
 
 def test_reads_wait_for_history_files_and_are_answered_with_what_they_have(group):
@@ -299,7 +299,7 @@ def test_reads_wait_for_history_files_and_are_answered_with_what_they_have(group
     assert isinstance(found.answer, TransferFound)
     assert found.answer.record.tx_id == "t2"
     assert isinstance(page.answer, TransfersPage)
-    assert [record.tx_id for record in page.answer.records] == [f"t{number}" for number in range(FILED + 1)]
+    assert [record.tx_id for record in page.answer.records] == [f"t{number}" for number in range(SPILLED + 1)]
     assert (page.index, page.answer.next) == (index, None), "the part from memory is of the same log index"
 
 
@@ -365,14 +365,14 @@ def test_an_entry_whose_rows_cannot_be_read_waits_and_is_tried_again(group):
 
 
 def test_an_entry_that_is_tried_again_asks_the_files_that_the_ledger_has_then(group):
-    for number in range(FILED):
+    for number in range(SPILLED):
         group.submit(f"u{number}")
     group.write(N1, "again", transfer("t3", "a", "b", 1))
     group.settle()
     group.fail()
-    group.file()
+    group.spill()
     group.pass_ticks(N1, COMPARE_TICKS)
-    assert [wanted.filed.rows for _, wanted in group.wanted] == [2 * FILED]
+    assert [wanted.spilled.rows for _, wanted in group.wanted] == [2 * SPILLED]
     group.bring()
     assert group.answers["again"].details[0].repeated
 
@@ -381,7 +381,7 @@ def test_an_entry_asks_once_more_if_files_were_added_while_it_waited(monkeypatch
     """Their transfers leave the memory, and the first answer knew nothing of them."""
     monkeypatch.setattr(core, "FORGET_ROWS", 1)
     group = with_history(N1)
-    for number in range(FILED):
+    for number in range(SPILLED):
         group.submit(f"u{number}")
     group.step(N1, Calls((SnapshotCall("second", 0, NEVER_NS),)))
     due = group.snapshots_due[N1][-1]
@@ -391,12 +391,12 @@ def test_an_entry_asks_once_more_if_files_were_added_while_it_waited(monkeypatch
     group.step(N1, SnapshotSealed(SnapshotRef(due.index, due.term, 100, b"e" * 16), 0, group.files.take(due.state)))
     while group.carry_out(N1).more:
         pass
-    assert group.replicas[N1].ledger.freeze().first_row == 2 * FILED
+    assert group.replicas[N1].ledger.freeze().first_row == 2 * SPILLED
     asked = []
     while group.wanted:
-        asked += [(wanted.ids, wanted.filed.rows) for _, wanted in group.wanted]
+        asked += [(wanted.ids, wanted.spilled.rows) for _, wanted in group.wanted]
         group.bring()
-    assert asked == [(("t3",), FILED), (("t3",), 2 * FILED), (("u3",), 2 * FILED)]
+    assert asked == [(("t3",), SPILLED), (("t3",), 2 * SPILLED), (("u3",), 2 * SPILLED)]
     assert [group.answers[name].details[0].repeated for name in ("again", "newer")] == [True, True]
 
 

@@ -9,9 +9,9 @@ from bankd.types import NodeId
 FILE_ROWS = 8
 
 
-def filed_rows(node):
-    filed = node.replica.ledger._transfers.filed
-    return 0 if filed is None else filed.rows
+def spilled_rows(node):
+    spilled = node.replica.ledger._transfers.spilled
+    return 0 if spilled is None else spilled.rows
 
 
 async def pay(client, count, first=0):
@@ -19,9 +19,9 @@ async def pay(client, count, first=0):
         assert isinstance(await client.move("a", "b", 1, tx_id=f"t{number}"), Moved)
 
 
-async def wait_filed(cluster, rows):
+async def wait_spilled(cluster, rows):
     await cluster.wait_until(
-        lambda: all(filed_rows(node) >= rows and not node.replica.snapshots.can_forget for node in cluster.running())
+        lambda: all(spilled_rows(node) >= rows and not node.replica.snapshots.can_forget for node in cluster.running())
     )
 
 

@@ -13,7 +13,7 @@ from bankd.storage.files.file_names import REFERENCES_SUFFIX
 from bankd.storage.replica import manager
 from bankd.types import NodeId
 from tests.faults.in_process.harness.client import open_two
-from tests.faults.in_process.steps import FILE_ROWS, filed_rows, install, pay, wait_filed
+from tests.faults.in_process.steps import FILE_ROWS, install, pay, spilled_rows, wait_spilled
 
 N1, N2, N3 = map(NodeId, ("n1", "n2", "n3"))
 
@@ -46,7 +46,7 @@ async def start_without(cluster, faults, name, damaged, *, has_log=True):
     if not has_log:
         cluster.hosts[name].flip_bit_in_log()
     await cluster.start(name)
-    await cluster.wait_until(lambda: cluster.node(name).refill is None and filed_rows(cluster.node(name)) > 0)
+    await cluster.wait_until(lambda: cluster.node(name).refill is None and spilled_rows(cluster.node(name)) > 0)
 
 
 @pytest.fixture
@@ -59,7 +59,7 @@ def check_often(monkeypatch):
 async def test_transfers_in_files_are_found_and_never_made_twice(cluster, client):
     await open_two(client)
     await pay(client, 30)
-    await wait_filed(cluster, 2 * FILE_ROWS)
+    await wait_spilled(cluster, 2 * FILE_ROWS)
     names = [[path.name for path in files_of(cluster, name)] for name in cluster.node_ids]
     assert names[0] == names[1] == names[2]
     await require_whole_history(client, 30)
@@ -73,7 +73,7 @@ async def test_requests_to_open_an_account_leave_the_memory_and_keep_their_answe
     opened_at = (await bank.get_account("c")).created_index
     request_id = cluster.history.records[-1].operation.request_id
     await pay(client, 20)
-    await wait_filed(cluster, FILE_ROWS)
+    await wait_spilled(cluster, FILE_ROWS)
     await faults.kill(*cluster.node_ids)
     await cluster.start()
     assert [node.replica.ledger.freeze().first_request for node in cluster.running()] == [3, 3, 3]
@@ -86,7 +86,7 @@ async def test_requests_to_open_an_account_leave_the_memory_and_keep_their_answe
 async def test_a_damaged_id_index_is_made_again_while_an_entry_waits_for_it(cluster, client):  # K3
     await open_two(client)
     await pay(client, 40)
-    await wait_filed(cluster, 4 * FILE_ROWS)
+    await wait_spilled(cluster, 4 * FILE_ROWS)
     nodes = cluster.running()
     for name in cluster.node_ids:
         cluster.hosts[name].disk._names[files_of(cluster, name, ".ids")[0]].flip(100)
@@ -116,7 +116,7 @@ async def test_writes_are_refused_while_the_next_history_file_does_not_fit(clust
 async def test_a_start_logs_that_it_has_made_a_missing_id_index_again(cluster, faults, client, caplog):
     await open_two(client)
     await pay(client, 30)
-    await wait_filed(cluster, 2 * FILE_ROWS)
+    await wait_spilled(cluster, 2 * FILE_ROWS)
     await faults.kill(*cluster.node_ids)
     for segment in files_of(cluster, N1, ".ids"):
         cluster.hosts[N1].disk.unlink(segment)
@@ -151,7 +151,7 @@ async def test_references_are_found_while_their_index_is_lost_and_the_nodes_make
     for number in range(30):
         await client.move("a", "b", 1, tx_id=f"t{number}", reference=f"r{number % 4}")
     await cluster.wait_until(lambda: all(len(reference_segments(cluster, name)) == 3 for name in cluster.node_ids))
-    await wait_filed(cluster, 3 * FILE_ROWS)
+    await wait_spilled(cluster, 3 * FILE_ROWS)
     await require_found()
     delete_segments()
     await require_found()
@@ -170,7 +170,7 @@ async def test_references_are_found_while_their_index_is_lost_and_the_nodes_make
 async def test_restarted_nodes_know_what_is_in_files(cluster, faults, client):
     await open_two(client)
     await pay(client, 30)
-    await wait_filed(cluster, 2 * FILE_ROWS)
+    await wait_spilled(cluster, 2 * FILE_ROWS)
     await faults.kill(*cluster.node_ids)
     await cluster.start()
     await cluster.wait_leader()
@@ -188,7 +188,7 @@ async def test_old_transfers_move_to_files_after_the_cluster_version_was_raised(
     assert files_of(cluster) == []
     await client.bank.cluster.upgrade(timeout_s=10.0)
     await pay(client, 12, first=33)
-    await wait_filed(cluster, 4 * FILE_ROWS)
+    await wait_spilled(cluster, 4 * FILE_ROWS)
     await require_whole_history(client, 45)
 
 
@@ -196,7 +196,7 @@ async def test_old_transfers_move_to_files_after_the_cluster_version_was_raised(
 async def test_a_node_starts_without_a_history_file_and_gets_it_from_another_one(check_often, cluster, faults, client):
     await open_two(client)
     await pay(client, 40)
-    await wait_filed(cluster, 4 * FILE_ROWS)
+    await wait_spilled(cluster, 4 * FILE_ROWS)
     away = cluster.followers()[0]
     lost = files_of(cluster, away)[1]
     await start_without(cluster, faults, away, lost)
@@ -211,7 +211,7 @@ async def test_a_damaged_history_file_is_found_and_fetched_again_while_the_node_
 ):
     await open_two(client)
     await pay(client, 40)
-    await wait_filed(cluster, 4 * FILE_ROWS)
+    await wait_spilled(cluster, 4 * FILE_ROWS)
     name = cluster.followers()[0]
     node, disk, damaged = cluster.node(name), cluster.hosts[name].disk, files_of(cluster, name)[0]
     sound = disk.copy()[damaged]
@@ -230,7 +230,7 @@ async def test_a_damaged_history_file_is_found_and_fetched_again_while_the_node_
 async def test_a_history_file_that_the_leader_cannot_send_comes_from_another_node(cluster, faults, client):
     await open_two(client)
     await pay(client, 40)
-    await wait_filed(cluster, 4 * FILE_ROWS)
+    await wait_spilled(cluster, 4 * FILE_ROWS)
     leader, away = await cluster.wait_leader(), cluster.followers()[0]
     damaged = files_of(cluster, leader)[1]
     cluster.hosts[leader].disk._names[damaged].flip(800)
@@ -249,7 +249,7 @@ async def test_a_leader_that_cannot_read_what_an_entry_needs_lets_another_node_l
 ):
     await open_two(client)
     await pay(client, 40)
-    await wait_filed(cluster, 4 * FILE_ROWS)
+    await wait_spilled(cluster, 4 * FILE_ROWS)
     leader, away = await cluster.wait_leader(), cluster.followers()[0]
     damaged = files_of(cluster, leader)[0]
     await faults.kill(away)

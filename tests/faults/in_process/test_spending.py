@@ -285,7 +285,7 @@ def test_chains_and_ends_are_refused_until_the_raise_and_then_kept_beside_the_ol
             for number in range(9):
                 await bank.submit([legs.transfer("a", "revenue", 1, up_to=True)], tx_id=f"old {number}")
             await bank.cluster.snapshot(endpoint=address_of(N1))
-            old_files = world.node(N1).replica.ledger.filed.files
+            old_files = world.node(N1).replica.ledger.spilled.files
             assert await reasons_of_refusal(bank, writes) == {"PROGRAM_TOO_OLD"}
             await install(world, new)
             assert await reasons_of_refusal(bank, writes) == {"CLUSTER_VERSION_TOO_LOW"}
@@ -307,7 +307,7 @@ def test_chains_and_ends_are_refused_until_the_raise_and_then_kept_beside_the_ol
             assert (again.repeated, parts(again)) == (True, [("a", 91), ("b", 9)])
             assert [leg.kind for leg in (await bank.settle("reserve", 5)).legs] == [LegKind.CAPTURE]
             assert old_files
-            assert set(old_files) < set(world.node(N1).replica.ledger.filed.files)
+            assert set(old_files) < set(world.node(N1).replica.ledger.spilled.files)
             await have_equal_states(world, bank)
 
     run(World(Settings(reads=old, history_file_rows=4)), scenario)

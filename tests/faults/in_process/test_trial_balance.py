@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from tests.faults.in_process.harness.client import open_two
-from tests.faults.in_process.steps import FILE_ROWS, pay, wait_filed
+from tests.faults.in_process.steps import FILE_ROWS, pay, wait_spilled
 
 pytestmark = pytest.mark.world(snapshot_every=6, history_file_rows=FILE_ROWS)
 
@@ -13,7 +13,7 @@ pytestmark = pytest.mark.world(snapshot_every=6, history_file_rows=FILE_ROWS)
 async def test_trial_balances_of_several_times_in_files_are_made_beside_payments(cluster, client):
     await open_two(client)
     await pay(client, 26)
-    await wait_filed(cluster, 24)
+    await wait_spilled(cluster, 24)
     bank, found = client.bank, {}
 
     async def ask(number):
@@ -32,7 +32,7 @@ async def test_trial_balances_of_several_times_in_files_are_made_beside_payments
 async def test_more_turnovers_than_a_node_keeps_are_made_from_files_beside_payments(cluster, client):
     await open_two(client)
     await pay(client, 26)
-    await wait_filed(cluster, 24)
+    await wait_spilled(cluster, 24)
     bank, found = client.bank, {}
 
     async def ask(number):

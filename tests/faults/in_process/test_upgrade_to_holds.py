@@ -40,7 +40,7 @@ def test_holds_are_refused_until_the_raise_and_then_kept_beside_the_old_history_
             for number in range(9):
                 await bank.transfer("a", "b", 1, tx_id=f"old {number}")
             await bank.cluster.snapshot(endpoint=address_of(N1))
-            old_files = world.node(N1).replica.ledger.filed.files
+            old_files = world.node(N1).replica.ledger.spilled.files
             assert await reasons_of_refusal(bank) == {"PROGRAM_TOO_OLD"}
             await install(world, NEW)
             assert await reasons_of_refusal(bank) == {"CLUSTER_VERSION_TOO_LOW"}
@@ -62,7 +62,7 @@ def test_holds_are_refused_until_the_raise_and_then_kept_beside_the_old_history_
             await world.wait_until(lambda: not any(one.replica.ledger.open_hold_count for one in world.running()))
             assert (await bank.get_hold("brief")).state is HoldState.EXPIRED
             assert (await bank.transfer("a", "b", 1, tx_id="old 0")).repeated
-            assert set(old_files) < set(world.node(N1).replica.ledger.filed.files)
+            assert set(old_files) < set(world.node(N1).replica.ledger.spilled.files)
             index = (await bank.get_balance("a")).index
             reports = [await bank.cluster.digest(index, endpoint=address_of(name)) for name in world.node_ids]
             assert len({report.digest for report in reports}) == 1

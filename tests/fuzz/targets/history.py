@@ -6,7 +6,7 @@ account.
 
 from pathlib import Path
 
-from bankd.core.ledger.filed import RowKind
+from bankd.core.ledger.spilled import RowKind
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.files.disk import BytesFile

@@ -75,6 +75,6 @@ def read(data):
     except (SnapshotDamaged, DataDirForeign):
         return False
     add_up_accounts(state)
-    for block in state.blocks(state.filed):  # A node must be able to write its next snapshot.
+    for block in state.blocks(state.spilled):  # A node must be able to write its next snapshot.
         encode_block(block)
     return True

@@ -14,7 +14,7 @@ import pytest
 
 from bankd.cli.main import main
 from bankd.client import TransferRequest
-from bankd.core.ledger.filed import RowKind, of_kind
+from bankd.core.ledger.spilled import RowKind, of_kind
 from bankd.core.versions import CLUSTER_VERSION_NEWEST, NEW_FIELDS
 from bankd.errors import AccountExists, Exit, LimitExceeded
 from bankd.storage.replica.backup_history import BackupHistory
@@ -221,9 +221,9 @@ def test_raise_of_the_cluster_version_changes_nothing_that_is_stored(stored):
             await has_everything(client.bank, stored)
             for node_id in NODES:  # the log has entries of both versions now
                 await client.bank.cluster.snapshot(endpoint=address_of(node_id))
-                filed = world.node(node_id).replica.ledger.filed
-                assert filed.rows >= 128
-                assert filed.requests == 8
+                spilled = world.node(node_id).replica.ledger.spilled
+                assert spilled.rows >= 128
+                assert spilled.requests == 8
             for node_id in NODES:
                 await world.crash(node_id)
             await world.start()

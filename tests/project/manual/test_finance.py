@@ -102,7 +102,7 @@ def save_files():
 
 def follow(page, monkeypatch, age="young"):
     save_files()
-    books = Books(filed=age == "old")
+    books = Books(spilled=age == "old")
     books.ledger.files.file_rows = 2
     books.ledger.before_read = lambda query: books.add()  # The rows so far go to files.
     with books.nodes() as [server]:

@@ -7,8 +7,8 @@ from collections.abc import Callable
 import attrs
 import pytest
 
-from bankd.core.ledger.filed import HistoryFile, PageWanted, RowsWanted
 from bankd.core.ledger.queries import GetTransfer, ListTransfers
+from bankd.core.ledger.spilled import HistoryFile, PageWanted, RowsWanted
 from bankd.errors import MustRefill
 from bankd.simulator.world.cluster import Cluster
 from bankd.simulator.world.disk import SimDisk
@@ -81,7 +81,7 @@ def ledgers(cluster):
 def test_repeated_transfers_are_found_in_files_on_every_node() -> None:
     cluster, judges = run(with_files())
     assert {node for node, wanted in judges.wanted if isinstance(wanted, RowsWanted)} == ALL
-    files = {ledger.filed.files for ledger in ledgers(cluster)}
+    files = {ledger.spilled.files for ledger in ledgers(cluster)}
     assert len(files) == 1
     assert len(files.pop()) >= 5
 
@@ -135,19 +135,19 @@ def test_a_node_whose_history_rots_names_the_file_and_gets_it_again_when_an_oper
     assert flipped
     assert (N3, "damaged history") in judges.ended
     assert all((node, MustRefill.reason) not in judges.ended for node in NODES)
-    assert len({ledger.filed.files for ledger in ledgers(cluster)}) == 1
+    assert len({ledger.spilled.files for ledger in ledgers(cluster)}) == 1
 
 
 @pytest.mark.slow
 def test_a_node_with_other_files_or_without_its_files_is_found() -> None:
     cluster, judges = run(with_files())
     replica = cluster.nodes[N1].process.replica
-    filed = replica.ledger.filed
+    spilled = replica.ledger.spilled
 
     def show(files):
         judges._snapshots._history.listed(judges._cluster.nodes[N1], files)
 
     with pytest.raises(Violation, match="S3"):
-        show((HistoryFile(b"x" * 16, 100, 0), *filed.files[1:]))
+        show((HistoryFile(b"x" * 16, 100, 0), *spilled.files[1:]))
     with pytest.raises(Violation, match="D1"):
-        show((*filed.files, HistoryFile(b"x" * 16, 100, 99)))
+        show((*spilled.files, HistoryFile(b"x" * 16, 100, 99)))

@@ -11,7 +11,7 @@ from bankd.simulator.world.cluster import run
 from bankd.simulator.world.judges import Judges
 from bankd.simulator.world.judges.state.history_files import HistoryFiles
 from bankd.simulator.world.plans.text import loads
-from bankd.storage.replica import filed_payments, history_reads
+from bankd.storage.replica import history_reads, spilled_payments
 from bankd.types import OPENING_ACCOUNT, Reason
 from tests.simulator.world.helpers import row
 
@@ -67,7 +67,7 @@ def violation_with(*lines):
 @pytest.mark.slow
 def test_a_turnover_that_leaves_out_history_files_is_a_violation(monkeypatch):
     assert violation_with() is None
-    monkeypatch.setattr(filed_payments, "_payments", lambda blocks, wanted, stop: None)
+    monkeypatch.setattr(spilled_payments, "_payments", lambda blocks, wanted, stop: None)
     assert violation_with().invariant == "K51"
 
 
@@ -90,7 +90,7 @@ def test_a_second_start_from_one_snapshot_must_know_the_ids_in_its_files(monkeyp
     check_ids = HistoryFiles.check_ids
 
     def check_without_index(history, node, ledger):
-        monkeypatch.setattr(type(ledger.filed.ids), "in_doubt", lambda index, ids: ())
+        monkeypatch.setattr(type(ledger.spilled.ids), "in_doubt", lambda index, ids: ())
         check_ids(history, node, ledger)
 
     monkeypatch.setattr(HistoryFiles, "check_ids", check_without_index)

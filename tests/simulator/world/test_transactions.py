@@ -66,7 +66,7 @@ def test_transactions_work_after_an_upgrade_also_where_history_files_cut_them():
         ("order", 1): None,
     }
     assert (type(answers["early", 1]), type(answers["order", 1])) == (Refused, Conflict)
-    assert all(node.process.replica.ledger.filed.rows >= 9 for node in cluster.nodes.values())  # "order" has 4 to 7
+    assert all(node.process.replica.ledger.spilled.rows >= 9 for node in cluster.nodes.values())  # "order" has 4 to 7
 
 
 @pytest.mark.seeds

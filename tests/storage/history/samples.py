@@ -7,7 +7,7 @@ from pathlib import Path
 import numpy as np
 
 from bankd.core.ledger.commands import TransferRecord
-from bankd.core.ledger.filed import FiledTransfer, RowKind
+from bankd.core.ledger.spilled import RowKind, SpilledTransfer
 from bankd.core.ledger.state.blocks import ROWS_MAX, EntryRows, TransferRows
 from bankd.core.ledger.state.transfers import WITH_AVAILABLE
 from bankd.errors import DiskFailed
@@ -94,7 +94,7 @@ def transfers(entries, rows):
             optional={name: values[place] for name, values in rows.optional.items() if place in values},
             reason=Reason(status),
         )
-        yield FiledTransfer(*numbers, record)
+        yield SpilledTransfer(*numbers, record)
 
 
 def read_all(reader, file):

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from bankd.core.ledger.commands import TransferRecord
-from bankd.core.ledger.filed import FiledTransfer, RecordedRequest, RowKind
+from bankd.core.ledger.spilled import RecordedRequest, RowKind, SpilledTransfer
 from bankd.core.ledger.state.blocks import ROWS_MAX, EntryRows, RequestRows, TransferRows
 from bankd.errors import DiskFailed, DiskFull
 from bankd.storage.files.damage import SnapshotDamaged
@@ -93,7 +93,7 @@ def test_every_field_of_a_transfer_is_read_back():
     block = reader.block(first_row + 6)
     assert (block.entries(), block.rows()) == (entries, rows)
     read = [block.transfer(first_row + row) for row in range(7)]
-    assert read[5] == FiledTransfer(
+    assert read[5] == SpilledTransfer(
         2, 3, TransferRecord("x" * 128, "", "", 7, OK, 14, 2**63, optional={"memo": "Übertrag", "reference": "RF18"})
     )
     assert [one.record.available for one in read] == [None, 55, None, None, 0, None, None]

@@ -58,7 +58,7 @@ class Node:
         run_steps(self.manager.taking.next_work())
         sealed = self.posted.pop()
         assert isinstance(sealed, SnapshotSealed)
-        ledger.file(sealed.filed)
+        ledger.note_spilled(sealed.spilled)
         while ledger.can_forget:
             ledger.forget()
         return sealed.snapshot

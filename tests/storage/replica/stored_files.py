@@ -2,7 +2,7 @@
 
 import attrs
 
-from bankd.core.ledger.filed import RowsRead
+from bankd.core.ledger.spilled import RowsRead
 from bankd.storage.history.reference_index import ReferenceIndex
 from bankd.storage.history.store import HistoryStore
 from bankd.storage.replica.history import extend_history
@@ -15,7 +15,7 @@ from tests.storage.history.samples import HIST
 
 @attrs.define(eq=False)
 class StoredFiles:
-    """History files on a simulated disk, for a `FiledLedger`."""
+    """History files on a simulated disk, for a `SpilledLedger`."""
 
     file_rows: int = 8
     disk: object = attrs.field(factory=new_disk)
@@ -31,7 +31,7 @@ class StoredFiles:
         run_steps(self.indexer.compact(self.written.files if self.written else ()))
         return self.written
 
-    def filed(self, *_):
+    def spilled(self, *_):
         """What a start finds."""
         return self.written and run_steps(Indexer(HistoryStore(self.disk, HIST)).add(self.written.files))
 

@@ -4,7 +4,7 @@ import pytest
 
 from bankd.storage.replica import history_reads
 from tests.core.ledger.bank import Bank, create, said
-from tests.core.ledger.history_files import FiledLedger
+from tests.core.ledger.history_files import SpilledLedger
 from tests.core.ledger.traffic import (
     ACCOUNTS,  # noqa: F401
     Traffic,  # noqa: F401
@@ -31,7 +31,7 @@ def test_answers_digests_and_histories_are_the_same_with_and_without_files(seed)
 def test_a_batch_wants_two_old_transfers_for_each_of_its_rows_at_most():
     """However often the originals were reversed: reading all these reversals could take more memory than a node has."""
     size, files = 400, StoredFiles(file_rows=400)
-    bank = Bank(FiledLedger(files=files))
+    bank = Bank(SpilledLedger(files=files))
     bank.apply(create("a", 3 * size), create("b"))
     bank.submit(*[(f"pay {number}", "a", "b", 3) for number in range(size)])
 
@@ -40,7 +40,7 @@ def test_a_batch_wants_two_old_transfers_for_each_of_its_rows_at_most():
 
     for part in range(2):
         bank.submit(*back(part))
-    bank.ledger.file()
+    bank.ledger.spill()
     bank.ledger.forget()
     assert bank.ledger.freeze().first_row == 3 * size
     for rows, wanted, answer in (
@@ -57,7 +57,7 @@ def test_a_batch_wants_two_old_transfers_for_each_of_its_rows_at_most():
 
 def test_reversals_in_files_of_a_snapshot_that_was_given_up_count_once():  # K20
     files = StoredFiles()
-    bank = Bank(FiledLedger(files=files))
+    bank = Bank(SpilledLedger(files=files))
     bank.apply(create("a", 100), create("b"))
 
     def fill(name):
@@ -65,15 +65,15 @@ def test_reversals_in_files_of_a_snapshot_that_was_given_up_count_once():  # K20
 
     bank.transfer("pay", "a", "b", 3)
     fill("first")
-    bank.ledger.file()
+    bank.ledger.spill()
     bank.ledger.forget()
     bank.transfer("back", "b", "a", 1, reverses="pay")
     fill("second")
     files.take(bank.ledger.ledger.freeze())  # the ledger never hears of it
     assert said(bank.transfer("too much", "b", "a", 3, reverses="pay")) == ["invalid reversal: 2"]
     fill("third")
-    bank.ledger.file()
+    bank.ledger.spill()
     bank.ledger.forget()
-    assert bank.ledger.filed.rows == 3 * files.file_rows
+    assert bank.ledger.spilled.rows == 3 * files.file_rows
     assert said(bank.transfer("again too much", "b", "a", 3, reverses="pay")) == ["invalid reversal: 2"]
     assert said(bank.transfer("rest", "b", "a", 2, reverses="pay")) == ["ok"]

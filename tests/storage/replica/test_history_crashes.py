@@ -46,8 +46,8 @@ def test_move_of_old_transfers_survives_a_crash_at_any_point():  # D12
             found.add(ledger.digest)
             assert ledger.transfer_count >= before.head.transfers
             sealed = take(disk, bank.ledger, HISTORY_SINCE)
-            assert len(sealed.filed.files) == bank.ledger.transfer_count // FILE_ROWS
+            assert len(sealed.spilled.files) == bank.ledger.transfer_count // FILE_ROWS
             assert len([name for name in disk.listdir(SNAP.parent / "hist") if name.endswith(".rows")]) == len(
-                sealed.filed.files
+                sealed.spilled.files
             )
     assert found == digests

@@ -61,9 +61,9 @@ class History:
         """Write, index and merge, as snapshots do."""
         for _ in range(files):
             self.write(**content)
-            filed = self.add()
+            spilled = self.add()
             self.compact()
-        return filed.ids
+        return spilled.ids
 
     def add(self, files=None):
         return run_steps(self.indexer.add(self.files[:files]))

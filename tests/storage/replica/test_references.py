@@ -7,8 +7,8 @@ import attrs
 import pytest
 
 from bankd.core.labels import pack_labels
-from bankd.core.ledger.filed import PageWanted
 from bankd.core.ledger.reads import history
+from bankd.core.ledger.spilled import PageWanted
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.errors import DiskFull
 from bankd.storage.history import id_segment, reference_index
@@ -21,7 +21,7 @@ from bankd.storage.replica.jobs import run_steps
 from bankd.storage.replica.reference_indexing import ReferenceIndexer
 from bankd.types import TransferStatus
 from tests.core.ledger.bank import Bank, batch, create
-from tests.core.ledger.history_files import FiledLedger
+from tests.core.ledger.history_files import SpilledLedger
 from tests.core.ledger.reads.history_pages import pages
 from tests.storage.crashes import every_interruption
 from tests.storage.histories import new_disk
@@ -78,14 +78,14 @@ ALL_ROWS = draw_rows()
 
 @pytest.fixture(scope="module")
 def bank():
-    bank = Bank(FiledLedger(files=StoredFiles(FILE_ROWS)))
+    bank = Bank(SpilledLedger(files=StoredFiles(FILE_ROWS)))
     bank.apply(*[create(name, 10**6) for name in ("ann", "bob", "cy", "rare")])
     for first in range(0, ROWS, ENTRY_ROWS):
         rows = ALL_ROWS[first : first + ENTRY_ROWS]
         sent = batch(*[(row.tx_id, row.source, row.target, row.amount, "", row.reference) for row in rows])
         values = {"caller": [row.caller for row in rows], "labels": [labels_of(row.reference) for row in rows]}
         bank.apply(attrs.evolve(sent, optional={**sent.optional, **values}))
-    bank.ledger.file()
+    bank.ledger.spill()
     bank.ledger.forget()
     return bank
 
@@ -116,7 +116,7 @@ class Node:
         files = HistoryFiles(self.store, self.files, self.indexer.index)
         read = run_steps(read_history(files, wanted))
         self.blocks_read += files.blocks_read
-        return self.ledger.filed_page(wanted, read)
+        return self.ledger.spilled_page(wanted, read)
 
     def found(self, **conditions):
         self.blocks_read = 0
@@ -217,7 +217,7 @@ def test_blocks_without_the_bytes_of_a_caller_are_not_decoded(bank, monkeypatch,
 
 @pytest.mark.parametrize("account", [None, "ann"])
 def test_rows_of_other_callers_are_not_tested_one_by_one(bank, monkeypatch, account):
-    monkeypatch.setattr("bankd.storage.replica.history_reads._FiledPart._read_row", None)
+    monkeypatch.setattr("bankd.storage.replica.history_reads._SpilledPart._read_row", None)
     assert Node(bank).found(caller="thie", account=account) == []  # Each block has these bytes.
 
 

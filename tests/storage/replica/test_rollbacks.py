@@ -6,8 +6,8 @@ import attrs
 import pytest
 
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import PageWanted
 from bankd.core.ledger.queries import ChangePosition, ListChanges, Rollback
+from bankd.core.ledger.spilled import PageWanted
 from bankd.storage.replica.history_reads import HistoryFiles, read_history
 from bankd.storage.replica.jobs import run_steps
 from bankd.types import INDEX_STEP
@@ -43,7 +43,7 @@ def rollbacks(ledger, node, query):
         page = ledger.read(query)
         if isinstance(page, PageWanted):
             files = HistoryFiles(node.store.history, node.store.newest_files)
-            page = ledger.filed_page(page, run_steps(read_history(files, page)))
+            page = ledger.spilled_page(page, run_steps(read_history(files, page)))
         yield from filter(None, [page.rollback])
         if not page.more:
             assert ledger.read(attrs.evolve(query, after=page.position)).rollback is None

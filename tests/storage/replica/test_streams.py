@@ -11,8 +11,8 @@ from random import Random
 import pytest
 
 from bankd.backup.new_cluster import restore
-from bankd.core.ledger.filed import RowsWanted
 from bankd.core.ledger.queries import ChangePosition, GetTransfer, ListChanges, ListTransfers
+from bankd.core.ledger.spilled import RowsWanted
 from bankd.core.raft.ready import ChunkWanted
 from bankd.core.replica.effects import Effects, SnapshotDue
 from bankd.core.replica.events import ChunkRead, HistoryRead, SnapshotReceived

@@ -6,8 +6,8 @@ rows that are in files. It keeps nothing for the reader: accounts and rows have 
 
 from typing import Final
 
-from bankd.core.ledger.filed import BlocksWanted
 from bankd.core.ledger.queries import BlocksFound, ReadBlocks
+from bankd.core.ledger.spilled import BlocksWanted
 from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.blocks import ROWS_MAX, StateHead
 from bankd.core.ledger.state.transfers import Transfers

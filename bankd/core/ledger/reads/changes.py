@@ -20,7 +20,6 @@ from operator import attrgetter
 
 import attrs
 
-from bankd.core.ledger.filed import LastRow, PageRead, PageWanted
 from bankd.core.ledger.queries import (
     ChangePosition,
     ChangeRecord,
@@ -34,6 +33,7 @@ from bankd.core.ledger.queries import (
     page_limit,
 )
 from bankd.core.ledger.reads.history import History
+from bankd.core.ledger.spilled import LastRow, PageRead, PageWanted
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import INDEX_STEP, AccountId, LogIndex
@@ -53,7 +53,7 @@ class Changes:
     def page(self, query: ListChanges, applied_index: LogIndex) -> ChangesPage | NotFound | PageWanted:
         """Answer a query from the state after `applied_index`.
 
-        If it needs a `PageWanted`, `filed_page` has the answer.
+        If it needs a `PageWanted`, `spilled_page` has the answer.
         """
         number = None if query.account is None else self._accounts.numbers.get(query.account)
         if number is None and query.account is not None:
@@ -63,7 +63,7 @@ class Changes:
             return ChangesPage((), query.after or latest, more=False)
         limit = page_limit(query.limit)
         step_end = _step_end(query.after)
-        if self._is_filed(query.after):
+        if self._is_spilled(query.after):
             position = Position(applied_index, len(self._transfers), 0)
             transfers_wanted = ListTransfers(query.account, limit=limit, position=position, kinds=query.kinds)
             openings_before = self._openings_at(query.after.index)
@@ -71,9 +71,9 @@ class Changes:
             wanted = PageWanted(
                 transfers_wanted, number, 0, end, 0, wants_balance=False, after=query.after, openings=openings_before
             )
-            last_filed_index, _ = self._transfers.runs.moment(end - 1)
+            last_spilled_index, _ = self._transfers.runs.moment(end - 1)
             # If the files end within the step, their last row has survived after the position.
-            return attrs.evolve(wanted, step_end=step_end) if step_end < last_filed_index else wanted
+            return attrs.evolve(wanted, step_end=step_end) if step_end < last_spilled_index else wanted
         rollback = self._rollback(query.after, self._last_row(step_end)) if step_end < applied_index else None
         first_number, first_row = self._behind(query.after)
         openings = range(first_number, len(self._accounts.ids))[: limit + 1] if number is None else (number,)
@@ -89,17 +89,17 @@ class Changes:
             return ChangesPage(tuple(found[:limit]), found[limit - 1].position, more=True, rollback=rollback)
         return ChangesPage(tuple(found), behind, more=transfers.next is not None, rollback=rollback)
 
-    def filed_page(
+    def spilled_page(
         self, wanted: PageWanted, after: ChangePosition, read: PageRead, applied_index: LogIndex
     ) -> ChangesPage:
         """Return the page behind `after`, whose transfers the driver has read from history files."""
         rollback = None if wanted.step_end is None else self._rollback(after, read.last_of_step)
-        page = self._filed_changes(wanted, after, read, applied_index)
+        page = self._spilled_changes(wanted, after, read, applied_index)
         # A scan goes on only where the files end, because its next part begins to count again.
         goes_on = read.end.next_row is None or not wanted.plan.is_scan
         return attrs.evolve(page, rollback=rollback, is_unfinished=page.more and goes_on)
 
-    def _filed_changes(
+    def _spilled_changes(
         self, wanted: PageWanted, after: ChangePosition, read: PageRead, applied_index: LogIndex
     ) -> ChangesPage:
         assert read.behind is not None, f"{read} says not where it ends"
@@ -123,7 +123,7 @@ class Changes:
 
     def accounts_behind(self, position: ChangePosition) -> set[AccountId] | None:
         """Return the accounts of the changes after a position, or None if that needs history files."""
-        if self._is_filed(position):
+        if self._is_spilled(position):
             return None
         first_number, first_row = self._behind(position)
         ids, pairs = self._accounts.ids, self._transfers.accounts_of(first_row, len(self._transfers))
@@ -149,7 +149,7 @@ class Changes:
         index, time_ns = self._transfers.runs.moment(end - 1)
         return LastRow(index, end - self._first_row_behind(index - 1), time_ns)
 
-    def _is_filed(self, position: ChangePosition) -> bool:
+    def _is_spilled(self, position: ChangePosition) -> bool:
         """Whether the next transfer behind this position is in a history file."""
         transfers = self._transfers
         if not transfers.first_row:

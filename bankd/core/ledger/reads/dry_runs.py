@@ -22,10 +22,10 @@ import attrs
 
 from bankd.core.ledger.commands import SubmitTransactions, is_due
 from bankd.core.ledger.excerpt import FIRST_DRY_HOLD, Excerpt, Names
-from bankd.core.ledger.filed import AS_FOR_ENTRY, Filed, RowsWanted
 from bankd.core.ledger.partial_ledger import STEP_ACCOUNTS, STEP_ROWS, MakeLedger, State, cut, decide
 from bankd.core.ledger.queries import DryRun, DryRunDone
 from bankd.core.ledger.reads.within import hide_accounts, hide_records, retried_rows
+from bankd.core.ledger.spilled import AS_FOR_ENTRY, RowsWanted, Spilled
 from bankd.core.ledger.state.accounts import OPENING_NUMBER
 from bankd.core.ledger.state.read_back import NOTHING_READ, ReadBack
 from bankd.types import EXPIRIES_MAX, LogIndex, TimeNs
@@ -111,9 +111,9 @@ class DryRuns:
     def _copy(self, query: DryRun, names: Names, clock_ns: int) -> Steps[_Copy | None]:
         """Return the copy, or None if a new history file was written meanwhile."""
         state = self._state
-        filed = state.transfers.filed
-        read_back = NOTHING_READ if filed is None else (yield from _read_files(filed, names))
-        if state.transfers.filed is not filed:
+        spilled = state.transfers.spilled
+        read_back = NOTHING_READ if spilled is None else (yield from _read_files(spilled, names))
+        if state.transfers.spilled is not spilled:
             return None
         copy = self._copy_changing(query, names, clock_ns)
         excerpt, index, end = copy.excerpt, copy.index, copy.end
@@ -123,7 +123,7 @@ class DryRuns:
             excerpt.rows.update(state.copy_rows(ids, read_back, end))
             if len(excerpt.rows) > copied:  # new ids take hardly any time
                 yield None
-            if state.transfers.filed is not filed:
+            if state.transfers.spilled is not spilled:
                 return None
         return copy
 
@@ -160,7 +160,7 @@ class DryRuns:
         row, count = transfers.first_row_behind(index), accounts.first_opened_at(index + 1)
         existing = {number for number in numbers if number < count}
         return (
-            (transfers.filed is None or row > transfers.filed.rows)
+            (transfers.spilled is None or row > transfers.spilled.rows)
             and len(transfers) - row + len(accounts.ids) - count <= UNDONE_ROWS_MAX
             and all(accounts.settings.updated_indexes[number] <= index for number in existing)
             and not self._have_holds_or_usages_changed(existing, row)
@@ -176,15 +176,15 @@ class DryRuns:
         return is_counted or not numbers.isdisjoint(chain.from_iterable(map(pairs.__getitem__, of_holds)))
 
 
-def _read_files(filed: Filed, names: Names) -> Steps[ReadBack]:
+def _read_files(spilled: Spilled, names: Names) -> Steps[ReadBack]:
     """Return what history files have under these names."""
     ids: list[str] = []
     for some in cut(sorted(names.rows), STEP_ACCOUNTS):
-        ids += filed.ids.in_doubt(some)
+        ids += spilled.ids.in_doubt(some)
         yield None
-    request_ids = filed.request_ids.in_doubt(sorted(names.requests))
+    request_ids = spilled.request_ids.in_doubt(sorted(names.requests))
     if not ids and not request_ids:
         return NOTHING_READ
-    read = yield RowsWanted(filed, AS_FOR_ENTRY, tuple(ids), tuple(request_ids))
+    read = yield RowsWanted(spilled, AS_FOR_ENTRY, tuple(ids), tuple(request_ids))
     assert read is not None, "a dry run goes on only when it has its rows"
     return read

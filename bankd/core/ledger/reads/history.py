@@ -22,7 +22,6 @@ from typing import Final
 import attrs
 
 from bankd.core.columns import SEARCHED
-from bankd.core.ledger.filed import PageRead, PageWanted
 from bankd.core.ledger.queries import (
     ListChanges,
     ListTransfers,
@@ -43,6 +42,7 @@ from bankd.core.ledger.reads.conditions import (
 )
 from bankd.core.ledger.reads.plan import Part, PartEnd, Plan, in_page_order
 from bankd.core.ledger.reads.within import LOWERING_FLAGS, sees_row
+from bankd.core.ledger.spilled import PageRead, PageWanted
 from bankd.core.ledger.state.account_index import AccountIndex
 from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.key_index import KeyIndex
@@ -97,7 +97,7 @@ class History:
     def page(self, query: ListTransfers, applied_index: LogIndex) -> TransfersPage | NotFound | PageWanted:
         """Answer a query from the state after `applied_index`.
 
-        If it needs a `PageWanted`, `filed_page` has the answer.
+        If it needs a `PageWanted`, `spilled_page` has the answer.
         """
         number = None if query.account is None else self._accounts.numbers.get(query.account)
         if number is None and query.account is not None:
@@ -128,8 +128,8 @@ class History:
         )
 
     def _is_newer_than_files(self, number: int | None) -> bool:
-        last_filed_index, _ = self._transfers.runs.moment(self._transfers.first_row - 1)
-        return number is not None and self._accounts.created(number)[0] > last_filed_index
+        last_spilled_index, _ = self._transfers.runs.moment(self._transfers.first_row - 1)
+        return number is not None and self._accounts.created(number)[0] > last_spilled_index
 
     def _wanted(
         self, query: ListTransfers, number: int | None, begin: int, end: int, earlier: Position | None
@@ -143,7 +143,7 @@ class History:
             numbers=self._merged(query), ids=self._accounts.ids, opened_index=opened_index,
         )  # fmt: skip
 
-    def filed_page(self, wanted: PageWanted, read: PageRead) -> TransfersPage:
+    def spilled_page(self, wanted: PageWanted, read: PageRead) -> TransfersPage:
         """Return the page that the driver has read from history files."""
         query, next_row = wanted.query, read.end.next_row
         assert query.position is not None, f"{wanted} has no position"

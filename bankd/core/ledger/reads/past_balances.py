@@ -21,8 +21,8 @@ from typing import Final
 import attrs
 
 from bankd.core.ledger.commands import AccountRecord
-from bankd.core.ledger.filed import BalancesRead, BalancesWanted
 from bankd.core.ledger.queries import AccountsPage, ListAccounts, Moment
+from bankd.core.ledger.spilled import BalancesRead, BalancesWanted
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.holds import Holds
 from bankd.core.ledger.state.transfers import Transfers

@@ -16,9 +16,9 @@ import attrs
 
 from bankd.core.labels import has_labels
 from bankd.core.ledger.commands import has_ended, shown_available
-from bankd.core.ledger.filed import BalancesWanted
 from bankd.core.ledger.queries import BalanceSum, Moment, SumBalances, SumsFound, selected_prefixes
 from bankd.core.ledger.reads.past_balances import Past, PastBalances
+from bankd.core.ledger.spilled import BalancesWanted
 from bankd.core.ledger.state.account_arrays import count_by_group, sum_by_group
 from bankd.core.ledger.state.accounts import FEW_ACCOUNTS, OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.settings import DEFAULT_BOUNDS

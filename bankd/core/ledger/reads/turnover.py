@@ -24,7 +24,6 @@ import attrs
 
 from bankd.core.days import DAY_NS, ended_everywhere_ns
 from bankd.core.ledger.commands import Closing
-from bankd.core.ledger.filed import BalancesWanted, Payments, PaymentsRead, PaymentsWanted
 from bankd.core.ledger.queries import (
     TURNOVER_CHANGES_MAX,
     Boundary,
@@ -38,6 +37,7 @@ from bankd.core.ledger.queries import (
 from bankd.core.ledger.reads.past_balances import Past, PastBalances
 from bankd.core.ledger.reads.patterns import Patterns
 from bankd.core.ledger.reads.turnover_columns import TurnoverColumns
+from bankd.core.ledger.spilled import BalancesWanted, Payments, PaymentsRead, PaymentsWanted
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.periods import Periods
 from bankd.core.ledger.state.transfers import Transfers
@@ -167,7 +167,7 @@ class Tally:
         transfers, by_value_date, row = self._transfers, self.question.by_value_date, 0
         while row < (end := transfers.first_row_behind(self._index)):
             if row < transfers.first_row:
-                row = yield from self._add_filed_rows(row)
+                row = yield from self._add_spilled_rows(row)
             else:
                 if not (by_value_date and "value_date" in transfers.columns):
                     row = max(row, transfers.first_row_at(self._since.time_ns))
@@ -178,7 +178,7 @@ class Tally:
                 self._columns.add(transfers.payments(begin, row, with_dates=by_value_date))
             yield None
 
-    def _add_filed_rows(self, row: int) -> Generator[PaymentsWanted, None, int]:
+    def _add_spilled_rows(self, row: int) -> Generator[PaymentsWanted, None, int]:
         self._wanted = PaymentsWanted(row, self._index, self._since, self._until, self.question.by_value_date)
         while self._read is None:
             yield self._wanted

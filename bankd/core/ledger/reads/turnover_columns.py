@@ -13,8 +13,8 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from bankd.core.days import day_number
-from bankd.core.ledger.filed import Payments
 from bankd.core.ledger.queries import Boundary
+from bankd.core.ledger.spilled import Payments
 from bankd.types import Reason
 from bankd.values import late_numpy as np
 

@@ -5,7 +5,7 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.filed import FiledTransfer, RecordedRequest
+from bankd.core.ledger.spilled import RecordedRequest, SpilledTransfer
 from bankd.types import TransferStatus
 
 
@@ -17,7 +17,7 @@ class ReadBack:
     `of_hold` finds those that captured, released or expired a hold, by its id.
     """
 
-    rows: Mapping[int, FiledTransfer] = attrs.field(factory=dict)
+    rows: Mapping[int, SpilledTransfer] = attrs.field(factory=dict)
     returned: Mapping[str, tuple[int, int]] = attrs.field(factory=dict)
     requests: Mapping[str, RecordedRequest] = attrs.field(factory=dict)
     by_id: dict[str, int] = attrs.field(init=False, factory=dict)

@@ -33,7 +33,7 @@ import attrs
 from bankd.core.columns import NO_VALUES, STORED, Values
 from bankd.core.days import day_number
 from bankd.core.ledger.commands import TransferRecord
-from bankd.core.ledger.filed import Filed, FiledTransfer, Payments
+from bankd.core.ledger.spilled import Payments, Spilled, SpilledTransfer
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.blocks import TransferRows
 from bankd.core.ledger.state.currencies import currency_of_leg
@@ -126,11 +126,11 @@ class Original:
 class Transfers:
     """Owns the recorded transfers. The accounts are only read here.
 
-    `filed` says what the history files have: all rows before `first_row`, and perhaps some that are still in memory.
+    `spilled` says what the history files have: all rows before `first_row`, and perhaps some that are still in memory.
     """
 
     _accounts: Accounts
-    filed: Filed | None = None
+    spilled: Spilled | None = None
     other_rows: int = attrs.field(init=False, default=0)  # how many are no transfers or captures, in files too
     runs: EntryRuns = attrs.field(init=False, factory=EntryRuns)
     index: TransferIndex = attrs.field(init=False)
@@ -149,7 +149,7 @@ class Transfers:
     read_back: ReadBack = attrs.field(init=False, default=NOTHING_READ)
 
     def __attrs_post_init__(self) -> None:
-        self.index = TransferIndex(0 if self.filed is None else self.filed.rows)
+        self.index = TransferIndex(0 if self.spilled is None else self.spilled.rows)
 
     @property
     def reversal_count(self) -> int:
@@ -229,9 +229,9 @@ class Transfers:
 
         Return for each id whether it is new, or None if all are.
         """
-        filed = self.read_back.by_id
-        if filed and not filed.keys().isdisjoint(tx_ids):
-            return add_some(self.index.add, tx_ids, [tx_id not in filed for tx_id in tx_ids])
+        spilled = self.read_back.by_id
+        if spilled and not spilled.keys().isdisjoint(tx_ids):
+            return add_some(self.index.add, tx_ids, [tx_id not in spilled for tx_id in tx_ids])
         if len(tx_ids) >= self._accounts.large_batch_rows and self.index.add_as_run(tx_ids):
             return None
         return self.index.add(tx_ids)
@@ -248,16 +248,16 @@ class Transfers:
 
         Return for each group whether it is new, or None if all are.
         """
-        filed, index = self.read_back.by_id.keys(), self.index
+        spilled, index = self.read_back.by_id.keys(), self.index
         is_large = len(tx_ids) >= min(self._accounts.large_batch_rows, RUN_ROWS_MIN)
-        if is_large and filed.isdisjoint(tx_ids) and index.add_as_run(tx_ids):
+        if is_large and spilled.isdisjoint(tx_ids) and index.add_as_run(tx_ids):
             return None
         added, is_new = dict.fromkeys(tx_ids), None
-        if len(added) < len(tx_ids) or not filed.isdisjoint(added) or index.has_any(added):
+        if len(added) < len(tx_ids) or not spilled.isdisjoint(added) or index.has_any(added):
             added, is_new = {}, []
             for begin, end in pairwise([0, *accumulate(sizes)]):
                 ids = tx_ids[begin:end]
-                is_new.append(added.keys().isdisjoint(ids) and filed.isdisjoint(ids) and not index.has_any(ids))
+                is_new.append(added.keys().isdisjoint(ids) and spilled.isdisjoint(ids) and not index.has_any(ids))
                 added.update(dict.fromkeys(ids if is_new[-1] else ()))
         all_new = index.add(list(added)) is None
         assert all_new, "an id was added twice"
@@ -313,7 +313,7 @@ class Transfers:
                 continue
             row = self.find_row(TxId(reverses))
             if row is None:
-                if self.filed is None or not self.filed.ids.in_doubt((reverses,)):
+                if self.spilled is None or not self.spilled.ids.in_doubt((reverses,)):
                     return False
             else:
                 original = None if row >= first + place else self.original(row)
@@ -352,8 +352,8 @@ class Transfers:
     def original(self, row: int) -> Original | None:
         """Return what is left to reverse of the transfer in a row, or None if it cannot be reversed."""
         if row < self.first_row:
-            filed = self.read_back.rows[row]
-            record, source, target = filed.record, filed.source, filed.target
+            spilled = self.read_back.rows[row]
+            record, source, target = spilled.record, spilled.source, spilled.target
             tx_id, amount, can_be_reversed = record.tx_id, record.amount, record.status == _OK and not record.reverses
         else:
             place = row - self.index.base
@@ -370,8 +370,10 @@ class Transfers:
         returned, count = read_back.returned.get(tx_id, (0, 0))
         if tx_id not in self._reversals:
             return returned, count
-        filed_rows = 0 if self.filed is None else self.filed.rows  # some may still be in memory, and count only once
-        recent = [row for row in self._reversals[tx_id] if filed_rows <= row < end]
+        spilled_rows = (
+            0 if self.spilled is None else self.spilled.rows
+        )  # some may still be in memory, and count only once
+        recent = [row for row in self._reversals[tx_id] if spilled_rows <= row < end]
         return returned + sum([self._amounts[row - self.index.base] for row in recent]), count + len(recent)
 
     def without_reversals_in_memory(self, tx_ids: Iterable[TxId]) -> frozenset[str]:
@@ -380,8 +382,8 @@ class Transfers:
 
     def _reversals_of(self, tx_id: TxId) -> dict[TxId, int]:
         """Return the ids and amounts of the transfers that returned money of this one, in order."""
-        filed = [self.read_back.rows[row].record for row in self.read_back.reversals.get(tx_id, ())]
-        found = {record.tx_id: record.amount for record in filed}
+        spilled = [self.read_back.rows[row].record for row in self.read_back.reversals.get(tx_id, ())]
+        found = {record.tx_id: record.amount for record in spilled}
         for row in self._reversals.get(tx_id, ()):
             place = row - self.index.base
             found[self.index.ids[place]] = self._amounts[place]
@@ -424,11 +426,11 @@ class Transfers:
             values,
         )
 
-    def complete(self, filed: FiledTransfer) -> TransferRecord:
+    def complete(self, spilled: SpilledTransfer) -> TransferRecord:
         """Return a row of a history file with what only the ledger knows: its accounts' ids, and its currency."""
-        own = filed.record
+        own = spilled.record
         names = (own.source, own.target) if own.source or own.target else None
-        numbers, status, moment = (filed.source, filed.target), int(own.reason), (own.index, own.time_ns)
+        numbers, status, moment = (spilled.source, spilled.target), int(own.reason), (own.index, own.time_ns)
         return self._make_record(own.tx_id, numbers, names, own.amount, status, moment, own.available, own.optional)
 
     def _make_record(

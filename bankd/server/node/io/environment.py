@@ -17,7 +17,7 @@ from trio_util import move_on_when
 
 from bankd.base.system.os_process import raise_open_files_max
 from bankd.base.system.os_sockets import HAS_KERNEL_SELECTOR
-from bankd.core.ledger.filed import FILE_ROWS
+from bankd.core.ledger.spilled import FILE_ROWS
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import DiskFailed
 from bankd.server.node.io.disk import Committer, OnDurable, OnFailed

@@ -11,7 +11,7 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.filed import Wanted
+from bankd.core.ledger.spilled import Wanted
 from bankd.storage.replica.history_jobs import HistoryJobs
 
 TURN_S_MAX: Final = 0.004  # After this time, a turn begins no further step of a read.

@@ -21,7 +21,7 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.filed import FILE_ROWS
+from bankd.core.ledger.spilled import FILE_ROWS
 from bankd.core.versions import CLUSTER_VERSION_FIRST, TRANSACTIONS_SINCE
 from bankd.simulator.world.clocks import MS, US, S
 from bankd.simulator.world.draw.absences import draw_absences

@@ -11,7 +11,7 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.filed import HistoryFile
+from bankd.core.ledger.spilled import HistoryFile
 from bankd.core.raft.messages import Configuration, Entry, EntryType, HardState, SnapshotRef
 from bankd.core.raft.ready import Persist
 from bankd.core.versions import CLUSTER_VERSION_FIRST

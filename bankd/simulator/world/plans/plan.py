@@ -15,7 +15,7 @@ from typing import Any, Final
 import attrs
 
 from bankd.core.ledger.commands import Transaction
-from bankd.core.ledger.filed import FILE_ROWS
+from bankd.core.ledger.spilled import FILE_ROWS
 from bankd.core.versions import (
     CARDS_SINCE,
     CLUSTER_VERSION_FIRST,

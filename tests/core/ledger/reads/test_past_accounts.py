@@ -8,7 +8,7 @@ from bankd.core.ledger.queries import ListAccounts
 from bankd.core.ledger.reads import past_balances
 from bankd.core.ledger.state import accounts
 from tests.core.ledger.bank import Bank, create
-from tests.core.ledger.history_files import FiledLedger
+from tests.core.ledger.history_files import SpilledLedger
 from tests.core.ledger.traffic import (
     ACCOUNTS,
     Traffic,
@@ -35,14 +35,14 @@ def pages_at(ledger, index, limit):
 @pytest.mark.parametrize("seed", range(3))
 def test_accounts_at_every_index_are_as_they_were_listed_then(seed):
     random = Random(seed)
-    bank, traffic, listed = Bank(FiledLedger(files=StoredFiles())), Traffic(random), {}
+    bank, traffic, listed = Bank(SpilledLedger(files=StoredFiles())), Traffic(random), {}
     bank.apply(create("dormant", 3), *[create(account, 200) for account in ACCOUNTS[:4]])
     for number in range(25):
         listed[bank.ledger.applied_index] = list(bank.ledger.read(ListAccounts(system=True)).records)
         bank.apply(*traffic.commands(), *[create(f"b{number}", number)] * (number % 4 == 0))
         if random.random() < 0.2:
             bank.ledger.forget()
-            bank.ledger.file()
+            bank.ledger.spill()
         bank.ledger.forget(random.randrange(4))
         for index in {*random.choices(list(listed), k=2), max(listed)}:
             pages = pages_at(bank.ledger, index, random.randint(1, 8))

@@ -5,14 +5,14 @@ from random import Random
 
 import pytest
 
-from bankd.core.ledger.filed import BalancesWanted
 from bankd.core.ledger.queries import ListAccounts, SumBalances
 from bankd.core.ledger.reads import past_balances, sums
+from bankd.core.ledger.spilled import BalancesWanted
 from bankd.core.ledger.state import accounts
-from bankd.storage.replica import filed_balances
+from bankd.storage.replica import spilled_balances
 from bankd.types import BALANCE_MAX, NO_FLOOR, TransferStatus
 from tests.core.ledger.bank import Bank, create, stamp
-from tests.core.ledger.history_files import FiledLedger
+from tests.core.ledger.history_files import SpilledLedger
 from tests.core.ledger.legs import currency, hold, open_, pay, submit
 from tests.core.ledger.reads import history_pages
 from tests.core.ledger.traffic import (
@@ -54,11 +54,11 @@ def listed(ledger, limit=1000, **moment):
 
 def paying_bank(entries, rows=2, file_rows=8):
     """Return a bank in which a pays b 1 so many times in each entry from the second on. Full files leave the memory."""
-    bank = Bank(FiledLedger(files=StoredFiles(file_rows=file_rows)))
+    bank = Bank(SpilledLedger(files=StoredFiles(file_rows=file_rows)))
     bank.apply(create("a", 10_000), create("b"))
     for entry in range(entries):
         bank.submit(*[(f"t{entry} {row}", "a", "b", 1) for row in range(rows)])
-    bank.ledger.file()
+    bank.ledger.spill()
     bank.ledger.forget()
     return bank
 
@@ -67,7 +67,7 @@ def paying_bank(entries, rows=2, file_rows=8):
 @pytest.mark.parametrize("seed", [0, *[pytest.param(seed, marks=pytest.mark.seeds) for seed in range(1, 6)]])
 def test_lists_and_sums_at_any_time_are_those_of_a_replay(seed):
     random = Random(seed)
-    plain, bank, traffic = Bank(), Bank(FiledLedger(files=StoredFiles())), Traffic(random)
+    plain, bank, traffic = Bank(), Bank(SpilledLedger(files=StoredFiles())), Traffic(random)
 
     def meanwhile():
         bank.ledger.forget(random.randrange(3))
@@ -82,7 +82,7 @@ def test_lists_and_sums_at_any_time_are_those_of_a_replay(seed):
             one.apply(*commands)
         if random.random() < 0.25:
             bank.ledger.forget()
-            bank.ledger.file()
+            bank.ledger.spill()
         for _ in range(3):
             time_ns = stamp(random.randint(1, bank.ledger.applied_index + 1)) + random.randrange(2)
             expected = replayed(plain.ledger, time_ns)
@@ -98,7 +98,7 @@ def test_lists_and_sums_at_any_time_are_those_of_a_replay(seed):
 
 @pytest.mark.slow
 def test_the_blocks_of_a_file_are_read_in_parts_in_both_directions(monkeypatch):
-    monkeypatch.setattr(filed_balances, "BLOCKS_STEP", 2)
+    monkeypatch.setattr(spilled_balances, "BLOCKS_STEP", 2)
     ledger = paying_bank(entries=9, rows=350, file_rows=1536).ledger
     for entries in range(10):
         assert listed(ledger, at_index=1 + entries)["b"] == 350 * entries
@@ -130,30 +130,30 @@ def test_more_moments_than_are_kept_are_all_answered_when_their_calls_take_turns
 
 @pytest.mark.parametrize("entries", [9, 14])
 def test_a_walk_in_memory_goes_on_when_its_rows_leave_for_files(entries):
-    bank = Bank(FiledLedger(files=StoredFiles(file_rows=24)))
+    bank = Bank(SpilledLedger(files=StoredFiles(file_rows=24)))
     bank.apply(create("a", 100), create("b"))
     for entry in range(20):
         bank.submit((f"t{entry}", "a", "b", 1), (f"u{entry}", "a", "b", 1))
     query = ListAccounts(prefix="b", at_index=1 + entries)
     assert not bank.ledger.prepare(query)
-    bank.ledger.file()
+    bank.ledger.spill()
     bank.ledger.forget()
     assert bank.ledger.read(query).records[0].balance == 2 * entries
 
 
 def test_a_ledger_that_was_just_restored_knows_every_moment():
-    filed = paying_bank(entries=12, rows=3).ledger
-    ledger = FiledLedger(restored(*filed.blocks()), filed.files)
+    spilled = paying_bank(entries=12, rows=3).ledger
+    ledger = SpilledLedger(restored(*spilled.blocks()), spilled.files)
     assert [listed(ledger, at_ns=stamp(2 + entries))["b"] for entries in range(13)] == list(range(0, 39, 3))
 
 
 def test_each_currency_adds_up_to_0_with_balances_at_the_limits_of_64_bits():
-    bank = Bank(FiledLedger(files=StoredFiles()))
+    bank = Bank(SpilledLedger(files=StoredFiles()))
     submit(bank, "yen", currency("JPY", 0), *[open_(name, currency="JPY", floor=NO_FLOOR) for name in "abcd"])
     for number in range(8):
         pairs = ("ab", "cd") if number % 2 == 0 else ("ba", "dc")
         submit(bank, f"t{number}", *[pay(*pair, BALANCE_MAX, currency="JPY") for pair in pairs])
-    bank.ledger.file()
+    bank.ledger.spill()
     bank.ledger.forget()
     for index in range(1, 10):
         found = bank.ledger.read(SumBalances(system=True, at_index=index)).sums

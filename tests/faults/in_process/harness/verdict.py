@@ -120,8 +120,8 @@ def _ledger_on(disks, commit_index):
 def _judge_answers(world, ledger, history):
     records, recorded, state = world.history.records, {}, ledger.freeze()
     readers = map(history.source.reader, history.listed)
-    filed = (block.rows() for reader in readers for block in reader.blocks_from(reader.first_row, reader.end_row))
-    for block in chain(state.blocks(state.filed), filed):
+    spilled = (block.rows() for reader in readers for block in reader.blocks_from(reader.first_row, reader.end_row))
+    for block in chain(state.blocks(state.spilled), spilled):
         match block:
             case AccountRows(balances=balances):
                 assert min(balances) >= 0, "M2: a balance below 0"

@@ -46,7 +46,7 @@ RPCS = {
     for rpc in service.methods
 }
 OF_GRPC = {method for methods in SERVICES.values() for method in methods.values()}
-FILED = {"history_file_rows": 4}
+SPILLED = {"history_file_rows": 4}
 CARRIED = {"currencies": "Currencies", "account": "Account", "row": "Row", "hold": "Hold", "request": "Opening"}
 # What docs/operate/security.md lists as shared: places in the log, times, and how the nodes are.
 SHARED = re.compile(r"\b(\w*index|\w+_ns|age_ms|rtt_us|last_heard_ms|position|next_page_token):? (\d+|\"[^\"]*\")")
@@ -168,7 +168,7 @@ def test_every_call_and_every_field_of_a_request_is_tried():
     [
         pytest.param(lambda doors: ["follower"], {}, id="through a follower"),
         pytest.param(list, {}, id="through every door", marks=pytest.mark.seeds),
-        pytest.param(lambda doors: ["leader"], FILED, id="from history files", marks=pytest.mark.seeds),
+        pytest.param(lambda doors: ["leader"], SPILLED, id="from history files", marks=pytest.mark.seeds),
     ],
 )
 def test_no_answer_depends_on_what_others_have_and_did(certificates, tokens, chosen, settings):

@@ -22,7 +22,7 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.filed import FILE_ROWS, RowKind
+from bankd.core.ledger.spilled import FILE_ROWS, RowKind
 from bankd.core.raft.messages import AppendResponse, SnapshotRequest
 from bankd.core.replica.core import Replica
 from bankd.core.replica.effects import Effects

@@ -13,11 +13,11 @@ from typing import Final
 import attrs
 
 from bankd.core.ledger.core import Ledger
-from bankd.core.ledger.filed import (
+from bankd.core.ledger.queries import Answer, ListTransfers, Query, TransfersPage
+from bankd.core.ledger.spilled import (
     BalancesRead,
     BalancesWanted,
     BlocksWanted,
-    FiledTransfer,
     HistoryFile,
     PageRead,
     PageWanted,
@@ -26,9 +26,9 @@ from bankd.core.ledger.filed import (
     RowKind,
     RowsRead,
     RowsWanted,
+    SpilledTransfer,
     of_kind,
 )
-from bankd.core.ledger.queries import Answer, ListTransfers, Query, TransfersPage
 from bankd.simulator.world.disk import SimDisk
 from bankd.simulator.world.judges.records import ClusterRecord, NodeRecord
 from bankd.simulator.world.plans.plan import OlderCopy, Rot, Wipe
@@ -64,7 +64,7 @@ class HistoryFiles:
         self._disk = SimDisk(Stream(0, "copies of history files"))
         self._disk.mkdir(_DIRECTORY)
         self._kept: dict[HistoryFile, _Copy] = {}  # the files of transfers that were copied, from the first one on
-        self._rows: dict[str, dict[int, FiledTransfer]] = {}  # by id: its row, its reversals, the rows of its hold
+        self._rows: dict[str, dict[int, SpilledTransfer]] = {}  # by id: its row, its reversals, the rows of its hold
         self._ids: list[TxId] = []  # by row; an expiry has none
         self._pages: dict[PageWanted, PageRead] = {}
 
@@ -104,10 +104,10 @@ class HistoryFiles:
 
     def check_ids(self, node: NodeRecord, ledger: Ledger) -> None:
         """A node that takes an id of its files for a new one would carry out a retry again."""
-        if ledger.filed is None:
+        if ledger.spilled is None:
             return
-        ids = [tx_id for tx_id in self._ids[: ledger.filed.rows] if tx_id]
-        if unknown := sorted(set(ids).difference(ledger.filed.ids.in_doubt(ids))):
+        ids = [tx_id for tx_id in self._ids[: ledger.spilled.rows] if tx_id]
+        if unknown := sorted(set(ids).difference(ledger.spilled.ids.in_doubt(ids))):
             raise node.violation("S1", f"does not know that its history files have {unknown[0]}")
 
     def can_read(self, ledger: Ledger) -> bool:
@@ -115,7 +115,7 @@ class HistoryFiles:
 
         A copy is missing if every node's file had a flipped bit when the judges could have copied it.
         """
-        return ledger.filed is None or len(of_kind(ledger.filed.files, RowKind.TRANSFERS)) <= len(self._kept)
+        return ledger.spilled is None or len(of_kind(ledger.spilled.files, RowKind.TRANSFERS)) <= len(self._kept)
 
     def read(self, ledger: Ledger, query: Query) -> Answer:
         """Answer a query as the node would. This requires `can_read`."""
@@ -127,7 +127,7 @@ class HistoryFiles:
                 read = run_steps(read_history(ReadFiles(self, tuple(self._kept)), answer))
                 assert isinstance(read, PageRead), f"{read} is no page"
                 page = self._pages[answer] = read
-            return ledger.filed_page(answer, page)
+            return ledger.spilled_page(answer, page)
         assert not isinstance(answer, BlocksWanted), "no judge asks for blocks"
         return answer
 
@@ -142,14 +142,14 @@ class HistoryFiles:
 
     def _add_up(self, ledger: Ledger, wanted: BalancesWanted | PaymentsWanted) -> BalancesRead | PaymentsRead:
         """Read only the files that this ledger has. The judges may have later ones from other nodes."""
-        assert ledger.filed is not None, f"a ledger without files has {wanted}"
-        read = run_steps(read_history(ReadFiles(self, ledger.filed.files), wanted))
+        assert ledger.spilled is not None, f"a ledger without files has {wanted}"
+        read = run_steps(read_history(ReadFiles(self, ledger.spilled.files), wanted))
         assert isinstance(read, BalancesRead | PaymentsRead), f"{read} does not answer {wanted}"
         return read
 
     def _read_rows(self, wanted: RowsWanted) -> RowsRead:
         listed = [item for tx_id in wanted.ids for item in self._rows.get(tx_id, {}).items()]
-        rows = {row: one for row, one in listed if row < wanted.filed.rows}
+        rows = {row: one for row, one in listed if row < wanted.spilled.rows}
         returned: dict[str, tuple[int, int]] = {}
         for record in [one.record for one in rows.values()]:
             if record.reverses in wanted.ids and record.reason is Reason.OK:

@@ -90,8 +90,8 @@ class Snapshots:
         for event in events:
             if isinstance(event, SnapshotSealed | SnapshotReceived):
                 self._became_durable(node, event)
-            if isinstance(event, SnapshotSealed) and event.filed is not None:
-                self._history.listed(node, event.filed.files)
+            if isinstance(event, SnapshotSealed) and event.spilled is not None:
+                self._history.listed(node, event.spilled.files)
 
     def _became_durable(self, node: NodeRecord, event: SnapshotSealed | SnapshotReceived) -> None:
         snapshot = event.snapshot
@@ -126,8 +126,8 @@ class Snapshots:
                 self._states.restored(node, event.snapshot, digest, ledger)
 
     def _list_files(self, node: NodeRecord, ledger: Ledger) -> None:
-        if ledger.filed is not None:
-            self._history.listed(node, ledger.filed.files)
+        if ledger.spilled is not None:
+            self._history.listed(node, ledger.spilled.files)
 
     def requested(self, node: NodeRecord, effects: Effects) -> None:
         """A node makes a snapshot, or stores a part of the leader's."""

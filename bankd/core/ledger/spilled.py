@@ -1,12 +1,12 @@
-"""What the ledger and its driver tell each other about rows that are in history files.
+"""What the ledger and its driver tell each other about *spilled* rows: those that are in history files.
 
 There are two kinds of rows: recorded transfers, and recorded requests to open an account. Each kind is numbered from 0
 since the bank's first one, and no row ever changes. The driver writes the oldest ones to history files of equal length,
 and the ledger then forgets them. Where it may need them again, `Ledger.apply` and `Ledger.read` return what is wanted
 instead of an answer, and have changed nothing. The driver reads it and passes it in.
 
-Files know accounts by number. So in a `FiledTransfer` the ids of source and target are empty, and the ledger fills them
-in (`Transfers.complete`), except in a refused row that lacks a number, where the file has both ids.
+Files know accounts by number. So in a `SpilledTransfer` the ids of source and target are empty, and the ledger fills
+them in (`Transfers.complete`), except in a refused row that lacks a number, where the file has both ids.
 """
 
 from array import array
@@ -53,7 +53,7 @@ def of_kind(files: Iterable[HistoryFile], kind: RowKind) -> tuple[HistoryFile, .
     return tuple([file for file in files if file.kind is kind])
 
 
-class FiledIds(Protocol):
+class SpilledIds(Protocol):
     """What memory knows of the ids in history files."""
 
     def in_doubt(self, ids: Sequence[str]) -> Sequence[str]:
@@ -64,18 +64,18 @@ class FiledIds(Protocol):
 
 
 @attrs.frozen(eq=False)
-class Filed:
+class Spilled:
     """What is in history files: all transfers before row `rows`, and all requests before row `requests`."""
 
     rows: int
     files: tuple[HistoryFile, ...]
-    ids: FiledIds
+    ids: SpilledIds
     requests: int
-    request_ids: FiledIds
+    request_ids: SpilledIds
 
 
 @value_class
-class FiledTransfer:
+class SpilledTransfer:
     """A row that was read back."""
 
     source: int  # account numbers; 0: no account had this id
@@ -97,7 +97,7 @@ class RecordedRequest:
 class RowsWanted:
     """The ledger cannot go on before it knows what these files have under some ids. The answer is a `RowsRead`."""
 
-    filed: Filed
+    spilled: Spilled
     # The log indexes of the entries that need the rows. It is empty if a read needs them. A read also wants the
     # reversals of these transfers, and the rows that captured, released or expired these holds.
     entries: range
@@ -112,7 +112,7 @@ class RowsRead:
     """What the files have under the wanted ids. A missing id is new, or `listed`. There may be other rows, too."""
 
     wanted: RowsWanted
-    transfers: Mapping[int, FiledTransfer]  # by row
+    transfers: Mapping[int, SpilledTransfer]  # by row
     returned: Mapping[str, tuple[int, int]]  # by the id of a transfer: the sum and the number of its reversals
     requests: Mapping[str, RecordedRequest]  # by request id
 
@@ -215,7 +215,7 @@ class BlocksWanted:
 class PageRead:
     """The rows of a page in its order, and the account's balance after each (empty if the query names no account)."""
 
-    transfers: tuple[FiledTransfer, ...]
+    transfers: tuple[SpilledTransfer, ...]
     balances: tuple[int, ...]
     balance: int | None  # if it was wanted: before row `begin` if the oldest come first, otherwise before row `end`
     end: PartEnd

@@ -12,12 +12,12 @@ from itertools import accumulate, islice
 from typing import TYPE_CHECKING, Any
 
 from bankd.core.days import day_number
-from bankd.core.ledger.filed import Payments, PaymentsRead, PaymentsWanted
+from bankd.core.ledger.spilled import Payments, PaymentsRead, PaymentsWanted
 from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.storage.history.columns import Bitmap, Numbers, RepeatedTexts
 from bankd.storage.history.format import HistoryBlock, SparseColumn
 from bankd.storage.history.reader import HistoryReader
-from bankd.storage.replica.filed_balances import BLOCKS_STEP, joined
+from bankd.storage.replica.spilled_balances import BLOCKS_STEP, joined
 from bankd.values import late_numpy as np
 
 if TYPE_CHECKING:
