@@ -44,7 +44,7 @@ class BankClient:
     `environment` is for programs that make connections in their own way.
 
     Use it in an `async with` block. All tasks of that event loop may share it. At most `max_in_flight` calls wait for
-    their responses at the same time, and further calls wait for their turn.
+    their responses at the same time, and further calls wait in a queue.
 
     A cancelled call is forgotten, and its response is dropped. A cancelled write may still take effect, at most once.
     Give it a `tx_id` of your own, so that you can send it again with the same id.

@@ -51,7 +51,7 @@ class SyncBankClient:
       read that finds nothing proves nothing, because the write may still be on its way.
 
     Threads may share a client. Their calls run side by side, each on a connection of its own. A client opens at most 16
-    of these, and further calls wait for their turn. Forked processes may share a client, too (gunicorn --preload,
+    of these, and further calls wait in a queue. Forked processes may share a client, too (gunicorn --preload,
     celery, multiprocessing), and each makes its own connections.
 
     Args:
@@ -63,7 +63,7 @@ class SyncBankClient:
       retry: how often a call is tried, and how long the client waits between the tries.
       read: the default read mode, which says how fresh a response must be.
       max_in_flight: how many requests may wait for their responses on a connection. A value below 16 also limits the
-        connections, so with 1 the calls of threads take turns.
+        connections, so with 1 the calls of threads run one at a time.
       ca: a PEM file with the CA of the cluster. With it the client speaks TLS.
       certificate: a PEM file with the certificate that says who the client is.
       key: a PEM file with the private key of that certificate.

@@ -163,7 +163,7 @@ def guest_environment(
         connect=system.connect if listens else _dial_nothing,
         disk=disk,
         read_disk=_read_bank_of_one_node,
-        read_supplies=partial(_read_supplies, disk),
+        read_resources=partial(_read_resources, disk),
         wall_ns=clock_ns,
         # The limit of open files decides how many clients the node admits. Without a port or a shared folder, all
         # clients belong to this program, so the real limit is ignored.
@@ -203,7 +203,7 @@ async def _read_bank_of_one_node(open_disk: Callable[[], Opened], _shutdown: tri
     return opened
 
 
-async def _read_supplies(disk: Disk, path: str, memory_limit_bytes: int | None) -> tuple[int, Memory | None]:
+async def _read_resources(disk: Disk, path: str, memory_limit_bytes: int | None) -> tuple[int, Memory | None]:
     def read() -> tuple[int, Memory | None]:
         return disk.free_bytes(Path(path)), read_memory(memory_limit_bytes)
 

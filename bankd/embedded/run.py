@@ -285,7 +285,7 @@ def _is_up_to_date(node: Node, time_ns: int) -> bool:
     Due holds are ignored if the node cannot expire them: it is short of disk space or memory, or has been replaced.
     """
     raft, expiry_ns = node.replica.raft, node.replica.ledger.next_expiry_ns
-    can_expire = not node.supplies.short_of and node.write_gate.replaced is None
+    can_expire = not node.resources.short_of and node.write_gate.replaced is None
     is_due = expiry_ns is not None and expiry_ns <= time_ns and can_expire
     return raft.committed_version == raft.configuration.version and not is_due
 

@@ -115,7 +115,7 @@ async def _repeat(name: str, *arguments: object) -> Any:
     return await workflow.execute_activity(name, args=arguments, start_to_close_timeout=timeout, retry_policy=RETRY)
 
 
-class _Turns:
+class _OldestFirstSemaphore:
     """A semaphore that counts payments, and serves the oldest group first.
 
     In a plain queue, a group would lose its place at each retry.
@@ -152,7 +152,7 @@ class _Turns:
 
 @attrs.define
 class _RouteState:
-    turns: _Turns = attrs.field(factory=_Turns)
+    semaphore: _OldestFirstSemaphore = attrs.field(factory=_OldestFirstSemaphore)
     outage: str = ""  # why a cluster has failed, until a payment is paid again
     backlog_until_s: float = 0.0  # on the monotonic clock
 
@@ -166,7 +166,7 @@ class GroupActivities:
         self._routes = defaultdict[tuple[str, str, str], _RouteState](_RouteState)
 
     def has_backlog(self, route: tuple[str, str, str]) -> bool:
-        """Return whether groups have lately waited for a cluster or for their turn. A stuck payment does not count."""
+        """Return whether groups have lately waited for a cluster or for room. A stuck payment does not count."""
         return route in self._routes and time.monotonic() < self._routes[route].backlog_until_s
 
     @activity.defn(name=ROUTE_CHECK)
@@ -186,14 +186,14 @@ class GroupActivities:
         deadline = asyncio.get_running_loop().time() + timeout_s
         try:  # Each retry is work for Temporal, but a group that waited here forever would take room from other routes.
             async with asyncio.timeout(timeout_s / 2):
-                await route.turns.acquire(len(payments), activity.info().scheduled_time, lambda: bool(route.outage))
+                await route.semaphore.acquire(len(payments), activity.info().scheduled_time, lambda: bool(route.outage))
         except TimeoutError:
             route.backlog_until_s = time.monotonic() + BACKLOG_S
             raise _try_later(route.outage or "the worker is busy with earlier groups") from None
         try:
             tried = await self._try_all(payments, route, deadline)
         finally:
-            route.turns.release(len(payments))
+            route.semaphore.release(len(payments))
 
         is_stuck = all(isinstance(tried.get(payment), IdConflict) for payment in payments)
         if is_stuck and activity.info().attempt >= CONFLICT_ATTEMPTS_MAX:

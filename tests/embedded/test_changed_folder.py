@@ -12,7 +12,7 @@ import pytest
 from bankd.client import TransferRequest
 from bankd.embedded import open_bank
 from bankd.errors import BankError, DataDirLocked, Unavailable
-from bankd.server.node.tasks import folder_watch, supply_watch
+from bankd.server.node.tasks import folder_watch, resource_watch
 from bankd.storage.files.disk import SETTLED_S
 from bankd.storage.files.lock import OsLock, shared_lock
 from bankd.storage.log.wal import Wal
@@ -43,7 +43,7 @@ def checks_often(monkeypatch):
 @pytest.fixture
 def checks_never(monkeypatch):
     monkeypatch.setattr(folder_watch, "CHECK_INTERVAL_S", 3600)
-    monkeypatch.setattr(supply_watch, "CHECK_INTERVAL_S", 3600)
+    monkeypatch.setattr(resource_watch, "CHECK_INTERVAL_S", 3600)
     monkeypatch.setattr(Wal, "preallocate_next", lambda _: iter(()))  # Its writes would check, too.
 
 

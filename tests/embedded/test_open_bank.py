@@ -120,7 +120,7 @@ def test_bank_without_room_opens_and_serves_reads_although_its_due_holds_cannot_
 
     with open_bank(folder) as bank:
         bank.hold("ann", "bob", 60, expires_in=timedelta(days=1))
-    monkeypatch.setattr(environment, "_read_supplies", read_at_once)
+    monkeypatch.setattr(environment, "_read_resources", read_at_once)
     with SyncEmbeddedBank(make_node(folder, clock_ns=in_two_days), retry=RetryPolicy(tries_max=1)) as bank:
         with pytest.raises(Overloaded, match="disk"):
             bank.transfer("ann", "bob", 1)

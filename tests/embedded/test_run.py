@@ -27,7 +27,7 @@ def test_bank_is_ready_once_its_version_is_in_effect_and_no_hold_can_expire(diff
     state = SimpleNamespace(**{"expiry_ns": 10, "short_of": "", "replaced": None, "committed_version": 2} | differences)
     raft = SimpleNamespace(committed_version=state.committed_version, configuration=SimpleNamespace(version=2))
     replica = SimpleNamespace(raft=raft, ledger=SimpleNamespace(next_expiry_ns=state.expiry_ns))
-    assert run._is_up_to_date(SimpleNamespace(replica=replica, supplies=state, write_gate=state), 10) == is_ready
+    assert run._is_up_to_date(SimpleNamespace(replica=replica, resources=state, write_gate=state), 10) == is_ready
 
 
 def test_closing_waits_for_each_stage_of_a_snapshot():

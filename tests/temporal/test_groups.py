@@ -292,7 +292,7 @@ async def test_few_holds_of_a_waiting_group_get_their_own_workflow(world, monkey
 
 
 @on_asyncio
-async def test_oldest_group_has_the_next_turn_unless_it_has_given_up(monkeypatch):
+async def test_oldest_group_runs_next_unless_it_has_given_up(monkeypatch):
     monkeypatch.setattr(group_worker, "PAYMENTS_AT_ONCE", 1)
     is_up = asyncio.Event()
     async with two_banks() as banks:

@@ -17,7 +17,7 @@ from bankd.local import LocalCluster, Process
 
 CALL_S_MAX: Final = 10.0
 WATCH_S: Final = 0.2
-TURNS_PER_ORDER: Final = 20
+ROUNDS_PER_ORDER: Final = 20
 
 
 def play(cluster: LocalCluster, *, kept: bool, web: bool = False) -> None:
@@ -69,8 +69,8 @@ Ctrl-C here ends everything."""  # noqa: E501
 def watch(cluster: LocalCluster, market: Marketplace | None = None) -> None:
     """Say once of each process that it ended, and how to bring it back. Ends by KeyboardInterrupt alone."""
     running = [one for one in (*cluster.nodes.values(), cluster.gateway, cluster.web) if one and one.running]
-    for turn in count(1):
-        if market is not None and turn % TURNS_PER_ORDER == 0:
+    for round_number in count(1):
+        if market is not None and round_number % ROUNDS_PER_ORDER == 0:
             with suppress(BankError):  # The user may have killed nodes, or closed an account.
                 market.step()
         for process in [one for one in running if not one.running]:

@@ -84,7 +84,7 @@ def final_error(refusal: Refusal) -> ErrorFor:
 def deadline_error(request: RetryState | None, failure: Refusal | None, idempotency_key: str) -> BankError:
     """Return the error of a call whose time ran out.
 
-    `request` is None if the call was still waiting for its turn. `failure` says why there is no connection, if so.
+    `request` is None if the call was still waiting to be admitted. `failure` says why there is no connection, if so.
     """
     if request is not None and request.outcome_unknown:
         return outcome_unknown(idempotency_key, f"no answer in time: {_SEND_AGAIN}")

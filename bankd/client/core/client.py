@@ -119,12 +119,12 @@ class ClientCore:
     @property
     def has_single_caller(self) -> bool:
         """Whether exactly one call is in progress, and more are unlikely to come within a moment."""
-        return self._in_flight == 1 and not (self._coalescer.crowd and self._coalescer.rows)
+        return self._in_flight == 1 and not (self._coalescer.burst_callers and self._coalescer.rows)
 
     @property
     def has_many_rows(self) -> bool:
         """Whether so many transfers or transactions wait that they should not wait for further callers."""
-        return self._coalescer.has_half_of_crowd
+        return self._coalescer.has_half_of_burst
 
     @property
     def has_callers(self) -> bool:

@@ -4,8 +4,8 @@ The first transfer is sent immediately. While GATHERED_IN_PROGRESS_MAX such requ
 wait, and then travel in one request. So the busier the callers are, the larger the batches become. This needs no timer,
 and a single caller never waits. It is Nagle's algorithm (RFC 896), one layer up.
 
-Callers that were answered together come back together. If a crowd of them shared one request, client and cluster would
-take turns and never work at the same time, and the other request would cost a log entry for a straggler. So a crowd
+Callers that were answered together come back together. If such a burst shared one request, client and cluster would
+alternate and never work at the same time, and the other request would cost a log entry for a straggler. So a burst
 travels in two halves: a driver may send as soon as half of it waits, and a few rows do not take the second request.
 
 Transactions do the same, in requests of their own. Here both are called rows (batches.py).
@@ -27,7 +27,7 @@ from bankd.wire.frames import HEADER_BYTES, SMALL_FRAME_BYTES_MAX
 
 GATHERED_IN_PROGRESS_MAX: Final = 2  # one travels while the cluster works on another
 GATHERED_ROWS_MAX: Final = 1024
-CROWD_MIN: Final = 32  # callers; for fewer, the log entries take longer than the rows
+BURST_CALLERS_MIN: Final = 32  # callers; for fewer, the log entries take longer than the rows
 
 assert GATHERED_ROWS_MAX <= BATCH_TRANSFERS_MAX
 
@@ -37,7 +37,7 @@ class Coalescer:
 
     def __init__(self) -> None:
         self.rows: list[AnyRow] = []
-        self.crowd = 0  # how many callers there were lately, if they were CROWD_MIN or more
+        self.burst_callers = 0  # how many callers there were lately, if they were BURST_CALLERS_MIN or more
         self._under_way: deque[int] = deque()  # the rows of each request
         self._callers_before = 0  # when the last request ended
 
@@ -46,12 +46,12 @@ class Coalescer:
         """Whether `take` may be called now."""
         if not self._under_way:
             return bool(self.rows)
-        return len(self._under_way) < GATHERED_IN_PROGRESS_MAX and len(self.rows) > self.crowd // 4
+        return len(self._under_way) < GATHERED_IN_PROGRESS_MAX and len(self.rows) > self.burst_callers // 4
 
     @property
-    def has_half_of_crowd(self) -> bool:
+    def has_half_of_burst(self) -> bool:
         """Whether `take` may be called now, and should not wait for further callers."""
-        return 0 < self.crowd <= 2 * len(self.rows) and self.ready
+        return 0 < self.burst_callers <= 2 * len(self.rows) and self.ready
 
     def take(self) -> tuple[Request | None, list[tuple[AnyRow, Refusal]]]:
         """Return the next request, and the invalid rows that were left out of it, each with its refusal."""
@@ -110,7 +110,7 @@ class Coalescer:
         # If two requests end together, the second misses the callers of the first. So the greater count is used.
         callers = sum(self._under_way) + len(self.rows)
         most, self._callers_before = min(max(callers, self._callers_before), 2 * GATHERED_ROWS_MAX), callers
-        self.crowd = most if most >= CROWD_MIN else 0
+        self.burst_callers = most if most >= BURST_CALLERS_MIN else 0
         self._under_way.popleft()
 
 

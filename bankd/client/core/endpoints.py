@@ -23,7 +23,7 @@ from typing import Final
 from bankd.types import LogIndex
 
 HOPS_MAX: Final = 3
-HINT_REST_S: Final = 0.25  # after HOPS_MAX hops; nodes need about this long to agree on a new leader
+HINT_PAUSE_S: Final = 0.25  # after HOPS_MAX hops; nodes need about this long to agree on a new leader
 
 
 class Endpoints:
@@ -42,7 +42,7 @@ class Endpoints:
         self._missed: set[str] = set()  # These have failed, in any round.
         self._hint = ""
         self._hops = 0
-        self._hints_rest_until = 0.0
+        self._hints_paused_until = 0.0
         self._cursor = 0  # the position in `_known` after the node that failed last
 
     @property
@@ -79,10 +79,10 @@ class Endpoints:
 
     def follow(self, address: str, now: float) -> bool:
         """Return whether to follow a hint that the leader is at `address`. If so, `choose` returns it next."""
-        if address in self._failed or self.is_out_of_reach(address) or now < self._hints_rest_until:
+        if address in self._failed or self.is_out_of_reach(address) or now < self._hints_paused_until:
             return False
         if self._hops >= HOPS_MAX:
-            self._hints_rest_until = now + HINT_REST_S
+            self._hints_paused_until = now + HINT_PAUSE_S
             self._hops = 0
             return False
         self._hops += 1

@@ -46,8 +46,8 @@ Together = Callable[[Callable[[], None]], None]
 # The size of one write. A connection that takes fewer than two of them in connection.SILENCE_S_MAX counts as dead.
 SEND_BYTES_MAX: Final = 16 * 1024
 
-# Once this many reads are queued, they are sent before the other callers have had their turn. Otherwise client and node
-# would take turns and never work at the same time. For writes the coalescer says when it is time.
+# Once this many reads are queued, they are sent before the other callers have run. Otherwise client and node
+# would alternate and never work at the same time. For writes the coalescer says when it is time.
 EARLY_READS: Final = 16
 
 FROZEN_TICK_S: Final = 0.01  # between two looks at the timers, while a test has frozen the loop's clock

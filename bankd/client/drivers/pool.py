@@ -3,8 +3,8 @@
 A thread takes the first `Sockets` that are free, so a single caller always gets the same ones, and further connections
 are made only when calls overlap. If all are in use, threads wait in the order of their arrival.
 
-An interrupt such as Ctrl-C can come between any two steps. So a `Turn` names its sockets before their lock is tried,
-and the caller releases that lock whether it was acquired or not.
+An interrupt such as Ctrl-C can come between any two steps. So a `Reservation` names its sockets before their lock is
+tried, and the caller releases that lock whether it was acquired or not.
 
 A signal handler may make a call at any moment, too. The `Sockets` of the interrupted call are then half way through a
 step, so the handler gets others, even beyond the limit: it cannot wait for the call that it interrupts.
@@ -26,12 +26,12 @@ from bankd.client.drivers.sockets import Sockets
 from bankd.client.toolkit.options import ClientOptions
 
 CONNECTIONS_MAX: Final = 16  # One interpreter cannot keep more connections busy. A node accepts 1,024.
-# A waiting thread tries again this often, even if it is not its turn. An interrupt may have swallowed its wake-up, or a
+# A waiting thread tries again this often, even if it is not the next. An interrupt may have swallowed its wake-up, or a
 # signal handler may block the thread ahead of it.
 RETRY_S: Final = 0.25
 
 
-class Turn:
+class Reservation:
     """The sockets that one call holds, or is about to try."""
 
     sockets: Sockets
@@ -61,25 +61,25 @@ class Pool:
         """Return a new pool for the same client. It accepts only the cluster that this one has spoken to."""
         return Pool(attrs.evolve(self._options, cluster_id=self.known.cluster_id))
 
-    def acquire(self, turn: Turn, give_up_at: float) -> None:
-        """Lock sockets for a call. The caller must release `turn.lock`, and then call `end_turn`.
+    def acquire(self, reservation: Reservation, give_up_at: float) -> None:
+        """Lock sockets for a call. The caller must release `reservation.lock`, and then call `give_back`.
 
         Raises:
           DeadlineExceeded: other threads were using all connections until `give_up_at`.
         """
-        if not self._waiting and self._try(turn, self._numbers):
+        if not self._waiting and self._try(reservation, self._numbers):
             return
         if any(map(_is_held_by_this_thread, list(self._members.values()))):
-            self._try(turn, count())
+            self._try(reservation, count())
         else:
-            self._wait(turn, give_up_at)
+            self._wait(reservation, give_up_at)
 
-    def end_turn(self, turn: Turn) -> None:
+    def give_back(self, reservation: Reservation) -> None:
         """Pass the sockets on, or close them if the client was closed in the middle of their call."""
-        if turn.is_borrowed:
-            turn.sockets.is_lent = True
-        elif self.is_closed and turn.lock is not None and turn.sockets.is_closing:
-            _close(turn.sockets)
+        if reservation.is_borrowed:
+            reservation.sockets.is_lent = True
+        elif self.is_closed and reservation.lock is not None and reservation.sockets.is_closing:
+            _close(reservation.sockets)
         if self._waiting:
             self._wake_next()
 
@@ -100,15 +100,15 @@ class Pool:
         for sockets in self._members.values():
             sockets.forget_inherited()
 
-    def _try(self, turn: Turn, numbers: Iterable[int]) -> bool:
+    def _try(self, reservation: Reservation, numbers: Iterable[int]) -> bool:
         for number in numbers:
             sockets = self._members.get(number) or self._add(number)
             if not _is_held_by_this_thread(sockets):
-                turn.sockets, turn.lock = sockets, sockets.lock
+                reservation.sockets, reservation.lock = sockets, sockets.lock
                 if sockets.lock.acquire(blocking=False):
                     return True
             elif sockets.is_lent:
-                turn.sockets, turn.is_borrowed, sockets.is_lent = sockets, True, False
+                reservation.sockets, reservation.is_borrowed, sockets.is_lent = sockets, True, False
                 return True
         return False
 
@@ -118,13 +118,13 @@ class Pool:
             _close(sockets)
         return sockets
 
-    def _wait(self, turn: Turn, give_up_at: float) -> None:
+    def _wait(self, reservation: Reservation, give_up_at: float) -> None:
         signal = threading.Lock()
         signal.acquire()
         try:
             self._waiting.append(signal)
             may_try = self._waiting[0] is signal
-            while not (may_try and self._try(turn, self._numbers)):
+            while not (may_try and self._try(reservation, self._numbers)):
                 if (left_s := give_up_at - real_monotonic()) <= 0.0:
                     raise lock_timeout(len(self._numbers))
                 signal.acquire(timeout=min(left_s, RETRY_S))

@@ -20,7 +20,7 @@ from bankd.client.core.batches import USUAL_PACE, Batch, BatchRow, Pace, send_ba
 from bankd.client.core.ids import IdSource
 from bankd.client.core.pending import ClientCall
 from bankd.client.drivers.clocks import real_monotonic
-from bankd.client.drivers.pool import Pool, Turn
+from bankd.client.drivers.pool import Pool, Reservation
 from bankd.client.drivers.sockets import Sockets
 from bankd.client.retry import RetryPolicy
 from bankd.client.toolkit.blocking import in_threads, run_blocking
@@ -89,18 +89,18 @@ class SyncDriver:
 
     def run_until(self, call: ClientCall[T], give_up_at: float) -> T:
         """Make a call without a coroutine. `give_up_at` is a time of `now`."""
-        pool, turn = self._ours(), Turn()
+        pool, reservation = self._ours(), Reservation()
         try:
-            pool.acquire(turn, give_up_at)
-            return turn.sockets.run(call, give_up_at)
+            pool.acquire(reservation, give_up_at)
+            return reservation.sockets.run(call, give_up_at)
         finally:  # this is not a function of its own, because an interrupt could come when that is entered
             try:
-                if turn.lock is not None:
-                    turn.lock.release()
+                if reservation.lock is not None:
+                    reservation.lock.release()
             except RuntimeError as error:  # it was not acquired
                 raise_if_from_signal_handler(error)
             finally:
-                pool.end_turn(turn)
+                pool.give_back(reservation)
 
     async def run_row(self, row: BatchRow[T], timeout_s: float) -> T:
         call = row.single_call()
@@ -118,26 +118,28 @@ class SyncDriver:
 
     async def run_batches(self, batches: Iterable[Batch[T]], timeout_s: float, pace: Pace = USUAL_PACE) -> list[T]:
         """Send the batches. The time spent waiting for other threads counts against the first one."""
-        pool, turn = self._ours(), Turn()
+        pool, reservation = self._ours(), Reservation()
         give_up_at = real_monotonic() + timeout_s
         try:
             try:
-                pool.acquire(turn, give_up_at)
+                pool.acquire(reservation, give_up_at)
             except DeadlineExceeded as error:
                 return [row for batch in batches for row in batch.failed(error)]
             timeouts_s = chain([give_up_at - real_monotonic()], repeat(timeout_s))
-            return await send_batches(turn.sockets, _lending(turn.sockets, iter(batches)), timeouts_s, pace)
+            return await send_batches(
+                reservation.sockets, _lending(reservation.sockets, iter(batches)), timeouts_s, pace
+            )
         except BaseException as error:
             self._options.token.clear_frames(error)
             raise
         finally:  # as in `run_until`
             try:
-                if turn.lock is not None:
-                    turn.lock.release()
+                if reservation.lock is not None:
+                    reservation.lock.release()
             except RuntimeError as error:
                 raise_if_from_signal_handler(error)
             finally:
-                pool.end_turn(turn)
+                pool.give_back(reservation)
 
     async def run_all(self, functions: Sequence[Callable[[], Coroutine[Any, Any, T]]]) -> list[T]:
         return in_threads(lambda function: run_blocking(function()), functions)

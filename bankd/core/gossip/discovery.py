@@ -26,9 +26,9 @@ class Discovery:
         "_periods_left",
         "_pinged_seed",
         "_push_pulls",
+        "_round_robin",
         "_seeds",
         "_state",
-        "_turn",
     )
 
     def __init__(self, state: State, local: LocalMember, push_pulls: PushPulls, seeds: Sequence[str]) -> None:
@@ -39,7 +39,7 @@ class Discovery:
         self._former_addresses: list[str] = []  # of members that this node has forgotten
         self._pinged_seed = (-1, "")  # the sequence and address of the last ping to a seed
         self._periods_left = 0
-        self._turn = count()
+        self._round_robin = count()
 
     def begin_period(self) -> None:
         self._periods_left -= 1
@@ -98,4 +98,4 @@ class Discovery:
         """Return the addresses in turn, without this node's own."""
         own = self._state.local.claim.address
         others = [address for address in addresses if address != own]
-        return others[next(self._turn) % len(others)] if others else None
+        return others[next(self._round_robin) % len(others)] if others else None

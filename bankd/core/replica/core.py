@@ -220,9 +220,9 @@ class Replica:
         due = self.raft.ticks_until_due
         return min(due, SWEEP_TICKS - self._ticks % SWEEP_TICKS) if self.waiting_calls else due
 
-    def expects_crowd(self, now_ns: int) -> bool:
+    def expects_burst(self, now_ns: int) -> bool:
         """Whether this leader gathers the small writes of several callers. Calls then need not be read at once."""
-        return self._may_propose and self._proposer.expects_crowd(now_ns)
+        return self._may_propose and self._proposer.expects_burst(now_ns)
 
     def digest_at(self, index: LogIndex) -> bytes | None:
         """Return the state digest after `index`, or None if it is no longer kept or not yet known."""
@@ -564,7 +564,9 @@ class Replica:
                 self._answer_ns_left -= costs.PREPARE_NS
                 continue
             rest = self._conclude(call, result)
-            if rest is not None and isinstance(call, RestOfPage):  # Most pages have two parts. A long one takes turns.
+            if rest is not None and isinstance(
+                call, RestOfPage
+            ):  # Most pages have two parts. A long one lets others run.
                 unprepared.append(rest)
             elif rest is not None:
                 self._reads.put_back(rest)

@@ -1,7 +1,7 @@
 """What the driver reads from history files for the ledger.
 
-An entry of the log waits for its rows, and every entry after it. So they are asked for at once. Clients' reads take
-turns, so that they do not delay the rows of an entry for long.
+An entry of the log waits for its rows, and every entry after it. So they are asked for at once. Clients' reads wait in
+a queue, so that they do not delay the rows of an entry for long.
 
 Invariant: the driver is asked for nothing that it is reading already.
 """

@@ -43,7 +43,7 @@ class Proposer:
         self._last_stamp = TimeNs(0)
         self._proposed_ns = 0  # when the last entry was proposed
         self._quick_until_ns = 0
-        self._is_crowded = False  # the last entry has several small writes
+        self._is_burst = False  # the last entry has several small writes
 
     def applied(self, now_ns: int) -> None:
         """Note how long the entry took that this leader has just applied."""
@@ -61,9 +61,9 @@ class Proposer:
             and writes.queued_bytes <= SMALL_WRITE_BYTES * writes.queued_calls
         )
 
-    def expects_crowd(self, now_ns: int) -> bool:
+    def expects_burst(self, now_ns: int) -> bool:
         """Whether more small writes are likely to come, which would only wait until the last entry is committed."""
-        return self._is_crowded and len(self._raft.configuration.voters) > 1 and self.gathers(now_ns)
+        return self._is_burst and len(self._raft.configuration.voters) > 1 and self.gathers(now_ns)
 
     def elected(self) -> None:
         """Forget the timestamps of earlier terms: their entries are applied before the next proposal, or lost."""
@@ -102,7 +102,7 @@ class Proposer:
             self._last_stamp = stamp
             self._proposed_ns = now_ns
             count = sum([call.calls for call in calls])
-            self._is_crowded = 1 < count <= GATHERED_WRITES_MAX and len(body) <= SMALL_WRITE_BYTES * count
+            self._is_burst = 1 < count <= GATHERED_WRITES_MAX and len(body) <= SMALL_WRITE_BYTES * count
             self._writes.add_proposed(index, self._raft.term, stamp, now_ns, calls)
 
     def _decode_again(self, calls: Sequence[WriteCall], body: bytes) -> Sequence[WriteCall]:

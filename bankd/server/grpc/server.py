@@ -21,10 +21,10 @@ from bankd.server.grpc.reflection import Reflection
 from bankd.server.grpc.rpc_handlers import SERVICES, RpcHandlers, bearer_token, overloaded
 from bankd.server.http2.calls import Call, Service, Status
 from bankd.server.http2.header_fields import FIELDS_BYTES_MAX
-from bankd.server.http2.rights import STRANGER_S_MAX, Standing
+from bankd.server.http2.rights import UNTRUSTED_S_MAX, Standing
 from bankd.server.http2.server import GrpcServer
 from bankd.server.http2.stream import REQUEST_S_MAX
-from bankd.server.http2.transport import NoTurns, Turns
+from bankd.server.http2.transport import ImmediateScheduler, Scheduler
 from bankd.server.process.memory import SHARE_BYTES_MAX
 from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.requests import too_large
@@ -35,7 +35,7 @@ from bankd.wire.tracing.setup import is_on
 MESSAGE_BYTES_MAX: Final = 64 * 2**20
 
 CONNECTIONS_MAX: Final = 10_000  # the connections of callers at each of the two addresses
-STRANGERS_SHARES: Final = 2  # connections without rights get this many shares of the memory (server/process/memory.py)
+UNTRUSTED_SHARES: Final = 2  # connections without rights get this many shares of the memory (server/process/memory.py)
 # Connections with TLS may take 8 shares of the memory, at 64 KiB each. One connection was measured to take 31 KiB, and
 # 86 KiB after large messages.
 TLS_CONNECTION_SHARE_BYTES: Final = 64 * 2**10 // 8
@@ -44,7 +44,7 @@ FILES_RESERVED: Final = 512  # file descriptors for the connections to the nodes
 TOO_SLOW: Final = Refusal(
     Code.UNAVAILABLE,
     "REQUEST_INCOMPLETE",
-    f"the request did not arrive whole within {REQUEST_S_MAX} seconds, or {STRANGER_S_MAX} while its token is not "
+    f"the request did not arrive whole within {REQUEST_S_MAX} seconds, or {UNTRUSTED_S_MAX} while its token is not "
     "checked; nothing was written",
     retryable=True,
 )
@@ -76,7 +76,7 @@ def make_server(
     share_bytes: int = SHARE_BYTES_MAX,
     open_bytes_max: int = SHARE_BYTES_MAX,
     held_bytes_max: int = 2 * SHARE_BYTES_MAX,
-    turns: Turns = NoTurns(),  # noqa: B008
+    scheduler: Scheduler = ImmediateScheduler(),  # noqa: B008
 ) -> GrpcServer:
     """Return a server with all services, which listens on no port yet.
 
@@ -111,9 +111,9 @@ def make_server(
         age_s_max=age_s_max,
         on_received=on_received,
         held_bytes_max=held_bytes_max,
-        strangers_bytes_max=STRANGERS_SHARES * share_bytes,
+        untrusted_bytes_max=UNTRUSTED_SHARES * share_bytes,
         tls_connections_max=share_bytes // TLS_CONNECTION_SHARE_BYTES,
-        turns=turns,
+        scheduler=scheduler,
     )
 
 

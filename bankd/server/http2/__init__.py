@@ -6,7 +6,7 @@ ledger answers in 2 ms, so this decides what a caller sees.
 
     server.py         listens, waits for all connections in one task, and ends them gracefully
     holdings.py       counts the memory of connections, by host
-    rights.py         tells callers with rights from strangers
+    rights.py         tells callers with rights from untrusted callers
     transport.py      one connection: its socket, TLS, and what the kernel has no room for yet
     connection.py     HTTP/2 (RFC 9113), without I/O
     stream.py         one stream of a connection

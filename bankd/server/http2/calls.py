@@ -24,9 +24,9 @@ from bankd.server.http2.frames import ErrorCode, ResponseFrames, encode_fields
 from bankd.server.http2.header_fields import Fields
 from bankd.server.http2.request_head import HeadTooLarge, joined, read_head
 from bankd.server.http2.rights import (
-    STRANGER_REQUEST_BYTES_MAX,
-    STRANGER_S_MAX,
-    STRANGER_SENT_BYTES_MAX,
+    UNTRUSTED_REQUEST_BYTES_MAX,
+    UNTRUSTED_S_MAX,
+    UNTRUSTED_SENT_BYTES_MAX,
     FindStanding,
     Standing,
     allow_all,
@@ -39,7 +39,7 @@ CALL_BYTES: Final = 1024  # of memory for an open call, without what its client 
 FIELDS_MEMORY: Final = 4  # times the size of header fields, at most: each is several objects
 OPEN_BYTES_MAX: Final = 256 * 2**20  # of memory for all open calls: metadata, and requests that have not arrived whole
 HOST_SHARE: Final = 8  # times what is left, one host may use: nearly all if it is alone, as a proxy's
-STRANGERS_PART: Final = 2  # Calls of strangers get their own memory: the limit for other calls, divided by this.
+UNTRUSTED_PART: Final = 2  # Untrusted calls get their own memory: the limit for other calls, divided by this.
 UNSENT_BYTES_MAX: Final = 2**20  # of a call with many answers, whose client does not take them
 MESSAGE_CHARS_MAX: Final = 500  # of a status: quoted it has up to 12 times as many, and a frame of header fields 16 KiB
 
@@ -92,7 +92,7 @@ class Host:
 
     address: str
     open_bytes: int = 0
-    stranger_bytes: int = 0
+    untrusted_bytes: int = 0
 
 
 @attrs.define(eq=False)
@@ -106,13 +106,13 @@ class Service:
     too_slow: Status  # for a request that does not arrive whole within REQUEST_S_MAX
     too_many_fields: Status  # for a call with more than FIELDS_BYTES_MAX
     too_late: Status = Status(Code.DEADLINE_EXCEEDED, "the deadline of the call has passed")
-    # The error for a stranger whose request is too large or too slow.
+    # The error for an untrusted caller whose request is too large or too slow.
     no_rights: Status = Status(Code.UNAUTHENTICATED, "a valid token is needed")
     find_standing: FindStanding = allow_all
     note_denial: Callable[["Call", Status], None] = lambda call, status: None  # for each call that lacks rights
     open_bytes_max: int = OPEN_BYTES_MAX
     open_bytes: int = 0
-    stranger_bytes: int = 0  # the memory of open calls without rights, which `open_bytes` does not count
+    untrusted_bytes: int = 0  # the memory of open calls without rights, which `open_bytes` does not count
     hosts: WeakValueDictionary[str, Host] = attrs.field(factory=WeakValueDictionary)
 
     def host_at(self, address: str) -> Host:
@@ -136,7 +136,7 @@ class Call(Stream):
         "_repeating",
         "_responding",
         "_service",
-        "_stranger",
+        "_untrusted",
         "authorization",
         "connection",
         "fields",
@@ -170,7 +170,7 @@ class Call(Stream):
         self._open_bytes = 0  # that are counted for it
         self._received = bytearray()  # of messages that are not complete
         self._responding = False
-        self._stranger: bytes | None = None  # the call's authorization, until it is known to have rights
+        self._untrusted: bytes | None = None  # the call's authorization, until it is known to have rights
 
     # What a handler says
 
@@ -190,10 +190,10 @@ class Call(Stream):
 
     def send(self, message: bytes) -> None:
         """Send one of several answers."""
-        if self._stranger is not None and not self.closed and self._standing() is not Standing.HAS_RIGHTS:
+        if self._untrusted is not None and not self.closed and self._standing() is not Standing.HAS_RIGHTS:
             rights = self.connection.rights
             rights.sent_bytes += len(message)
-            if rights.sent_bytes > STRANGER_SENT_BYTES_MAX:  # a small question to reflection has a large answer
+            if rights.sent_bytes > UNTRUSTED_SENT_BYTES_MAX:  # a small question to reflection has a large answer
                 self.fail(self._service.no_room)
         if not self.closed:
             self._begin_response()
@@ -240,7 +240,7 @@ class Call(Stream):
             self.path, self.authorization = head.path, head.fields.get(b"authorization", b"")
             authorization = b"" if self.is_readable else self.authorization
             if authorization != rights.accepted and rights.find(authorization) is not Standing.HAS_RIGHTS:
-                self._stranger = authorization
+                self._untrusted = authorization
             self._take_room(CALL_BYTES + FIELDS_MEMORY * head.size_bytes)
 
     def receive(self, data: bytes) -> None:
@@ -250,7 +250,7 @@ class Call(Stream):
             if self._method.takes_many:
                 self.end()
             return
-        if self._stranger is not None and self._is_refused_for(len(self._received) + size):
+        if self._untrusted is not None and self._is_refused_for(len(self._received) + size):
             return
         self._received += data
         if not self._take_room(len(data)):
@@ -274,30 +274,30 @@ class Call(Stream):
 
     def check(self, age_s: int) -> None:
         is_late = self.timeout_s is not None and age_s - 1 >= self.timeout_s
-        standing = self._standing() if age_s > STRANGER_S_MAX else Standing.HAS_RIGHTS
-        is_slow_stranger = standing is not Standing.HAS_RIGHTS
-        if self.unsent and (is_late or is_slow_stranger):  # a status cannot follow a part of a message
+        standing = self._standing() if age_s > UNTRUSTED_S_MAX else Standing.HAS_RIGHTS
+        is_untrusted_and_slow = standing is not Standing.HAS_RIGHTS
+        if self.unsent and (is_late or is_untrusted_and_slow):  # a status cannot follow a part of a message
             self.connection.reset(self, ErrorCode.CANCEL)
         elif is_late and (self.goes_on or not self.client_ended):
             self.fail(self._service.too_late)
-        elif (is_slow_stranger or age_s >= REQUEST_S_MAX) and self._awaits_request:
+        elif (is_untrusted_and_slow or age_s >= REQUEST_S_MAX) and self._awaits_request:
             self.fail(self._service.no_rights if standing is Standing.REFUSED else self._service.too_slow)
 
     def _standing(self) -> Standing:
-        """Check a stranger's rights again. If it has rights now, count its memory with that of callers with rights."""
-        if self._stranger is None:
+        """Check an untrusted caller's rights again. If it has rights now, count its memory with the trusted calls."""
+        if self._untrusted is None:
             return Standing.HAS_RIGHTS
-        standing = self.connection.rights.find(self._stranger)
+        standing = self.connection.rights.find(self._untrusted)
         if standing is Standing.HAS_RIGHTS:
             size = self._open_bytes
             self._count(-size)
-            self._stranger = None
+            self._untrusted = None
             self._count(size)
         return standing
 
     def _is_refused_for(self, request_bytes: int) -> bool:
         """Fail the call if its caller has no rights and its request is not small. Return whether it has failed."""
-        is_refused = request_bytes > STRANGER_REQUEST_BYTES_MAX and self._standing() is Standing.REFUSED
+        is_refused = request_bytes > UNTRUSTED_REQUEST_BYTES_MAX and self._standing() is Standing.REFUSED
         if is_refused:
             self.fail(self._service.no_rights)
         return is_refused
@@ -338,8 +338,8 @@ class Call(Stream):
         if self._repeating:  # not before: a few bytes can repeat large fields, and no request may follow
             self.fields = joined(self._repeating)
         fields, takes_many = self.fields, self._method.takes_many
-        # A handler may keep the request while the token is checked. So a stranger's request counts until its call ends.
-        is_kept = self._stranger is not None and not takes_many and self._standing() is not Standing.HAS_RIGHTS
+        # A handler may keep the request while the token is checked. So an untrusted request counts until its call ends.
+        is_kept = self._untrusted is not None and not takes_many and self._standing() is not Standing.HAS_RIGHTS
         if is_kept and not self._take_room(len(message)):
             return
         try:
@@ -375,7 +375,7 @@ class Call(Stream):
             return None
         inflater = zlib.decompressobj(_EITHER_FORMAT)
         bytes_max = (
-            STRANGER_REQUEST_BYTES_MAX if self._standing() is Standing.REFUSED else self._service.request_bytes_max
+            UNTRUSTED_REQUEST_BYTES_MAX if self._standing() is Standing.REFUSED else self._service.request_bytes_max
         )
         try:
             message = inflater.decompress(data, bytes_max + 1)
@@ -405,10 +405,10 @@ class Call(Stream):
         """Count so many bytes more. Return False if there is no room for them: then the call has failed."""
         self._count(size)
         service = self._service
-        if self._stranger is None:
+        if self._untrusted is None:
             own, left = self.host.open_bytes, service.open_bytes_max - service.open_bytes
         else:
-            own, left = self.host.stranger_bytes, service.open_bytes_max // STRANGERS_PART - service.stranger_bytes
+            own, left = (self.host.untrusted_bytes, service.open_bytes_max // UNTRUSTED_PART - service.untrusted_bytes)
         if own <= HOST_SHARE * left:
             return True
         self.fail(service.no_room)
@@ -416,12 +416,12 @@ class Call(Stream):
 
     def _count(self, more: int) -> None:
         self._open_bytes += more
-        if self._stranger is None:
+        if self._untrusted is None:
             self.host.open_bytes += more
             self._service.open_bytes += more
         else:
-            self.host.stranger_bytes += more
-            self._service.stranger_bytes += more
+            self.host.untrusted_bytes += more
+            self._service.untrusted_bytes += more
 
 
 def _framed(message: bytes) -> bytes:

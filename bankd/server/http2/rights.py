@@ -1,6 +1,6 @@
-"""Distinguish callers with rights from *strangers*, which have not shown a valid token.
+"""Distinguish callers with rights from *untrusted* ones, which have not shown a valid token.
 
-Strangers may send only small requests, get little time, and share a separate part of the memory.
+Untrusted callers may send only small requests, get little time, and share a separate part of the memory.
 
 Handlers decide what a call may do. This decides only what the server keeps for a call, before any handler sees it. A
 proxy sends the calls of many callers on one connection, so each call is judged separately.
@@ -10,14 +10,14 @@ from collections.abc import Callable
 from enum import Enum, auto
 from typing import Final
 
-STRANGER_S_MAX: Final = 10  # A stranger has this long to send a request, to read an answer, and to stay connected.
-STRANGER_REQUEST_BYTES_MAX: Final = 16 * 2**10
-STRANGER_SENT_BYTES_MAX: Final = 2**19  # the answers that strangers get on one connection in a second
+UNTRUSTED_S_MAX: Final = 10  # to send a request, to read an answer, and to stay connected
+UNTRUSTED_REQUEST_BYTES_MAX: Final = 16 * 2**10
+UNTRUSTED_SENT_BYTES_MAX: Final = 2**19  # the answers on one connection in a second
 
 
 class Standing(Enum):
     HAS_RIGHTS = auto()
-    UNDECIDED = auto()  # a stranger whose request may be large: its token is being checked
+    UNDECIDED = auto()  # an untrusted caller whose request may be large: its token is being checked
     REFUSED = auto()
 
 
@@ -34,7 +34,7 @@ class ConnectionRights:
     def __init__(self, find_standing: FindStanding) -> None:
         self.has_rights = False  # a caller with rights uses the connection
         self.accepted: bytes | None = None  # an authorization that needs no look-up until the next check
-        self.sent_bytes = 0  # bytes sent to strangers since the last check
+        self.sent_bytes = 0  # bytes sent to untrusted callers since the last check
         self._find_standing = find_standing
         self._proof = b""  # the latest authorization with rights, or else the latest one
 

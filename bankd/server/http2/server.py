@@ -7,9 +7,9 @@ Connections without rights (rights.py) have memory of their own at each address.
 for a new connection, the host that holds the most loses its oldest such connection. A caller with rights needs only a
 few round trips to show them, so it is seldom the oldest.
 
-After a restart all clients connect at once, and each is a stranger at first. So while the oldest stranger is starting,
-further connections wait in the kernel. During a flood the server keeps accepting, because real clients would otherwise
-wait behind the flood.
+After a restart all clients connect at once, and each is untrusted at first. So while the oldest such connection is
+starting, further ones wait in the kernel. During a flood the server keeps accepting, because real clients would
+otherwise wait behind the flood.
 """
 
 import socket
@@ -31,21 +31,21 @@ from bankd.errors import AddressUnusable
 from bankd.server.http2.calls import HOST_SHARE, Call, Service
 from bankd.server.http2.connection import Http2Connection
 from bankd.server.http2.holdings import Holdings
-from bankd.server.http2.transport import NoTurns, Transport, Turns
+from bankd.server.http2.transport import ImmediateScheduler, Scheduler, Transport
 from bankd.server.process.selector import READ, make_selector
 from bankd.wire.tls.session import TlsSession
 
 BACKLOG: Final = 1024  # after a restart all clients connect at once
 ACCEPTS_AT_ONCE: Final = 16  # a TLS handshake takes about a millisecond
 HELD_BYTES_MAX: Final = 512 * 2**20  # of answers that wait for clients, and of frames that have not arrived whole
-STRANGERS_BYTES_MAX: Final = 512 * 2**20  # memory for connections without rights, split evenly between addresses
-# Above this part of the strangers' memory, accepting may pause. The rest lets existing connections grow.
-CROWDED: Final = 3 / 4
-FLOOD_CLOSED_MIN: Final = 16  # A listener counts as flooded once its `closed_strangers` reaches this.
+UNTRUSTED_BYTES_MAX: Final = 512 * 2**20  # memory for connections without rights, split evenly between addresses
+# Above this part of the untrusted callers' memory, accepting may pause. The rest lets existing connections grow.
+NEARLY_FULL: Final = 3 / 4
+FLOOD_CLOSED_MIN: Final = 16  # A listener counts as flooded once its `closed_untrusted` reaches this.
 LOOKS_MAX: Final = 4  # for connections that are ready, in one pass
 ENOUGH_READY: Final = 64  # so many are worth a pass of their own
 CHECK_INTERVAL_S: Final = 1.0
-CHECKED_AT_ONCE: Final = 200  # connections, in a few milliseconds. Then other work has its turn
+CHECKED_AT_ONCE: Final = 200  # connections, in a few milliseconds. Then other work runs
 AGE_VARIES: Final = 0.1  # so that clients that connected together do not connect again together
 
 
@@ -61,25 +61,25 @@ class _Listener:
     socket: socket.socket
     tls_context: Callable[[], SSLContext] | None
     connections_max: int
-    strangers: Holdings[Transport] = attrs.field(factory=Holdings)
+    untrusted: Holdings[Transport] = attrs.field(factory=Holdings)
     connections: dict[Transport, None] = attrs.field(factory=dict)
     by_host: Counter[str] = attrs.field(factory=Counter)
     refused: int = 0
-    # Strangers closed for lack of room, minus those that proved rights, since a check last found room.
-    closed_strangers: int = 0
+    # Untrusted callers closed for lack of room, minus those that proved rights, since a check last found room.
+    closed_untrusted: int = 0
 
     def has_room(self, host: str) -> bool:
         return self.by_host[host] < HOST_SHARE * (self.connections_max - len(self.connections))
 
-    def oldest_stranger(self) -> Transport:
-        return next(iter(self.strangers.of_largest_host()))
+    def oldest_untrusted(self) -> Transport:
+        return next(iter(self.untrusted.of_largest_host()))
 
-    def is_crowded(self, bytes_max: int) -> bool:
-        return self.strangers.sum_bytes > CROWDED * bytes_max
+    def is_nearly_full(self, bytes_max: int) -> bool:
+        return self.untrusted.sum_bytes > NEARLY_FULL * bytes_max
 
     def should_pause(self, bytes_max: int) -> bool:
-        is_flooded = self.closed_strangers >= FLOOD_CLOSED_MIN
-        return self.is_crowded(bytes_max) and not is_flooded and self.oldest_stranger().is_starting
+        is_flooded = self.closed_untrusted >= FLOOD_CLOSED_MIN
+        return self.is_nearly_full(bytes_max) and not is_flooded and self.oldest_untrusted().is_starting
 
 
 class GrpcServer:
@@ -87,7 +87,8 @@ class GrpcServer:
 
     `connections_max` is for each address, and `tls_connections_max` may lower it for those with TLS.
 
-    Connections live for about `age_s_max`, and end without a failed call. `turns` is for a process that has other work.
+    Connections live for about `age_s_max`, and end without a failed call. `scheduler` is for a process that has other
+    work.
     """
 
     def __init__(
@@ -98,18 +99,18 @@ class GrpcServer:
         age_s_max: float = inf,
         on_received: Callable[[], None] = lambda: None,
         held_bytes_max: int = HELD_BYTES_MAX,
-        strangers_bytes_max: int = STRANGERS_BYTES_MAX,
+        untrusted_bytes_max: int = UNTRUSTED_BYTES_MAX,
         tls_connections_max: int | None = None,
-        turns: Turns = NoTurns(),  # noqa: B008
+        scheduler: Scheduler = ImmediateScheduler(),  # noqa: B008
     ) -> None:
         self._service = service
         self._connections_max = connections_max
         self._tls_connections_max = min(connections_max, tls_connections_max or connections_max)
-        self._strangers_bytes_max = strangers_bytes_max
+        self._untrusted_bytes_max = untrusted_bytes_max
         self._age_s_max = age_s_max
         self._on_received = on_received
         self._held_bytes_max = held_bytes_max
-        self._turns = turns
+        self._scheduler = scheduler
         self._selector = make_selector()
         self._on_ready: dict[int, Callable[[int], None]] = {}  # by descriptor; gets the events
         self._listeners: list[_Listener] = []
@@ -201,7 +202,7 @@ class GrpcServer:
         No socket is read twice in a pass. A second read could find the end of the stream, and close the connection
         before its answers are sent.
         """
-        self._turns.begin()
+        self._scheduler.begin()
         served: set[int] = set()
         for _ in range(LOOKS_MAX):
             before = len(served)
@@ -215,7 +216,7 @@ class GrpcServer:
 
     def _accept(self, listener: _Listener, events: int = 0, *, accepts_max: int = ACCEPTS_AT_ONCE) -> None:
         for _ in range(accepts_max):
-            if self._all_closed is None and listener.should_pause(self._strangers_bytes_each):
+            if self._all_closed is None and listener.should_pause(self._untrusted_bytes_each):
                 self._rest(listener)
                 return
             try:
@@ -226,8 +227,8 @@ class GrpcServer:
                 self._rest(listener)
                 return
             host = place[0].removeprefix("::ffff:")
-            if not listener.has_room(host) and listener.strangers.sum_bytes:
-                listener.oldest_stranger().close()
+            if not listener.has_room(host) and listener.untrusted.sum_bytes:
+                listener.oldest_untrusted().close()
             if not listener.has_room(host):
                 listener.refused += 1
                 accepted.close()
@@ -265,7 +266,7 @@ class GrpcServer:
             partial(self._count_held, listener),
             lambda: self._closed(listener, connection, descriptor),
             host=host,
-            turns=self._turns,
+            scheduler=self._scheduler,
         )
         self._on_ready[descriptor] = connection.on_ready
         listener.connections[connection] = None
@@ -287,25 +288,25 @@ class GrpcServer:
             self.together(lambda: None)
 
     @property
-    def _strangers_bytes_each(self) -> int:
-        return self._strangers_bytes_max // max(len(self._listeners), 1)
+    def _untrusted_bytes_each(self) -> int:
+        return self._untrusted_bytes_max // max(len(self._listeners), 1)
 
     def _count_held(self, listener: _Listener, connection: Transport) -> None:
         """Count what a connection holds now. Close connections, maybe this one, while all together hold too much."""
-        size, is_stranger = connection.held_bytes, connection.is_stranger
-        before = listener.strangers.sum_bytes
-        self._held.set(connection.host, connection, 0 if is_stranger else size)
-        listener.strangers.set(connection.host, connection, connection.base_bytes + size if is_stranger else 0)
-        has_left = not is_stranger and listener.strangers.sum_bytes < before
+        size, is_untrusted = connection.held_bytes, connection.is_untrusted
+        before = listener.untrusted.sum_bytes
+        self._held.set(connection.host, connection, 0 if is_untrusted else size)
+        listener.untrusted.set(connection.host, connection, connection.base_bytes + size if is_untrusted else 0)
+        has_left = not is_untrusted and listener.untrusted.sum_bytes < before
         if has_left:
             self._wake_listeners()
         if connection.closed:
             return
         if has_left:  # it has shown rights
-            listener.closed_strangers = max(listener.closed_strangers - 1, 0)
-        while listener.strangers.sum_bytes > self._strangers_bytes_each:
-            listener.closed_strangers += 1
-            listener.oldest_stranger().close()
+            listener.closed_untrusted = max(listener.closed_untrusted - 1, 0)
+        while listener.untrusted.sum_bytes > self._untrusted_bytes_each:
+            listener.closed_untrusted += 1
+            listener.oldest_untrusted().close()
         while self._held.sum_bytes > self._held_bytes_max:
             own = self._held.of_largest_host()
             max(own, key=own.__getitem__).close()
@@ -330,8 +331,8 @@ class GrpcServer:
                 await trio.lowlevel.checkpoint()
             for listener in self._listeners:
                 self.together(partial(self._make_room, listener))
-                if not listener.is_crowded(self._strangers_bytes_each):
-                    listener.closed_strangers = 0
+                if not listener.is_nearly_full(self._untrusted_bytes_each):
+                    listener.closed_untrusted = 0
             self._wake_listeners()
 
     def _check(self, connections: Iterable[tuple[Transport, float]]) -> None:

@@ -8,11 +8,11 @@ from typing import Final, Protocol
 
 from bankd.errors import TlsFailed
 from bankd.server.http2.connection import Http2Connection
-from bankd.server.http2.rights import STRANGER_S_MAX
+from bankd.server.http2.rights import UNTRUSTED_S_MAX
 from bankd.server.process.selector import READ, WRITE, Selector
 from bankd.wire.tls.session import SESSION_BYTES_MAX, TlsSession
 
-RECEIVE_BYTES: Final = 32 * 1024  # of one read: some hundred calls, and then it is the next client's turn
+RECEIVE_BYTES: Final = 32 * 1024  # of one read: some hundred calls, and then the next client is read
 UNSENT_BYTES_MAX: Final = 2**20  # while more wait for the kernel, nothing more is read from a client that does not read
 BASE_BYTES: Final = 64 * 2**10  # the memory of an idle connection: its table of header fields, or its TLS state
 TLS_BUFFERS_BYTES_MAX: Final = 64 * 2**10  # in addition to BASE_BYTES; TLS buffers grow with the data they carry
@@ -25,7 +25,7 @@ SILENT_CHECKS_MAX: Final = 50  # then it is gone
 FAREWELL_CHECKS_MAX: Final = 2  # for a client to answer that it opens no more streams
 # The checks that a starting client gets for its next step; it may be opening hundreds of connections at once.
 STARTING_CHECKS_MAX: Final = 3
-STRANGER_CHECKS_MAX: Final = 2 * STRANGER_S_MAX  # seconds until a stranger that was asked to leave is closed
+UNTRUSTED_CHECKS_MAX: Final = 2 * UNTRUSTED_S_MAX  # seconds until a connection that was asked to leave is closed
 LINGER_CHECKS_MAX: Final = 5  # for a client to read the last answers, and close its side
 
 _log = logging.getLogger("bankd.grpc_server.transport")
@@ -33,17 +33,17 @@ _log = logging.getLogger("bankd.grpc_server.transport")
 Callback = Callable[[], None]
 
 
-class Turns(Protocol):
+class Scheduler(Protocol):
     """Decides when clients are read. A node, which has other work, uses `bankd/server/node/io/fair_queue.py`."""
 
     receive_bytes: int  # of one read
 
     def begin(self) -> None: ...  # some clients have sent something
     def do_now(self, work: Callback) -> bool: ...  # False: it is not done, because others wait, or there is no time
-    def post(self, caller: str, work: Callback) -> None: ...  # have it done when it is the caller's turn
+    def post(self, caller: str, work: Callback) -> None: ...  # queue it; callers are served round-robin
 
 
-class NoTurns:
+class ImmediateScheduler:
     """For a process that does nothing else."""
 
     receive_bytes = RECEIVE_BYTES
@@ -62,7 +62,7 @@ class NoTurns:
 class Transport:
     """One client's connection: its socket, its TLS session, and its HTTP/2 state in `http2`.
 
-    `on_held` is called when `held_bytes`, `base_bytes` or `is_stranger` has changed.
+    `on_held` is called when `held_bytes`, `base_bytes` or `is_untrusted` has changed.
     """
 
     def __init__(
@@ -75,23 +75,23 @@ class Transport:
         on_closed: Callable[[], None],
         *,
         host: str = "",
-        turns: Turns = NoTurns(),  # noqa: B008
+        scheduler: Scheduler = ImmediateScheduler(),  # noqa: B008
     ) -> None:
         self.http2 = http2
         self.closed = False
         self.held_bytes = 0  # of answers that wait for the client, and of frames that have not arrived whole
-        self.is_stranger = True  # no caller with rights uses it, as far as is known
-        self.base_bytes = BASE_BYTES  # the memory that a stranger's connection may take besides `held_bytes`
+        self.is_untrusted = True  # no caller with rights uses it, as far as is known
+        self.base_bytes = BASE_BYTES  # the memory that an untrusted connection may take besides `held_bytes`
         self._handshake_bytes = 0  # the bytes of the handshake that this side has sent
-        self._stranger_checks = 0
+        self._untrusted_checks = 0
         self._socket = connected
         self._tls = tls
         self._selector = selector
         self._on_held = on_held
         self._on_closed = on_closed
         self.host = host
-        self._turns = turns
-        self._waits = False  # for its turn to be read
+        self._scheduler = scheduler
+        self._waits = False  # for the scheduler to read it
         self._unsent = bytearray()  # the kernel has no room for it yet
         self._lingers = False  # until the client has read the last answers
         self._quiet_checks = 0  # since the client was heard last
@@ -103,9 +103,9 @@ class Transport:
         """The socket can be read, has room, or has failed."""
         if events != READ and self._events & WRITE:
             self._continue_sending()
-        if events != WRITE and self._events & READ and not self._waits and not self._turns.do_now(self._read):
+        if events != WRITE and self._events & READ and not self._waits and not self._scheduler.do_now(self._read):
             self._waits = True  # until then the selector reports it again and again
-            self._turns.post(self.host, self._read)
+            self._scheduler.post(self.host, self._read)
 
     def flush(self) -> None:
         """Send what there is, as far as the kernel has room."""
@@ -128,8 +128,8 @@ class Transport:
         self._quiet_checks += 1
         self.http2.check()
         is_late = not self.http2.greeted and self.http2.age_s > HANDSHAKE_S_MAX
-        self._stranger_checks = 0 if self.http2.rights.has_rights else self._stranger_checks + 1
-        is_late |= self._stranger_checks > STRANGER_CHECKS_MAX and not self.http2.streams
+        self._untrusted_checks = 0 if self.http2.rights.has_rights else self._untrusted_checks + 1
+        is_late |= self._untrusted_checks > UNTRUSTED_CHECKS_MAX and not self.http2.streams
         if is_late or self._quiet_checks > (LINGER_CHECKS_MAX if self._lingers else SILENT_CHECKS_MAX):
             self.close()
             return
@@ -139,7 +139,7 @@ class Transport:
             self._leaving_checks += 1
             if self._leaving_checks > FAREWELL_CHECKS_MAX:
                 self.http2.refuse_streams()
-        if self._stranger_checks > STRANGER_S_MAX:
+        if self._untrusted_checks > UNTRUSTED_S_MAX:
             self.go_away()
         self._count_held()
 
@@ -185,9 +185,9 @@ class Transport:
     def _read(self) -> None:
         self._waits = False
         if self.closed:
-            return  # while it waited for its turn
+            return  # while it waited for the scheduler
         try:
-            data = self._socket.recv(self._turns.receive_bytes)
+            data = self._socket.recv(self._scheduler.receive_bytes)
         except BlockingIOError:
             return
         except OSError:
@@ -202,7 +202,7 @@ class Transport:
             else:
                 self._receive_encrypted(self._tls, data)
             if not self.http2.rights.has_rights:
-                self.flush()  # so its answers are counted before the next stranger is read
+                self.flush()  # so its answers are counted before the next untrusted caller is read
             if len(self._unsent) > UNSENT_BYTES_MAX and not self.closed:
                 self._wait_for(WRITE)
             self._count_held()
@@ -272,10 +272,10 @@ class Transport:
 
     def _count_held(self) -> None:
         held_bytes = 0 if self.closed else len(self._unsent) + self.http2.held_bytes + self.http2.reader.held_bytes
-        is_stranger = not (self.closed or self.http2.rights.has_rights)
-        base_bytes = self._estimate_base_bytes() if is_stranger else BASE_BYTES
-        if held_bytes != self.held_bytes or is_stranger is not self.is_stranger or base_bytes != self.base_bytes:
-            self.held_bytes, self.is_stranger, self.base_bytes = held_bytes, is_stranger, base_bytes
+        is_untrusted = not (self.closed or self.http2.rights.has_rights)
+        base_bytes = self._estimate_base_bytes() if is_untrusted else BASE_BYTES
+        if held_bytes != self.held_bytes or is_untrusted is not self.is_untrusted or base_bytes != self.base_bytes:
+            self.held_bytes, self.is_untrusted, self.base_bytes = held_bytes, is_untrusted, base_bytes
             self._on_held(self)
 
     def _estimate_base_bytes(self) -> int:

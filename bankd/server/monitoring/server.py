@@ -6,9 +6,9 @@ a tenth of the event loop's time, and everyone else waits:
 - It makes one page at a time, in pieces if it is long, and after each it pauses for nine times as long as that took.
 - It has at most CONNECTIONS_MAX connections. If there are that many, a new one replaces the one that has been waiting
   for a request the longest.
-- A connection that has shown no rights is replaced first, whatever it is doing. It must ask within STRANGER_S_MAX.
-  After that it gets one more answer, which says that the connection ends. Closing it without a word would fail the
-  probe that a load balancer sends at the same moment.
+- A connection that has shown no rights is replaced first, whatever it is doing. It must ask within
+  UNTRUSTED_S_MAX. After that it gets one more answer, which says that the connection ends. Closing it without a
+  word would fail the probe that a load balancer sends at the same moment.
 """
 
 import logging
@@ -41,8 +41,9 @@ PAGE_PAUSE_S_MIN: Final = 0.005  # reading a request and writing its response ta
 PAUSES: Final = 9  # times what a page took, or a piece of it
 HANDSHAKE_S_MAX: Final = 5.0
 REQUEST_S_MAX: Final = 120.0  # a scraper keeps its connection between two scrapes, mostly a minute apart at most
-STRANGER_S_MAX: Final = 10.0
-# A stranger gets this much longer for its last request. Added to STRANGER_S_MAX, it matches no usual probe interval.
+UNTRUSTED_S_MAX: Final = 10.0
+# An untrusted caller gets this much longer for its last request. Added to UNTRUSTED_S_MAX, it matches no
+# usual probe interval.
 PROBE_S_MAX: Final = 25.0
 ACCEPT_RETRY_S: Final = 0.1  # after a failure: mostly the process has too many open files
 
@@ -74,8 +75,8 @@ class HttpServer:
         self._connections = 0
         self._streams = 0
         self._waiting: dict[anyio.CancelScope, None] = {}  # connections without a request, the oldest first
-        self._strangers: dict[anyio.CancelScope, None] = {}  # connections that have shown no rights, the oldest first
-        self._turn = anyio.Lock()
+        self._untrusted: dict[anyio.CancelScope, None] = {}  # connections that have shown no rights, the oldest first
+        self._page_lock = anyio.Lock()
 
     async def run(self, accept: Callable[[], Awaitable[ByteStream]]) -> None:
         """Serve what `accept` returns until cancelled. Call it once for each listener."""
@@ -95,11 +96,11 @@ class HttpServer:
         try:
             if self._connections <= CONNECTIONS_MAX or self._end_oldest():
                 with anyio.CancelScope() as place:
-                    self._strangers[place] = None
+                    self._untrusted[place] = None
                     try:
                         await self._converse(stream, place)
                     finally:
-                        self._strangers.pop(place, None)
+                        self._untrusted.pop(place, None)
         except (OSError, anyio.BrokenResourceError, anyio.ClosedResourceError, anyio.EndOfStream):
             pass  # connections end all the time
         except Exception:  # a fault of the pages must not end a node
@@ -109,7 +110,7 @@ class HttpServer:
             await anyio.aclose_forcefully(stream)
 
     async def _converse(self, stream: ByteStream, place: anyio.CancelScope) -> None:
-        leaves_s = asks_by_s = anyio.current_time() + STRANGER_S_MAX
+        leaves_s = asks_by_s = anyio.current_time() + UNTRUSTED_S_MAX
         context, owner = self._tls_context(), None
         host = str(stream.extra(SocketAttribute.remote_address, ("?", 0))[0])
         if context is not None:
@@ -130,15 +131,15 @@ class HttpServer:
         connection = HttpConnection(stream)
         while True:
             request = None
-            with anyio.CancelScope(deadline=asks_by_s) if place in self._strangers else self._wait(REQUEST_S_MAX):
+            with anyio.CancelScope(deadline=asks_by_s) if place in self._untrusted else self._wait(REQUEST_S_MAX):
                 request = await connection.receive()
             if request is None:
                 return
             rights = await self._rights(request, owner)
             if rights is not None:
-                self._strangers.pop(place, None)
+                self._untrusted.pop(place, None)
             response = await self._answer(request, owner, self._check(request, rights, host))
-            if place in self._strangers and anyio.current_time() >= leaves_s:
+            if place in self._untrusted and anyio.current_time() >= leaves_s:
                 response = attrs.evolve(response, headers=(*response.headers, ("connection", "close")))
             await self._respond(connection, request, response)
             asks_by_s = leaves_s + PROBE_S_MAX
@@ -158,7 +159,7 @@ class HttpServer:
 
         Return False if there is no such connection.
         """
-        candidates = self._strangers or self._waiting
+        candidates = self._untrusted or self._waiting
         oldest = next(iter(candidates), None)
         if oldest is None:
             return False
@@ -180,7 +181,7 @@ class HttpServer:
         return denial
 
     async def _answer(self, request: Request, owner: CertificateName | None, denial: Refusal | None) -> Response:
-        async with self._turn:
+        async with self._page_lock:
             response = await _work(lambda: answer(self._pages, request) if denial is None else refuse(denial))
             body = response.body
             if isinstance(body, Iterator):

@@ -4,21 +4,21 @@ Several limits may apply, and the tightest one counts: the machine's available m
 cgroup and of all cgroups above it (a container, a systemd unit), and ulimit. The page cache counts as free,
 because the kernel reclaims it.
 
-The buffers of connections are limited in *shares* of this memory (`share_bytes`). A *stranger* is a caller that has not
+The buffers of connections are limited in *shares* of this memory (`share_bytes`). An *untrusted* caller has not
 shown a valid token or certificate. The limits of gRPC are fixed when the process starts.
 
 At listen.address:
-- Handshakes and the connections of strangers get 1 share each, at 256 KiB for one, and there are at most 256
-  handshakes. Beyond that, the host with the most loses its oldest one. A stranger has 5 seconds for TLS and a Hello of
-  4 KiB, and is closed 12 seconds later. It may send frames of 16 KiB, and leave 16 KiB of answers unread.
+- Handshakes and untrusted connections get 1 share each, at 256 KiB for one, and there are at most 256 handshakes.
+  Beyond that, the host with the most loses its oldest one. An untrusted caller has 5 seconds for TLS and a Hello of 4
+  KiB, and is closed 12 seconds later. It may send frames of 16 KiB, and leave 16 KiB of answers unread.
 - Arriving frames and unread answers of all others get 2 shares, except for Raft between members. Beyond that, a large
   request gets OVERLOADED, and a connection with unread answers is closed.
 
-At a gRPC port (server/http2/rights.py has the sizes and times for strangers):
-- The connections of strangers get 2 shares, at 64 to 256 KiB for one. Beyond that, new connections wait for up to 10
-  seconds, or the host with the most loses its oldest one.
-- The calls of strangers get half a share. Arriving requests, waiting writes and waiting reads get 1 share each. Beyond
-  that, a call gets OVERLOADED. On a node, a share counts as at most 64 MiB here and for unread answers.
+At a gRPC port (server/http2/rights.py has the sizes and times for untrusted callers):
+- Untrusted connections get 2 shares, at 64 to 256 KiB for one. Beyond that, new connections wait for up to 10 seconds,
+  or the host with the most loses its oldest one.
+- Untrusted calls get half a share. Arriving requests, waiting writes and waiting reads get 1 share each. Beyond that, a
+  call gets OVERLOADED. On a node, a share counts as at most 64 MiB here and for unread answers.
 - Unread answers get 1 share on a node, and 2 on a gateway. Beyond that, the host that holds the most loses its fullest
   connection.
 - Connections with TLS get 8 shares, at 64 KiB for one.

@@ -6,7 +6,7 @@ A run has three phases:
 - In the progress phase, everything is repaired except `plan.stays_down`. Clients finish their calls, and two more
   clients make a write and a read. The write must be acknowledged within ten election timeouts, and the read by the end
   (V1). An upgrade is completed if the cluster version was raised in it, or should have been.
-- Then the cluster rests until every running member has applied all committed entries, and for a few heartbeats more.
+- Then the cluster is idle until every running member has applied all committed entries, and for a few heartbeats more.
   If the plan has an idle time, another node is then asked to lead, and only its own entries can expire holds.
 
 A failed assertion or an unexpected exception of the product is a violation too, with the name CRASH. The same plan
@@ -180,7 +180,7 @@ class Cluster:
             self._operator.ask()
 
     def _finish(self) -> None:
-        """Wait for the calls in progress, and let the cluster rest."""
+        """Wait for the calls in progress, and let the cluster become idle."""
         product, queue = self._plan.product, self.context.queue
         queue.run_until(queue.now_ns + REST_HEARTBEATS * product.heartbeat_ns)
         latest_ns = queue.now_ns + max(REST_ELECTION_TIMEOUTS_MAX * product.election_timeout_ns, REST_NS_MIN)

@@ -4,7 +4,7 @@ All nodes write the same files: file `k` of a kind has its rows `k * file_rows` 
 no part in a snapshot before it is complete. A crash leaves files that no snapshot lists yet. The next snapshot needs
 the same ones, and writes them again.
 
-A call that blocks waits for one or two turns of a busy event loop, and for the interpreter's lock after each of its
+A call that blocks waits for one or two passes of a busy event loop, and for the interpreter's lock after each of its
 system calls. So there are few, and each does much.
 """
 

@@ -38,7 +38,7 @@ class SnapshotEvent(Enum):
     NOT_RECEIVED = "snapshot_not_received"
 
 
-def rest() -> None:
+def long_pause() -> None:
     """A step that does nothing, for work that is in no hurry. A node makes a long pause in its place."""
 
 
@@ -122,19 +122,19 @@ class JobQueue:
         self.on_job()
         return True
 
-    def in_turns(self, work: Work[None]) -> Work[None]:
-        """Run `work` as a job of this queue. After each of its steps, the jobs that wait have their turns."""
+    def in_round_robin(self, work: Work[None]) -> Work[None]:
+        """Run `work` as a job of this queue. After each of its steps, the jobs that wait run."""
         with suppress(StopIteration):
-            yield from self._take_turn(work, next(work))
+            yield from self._run_step(work, next(work))
 
-    def _take_turn(self, work: Work[None], step: Step) -> Work[None]:
+    def _run_step(self, work: Work[None], step: Step) -> Work[None]:
         error: Exception | None = None
         try:
             yield step
         except Exception as failure:  # the work handles it, or raises it again
             error = failure
         with suppress(StopIteration):
-            self._jobs.append(partial(self._take_turn, work, next_step(work, error)))
+            self._jobs.append(partial(self._run_step, work, next_step(work, error)))
 
     def next_work(self) -> Work[None] | None:
         """Start the next job; the one before it must have ended. None: the queue is empty."""

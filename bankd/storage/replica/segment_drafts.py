@@ -1,4 +1,4 @@
-"""Write a segment of an index (storage/history/id_segment.py) in steps. It may rest between any two of them."""
+"""Write a segment of an index (storage/history/id_segment.py) in steps. It may pause between any two of them."""
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
@@ -11,7 +11,7 @@ from bankd.storage.files.pending_file import PendingFile
 from bankd.storage.history.id_index import filter_bits
 from bankd.storage.history.id_segment import Contents, MergeInput, Segment, SegmentUnusable, encode_segment, parts_of
 from bankd.storage.history.store import HistoryStore
-from bankd.storage.replica.jobs import Work, io_step, rest
+from bankd.storage.replica.jobs import Work, io_step, long_pause
 
 T = TypeVar("T")
 
@@ -40,17 +40,17 @@ class SegmentDraft:
         return not self._parts_left
 
     def write(self, files: int) -> Work[None]:
-        """Write about as many more ids as so many history files have, with a rest after each part.
+        """Write about as many more ids as so many history files have, with a pause after each part.
 
-        All nodes merge at the same time. Without rests, that would show in the time that calls take.
+        All nodes merge at the same time. Without pauses, that would show in the time that calls take.
         """
         parts = -(-parts_of(self.contents.records) * files // len(self.contents.files))
         for _ in range(min(parts, self._parts_left)):
             yield from self._write_part()
-            yield rest
+            yield long_pause
 
     def finish(self) -> Work[Segment]:
-        """Write what is left without a rest, and give the segment its name."""
+        """Write what is left without a pause, and give the segment its name."""
         while self._parts_left:
             yield from self._write_part()
         return (yield from self._attempt(self._publish))

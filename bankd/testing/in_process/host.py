@@ -203,7 +203,7 @@ class Host:
             commit=partial(self._commit, process),
             worker_thread=partial(SideLoop, self.disk),
             close=partial(self._close, process),
-            read_supplies=self._read_supplies,
+            read_resources=self._read_resources,
             wall_ns=self.wall_ns,
             random=self._random,
             new_u64=self._random.u64,
@@ -230,7 +230,7 @@ class Host:
             raise self.close_fails_with
         committer.close()
 
-    async def _read_supplies(self, _path: str, _memory_limit_bytes: int | None) -> tuple[int, Memory]:
+    async def _read_resources(self, _path: str, _memory_limit_bytes: int | None) -> tuple[int, Memory]:
         if isinstance(self.free_bytes, Exception):
             raise self.free_bytes
         return self.free_bytes, self.memory

@@ -25,5 +25,5 @@ def use_small_files(file_rows, replace=setattr):
     replace(node, "SnapshotManager", manager_of_small_files)
     replace(SnapshotPolicy, "_steps", Counts(NEVER, file_rows, NEVER, NEVER))
     replace(Replica, "_answer_reads", answer_reads_after_snapshot)
-    for pause in ("REST_S", "URGENT_REST_S", "LONG_REST_S"):
+    for pause in ("PAUSE_S", "URGENT_PAUSE_S", "LONG_PAUSE_S"):
         replace(snapshots, pause, 0)

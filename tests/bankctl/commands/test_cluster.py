@@ -6,7 +6,7 @@ import pytest
 from bankctl.commands.cluster import status as commands
 from bankd.base.cluster_view import checks_of, unfinished_change, view_of
 from bankd.errors import Code, Exit, Refusal, Unavailable
-from bankd.server.node.admission.supplies import history_shortage
+from bankd.server.node.admission.resources import history_shortage
 from bankd.status import MeshMember, NodeStatus, SecurityStatus, Shortage
 from bankd.types import DirectoryId, LogIndex, NodeId, Term
 from bankd.wire.methods import Method

@@ -4,7 +4,7 @@ import attrs
 import pytest
 
 from bankd.client import legs
-from bankd.client.core.coalescer import CROWD_MIN, GATHERED_IN_PROGRESS_MAX, GATHERED_ROWS_MAX
+from bankd.client.core.coalescer import BURST_CALLERS_MIN, GATHERED_IN_PROGRESS_MAX, GATHERED_ROWS_MAX
 from bankd.client.core.transactions import GATHERED_LEGS_MAX, transaction_row
 from bankd.client.retry import RetryPolicy
 from bankd.core.replica.refusals import overloaded
@@ -68,19 +68,19 @@ def test_transfers_gather_while_enough_batches_are_out_and_then_leave_together()
     assert [tx_ids(frame) for frame in table.sent(connection)] == [[row.idempotency_key for row in rows]]
 
 
-def after_crowd(table):
-    """A link that has just answered a crowd of callers."""
+def after_burst(table):
+    """A link that has just answered a burst of callers."""
     connection = ready(table)
-    for _ in range(CROWD_MIN):
+    for _ in range(BURST_CALLERS_MIN):
         table.transfer()
     table.answer(connection, table.sent(connection)[0])
     return connection
 
 
-def test_half_of_a_crowd_need_not_wait_for_the_rest_and_a_straggler_waits_for_more():
+def test_half_of_a_burst_need_not_wait_for_the_rest_and_a_straggler_waits_for_more():
     table = Table.of()
-    connection = after_crowd(table)
-    for _ in range(CROWD_MIN // 2):
+    connection = after_burst(table)
+    for _ in range(BURST_CALLERS_MIN // 2):
         assert not table.core.has_many_rows
         table.transfer()
         assert not table.core.has_single_caller
@@ -92,9 +92,9 @@ def test_half_of_a_crowd_need_not_wait_for_the_rest_and_a_straggler_waits_for_mo
     assert [tx_ids(frame) for frame in table.sent(connection)] == [[straggler.idempotency_key]]
 
 
-def test_caller_that_is_left_of_a_crowd_never_waits_and_is_soon_alone_again():
+def test_caller_that_is_left_of_a_burst_never_waits_and_is_soon_alone_again():
     table = Table.of()
-    connection = after_crowd(table)
+    connection = after_burst(table)
     for _ in range(2):
         table.transfer()
         table.answer(connection, table.sent(connection)[0])

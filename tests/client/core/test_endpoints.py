@@ -1,6 +1,6 @@
 """Which node is next: the hinted leader first, and each other node once a round."""
 
-from bankd.client.core.endpoints import HINT_REST_S, HOPS_MAX, Endpoints
+from bankd.client.core.endpoints import HINT_PAUSE_S, HOPS_MAX, Endpoints
 from bankd.types import LogIndex
 
 
@@ -14,8 +14,8 @@ def test_hints_rest_after_three_hops_in_a_row():  # X07
     endpoints = Endpoints(("a:1", "b:1"))
     assert HOPS_MAX == 3
     assert [endpoints.follow("b:1", now=0.0) for _ in range(5)] == [True, True, True, False, False]
-    assert not endpoints.follow("b:1", now=HINT_REST_S * 0.99)
-    assert endpoints.follow("b:1", now=HINT_REST_S)
+    assert not endpoints.follow("b:1", now=HINT_PAUSE_S * 0.99)
+    assert endpoints.follow("b:1", now=HINT_PAUSE_S)
 
 
 def test_answer_resets_failures_and_hops():

@@ -12,7 +12,7 @@ import trio.testing
 from bankd.client import BankClient
 from bankd.client.core.batches import result_of
 from bankd.client.core.calls import get_balance, transfer_row
-from bankd.client.core.coalescer import CROWD_MIN
+from bankd.client.core.coalescer import BURST_CALLERS_MIN
 from bankd.client.drivers.aio_driver import EARLY_READS, AioDriver
 from bankd.client.drivers.loop_adapters import SocketTransport
 from bankd.client.toolkit.options import ClientOptions
@@ -106,25 +106,25 @@ async def test_the_first_of_many_reads_leave_before_the_last_ones_are_made(serve
     assert balances == [1000] * (1 + 2 * EARLY_READS)
 
 
-async def test_half_of_a_crowd_leaves_before_the_rest_has_called_but_only_on_a_connection(server, monkeypatch):
+async def test_half_of_a_burst_leaves_before_the_rest_has_called_but_only_on_a_connection(server, monkeypatch):
     sizes = []
 
     def send_now(transport, data):
-        sizes.append(data.count(b"crowd-"))
+        sizes.append(data.count(b"burst-"))
         return os.write(transport._socket.fileno(), data)
 
-    async def crowd(name):
+    async def burst(name):
         async with trio.open_nursery() as callers:
-            for number in range(2 * CROWD_MIN):
-                callers.start_soon(partial(client.transfer, "a", "b", 1, tx_id=f"crowd-{name}-{number}"))
+            for number in range(2 * BURST_CALLERS_MIN):
+                callers.start_soon(partial(client.transfer, "a", "b", 1, tx_id=f"burst-{name}-{number}"))
         await trio.testing.wait_all_tasks_blocked()
 
     async with BankClient(server.address) as client:
-        await crowd("first")
+        await burst("first")
         driver = client._driver
         driver._core.disconnected(driver._core.connections[0], "was cut", driver.now())
-        await crowd("while it connects")
+        await burst("while it connects")
         monkeypatch.setattr(SocketTransport, "send_now", send_now)
-        await crowd("connected")
-        assert (await client.get_balance("a")).balance == 1000 - 3 * 2 * CROWD_MIN
-    assert sizes[:2] == [CROWD_MIN, CROWD_MIN]
+        await burst("connected")
+        assert (await client.get_balance("a")).balance == 1000 - 3 * 2 * BURST_CALLERS_MIN
+    assert sizes[:2] == [BURST_CALLERS_MIN, BURST_CALLERS_MIN]

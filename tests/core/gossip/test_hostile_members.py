@@ -143,9 +143,11 @@ def test_thousand_false_names_cost_few_pings_and_keep_no_node_from_joining():
     cluster.start("n4")
     sender = cluster.member("n1", "n2").claim
     for state in (MemberState.ALIVE, MemberState.DEAD):
-        crowd = tuple(alive(f"false{number}", state=state) for number in range(MEMBERS_MAX))
+        false_members = tuple(alive(f"false{number}", state=state) for number in range(MEMBERS_MAX))
         for name in node_ids(4):
-            cluster.step(address_of(name), GossipMessage(CLUSTER_ID, sender.node_id, (sender,), PushPull(crowd, False)))
+            cluster.step(
+                address_of(name), GossipMessage(CLUSTER_ID, sender.node_id, (sender,), PushPull(false_members, False))
+            )
     all_nodes = set(node_ids(4))
     cluster.pass_time(3)
     assert {name: set(cluster.mesh(name).members) for name in all_nodes} == dict.fromkeys(all_nodes, all_nodes)

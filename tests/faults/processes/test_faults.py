@@ -129,12 +129,12 @@ def test_follower_that_runs_out_of_memory_starts_again_with_what_it_has_and_catc
 def test_ten_times_the_callers_are_refused_in_bounds_and_the_cluster_recovers(tmp_path):  # X05, B1
     settings = {**SETTINGS, "limits": f"max_in_flight = {IN_FLIGHT_MAX}"}
     with LocalCluster(tmp_path, settings=settings) as cluster, judged(cluster, seed=70):
-        trio.run(crowd, cluster)
+        trio.run(burst, cluster)
         assert all(node.running for node in cluster.nodes.values())
         assert max(resident_bytes_peak(node.pid) for node in cluster.nodes.values()) < RESIDENT_BYTES_MAX
 
 
-async def crowd(cluster):
+async def burst(cluster):
     """Call without end from everywhere, until so many calls were refused."""
     refusals = 0
 

@@ -162,11 +162,11 @@ def test_node_and_gateway_log_denials_and_opening_balances_without_the_token(unu
     for place in (unused, at_node):
         with place.channel(UNKNOWN_TOKEN) as channel:
             refused(lambda: Bank(channel).account("mine"))
-    stranger = r"audit who=\? host=\S+ call=get_account what=.* result=UNAUTHENTICATED"
+    untrusted = r"audit who=\? host=\S+ call=get_account what=.* result=UNAUTHENTICATED"
     wait_for_line(unused.node, r"audit who=operator host=\S+ call=transfer what=.* result=PERMISSION_DENIED")
     wait_for_line(unused.node, f"audit who=manager .* what='opening balance 7 for {name}' result=OK")
     for process in (unused.node, unused.process):
-        wait_for_line(process, stranger)
+        wait_for_line(process, untrusted)
         process.terminate()
         assert not any(token in whole_log(process) for token in (UNKNOWN_TOKEN, *TOKENS.values()))
 
@@ -175,8 +175,8 @@ def test_node_and_gateway_log_denials_and_opening_balances_without_the_token(unu
 def test_probe_of_a_gateway_is_no_refused_caller_but_other_reads_are(tmp_path):
     with (
         run_secured(tmp_path) as secured,  # The gateway is SERVING, so it has probed.
-        SyncBankClient.from_url(f"bank://{secured.node_address}/main?ca={secured.ca}") as stranger,
+        SyncBankClient.from_url(f"bank://{secured.node_address}/main?ca={secured.ca}") as untrusted,
         pytest.raises(NotAllowed),
     ):
-        stranger.get_account("mine")
+        untrusted.get_account("mine")
     assert re.findall(r"call=(\w+).*UNAUTHENTICATED", whole_log(secured.node)) == ["get_account"]

@@ -78,7 +78,7 @@ async def test_other_work_goes_on_while_many_watchers_are_told():
         nursery.start_soon(work)
         await health.set_serving(True)
         nursery.cancel_scope.cancel()
-    # trio varies whose turn is first.
+    # trio varies which task runs first.
     assert max(after - before for before, after in pairwise([0, *told])) <= 2 * TOLD_AT_ONCE
     client.take()
     assert {bytes(answer.data[-1:]) for answer in client.answers.values()} == {bytes([SERVING])}

@@ -170,7 +170,7 @@ async def test_other_work_goes_on_while_many_connections_are_checked(client, mon
             done.append("other work")
             await trio.lowlevel.checkpoint()
         # Assert before the connections close, because the checks go on meanwhile.
-        assert "check check check" not in " ".join(done)  # trio varies whose turn is first
+        assert "check check check" not in " ".join(done)  # trio varies which task runs first
 
 
 def test_client_that_never_greets_is_closed_however_often_it_sends_something():
@@ -232,7 +232,7 @@ async def test_bug_costs_only_the_connection_that_meets_it(client, caplog):
 
 
 class NoTime:
-    """Turns in a process that is busy with other work."""
+    """A scheduler in a process that is busy with other work."""
 
     receive_bytes = 1000
 
@@ -250,14 +250,14 @@ class NoTime:
 
 
 async def test_client_is_read_once_when_its_turn_comes(client):
-    turns = NoTime()
-    async with serving(client, turns=turns) as (_, stream):
+    scheduler = NoTime()
+    async with serving(client, scheduler=scheduler) as (_, stream):
         await stream.send_all(GREETING + client.call(1, ECHO, b"hello"))
-        while not turns.waiting:
+        while not scheduler.waiting:
             await trio.lowlevel.checkpoint()
         for _ in range(10):  # passes in which there is still something to read
             await trio.lowlevel.checkpoint()
-        [(caller, read)] = turns.waiting
+        [(caller, read)] = scheduler.waiting
         assert (caller, client.answers[1].ended) == (HOST, False)
         read()
         await read_until(stream, client, lambda: client.answers[1].ended)

@@ -19,8 +19,8 @@ from bankd.server.monitoring.server import (
     ACCEPT_PAUSE_S,
     PAGE_PAUSE_S_MIN,
     REQUEST_S_MAX,
-    STRANGER_S_MAX,
     STREAMS_MAX,
+    UNTRUSTED_S_MAX,
     HttpServer,
 )
 from bankd.server.node.monitor.pages import TrioStream
@@ -170,14 +170,14 @@ async def test_connection_that_asks_nothing_gives_way_to_a_new_one(autojump_cloc
 
 async def test_connection_without_rights_has_little_time_however_often_it_asks(autojump_clock):
     async with serving() as visitors:
-        stranger, scraper = visitors.connect(), visitors.connect()
+        untrusted, scraper = visitors.connect(), visitors.connect()
         await scraper.get("/secret", token="op")
         for announced in (None, None, "close"):
-            answer = await stranger.get("/open")
+            answer = await untrusted.get("/open")
             assert (answer.status, answer.headers.get("connection")) == (200, announced)
-            await trio.sleep(0.6 * STRANGER_S_MAX)
+            await trio.sleep(0.6 * UNTRUSTED_S_MAX)
         with trio.fail_after(0.1), pytest.raises(anyio.EndOfStream):
-            await stranger.stream.receive()
+            await untrusted.stream.receive()
         await trio.sleep(REQUEST_S_MAX / 2)
         assert (await scraper.get("/secret", token="op")).status == 200
 

@@ -65,7 +65,7 @@ TRAFFIC = {
     "few at a time": Traffic(),
     "retries": Traffic(lost=0.15, retried=1),
     "lost answers": Traffic(lost=0.1, retried=0.5),
-    "crowded": Traffic(entry_writes=6, spread=3, lost=0.05, retried=1),
+    "busy": Traffic(entry_writes=6, spread=3, lost=0.05, retried=1),
 }
 
 

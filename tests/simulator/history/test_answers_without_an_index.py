@@ -7,7 +7,7 @@ import pytest
 from bankd.simulator.history.linearizability import Verdict, search
 from bankd.simulator.history.records import OutcomeFound
 from bankd.simulator.history.witness import check
-from tests.simulator.history.crowd import Crowd, crowd
+from tests.simulator.history.concurrent_clients import Workload, concurrent_history
 from tests.simulator.history.table import OK, SHORT, Table, without_indexes
 
 
@@ -61,6 +61,6 @@ def test_right_history_is_right_whichever_answers_name_their_index(seed: int) ->
     chance = random.Random(seed)
     records = [
         without_indexes(record) if chance.random() < 0.5 and not isinstance(record.result, OutcomeFound) else record
-        for record in crowd(seed, 200, Crowd(unknown=0.1))
+        for record in concurrent_history(seed, 200, Workload(unknown=0.1))
     ]
     assert check(records) == []

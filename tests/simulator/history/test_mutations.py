@@ -9,7 +9,7 @@ import pytest
 from bankd.simulator.history.linearizability import Verdict, search
 from bankd.simulator.history.records import BalanceFound, Moved, NotFound, OutcomeFound, Record
 from bankd.types import AtLeast, Bounded, LogIndex, Stale
-from tests.simulator.history.crowd import Crowd, crowd
+from tests.simulator.history.concurrent_clients import Workload, concurrent_history
 from tests.simulator.history.model import Shape, history
 from tests.simulator.history.table import (
     CONFLICT,
@@ -150,7 +150,9 @@ def test_one_wrong_answer_in_a_long_history_is_found(spoil: Callable[[Record], R
 @pytest.mark.slow
 @pytest.mark.parametrize("clients", [2, pytest.param(8, marks=pytest.mark.seeds)])
 def test_balance_that_no_writes_add_up_to_is_found_without_indexes_however_many_clients_call(clients: int) -> None:
-    records = [without_indexes(record) for record in crowd(0, 1_000, Crowd(clients=clients, unknown=0.0))]
+    records = [
+        without_indexes(record) for record in concurrent_history(0, 1_000, Workload(clients=clients, unknown=0.0))
+    ]
     reads = [number for number, record in enumerate(records) if isinstance(record.result, BalanceFound)]
     for number in random.Random(1).sample(reads, 5):
         wrong = attrs.evolve(records[number], result=BalanceFound(100_000))

@@ -16,7 +16,7 @@ from bankd.simulator.history.proposal import gives_the_answers, has_order
 from bankd.simulator.history.records import Balance, BalanceFound, Move, Moved, NotFound, OutcomeOf, Record
 from bankd.simulator.history.unknown import Unknown
 from bankd.types import LINEARIZABLE, AccountId, TxId
-from tests.simulator.history.crowd import Crowd, crowd
+from tests.simulator.history.concurrent_clients import Workload, concurrent_history
 from tests.simulator.history.table import OK, Table, without_indexes
 
 RECORDINGS = sorted(Path(__file__).parent.glob("recordings/*.jsonl.gz"))
@@ -39,14 +39,14 @@ def test_recording_of_real_nodes_whose_leader_was_killed_is_decided(file: Path, 
 @pytest.mark.parametrize("resolved", [0.9, 0.0], ids=["mostly asked for later", "never asked for"])
 @pytest.mark.parametrize("clients", [5, 10, 30])
 def test_history_of_many_clients_is_decided(clients: int, resolved: float) -> None:
-    records = crowd(0, 400, Crowd(clients=clients, unknown=0.1, resolved=resolved))
+    records = concurrent_history(0, 400, Workload(clients=clients, unknown=0.1, resolved=resolved))
     assert search(records).verdict is Verdict.LINEARIZABLE
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_history_that_names_no_index_is_decided(seed: int) -> None:
-    records = [without_indexes(record) for record in crowd(seed, 400, Crowd(clients=8, unknown=0.1))]
+    records = [without_indexes(record) for record in concurrent_history(seed, 400, Workload(clients=8, unknown=0.1))]
     assert search(records).verdict is Verdict.LINEARIZABLE
 
 
@@ -54,7 +54,7 @@ def test_history_that_names_no_index_is_decided(seed: int) -> None:
 @pytest.mark.parametrize(("clients", "seed"), [(10, 0), (20, 0), (20, 1)])
 def test_history_is_decided_whose_writes_were_lost_in_bursts(clients: int, seed: int) -> None:
     """As with each leader that is killed: some of them took effect, together, and few are asked for later."""
-    records = crowd(seed, 800, Crowd(clients=clients, outage=0.1, unknown=0.02, resolved=0.3))
+    records = concurrent_history(seed, 800, Workload(clients=clients, outage=0.1, unknown=0.02, resolved=0.3))
     assert search(records).verdict is Verdict.LINEARIZABLE
 
 
@@ -62,7 +62,8 @@ def test_history_is_decided_whose_writes_were_lost_in_bursts(clients: int, seed:
 @pytest.mark.parametrize("clients", [10, 30])
 def test_history_is_decided_in_which_every_fifth_answer_was_lost(clients: int) -> None:
     assert (
-        search(crowd(0, 1_000, Crowd(clients=clients, unknown=0.2)), work_max=400_000).verdict is Verdict.LINEARIZABLE
+        search(concurrent_history(0, 1_000, Workload(clients=clients, unknown=0.2)), work_max=400_000).verdict
+        is Verdict.LINEARIZABLE
     )
 
 
@@ -100,7 +101,7 @@ def test_money_that_is_spent_immediately_may_come_from_another_transfer_in_progr
 
 def test_wrong_indexes_do_not_mislead_the_search() -> None:
     """They are hints for the order in which to try, no more."""
-    records = crowd(1, 100, Crowd(clients=3, unknown=0.05))
+    records = concurrent_history(1, 100, Workload(clients=3, unknown=0.05))
     shifted = [
         record if record.index is None else attrs.evolve(record, index=10_000 - record.index) for record in records
     ]
@@ -110,7 +111,7 @@ def test_wrong_indexes_do_not_mislead_the_search() -> None:
 @pytest.mark.slow
 def test_impossible_balance_among_unknown_outcomes_is_never_taken_for_right() -> None:
     for seed in range(5):
-        records = crowd(seed, 60, Crowd(clients=3, unknown=0.1))
+        records = concurrent_history(seed, 60, Workload(clients=3, unknown=0.1))
         places = [place for place, record in enumerate(records) if isinstance(record.result, BalanceFound)]
         records[places[-1]] = attrs.evolve(records[places[-1]], result=BalanceFound(10**9))
         assert search(records, work_max=20_000).verdict is not Verdict.LINEARIZABLE
@@ -136,7 +137,7 @@ def test_order_is_accepted_only_if_a_bank_answers_so_and_real_time_allows_it() -
 
 @pytest.mark.parametrize("operation", [OutcomeOf(TxId("t0-0"), LINEARIZABLE), Balance(AccountId("a1"), LINEARIZABLE)])
 def test_answer_that_takes_back_another_is_found_in_a_history_of_any_size(operation: OutcomeOf | Balance) -> None:
-    records = crowd(0, 1_000, Crowd(clients=30, unknown=0.2, reads=0.1, resolved=0.0))
+    records = concurrent_history(0, 1_000, Workload(clients=30, unknown=0.2, reads=0.1, resolved=0.0))
     paid = Move((TxId("t0-0"),), (AccountId("a0"),), (AccountId("a1"),), (1,))
     records = [
         record for record in records if not isinstance(record.operation, Move) or record.operation.tx_ids != paid.tx_ids

@@ -244,12 +244,12 @@ def test_it_does_so_for_many_more_histories(first, end):
 TRAFFIC = {
     "few at a time": Traffic(),
     "lost answers": Traffic(lost=0.1, retried=0.7),
-    "crowded": Traffic(entry_writes=8, spread=3, lost=0.05, retried=1),
+    "busy": Traffic(entry_writes=8, spread=3, lost=0.05, retried=1),
 }
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("traffic", ["few at a time", "lost answers", pytest.param("crowded", marks=pytest.mark.seeds)])
+@pytest.mark.parametrize("traffic", ["few at a time", "lost answers", pytest.param("busy", marks=pytest.mark.seeds)])
 @pytest.mark.parametrize("make", [narrow_history, wide_history])
 def test_right_history_is_right_to_both(make, traffic):
     for seed in range(2):

@@ -1,4 +1,4 @@
-"""The judges name what no replica may do. A cluster rests, and a test shows its judges turns that no replica took.
+"""The judges name what no replica may do. A cluster is idle, and a test shows its judges turns that no replica took.
 
 The planted bugs (`tests/faults/planted_bugs`) show what the judges find in whole runs. Here are the mistakes that no
 planted bug makes.

@@ -26,7 +26,7 @@ def test_turn_follows_a_durable_write_if_raft_asks_for_it(asks: bool, monkeypatc
     assert bool(durable & {(at_ns, node) for at_ns, node, _ in notes.turns}) == asks
 
 
-def crowd(requests, *, apart_ns, turn_ns):
+def burst(requests, *, apart_ns, turn_ns):
     """Each request has a gRPC client of its own. They call after the accounts are opened."""
     quiet = plan(seconds=5, calls=0)
     opens = [Operation(3 * S, 0, Open(account, 1_000, account)) for account in (A, B)]
@@ -50,7 +50,7 @@ def stepped(notes, kind):
 
 @pytest.mark.slow
 def test_spare_member_gets_gathered_appends():
-    _, notes = noted(crowd(moves(30), apart_ns=2 * MS, turn_ns=0), is_judged=True)
+    _, notes = noted(burst(moves(30), apart_ns=2 * MS, turn_ns=0), is_judged=True)
     appends = [event.message for event in stepped(notes, Received) if isinstance(event.message, AppendRequest)]
     assert max(len(append.entries) for append in appends) >= 3
 
@@ -58,7 +58,7 @@ def test_spare_member_gets_gathered_appends():
 @pytest.mark.slow
 def test_calls_that_arrive_together_are_bundled_and_each_gets_the_answer_that_it_would_get_alone():
     invalid, unknown = Move(("same",), (A,), (A,), (1,)), Balance("unknown", LINEARIZABLE)
-    run = crowd([*moves(12), invalid, *[Balance(B, LINEARIZABLE)] * 12, unknown], apart_ns=0, turn_ns=2 * MS)
+    run = burst([*moves(12), invalid, *[Balance(B, LINEARIZABLE)] * 12, unknown], apart_ns=0, turn_ns=2 * MS)
     world, notes = noted(run, is_judged=True)
     calls = [call for event in stepped(notes, Calls) for call in event.calls]
     assert max(len(call.command) for call in calls if isinstance(getattr(call, "command", 0), SubmitTransfers)) > 1

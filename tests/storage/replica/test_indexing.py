@@ -18,7 +18,7 @@ from bankd.storage.history.id_segment import SegmentUnusable
 from bankd.storage.history.store import HistoryStore
 from bankd.storage.replica import indexing
 from bankd.storage.replica.indexing import Indexer
-from bankd.storage.replica.jobs import next_step, rest, run_steps
+from bankd.storage.replica.jobs import long_pause, next_step, run_steps
 from bankd.types import Reason
 from tests.storage.crashes import every_interruption
 from tests.storage.histories import flips, new_disk
@@ -126,17 +126,17 @@ def test_the_share_of_long_merges_grows_with_the_history(monkeypatch):
     assert history.segments()[0] == (0, 127)
 
 
-def test_only_merges_that_nothing_waits_for_rest():
-    def rests(work):
-        return sum([step is rest or (step or int)() or 0 for step in work])
+def test_only_merges_that_nothing_waits_for_pause():
+    def pauses(work):
+        return sum([step is long_pause or (step or int)() or 0 for step in work])
 
     history = History()
     history.grow()
     history.write()
-    assert rests(history.indexer.add(history.files)) == 0
-    assert rests(history.indexer.compact(history.files)) > 1
+    assert pauses(history.indexer.add(history.files)) == 0
+    assert pauses(history.indexer.compact(history.files)) > 1
     history.store.delete_segments(history.store.segment_names())
-    assert rests(history.restarted().indexer.add(history.files)) == 0
+    assert pauses(history.restarted().indexer.add(history.files)) == 0
 
 
 @pytest.mark.slow

@@ -1,4 +1,4 @@
-"""Jobs that take turns."""
+"""Jobs that run round-robin."""
 
 from functools import partial
 
@@ -15,8 +15,8 @@ def test_a_short_job_ends_within_a_long_one_and_each_gets_its_own_errors():
             except ValueError:
                 done.append((name, "failed"))
 
-    queue.put(partial(queue.in_turns, job("long", "1x3")))
-    queue.put(partial(queue.in_turns, job("short", "1")))
+    queue.put(partial(queue.in_round_robin, job("long", "1x3")))
+    queue.put(partial(queue.in_round_robin, job("short", "1")))
     while (work := queue.next_work()) is not None:
         run_steps(work)
     assert done == [("long", 1), ("short", 1), ("long", "failed"), ("long", 3)]

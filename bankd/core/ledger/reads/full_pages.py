@@ -2,7 +2,7 @@
 
 The ledger answers a list with a *part* of a page. A part takes a few milliseconds, and has rows from memory or from
 history files, never from both. So it may be short, or empty. The replica then asks for the rest, after other reads have
-had their turns, and the client gets the joined parts.
+been answered, and the client gets the joined parts.
 
 All parts show the log index of the first one, as all pages of a list do. Only a page of changes reaches further.
 """

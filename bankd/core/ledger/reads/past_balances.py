@@ -4,7 +4,7 @@ Usually few rows were recorded since that moment, and they are simply undone. Ot
 all balances are known, and replays or undoes rows until it reaches the moment. The balances are known before the bank's
 first row, and before the first row in memory, and the walk begins at the nearer one. So it reads at most half of the
 history, and for a recent month only the rows since. It goes in steps: some rows in memory, or one history file, which
-the driver reads (`BalancesWanted`). Other reads take their turns in between.
+the driver reads (`BalancesWanted`). Other reads are answered in between.
 
 The columns of the last moments are kept, so all pages of a list and its sums share one walk. A call that is repeated
 after a timeout continues the same walk.

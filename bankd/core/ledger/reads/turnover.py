@@ -1,6 +1,6 @@
 """Find the turnover of a period: each account's opening balance, debits, credits and closing balance (K51).
 
-A tally is the work for one question, as of one log index. It goes in steps, and other calls take their turns between:
+A tally is the work for one question, as of one log index. It goes in steps, and other calls are answered between:
 
 1. `past_balances` finds what all accounts held at the beginning of the period, by record time.
 2. Each selected account is assigned to a *line*: that of its group and its currency.
@@ -244,7 +244,7 @@ def _cut(count: int, step: int) -> Iterable[range]:
 
 @attrs.define(eq=False)
 class _Progress:
-    """What was decided when a query arrived. It holds on to its tally, which may be dropped before its next turn."""
+    """What was decided when a query arrived. It holds on to its tally, which may be dropped before its next step."""
 
     question: GetTurnover
     provisional: bool

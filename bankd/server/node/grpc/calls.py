@@ -358,7 +358,7 @@ class NodeCalls:
 
 
 class _Slice:
-    """A short time for work on waiting calls, after which all other tasks have their turn."""
+    """A short time for work on waiting calls, after which all other tasks run."""
 
     def __init__(self) -> None:
         self.now_s = trio.current_time()

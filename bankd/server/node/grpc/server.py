@@ -1,7 +1,7 @@
 """Serve the gRPC services in a node's own event loop, at `listen.grpc` and `listen.grpc_tls`.
 
-A node answers a single call sooner than a gateway does, because no second process has to wake up. Clients are read in
-turns (server/node/io/fair_queue.py), so a flood of calls delays neither heartbeats nor other clients.
+A node answers a single call sooner than a gateway does, because no second process has to wake up. Clients are read
+round-robin (server/node/io/fair_queue.py), so a flood of calls delays neither heartbeats nor other clients.
 
 The ports are open as long as the process runs. Calls that arrive while the node reads its data wait until their
 deadline at most.
@@ -52,8 +52,8 @@ LAST_ANSWERS_S_MAX: Final = 1.0  # the time to send the errors of calls that did
 _log = logging.getLogger("bankd.gateway.node_server")
 
 
-class CallerTurns(FairQueue):
-    """The turns of gRPC clients. Their slice is longer, as a call takes a few times as long as a framed one.
+class GrpcFairQueue(FairQueue):
+    """The fair queue of gRPC clients. Its slice is longer, as a call takes a few times as long as a framed one.
 
     The slice is short while writes wait for a leader: an election takes many passes of all tasks, and thousands of
     calls may arrive meanwhile.
@@ -110,7 +110,7 @@ class _NodeServer:
             else None
         )
         self._calls = NodeCalls(self.node_health, lambda work: self._server.together(work))
-        self._turns = CallerTurns(self._calls.flush, self._calls.awaits_leader)
+        self._fair_queue = GrpcFairQueue(self._calls.flush, self._calls.awaits_leader)
         share_bytes = read_share_bytes(config.limits.memory_bytes)
         held_bytes_max = min(share_bytes, HELD_BYTES_MAX)
         self._handlers = RpcHandlers(
@@ -130,7 +130,7 @@ class _NodeServer:
             share_bytes=share_bytes,
             open_bytes_max=held_bytes_max,
             held_bytes_max=held_bytes_max,
-            turns=self._turns,
+            scheduler=self._fair_queue,
         )
 
     def _find_standing(self, token: str) -> Standing:
@@ -170,7 +170,7 @@ class _NodeServer:
     async def run(self) -> None:
         async with trio.open_nursery() as tasks:
             tasks.start_soon(self._server.run)
-            tasks.start_soon(self._turns.run)
+            tasks.start_soon(self._fair_queue.run)
             tasks.start_soon(self._calls.run)
             tasks.start_soon(self._follow_node)
 

@@ -27,7 +27,7 @@ class Buffered(Protocol):
     def has_rights(self) -> bool: ...  # False for a client whose calls are all refused as UNAUTHENTICATED
 
     @property
-    def request_bytes(self) -> int: ...  # the size of the complete requests that wait for their turn
+    def request_bytes(self) -> int: ...  # the size of the complete requests that wait in the fair queue
 
 
 class Buffers:

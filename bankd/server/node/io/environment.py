@@ -79,7 +79,7 @@ class Environment:
     commit: Callable[[Wal, OnDurable, OnFailed], Committer]
     worker_thread: Callable[[], WorkerThread]
     close: Callable[[Committer], Awaitable[None]]
-    read_supplies: Callable[[str, int | None], Awaitable[tuple[int, Memory | None]]]
+    read_resources: Callable[[str, int | None], Awaitable[tuple[int, Memory | None]]]
     wall_ns: Callable[[], int]
     random: Random
     new_u64: Callable[[], int]
@@ -126,7 +126,7 @@ async def read_in_thread(open_disk: Callable[[], Opened], shutdown: trio.Event) 
     return outcomes[0].unwrap() if outcomes else None
 
 
-async def read_supplies_in_thread(path: str, memory_limit_bytes: int | None) -> tuple[int, Memory | None]:
+async def read_resources_in_thread(path: str, memory_limit_bytes: int | None) -> tuple[int, Memory | None]:
     """Return how many bytes this process may still write on the file system of `path`, and its memory.
 
     If the file system hangs, so does this call.
@@ -194,7 +194,7 @@ def system_environment(look_up: LookUp = socket.getaddrinfo) -> Environment:
         commit=start_group_commit,
         worker_thread=TrioWorkerThread,
         close=close_in_thread,
-        read_supplies=read_supplies_in_thread,
+        read_resources=read_resources_in_thread,
         wall_ns=time.time_ns,
         random=SystemRandom(),
         new_u64=random_u64,

@@ -1,8 +1,8 @@
 """Share the processor between callers, so that a flood of calls delays neither Raft nor the calls of others.
 
 The work for callers is done at once, as long as it takes no more than SLICE_S in one pass of the receiver. Further work
-waits in a queue. There the callers take turns, however many connections each of them has. After each slice all other
-tasks of the node run: heartbeats, the messages of peers, and the ledger.
+waits in a queue. It serves the callers round-robin, however many connections each of them has. After each slice all
+other tasks of the node run: heartbeats, the messages of peers, and the ledger.
 
 Limits: a piece of work is never interrupted. Most take less than a millisecond, but a large batch takes many.
 """
@@ -29,7 +29,7 @@ class FairQueue:
         self._ends_s = 0.0
         self._is_new = False  # nothing was done in this pass yet
         self._clock = trio.lowlevel.current_clock().current_time
-        self._waiting: dict[str, deque[QueuedCall]] = {}  # by caller; the first one has the next turn
+        self._waiting: dict[str, deque[QueuedCall]] = {}  # by caller; the first one is served next
         self._wake = AutoResetEvent()
 
     def begin(self) -> None:
@@ -52,12 +52,12 @@ class FairQueue:
         self._ends_s, self._is_new = self.now_s + self._slice_s, False
 
     def post(self, caller: str, work: QueuedCall) -> None:
-        """Queue `work` for the caller's turn. If it raises an error, `run` raises it."""
+        """Queue `work` behind the caller's other work. If it raises an error, `run` raises it."""
         self._waiting.setdefault(caller, deque()).append(work)
         self._wake.set()
 
     async def do(self, caller: str, work: QueuedCall) -> None:
-        """Do `work` at the caller's turn, and raise what it raises.
+        """Queue `work`, wait until it is done, and raise what it raises.
 
         Cancellation: the work may still be done.
         """

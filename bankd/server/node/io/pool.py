@@ -6,8 +6,8 @@ Each kind has a limit of its own (bankd/server/process/descriptors.py), so that 
   If there are no others, the new one is closed.
 - Clients: a new one replaces an idle one of the caller that has the most (bankd/server/auth/limits.py). If none is
   idle, it replaces one of a caller that has more connections than its own caller, or else it is refused.
-- Clients without rights ("strangers"): each gives way to any new client, and is asked to leave after
-  STRANGER_CHECKS_MAX seconds.
+- Clients without rights: each gives way to any new client, and is asked to leave after
+  UNTRUSTED_CHECKS_MAX seconds.
 - Peers: each has one connection, and a new one replaces the old one. Peers that are in no configuration known here have
   a limit (tasks/acceptor.py).
 - Nodes that send gossip: each has one connection. Beyond the limit, a new one replaces the one that has been idle the
@@ -44,8 +44,8 @@ STALLED_CHECKS_MAX: Final = 10
 MESH_IDLE_CHECKS_MAX: Final = 60  # the other node dials again when it has a message
 CLIENT_IDLE_CHECKS_MAX: Final = 600  # then an idle client is closed; it reconnects for its next call
 LINGER_S: Final = 1.0  # how long a dismissed client has to read what was sent to it
-STRANGER_CHECKS_MAX: Final = 10  # after this many checks, a client without rights is asked to reconnect
-STRANGER_LEAVE_CHECKS: Final = 2  # further checks, to answer the calls that it sent before it was asked
+UNTRUSTED_CHECKS_MAX: Final = 10  # after this many checks, a client without rights is asked to reconnect
+UNTRUSTED_LEAVE_CHECKS: Final = 2  # further checks, to answer the calls that it sent before it was asked
 BUFFERS_SHARES: Final = 2  # shares of the memory; handshakes and clients without rights have one each
 
 
@@ -83,7 +83,7 @@ class Connections:
         }
         self._handshaking: dict[trio.CancelScope, str] = {}  # from which host; the oldest first
         self._clients: dict[AcceptedConnection, None] = {}
-        self._strangers: dict[AcceptedConnection, int] = {}  # clients without rights, and for how many checks
+        self._untrusted: dict[AcceptedConnection, int] = {}  # clients without rights, and for how many checks
         self._nodes: dict[PeerRole, dict[NodeId, AcceptedConnection]] = {PeerRole.PEER: {}, PeerRole.MESH: {}}
 
     def __iter__(self) -> Iterator[AcceptedConnection]:
@@ -100,14 +100,14 @@ class Connections:
     def fit_memory(self, share_bytes: int) -> None:
         """Set the limits that follow the node's memory."""
         self._buffers.bytes_max = BUFFERS_SHARES * share_bytes
-        self._strangers_max = max(share_bytes // SESSION_BYTES_MAX, 1)
+        self._untrusted_max = max(share_bytes // SESSION_BYTES_MAX, 1)
 
     @contextmanager
     def handshaking(self, timeout_s: float, host: str) -> Iterator[trio.CancelScope]:
         """Register a handshake. The scope is cancelled after `timeout_s`, or earlier to make room for newer ones."""
         with trio.CancelScope(deadline=trio.current_time() + timeout_s) as scope:
             self._handshaking[scope] = host
-            if len(self._handshaking) > min(self._limits.handshaking, self._strangers_max):
+            if len(self._handshaking) > min(self._limits.handshaking, self._untrusted_max):
                 late = {other: its_host for other, its_host in self._handshaking.items() if other.deadline < math.inf}
                 [(most, _)] = Counter(late.values()).most_common(1)
                 oldest = next(other for other, its_host in late.items() if its_host == most)
@@ -121,8 +121,8 @@ class Connections:
     def make_room_for_client(self, caller: str, *, has_rights: bool = True) -> bool:
         """Return whether one more client of this caller fits, after closing another one if necessary."""
         is_full = len(self._clients) >= self._limits.clients
-        if self._strangers and (is_full or (not has_rights and len(self._strangers) >= self._strangers_max)):
-            self._close_oldest_stranger()
+        if self._untrusted and (is_full or (not has_rights and len(self._untrusted) >= self._untrusted_max)):
+            self._close_oldest_untrusted()
             return True
         if not is_full:
             return True
@@ -136,10 +136,10 @@ class Connections:
         self._dismiss(replaced)
         return True
 
-    def _close_oldest_stranger(self) -> None:
+    def _close_oldest_untrusted(self) -> None:
         """Close the oldest client without rights of the host that has the most, at once: its memory is needed."""
-        [(most, _)] = Counter(client.sender.caller for client in self._strangers).most_common(1)
-        oldest = next(client for client in self._strangers if client.sender.caller == most)
+        [(most, _)] = Counter(client.sender.caller for client in self._untrusted).most_common(1)
+        oldest = next(client for client in self._untrusted if client.sender.caller == most)
         send_goaway(oldest.sender)
         oldest.sender.close()
         self._unlist(oldest)
@@ -153,7 +153,7 @@ class Connections:
 
     def _unlist(self, connection: AcceptedConnection) -> None:
         self._clients.pop(connection, None)
-        self._strangers.pop(connection, None)
+        self._untrusted.pop(connection, None)
 
     def _count_buffers(self, connection: AcceptedConnection) -> None:
         peer = connection.peer
@@ -167,7 +167,7 @@ class Connections:
         if connection.peer is None:
             self._clients[connection] = None
             if not connection.has_rights:
-                self._strangers[connection] = 0
+                self._untrusted[connection] = 0
             return
         nodes = self._nodes[connection.role]
         replaced = nodes.pop(connection.peer, None)
@@ -204,16 +204,16 @@ class Connections:
                 connection.sender.close()
             elif (tls := connection.sender.tls) is not None and tls.needs_new_keys:
                 _replace(connection, tls)
-        self._check_strangers()
+        self._check_untrusted()
 
-    def _check_strangers(self) -> None:
+    def _check_untrusted(self) -> None:
         """Ask clients to leave that have long had no rights. Rights may come and go while a client is connected."""
-        before = self._strangers
-        self._strangers = {client: before.get(client, 0) + 1 for client in self._clients if not client.has_rights}
-        for client, checks in list(self._strangers.items()):
-            if checks == STRANGER_CHECKS_MAX:
+        before = self._untrusted
+        self._untrusted = {client: before.get(client, 0) + 1 for client in self._clients if not client.has_rights}
+        for client, checks in list(self._untrusted.items()):
+            if checks == UNTRUSTED_CHECKS_MAX:
                 send_goaway(client.sender)
-            elif checks >= STRANGER_CHECKS_MAX + STRANGER_LEAVE_CHECKS:
+            elif checks >= UNTRUSTED_CHECKS_MAX + UNTRUSTED_LEAVE_CHECKS:
                 self._dismiss(client)
 
 

@@ -4,8 +4,8 @@ The task waits for all connections at once, reads what has arrived on each, and 
 So the calls of many connections share one turn, one log entry and one write, and the answers on each connection leave
 in one send. Single writes may even share one request (tasks/bundles.py).
 
-Other nodes are read immediately. Clients are read while the time slice lasts, and after that in turn (fair_queue.py).
-Until then their data waits in the kernel, which slows them down.
+Other nodes are read immediately. Clients are read while the time slice lasts, and after that round-robin
+(fair_queue.py). Until then their data waits in the kernel, which slows them down.
 
 While a leader gathers writes for its next entry, clients are *hushed*: they do not wake this task, and are read when a
 follower's answer does, or after HUSHED_S_MAX. A call costs far less in a row of calls than alone, with cold caches.
@@ -48,7 +48,7 @@ class Receiver:
     def __init__(self, poller: Poller, submit: Callable[[list[Event], list[ReplicaCall]], None]) -> None:
         """Start without any connection. `submit` passes messages and calls to the loop."""
         self.poller = poller
-        self.turns = FairQueue(self.submit)
+        self.fair_queue = FairQueue(self.submit)
         self.messages: list[Event] = []
         self.calls: list[ReplicaCall] = []
         self.unsent: dict[Outbox, None] = {}  # outboxes that the next `submit` flushes
@@ -61,14 +61,14 @@ class Receiver:
     async def run(self) -> None:
         """Receive until cancelled."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self.turns.run)
+            nursery.start_soon(self.fair_queue.run)
             while True:
                 if self._is_hushed:
                     with trio.move_on_after(HUSHED_S_MAX) as self._hushed_wait:
                         await self.poller.wait_urgent()
                 else:
                     await self.poller.wait()
-                self.turns.begin()
+                self.fair_queue.begin()
                 for receive in self.poller.ready():
                     receive()
                 self.submit()
@@ -110,7 +110,7 @@ class Reader:
         self._decoder = decoder
         self._is_client = is_client
         self._bytes_min = CLIENT_BYTES if is_client else NODE_BYTES
-        self._waits = False  # it waits for its turn to be read
+        self._waits = False  # it waits in the fair queue to be read
         self._take: Take = _drop
         self._error: Exception | None = None
 
@@ -136,7 +136,7 @@ class Reader:
 
     @property
     def is_waiting(self) -> bool:
-        """Whether the reader is paused, or has unread data that waits for its turn."""
+        """Whether the reader is paused, or has unread data that waits in the fair queue."""
         return self.paused or self._waits
 
     def pause(self) -> None:
@@ -146,21 +146,21 @@ class Reader:
 
     def resume(self) -> None:
         if self.paused and not self._sender.closed:
-            receive = self._receive_in_turn if self._is_client else self._receive_now
+            receive = self._receive_fairly if self._is_client else self._receive_now
             # This may fail: the system limits how many descriptors can be watched.
             self._receiver.poller.add(self._sender.transport, receive, is_urgent=not self._is_client)
             self.paused = False
 
     def post(self, work: QueuedCall) -> None:
-        """Queue `work` for the caller's turn. It is dropped if the connection ends first. `run` raises its errors."""
-        self._receiver.turns.post(self._sender.caller, partial(self._attempt, work))
+        """Put `work` into the fair queue. It is dropped if the connection ends first. `run` raises its errors."""
+        self._receiver.fair_queue.post(self._sender.caller, partial(self._attempt, work))
 
     def _receive_now(self) -> None:
         self._attempt(self._receive)
 
-    def _receive_in_turn(self) -> None:
+    def _receive_fairly(self) -> None:
         """Read now, or queue one read. The poller reports the connection in every pass until it is read."""
-        if not (self._waits or self._receiver.turns.do_now(self._receive_now)):
+        if not (self._waits or self._receiver.fair_queue.do_now(self._receive_now)):
             self._waits = True
             self.post(self._receive_at_last)
 

@@ -75,7 +75,7 @@ class Health:
             return "the node is not connected to the leader"
         if not node.has_caught_up:
             return "the node applies its log"
-        if not node.supplies.takes_writes and node.stalls.leader_applied_index > node.replica.ledger.applied_index:
+        if not node.resources.takes_writes and node.stalls.leader_applied_index > node.replica.ledger.applied_index:
             return "the node has no room for new writes, so its data is old"
         stall = node.stalls.own
         return self.why_stuck() or ("" if stall is None else f"the node {stall.text}")

@@ -66,9 +66,9 @@ def node_metrics(node: Node, first_expiry: Certificate | None = None) -> Iterato
     yield _currency_imbalances(status)
     yield from _holds(status.holds or holds_status(node.replica))
     yield GaugeMetricFamily(
-        "bank_disk_free_min_bytes", "With less free room than this, writes are refused.", node.supplies.disk.min_bytes
+        "bank_disk_free_min_bytes", "With less free room than this, writes are refused.", node.resources.disk.min_bytes
     )
-    if (memory := node.supplies.memory).min_bytes:
+    if (memory := node.resources.memory).min_bytes:
         yield GaugeMetricFamily(
             "bank_memory_available_bytes", "Memory that this process can still get.", memory.left_bytes
         )
@@ -80,7 +80,7 @@ def node_metrics(node: Node, first_expiry: Certificate | None = None) -> Iterato
     yield GaugeMetricFamily(
         "bank_takes_writes",
         "Whether this node has room to store writes. With 0, another node must lead, and this one lags behind it.",
-        node.supplies.takes_writes,
+        node.resources.takes_writes,
     )
     clients, clients_max = node.connections.clients
     yield GaugeMetricFamily("bank_clients", "Clients that are connected.", clients)

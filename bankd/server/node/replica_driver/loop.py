@@ -182,7 +182,7 @@ class ReplicaLoop:
         effects = replica.ready(self._wall_ns(), now_ns)
         if self._watch is not None:
             self._watch(stepped, effects)
-        if replica.expects_crowd(now_ns) is not self._is_hushed:
+        if replica.expects_burst(now_ns) is not self._is_hushed:
             self._is_hushed = not self._is_hushed
             self.hush(self._is_hushed)
         if replica.ledger.applied_index != applied_index:

@@ -15,11 +15,11 @@ from typing import Final
 import trio
 
 from bankd.server.node.io.sender import AutoResetEvent
-from bankd.storage.replica.jobs import JobQueue, Work, next_step, rest
+from bankd.storage.replica.jobs import JobQueue, Work, long_pause, next_step
 
-REST_S: Final = 0.002  # after each slice
-URGENT_REST_S: Final = 0.0005
-LONG_REST_S: Final = 0.02  # about five times as long as a step of a merge
+PAUSE_S: Final = 0.002  # after each slice
+URGENT_PAUSE_S: Final = 0.0005
+LONG_PAUSE_S: Final = 0.02  # about five times as long as a step of a merge
 
 Block = Callable[[Callable[[], None]], Awaitable[None]]
 
@@ -36,11 +36,11 @@ async def run_jobs(jobs: JobQueue, block: Block) -> None:
     jobs.on_job = wake.set
     while True:
         while (work := jobs.next_work()) is not None:
-            await _do(work, block, URGENT_REST_S if jobs.urgent else REST_S)
+            await _do(work, block, URGENT_PAUSE_S if jobs.urgent else PAUSE_S)
         await wake.wait()
 
 
-async def _do(work: Work[None], block: Block, rest_s: float) -> None:
+async def _do(work: Work[None], block: Block, pause_s: float) -> None:
     error: Exception | None = None
     while True:
         try:
@@ -48,8 +48,8 @@ async def _do(work: Work[None], block: Block, rest_s: float) -> None:
         except StopIteration:
             return
         error = None
-        if step is None or step is rest:
-            await trio.sleep(rest_s if step is None else LONG_REST_S)
+        if step is None or step is long_pause:
+            await trio.sleep(pause_s if step is None else LONG_PAUSE_S)
             continue
         try:
             await block(step)

@@ -10,7 +10,7 @@ from bankd.core.gossip.ready import Member
 from bankd.core.raft.messages import Configuration
 from bankd.core.raft.ready import Role
 from bankd.core.replica.core import Replica
-from bankd.server.node.admission.supplies import clients_shortage, history_shortage
+from bankd.server.node.admission.resources import clients_shortage, history_shortage
 from bankd.server.node.replica_driver.loop import monotonic_ns
 from bankd.server.node.replica_driver.node import Node
 from bankd.status import HoldsStatus, MemberStatus, MeshMember, MeshStatus, NodeStatus, SecurityStatus, Shortage
@@ -54,8 +54,8 @@ def node_status(node: Node) -> NodeStatus:
         log_base_index=raft.base_index,
         log_bytes=node.wal.size_bytes,
         snapshot_bytes=node.snapshot_manager.sealed_bytes,
-        disk_free_bytes=node.supplies.disk.left_bytes,
-        disk_nearly_full=node.supplies.disk.is_short,
+        disk_free_bytes=node.resources.disk.left_bytes,
+        disk_nearly_full=node.resources.disk.is_short,
         data_dir=node.data_dir.path_text,
         data_dir_is_new=node.data_dir.is_new,
         members=_cluster_members(node),
@@ -117,7 +117,7 @@ def _shortages(node: Node) -> tuple[Shortage, ...]:
         history_shortage(list(node.snapshot_manager.history.unusable), refuses_writes=node.replica.is_stuck),
         node.copy_guard.shortage,
     )
-    return (*node.supplies.shortages, *filter(None, others))
+    return (*node.resources.shortages, *filter(None, others))
 
 
 def _security(node: Node) -> SecurityStatus:

@@ -178,8 +178,8 @@ class _SharedReplies(Replies):
                 answered += 1
             elif answer is None:
                 if not session.replies.hand_back(call.call_id):
-                    # The node may be in the middle of a turn, so the call waits for its caller's turn.
-                    node.receiver.turns.post(self.caller, partial(self._take_alone, session, call))
+                    # The node may be in the middle of a turn, so the call waits in the fair queue.
+                    node.receiver.fair_queue.post(self.caller, partial(self._take_alone, session, call))
             elif self.is_forwarded:
                 session.replies.push_refusal(method, call.call_id, answer)
             else:
@@ -189,7 +189,7 @@ class _SharedReplies(Replies):
 
     def _take_alone(self, session: Session, call: IncomingCall) -> None:
         """Take a call again, with the time that it has left."""
-        node, now_s = self._node, self._node.receiver.turns.now_s
+        node, now_s = self._node, self._node.receiver.fair_queue.now_s
         left_ms = int((self._bundle.arrived_s + call.deadline_s - now_s) * 1000)
         if left_ms > 0:
             session.take(attrs.evolve(call, deadline_ms=left_ms), now_s, is_counted=True)

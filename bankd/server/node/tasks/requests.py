@@ -1,6 +1,6 @@
 """Read the frames of one accepted connection: requests of a client or a peer, and Raft messages of a peer.
 
-Raft messages are handled immediately. Requests wait for their caller's turn (io/fair_queue.py), and then go to the
+Raft messages are handled immediately. Requests wait in the fair queue (io/fair_queue.py), and then go to the
 connection's `Session`. The answers leave through its `FrameSender`. A leader may join the only write of a client
 with those of other connections (bundles.py).
 
@@ -44,8 +44,8 @@ from bankd.wire.peers.raft_codec import decode_message
 
 _GATEWAY_PROBE: Final = encode_get_balance(OPENING_ACCOUNT, LINEARIZABLE)  # gateway/probe.py
 
-TURN_REQUESTS_MAX: Final = 64  # requests in one caller's turn; most calls take about 20 microseconds
-FORWARDED_BYTES_MAX: Final = 8 * 1024 * 1024  # the size of one peer's calls that wait for their turn
+REQUESTS_AT_ONCE_MAX: Final = 64  # in one piece of a caller's work; most calls take about 20 microseconds
+FORWARDED_BYTES_MAX: Final = 8 * 1024 * 1024  # the size of one peer's calls that wait in the fair queue
 
 STALL_S: Final = 0.5  # many times what a write takes, and less than PING_AFTER_S of client/core/connection.py
 
@@ -79,7 +79,7 @@ class Connection:
         self._trace: Frame | None = None  # the last TRACE frame, which belongs to the request with the same call id
         self._received = node.receiver
         self._reader = Reader(node.receiver, sender, decoder, is_client=hello is None)
-        self._requests: deque[Frame] = deque()  # requests that wait for their turn, and their traces
+        self._requests: deque[Frame] = deque()  # requests that wait in the fair queue, and their traces
         self.request_bytes = 0  # the size of their bodies
         self._nursery: trio.Nursery | None = None
 
@@ -114,7 +114,7 @@ class Connection:
             if frame.kind is ITEM and frame.method == RAFT and self.peer is not None:
                 message = decode_message(frame.body, sender=self.peer, to=self._node.identity.node_id)
                 self._received.messages.append(Received(message))
-            elif frame.kind is not REQUEST and not self._waits_for_turn(frame.kind):
+            elif frame.kind is not REQUEST and not self._waits_in_queue(frame.kind):
                 self._take_other(frame)
             elif self.request_bytes <= FORWARDED_BYTES_MAX:
                 self._requests.append(frame)
@@ -122,12 +122,12 @@ class Connection:
             elif frame.kind is not TRACE:
                 self._session.refuse(self._call_in(frame), refusals.overloaded())
         self._received.unsent[self.sender] = None
-        if self.peer is None:  # a client is read only in its turn
+        if self.peer is None:  # a client is read only through the fair queue
             self._take_requests()
-        elif self._requests and not were_waiting and not self._received.turns.do_now(self._take_requests):
+        elif self._requests and not were_waiting and not self._received.fair_queue.do_now(self._take_requests):
             self._reader.post(self._take_requests)
 
-    def _waits_for_turn(self, kind: FrameKind) -> bool:
+    def _waits_in_queue(self, kind: FrameKind) -> bool:
         """Whether this kind of frame, although it is not a REQUEST, is queued with the requests.
 
         A CHECKED frame names the origin of a write, which only a peer may do.
@@ -146,12 +146,12 @@ class Connection:
                 raise ProtocolError(f"an unexpected {frame.kind.name} frame")
 
     def _take_requests(self) -> None:
-        """Handle the requests of one turn, or fewer if a client's connection is congested.
+        """Handle REQUESTS_AT_ONCE_MAX requests, or fewer if a client's connection is congested.
 
         The node reads from a client again when all of its requests are handled.
         """
-        turns = self._received.turns
-        for _ in range(min(len(self._requests), TURN_REQUESTS_MAX)):
+        fair_queue = self._received.fair_queue
+        for _ in range(min(len(self._requests), REQUESTS_AT_ONCE_MAX)):
             if self.peer is None and self.sender.congested and self._has_no_room:
                 break
             frame = self._requests.popleft()
@@ -160,13 +160,13 @@ class Connection:
                 self._trace = frame
             elif frame.flags & FLAG_SKIPPED:
                 denied = NO_ROOM_FOR_REQUEST if self.has_rights else UNAUTHENTICATED
-                self._session.take(self._call_in(frame), turns.now_s, denied)
+                self._session.take(self._call_in(frame), fair_queue.now_s, denied)
             elif frame.body == _GATEWAY_PROBE and frame.method == Method.GET_BALANCE and not self.has_rights:
                 self._session.refuse_probe(self._call_in(frame))
             elif frame.method in WRITES and self._may_bundle:
-                offer(self._session, self._call_in(frame), turns.now_s)
+                offer(self._session, self._call_in(frame), fair_queue.now_s)
             else:
-                self._session.take(self._call_in(frame), turns.now_s)
+                self._session.take(self._call_in(frame), fair_queue.now_s)
         self._received.unsent[self.sender] = None
         if not self._requests:
             self._reader.resume()

@@ -1,6 +1,6 @@
 """The tasks of a running node, and their graceful shutdown.
 
-    core nursery ── loop · receiver · timers · supplies · connections · snapshots   any failure ends the process
+    core nursery ── loop · receiver · timers · resources · connections · snapshots   any failure ends the process
        ├ links nursery ── one link per peer          a link that fails dials again, with pauses
        ├ gossiper ── one connection per address      a failure ends only that connection
        └ handler nursery ── one task per connection
@@ -33,7 +33,7 @@ from bankd.server.node.tasks.folder_watch import watch_folder
 from bankd.server.node.tasks.gossiper import Gossiper
 from bankd.server.node.tasks.history_repair import repair_history
 from bankd.server.node.tasks.readiness import report_readiness
-from bankd.server.node.tasks.supply_watch import watch_supplies
+from bankd.server.node.tasks.resource_watch import watch_resources
 from bankd.server.node.tasks.watched_files import watch_files
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.replica.start import tick_s
@@ -67,7 +67,7 @@ async def run_tasks(
         core.start_soon(_tick, node, tick_s(config))
         core.start_soon(node.receiver.run)
         core.start_soon(node.loop.release_appends)
-        core.start_soon(watch_supplies, config, environment, node)
+        core.start_soon(watch_resources, config, environment, node)
         if isinstance(environment.disk, OsDisk):  # No other program can reach a disk in memory.
             core.start_soon(watch_folder, node, worker_thread)
         core.start_soon(watch_clock, node)

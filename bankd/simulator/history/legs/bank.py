@@ -75,7 +75,7 @@ class FullBank:
     """A bank with all rules. It never changes once it has been returned, and its successors share its `doubt`."""
 
     _times: Times
-    doubt: Doubt = attrs.Factory(lambda own: Doubt(own._times.crowded_ns), takes_self=True)
+    doubt: Doubt = attrs.Factory(lambda own: Doubt(own._times.overload_ns), takes_self=True)
     _timed: TimedBooks = attrs.field(factory=TimedBooks.empty)
     _decided: Layers[str, _Decided] = attrs.field(factory=lambda: Layers(_Decided.essence))
     _requests: Layers[str, Fact] = attrs.field(factory=lambda: Layers(lambda _: None))

@@ -6,7 +6,7 @@ updates of a floor, the later one counts. So it keeps a `fingerprint` of all tha
 A hold expires for each of its two accounts when the clock of that account passes its time. One clock for the bank would
 connect all calls, and the search could no longer leave those of other accounts for later.
 
-Limits: holds expire exactly at their time, however many are due, and no call has a caller (`Times.crowded_ns`).
+Limits: holds expire exactly at their time, however many are due, and no call has a caller (`Times.overload_ns`).
 """
 
 from collections.abc import Callable, Iterator, Mapping, MutableMapping

@@ -211,7 +211,7 @@ class Holds:
             hold = self._holds[heappop(self._maybe_due)[1]]
             hold.is_surely_open = latest_ns < hold.due_min_ns
             self._book(hold)
-        while self._surely_due and self._surely_due[0][0] <= min(earliest_ns, self.times.crowded_ns - 1, NEVER - 1):
+        while self._surely_due and self._surely_due[0][0] <= min(earliest_ns, self.times.overload_ns - 1, NEVER - 1):
             due_ns, id_ = heappop(self._surely_due)
             hold = self._holds[id_]
             hold.is_expired = due_ns == hold.due_max_ns and id_ not in self._maybe_prolonged

@@ -44,7 +44,7 @@ class Times:
     earliest: dict[str, int] = attrs.field(factory=dict)  # by id: the latest time that was answered before it was sent
     # From this time on, the ledger may follow a rule that depends on all holds of the bank: more may be due than one
     # entry ends (K40), or too many may be open (K42). The checkers' bank has neither rule.
-    crowded_ns: int = NEVER
+    overload_ns: int = NEVER
     findings: list[Finding] = attrs.field(factory=list)
     _first_calls: dict[str, int] = attrs.field(factory=dict)
     _indexes: Sequence[int] = ()
@@ -58,7 +58,7 @@ class Times:
         if times.matter:
             times._gather_entries(records)
             times._gather_ids(records)
-            times.crowded_ns = times._crowded_from(records)
+            times.overload_ns = times._overload_from(records)
         return times
 
     def of_transaction(self, transaction: Transact) -> int | None:
@@ -101,8 +101,8 @@ class Times:
         latest = [0, *accumulate([time for _, time in answers], max)]
         self.earliest = {id_: latest[bisect_left(answers, (called, 0))] for id_, called in self._first_calls.items()}
 
-    def _crowded_from(self, records: Sequence[Record]) -> int:
-        """Return `crowded_ns`, by counting the holds that can become due between two known entries.
+    def _overload_from(self, records: Sequence[Record]) -> int:
+        """Return `overload_ns`, by counting the holds that can become due between two known entries.
 
         A hold whose time is unknown counts in every interval. An extended one counts at each of its expiries.
         """

@@ -23,8 +23,8 @@ SHORT_NS: Final = 20_000_000_000  # A run that is shorter than this has proporti
 ROWS_MAX: Final = (1, 1, 1, 5, 60)
 BALANCES: Final = (0, 100, 10_000, BALANCE_MAX // 3)
 OPENING_NS: Final = 200 * MS  # The calls that open the accounts begin before this time.
-CROWD_PPM: Final = 700_000  # In this share of the runs, the clients call in crowds.
-CROWDS_NS: Final = (MS // 10, 5 * MS, 100 * MS)  # All clients of a crowd call within one of these times.
+BURST_PPM: Final = 700_000  # In this share of the runs, the clients call in bursts.
+BURSTS_NS: Final = (MS // 10, 5 * MS, 100 * MS)  # All clients of a burst call within one of these times.
 # Each run picks one of these as the share of its calls that are made during a fault.
 AT_FAULTS_PPM: Final = (200_000, 500_000, 700_000, 950_000)
 AFTER_FAULT_NS: Final = 500 * MS
@@ -73,13 +73,13 @@ def draw_times(
     def time() -> int:
         return _at_a_fault(stream, faults, safety_ns) if stream.chance(at_faults_ppm) else stream.below(safety_ns)
 
-    if not stream.chance(CROWD_PPM):
+    if not stream.chance(BURST_PPM):
         return [(time(), stream.below(clients)) for _ in range(count)]
     times: list[tuple[int, int]] = []
-    crowd_ns = stream.pick(CROWDS_NS)
+    burst_ns = stream.pick(BURSTS_NS)
     while len(times) < count:
         begins_ns = time()
-        times += [(min(begins_ns + stream.below(crowd_ns), safety_ns - 1), client) for client in range(clients)]
+        times += [(min(begins_ns + stream.below(burst_ns), safety_ns - 1), client) for client in range(clients)]
     return times[:count]
 
 

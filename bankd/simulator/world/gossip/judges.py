@@ -48,7 +48,7 @@ GONE: Final = (MemberState.DEAD, MemberState.LEFT)
 EXCHANGES: Final = 2  # push/pulls until every table is complete again
 MESSAGE_HEAD_BYTES: Final = 1_000
 IDLE_MESSAGES: Final = 3  # that a member sends in a period
-CROWD: Final = 32  # up to this size every member starts push/pulls equally often; beyond it, less often
+PUSH_PULL_SCALE_MIN: Final = 32  # up to this size every member starts push/pulls equally often; beyond it, less often
 
 Life = tuple[NodeId, DirectoryId]  # a name and its directory
 
@@ -75,7 +75,7 @@ class GossipLimits:
         # How much a member sends in `suspicion_ns_max` while nothing happens.
         self.idle_messages_max = IDLE_MESSAGES * self.suspicion_ns_max / period_ns
         # How long it takes until all members agree.
-        exchange_ns = options.exchange_periods * period_ns * max(1, ceil(size / CROWD))
+        exchange_ns = options.exchange_periods * period_ns * max(1, ceil(size / PUSH_PULL_SCALE_MIN))
         self.settle_ns = EXCHANGES * exchange_ns + self.suspicion_ns_max + self.spread_ns
 
 

@@ -113,7 +113,7 @@ def test_a_walk_begins_at_the_nearer_end_and_all_pages_and_sums_share_it(entries
     assert ledger.files.read == files_read
 
 
-def test_more_moments_than_are_kept_are_all_answered_when_their_calls_take_turns():
+def test_more_moments_than_are_kept_are_all_answered_when_their_calls_alternate():
     ledger = paying_bank(entries=40).ledger
     waiting, found = {entries: ListAccounts(prefix="b", at_index=1 + entries) for entries in range(15, 21)}, {}
     for _ in range(40):

@@ -66,7 +66,7 @@ class NodeThread:
         self._running = None
 
     def start(self, *, clock_ahead_s=0, free_bytes=2**40, cluster_version_max=CLUSTER_VERSION_NEWEST):
-        async def read_supplies(path, memory_limit_bytes):
+        async def read_resources(path, memory_limit_bytes):
             return free_bytes, None
 
         async def serve():
@@ -74,7 +74,7 @@ class NodeThread:
             environment = attrs.evolve(
                 system_environment(),
                 commit=self._commit,
-                read_supplies=read_supplies,
+                read_resources=read_resources,
                 wall_ns=lambda: time.time_ns() + clock_ahead_s * 10**9,
                 cluster_version_max=cluster_version_max,
                 history_file_rows=HISTORY_FILE_ROWS,

@@ -93,7 +93,7 @@ def test_unknown_client_is_refused_unless_none_need_be_known(certificates, token
 
 @pytest.mark.faults
 def test_tokens_are_required_in_a_new_cluster_from_the_start_also_if_a_node_is_missing(certificates, tokens):
-    """Otherwise a stranger could write first, and the cluster would stay open."""
+    """Otherwise an untrusted caller could write first, and the cluster would stay open."""
 
     async def scenario(world):
         protect(world, certificates, tokens)

@@ -140,11 +140,11 @@ def test_every_denied_call_leaves_one_line_with_its_caller(certificates, tokens,
         for node_id in NODES:
             teller = await connect(world, certificates, node_id, TOKENS[Role.TELLER])
             guest = await connect(world, certificates, node_id, name="guest")
-            stranger = await dial_tls(world, certificates.credentials(client("nobody", CLUSTER)), node_id)
+            untrusted = await dial_tls(world, certificates.credentials(client("nobody", CLUSTER)), node_id)
             for _ in range(2):  # Only the calls of a known caller are logged again.
                 await reason(teller, Method.SUBMIT_TRANSFERS, pay("other"))
                 await reason(guest, Method.LIST_ACCOUNTS)
-            await greet(stranger, Hello(PeerRole.CLIENT, CLUSTER, credentials=b"bank_made_up"))
+            await greet(untrusted, Hello(PeerRole.CLIENT, CLUSTER, credentials=b"bank_made_up"))
             assert [re.sub(" (host=\\S+|what='.*')", "", line) for line in lines(caplog)] == [
                 "audit who=teller call=submit_transfers result=PERMISSION_DENIED",
                 "audit who=guest call=list_accounts result=UNAUTHENTICATED",

@@ -91,7 +91,7 @@ async def test_transfer_that_a_teller_may_not_make_is_the_only_one_refused(world
         assert refused.reason == "PERMISSION_DENIED"
         assert outcome(first).status == outcome(last).status == bank_pb2.COMMITTED_OK
         asked = [codec.encode_get_balance("a", LINEARIZABLE)] * 2
-        without_token = await answers_to(world, begin_together(callers, Method.GET_BALANCE, asked, host="stranger"))
+        without_token = await answers_to(world, begin_together(callers, Method.GET_BALANCE, asked, host="untrusted"))
         assert [refused.reason for refused in without_token] == ["UNAUTHENTICATED"] * 2
 
 

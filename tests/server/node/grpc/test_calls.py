@@ -16,7 +16,7 @@ from bankd.server.auth.roles import Rights, Role
 from bankd.server.node.grpc import server as node_server
 from bankd.server.node.grpc.call import GROUP_WRITES_MAX, GROUPS_MAX
 from bankd.server.node.grpc.calls import CALLERS_MAX, NodeCalls
-from bankd.server.node.grpc.server import ELECTION_SHARE, CallerTurns
+from bankd.server.node.grpc.server import ELECTION_SHARE, GrpcFairQueue
 from bankd.server.node.io.fair_queue import SLICE_S
 from bankd.server.node.monitor.health import Health
 from bankd.testing.in_process.world import Settings, config_of
@@ -246,10 +246,10 @@ async def test_other_calls_are_read_slowly_until_a_new_leader_has_answered(world
 async def test_slice_of_callers_is_short_while_writes_wait_for_a_leader(mock_clock):
     """An election takes many passes of all tasks, and each would wait for a slice."""
     for awaits_leader, slice_s in ((False, node_server.SLICE_S), (True, node_server.SLICE_S / ELECTION_SHARE)):
-        turns = CallerTurns(lambda: None, lambda awaits_leader=awaits_leader: awaits_leader)
+        queue = GrpcFairQueue(lambda: None, lambda awaits_leader=awaits_leader: awaits_leader)
         before = trio.current_time()
-        turns.begin()
-        while turns.do_now(partial(mock_clock.jump, 0.0005)):
+        queue.begin()
+        while queue.do_now(partial(mock_clock.jump, 0.0005)):
             pass
         assert slice_s <= trio.current_time() - before < slice_s + 0.001
 

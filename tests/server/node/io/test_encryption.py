@@ -396,16 +396,16 @@ def test_garbage_costs_an_encrypted_connection_and_nothing_else(certificates, se
     run_world(scenario)
 
 
-async def test_work_of_a_handshake_waits_for_its_turn(certificates):  # N09
-    """A crowd of clients would keep the heartbeats waiting."""
-    turns = []
+async def test_work_of_a_handshake_waits_in_the_fair_queue(certificates):  # N09
+    """A burst of clients would keep the heartbeats waiting."""
+    queued = []
     tls = TlsSection(*attrs.astuple(certificates.issue(node(N1, CLUSTER)))[1:], certificates.ca)
     encryption = Encryption(Config(node=NodeSection(id=N1), cluster=ClusterSection(name=CLUSTER), tls=tls), None)
     dialer = TlsSession(certificates.credentials(client("web", CLUSTER)).dialing, dials=True)
     theirs, ours = make_pair()
 
     async def do(work):
-        turns.append(work)
+        queued.append(work)
         work()
 
     await theirs.send_all(dialer.send())
@@ -413,7 +413,7 @@ async def test_work_of_a_handshake_waits_for_its_turn(certificates):  # N09
         nursery.start_soon(finish, theirs, dialer)
         accepted = await encryption.accept(ours, do)
     assert accepted.stream.session.established
-    assert len(turns) == 2, "one for each message of the client"
+    assert len(queued) == 2, "one for each message of the client"
 
 
 async def finish(stream, dialer):

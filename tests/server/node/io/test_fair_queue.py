@@ -40,7 +40,7 @@ async def test_flood_leaves_other_tasks_their_time_after_each_slice(mock_clock):
     assert max(pauses) < 3 * SLICE_S
 
 
-async def test_callers_take_turns_however_many_connections_they_have(mock_clock):  # X05
+async def test_callers_are_served_round_robin_however_many_connections_they_have(mock_clock):  # X05
     done = []
 
     def work(caller):

@@ -238,8 +238,8 @@ async def test_client_without_rights_is_closed_for_unread_answers_and_for_a_larg
 async def test_clients_without_rights_give_way_first_and_replace_no_busy_client():  # N09
     async with connections_of() as (connections, _):
         clients = full_of(connections, *["a!", "a!", "a!", "a!", "a!", "x!", "y!", "y!"])
-        for stranger in clients[5:]:
-            stranger.has_rights = False
+        for untrusted in clients[5:]:
+            untrusted.has_rights = False
         connections.close_dead()
         for replaced in (6, 5, 7):
             assert not clients[replaced].sender.closed

@@ -21,7 +21,7 @@ async def socket_pair():
         yield ours, theirs
 
 
-async def test_flushed_frames_arrive_without_a_turn_of_the_task():
+async def test_flushed_frames_arrive_without_a_step_of_the_task():
     async with socket_pair() as (ours, theirs):
         sender = FrameSender(ours, bytes_max=1000)
         assert sender.push(b"one ")

@@ -1,4 +1,4 @@
-"""Who gets in, who has to make room, and what a crowd at the door does to those inside."""
+"""Who gets in, who has to make room, and what a burst of connections does to those inside."""
 
 import attrs
 import pytest
@@ -165,7 +165,7 @@ async def test_peer_that_sends_a_trace_without_being_asked_ends_its_connection_a
     hello = peer_hello(world, N2)
     await world.crash(N2)
     caller = await world.dial(N1, hello)
-    world.node(N1).receiver.turns.post("another", lambda: None)  # so the frame waits for its turn
+    world.node(N1).receiver.fair_queue.post("another", lambda: None)  # so the frame waits in the fair queue
     await caller.stream.send_all(encode_frame(FrameKind.TRACE, Method.NONE, 1))
     await trio.sleep(0.1)
     assert await ended(caller)

@@ -226,7 +226,7 @@ async def test_connection_that_closes_takes_no_answer_from_the_others(world):
 
 
 @in_world()
-async def test_read_does_not_wait_for_followers_that_leave_a_crowd_waiting(world):
+async def test_read_does_not_wait_for_followers_that_leave_a_burst_waiting(world):
     workers = await workers_of(world)
     reader = await world.dial(workers.node.replica.raft.leader_id)
     workers.node.replica._proposer._quick_until_ns = 2**63  # as on a fast network

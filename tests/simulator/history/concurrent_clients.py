@@ -30,7 +30,7 @@ SHORT = TransferStatus.COMMITTED_INSUFFICIENT_FUNDS
 
 
 @attrs.frozen
-class Crowd:
+class Workload:
     """Odds are of 1."""
 
     clients: int = 8
@@ -65,7 +65,7 @@ class Planned:
         return Record(self.client, self.operation, self.call_ns, self.return_ns, *self.answer)
 
 
-def crowd(seed: int, calls: int, shape: Crowd = Crowd()) -> list[Record]:
+def concurrent_history(seed: int, calls: int, shape: Workload = Workload()) -> list[Record]:
     chance = random.Random(seed)
     names = [AccountId(f"a{number}") for number in range(shape.accounts)]
     planned = [
@@ -82,7 +82,7 @@ def crowd(seed: int, calls: int, shape: Crowd = Crowd()) -> list[Record]:
 class Client:
     number: int
     accounts: list[AccountId]
-    shape: Crowd
+    shape: Workload
     chance: random.Random
     now: int = MS
     asked: list[Move] = attrs.field(factory=list)
@@ -127,7 +127,7 @@ class Client:
         return self.chance.randint(1, self.shape.latency_ms * MS)
 
 
-def answer(planned: list[Planned], shape: Crowd) -> None:
+def answer(planned: list[Planned], shape: Workload) -> None:
     """Let each call take effect at its moment."""
     balances: dict[AccountId, int] = {}
     outcomes: dict[TxId, OutcomeFound] = {}

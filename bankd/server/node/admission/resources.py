@@ -39,7 +39,7 @@ from bankd.storage.replica.manager import Fit
 from bankd.storage.replica.start import LOG_SHARE
 from bankd.types import NodeId
 
-# The next four are multiples of `Supply.min_bytes`, below which a node is short.
+# The next four are multiples of `Resource.min_bytes`, below which a node is short.
 DISK_LOW: Final = 2.0
 DISK_USED_UP: Final = 0.25
 MEMORY_LOW: Final = 1.5  # half of the memory is used
@@ -61,7 +61,7 @@ REFUSALS: Final[Mapping[str, Callable[[Iterable[NodeId]], Refusal]]] = {
 
 
 @attrs.define
-class Supply:
+class Resource:
     """Disk space or memory, with its three limits.
 
     `name` is a key of REFUSALS. `place`, `least` and `reserve` are parts of the sentences in `text`. `low` and
@@ -94,7 +94,7 @@ class Supply:
 
     @property
     def text(self) -> str:
-        """A sentence about this supply, which follows the node's name."""
+        """A sentence about this resource, which follows the node's name."""
         has = f"has {byte_size(self.left_bytes)} {self.place}"
         if self.is_used_up:
             return f"{has}, less than {self.reserve}: it stores no more writes"
@@ -105,20 +105,20 @@ class Supply:
         )
 
 
-class Supplies:
+class Resources:
     """The disk space and the memory of one node."""
 
     def __init__(self, min_free_bytes: int) -> None:
         self._min_free_bytes = min_free_bytes
-        self.disk = Supply("disk", "left on its disk", "", "", DISK_LOW, DISK_USED_UP)
+        self.disk = Resource("disk", "left on its disk", "", "", DISK_LOW, DISK_USED_UP)
         self._set_disk_limit(0)
         least, reserve = "a third of what it can get", "a quarter of what it can get"
-        self.memory = Supply("memory", "of memory left", least, reserve, MEMORY_LOW, MEMORY_USED_UP)
+        self.memory = Resource("memory", "of memory left", least, reserve, MEMORY_LOW, MEMORY_USED_UP)
 
     @property
     def short_of(self) -> str:
-        """The name of the supply that this node is short of, or "" if it has room for writes."""
-        return next((supply.name for supply in (self.disk, self.memory) if supply.is_short), "")
+        """The name of the resource that this node is short of, or "" if it has room for writes."""
+        return next((resource.name for resource in (self.disk, self.memory) if resource.is_short), "")
 
     @property
     def takes_writes(self) -> bool:
@@ -128,8 +128,10 @@ class Supplies:
     @property
     def catches_up(self) -> bool:
         """Whether this node has room to store what a new leader needs, even if it stores no other writes."""
-        supplies = (self.disk, self.memory)
-        return all(supply.left_bytes >= CATCH_UP_SHARE * supply.used_up * supply.min_bytes for supply in supplies)
+        resources = (self.disk, self.memory)
+        return all(
+            resource.left_bytes >= CATCH_UP_SHARE * resource.used_up * resource.min_bytes for resource in resources
+        )
 
     def fit(self, rows: int) -> Fit:
         """Return whether a state of `rows` rows fits into memory beside the current one, or only instead of it.
@@ -145,8 +147,10 @@ class Supplies:
 
     @property
     def shortages(self) -> tuple[Shortage, ...]:
-        supplies = (self.disk, self.memory)
-        return tuple(Shortage(supply.name, supply.text, supply.is_short) for supply in supplies if supply.is_low)
+        resources = (self.disk, self.memory)
+        return tuple(
+            Shortage(resource.name, resource.text, resource.is_short) for resource in resources if resource.is_low
+        )
 
     def update_disk(self, free_bytes: int, history_bytes: int = 0) -> bool:
         """Return whether the node passed a limit, in either direction. So does `update_memory`.
@@ -172,7 +176,7 @@ def refusal_of_writes(
 ) -> Refusal | None:
     """Return the refusal with which the leader answers writes, or None if it takes them.
 
-    `short_of` has, for each node that is short, the name of the supply.
+    `short_of` has, for each node that is short, the name of the resource.
     """
     if leader_id in short_of:
         nodes = [leader_id]
@@ -182,8 +186,8 @@ def refusal_of_writes(
         nodes = sorted((configuration.voters | configuration.voters_outgoing) & short_of.keys())
     if not nodes:
         return None  # there is no quorum for another reason
-    resource = short_of[nodes[0]]
-    return REFUSALS[resource](node_id for node_id in nodes if short_of[node_id] == resource)
+    name = short_of[nodes[0]]
+    return REFUSALS[name](node_id for node_id in nodes if short_of[node_id] == name)
 
 
 def clients_shortage(clients: int, clients_max: int) -> Shortage | None:

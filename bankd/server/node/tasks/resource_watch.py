@@ -1,4 +1,4 @@
-"""Check once a second what the node may run out of (admission/supplies.py), and act on it.
+"""Check once a second what the node may run out of (admission/resources.py), and act on it.
 
 The node warns, refuses writes, and hands its leadership to a node that has room. A leader that cannot read a history
 file which the next entry needs is treated like one without room, because the others have that file.
@@ -16,7 +16,7 @@ from bankd.core.replica import refusals
 from bankd.core.replica.events import RoomForWrites
 from bankd.core.versions import HISTORY_SINCE
 from bankd.errors import Refusal
-from bankd.server.node.admission.supplies import REFUSALS, Supply, refusal_of_writes
+from bankd.server.node.admission.resources import REFUSALS, Resource, refusal_of_writes
 from bankd.server.node.io.environment import Environment
 from bankd.server.node.replica_driver.node import Node
 from bankd.server.node.replica_driver.timeline import EventKind
@@ -28,7 +28,7 @@ CHECK_INTERVAL_S: Final = 1.0
 TRANSFER_INTERVAL_S: Final = 10.0  # the shortest time between two leadership transfers for lack of room
 
 
-async def watch_supplies(config: Config, environment: Environment, node: Node) -> None:
+async def watch_resources(config: Config, environment: Environment, node: Node) -> None:
     """Watch until cancelled.
 
     A leader that is short, or lacks a history file, transfers its leadership to a voter that is not short. It tries
@@ -37,30 +37,32 @@ async def watch_supplies(config: Config, environment: Environment, node: Node) -
     Raises:
       DiskFailed: the file system does not say how much is free.
     """
-    node_id, supplies, raft = config.node.id, node.supplies, node.replica.raft
+    node_id, resources, raft = config.node.id, node.resources, node.replica.raft
     successor, transferred_s = node_id, -TRANSFER_INTERVAL_S
     async with aclosing(periodic(CHECK_INTERVAL_S)) as checks:
         async for _ in checks:
-            free_bytes, memory = await environment.read_supplies(config.node.data_dir, config.limits.memory_bytes)
-            if supplies.update_disk(free_bytes, _due_history_bytes(node)):
-                log.warning("disk_space enough=%s min_free_bytes=%d free_bytes=%d why=%r", *_figures(supplies.disk))
-                _remember(node, supplies.disk)
-            if memory is not None and supplies.update_memory(memory):
-                log.warning("memory_space enough=%s min_free_bytes=%d free_bytes=%d why=%r", *_figures(supplies.memory))
-                _remember(node, supplies.memory)
+            free_bytes, memory = await environment.read_resources(config.node.data_dir, config.limits.memory_bytes)
+            if resources.update_disk(free_bytes, _due_history_bytes(node)):
+                log.warning("disk_space enough=%s min_free_bytes=%d free_bytes=%d why=%r", *_figures(resources.disk))
+                _remember(node, resources.disk)
+            if memory is not None and resources.update_memory(memory):
+                log.warning(
+                    "memory_space enough=%s min_free_bytes=%d free_bytes=%d why=%r", *_figures(resources.memory)
+                )
+                _remember(node, resources.memory)
             short_of = _members_short_of(node)
             connected = {peer for peer, link in node.links.items() if link.connected}
             if node.replica.is_stuck:
                 refusal: Refusal | None = refusals.history_damaged(node_id)
             else:
                 refusal = refusal_of_writes(node_id, raft.configuration, connected, short_of)
-            node.write_gate.set_room(RoomForWrites(refusal, supplies.takes_writes, supplies.catches_up))
+            node.write_gate.set_room(RoomForWrites(refusal, resources.takes_writes, resources.catches_up))
             others = sorted((raft.configuration.voters & connected) - short_of.keys())
             now_s = trio.current_time()
             is_due = now_s - transferred_s >= TRANSFER_INTERVAL_S
-            if (supplies.short_of or node.replica.is_stuck) and node.replica.leads and others and is_due:
+            if (resources.short_of or node.replica.is_stuck) and node.replica.leads and others and is_due:
                 transferred_s = now_s
-                # The next voter by name, so that each one gets its turn instead of two that alternate.
+                # The next voter by name, so that each one is tried instead of two that alternate.
                 successor = next((peer for peer in others if peer > successor), others[0])
                 await node.transfer_leadership(config.raft.election_timeout_s, successor)
 
@@ -70,16 +72,18 @@ def _due_history_bytes(node: Node) -> int:
     return node.snapshot_manager.due_history_bytes(node.replica.ledger) if has_files else 0
 
 
-def _figures(supply: Supply) -> tuple[bool, int, int, str]:
-    return not supply.is_short, supply.min_bytes, supply.left_bytes, f"this node {supply.text}"
+def _figures(resource: Resource) -> tuple[bool, int, int, str]:
+    return not resource.is_short, resource.min_bytes, resource.left_bytes, f"this node {resource.text}"
 
 
-def _remember(node: Node, supply: Supply) -> None:
-    node.timeline.add(EventKind.FAILURE if supply.is_low else EventKind.NOTE, f"{node.identity.node_id} {supply.text}")
+def _remember(node: Node, resource: Resource) -> None:
+    node.timeline.add(
+        EventKind.FAILURE if resource.is_low else EventKind.NOTE, f"{node.identity.node_id} {resource.text}"
+    )
 
 
 def _members_short_of(node: Node) -> dict[NodeId, str]:
-    """Return the supply that each node reports to be short of. Nodes that have enough are left out."""
+    """Return the resource that each node reports to be short of. Nodes that have enough are left out."""
     said = {node_id: member.claim.short_of for node_id, member in node.mesh.members.items()}
-    said[node.identity.node_id] = node.supplies.short_of
+    said[node.identity.node_id] = node.resources.short_of
     return {node_id: name for node_id, name in said.items() if name in REFUSALS}

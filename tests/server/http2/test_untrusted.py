@@ -21,8 +21,13 @@ from bankd.server.http2.frames import (
     encode_frame,
     encode_window_update,
 )
-from bankd.server.http2.rights import STRANGER_REQUEST_BYTES_MAX, STRANGER_S_MAX, STRANGER_SENT_BYTES_MAX, Standing
-from bankd.server.http2.transport import BASE_BYTES, HANDSHAKE_S_MAX, STRANGER_CHECKS_MAX, Transport
+from bankd.server.http2.rights import (
+    UNTRUSTED_REQUEST_BYTES_MAX,
+    UNTRUSTED_S_MAX,
+    UNTRUSTED_SENT_BYTES_MAX,
+    Standing,
+)
+from bankd.server.http2.transport import BASE_BYTES, HANDSHAKE_S_MAX, UNTRUSTED_CHECKS_MAX, Transport
 from bankd.server.process.selector import READ, make_selector
 from bankd.wire.tls.session import SESSION_BYTES_MAX, TlsSession
 from tests.server.http2.helpers import GREETING, HOST, read_until, serving, status_of
@@ -59,9 +64,9 @@ def test_only_a_small_request_is_taken_without_rights_also_beside_a_caller_with_
         return message(gzip.compress(bytes(size)), is_compressed=True) if encoding == "gzip" else message(bytes(size))
 
     send(client, 1, framed(len(LARGE)), grpc_encoding=encoding, authorization="good")
-    send(client, 3, framed(STRANGER_REQUEST_BYTES_MAX), grpc_encoding=encoding)
-    send(client, 5, framed(STRANGER_REQUEST_BYTES_MAX + 1), grpc_encoding=encoding)
-    assert [len(body) for _, body in client.waiting] == [len(LARGE), STRANGER_REQUEST_BYTES_MAX]
+    send(client, 3, framed(UNTRUSTED_REQUEST_BYTES_MAX), grpc_encoding=encoding)
+    send(client, 5, framed(UNTRUSTED_REQUEST_BYTES_MAX + 1), grpc_encoding=encoding)
+    assert [len(body) for _, body in client.waiting] == [len(LARGE), UNTRUSTED_REQUEST_BYTES_MAX]
     assert status_of(client, 5)[0] is Code.UNAUTHENTICATED
 
 
@@ -74,7 +79,7 @@ def test_requests_with_unchecked_tokens_leave_all_room_to_callers_with_rights(cl
         send(client, number, message(LARGE), ended=False, authorization="good")
     assert len(client.server.streams) == 3 + 6
     client.server.lose()
-    assert (client.service.open_bytes, client.service.stranger_bytes) == (0, 0)
+    assert (client.service.open_bytes, client.service.untrusted_bytes) == (0, 0)
 
 
 def test_request_goes_on_or_ends_when_its_token_is_decided(client, standings):
@@ -84,13 +89,13 @@ def test_request_goes_on_or_ends_when_its_token_is_decided(client, standings):
     standings.update({b"new": Standing.HAS_RIGHTS, b"other": Standing.REFUSED})
     client.send(encode_frame(DATA, END_STREAM, 1, b"\0"), encode_frame(DATA, 0, 3, b"\0"))
     assert ([body for _, body in client.waiting], status_of(client, 3)[0]) == ([LARGE], Code.UNAUTHENTICATED)
-    assert client.service.stranger_bytes == 0
+    assert client.service.untrusted_bytes == 0
 
 
-def test_stranger_has_little_time_to_send_a_request_and_to_read_an_answer(client):
+def test_untrusted_caller_has_little_time_to_send_a_request_and_to_read_an_answer(client):
     client.send(encode_frame(SETTINGS, 0, 0, SETTING.pack(Setting.INITIAL_WINDOW_SIZE, 0)))
     client.send(client.headers(1, ECHO), client.call(3, ECHO, b"unread"), client.headers(5, ECHO, authorization="good"))
-    for _ in range(STRANGER_S_MAX + 1):
+    for _ in range(UNTRUSTED_S_MAX + 1):
         assert len(client.server.streams) == 3
         client.server.check()
     client.take()
@@ -98,12 +103,12 @@ def test_stranger_has_little_time_to_send_a_request_and_to_read_an_answer(client
     assert list(client.server.streams) == [5]
 
 
-def test_small_questions_of_a_stranger_get_a_bounded_amount_of_answers(client):
+def test_small_questions_of_an_untrusted_caller_get_a_bounded_amount_of_answers(client):
     client.service.methods = {MANY.encode(): Method(lambda call, body: call.send(LARGE), takes_many=True)}
     room = encode_window_update(0, 2**30) + encode_window_update(1, 2**30)
     client.send(client.headers(1, MANY), room, encode_frame(DATA, 0, 1, message(b"") * 100))
     assert status_of(client)[0] is Code.RESOURCE_EXHAUSTED
-    assert len(LARGE) < len(client.answers[1].data) < STRANGER_SENT_BYTES_MAX
+    assert len(LARGE) < len(client.answers[1].data) < UNTRUSTED_SENT_BYTES_MAX
 
 
 @pytest.mark.parametrize(
@@ -118,8 +123,8 @@ def test_connection_without_rights_is_asked_to_leave_and_closed_however_much_it_
         client.send(client.call(1, ECHO, b"", authorization=token))
         if is_revoked:
             standings.clear()
-        for second in range(STRANGER_CHECKS_MAX + 1):
-            assert (checked.closed, client.goaway is not None) == (False, second > STRANGER_S_MAX and not stays)
+        for second in range(UNTRUSTED_CHECKS_MAX + 1):
+            assert (checked.closed, client.goaway is not None) == (False, second > UNTRUSTED_S_MAX and not stays)
             checked._quiet_checks = 0
             checked.check()
             client.take()
@@ -149,8 +154,8 @@ async def is_closed(stream):
     return False
 
 
-@pytest.mark.parametrize("limit", [{"strangers_bytes_max": 3 * BASE_BYTES + 1000}, {"connections_max": 4}])
-async def test_oldest_stranger_gives_way_when_memory_or_places_run_out(client, limit, monkeypatch):
+@pytest.mark.parametrize("limit", [{"untrusted_bytes_max": 3 * BASE_BYTES + 1000}, {"connections_max": 4}])
+async def test_oldest_untrusted_caller_gives_way_when_memory_or_places_run_out(client, limit, monkeypatch):
     monkeypatch.setattr(server, "FLOOD_CLOSED_MIN", 0)
     async with serving(client, **limit) as (made, honest), AsyncExitStack() as streams:
         await honest.send_all(GREETING + client.call(1, ECHO, b"", authorization="good"))
@@ -165,7 +170,7 @@ async def test_oldest_stranger_gives_way_when_memory_or_places_run_out(client, l
 
 
 async def test_clients_that_connect_at_once_wait_for_each_other_and_none_is_closed(client):
-    async with serving(client, strangers_bytes_max=BASE_BYTES) as (made, first), AsyncExitStack() as streams:
+    async with serving(client, untrusted_bytes_max=BASE_BYTES) as (made, first), AsyncExitStack() as streams:
         others = [await streams.enter_async_context(await trio.open_tcp_stream(HOST, made.port)) for _ in range(4)]
         for stream in (first, *others):
             caller = Client()
@@ -173,11 +178,11 @@ async def test_clients_that_connect_at_once_wait_for_each_other_and_none_is_clos
             await read_until(stream, caller, lambda: caller.answers[1].ended)  # noqa: B023
 
 
-async def test_no_client_waits_behind_a_flood_of_strangers(client, monkeypatch):
-    """The first stranger is old. Once it has been closed, the others are closed although they are new."""
+async def test_no_client_waits_behind_a_flood_of_untrusted_callers(client, monkeypatch):
+    """The first untrusted caller is old. Once it has been closed, the others are closed although they are new."""
     monkeypatch.setattr(server, "FLOOD_CLOSED_MIN", 1)
     monkeypatch.setattr(server, "CHECK_INTERVAL_S", 1000)
-    async with serving(client, strangers_bytes_max=BASE_BYTES) as (made, _), AsyncExitStack() as streams:
+    async with serving(client, untrusted_bytes_max=BASE_BYTES) as (made, _), AsyncExitStack() as streams:
         while not made._connections:
             await trio.lowlevel.checkpoint()
         next(iter(made._connections)).http2.age_s = HANDSHAKE_S_MAX + 1

@@ -5,10 +5,10 @@ go on.
 import pytest
 import trio
 
-from bankd.server.node.admission.supplies import RELIEF, Supplies, Supply, clients_shortage
+from bankd.server.node.admission.resources import RELIEF, Resource, Resources, clients_shortage
 from bankd.server.node.monitor.health import Health
 from bankd.server.node.replica_driver.view import node_status
-from bankd.server.node.tasks.supply_watch import TRANSFER_INTERVAL_S
+from bankd.server.node.tasks.resource_watch import TRANSFER_INTERVAL_S
 from bankd.server.process.memory import Memory
 from bankd.storage.replica.manager import Fit
 from bankd.types import LINEARIZABLE, Stale
@@ -31,22 +31,22 @@ def leave(host, resource, share):
 
 
 def test_history_file_that_is_due_and_does_not_fit_makes_a_node_short():  # K13
-    supplies = Supplies(1000)
-    assert not supplies.update_disk(5000, history_bytes=500)
-    assert supplies.update_disk(5000, history_bytes=4600)
-    assert supplies.short_of == "disk"
-    assert "less than what its next history file needs" in supplies.disk.text
-    assert supplies.update_disk(5000)
-    assert supplies.short_of == ""
+    resources = Resources(1000)
+    assert not resources.update_disk(5000, history_bytes=500)
+    assert resources.update_disk(5000, history_bytes=4600)
+    assert resources.short_of == "disk"
+    assert "less than what its next history file needs" in resources.disk.text
+    assert resources.update_disk(5000)
+    assert resources.short_of == ""
 
 
 def test_shortage_is_announced_and_does_not_end_before_there_is_some_more():
-    supply = Supply("disk", "left on its disk", "storage.min_free", "half of it", low=2, used_up=0.5)
+    resource = Resource("disk", "left on its disk", "storage.min_free", "half of it", low=2, used_up=0.5)
     steps = [(200, ""), (150, "low"), (99, "short"), (49, "used up"), (51, "used up"), (60, "short"), (101, "short")]
     before = ""
     for left, expected in [*steps, (100 * RELIEF, "low"), (200, "low"), (300, "")]:
-        assert supply.update(left, 100) is (expected != before)
-        levels = {"low": supply.is_low, "short": supply.is_short, "used up": supply.is_used_up}
+        assert resource.update(left, 100) is (expected != before)
+        levels = {"low": resource.is_low, "short": resource.is_short, "used up": resource.is_used_up}
         before = [name for name, passed in {"": True, **levels}.items() if passed][-1]
         assert before == expected, left
 
@@ -55,11 +55,11 @@ def test_shortage_is_announced_and_does_not_end_before_there_is_some_more():
     ("left", "takes_writes", "catches_up"), [(26, True, True), (24, False, True), (21, False, True), (19, False, False)]
 )
 def test_node_keeps_a_part_of_its_reserve_from_a_new_leader_too(left, takes_writes, catches_up):
-    disk, memory = Supplies(100), Supplies(0)
+    disk, memory = Resources(100), Resources(0)
     disk.update_disk(left)
     memory.update_memory(Memory(used_bytes=(100 - left) * 10**6, left_bytes=left * 10**6))
-    for supplies in (disk, memory):
-        assert (supplies.takes_writes, supplies.catches_up) == (takes_writes, catches_up)
+    for resources in (disk, memory):
+        assert (resources.takes_writes, resources.catches_up) == (takes_writes, catches_up)
 
 
 def test_clients_are_announced_when_few_places_are_left():
@@ -78,10 +78,10 @@ def test_clients_are_announced_when_few_places_are_left():
     ],
 )
 def test_state_of_the_leader_is_taken_where_there_is_memory_for_it(used_mb, left_mb, rows, fit):
-    supplies = Supplies(0)
-    assert supplies.fit(rows) is Fit.BESIDE, "the system does not say how much there is"
-    supplies.update_memory(Memory(used_mb * 10**6, left_mb * 10**6))
-    assert supplies.fit(rows) is fit
+    resources = Resources(0)
+    assert resources.fit(rows) is Fit.BESIDE, "the system does not say how much there is"
+    resources.update_memory(Memory(used_mb * 10**6, left_mb * 10**6))
+    assert resources.fit(rows) is fit
 
 
 @pytest.mark.slow

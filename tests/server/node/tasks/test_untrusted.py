@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from bankd.server.auth.roles import Role
-from bankd.server.node.io.pool import BUFFERS_SHARES, STRANGER_CHECKS_MAX, STRANGER_LEAVE_CHECKS
+from bankd.server.node.io.pool import BUFFERS_SHARES, UNTRUSTED_CHECKS_MAX, UNTRUSTED_LEAVE_CHECKS
 from bankd.server.process.memory import SHARE_BYTES_DEFAULT, SHARE_BYTES_MAX, SHARE_BYTES_MIN, Memory, share_bytes
 from bankd.wire.client_codec import encode_submit_transfers
 from bankd.wire.frames import REQUEST_BYTES_MAX, SMALL_FRAME_BYTES_MAX, FrameKind, encode_frame
@@ -28,7 +28,7 @@ from tests.server.node.admission.protected import (
 from tests.server.node.tasks.helpers import ended, served
 
 SMALL_MEMORY = Memory(used_bytes=50 << 20, left_bytes=200 << 20)  # it has the smallest shares
-STRANGERS_MAX = SHARE_BYTES_MIN // SESSION_BYTES_MAX
+UNTRUSTED_MAX = SHARE_BYTES_MIN // SESSION_BYTES_MAX
 LARGEST = encode_frame(FrameKind.REQUEST, Method.SUBMIT_TRANSFERS, 1, bytes(REQUEST_BYTES_MAX))
 
 
@@ -66,13 +66,13 @@ def test_share_follows_the_memory_between_two_limits(memory, share):
 @pytest.mark.clusters
 def test_large_request_without_rights_takes_no_memory_and_is_refused_with_its_reason(run):
     async def scenario(world, dial):
-        stranger, admin = await dial(), await dial(TOKENS[Role.ADMIN])
-        await stranger.stream.send_all(LARGEST[:-1])
+        untrusted, admin = await dial(), await dial(TOKENS[Role.ADMIN])
+        await untrusted.stream.send_all(LARGEST[:-1])
         await world.pause()
         assert held_bytes(world) < SMALL_FRAME_BYTES_MAX
-        await stranger.stream.send_all(LARGEST[-1:])
-        assert decode_refusal((await stranger.receive()).body).reason == "UNAUTHENTICATED"
-        assert await reason(stranger, Method.GET_NODE_STATUS) == "UNAUTHENTICATED"
+        await untrusted.stream.send_all(LARGEST[-1:])
+        assert decode_refusal((await untrusted.receive()).body).reason == "UNAUTHENTICATED"
+        assert await reason(untrusted, Method.GET_NODE_STATUS) == "UNAUTHENTICATED"
         assert await reason(admin, Method.SUBMIT_TRANSFERS, pay_much()) == ""
 
     run(scenario)
@@ -104,12 +104,12 @@ def test_large_requests_beyond_the_memory_are_refused_alone_and_may_be_sent_agai
 @pytest.mark.clusters
 def test_client_without_rights_is_asked_to_leave_and_then_closed_however_much_it_says(run):
     async def scenario(world, dial):
-        stranger, reader, kinds = await dial(), await dial(TOKENS[Role.READER]), []
-        with trio.fail_after(STRANGER_CHECKS_MAX + STRANGER_LEAVE_CHECKS + 2):
+        untrusted, reader, kinds = await dial(), await dial(TOKENS[Role.READER]), []
+        with trio.fail_after(UNTRUSTED_CHECKS_MAX + UNTRUSTED_LEAVE_CHECKS + 2):
             with suppress(trio.EndOfChannel, trio.BrokenResourceError):
                 while True:
-                    await stranger.stream.send_all(encode_frame(FrameKind.PING, Method.NONE, 0))
-                    kinds.append((await stranger.receive()).kind)
+                    await untrusted.stream.send_all(encode_frame(FrameKind.PING, Method.NONE, 0))
+                    kinds.append((await untrusted.receive()).kind)
                     await trio.sleep(0.5)
         assert kinds.index(FrameKind.GOAWAY) < len(kinds) - 1, "it is still answered for a while"
         assert await served(reader)
@@ -122,9 +122,9 @@ def test_memory_limits_handshakes_and_clients_without_rights(run):
     async def scenario(world, dial):
         reader = await dial(TOKENS[Role.READER])
         for open_one in (dial, lambda: world.connect("n1")):
-            callers = [await open_one() for _ in range(STRANGERS_MAX + 2)]
+            callers = [await open_one() for _ in range(UNTRUSTED_MAX + 2)]
             await world.pause()
-            assert [await ended(caller) for caller in callers] == [True] * 2 + [False] * STRANGERS_MAX
+            assert [await ended(caller) for caller in callers] == [True] * 2 + [False] * UNTRUSTED_MAX
         assert await served(reader)
         assert await served(await dial(TOKENS[Role.READER]))
 
