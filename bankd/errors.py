@@ -65,6 +65,8 @@ class Code(IntEnum):
 class Refusal:
     """An error as a value: the response of a node in place of a result.
 
+    It is never recorded. A transfer that breaks a rule of the ledger has a recorded outcome instead.
+
     `retryable`: the same request, with the same id, may be sent again. `retry_after_ms`: the
     client waits that long first. `leader_id` and `leader_address` name the leader, if the node knows
     one, or are empty.
