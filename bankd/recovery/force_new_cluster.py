@@ -11,6 +11,10 @@ directory sound, and the other nodes that answer must be too few for a majority.
 The new cluster keeps currencies, accounts, balances, holds, recorded outcomes, index, term, time, digest and the
 cluster version. So a transfer that is sent again gets its recorded answer.
 
+A node that a peer has wrongly called an older copy has set its log aside, and that log may be the only one with the
+last writes. The command names such a log if it goes further, but does not use it: only the operator knows why it was
+set aside.
+
 Limits: the ledger must fit into memory, and a snapshot and a new log onto the disk next to the old ones.
 """
 
@@ -39,9 +43,10 @@ from bankd.recovery.start_forecast import Outcome
 from bankd.recovery.verify import examine, require_data_dir
 from bankd.status import NodeStatus
 from bankd.storage.files.disk import Disk, OsDisk
-from bankd.storage.files.file_names import HISTORY, NEXT
+from bankd.storage.files.file_names import DAMAGED_SUFFIX, HISTORY, NEXT, WAL
 from bankd.storage.files.identity import Identity
 from bankd.storage.install_data_dir import finish_replacement, replaced_path
+from bankd.storage.log.damaged_log import find_end_of_log_set_aside
 from bankd.storage.replica.history_reads import HistoryFiles
 from bankd.storage.replica.start import wal_options
 from bankd.storage.snapshots.format import SnapshotHeader
@@ -76,6 +81,7 @@ class Survivor:
     agreed_index: LogIndex
     commands_bytes: int
     version: int  # the cluster version
+    set_aside: str  # names a log that was set aside and goes further; empty if there is none
 
     @property
     def last_index(self) -> LogIndex:
@@ -122,19 +128,19 @@ def check_survivor(config: Config) -> Survivor:
     require_data_dir(path)
     report, replay = examine(path)
     identity, start = report.identity, report.start
+    snapshot, last_index = start.snapshot, replay.ledger.applied_index
+    last_term = snapshot.term if snapshot is not None and snapshot.index == last_index else report.log.last_term
+    set_aside = _describe_log_set_aside(path, last_term, last_index)
     if report.damages or identity is None or start.outcome is not Outcome.WHOLE:
         why = str(report.damages[0]) if report.damages else f"a start would be {start.sentence}"
         verify = shell_command("bankd verify", path)
-        raise SurvivorUnusable(
-            f"{path} is damaged or incomplete: {why} (see `{verify}`; use another survivor, or a backup)"
-        )
+        advice = set_aside or "use another survivor, or a backup"
+        raise SurvivorUnusable(f"{path} is damaged or incomplete: {why} (see `{verify}`; {advice})")
     if (identity.cluster, identity.node_id) != (config.cluster.name, config.node.id):
         whose = f"node {identity.node_id} of cluster {identity.cluster}"
         raise DataDirForeign(f"{path} belongs to {whose}: correct node.data_dir, node.id or cluster.name")
     assert replay.configuration is not None, "a log that is whole begins with a configuration"
     configuration, addresses = decode_configuration(replay.configuration)
-    snapshot, log = start.snapshot, report.log
-    is_snapshot_last = snapshot is not None and snapshot.index == replay.ledger.applied_index
     return Survivor(
         identity=identity,
         configuration=configuration,
@@ -142,10 +148,23 @@ def check_survivor(config: Config) -> Survivor:
         ledger=replay.ledger,
         summary=report.ledger,
         history=replay.history,
-        last_term=snapshot.term if snapshot is not None and is_snapshot_last else log.last_term,
+        last_term=last_term,
         agreed_index=LogIndex(1) if snapshot is None else snapshot.index,
         commands_bytes=replay.commands_bytes,
         version=replay.version,
+        set_aside=set_aside,
+    )
+
+
+def _describe_log_set_aside(path: Path, last_term: Term, last_index: LogIndex) -> str:
+    """Name the log that was set aside if it goes further than this last entry. Otherwise return ""."""
+    term, index = find_end_of_log_set_aside(OsDisk(), path)
+    # A higher index counts even in a lower term, because copies hold elections of their own.
+    if index <= last_index and term <= last_term:
+        return ""
+    return (
+        f"{path / WAL}/*{DAMAGED_SUFFIX} is a log that was set aside, and it goes further, to entry {index} of term "
+        f'{term}: before you choose a survivor, read "A log that was set aside" in docs/operate/lost-disks.md'
     )
 
 
@@ -225,6 +244,8 @@ def _warnings(survivor: Survivor, path: Path) -> Iterator[str]:
     open_entries, summary = survivor.last_index - survivor.agreed_index, survivor.summary
     yield f"{path}: node {identity.node_id} of cluster {identity.cluster} ({identity.cluster_id:016x})"
     yield f"last           entry {survivor.last_index} of term {survivor.last_term}; the last write was at {rfc3339(ledger.last_time_ns)}"  # noqa: E501
+    if survivor.set_aside:
+        yield f"set aside      {survivor.set_aside}"
     yield f"ledger         {holdings(summary.accounts, summary.transfers, summary.other_rows)}"
     if summary.totals.holds:
         yield f"holds          {summary.totals.holds_text}"

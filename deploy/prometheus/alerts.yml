@@ -65,11 +65,21 @@ groups:
         annotations:
           summary: "{{ $labels.member }} responds but does not store the log, so restart no other node"
       - alert: BankNodeRunsTwice
-        expr: max by (job, member) (bank_member_copy_refused) == 1
+        # Nodes of 0.7.0 give no address.
+        expr: max by (job, member, address, other) (bank_member_copy_refused) == 1
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "A copy of {{ $labels.member }} runs, so stop the machine that does not belong to the cluster"
+          summary: >-
+            {{ if $labels.other -}}
+            {{ $labels.member }} also runs at {{ $labels.other }}, so stop {{ $labels.address }},
+            unless you have moved {{ $labels.member }} there
+            {{- else if $labels.address -}}
+            {{ $labels.member }} has followed a copy of another node, so stop {{ $labels.address }},
+            unless you have put that node's directory back from a copy
+            {{- else -}}
+            A copy of {{ $labels.member }} runs, so stop the machine that does not belong to the cluster
+            {{- end }}
       - alert: BankFollowerLags
         expr: max by (job, peer) (bank_peer_lag_entries) > 1000 and max by (job, peer) (bank_peer_connected) == 1
         for: 2m

@@ -42,5 +42,7 @@ def understand(line):
             assert urlsplit(words[-1]).path in PAGES_SERVED
         case "pip" | "pytest" | "python" | "python3":
             pass  # These are the tutorial's and the README's, which tests/project/manual runs.
+        case "cp" | "rm" | "for":
+            pass  # These put a log back, which tests/recovery/test_force_new_cluster.py does as the page says.
         case _:
             assert program in {".", "cd", "export", "kill", "mkdir"}, "say here how this is checked"

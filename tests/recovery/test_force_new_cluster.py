@@ -2,6 +2,8 @@
 new one.
 """
 
+import subprocess
+from contextlib import closing
 from itertools import count, islice
 from pathlib import Path
 
@@ -17,6 +19,7 @@ from bankd.recovery.force_new_cluster import Survivor, SurvivorUnusable, check_s
 from bankd.recovery.verify import verify
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.install_data_dir import finish_replacement
+from bankd.storage.log.damaged_log import set_log_aside
 from bankd.storage.log.wal import Wal
 from bankd.storage.peer_starts import PeerStarts
 from bankd.storage.replica.files import read_state
@@ -24,6 +27,7 @@ from bankd.storage.replica.start import open_disk
 from bankd.storage.snapshots.store import SnapshotStore
 from bankd.types import Start
 from bankd.wire.entries import decode_configuration, encode_configuration
+from tests import ROOT
 from tests.client.fake_server import FakeBank, FakeServer
 from tests.recovery.configs import BASE_INDEX, config_of
 from tests.recovery.damage import flip
@@ -35,9 +39,11 @@ from tests.recovery.directories import (
     ledger_after,
     long_history,
     make,
+    noop,
     raised,
     small_history,
     tiny,
+    vote,
 )
 from tests.storage.crashes import every_failure, every_interruption, every_power_loss
 from tests.storage.histories import new_disk, open_data_dir
@@ -158,6 +164,41 @@ def test_directory_that_is_not_whole_is_refused(config):
     segment = min((path / "wal").glob("*.wal"))
     flip(segment, 600 * 8)
     refused(config, SurvivorUnusable, "is damaged or incomplete: wal/.*use another survivor, or a backup")
+
+
+def set_aside(path):
+    """Do what a node does when it believes that it is an older copy."""
+    with closing(open_data_dir(path, cluster_id=CLUSTER_ID)) as opened:
+        set_log_aside(OsDisk(), path, opened.identity, tiny(), "n3 says so", state_is_void=False, copied=True)
+
+
+def test_refusal_names_the_log_that_was_set_aside_and_the_manual_brings_it_back(config):
+    path = Path(config.node.data_dir)
+    set_aside(path)
+    refused(config, SurvivorUnusable, r"wal/\*.damaged is a log that was set aside.* to entry 8 of term 3: before")
+    section = (ROOT / "docs/operate/lost-disks.md").read_text().partition("### A log that was set aside")[2]
+    commands = section.partition("```sh\n")[2].partition("```")[0]
+    subprocess.run(["sh", "-ec", commands.replace("/var/lib/bankd/n1", str(path))], check=True)
+    survivor = check_survivor(config)
+    assert (survivor.ledger.digest, survivor.set_aside) == (state_after(8), "")
+
+
+@pytest.mark.parametrize(
+    ("last_index", "last_term", "is_named"), [(7, 3, True), (7, 9, True), (9, 2, True), (8, 3, False), (9, 4, False)]
+)
+def test_log_that_was_set_aside_is_named_if_it_has_a_later_entry_or_term(tmp_path, last_index, last_term, is_named):
+    entries = final_entries(small_history())[:1] + [noop(index, last_term) for index in range(2, last_index + 1)]
+    path = make(tmp_path / "data" / "n1", [[(vote(last_term), entries)]])
+    for segment in make(tmp_path / "earlier", long_history()).glob("wal/*.wal"):
+        segment.rename(path / "wal" / f"{segment.name}.damaged")
+    assert ("to entry 8 of term 3" in check_survivor(survivor_config(tmp_path)).set_aside) is is_named
+
+
+def test_damaged_log_that_was_set_aside_counts_up_to_its_damage(config):
+    path = Path(config.node.data_dir)
+    set_aside(path)
+    flip(max(path.glob("wal/*.damaged")), 8)
+    refused(config, SurvivorUnusable, "use another survivor")
 
 
 def test_directory_that_is_not_there_is_not_made(tmp_path):

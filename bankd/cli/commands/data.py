@@ -313,7 +313,8 @@ Use it only if a majority of the nodes is lost forever.
 It refuses if the directory is damaged or refilling, if the node was removed
 from the cluster, or if enough other nodes respond for a majority. It needs as
 much memory as a node, and disk space for one more snapshot. After a power loss
-the directory holds either the old cluster or the new one.
+the directory holds either the old cluster or the new one. If the node has set a
+log aside that goes further than its present one, the command names that log.
 
 The old data stays in the folder `former-ID` of the data directory. Keep it
 until two other nodes have joined, because until then no node can repair this

@@ -27,6 +27,7 @@ damage, and may be removed by hand at any time. A crash before step 3 may lose t
 those from this one. If the marker is damaged before step 5, these may be lost too.
 """
 
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -34,20 +35,22 @@ import attrs
 
 from bankd.base.text.shell import shell_command
 from bankd.core.raft.messages import HardState
-from bankd.errors import LogDamaged
+from bankd.errors import DataDirForeign, DiskFailed, LogDamaged
 from bankd.pb import storage_pb2
 from bankd.storage.files.disk import Disk
 from bankd.storage.files.file_names import DAMAGED_SUFFIX, LOG_SEGMENT, REFILL, SNAPSHOT, SNAPSHOTS, WAL
 from bankd.storage.files.framed_file import framed, read_framed, read_if_there, replace_file, require_format
 from bankd.storage.files.identity import Identity
-from bankd.storage.log.recovery import segment_names
+from bankd.storage.log.recovery import LogReader, read_file, segment_names
 from bankd.storage.log.segment import sequence_in
 from bankd.storage.log.state_file import read_state
 from bankd.storage.log.wal import WalOptions, create_log
+from bankd.types import LogIndex, Term
 
 FORMAT_VERSION: Final = 1
 REASON_CHARS_MAX: Final = 500  # enough for an error message with its paths
 REFILL_BYTES_MAX: Final = 4096  # enough for the longest reason in any script, and the other fields
+NO_ENTRY_NEEDED: Final = LogIndex(2**64)  # beyond every index, so that a reader keeps no entry in memory
 UNKNOWN_REASON: Final = f"not known, because {REFILL} is damaged"
 
 
@@ -142,6 +145,17 @@ def remove_marker(disk: Disk, directory: Path) -> None:
     """
     disk.unlink(directory / REFILL)
     disk.fsync_dir(directory)
+
+
+def find_end_of_log_set_aside(disk: Disk, directory: Path) -> tuple[Term, LogIndex]:
+    """Return term and index of the last entry before any damage in the log that was set aside, or zeros."""
+    log = LogReader(None, first_needed=NO_ENTRY_NEEDED)
+    with suppress(LogDamaged, DataDirForeign, DiskFailed):
+        names = [name for name in disk.listdir(directory / WAL) if _was_set_aside(name)]
+        for name in names:
+            path = directory / WAL / name
+            log.read_segment(path.with_suffix(""), read_file(disk, path), is_last=name == names[-1])
+    return (log.last_term, LogIndex(log.next_index - 1)) if log.entries_read else (Term(0), LogIndex(0))
 
 
 def encode_marker(refill: RefillMarker) -> bytes:

@@ -11,12 +11,13 @@ import trio
 from bankd.base.cluster_view import checks_of, view_of
 from bankd.server.node.monitor.health import Health
 from bankd.server.node.peers.copies import REFUSAL_S
-from bankd.simulator.history.records import Moved
+from bankd.simulator.history.records import BalanceFound, Moved
 from bankd.simulator.world.random import Stream
 from bankd.testing.in_process.faults import Faults
 from bankd.testing.in_process.world import Settings
 from tests.faults.in_process.harness.client import open_two, pays_through
 from tests.faults.in_process.harness.world import World, run
+from tests.markers import marked
 
 SEEDS = range(int(os.environ.get("BANKD_COPY_SEEDS", "4")))
 PAUSES_S = (0, 0.01, 0.3, 1.5)
@@ -72,7 +73,9 @@ async def test_old_machines_pause_and_health_fails_until_they_stop(cluster, clie
     assert [host.node.replica.raft.leader_id for host in old] == [None, None]
     assert "paused" in Health(old[0].config, old[0].node).why_not_ready()
     assert await real_bank_pays(cluster)
-    assert (await failed_checks(client))["n3"].startswith("refuses a running copy of n1 and n2")
+    problem = (await failed_checks(client))["n3"]
+    for name in ("n1", "n2"):
+        assert f"refuses a running copy of {name}, and accepts the one at new-{name}:1: stop {name}:1," in problem
     for host in old:
         await host.kill()
     await trio.sleep(REFUSAL_S + 2)
@@ -111,7 +114,7 @@ def test_member_that_missed_the_move_raises_the_alarm_but_does_not_halt_the_real
         await world.wait_until(lambda: all(host.node.has_caught_up for host in old))
         faults.heal()
         await trio.sleep(MEETING_S)
-        assert world.node("n3").copy_guard.refused_members == ["n1", "n2"]
+        assert world.node("n3").copy_guard.alarms.keys() == {"n1", "n2"}
         assert not any(node.copy_guard.is_paused for node in world.running())
         assert await real_bank_pays(world)
         async with world.client("n1") as operator:
@@ -122,6 +125,36 @@ def test_member_that_missed_the_move_raises_the_alarm_but_does_not_halt_the_real
         assert await real_bank_pays(world)
 
     run_history(1, history)
+
+
+@pytest.mark.parametrize("seed", [SEEDS[0], *marked(pytest.mark.seeds, SEEDS[1:])])
+def test_real_nodes_keep_their_logs_when_the_old_machines_of_a_member_that_missed_the_move_stop(seed):
+    nodes = 5 if seed % 4 == 3 else 3
+
+    async def history(world, random):
+        faults, moved, missed = Faults(world), world.node_ids[: nodes // 2 + 1], world.node_ids[nodes // 2 + 1 :]
+        await faults.kill(*missed)
+        old = await move(world, moved)
+        real_nodes = world.running()
+        assert await real_bank_pays(world)
+        faults.partition([world.hosts[node_id].name for node_id in moved], [*missed, *(host.name for host in old)])
+        await boot(world, [*old, *(world.hosts[node_id] for node_id in missed)], random)
+        await world.wait_until(lambda: all(host.node.has_caught_up for host in old))
+        await trio.sleep(2)  # The members that missed the move meet every old machine.
+        faults.heal()
+        for host in random.shuffled(old):
+            await trio.sleep(random.pick(PAUSES_S))
+            await host.kill()
+        await world.wait_until(lambda: all(node.copy_guard.alarms.keys() == set(missed) for node in real_nodes))
+        assert [world.node(node_id) for node_id in moved] == real_nodes, "a real node has restarted"
+        assert await real_bank_pays(world)
+        async with world.client("n1") as operator:
+            assert f"older copy: stop {missed[0]}:1," in (await failed_checks(operator))["n1"]
+            assert await operator.balance("b") == BalanceFound(2)
+        await faults.kill(*missed)
+        await world.wait_until(lambda: not any(node.copy_guard.shortage for node in real_nodes), within_s=2 * REFUSAL_S)
+
+    run_history(seed, history, nodes)
 
 
 @pytest.mark.faults

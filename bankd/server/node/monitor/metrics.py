@@ -6,7 +6,7 @@ Names follow the rules of Prometheus: base units, and `_total` for what only gro
 ones to watch.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from prometheus_client import Metric
@@ -14,6 +14,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, InfoM
 
 from bankd.core.gossip.messages import MemberState
 from bankd.server.monitoring.metrics import certificate_metrics, histogram_family
+from bankd.server.node.peers.copies import Alarm
 from bankd.server.node.replica_driver.counters import Counters
 from bankd.server.node.replica_driver.node import Node
 from bankd.server.node.replica_driver.view import UNSEEN, holds_status, mesh_status, node_status
@@ -97,7 +98,7 @@ def node_metrics(node: Node, first_expiry: Certificate | None = None) -> Iterato
     yield from _peers(status, mesh)
     yield _members(mesh)
     yield _stalls(status)
-    yield _refused_copies(status, node.copy_guard.refused_members)
+    yield _refused_copies(status, node.copy_guard.alarms)
     yield from _counted(node.counters)
     yield histogram_family(
         "bank_log_write_seconds", "Duration of writes to the log, with fsync.", node.loop.disk.writes
@@ -182,14 +183,18 @@ def _stalls(status: NodeStatus) -> Metric:
     return family
 
 
-def _refused_copies(status: NodeStatus, refused: list[NodeId]) -> Metric:
+def _refused_copies(status: NodeStatus, alarms: Mapping[NodeId, Alarm]) -> Metric:
     family = GaugeMetricFamily(
         "bank_member_copy_refused",
-        "Whether this node refuses a process, because another one runs with the same member's data directory.",
-        labels=["member"],
+        "Whether the member runs twice, or has followed a copy of this node. If so, `address` is the machine to stop, "
+        "and `other` is where the member also runs.",
+        labels=["member", "address", "other"],
     )
     for member in status.members:
-        family.add_metric([member.node_id], member.node_id in refused)
+        if (alarm := alarms.get(member.node_id)) is None:
+            family.add_sample(family.name, {"member": member.node_id}, 0)
+        else:
+            family.add_metric([member.node_id, alarm.address, alarm.other], 1)
     return family
 
 

@@ -11,16 +11,20 @@ in memory immediately, and in the file PEERS a little later.
 A node that is refused as an older copy has forgotten entries that it acknowledged. It restarts as refilling, with a
 higher count than the peer named, so that it is not refused for the same reason again.
 
+But the peer may have met a copy of the node, such as an old machine that ran again. Then it says the same to a node
+that has lost nothing, and may say it to a majority. So a node that has caught up with a leader *keeps its log*, and
+raises an alarm instead (`keeps_log`, copies.py). The peer still refuses it, so the node never votes for that peer.
+
 A node that is started with an emptied directory, and whose configuration file names no other first member, creates the
 cluster again. It is its own majority, and would serve an empty bank. If a peer that knows of a later membership change
 refuses it before anything was written, it restarts as refilling, and waits until it is replaced. After the first write
 it continues, because it has acknowledged something, and an unknown peer must not be able to undo that. Both nodes log
 the refusal.
 
-A broken peer that calls every node an older copy can make each of them refill once per process, because a node acts on
-that claim only once for each peer (`starts_seen`, which survives the restart). No data is lost. But if most voters
-refill at the same time, no node is left to refill them. The cluster then stands still, as it must if most nodes have
-really lost entries.
+A peer that calls every node an older copy can make each node that starts refill once per process, because a node acts
+on that claim only once for each peer (`starts_seen`, which survives the restart). The logs are only set aside. But if
+most voters refill at the same time, no node is left to refill them. The cluster then stands still, as it must if most
+nodes have really lost entries.
 
 Invariant: a recorded start is never replaced by an earlier one of the same directory. It is replaced by one of another
 directory only if the configuration names that directory: the member was removed, and added again under its old name.
@@ -29,6 +33,8 @@ Limits:
 - Peers are trusted to tell the truth.
 - An older copy is not recognised if no running node has met the starts that came after it. Then only a leader that
   received its acknowledgements can detect it (`AcknowledgedEntriesLost`).
+- An older copy that catches up before it reaches such a node keeps its log, and votes until it restarts. It may
+  have taken part in a quorum by then, which a refill cannot undo.
 - A node that refills for another reason, and is an older copy too, refills a second time when a peer reports it.
 - If the disk is full, a start is written together with the next new one.
 - At most PEERS_MAX peers are tracked.
@@ -124,6 +130,19 @@ class KnownPeers:
         except DiskFull as error:
             self._news = news | self._news
             self._warn(str(error))
+
+
+def keeps_log(*, has_caught_up: bool, is_refilling: bool, is_first_check: bool) -> bool:
+    """Whether a node keeps its log although a peer calls it an older copy.
+
+    `is_first_check` says that the refusal answers the first attempt to reach that peer, after the node's start or after
+    its refill as an older copy.
+    """
+    if is_refilling:
+        return False  # It has no log to lose, and must learn that it may have forgotten a vote.
+    if is_first_check:
+        return False  # Otherwise a fast leader could hide an older copy from a slow peer, although all nodes run.
+    return has_caught_up
 
 
 def end_refill(remove_marker: Callable[[], None], post: Callable[[RefillMarkerRemoved], None]) -> Work[None]:

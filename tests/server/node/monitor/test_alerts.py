@@ -70,12 +70,13 @@ class Prometheus:
                         yield f"{sample.name}{{{words}}}", sample.value
 
 
-def check(directory, series, expected, interval_s=INTERVAL_S):
-    """Have promtool evaluate the rules after the last scrape."""
+def check(directory, series, expected, interval_s=INTERVAL_S, alert_tests=()):
+    """Have promtool evaluate the rules after the last scrape. `alert_tests` check the texts of alerts."""
     scrapes = max(map(len, series.values()))
     test = {
         "interval": f"{interval_s}s",
         "input_series": [{"series": name, "values": " ".join(values)} for name, values in series.items()],
+        "alert_rule_test": alert_tests,
         "promql_expr_test": [
             {
                 "expr": 'count by (alertname) (ALERTS{alertstate="firing"})',
@@ -176,6 +177,14 @@ async def old_machine_boots(world, leader, folder):
     await world.start_host(old)
 
 
+async def member_has_met_a_copy(world, leader, folder):
+    copied, member = world.followers()
+    start = world.node(copied).hello().start
+    await world.crash(member)
+    await world.start(member)
+    world.node(member).book.known_peers.record_start(copied, attrs.evolve(start, boots=start.boots + 1, nonce=7))
+
+
 async def leaders_change(world, leader, folder):
     async with world.client() as user:
         for _ in range(6):
@@ -254,6 +263,7 @@ FAULTS = [
     (many_clients_come, 75, {"BankClientsNearlyTooMany": 1}),
     (disk_is_slow, 150, {"BankDiskSlow": 1}),
     (old_machine_boots, 60, {"BankNodeRunsTwice": 1}),
+    (member_has_met_a_copy, 60, {"BankNodeRunsTwice": 1}),
     (disk_of_a_follower_hangs, 150, {"BankFollowerLags": 1, "BankNodeStalls": 1}),
     (leaders_change, 30, {"BankLeaderChangesOften": 1}),
     (memory_of_a_follower_is_wrong, 15, {"BankStateDiffers": 3}),  # the follower too, after its restart
@@ -292,6 +302,31 @@ def test_alert_fires_when_its_fault_is_caused(tmp_path, cause, seconds, expected
 
     run_world(scenario)
     check(tmp_path, series, expected)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("addresses", "summary"),
+    [
+        (
+            {"address": "old:1", "other": "new:1"},
+            "n1 also runs at new:1, so stop old:1, unless you have moved n1 there",
+        ),
+        (
+            {"address": "n1:1"},
+            "n1 has followed a copy of another node, so stop n1:1, unless you have put that node's directory back from "
+            "a copy",
+        ),
+        ({}, "A copy of n1 runs, so stop the machine that does not belong to the cluster"),
+    ],
+)
+def test_alert_names_the_machine_to_stop(tmp_path, addresses, summary):
+    labels = {"job": "bank", "member": "n1", **addresses}
+    words = ",".join(f'{label}="{value}"' for label, value in labels.items())
+    series = {'bank_node_info{job="bank"}': ["1"] * 4, f"bank_member_copy_refused{{{words}}}": ["1"] * 4}
+    alert = {"exp_labels": {**labels, "severity": "critical"}, "exp_annotations": {"summary": summary}}
+    text = {"alertname": "BankNodeRunsTwice", "eval_time": "45s", "exp_alerts": [alert]}
+    check(tmp_path, series, {"BankNodeRunsTwice": 1}, alert_tests=[text])
 
 
 @pytest.mark.slow

@@ -153,19 +153,22 @@ async def test_peer_is_refused_only_while_its_known_start_responds(
     theirs, running, is_probed, is_refused, autojump_clock
 ):
     node = Node({"n2:1": running} if running else {})
-    refusal = await node.guard.check_peer(theirs, is_linked=True)
+    refusal = await node.guard.check_peer(theirs, is_linked=True, host="10.0.0.9")
     assert (refusal and copy_in_refusal(refusal)) == (RunningCopy("n2:1", 2, "") if is_refused else None)
-    assert (bool(node.probed), node.guard.refused_members) == (is_probed, ["n2"] if is_refused else [])
+    assert (bool(node.probed), list(node.guard.alarms)) == (is_probed, ["n2"] if is_refused else [])
 
 
 async def test_node_that_is_no_member_any_more_is_not_probed():
     node = Node(members=1)
-    assert (await node.guard.check_peer(started("n2", 3, 2, 1), is_linked=True), node.probed) == (None, [])
+    assert (await node.guard.check_peer(started("n2", 3, 2, 1), is_linked=True, host="10.0.0.9"), node.probed) == (
+        None,
+        [],
+    )
 
 
 async def test_health_fails_until_the_last_refusal_of_a_copy_is_old(autojump_clock):
     guard = Node({"n2:1": N2}).guard
-    await guard.check_peer(started("n2", 3, 2, 1), is_linked=True)
+    await guard.check_peer(started("n2", 3, 2, 1), is_linked=True, host="10.0.0.9")
     assert not guard.expire(trio.current_time() + REFUSAL_S - 1, lambda peer: True)
     assert guard.shortage.refuses_writes
     assert "refuses a running copy of n2" in guard.shortage.text
@@ -173,7 +176,28 @@ async def test_health_fails_until_the_last_refusal_of_a_copy_is_old(autojump_clo
     assert guard.shortage is None
 
 
+@pytest.mark.parametrize(
+    ("advertised", "to_stop"), [("old:1", "old:1"), ("n2:1", "10.0.0.9"), ("", "10.0.0.9"), ("a b\n:1", "10.0.0.9")]
+)
+async def test_health_names_the_refused_machine_and_never_the_accepted_one(advertised, to_stop):
+    guard = Node({"n2:1": N2}).guard
+    await guard.check_peer(started("n2", 3, 2, 1, reaches={"n2": advertised}), is_linked=True, host="10.0.0.9")
+    assert f"accepts the one at n2:1: stop {to_stop}, unless" in guard.shortage.text
+
+
 # A peer refuses the node
+
+
+async def test_alarm_against_a_peer_is_logged_once_and_stands_until_its_last_refusal_is_old(caplog, autojump_clock):
+    guard = Node().guard
+    for _ in range(2):
+        autojump_clock.jump(REFUSAL_S / 2)
+        guard.dispute("n3", "n3:1", OTHER_REFUSAL)
+    guard.expire(trio.current_time() + REFUSAL_S - 1, lambda peer: False)
+    assert "n3 calls it an older copy: stop n3:1" in guard.shortage.text
+    assert (caplog.text.count("log_kept"), guard.is_paused) == (1, False)
+    guard.expire(trio.current_time() + REFUSAL_S, lambda peer: False)
+    assert guard.shortage is None
 
 
 @pytest.mark.parametrize(
@@ -223,7 +247,7 @@ async def test_node_that_is_no_member_does_not_pause_one():
 async def test_copy_of_a_member_does_not_pause_the_node_that_refuses_it():
     copy = started("n2", 3, 2, 1)
     node = Node({"n2:1": N2, "staging:1": copy})
-    await node.guard.check_peer(copy, is_linked=True)
+    await node.guard.check_peer(copy, is_linked=True, host="10.0.0.9")
     assert not await node.is_refused(address="staging:1")
     assert await node.is_refused(address="n2:1")
 
@@ -271,7 +295,7 @@ async def test_pause_lasts_until_the_member_accepts_the_node_or_its_last_refusal
     for _ in range(2):
         autojump_clock.jump(REFUSAL_S / 2)
         await node.is_refused()
-    assert "is paused, because n2" in node.guard.shortage.text
+    assert "is paused, because n2 has reached a running copy of it at there:1: stop n1:1" in node.guard.shortage.text
     assert caplog.text.count("node_paused") == 1
     assert node.guard.expire(trio.current_time() + after_s, lambda peer: peer == linked) is ends
     assert node.guard.is_paused is not ends
