@@ -225,8 +225,8 @@ an account has expired since, but not after the holds have expired. With --tx-id
 again. To refund the payment, give that id to `bankctl reverse`.
 
 With --beyond-hold, AMOUNT may be more than is held, and the holds may have expired. The same accounts pay the excess
-in their order. With --force, the last one goes into debt if they have too little. After an expiry, **only --tx-id
-prevents a second charge**."""
+in their order. With --force, the last one goes into debt if they have too little. With --force or with one account,
+velocity limits count the excess as they count a tip. After an expiry, **only --tx-id prevents a second charge**."""
 
 RELEASE_ALL_ABOUT: Final = """\
 For an admin. Revoke the caller first, or it can place new holds meanwhile. The command asks before it releases

@@ -146,7 +146,7 @@ def _warnings(plan: UndoPlan, *, holds: bool, keep_dates: bool) -> Iterator[str]
     if others := sorted({leg.kind for one in plan.payments for leg in one.transaction.legs} - _UNDONE_OR_HARMLESS):
         yield f"legs that moved no money are not undone: {', '.join(others)}"
     if count := len(plan.left_out):
-        hint = "their captures came after the period: reverse these by id"
+        hint = "they were charged after the period or after the expiry: reverse these charges by id"
         if not holds:
             hint = "--holds releases or refunds them"
         yield f"{_payments(count)} with a matching hold left out: {_ids(plan.left_out)} ({hint})"

@@ -34,6 +34,7 @@ from bankd.client.payments.undo_leftovers import (
     has_unrefunded_charge,
     months_of_earlier_refunds,
     unselected_captures,
+    unselected_charges,
 )
 from bankd.client.payments.undo_results import Reversal, UndoOutcome, UndoPlan, UndoResult, with_outcome
 from bankd.client.results import Transfer
@@ -80,6 +81,7 @@ class Planner:
         refunds = [payment for payment in matches if _refunds_other_payments(payment, matched_legs)]
         needing_holds = [] if self.holds else [payment for payment in matches if _needs_holds(payment, texts)]
         unselected = await unselected_captures(search.node, matches, matched_legs)
+        unselected += await unselected_charges(search.node, matches, search.selection.prefix)
         left_out = {payment.tx_id: payment for payment in (*needing_holds, *unselected)}.values()
         reversals, denied = await self._dry_run([*map(self._reversal, chosen)])
         months = self._months_left_by_reversals(reversals)

@@ -6,6 +6,7 @@ from datetime import date, tzinfo
 import attrs
 
 from bankd.client.hold_results import Hold
+from bankd.client.payments.late_captures import find_late_charges
 from bankd.client.payments.node_reads import NodeReads
 from bankd.client.payments.reader import PaymentReader
 from bankd.client.payments.results import Payment
@@ -15,7 +16,7 @@ from bankd.client.results import Transfer
 from bankd.client.toolkit.payments import captures_of
 from bankd.client.toolkit.rows import transaction_id
 from bankd.client.toolkit.totals import figure, is_charge
-from bankd.types import LegKind
+from bankd.types import HoldState, LegKind
 from bankd.values.times import to_datetime
 
 
@@ -56,6 +57,18 @@ async def unselected_captures(node: NodeReads, matches: Sequence[Payment], selec
                 name = line if capture.named_hold else payment
                 named[name.tx_id] = name
     return [*named.values()]
+
+
+async def unselected_charges(node: NodeReads, matches: Sequence[Payment], prefix: str) -> list[Payment]:
+    """Return the settlements that came after the expiry of a matching hold, paid with transfers, and do not match."""
+    expired = [
+        hold.rows[0] for payment in matches for hold in payment.holds.values() if hold.state is HoldState.EXPIRED
+    ]
+    selected = {payment.transaction.tx_id for payment in matches}
+    links = [row for row in await find_late_charges(node, expired, prefix) if transaction_id(row) not in selected]
+    reader = PaymentReader(node, with_originals=False)
+    await reader.read(links)
+    return [*filter(has_unrefunded_charge, [reader.lines(row)[0] for row in links])]
 
 
 def has_unrefunded_charge(payment: Payment) -> bool:

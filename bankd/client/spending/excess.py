@@ -1,14 +1,20 @@
 """Work out the legs that settle a reservation with `beyond_hold`. This module does no I/O.
 
-The holds end with ordinary captures and releases, and transfers from the same sources pay the excess. The ledger's own
-`beyond_hold` is not used, because it would pay again for a reservation that was settled a moment ago. An ordinary
-capture is refused then, and the whole transaction with it.
+The holds pay first. There are two ways to take the *excess*, which is what they leave:
 
-A hold that has expired gets no leg. Nobody can capture or release it any more, so that read cannot become stale.
+- With `force`, or with one source, the client knows each source's share. Each source pays with one capture, so that its
+  velocity limits count the charge as they count a tip. The ledger's `beyond_hold` would also pay for a reservation that
+  was settled a moment ago. So an extension comes first, which changes nothing, but is refused if the hold has ended.
+- Otherwise ordinary captures end the holds, and a chain of transfers pays the excess. Only a chain lets the ledger
+  decide the shares. A cluster below version 12 always gets transfers.
+
+A hold that has expired needs no guard. Nobody can capture or release it any more, so that read cannot become stale.
 """
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from datetime import timedelta
+from typing import Final, NamedTuple
 
 import attrs
 
@@ -17,14 +23,41 @@ from bankd.client.core.arguments import packed_labels
 from bankd.client.hold_results import Hold
 from bankd.client.results import Account, Transfer
 from bankd.client.sending.explanations import allowance
-from bankd.client.spending.settlements import ending_leg, placed_holds
+from bankd.client.spending.settlements import ending_leg
 from bankd.client.toolkit.argument_types import TextLike
+from bankd.client.toolkit.rows import LATE_CHARGE_MEMO, charged_hold
 from bankd.client.transaction_results import Transaction
 from bankd.core.labels import OUTBOX_LABEL, labels_fit, pack_labels, unpack_labels
 from bankd.core.ledger.commands import Leg
-from bankd.types import BALANCE_MAX, AccountState, HoldState, LegKind
+from bankd.errors import BankError, NotAllowed
+from bankd.types import (
+    BALANCE_MAX,
+    HOLD_EXTENSIONS_MAX,
+    HOLD_PARTS_MAX,
+    LEGS_MAX,
+    NO_FLOOR,
+    AccountState,
+    HoldState,
+    LegKind,
+)
 
-Caps = Sequence[int | None]  # what each source may still give; None: it has no cap
+_NO_MORE_TIME: Final = timedelta(milliseconds=1)  # An extension must name a time, and never shortens a hold (K61).
+
+
+class Source(NamedTuple):
+    """One source of a reservation, as the client has read it."""
+
+    row: Transfer  # of the reservation
+    hold: Hold | None  # None: it has expired, or had nothing to reserve
+    part: int  # what its hold pays
+    cap: int | None  # the most that it may give beyond that
+
+
+def needs_plain_legs(error: BankError | None, steps: Sequence[Leg]) -> bool:
+    """Whether nothing was decided, because the cluster does not know a leg, or the caller may not send the link."""
+    if isinstance(error, NotAllowed):
+        return "to_ceiling" in steps[-1].values
+    return error is not None and error.reason in ("CLUSTER_VERSION_TOO_LOW", "PROGRAM_TOO_OLD")
 
 
 @attrs.frozen
@@ -35,121 +68,222 @@ class Charge:
     amount: int
     force: bool
     has_reference: bool
+    is_plain: bool = False  # the excess must be in transfers, and the link in a check
 
     @property
-    def sources(self) -> list[Transfer]:
+    def rows(self) -> list[Transfer]:
         """The reservation's row for each source, even if that source had nothing to reserve."""
         return [row for row in self.reservation.legs if row.kind is LegKind.HOLD]
 
-    def from_holds(self, holds: Mapping[str, Hold]) -> tuple[list[Leg], int, Caps]:
-        """Return the legs that end the holds, the excess that they leave, and the caps for that excess."""
-        steps, excess, caps = [], self.amount, []
-        for row in self.sources:
-            hold, part = holds.get(row.tx_id), 0
-            if hold is not None and hold.state is not HoldState.EXPIRED:
-                # A hold that was captured or released gets a leg, too, so that the ledger refuses the charge.
-                part = min(excess, hold.held or hold.amount)
-                steps.append(ending_leg(row, part, self.force))
-            excess -= part
-            given = part + (hold.captured if hold else 0)
-            caps.append(None if row.at_most is None else max(row.at_most - given, 0))
-        return steps, excess, caps
+    def sources(self, holds: Mapping[str, Hold]) -> list[Source]:
+        """Return the sources in their order, each with the part of the amount that its hold pays."""
+        sources, missing = [], self.amount
+        for row in self.rows:
+            hold = holds.get(row.tx_id)
+            captured_before = hold.captured if hold else 0
+            if hold is not None and hold.state is HoldState.EXPIRED:
+                hold = None
+            # A hold that was captured or released gets a part, too, so that the ledger refuses the charge.
+            part = min(missing, hold.held or hold.amount) if hold else 0
+            cap = None if row.at_most is None else max(row.at_most - captured_before - part, 0)
+            sources.append(Source(row, hold, part, cap))
+            missing -= part
+        return sources
 
-    def chain(self, excess: int, caps: Caps) -> list[Leg]:
+    def excess(self, sources: Sequence[Source]) -> int:
+        return self.amount - sum([source.part for source in sources])
+
+    def plan(self, sources: Sequence[Source], accounts: Mapping[str, Account]) -> list[Leg]:
+        """Return the legs of the charge. A forced excess needs the `accounts` of all sources but the last."""
+        endings = [ending_leg(source.row, source.part, self.force) for source in sources if source.hold]
+        if not (excess := self.excess(sources)):
+            # If an expired reservation is settled with the amount 0, a check records the id.
+            return endings or [legs.check(self.rows[0].source, balance_max=BALANCE_MAX)]
+        shares = self._shares(sources, accounts) if self.force or len(sources) == 1 else None
+        if shares is not None and not self.is_plain:
+            return self._captures(sources, shares, accounts)
+        if shares is not None and self.force:
+            transfers = self._forced_transfers(sources, shares)
+        else:
+            transfers = self._chain(excess, [source.cap for source in sources])
+        needs_link = not endings and len(transfers) < LEGS_MAX
+        return endings + transfers + ([self._link(as_check=self.is_plain)] if needs_link else [])
+
+    def _shares(self, sources: Sequence[Source], accounts: Mapping[str, Account]) -> list[int] | None:
+        """Divide the excess: the earlier sources give what they have, and the last one gives the rest.
+
+        Return None if the rest is above its cap, which `force` does not lift. A chain then records what is missing.
+        """
+        *earlier, last = sources
+        shares, rest, taken = [], self.excess(sources), Counter[str]()
+        for row, hold, _, cap in earlier:
+            is_new_payment = hold is None or self.is_plain
+            funds = _can_give(accounts[row.source], is_new_payment) - taken[row.source]
+            share = max(min(rest, funds, rest if cap is None else cap), 0)
+            shares.append(share)
+            taken[row.source] += share
+            rest -= share
+        return None if last.cap is not None and rest > last.cap else [*shares, rest]
+
+    # The excess in captures
+
+    def _captures(self, sources: Sequence[Source], shares: Sequence[int], accounts: Mapping[str, Account]) -> list[Leg]:
+        """Return a capture for each source that pays. They are in the order of the sources, which a refund reverses."""
+        steps = []
+        for source, share in zip(sources, shares, strict=True):
+            row, hold, amount = source.row, source.hold, source.part + share
+            if not share:  # An ordinary capture is its own guard.
+                steps += [ending_leg(row, amount, self.force)] if hold else []
+                continue
+            if hold:
+                steps.append(guard := self._guard(row, hold))
+                amount -= guard.amount
+            if source is not sources[-1]:
+                steps.append(_stays_out_of_debt(accounts[row.source], share, amount))
+            # Without an open hold, `final` changes no money. It would only need the permissions for the target, too.
+            steps.append(self._capture(row, amount, beyond_hold=True, final=hold is not None))
+        return steps
+
+    def _guard(self, row: Transfer, hold: Hold) -> Leg:
+        """Return a leg that the ledger refuses if the hold has ended. If it can, it leaves the hold open."""
+        if sum([one.kind is LegKind.EXTEND for one in hold.rows]) < HOLD_EXTENSIONS_MAX:
+            return _extension(row)
+        takes_a_part = len(hold.rows) <= HOLD_EXTENSIONS_MAX + HOLD_PARTS_MAX
+        return self._capture(row, 1 if takes_a_part else hold.held or 1, beyond_hold=False, final=not takes_a_part)
+
+    def _capture(self, row: Transfer, amount: int, *, beyond_hold: bool, final: bool) -> Leg:
+        return legs.capture(
+            row.tx_id, amount, source=row.source, target=row.target, currency=row.currency, force=self.force,
+            final=final, beyond_hold=beyond_hold, reference=self._reference if beyond_hold else "",
+        )  # fmt: skip
+
+    # The excess in transfers
+
+    def _chain(self, excess: int, caps: Sequence[int | None]) -> list[Leg]:
         """Return the legs with which the ledger takes the excess from the sources in their order."""
-        rows = self.sources
+        rows = self.rows
         capped = [
             row.source if cap is None else legs.AtMost(row.source, cap) for row, cap in zip(rows, caps, strict=True)
         ]
         return legs.spend(capped, rows[0].target, excess, currency=rows[0].currency, reference=self._reference)
 
-    def forced(self, excess: int, caps: Caps, accounts: Mapping[str, Account]) -> list[Leg]:
-        """Return legs that take what the earlier sources have in `accounts`, and force the rest on the last source."""
-        *earlier, last = self.sources
-        steps, rest, taken = [], excess, Counter[str]()
-        for row, cap in zip(earlier, caps, strict=False):
-            share = min(rest, _can_give(accounts[row.source]) - taken[row.source], rest if cap is None else cap)
-            if share > 0:
-                steps += [_has_available(row.source, share), self._forced_transfer(row.source, share)]
-                taken[row.source] += share
-                rest -= share
-        if caps[-1] is not None and rest > caps[-1]:
-            return self.chain(excess, caps)  # `force` lifts no cap. The ledger records how much is missing.
-        return [*steps, self._forced_transfer(last.source, rest)] if rest else steps
+    def _forced_transfers(self, sources: Sequence[Source], shares: Sequence[int]) -> list[Leg]:
+        steps = []
+        for source, share in zip(sources, shares, strict=True):
+            if share and source is not sources[-1]:  # A payment since the read must not put this source into debt.
+                steps.append(legs.check(source.row.source, available_min=share))
+            if share:
+                steps.append(self._forced_transfer(source.row.source, share))
+        return steps
 
-    def nothing(self) -> list[Leg]:
-        """Return a leg that only records the id, for an expired reservation that is settled with the amount 0."""
-        return [legs.check(self.sources[0].source, balance_max=BALANCE_MAX)]
+    def _forced_transfer(self, source: str, amount: int) -> Leg:
+        hold = self.rows[0]
+        return legs.transfer(source, hold.target, amount, currency=hold.currency, force=True, reference=self._reference)
+
+    def _link(self, *, as_check: bool) -> Leg:
+        """Return a leg that moves nothing, and names an expired hold. Otherwise an undo could not find the transfers.
+
+        The payee undoes a charge, and as a tenant it sees an empty leg only if that has `to_ceiling` (K49). A check
+        stands in if the cluster is too old for that flag, or if the caller may not read the target.
+        """
+        row = next(row for row in self.rows if row.held)
+        memo = LATE_CHARGE_MEMO + row.tx_id
+        if as_check:
+            return legs.check(row.source, balance_max=BALANCE_MAX, memo=memo)
+        return legs.transfer(
+            row.source, row.target, 1, currency=row.currency, to_ceiling=True, at_most=0, memo=memo,
+            reference=self._reference,
+        )  # fmt: skip
+
+    # Texts
 
     def memo_and_labels(
         self, steps: Sequence[Leg], memo: TextLike, labels: Mapping[str, TextLike] | None
     ) -> tuple[TextLike, Mapping[str, TextLike] | None]:
         """Return the texts of a settlement with these legs, given those of the call.
 
-        A charge after the expiry has no capture that names a hold. So it takes the reservation's texts, or a search and
-        an undo of the order would miss it. The call's own texts come first, also if there is no room for all labels.
+        A charge after the expiry is not among the rows of a hold. So it takes the reservation's texts, by which a
+        search finds it. The call's own texts come first, also if there is no room for all labels.
         """
-        kinds = {leg.kind for leg in steps}
-        if LegKind.CAPTURE in kinds or LegKind.TRANSFER not in kinds:
+        needs_open_hold = any("hold" in leg.values and "beyond_hold" not in leg.values for leg in steps)
+        if needs_open_hold or not self.amount:
             return memo, labels
         inherited = {key: value for key, value in self.reservation.labels.items() if key != OUTBOX_LABEL}
         merged = inherited | unpack_labels(packed_labels(labels))
         fits = bool(inherited) and labels_fit(pack_labels(merged))
         return self.reservation.memo if memo == "" else memo, merged if fits else labels
 
-    def recorded_legs(self, sent: Transaction) -> list[Leg]:
-        """Return the legs that repeat `sent`, or none unless it charges this reservation with this amount."""
-        holds = {row.tx_id: row for row, _ in placed_holds(self.reservation)}
-        ending = [row for row in sent.legs if row.hold]
-        transfers = [row for row in sent.legs if row.kind in (LegKind.TRANSFER, LegKind.EMPTY)]
-        excess = self.amount - sum([row.amount for row in ending])
-        if any(row.hold not in holds for row in ending) or excess < 0 or bool(excess) != bool(transfers):
-            return []
-        steps = [ending_leg(holds[row.hold], row.amount, self.force) for row in ending]
-        if not excess:
-            return steps
-        copies = self._copy_forced(sent, excess) if transfers[0].force else self._copy_chain(transfers, excess)
-        return steps + copies if copies else []
-
-    def _copy_chain(self, transfers: Sequence[Transfer], excess: int) -> list[Leg]:
-        if len(transfers) != len(self.sources) or (self.force and self.sources[-1].at_most is None):
-            return []
-        return self.chain(excess, [row.at_most for row in transfers])
-
-    def _copy_forced(self, sent: Transaction, excess: int) -> list[Leg]:
-        sources = {row.source for row in self.sources}
-        rows = [row for row in sent.legs if not row.hold]
-        if not self.force or sum([row.amount for row in rows]) != excess:
-            return []
-        steps = []
-        for row in rows:
-            if row.source in sources and row.kind is LegKind.TRANSFER and row.amount:
-                steps.append(self._forced_transfer(row.source, row.amount))
-            elif row.source in sources and "available_min" in row.settings:
-                steps.append(_has_available(row.source, row.settings["available_min"]))
-            else:
-                return []
-        return steps
-
-    def _forced_transfer(self, source: str, amount: int) -> Leg:
-        hold = self.sources[0]
-        return legs.transfer(source, hold.target, amount, currency=hold.currency, force=True, reference=self._reference)
-
     @property
     def _reference(self) -> str:
-        """A capture belongs to the order of its hold. A transfer names no hold, so it needs the reference itself."""
-        of_holds = {row.reference for row in self.sources}  # `legs.reserve` puts its reference on the legs.
+        """The reference of the legs that pay the excess. It is the order's, unless the call has its own."""
+        of_holds = {row.reference for row in self.rows}  # `legs.reserve` puts its reference on the legs.
         shared = of_holds.pop() if len(of_holds) == 1 else ""
         return "" if self.has_reference else self.reservation.reference or shared
 
+    # Retries
 
-def _has_available(source: str, share: int) -> Leg:
-    """Without this check, a payment since the read would put another source than the last one into debt."""
-    return legs.check(source, available_min=share)
+    def recorded_legs(self, sent: Transaction) -> list[Leg]:
+        """Return the legs that repeat `sent`, or none unless it charges this reservation with this amount.
+
+        `sent` may have taken either way. Releases up to 0.7.0 always sent transfers, and no link.
+        """
+        rows, link = [*sent.legs], []
+        if len(rows) > 1 and charged_hold(rows[-1]) and rows[-1].memo != sent.memo:
+            link = [self._link(as_check=rows.pop().kind is LegKind.CHECK)]
+        chain = [row for row in rows if _is_in_chain(row)]
+        others = [row for row in rows if not _is_in_chain(row)]
+        has_captures = any(row.beyond_hold for row in others)
+        steps = [step for row in others if (step := self._repeat(row, has_captures))]
+        excess = self.amount - sum([row.amount for row in others])
+        if len(steps) < len(others) or excess < 0 or bool(excess) != bool(chain):
+            return []
+        if not chain:
+            return steps + link
+        if len(chain) != len(self.rows) or (self.force and self.rows[-1].at_most is None):
+            return []
+        return steps + self._chain(excess, [row.at_most for row in chain]) + link
+
+    def _repeat(self, row: Transfer, has_captures: bool) -> Leg | None:
+        """Return the leg of a recorded row that is in no chain, or None if this charge cannot have such a leg."""
+        if name := row.hold or row.named_hold:
+            if (placed := next((one for one in self.rows if one.tx_id == name), None)) is None:
+                return None
+            if not has_captures:
+                return ending_leg(placed, row.amount, self.force)
+            if row.kind is LegKind.CAPTURE and row.amount:
+                return self._capture(placed, row.amount, beyond_hold=row.beyond_hold, final=not row.keep_open)
+            return _extension(placed)
+        if not self.force or not self.amount or all(row.source != placed.source for placed in self.rows):
+            return None
+        if row.kind is LegKind.TRANSFER and row.amount:
+            return self._forced_transfer(row.source, row.amount)
+        if "available_min" in row.settings:
+            share, balance_min = row.settings["available_min"], row.settings.get("balance_min")
+            return legs.check(row.source, available_min=share, balance_min=balance_min)
+        return None
 
 
-def _can_give(account: Account) -> int:
+def _is_in_chain(row: Transfer) -> bool:
+    return row.kind in (LegKind.TRANSFER, LegKind.EMPTY) and not row.force
+
+
+def _extension(row: Transfer) -> Leg:
+    return legs.extend(row.tx_id, expires_in=_NO_MORE_TIME, source=row.source, target=row.target, currency=row.currency)
+
+
+def _stays_out_of_debt(account: Account, share: int, amount: int) -> Leg:
+    """Return the check that a source still has its `share` of the excess, and the whole `amount` of its capture.
+
+    A payment since the read lowers the first, and a partial capture of its hold lowers the second.
+    """
+    balance_min = None if account.floor == NO_FLOOR else account.floor + amount
+    return legs.check(account.account, available_min=share, balance_min=balance_min)
+
+
+def _can_give(account: Account, is_new_payment: bool) -> int:
+    """Return the most that an account can give. What it adds to an open hold is no further payment (K44)."""
     if account.expired or account.state is AccountState.CLOSED:
         return 0
     funds = BALANCE_MAX if account.available is None else account.available  # None: it has no floor
-    return min([funds, *map(allowance, account.velocity or ())])
+    uses = [use if is_new_payment else attrs.evolve(use, count=0) for use in account.velocity]
+    return min([funds, *map(allowance, uses)])

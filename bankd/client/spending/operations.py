@@ -5,6 +5,8 @@ from datetime import date, timedelta
 from functools import partial
 from typing import Protocol
 
+import attrs
+
 from bankd.client import legs
 from bankd.client.core.arguments import EXPIRES_IN_DEFAULT, Never
 from bankd.client.core.transactions import transaction_row
@@ -13,7 +15,7 @@ from bankd.client.legs import AtMost
 from bankd.client.operations import Client, countdown, id_or_new
 from bankd.client.sending.own_token import TOKEN_IN_WRITE
 from bankd.client.sending.writes import send_row
-from bankd.client.spending.excess import Charge
+from bankd.client.spending.excess import Charge, needs_plain_legs
 from bankd.client.spending.settlements import placed_holds, recorded_legs, settling_legs
 from bankd.client.spending.sources import Prefix, check_id, choose, may_be_retry, note_left_out, recorded_sources
 from bankd.client.toolkit.argument_types import IntLike, TextLike
@@ -204,11 +206,11 @@ class SpendingOperations(Client, Protocol):
         What `extend_hold` has added to a hold can be charged, too. So each hold that was placed with less than is still
         to be charged costs a read.
 
-        With `beyond_hold`, `amount` may be more than is held, and the reservation may have expired. Transfers in the
-        same transaction take the excess from the reservation's sources in their order, and a cap covers hold and excess
-        together. With `force`, the last source goes into debt for what the others lack. Each hold costs a read, and
-        with `force` each source, too. The caller needs the permissions for the sources. After an expiry, only `tx_id`
-        prevents a second charge.
+        With `beyond_hold`, `amount` may be more than is held, and the reservation may have expired. The reservation's
+        sources pay the excess in their order, and a cap covers hold and excess together. With `force`, the last source
+        goes into debt for what the others lack. With `force` or with one source, velocity limits count the excess as
+        they count a tip. Otherwise it is a payment of its own. Each hold costs a read, and with `force` each source,
+        too. The caller needs the permissions for the sources. After an expiry, only `tx_id` prevents a second charge.
 
         The settlement, which is returned, is one transaction with the id `tx_id`. A repeated call gets the first
         response. To refund it, pass this id to `reverse_transaction`.
@@ -238,7 +240,9 @@ class SpendingOperations(Client, Protocol):
             return await send_row(self, row, left_s())
 
         if beyond_hold:
-            done = await send(await charging_legs(lookups, charge))
+            done = await send(steps := await charging_legs(lookups, charge))
+            if needs_plain_legs(done.error, steps):
+                done = await send(await charging_legs(lookups, attrs.evolve(charge, is_plain=True)))
         else:
             done = await send(await settling_legs(lookups, placed, amount, force))
         if isinstance(done.error, IdConflict):
@@ -253,13 +257,10 @@ class SpendingOperations(Client, Protocol):
 async def charging_legs(lookups: Lookups, charge: Charge) -> list[Leg]:
     """Read the holds of a reservation, and return the legs that settle it with `beyond_hold`."""
     holds = {row.tx_id: await _read_unless_due(lookups, row.tx_id) for row, _ in placed_holds(charge.reservation)}
-    steps, excess, caps = charge.from_holds(holds)
-    if not excess:
-        return steps or charge.nothing()
-    if not charge.force:
-        return steps + charge.chain(excess, caps)
-    accounts = {row.source: await lookups.account(row.source) for row in charge.sources[:-1]}
-    return steps + charge.forced(excess, caps, accounts)
+    sources = charge.sources(holds)
+    earlier = sources[:-1] if charge.force and charge.excess(sources) else []
+    accounts = {source.row.source: await lookups.account(source.row.source) for source in earlier}
+    return charge.plan(sources, accounts)
 
 
 async def _read_unless_due(lookups: Lookups, hold_id: str) -> Hold:

@@ -2,15 +2,24 @@
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from typing import Final
 
 from bankd.client.results import Account, Transfer, new_transfer
 from bankd.client.transaction_results import BalanceSum, Transaction
 from bankd.types import PAYMENT_KINDS, Currency, LegKind
 
+# Begins the memo of the leg by which a `settle` names an expired hold. Recorded rows have it, so it must never change.
+LATE_CHARGE_MEMO: Final = "charge after the expiry of "
+
 
 def transaction_id(row: Transfer) -> str:
     """Return the id of the transaction that this row belongs to (K23)."""
     return row.tx_id.rpartition("#")[0] if row.leg and row.legs > 1 else row.tx_id
+
+
+def charged_hold(row: Transfer) -> str:
+    """Return the id of the expired hold that the last leg of a `settle` names, or "" for any other row."""
+    return row.memo.removeprefix(LATE_CHARGE_MEMO) if row.memo.startswith(LATE_CHARGE_MEMO) else ""
 
 
 def is_one_waterfall(legs: Sequence[Transfer]) -> bool:

@@ -10,12 +10,13 @@ from collections.abc import Iterable, Mapping
 from datetime import timedelta
 from typing import Any, Final
 
+import attrs
 from google.protobuf.json_format import MessageToDict, ParseDict, ParseError
 
 from bankd import errors
 from bankd.client import NEVER, Leg, Transaction, TransactionRequest, legs
 from bankd.client.core.transactions import transaction_row
-from bankd.client.spending.excess import Charge
+from bankd.client.spending.excess import Charge, needs_plain_legs
 from bankd.client.spending.operations import charging_legs, default_code, recorded_reservation
 from bankd.client.spending.settlements import recorded_legs, settling_legs
 from bankd.client.spending.sources import choose, recorded_sources
@@ -170,7 +171,8 @@ async def plan(bank: Bank, entry: Entry, recorded: Transaction | None) -> str:
         case "settle_beyond_hold":
             reservation = await recorded_reservation(bank, call["reservation"])
             charge = Charge(reservation, call["amount"], call["force"], has_reference="reference" in fields)
-            steps = ([] if recorded is None else charge.recorded_legs(recorded)) or await charging_legs(bank, charge)
+            first_legs = [] if recorded is None else charge.recorded_legs(recorded)
+            steps = first_legs or await _charging_legs(bank, charge, entry.tx_id)
             fields["memo"], fields["labels"] = charge.memo_and_labels(steps, fields.get("memo", ""), fields["labels"])
         case "reverse_transaction":
             steps = await reversing_legs(bank, call["original"], call["amount"], call["force"], entry.tx_id)
@@ -195,3 +197,16 @@ async def _settling_legs(bank: Bank, call: Mapping[str, Any], recorded: Transact
     reservation = await recorded_reservation(bank, call["reservation"])
     first_legs = [] if recorded is None else recorded_legs(reservation, call["amount"], call["force"], recorded)
     return first_legs or await settling_legs(bank, reservation, call["amount"], call["force"])
+
+
+async def _charging_legs(bank: Bank, charge: Charge, tx_id: str) -> list[Leg]:
+    """Stored legs are final. So a dry run asks whether the bank takes them, or the entry could stay pending."""
+    steps = await charging_legs(bank, charge)
+    if any("beyond_hold" in leg.values or "to_ceiling" in leg.values for leg in steps):
+        try:
+            await bank.dry_run([TransactionRequest(steps, tx_id)])
+        except BankError as error:
+            if not needs_plain_legs(error, steps):
+                raise
+            return await charging_legs(bank, attrs.evolve(charge, is_plain=True))
+    return steps

@@ -69,7 +69,7 @@ import {
   type TransferRequest,
   type TransfersPage,
 } from './results.js';
-import { Charge } from './excess.js';
+import { Charge, needsPlainLegs } from './excess.js';
 import { checkId, checkPrefix, findSources, mayBeRetry, SETTLE_FIELDS, recordedLegs, settlingLegs, SPEND_REQUEST_FIELDS, withLeftOut } from './spending.js';
 import type { ReserveRequest, SettleRequest, SpendRequest, WaterfallRequest } from './spending.js';
 import {
@@ -559,7 +559,8 @@ export class BankClient {
     const reads = { hold: (id: string) => readHold(this.#caller, id, left()), account: (id: string) => this.getAccount(id, left()) };
     const steps = await (charge?.legs(reads) ?? settlingLegs(recorded, amount, force, readReserved));
     const send = (sent: Leg[]) => this.submit({ ...fields, ...charge?.inheritedTexts(sent, fields), legs: sent }, left());
-    return send(steps).catch(async (error: unknown) => {
+    const sendPlain = async (error: unknown) => (charge && needsPlainLegs(error, steps) ? send(await charge.legs(reads, true)) : Promise.reject(error));
+    return send(steps).catch(sendPlain).catch(async (error: unknown) => {
       // After a conflict the id is taken, so nothing can move. The ledger repeats its outcome, or names what really differs.
       const sent = error instanceof IdConflictError && fields.txId !== undefined ? await this.getTransaction(fields.txId, left()) : null;
       const again = sent === null ? [] : (charge?.recordedLegs(sent) ?? recordedLegs(recorded, amount, force, sent));

@@ -1,41 +1,72 @@
 /**
  * Work out the legs that settle a reservation with `beyondHold`.
  *
- * The holds end with ordinary captures and releases, and transfers from the same sources pay the excess. The ledger's own `beyondHold` is not used,
- * because it would pay again for a reservation that was settled a moment ago. An ordinary capture is refused then, and the whole transaction with it.
+ * The holds pay first. There are two ways to take the excess, which is what they leave:
  *
- * A hold that has expired gets no leg. Nobody can capture or release it any more, so that read cannot become stale.
+ * - With `force`, or with one source, the client knows each source's share. Each source pays with one capture, so that its velocity limits count the
+ *   charge as they count a tip. The ledger's `beyondHold` would also pay for a reservation that was settled a moment ago. So an extension comes
+ *   first, which changes nothing, but is refused if the hold has ended.
+ * - Otherwise ordinary captures end the holds, and a chain of transfers pays the excess. Only a chain lets the ledger decide the shares. A cluster
+ *   below version 12 always gets transfers.
+ *
+ * A hold that has expired needs no guard. Nobody can capture or release it any more, so that read cannot become stale.
  */
 
 import { setTimeout } from 'node:timers/promises';
-import type { Hold } from './holds.js';
-import { legs, type Leg } from './legs.js';
-import { NO_CEILING, type Account, type Transfer } from './results.js';
+import { BankError, NotAllowedError } from './errors.js';
+import type { RecordedHold } from './holds.js';
+import { legs, type HoldName, type Leg } from './legs.js';
+import { NO_CEILING, NO_FLOOR, type Account, type Transfer } from './results.js';
 import { endingLeg, placedHolds } from './spending.js';
-import type { Transaction, TransactionRequest } from './transactions.js';
+import { LEGS_MAX, type Transaction, type TransactionRequest } from './transactions.js';
 import { canGive } from './velocity.js';
 
 const EXPIRY_POLL_MS = 50; // The leader records an expiry a moment after the hold is due.
 const OUTBOX_LABEL = 'bankd.outbox';
 const LABELS_MAX = 16;
 const LABELS_BYTES_MAX = 512;
+const HOLD_EXTENSIONS_MAX = 100;
+const HOLD_PARTS_MAX = 100;
+const NO_MORE_TIME = { expiresInMs: 1 }; // An extension must name a time, and never shortens a hold.
+// Begins the memo of the leg that names an expired hold. An undo looks for it, so it must never change.
+const LATE_CHARGE_MEMO = 'charge after the expiry of ';
 
 type Texts = Pick<TransactionRequest, 'memo' | 'labels'>;
 
-/** What each source may still give. `undefined`: it has no cap. */
-type Caps = readonly (bigint | undefined)[];
+/** One source of a reservation, as the client has read it. */
+interface Source {
+  readonly row: Transfer;
+  /** `undefined`: it has expired, or had nothing to reserve. */
+  readonly hold: RecordedHold | undefined;
+  /** What its hold pays. */
+  readonly part: bigint;
+  /** The most that it may give beyond that. */
+  readonly cap: bigint | undefined;
+}
+
+/** What a source gives of the excess. The `account` of the last source is not read. */
+interface Share extends Source {
+  readonly share: bigint;
+  readonly account?: Account;
+}
 
 /** Linearizable reads, which reject when the time of the call is up. */
 export interface Reads {
-  hold(id: string): Promise<Hold>;
+  hold(id: string): Promise<RecordedHold>;
   account(id: string): Promise<Account>;
+}
+
+/** Whether nothing was decided, because the cluster does not know a leg, or the caller may not send the link. */
+export function needsPlainLegs(error: unknown, steps: readonly Leg[]): boolean {
+  if (error instanceof NotAllowedError) return steps.some((leg) => 'toCeiling' in leg);
+  return error instanceof BankError && ['CLUSTER_VERSION_TOO_LOW', 'PROGRAM_TOO_OLD'].includes(error.reason);
 }
 
 /** A call of `settle` with `beyondHold`. */
 export class Charge {
   readonly #holds: ReturnType<typeof placedHolds>;
   /** The reservation's row for each source, even if that source had nothing to reserve. */
-  readonly #sources: readonly Transfer[];
+  readonly #rows: readonly Transfer[];
   readonly #reservation: Transaction;
   readonly #amount: bigint;
   readonly #force: boolean;
@@ -43,24 +74,24 @@ export class Charge {
 
   constructor(reservation: Transaction, amount: bigint, force: boolean, hasReference: boolean) {
     this.#holds = placedHolds(reservation);
-    this.#sources = reservation.legs.filter(({ kind }) => kind === 'hold');
+    this.#rows = reservation.legs.filter(({ kind }) => kind === 'hold');
     this.#reservation = reservation;
     this.#amount = amount;
     this.#force = force;
     const { to, currency } = this.#holds[0]!;
-    // A capture belongs to the order of its hold. A transfer names no hold, so it needs the reference itself.
-    const { reference } = this.#sources[0]!; // `legs.reserve` puts its reference on the legs.
-    const shared = this.#sources.every((row) => row.reference === reference) ? reference : '';
+    // The legs that pay the excess have the reference of the order, unless the call has its own.
+    const { reference } = this.#rows[0]!; // `legs.reserve` puts its reference on the legs.
+    const shared = this.#rows.every((row) => row.reference === reference) ? reference : '';
     this.#payment = { to, currency, reference: hasReference ? '' : reservation.reference || shared };
   }
 
   /**
-   * A charge after the expiry has no capture that names a hold. So it takes the reservation's memo and labels, or a search and an undo of the order
-   * would miss it. The call's own texts come first, also if there is no room for all labels.
+   * A charge after the expiry is not among the rows of a hold. So it takes the reservation's memo and labels, by which a search finds it. The call's
+   * own texts come first, also if there is no room for all labels.
    */
   inheritedTexts(steps: readonly Leg[], given: Texts): Texts {
-    const kinds = new Set(steps.map(({ kind }) => kind));
-    if (kinds.has('capture') || !kinds.has('transfer')) return {};
+    const needsOpenHold = steps.some((leg) => 'hold' in leg && !('beyondHold' in leg && leg.beyondHold));
+    if (needsOpenHold || this.#amount === 0n) return {};
     const { [OUTBOX_LABEL]: _, ...inherited } = this.#reservation.labels;
     const labels = { ...inherited, ...given.labels };
     const pairs = Object.entries(labels);
@@ -68,89 +99,143 @@ export class Charge {
     return { memo: given.memo || this.#reservation.memo, ...(fits ? { labels } : {}) };
   }
 
-  async legs(read: Reads): Promise<Leg[]> {
-    const steps: Leg[] = [];
-    const caps: (bigint | undefined)[] = [];
-    let excess = this.#amount;
-    for (const { txId, held, atMost } of this.#sources) {
-      const hold = held ? await readUnlessDue(read, txId) : undefined;
-      let part = 0n;
-      if (hold !== undefined && hold.state !== 'expired') {
-        // A hold that was captured or released gets a leg, too, so that the ledger refuses the charge.
-        part = least(excess, hold.held || hold.amount);
-        steps.push(endingLeg(hold, part, this.#force));
-      }
-      excess -= part;
-      const given = part + (hold?.captured ?? 0n);
-      caps.push(atMost === undefined ? undefined : atMost - least(atMost, given));
-    }
-    if (excess > 0n) return [...steps, ...(this.#force ? await this.#forced(excess, caps, read) : this.#chain(excess, caps))];
+  /** With `isPlain`, the excess must be in transfers, and the link in a check. */
+  async legs(read: Reads, isPlain = false): Promise<Leg[]> {
+    const sources = await this.#readSources(read);
+    const endings = sources.filter(({ hold }) => hold).map(({ row, part }) => endingLeg(nameOf(row), part, this.#force));
+    const excess = sources.reduce((missing, { part }) => missing - part, this.#amount);
     // If an expired reservation is settled with the amount 0, a check records the id.
-    return steps.length > 0 ? steps : [legs.check(this.#sources[0]!.from, { balanceMax: NO_CEILING })];
+    if (excess === 0n) return endings.length > 0 ? endings : [legs.check(this.#rows[0]!.from, { balanceMax: NO_CEILING })];
+    const shares = this.#force || sources.length === 1 ? await divide(excess, sources, read, isPlain) : undefined;
+    if (shares && !isPlain) return shares.flatMap((share) => this.#captureLegs(share));
+    const transfers = shares && this.#force ? shares.flatMap((share) => this.#forcedLegs(share)) : this.#chain(excess, sources.map(({ cap }) => cap));
+    const needsLink = endings.length === 0 && transfers.length < LEGS_MAX;
+    return [...endings, ...transfers, ...(needsLink ? [this.#link(isPlain)] : [])];
   }
 
-  /** The legs that repeat `sent`, or none unless it charges this reservation with this amount. */
-  recordedLegs(sent: Transaction): Leg[] {
-    const ending = sent.legs.filter(({ hold }) => hold !== '');
-    const others = sent.legs.filter(({ hold }) => hold === '');
-    const excess = this.#amount - total(ending);
-    const steps: Leg[] = [];
-    for (const row of ending) {
-      const hold = this.#holds.find(({ id }) => id === row.hold);
-      if (hold === undefined) return [];
-      steps.push(endingLeg(hold, row.amount, this.#force));
+  async #readSources(read: Reads): Promise<Source[]> {
+    const sources: Source[] = [];
+    let missing = this.#amount;
+    for (const row of this.#rows) {
+      const found = row.held ? await readUnlessDue(read, row.txId) : undefined;
+      const hold = found?.state === 'expired' ? undefined : found;
+      // A hold that was captured or released gets a part, too, so that the ledger refuses the charge.
+      const part = hold ? least(missing, hold.held || hold.amount) : 0n;
+      const given = part + (found?.captured ?? 0n);
+      sources.push({ row, hold, part, cap: row.atMost === undefined ? undefined : row.atMost - least(row.atMost, given) });
+      missing -= part;
     }
-    if (excess <= 0n) return excess === 0n && others.length === 0 ? steps : [];
-    const copies = others.some(({ force }) => force) ? this.#copyForced(others, excess) : this.#copyChain(others, excess);
-    return copies.length > 0 ? [...steps, ...copies] : [];
+    return sources;
   }
 
-  #chain(excess: bigint, caps: Caps): Leg[] {
-    const from = this.#sources.map(({ from: account }, at) => {
+  /** The legs with which one source pays its part and its share in a capture. */
+  #captureLegs({ row, hold, part, share, account }: Share): Leg[] {
+    if (share === 0n) return hold ? [endingLeg(nameOf(row), part, this.#force)] : []; // An ordinary capture is its own guard.
+    const steps: Leg[] = [];
+    let amount = part + share;
+    if (hold && hold.rows.filter(({ kind }) => kind === 'extend').length < HOLD_EXTENSIONS_MAX) {
+      steps.push(legs.extend(nameOf(row), NO_MORE_TIME));
+    } else if (hold) {
+      // The hold takes no more extensions, so a capture is the guard. If it can, it leaves the hold open.
+      const takesAPart = hold.rows.length <= HOLD_EXTENSIONS_MAX + HOLD_PARTS_MAX;
+      const taken = takesAPart ? 1n : hold.held || 1n;
+      steps.push(this.#capture(row, taken, false, !takesAPart));
+      amount -= taken;
+    }
+    if (account) steps.push(staysOutOfDebt(account, share, amount));
+    // Without an open hold, `final` changes no money. It would only need the permissions for the target, too.
+    return [...steps, this.#capture(row, amount, true, hold !== undefined)];
+  }
+
+  #capture(row: Transfer, amount: bigint, beyondHold: boolean, final: boolean): Leg {
+    return legs.capture(nameOf(row), { amount, force: this.#force, final, beyondHold, reference: beyondHold ? this.#payment.reference : '' });
+  }
+
+  #chain(excess: bigint, caps: readonly (bigint | undefined)[]): Leg[] {
+    const from = this.#rows.map(({ from: account }, at) => {
       const atMost = caps[at];
       return atMost === undefined ? account : { account, atMost };
     });
     return legs.spend({ ...this.#payment, from, amount: excess });
   }
 
-  /** Take what the earlier sources have, and force the rest on the last source. */
-  async #forced(excess: bigint, caps: Caps, read: Reads): Promise<Leg[]> {
-    const steps: Leg[] = [];
-    const taken = new Map<string, bigint>();
-    let rest = excess;
-    for (const [at, { from }] of this.#sources.slice(0, -1).entries()) {
-      const { state, available, velocity } = await read.account(from);
-      const before = taken.get(from) ?? 0n;
-      const funds = state === 'closed' ? 0n : (canGive(available, velocity).amount ?? NO_CEILING);
-      const share = least(least(rest, funds - before), caps[at] ?? rest);
-      if (share <= 0n) continue;
-      steps.push(hasAvailable(from, share), this.#forcedTransfer(from, share));
-      taken.set(from, before + share);
-      rest -= share;
-    }
-    if (rest > (caps.at(-1) ?? rest)) return this.#chain(excess, caps); // `force` lifts no cap. The ledger records how much is missing.
-    return rest > 0n ? [...steps, this.#forcedTransfer(this.#sources.at(-1)!.from, rest)] : steps;
-  }
-
-  #copyChain(rows: readonly Transfer[], excess: bigint): Leg[] {
-    if (rows.length !== this.#sources.length || (this.#force && this.#sources.at(-1)!.atMost === undefined)) return [];
-    return this.#chain(excess, rows.map(({ atMost }) => atMost));
-  }
-
-  #copyForced(rows: readonly Transfer[], excess: bigint): Leg[] {
-    const sources = new Set(this.#sources.map(({ from }) => from));
-    const isOurs = ({ from, kind, amount, settings }: Transfer) => sources.has(from) && (kind === 'transfer' ? amount > 0n : settings.availableMin !== undefined);
-    if (!this.#force || total(rows) !== excess || !rows.every(isOurs)) return [];
-    return rows.map(({ from, kind, amount, settings }) => (kind === 'transfer' ? this.#forcedTransfer(from, amount) : hasAvailable(from, settings.availableMin!)));
+  #forcedLegs({ row, share, account }: Share): Leg[] {
+    if (share === 0n) return [];
+    // A payment since the read must not put another source than the last one into debt.
+    return [...(account ? [legs.check(row.from, { availableMin: share })] : []), this.#forcedTransfer(row.from, share)];
   }
 
   #forcedTransfer(from: string, amount: bigint): Leg {
     return legs.transfer({ ...this.#payment, from, amount, force: true });
   }
+
+  /**
+   * A leg that moves nothing, and names an expired hold. Otherwise an undo could not find the transfers. The payee undoes a charge, and as a tenant
+   * it sees an empty leg only if that has `toCeiling`. A check stands in if the cluster is too old for that flag, or if the caller may not read the
+   * target.
+   */
+  #link(asCheck: boolean): Leg {
+    const { id, from } = this.#holds[0]!;
+    const memo = LATE_CHARGE_MEMO + id;
+    return asCheck ? legs.check(from, { balanceMax: NO_CEILING, memo }) : legs.transfer({ ...this.#payment, from, amount: 1n, toCeiling: true, atMost: 0n, memo });
+  }
+
+  /** The legs that repeat `sent`, or none unless it charges this reservation with this amount. Releases up to 0.7.0 sent transfers, and no link. */
+  recordedLegs(sent: Transaction): Leg[] {
+    const rows = [...sent.legs];
+    const { memo } = rows.at(-1)!;
+    const link = rows.length > 1 && memo.startsWith(LATE_CHARGE_MEMO) && memo !== sent.memo ? [this.#link(rows.pop()!.kind === 'check')] : [];
+    const chain = rows.filter(isInChain);
+    const others = rows.filter((row) => !isInChain(row));
+    const hasCaptures = others.some(({ beyondHold }) => beyondHold);
+    const steps = others.flatMap((row) => this.#repeat(row, hasCaptures) ?? []);
+    const excess = this.#amount - total(others);
+    if (steps.length < others.length) return [];
+    if (chain.length === 0) return excess === 0n ? [...steps, ...link] : [];
+    if (excess <= 0n || chain.length !== this.#rows.length || (this.#force && this.#rows.at(-1)!.atMost === undefined)) return [];
+    return [...steps, ...this.#chain(excess, chain.map(({ atMost }) => atMost)), ...link];
+  }
+
+  /** The leg of a recorded row that is in no chain, or `undefined` if this charge cannot have such a leg. */
+  #repeat(row: Transfer, hasCaptures: boolean): Leg | undefined {
+    const { from, kind, amount, settings: { availableMin, balanceMin } } = row;
+    if (row.hold || row.namedHold) {
+      const placed = this.#rows.find(({ txId }) => txId === (row.hold || row.namedHold));
+      if (placed === undefined) return undefined;
+      if (!hasCaptures) return endingLeg(nameOf(placed), amount, this.#force);
+      return kind === 'capture' && amount > 0n ? this.#capture(placed, amount, row.beyondHold, !row.keepOpen) : legs.extend(nameOf(placed), NO_MORE_TIME);
+    }
+    if (!this.#force || this.#amount === 0n || this.#rows.every((placed) => placed.from !== from)) return undefined;
+    if (kind === 'transfer' && amount > 0n) return this.#forcedTransfer(from, amount);
+    return availableMin === undefined ? undefined : legs.check(from, { availableMin, ...(balanceMin === undefined ? {} : { balanceMin }) });
+  }
+}
+
+/**
+ * Divide the excess: the earlier sources give what they have, and the last one gives the rest. It is `undefined` if the rest is above its cap, which
+ * `force` does not lift. A chain then records what is missing.
+ */
+async function divide(excess: bigint, sources: readonly Source[], read: Reads, isPlain: boolean): Promise<Share[] | undefined> {
+  const shares: Share[] = [];
+  const taken = new Map<string, bigint>();
+  let rest = excess;
+  for (const source of sources.slice(0, -1)) {
+    const account = await read.account(source.row.from);
+    const before = taken.get(account.account) ?? 0n;
+    // What a source adds to an open hold is no further payment for a count limit.
+    const uses = source.hold && !isPlain ? account.velocity.map((use) => ({ ...use, count: 0n })) : account.velocity;
+    const funds = account.state === 'closed' ? 0n : (canGive(account.available, uses).amount ?? NO_CEILING);
+    const share = least(least(rest, funds - least(funds, before)), source.cap ?? rest);
+    shares.push({ ...source, share, account });
+    taken.set(account.account, before + share);
+    rest -= share;
+  }
+  const last = sources.at(-1)!;
+  return rest > (last.cap ?? rest) ? undefined : [...shares, { ...last, share: rest }];
 }
 
 /** A hold is due by the clock of one node. Until its expiry is recorded, another settlement may still capture it. */
-async function readUnlessDue(read: Reads, id: string): Promise<Hold> {
+async function readUnlessDue(read: Reads, id: string): Promise<RecordedHold> {
   for (;;) {
     const hold = await read.hold(id);
     if (hold.state !== 'due') return hold;
@@ -158,9 +243,20 @@ async function readUnlessDue(read: Reads, id: string): Promise<Hold> {
   }
 }
 
-/** Without this check, a payment since the read would put another source than the last one into debt. */
-function hasAvailable(source: string, share: bigint): Leg {
-  return legs.check(source, { availableMin: share });
+/**
+ * The check that a source still has its `share` of the excess, and the whole `amount` of its capture. A payment since the read lowers the first, and
+ * a partial capture of its hold lowers the second.
+ */
+function staysOutOfDebt({ account, floor }: Account, share: bigint, amount: bigint): Leg {
+  return legs.check(account, { availableMin: share, ...(floor === NO_FLOOR ? {} : { balanceMin: floor + amount }) });
+}
+
+function nameOf({ txId: id, from, to, currency }: Transfer): HoldName {
+  return { id, from, to, currency };
+}
+
+function isInChain({ kind, force }: Transfer): boolean {
+  return (kind === 'transfer' || kind === 'empty') && !force;
 }
 
 function least(a: bigint, b: bigint): bigint {

@@ -53,7 +53,8 @@ export interface SettleRequest extends Notes, Pick<TransactionRequest, 'txId' | 
   force?: boolean;
   /**
    * Take what the holds lack from the reservation's sources in their order, even after it has expired. A cap covers hold and excess together. With
-   * `force`, the last source goes into debt for what the others lack. After an expiry, only `txId` prevents a second charge.
+   * `force`, the last source goes into debt for what the others lack. With `force` or with one source, velocity limits count the excess as they
+   * count a tip. After an expiry, only `txId` prevents a second charge.
    */
   beyondHold?: boolean;
 }

@@ -150,13 +150,38 @@ test('beyondHold takes the excess from the sources in their order, within their 
     const job = await bank.reserve({ from, to: 'fees', amount: 8n, expiresInMs: expires ? 1 : 3_600_000, labels: { job: '7' } });
     while (expires && (await bank.getHold(`${job.txId}#1`))!.state === 'open');
     const request = { amount, force, beyondHold: true, txId };
-    assert.equal((await bank.settle(job, request)).labels.job, expires && amount ? '7' : undefined);
+    const done = await bank.settle(job, request);
+    assert.equal(done.labels.job, expires && amount ? '7' : undefined);
+    assert.equal(done.legs.at(-1)!.memo, expires && amount && !force ? `charge after the expiry of ${job.txId}#1` : '');
     assert.deepEqual([(await figures(plan))[0], (await figures(paid))[0]], expected);
     await bank.transfer({ from: 'fees', to: plan, amount: 1n });
     assert.equal((await bank.settle(job.txId, request)).repeated, true);
     await assert.rejects(bank.settle(job, { ...request, amount: amount + 1n }), { name: 'IdConflictError' });
     if (!expires) await assert.rejects(bank.settle(job, { ...request, txId: `${txId}-again` }), HoldNotOpenError);
   }
+});
+
+test('with force or one source, a charge counts whole and as one payment', async () => {
+  for (const [number, [count, force, expires]] of ([[1, false, false], [1, false, true], [2, true, false], [2, true, true]] as const).entries()) {
+    const from = [`limited-${number}`, `spare-${number}`];
+    for (const account of from) await bank.createAccount(account, { initialBalance: 100n });
+    await bank.updateAccount(from[0]!, { velocity: [{ direction: 'out', period: 'month', amount: 500n, count: 1n }] });
+    const job = await bank.reserve({ from: from.slice(0, count), to: 'fees', amount: 8n, expiresInMs: expires ? 1 : 3_600_000 });
+    while (expires && (await bank.getHold(job.legs[0]!.txId))!.state === 'open');
+    const request = { amount: 60n, force, beyondHold: true, txId: `counted-${number}` };
+    await bank.settle(job, request);
+    assert.equal((await bank.settle(job, request)).repeated, true);
+    assert.deepEqual((await bank.getAccount(from[0]!)).velocity.map(({ amount, count }) => [amount, count]), [[60n, 1n]]);
+  }
+});
+
+test('a hold that takes no more extensions is charged once', async () => {
+  await bank.createAccount('extended', { initialBalance: 500n });
+  const job = await bank.reserve({ from: ['extended'], to: 'fees', amount: 8n });
+  await bank.submit({ legs: Array(100).fill(legs.extend({ id: job.txId, from: 'extended', to: 'fees', currency: '' }, { amount: 1n })) });
+  for (const isRetry of [false, true]) assert.equal((await bank.settle(job, { amount: 300n, beyondHold: true, txId: 'extended-done' })).repeated, isRetry);
+  await assert.rejects(bank.settle(job, { amount: 300n, beyondHold: true }), HoldNotOpenError);
+  assert.equal((await figures('extended'))[0], 200n);
 });
 
 test('an excess keeps the reference that is on the legs of its reservation', async () => {

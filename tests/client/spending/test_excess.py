@@ -7,7 +7,7 @@ from datetime import timedelta
 import attrs
 import pytest
 
-from bankd import AtMost, errors, legs
+from bankd import AtMost, Limit, errors, legs
 from bankd.client.spending import operations
 from bankd.client.toolkit.lookups import ClientLookups
 from bankd.testing import open_memory_bank
@@ -174,3 +174,71 @@ def test_a_charge_after_the_expiry_is_undone_by_the_reference_on_the_legs_of_its
         assert balances(bank) == [0, 0, 950]
         bank.undo(bank.plan_undo(reference="order-2"))
         assert balances(bank) == [100, 0, 1000]
+
+
+def used(bank, account):
+    [use] = bank.get_account(account).velocity
+    return use.amount, use.count
+
+
+@pytest.mark.parametrize(("sources", "force"), [(["paid"], False), (["paid"], True), (["bonus", "paid"], True)])
+@pytest.mark.parametrize("has_expired", [False, True])
+def test_a_charge_counts_whole_and_as_one_payment(sources, force, has_expired):
+    with reserved() as bank:
+        bank.update_account("paid", velocity=[Limit("out", "month", amount=500, count=1)])
+        bank.reserve(sources, "shop", 10, tx_id="call", expires_in=HOUR)
+        bank.clock.advance(2 * HOUR * has_expired)
+        bank.settle("call", 100, beyond_hold=True, force=force)
+        assert (used(bank, "paid"), balances(bank, ["paid"])) == ((100, 1), [900])
+
+
+def test_an_earlier_source_gives_its_share_of_its_last_allowed_payment():
+    with reserved() as bank:
+        bank.update_account("plan", velocity=[Limit("out", "month", amount=15, count=1)])
+        bank.reserve(SOURCES, "shop", 10, tx_id="call")
+        done = bank.settle("call", 100, beyond_hold=True, force=True)
+        assert [(leg.kind, leg.source, leg.amount) for leg in done.legs] == [
+            ("extend", "plan", 0), ("check", "plan", 0), ("capture", "plan", 15), ("capture", "paid", 85),
+        ]  # fmt: skip
+        assert used(bank, "plan") == (15, 1)
+
+
+@pytest.mark.parametrize(("parts", "payments"), [(0, 1), (100, 2)])
+def test_a_hold_that_takes_no_more_extensions_is_charged_once(parts, payments):
+    with reserved() as bank:
+        bank.update_account("paid", velocity=[Limit("out", "month", count=2)])
+        hold = bank.get_hold(bank.reserve(["paid"], "shop", 10, tx_id="call").tx_id)
+        bank.submit([legs.extend(hold, 1)] * 100 + [legs.release(hold, 1)] * parts)
+        for is_retry in False, True:
+            assert bank.settle("call", 300, beyond_hold=True, tx_id="done").repeated == is_retry
+        with pytest.raises(errors.HoldNotOpen):
+            bank.settle("call", 300, beyond_hold=True)
+        assert (used(bank, "paid"), balances(bank, ["paid"])) == ((300, payments), [700])
+
+
+def test_a_partial_capture_during_a_forced_call_puts_no_earlier_source_into_debt(monkeypatch):
+    part = legs.capture("job#1", 30, final=False, source="plan", target="shop")
+    with reserved() as bank:
+        meanwhile(monkeypatch, lambda client: operations.TransactionOperations.submit(client, [part]))
+        with pytest.raises(errors.CheckFailed):
+            bank.settle("job", 2000, beyond_hold=True, force=True)
+        assert balances(bank) == [70, 0, 1000]
+
+
+@pytest.mark.parametrize(("sources", "force"), [(["paid"], False), (SOURCES, False), (SOURCES, True)])
+@pytest.mark.parametrize("has_expired", [False, True])
+@pytest.mark.parametrize("order", [{"reference": "order-2"}, {"labels": {"job": "7"}}])
+def test_an_undo_pays_back_or_names_a_charge_that_has_other_texts(sources, force, has_expired, order):
+    own_texts = {"memo": "Bill", "reference": "INV-9", "labels": {"job": "8"}}
+    with reserved() as bank:
+        bank.reserve(sources, "shop", 5, tx_id="call", expires_in=HOUR, **order)
+        bank.clock.advance(2 * HOUR * has_expired)
+        bank.settle("call", 150, beyond_hold=True, force=force, tx_id="done", **own_texts)
+        bank.settle("job", 90, beyond_hold=True, force=force, **own_texts)  # of another order
+        plan = bank.plan_undo(holds=True, **order)
+        bank.undo(plan)
+        is_only_named = has_expired and len(sources) > 1 and not force
+        assert [payment.tx_id for payment in plan.left_out] == ["done"] * is_only_named
+        if is_only_named:
+            bank.reverse_transaction("done")
+        assert (balances(bank, ["shop"]), bank.plan_undo(holds=True, **order).left_out) == ([90], ())

@@ -1,12 +1,18 @@
 """Tenants charge beyond a hold, and see lines, late captures and undos, on nodes that check their rights."""
 
+from datetime import timedelta
+
 import pytest
+import trio
 
 from bankd import errors
 from bankd.client import BankClient, legs
+from bankd.client.spending.excess import Charge
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.server.auth.callers import TOKEN_BYTES, hash_token, make_token
 from bankd.server.auth.roles import Role
+from bankd.sql.core import requests
+from bankd.sql.core.bank import Bank
 from bankd.testing.in_process.client import client_environment
 from bankd.testing.in_process.scheduler import Process
 from bankd.testing.in_process.world import AT_ONCE, Settings, address_of
@@ -59,6 +65,27 @@ async def a_late_capture_is_found_and_undone(admin, ann, shop, both):
     assert await balances(admin) == [10, 100, 0]
 
 
+async def a_charge_after_the_expiry_is_named_by_the_undo_of_the_payee(admin, ann, shop, both):
+    await both.reserve(SOURCES, "shop", 8, tx_id="job", reference="order-1", expires_in=timedelta(seconds=1))
+    await trio.sleep(2)
+    await both.settle("job", 15, beyond_hold=True, tx_id="done", reference="INV-9")
+    plan = await shop.plan_undo(prefix="shop", reference="order-1", holds=True)
+    assert [one.tx_id for one in plan.left_out] == ["done"]
+    await shop.reverse_transaction("done")
+    assert await balances(admin) == [10, 100, 0]
+
+
+async def a_charge_after_the_expiry_needs_only_the_sources(admin, ann, shop, both):
+    for name, sources in ("one", SOURCES[1:]), ("several", SOURCES):
+        job = await ann.reserve(sources, "shop", 8, tx_id=name, reference="order-1", expires_in=timedelta(seconds=1))
+        await trio.sleep(2)
+        of_outbox = await requests._charging_legs(Bank(ann), Charge(job, 15, False, True), f"{name}-done")
+        await ann.settle(name, 15, beyond_hold=True, tx_id=f"{name}-done", reference="INV-9")
+        assert (await ann.submit(of_outbox, tx_id=f"{name}-done", reference="INV-9")).repeated
+    plan = await admin.plan_undo(reference="order-1", holds=True)
+    assert [[one.tx_id for one in some] for some in (plan.payments, plan.left_out)] == [["one-done"], ["several-done"]]
+
+
 @pytest.mark.clusters
 @pytest.mark.parametrize(
     "use",
@@ -66,6 +93,8 @@ async def a_late_capture_is_found_and_undone(admin, ann, shop, both):
         an_excess_needs_the_sources_and_the_target,
         a_line_with_hidden_legs_does_not_refund_them,
         a_late_capture_is_found_and_undone,
+        a_charge_after_the_expiry_is_named_by_the_undo_of_the_payee,
+        a_charge_after_the_expiry_needs_only_the_sources,
     ],
 )
 def test_with_tenants(certificates, tokens, use):
