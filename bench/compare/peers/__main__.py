@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from bench.compare.peers import bank, etcd, goals, postgres
+from bench.compare.peers import bank, etcd, postgres
 from bench.compare.peers.comparison import COMMAND, OURS, ROWS, Comparison, Row
 from bench.compare.peers.system import System, SystemFailed
 from bench.harness import page
@@ -120,8 +120,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         comparison = Comparison(list(systems))
         described = "\n".join(f"- {name}: {system.description}" for name, system in systems.items())
         compare(comparison, systems, rows, options.rounds, options.seconds, options.worker_seconds)
-    allowance = goals.allowance_table(comparison, cpus=len(os.sched_getaffinity(0)))
-    print(comparison.cpu_table(), goals.goals_table(comparison), allowance, "", sep="\n\n")
+    print(comparison.cpu_table(), end="\n\n")
     figures = f"{comparison.speed_table()}\n\n{described}"
     if options.page and len(systems) < len(SYSTEMS):
         print(figures)

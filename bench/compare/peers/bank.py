@@ -123,9 +123,9 @@ class Bank:
 
 
 def _meter_of(cluster: LocalCluster) -> Meter:
-    """Blocks while it asks which node leads: that changes with each failover."""
-    leader, nodes = cluster.nodes[cluster.wait_leader()], cluster.nodes.values()
-    return Meter(lambda: sum(process_cpu_s(one.pid) for one in nodes), leader_cpu_s=partial(process_cpu_s, leader.pid))
+    """Blocks until a node leads, because a failover may have come before."""
+    cluster.wait_leader()
+    return Meter(lambda: sum(process_cpu_s(one.pid) for one in cluster.nodes.values()))
 
 
 @contextmanager

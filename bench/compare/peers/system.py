@@ -31,7 +31,6 @@ class Measured:
     value: float
     client_us: float | None = None
     servers_us: float | None = None
-    leader_us: float | None = None  # a part of `servers_us`
 
 
 class System(Protocol):
@@ -48,20 +47,13 @@ class System(Protocol):
 
 
 class Meter:
-    """CPU time from now on, of the servers and of a client, which is this process unless told otherwise.
-
-    `leader_cpu_s` is for a system whose leader is also reported alone.
-    """
+    """CPU time from now on, of the servers and of a client, which is this process unless told otherwise."""
 
     def __init__(
-        self,
-        servers_cpu_s: Callable[[], float],
-        client_cpu_s: Callable[[], float] = time.process_time,
-        leader_cpu_s: Callable[[], float] | None = None,
+        self, servers_cpu_s: Callable[[], float], client_cpu_s: Callable[[], float] = time.process_time
     ) -> None:
         self._servers_cpu_s, self._client_cpu_s = servers_cpu_s, client_cpu_s
         self._servers_before_s, self._client_before_s = servers_cpu_s(), client_cpu_s()
-        self._leader_cpu_s, self._leader_before_s = leader_cpu_s, leader_cpu_s() if leader_cpu_s else 0.0
 
     def measured(self, operations: int, value: float, client_s: float | None = None) -> Measured:
         """`client_s` is for clients that have measured themselves."""
@@ -70,8 +62,7 @@ class Meter:
         if client_s is None:
             client_s = self._client_cpu_s() - self._client_before_s
         servers_s = self._servers_cpu_s() - self._servers_before_s
-        leader_us = (self._leader_cpu_s() - self._leader_before_s) / operations * 1e6 if self._leader_cpu_s else None
-        return Measured(value, client_s / operations * 1e6, servers_s / operations * 1e6, leader_us)
+        return Measured(value, client_s / operations * 1e6, servers_s / operations * 1e6)
 
 
 def children_cpu_s() -> float:

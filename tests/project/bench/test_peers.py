@@ -8,7 +8,7 @@ from uuid import UUID
 import pytest
 
 from bench.compare.grpc_load import client, services
-from bench.compare.peers import etcd, goals, postgres
+from bench.compare.peers import etcd, postgres
 from bench.compare.peers.__main__ import SYSTEMS, compare, main, parse
 from bench.compare.peers.books import check_card_payments
 from bench.compare.peers.comparison import OURS, ROWS, Comparison
@@ -85,53 +85,6 @@ def test_tables_have_medians_spreads_and_ratios():
         "3,000 (2,000 .. 4,000)", "1,000 (1,000 .. 1,000)", "3.00 (2.00 .. 4.00)",
     ]  # fmt: skip
     assert comparison.cpu_table().splitlines()[2].count("10.0 + 20.0") == 2
-
-
-def cells(table):
-    return [[cell.strip() for cell in line.split("|")[2:-1]] for line in table.splitlines()[2:]]
-
-
-@pytest.mark.parametrize(
-    ("key", "peer", "ours", "theirs", "reached", "allowed_us", "in_use"),
-    [
-        ("shared-client", "PostgreSQL", 4000.0, 2000.0, ["10,000", "4,000", "0.40 (0.40 .. 0.40)", "no"],
-         ["100", "200"], "1.20"),
-        ("reads", "etcd", 5000.0, 2000.0, ["4,000", "5,000", "1.25 (1.25 .. 1.25)", "yes"], ["250", "500"], "1.50"),
-        ("one-caller", "PostgreSQL", 2.0, 1.0, ["1.00", "2.00", "0.50 (0.50 .. 0.50)", "no"], ["1,000", "2,000"],
-         "0.15"),
-    ],
-)  # fmt: skip
-def test_goal_is_a_multiple_of_a_peer_and_limits_the_cpu_time(key, peer, ours, theirs, reached, allowed_us, in_use):
-    row = next(row for row in ROWS if row.key == key)
-    comparison = Comparison([OURS, peer])
-    comparison.begin_round()
-    comparison.add(row, OURS, Measured(ours, client_us=50.0, servers_us=250.0, leader_us=150.0))
-    comparison.add(row, peer, Measured(theirs))
-    assert [line[1:] for line in cells(goals.goals_table(comparison))] == [reached]
-    taken_us = ["300", "50.0", "150", "100"]
-    assert cells(goals.allowance_table(comparison, cpus=2)) == [[*allowed_us, *taken_us, in_use]]
-
-
-def test_goal_of_twice_the_speed_is_half_the_time_and_a_failover_has_no_cpu_time():
-    row = next(row for row in ROWS if row.key == "failover")
-    comparison = Comparison([OURS, "etcd"])
-    comparison.begin_round()
-    comparison.add(row, OURS, Measured(250.0))
-    comparison.add(row, "etcd", Measured(1000.0))
-    assert cells(goals.goals_table(comparison)) == [["2 x etcd", "500", "250", "2.00 (2.00 .. 2.00)", "yes"]]
-    assert cells(goals.allowance_table(comparison, cpus=2)) == []
-
-
-def test_goal_whose_peer_was_not_measured_is_left_out():
-    assert cells(goals.goals_table(comparison_of(RATE, (100.0, 50.0)))) == []
-
-
-def test_each_goal_belongs_to_a_row():
-    assert goals.GOALS.keys() <= {row.key for row in ROWS}
-
-
-def test_no_goal_is_set_against_the_slower_way_of_a_peer():
-    assert not goals.GOALS.keys() & {row.key for row in ROWS if row.our_key}
 
 
 class Broken:

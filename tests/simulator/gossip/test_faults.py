@@ -48,7 +48,7 @@ def test_all_members_agree_soon_after_fifty_restart_together() -> None:  # G02
 
 
 def test_short_pauses_mark_no_member_dead() -> None:  # G03
-    """2 s in every minute, for ten minutes. `test_goals.py` has an hour of them."""
+    """2 s in every minute, for ten minutes. `test_spread.py` has an hour of them."""
     _, noticed = lived_through(plan(*(Pause(at * S, 2 * S, n(5)) for at in range(60, 600, 60)), seconds=600))
     assert noticed.marked_dead == []
 

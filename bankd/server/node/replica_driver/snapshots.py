@@ -5,8 +5,8 @@ commit passes the loops of the leader and its followers several times, and may m
 
 A snapshot of a million transfers takes 2,400 slices of 0.2 ms. It keeps the loop busy for a tenth of the time, and
 lasts some seconds. Slices and pauses several times as long take the same share of the loop, but double the p99 delay of
-a turn (`python -m bench.loop_stalls`). A follower that restores a snapshot delays only its own answers to heartbeats,
-and the cluster waits for it, so it pauses less.
+a turn. A follower that restores a snapshot delays only its own answers to heartbeats, and the cluster waits for it, so
+it pauses less.
 """
 
 from collections.abc import Awaitable, Callable

@@ -1,17 +1,17 @@
-"""What the mesh is to achieve (docs/internals/gossip.md), on a few trials; bench/features/mesh.py has all rows."""
+"""How fast news spreads in a mesh, and that a short pause is not taken for a death."""
 
 from math import ceil, log2
 
 import pytest
 
 from bankd.core.gossip.options import MeshOptions
-from bench.features.mesh import GOAL, Lab, die, join_and_leave, live_through
+from tests.simulator.gossip.lab import Lab, S, deaths_in_an_hour_of_pauses, die, join_and_leave
 
 pytestmark = pytest.mark.seeds
 
 
 @pytest.mark.parametrize(("size", "trials"), [(5, 20), (50, 3)])
-def test_joins_and_leaves_are_known_to_all_within_the_goal(size: int, trials: int) -> None:
+def test_joins_and_leaves_are_known_to_all_in_logarithmic_time(size: int, trials: int) -> None:
     lab = Lab(size, 1, MeshOptions())
     periods = [taken for _ in range(trials) for taken in join_and_leave(lab)]
     assert max(periods) <= 3 * ceil(log2(size))
@@ -23,6 +23,4 @@ def test_dead_member_is_noticed_within_a_few_suspicions() -> None:
 
 
 def test_a_pause_of_two_seconds_in_each_minute_marks_no_member_dead() -> None:
-    """An hour of the hundred."""
-    _, of_troubled, of_others = live_through(GOAL, True, 1)
-    assert (of_troubled, of_others) == (0, 0)
+    assert deaths_in_an_hour_of_pauses(Lab(5, 1, MeshOptions()), 2 * S) == 0
