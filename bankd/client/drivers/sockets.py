@@ -14,7 +14,7 @@ from functools import partial
 from math import inf
 from os import strerror, urandom
 from socket import IPPROTO_TCP, SHUT_RD, SHUT_RDWR, SO_ERROR, SOCK_STREAM, SOL_SOCKET, TCP_NODELAY, socket
-from typing import Any, Final, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
 import attrs
 
@@ -44,16 +44,17 @@ INTERRUPTED: Final = "a call in a signal handler failed meanwhile: send it again
 
 
 @attrs.define(eq=False)
-class _FastCall:
-    """A call on the fast path. It ends with the `body` of its answer, or as `pending` in the core."""
+class _RunningCall(Generic[T]):
+    """The state of the call that `Sockets.run` makes. The last four fields are used only on the fast path."""
 
-    connection: Connection
-    call: ClientCall[Any]
-    call_id: int
+    call: ClientCall[T]
     deadline: float
-    sent_at: float
-    body: Any = None  # bytes, or from an inbox the outcome of a plain write
-    pending: Pending[Any] | None = None
+    pending: Pending[T] | None = None  # once the core has the call
+    is_answered: bool = False  # Until then, a BankError can only come from a call in a signal handler.
+    body: Any = None  # of the answer: bytes, or from an inbox the ledger's outcome
+    connection: Connection = attrs.field(init=False)
+    call_id: int = attrs.field(init=False)
+    sent_at: float = attrs.field(init=False)
 
 
 class Sockets:
@@ -70,16 +71,14 @@ class Sockets:
         self._resolving: Connection | None = None  # the core waits for one look-up at a time
         self._lookups: dict[str, NameLookup] = {}  # by address; a try continues with what the last one left
         self._poller = new_poller()
-        self._fast: _FastCall | None = None  # while it waits for its answer
+        self._fast: _RunningCall[Any] | None = None  # while the fast path owns it, until its answer or `_hand_over`
         self._inbox: LocalInbox | None = None  # of the local node, if the newest connection leads there
         self._socket_due_at = 0.0
-        self._standing: Connection | None = (
-            None  # It has answered a call on the fast path, and the core has not acted since.
-        )
+        self._left_idle: Connection | None = None  # by the fast path, if the core has not acted since
 
     def close(self) -> None:
         """End every call and connection."""
-        self._standing = None
+        self._left_idle = None
         self._hand_over()
         self.core.close()
         self.flush()
@@ -111,62 +110,74 @@ class Sockets:
         """Make one call, and wait for its result.
 
         Most calls are alone on an established connection, and the next bytes that arrive are their answer. The core has
-        nothing to decide for such a call, so it is sent and read here, which saves much of its processor time. It is
-        handed over to the core as soon as anything else happens: an error, silence, another frame, or a full socket.
-
-        This fast path leaves the core as it was. So the next call only tests what can change between two calls.
+        nothing to decide for such a call, so the fast path sends and reads it, which saves much of its processor time.
         """
-        pending: Pending[T] | None = None
-        fast: _FastCall | None = None
-        is_answered = False  # until then, a BankError can only come from a call in a signal handler
+        running = _RunningCall(call, deadline)
         try:
-            connection, self._standing = self._standing, None
-            now = real_monotonic()
-            if connection is None or self._poller.has_ready() or not self.core.is_still_idle(connection, call, now):
-                self._take_in()
-                connection, now = self.core.idle_connection(call), real_monotonic()
+            connection, now = self._find_idle_connection(call)
             if connection is None or now >= deadline or self._unsent[connection]:  # the rest of a frame goes first
-                pending = self.core.submit(call, deadline, now)
-            else:
-                if call.for_node is not None:
-                    call = call.for_node(connection.features)
-                fast = self._fast = _FastCall(connection, call, self.core.next_call_id(), deadline, now)
-                if self._inbox is None or not self._ask_inbox(self._inbox, fast):
-                    self._send(connection, connection.encrypt(encode_call(call, fast.call_id, deadline - now)))
-                while self._fast is fast:
-                    if not self._poller.wait(min(deadline - now, PING_AFTER_S)):
-                        self._hand_over()
-                if fast.body is not None:
-                    is_answered = True
-                    try:
-                        if self._options.local_node is not None:
-                            self._options.local_node.note_answer(call.method, fast.body)
-                        result = call.result_of(fast.body)
-                        self._standing = connection if fast.pending is None else None
-                        return result
-                    except ProtocolError as malformed:
-                        is_answered = False
-                        self._fast = fast
-                        self._hand_over()
-                        self.core.reject(connection, malformed, real_monotonic())
-                pending = fast.pending
-                assert pending is not None, "it was handed over"
-            self._block(pending)
-            is_answered = True
-            return pending.take()
+                running.pending = self.core.submit(call, deadline, now)
+            elif (result := self._try_fast_path(running, connection, now)) is not None:
+                return result
+            assert running.pending is not None, "the core has the call"
+            self._block(running.pending)
+            running.is_answered = True
+            return running.pending.take()
         except BaseException as error:
-            if is_answered and isinstance(error, BankError) and not is_from_signal_handler(error):
-                raise
+            if running.is_answered and isinstance(error, BankError) and not is_from_signal_handler(error):
+                raise  # The error is the answer.
             self._options.token.clear_frames(error)
             self._hand_over()
-            if fast is not None:
-                pending = fast.pending
-            self.cancel(() if pending is None else (pending,))
+            self.cancel(() if running.pending is None else (running.pending,))
             if call.write and isinstance(error, BankError):
                 raise outcome_unknown(call.idempotency_key, INTERRUPTED) from error
             raise
 
-    def _ask_inbox(self, inbox: LocalInbox, fast: _FastCall) -> bool:
+    def _find_idle_connection(self, call: ClientCall[T]) -> tuple[Connection | None, float]:
+        """Return the connection for the fast path, if there is one, and the time.
+
+        The fast path leaves the core as it was. So the call after it only tests what can change between two calls.
+        """
+        connection, self._left_idle = self._left_idle, None
+        now = real_monotonic()
+        if connection is not None and not self._poller.has_ready() and self.core.is_still_idle(connection, call, now):
+            return connection, now
+        self._take_in()
+        return self.core.idle_connection(call), real_monotonic()
+
+    def _try_fast_path(self, running: _RunningCall[T], connection: Connection, now: float) -> T | None:
+        """Send the call, and return its result. Return None if the core has taken the call over.
+
+        That happens after anything but the answer: an error, silence, another frame, or a full socket.
+        """
+        if running.call.for_node is not None:
+            running.call = running.call.for_node(connection.features)
+        running.connection, running.call_id, running.sent_at = connection, self.core.next_call_id(), now
+        self._fast = running
+        left_s = running.deadline - now
+        if self._inbox is None or not self._ask_inbox(self._inbox, running):
+            self._send(connection, connection.encrypt(encode_call(running.call, running.call_id, left_s)))
+        while self._fast is running:
+            if not self._poller.wait(min(left_s, PING_AFTER_S)):
+                self._hand_over()
+        return None if running.body is None else self._decode(running)
+
+    def _decode(self, fast: _RunningCall[T]) -> T | None:
+        """Return the result of an answer on the fast path. If that is malformed, the core takes the call over."""
+        fast.is_answered = True
+        try:
+            if self._options.local_node is not None:
+                self._options.local_node.note_answer(fast.call.method, fast.body)
+            result = fast.call.result_of(fast.body)
+        except ProtocolError as malformed:
+            fast.is_answered, self._fast = False, fast
+            self._hand_over()
+            self.core.reject(fast.connection, malformed, real_monotonic())
+            return None
+        self._left_idle = fast.connection if fast.pending is None else None
+        return result
+
+    def _ask_inbox(self, inbox: LocalInbox, fast: _RunningCall[T]) -> bool:
         """Make the first try through the inbox, or return False. The call then has its `body`, or is in the core.
 
         It counts as sent on its connection. So the core decides as usual after a refusal, silence, or the node's end.
@@ -205,7 +216,7 @@ class Sockets:
 
     def _take_in(self) -> None:
         """Read what has arrived since the last call, so that nothing is sent on a closed or silent connection."""
-        self._standing = None
+        self._left_idle = None
         if self._fast is not None:
             self._hand_over()
         while self._sockets and self._poller.wait(0.0):
@@ -230,7 +241,7 @@ class Sockets:
         An interrupt may have come in the middle of a frame, or before an action of the core was carried out. So all
         connections are closed, too. That also tells the nodes that the caller no longer waits.
         """
-        self._standing = None
+        self._left_idle = None
         now = real_monotonic()
         for pending in pendings:
             self.core.cancel(pending, now)
