@@ -102,7 +102,8 @@ from bankd.core.ledger.reads.sums import Summation, Sums
 from bankd.core.ledger.reads.turnover import Turnovers
 from bankd.core.ledger.recording import Recorder
 from bankd.core.ledger.spilled import (
-    AS_FOR_ENTRY,
+    WITH_LINKED_ROWS,
+    WITHOUT_LINKED_ROWS,
     BalancesRead,
     BlocksWanted,
     PageRead,
@@ -261,9 +262,8 @@ class Ledger:
         `time_ns` is the timestamp of the entry, an unsigned 64-bit number. Leaders never write an earlier one than
         before (K15). If there is one nevertheless, the previous timestamp counts: recorded times never decrease.
         """
-        if (spilled := self._transfers.spilled) is not None and (
-            wanted := self._unread_by_entry(spilled, index, commands)
-        ):
+        spilled = self._transfers.spilled
+        if spilled is not None and (wanted := self._wanted_by_entry(spilled, index, commands)):
             return wanted
         self._advance(index)
         self.last_time_ns = max(self.last_time_ns, time_ns)
@@ -314,13 +314,13 @@ class Ledger:
             self._supplied = read.wanted
             self._transfers.read_back = ReadBack(read.transfers, read.returned, read.requests)
 
-    def _unread_by_entry(self, spilled: Spilled, index: LogIndex, commands: Sequence[Command]) -> RowsWanted | None:
+    def _wanted_by_entry(self, spilled: Spilled, index: LogIndex, commands: Sequence[Command]) -> RowsWanted | None:
         supplied = self._supplied
         if supplied is not None and index in supplied.entries and supplied.spilled is spilled:
             return None
-        return self._unread(spilled, range(index, index + 1), *_in_doubt(spilled, commands))
+        return self._ask_for(spilled, range(index, index + 1), *_in_doubt(spilled, commands))
 
-    def _unread(
+    def _ask_for(
         self,
         spilled: Spilled,
         entries: range,
@@ -337,27 +337,32 @@ class Ledger:
         self._supplied, self._transfers.read_back = None, NOTHING_READ
         return wanted
 
-    def _unread_by_read(
+    def _wanted_by_read(
         self, ids: Sequence[TxId], entries: range, listed: frozenset[str] = frozenset()
     ) -> RowsWanted | None:
-        """Return what to ask for, or None if nothing is needed from files, or it is supplied.
+        """Return the rows that a read needs from history files, or None if it can be answered now.
 
-        `entries` and `listed` are as in `RowsWanted`. The sums of reversals count all rows in files, also those still
-        in memory.
+        `entries` and `listed` are as in `RowsWanted`.
         """
-        spilled, supplied = self.spilled, self._supplied
-        if spilled is None:
+        if (spilled := self.spilled) is None:
             return None
-        if not entries:
+        # Linked rows are newer, so a row in memory has all of them there. But a sum of reversals is taken from the
+        # files as far as they reach, even if its rows are still in memory.
+        if entries == WITH_LINKED_ROWS:
             ids = [tx_id for tx_id in ids if self._transfers.index.find(tx_id) is None]
-        at_hand: set[str] = set()
-        if supplied is not None and supplied.spilled is spilled and supplied.entries == entries:
-            # The rows that another read had listed may not have been read back.
-            at_hand = set(supplied.ids) - (supplied.listed - listed)
-        if at_hand.issuperset(ids):
+        at_hand = self._supplied_ids(spilled, entries, listed)
+        if at_hand.issuperset(ids):  # This saves the look into the index by id.
             return None
         in_doubt = spilled.ids.in_doubt(ids)
-        return None if at_hand.issuperset(in_doubt) else self._unread(spilled, entries, in_doubt, listed=listed)
+        return None if at_hand.issuperset(in_doubt) else self._ask_for(spilled, entries, in_doubt, listed=listed)
+
+    def _supplied_ids(self, spilled: Spilled, entries: range, listed: frozenset[str]) -> set[str]:
+        """Return the ids that the last `supply` has looked up, if it read the same files for the same kind of read."""
+        supplied = self._supplied
+        if supplied is None or supplied.spilled is not spilled or supplied.entries != entries:
+            return set()
+        perhaps_skipped = supplied.listed - listed  # Another client had these rows already.
+        return set(supplied.ids) - perhaps_skipped
 
     def note_spilled(self, spilled: Spilled) -> None:
         """The driver has written the oldest rows to history files. They leave the memory by `forget`.
@@ -445,7 +450,7 @@ class Ledger:
             case GetTransaction(tx_id):
                 return self._read_transaction(tx_id)
             case GetHold(hold_id):
-                wanted = self._unread_by_read((hold_id,), range(0))
+                wanted = self._wanted_by_read((hold_id,), WITH_LINKED_ROWS)
                 return wanted or find_hold(self._transfers, hold_id, self._time_at(clock_ns))
             case GetRows():
                 return self._read_rows(query, clock_ns)
@@ -492,7 +497,7 @@ class Ledger:
         return row is not None and self._transfers.record_at(row).kind is LegKind.TRANSACTION
 
     def _read_row(self, tx_id: TxId) -> TransferFound | NotFound | RowsWanted:
-        if (wanted := self._unread_by_read((tx_id,), range(0))) is not None:
+        if (wanted := self._wanted_by_read((tx_id,), WITH_LINKED_ROWS)) is not None:
             return wanted
         transfer = self._transfers.find(tx_id)
         return NotFound() if transfer is None else TransferFound(transfer)
@@ -502,13 +507,13 @@ class Ledger:
 
         The reversals of the rows are not read, because there may be a hundred thousand. Their sums are enough.
         """
-        if (wanted := self._unread_by_read((tx_id,), AS_FOR_ENTRY)) is not None:
+        if (wanted := self._wanted_by_read((tx_id,), WITHOUT_LINKED_ROWS)) is not None:
             return wanted
         if (recorded := self._transfers.find_with_sum(tx_id)) is None:
             return NotFound()
         values = recorded.optional
         ids = row_ids(TxId(tx_id.rpartition("#")[0]) if "leg" in values else tx_id, values.get("legs", 1))
-        if (wanted := self._unread_by_read(ids, AS_FOR_ENTRY)) is not None:
+        if (wanted := self._wanted_by_read(ids, WITHOUT_LINKED_ROWS)) is not None:
             return wanted
         rows = tuple(filter(None, map(self._transfers.find_with_sum, ids)))
         assert len(rows) == len(ids), f"{len(rows)} of the {len(ids)} rows of {ids[0]} are recorded (M5)"
@@ -517,12 +522,12 @@ class Ledger:
     def _read_rows(self, query: GetRows, clock_ns: int) -> RowsFound | RowsWanted:
         """History files are asked for the holds with all their rows, and then for the rows without their reversals."""
         if "holds" not in query.progress:
-            if (wanted := self._unread_by_read(query.hold_ids, range(0))) is not None:
+            if (wanted := self._wanted_by_read(query.hold_ids, WITH_LINKED_ROWS)) is not None:
                 return wanted
             query.progress["holds"] = find_holds(self._transfers, query, self._time_at(clock_ns))
         # What a tenant sees of a row depends on the other legs, so all its rows are read.
         listed = self._transfers.without_reversals_in_memory(() if query.within else query.listed)
-        if (wanted := self._unread_by_read(query.ids, AS_FOR_ENTRY, listed)) is not None:
+        if (wanted := self._wanted_by_read(query.ids, WITHOUT_LINKED_ROWS, listed)) is not None:
             return wanted
         return RowsFound(find_rows(self._transfers, query), query.progress.pop("holds"), query.within)
 

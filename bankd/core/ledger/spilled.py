@@ -25,7 +25,10 @@ from bankd.values.classes import value_class
 
 FILE_ROWS: Final = 262_144  # a part of the format: with another number, no node could go on with its files
 REQUEST_FILES_PER_FILE: Final = 8  # likewise. A bank has far fewer openings than transfers, and they shall leave, too
-AS_FOR_ENTRY: Final = range(1)  # `RowsWanted.entries` of a read that needs no rows of reversals; no entry has index 0
+# `RowsWanted.entries` of a read. The rows *linked* to a row are its reversals, and those that changed or ended its
+# hold.
+WITH_LINKED_ROWS: Final = range(0)
+WITHOUT_LINKED_ROWS: Final = range(1)  # like an entry, which needs only the sums of reversals. None has the index 0.
 
 
 class RowKind(Enum):
@@ -98,9 +101,7 @@ class RowsWanted:
     """The ledger cannot go on before it knows what these files have under some ids. The answer is a `RowsRead`."""
 
     spilled: Spilled
-    # The log indexes of the entries that need the rows. It is empty if a read needs them. A read also wants the
-    # reversals of these transfers, and the rows that captured, released or expired these holds.
-    entries: range
+    entries: range  # the log indexes that need the rows; for a read, WITH_LINKED_ROWS or WITHOUT_LINKED_ROWS
     ids: tuple[str, ...]  # of transfers
     request_ids: tuple[str, ...] = ()
     # The client has the rows of these ids already. They are wanted only if the files have reversals of them.

@@ -27,6 +27,7 @@ from bankd.core.ledger.reads.conditions import (
 from bankd.core.ledger.reads.plan import Part, PartEnd, in_page_order
 from bankd.core.ledger.reads.within import LOWERING_FLAGS, sees_row
 from bankd.core.ledger.spilled import (
+    WITH_LINKED_ROWS,
     BalancesRead,
     BalancesWanted,
     BlocksWanted,
@@ -228,7 +229,7 @@ def _read_rows(files: HistoryFiles, wanted: RowsWanted) -> Work[RowsRead]:
     def note(id_: str, lookup: Found) -> None:
         if lookup.reversals or id_ not in wanted.listed:
             rows.update(lookup.rows)
-        if not wanted.entries:
+        if wanted.entries == WITH_LINKED_ROWS:
             rows.update(lookup.reversals, lookup.hold_changes)
         if lookup.reversals:
             returned[id_] = sum(lookup.reversals.values()), len(lookup.reversals)

@@ -25,7 +25,7 @@ from bankd.core.ledger.excerpt import FIRST_DRY_HOLD, Excerpt, Names
 from bankd.core.ledger.partial_ledger import STEP_ACCOUNTS, STEP_ROWS, MakeLedger, State, cut, decide
 from bankd.core.ledger.queries import DryRun, DryRunDone
 from bankd.core.ledger.reads.within import hide_accounts, hide_records, retried_rows
-from bankd.core.ledger.spilled import AS_FOR_ENTRY, RowsWanted, Spilled
+from bankd.core.ledger.spilled import WITHOUT_LINKED_ROWS, RowsWanted, Spilled
 from bankd.core.ledger.state.accounts import OPENING_NUMBER
 from bankd.core.ledger.state.read_back import NOTHING_READ, ReadBack
 from bankd.types import EXPIRIES_MAX, LogIndex, TimeNs
@@ -185,6 +185,6 @@ def _read_files(spilled: Spilled, names: Names) -> Steps[ReadBack]:
     request_ids = spilled.request_ids.in_doubt(sorted(names.requests))
     if not ids and not request_ids:
         return NOTHING_READ
-    read = yield RowsWanted(spilled, AS_FOR_ENTRY, tuple(ids), tuple(request_ids))
+    read = yield RowsWanted(spilled, WITHOUT_LINKED_ROWS, tuple(ids), tuple(request_ids))
     assert read is not None, "a dry run goes on only when it has its rows"
     return read

@@ -370,9 +370,7 @@ class Transfers:
         returned, count = read_back.returned.get(tx_id, (0, 0))
         if tx_id not in self._reversals:
             return returned, count
-        spilled_rows = (
-            0 if self.spilled is None else self.spilled.rows
-        )  # some may still be in memory, and count only once
+        spilled_rows = 0 if self.spilled is None else self.spilled.rows  # Those still in memory count only once.
         recent = [row for row in self._reversals[tx_id] if spilled_rows <= row < end]
         return returned + sum([self._amounts[row - self.index.base] for row in recent]), count + len(recent)
 

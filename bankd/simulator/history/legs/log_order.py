@@ -88,32 +88,36 @@ def _is_refusal(call: HistoryCall) -> bool:
 def _certain_positions(part: Part) -> Iterator[int]:
     """Yield the places of the entries before which every order leaves the same state.
 
-    They end at the first write whose place is only known as a range. They also end at an entry in which two calls
-    configure one account, or one call sets its velocity limits or captures beyond a hold of it, and another names it.
-    If holds can expire, a read of a balance with a range counts as a write.
+    In a placed part, `call_ns` and `return_ns` are the first and the last place that a call can have. The entry at a
+    log index has twice that index as its place, and odd places lie between entries.
     """
-    in_progress_until, configured = -1, Counter[tuple[int, str]]()
-    reads = OutcomeOf if part.times.matter else Balance | OutcomeOf
+    in_progress_until = -1
     for position, group in groupby(part.calls, key=lambda call: call.call_ns):
         if position % 2 == 0 and position > in_progress_until:
             yield position
         calls = list(group)
-        if _limits_or_holds_depend_on_order(calls):
-            return
-        for call in calls:
-            if call.return_ns != position and not isinstance(call.operation, reads):
-                return
-            in_progress_until = max(in_progress_until, call.return_ns or 0)
-            if isinstance(call.operation, Transact) and not _is_refusal(call):
-                own = {
-                    (position, leg.source) for leg in call.operation.legs if leg.kind in (LegKind.OPEN, LegKind.UPDATE)
-                }
-                configured.update(own)
-                if any(configured[key] > 1 for key in own):
-                    return
+        if _has_write_without_place(part, calls) or _configure_twice(calls) or _limits_or_holds_depend_on_order(calls):
+            return  # From here on, two orders can leave different states.
+        in_progress_until = max(in_progress_until, *[call.return_ns or 0 for call in calls])
+
+
+def _has_write_without_place(part: Part, calls: Sequence[HistoryCall]) -> bool:
+    """Whether the place of a write is only known as a range. If holds can expire, a balance counts as a write."""
+    reads = OutcomeOf if part.times.matter else Balance | OutcomeOf
+    return any(call.return_ns != call.call_ns and not isinstance(call.operation, reads) for call in calls)
+
+
+def _configure_twice(calls: Sequence[HistoryCall]) -> bool:
+    """Whether two of these calls open or update the same account. The later one then decides its settings."""
+    configured = Counter[str]()
+    for call in calls:
+        if isinstance(call.operation, Transact) and not _is_refusal(call):
+            configured.update({leg.source for leg in call.operation.legs if leg.kind in (LegKind.OPEN, LegKind.UPDATE)})
+    return any(count > 1 for count in configured.values())
 
 
 def _limits_or_holds_depend_on_order(calls: Sequence[HistoryCall]) -> bool:
+    """Whether a write sets an account's velocity limits or captures beyond its hold, and another one names it."""
     writes = [call for call in calls if not _is_refusal(call)]
     legs = [leg for call in writes if isinstance(call.operation, Transact) for leg in call.operation.legs]
     limited = {("account", leg.source) for leg in legs if leg.velocity or leg.beyond_hold}
