@@ -88,7 +88,7 @@ def first_group(content):
 def test_all_pages_of_a_parquet_column_are_counted(options):
     texts = [f"{number:01000}" for number in range(50)]
     content = parquet({"memo": texts}, write_batch_size=10, data_page_size=1, write_page_checksum=True, **options)
-    size = import_module("bankctl.batch.source.parquet_pages").unpacked_bytes(content, first_group(content).column(0))
+    size = import_module("bankctl.batch.source.parquet_size").unpacked_bytes(content, first_group(content).column(0))
     assert 50_000 < size < 51_000
 
 

@@ -4,7 +4,7 @@ Only the wait for the poller blocks, and it ends when the core's next timer is d
 looking up a name and trying several addresses. If no Hello comes from an address, the next connection goes to the
 following one.
 
-The caller holds `lock`, so only one thread is here at a time. Other threads have other `Sockets` (pool.py), and so has
+The caller holds `lock`, so only one thread is here at a time. Other threads have other `Sockets` (`Pool`), and so has
 a signal handler that interrupts a call. Only `close_soon` may be called in the middle of another method.
 """
 

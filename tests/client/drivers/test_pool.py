@@ -10,7 +10,7 @@ from itertools import count
 import pytest
 
 from bankd.client import SyncBankClient, TransferRequest
-from bankd.client.drivers import pool
+from bankd.client.drivers import sync_driver
 from bankd.errors import BankError, Unavailable
 from tests.client.drivers.interrupts import call_interrupted
 from tests.client.fake_server import FakeServer, Hold
@@ -25,7 +25,7 @@ def threads():
 @pytest.fixture
 def no_retries(monkeypatch):
     """A waiting thread goes on only if it is woken."""
-    monkeypatch.setattr(pool, "RETRY_S", 1000)
+    monkeypatch.setattr(sync_driver, "RETRY_S", 1000)
 
 
 def wait_until(is_reached):
@@ -67,7 +67,7 @@ def test_calls_that_do_not_overlap_share_one_connection(server, client, threads)
 def test_many_threads_pay_over_a_bounded_number_of_connections(server, client, threads, no_retries):
     paid = list(threads.map(lambda _: client.transfer("a", "b", 1, timeout_s=30), range(400)))
     assert client.get_balance("b").balance == len({transfer.tx_id for transfer in paid}) == 400
-    assert server.connections <= pool.CONNECTIONS_MAX
+    assert server.connections <= sync_driver.CONNECTIONS_MAX
 
 
 def test_waiting_threads_take_whichever_connection_is_free_in_the_order_of_their_arrival(server, threads, no_retries):
@@ -161,4 +161,4 @@ with SyncBankClient(sys.argv[1], timeout_s=30) as client:
 @pytest.mark.tools
 def test_greenlets_call_side_by_side(server):
     ran = subprocess.run([sys.executable, "-c", UNDER_GEVENT, server.address], capture_output=True, text=True)
-    assert (ran.stdout, ran.stderr, server.connections) == ("300\n", "", pool.CONNECTIONS_MAX)
+    assert (ran.stdout, ran.stderr, server.connections) == ("300\n", "", sync_driver.CONNECTIONS_MAX)

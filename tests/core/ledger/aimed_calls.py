@@ -17,6 +17,7 @@ from bankd.simulator.history.records import Open
 from bankd.simulator.reference.limits import DAY_NS, day_over_ns, period_end_ns
 from bankd.simulator.reference.rules import INT64_MAX, INT64_MIN, Account
 from bankd.simulator.reference.validity import broken_rule
+from bankd.simulator.world.client import batch_of
 from bankd.simulator.world.draw.cards import CardTeller
 from bankd.simulator.world.draw.holds import HoldTeller
 from bankd.simulator.world.draw.periods import closing_legs
@@ -25,7 +26,6 @@ from bankd.simulator.world.draw.transactions import DAYS, Teller, given, make_le
 from bankd.simulator.world.draw.waterfalls import LoanTeller
 from bankd.simulator.world.plans.plan import Move, Submit
 from bankd.simulator.world.random import PPM, Stream
-from bankd.simulator.world.requests import batch_of
 from bankd.types import LegKind, Reason
 
 START_NS = int(datetime(2027, 12, 27, tzinfo=UTC).timestamp()) * 10**9  # before the end of a year, and a leap day

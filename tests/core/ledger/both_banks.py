@@ -26,7 +26,7 @@ from bankd.core.ledger.queries import (
 )
 from bankd.core.ledger.reads import history, past_balances, sums
 from bankd.core.ledger.spilled import BalancesWanted
-from bankd.core.ledger.state import account_index, holds, key_index, records_by_account, sorted_records
+from bankd.core.ledger.state import account_index, holds, key_index, sorted_records
 from bankd.simulator.reference.bank import ReferenceBank, is_same_outcome
 from bankd.simulator.reference.reads import BankAt, listed, sums_of
 from bankd.types import ROW_ID_CONFLICT, ROW_MALFORMED, LegKind, Reason, TransferStatus
@@ -52,8 +52,8 @@ def make_small(monkeypatch):
     monkeypatch.setattr(history, "ROWS_READ_MAX", 25)
     monkeypatch.setattr(history, "VALUES_READ_MAX", 25)
     monkeypatch.setattr(holds, "STEP_HOLDS", 2)
-    monkeypatch.setattr(records_by_account, "BUCKETS", 2)
-    monkeypatch.setattr(records_by_account, "BUCKET_RECORDS_MAX", 1)
+    monkeypatch.setattr(holds, "BUCKETS", 2)
+    monkeypatch.setattr(holds, "BUCKET_RECORDS_MAX", 1)
     monkeypatch.setattr("bankd.core.ledger.state.accounts.FEW_ACCOUNTS", 1)
     monkeypatch.setattr(key_index, "CHUNK", 4)
     monkeypatch.setattr(sorted_records, "CHUNK_RECORDS_MAX", 2)

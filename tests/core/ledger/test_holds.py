@@ -9,7 +9,7 @@ from bankd.core.ledger.leg_validation import validate_transaction
 from bankd.core.ledger.queries import GetHold, ListAccounts, ListHolds, ListTransfers, NotFound, SumBalances
 from bankd.core.ledger.reads import past_balances
 from bankd.core.ledger.restore import LedgerBuilder
-from bankd.core.ledger.state import holds, records_by_account, sorted_records
+from bankd.core.ledger.state import holds, sorted_records
 from bankd.core.ledger.state.blocks import HoldRows, StateInvalid
 from bankd.types import BALANCE_MAX, EXPIRES_IN_MS_MAX, NO_FLOOR, Reason
 from tests.core.ledger.bank import restored, said
@@ -209,8 +209,8 @@ def test_hold_with_too_many_parts_can_still_end(bank, monkeypatch):
 def test_pages_have_each_open_hold_once_in_the_order_of_the_ids(bank, monkeypatch, account, limit):
     """The index by account is built while the holds are placed. All accounts share one bucket, which overflows."""
     monkeypatch.setattr(holds, "STEP_HOLDS", 2)
-    monkeypatch.setattr(records_by_account, "BUCKETS", 1)
-    monkeypatch.setattr(records_by_account, "BUCKET_RECORDS_MAX", 6)
+    monkeypatch.setattr(holds, "BUCKETS", 1)
+    monkeypatch.setattr(holds, "BUCKET_RECORDS_MAX", 6)
     placed = {"stay": ("ann", "shop")}
     for number in range(20):
         hold_id = ("é", "h", "h ")[number % 3] + str(number * 7 % 20)

@@ -3,8 +3,8 @@
 import pytest
 
 from bankd.core.ledger.state import transfer_index
+from bankd.core.ledger.state.holds import BUCKET_RECORDS_MAX, RecordsByAccount
 from bankd.core.ledger.state.key_index import CHUNK, KeyIndex
-from bankd.core.ledger.state.records_by_account import BUCKET_RECORDS_MAX, RecordsByAccount
 from bankd.core.ledger.state.transfer_index import TransferIndex
 
 

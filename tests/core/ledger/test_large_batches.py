@@ -12,9 +12,8 @@ from bankd.core.columns import to_columns
 from bankd.core.ledger import core
 from bankd.core.ledger.commands import SubmitTransactions, SubmitTransfers, TransfersDone
 from bankd.core.ledger.queries import GetBalance, GetTransfer, ListAccounts, ListTransfers
-from bankd.core.ledger.state.account_arrays import AccountArrays
+from bankd.core.ledger.state.account_arrays import CACHED_BYTES_MAX, AccountArrays, NumberCache
 from bankd.core.ledger.state.accounts import LARGE_BATCH_ROWS
-from bankd.core.ledger.state.number_cache import CACHED_BYTES_MAX, NumberCache
 from bankd.core.ledger.state.transfer_index import TransferIndex
 from bankd.types import BALANCE_MAX, BALANCE_MIN, NO_FLOOR, ROW_ID_CONFLICT, ROW_MALFORMED, Reason
 from tests.core.ledger.bank import Bank, batch, create

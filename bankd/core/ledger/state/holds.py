@@ -13,8 +13,9 @@ Invariants
 - A hold's number is below `placed`, and no other hold has it. So the order by expiry is the same on every node.
 """
 
-from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from bisect import bisect_left, insort
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from heapq import merge
 from itertools import chain, islice
 from operator import itemgetter
@@ -23,9 +24,11 @@ from typing import Final
 
 from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.blocks import OpenHold
-from bankd.core.ledger.state.records_by_account import RecordsByAccount
 from bankd.core.ledger.state.sorted_records import SortedRecords
 from bankd.types import CALLER_HOLDS_FEW, HOLDS_MAX, HOLDS_RESERVED, TIME_NS_MAX, TxId
+
+BUCKETS: Final = 4093  # a prime, so that accounts which are opened in groups spread evenly
+BUCKET_RECORDS_MAX: Final = 512  # twice the average, with the most holds that a bank can have
 
 # Big-endian numbers sort as their bytes do. No id and no name of a caller has a NUL (K5).
 # The fields of `OpenHold` from `expires_ns` on. The last two bytes each have a count and, in the lowest bit, a flag.
@@ -38,6 +41,49 @@ _TARGET_AT: Final = _SOURCE_AT + _ACCOUNT.size
 _BEHIND_ALL_KEYS: Final = b"\xff"  # UTF-8 never has this byte.
 
 STEP_HOLDS: Final = 2_000  # are indexed by account in about 4 ms
+
+
+class RecordsByAccount:
+    """Find the records of one account, in their order. `Holds` has such an index for sources, and one for targets.
+
+    Most accounts have a hold or two, and a list for each would take more memory than the holds. So accounts share
+    BUCKETS short lists. A record that finds its bucket full goes into a tree that only its account has.
+
+    Each record begins with its key, and `account_of` returns the number of its account.
+
+    Limits: a record takes 8 bytes here. A search passes at most BUCKET_RECORDS_MAX records of other accounts.
+    """
+
+    def __init__(self, key_of: Callable[[bytes], bytes], account_of: Callable[[bytes], int]) -> None:
+        self._key_of, self._account_of = key_of, account_of
+        self._buckets = defaultdict[int, list[bytes]](list)
+        self._trees: dict[int, SortedRecords] = {}  # None of them is empty.
+
+    def add(self, account: int, key: bytes, record: bytes) -> None:
+        bucket = self._buckets[account % BUCKETS]
+        if len(bucket) < BUCKET_RECORDS_MAX:
+            insort(bucket, record)
+            return
+        if account not in self._trees:
+            self._trees[account] = SortedRecords(self._key_of, key_is_prefix=True)
+        self._trees[account].add(key, record)
+
+    def remove(self, account: int, key: bytes) -> None:
+        """Remove the record with this key, which must exist."""
+        bucket = self._buckets[account % BUCKETS]
+        place = bisect_left(bucket, key)
+        if place < len(bucket) and bucket[place].startswith(key):
+            del bucket[place]
+            return
+        self._trees[account].remove(key)
+        if self._trees[account].first() is None:
+            del self._trees[account]
+
+    def starting_at(self, account: int, key: bytes) -> Iterator[bytes]:
+        """Yield an account's records from this key on. Nothing may change meanwhile."""
+        bucket = self._buckets[account % BUCKETS]
+        own = (record for record in bucket[bisect_left(bucket, key) :] if self._account_of(record) == account)
+        return merge(own, self._trees[account].starting_at(key)) if account in self._trees else own
 
 
 class Holds:
