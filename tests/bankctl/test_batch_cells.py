@@ -91,8 +91,8 @@ def test_a_bound_may_be_negative(cell):
 
 @pytest.mark.parametrize("cell", ["-1,250", "-€1,250", "(30.00)", "€(30.00)", "- €30.00", "30.00-", "-30.0.0", "-1E+3"])
 def test_advice_keeps_the_minus_of_an_amount(cell):
-    assert re.search(r"(write|it as) -12", outcome(amount, cell, EUR, signed=True))
-    assert re.search(r"(write|it as) -12", outcome(parse_signed, cell))
+    assert re.search(r"write (-12|it with a minus)|show all digits", outcome(amount, cell, EUR, signed=True))
+    assert re.search(r"write (-12|it with a minus)|show all digits", outcome(parse_signed, cell))
     assert outcome(amount, cell, EUR).endswith("is negative: an amount has no sign")
 
 
@@ -103,7 +103,7 @@ def test_the_advice_for_an_ambiguous_amount_has_its_minus_and_both_flags():
 
 @pytest.mark.parametrize("cell", ["30.-", "acct-1", "1-2"])
 def test_advice_adds_no_minus(cell):
-    assert outcome(parse_signed, cell).endswith("write it as 12.50")
+    assert "write it with digits" in outcome(parse_signed, cell)
 
 
 @pytest.mark.parametrize(

@@ -81,20 +81,22 @@ def _digits_of(text: str, exponent: int, sign: str | None) -> tuple[str, str]:
         digits, shift = match[2] or "", int(match[3])
         if len(digits) - shift == exponent:  # 1.2500E+02 shows every digit
             return match[1] + digits[:shift], digits[shift:]
-    raise ValueError(_why_not_money(text, sign, example=format_money(125 * 10**exponent // 10, exponent)))
+    raise ValueError(_why_not_money(text, sign))
 
 
-def _why_not_money(text: str, sign: str | None, example: str) -> str:
+def _why_not_money(text: str, sign: str | None) -> str:
+    """The advice has no example, because a person could copy its number into the cell."""
     shown = f"{sign or ''}{text}"[:SHOWN_CHARS_MAX]
+    form = "digits, and a point before any decimals"
     if _NEGATIVE.search(shown):
         if sign is None:
             return f"{shown} is negative: an amount has no sign"
-        example = f"-{example}"
+        form = f"a minus, {form}"
     if not text:
-        return f"an amount is missing: write it as {example}"
+        return f"an amount is missing: write it with {form}"
     if _SCIENTIFIC.fullmatch(text):
-        return f"{shown} is in scientific notation, and digits are missing: have the spreadsheet show it as {example}"
-    return f"{shown!r} is not an amount: write it as {example}"
+        return f"{shown} is in scientific notation, and digits are missing: have the spreadsheet show all digits"
+    return f"{shown!r} is not an amount: write it with {form}"
 
 
 def _ambiguous(twofold: re.Match[str], exponent: int, decimal_mark: str, sign: str) -> str:

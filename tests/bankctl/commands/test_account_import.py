@@ -314,7 +314,10 @@ def test_a_list_with_other_balances_than_the_opening_ones_is_not_taken_for_a_cop
         ("currency,floor\nann,JPY,-1.50", "floor: 1.50 has digits after the point"),
         ("currency,ceiling\nann,KWD,1.250", "ceiling: 1.250 is ambiguous"),
         ("currency,ceiling\nann,JPY,€5", "ceiling: €5 is not in the account's currency, JPY"),
-        ("floor\nann,unlimited", "floor: 'unlimited' is not an amount: write it as 12.50 (for no floor, write none)"),
+        (
+            "floor\nann,unlimited",
+            "floor: 'unlimited' is not an amount: write it with digits, and a point before any decimals (for no",
+        ),
         ("floor,ceiling\nann,5.00,4.00", "floor: is above the ceiling"),
         ("ceiling\nann,-4.00", "floor: is above the ceiling"),
         ("state\nann,active", "state: 'active' is not one of open, no-debits"),

@@ -221,7 +221,9 @@ def test_nothing_is_sent_when_one_row_is_bad(ask, server):
 def test_bad_rows_in_json_are_in_the_errors_metadata(ask):
     ran = ask("batch - --format csv -o json", stdin=b"from,to,amount\na,b,x\n")
     assert ran.error["reason"] == "BATCH_INVALID"
-    assert ran.error["metadata"] == {"line 2": "amount: 'x' is not an amount: write it as 12.50"}
+    assert ran.error["metadata"] == {
+        "line 2": "amount: 'x' is not an amount: write it with digits, and a point before any decimals"
+    }
     ran = ask("batch - --format jsonl -o json", stdin=b'[{"from":"a"},{"to":"b"}]')
     assert ran.error["metadata"] == {"line 1": "to and amount are missing; from and amount are missing"}
 

@@ -52,7 +52,35 @@ def test_an_amount_with_doubtful_signs_is_a_fault(cell):
 @pytest.mark.parametrize("cell", ["$(30.0.0)", "- $30.0.0", "30.0.0 DR", '"(1,250)"'])
 def test_advice_keeps_a_debit_below_zero(cell):
     advice = faults(f"{HEAD}b2,{cell}\n")
-    assert "write it as -12" in advice or "write -1250 if" in advice
+    assert "write it with a minus" in advice or "write -1250 if" in advice
+
+
+@pytest.mark.parametrize(
+    "cell", ["--", "---", " -- ", "$--", "-,--", "'--", "——", "N/A", "n/a", "NA", "n.a.", "null", "None"]
+)
+def test_a_placeholder_is_read_as_an_empty_cell(cell):
+    assert read(f"reference;debit;credit\na1;{cell};125.00\nb2;30.00;{cell}\n") == (BOTH, "")
+    rows, warnings = read(f"reference;amount\na1;125.00\nb2;-30.00\nc3;{cell}\n", booked=["c3"])
+    assert (rows, "rows without an amount are left out: 1 (line 4" in warnings) == (BOTH, True)
+    with_fees = f"reference;amount;fee\na1;125.00;{cell}\nb2;-30.00;{cell}\na1;{cell};-1.63\n"
+    assert read(with_fees, fees=("fee",))[0] == [*BOTH, ("fees", -1_63)]
+    assert read(f"reference;gross;net\na1;125.00;1.00\nb2;{cell};-30.00\n", gross="amount", net="amount") == (BOTH, "")
+    assert "is empty, here and in every row" in faults(f"reference;amount\na1;{cell}\n")
+
+
+def test_a_backslash_is_the_sign_of_the_yen_and_the_won_only():
+    text = 'reference,amount,摘要\na1,"\\4,600",表\nb2,-\\300,\nc3,\\-20,\nd4,\\-,\n'
+    for currency in JPY, Currency("KRW", 0):
+        source = Source(text.encode("shift_jis"), "csv", code_page="shift_jis")
+        assert [row.amount for row in FileReader(currency, False, Fees(), ()).read(source)] == [4600, -300, -20, 0]
+    assert "is not an amount" in faults(text)
+    assert "cut the amount in two" in faults("reference,amount,memo\na1,\\4,600,\nb2,\\5,x\n", currency=JPY)
+
+
+@pytest.mark.parametrize("cell", ["#N/A", "\\4,600", "4.6.00", "(4O0)", "4.6E+09", "4,600", "4 6", "46.-", "4'60"])
+def test_advice_has_no_number_that_is_not_in_the_cell(cell):
+    sentence = faults(f"reference;amount\na1;{cell}\n").removeprefix("2: ")
+    assert set(re.findall("[1-9]", sentence)) <= set(cell)
 
 
 def test_marks_mean_the_same_in_every_column_and_the_code_of_a_currency_is_no_mark():

@@ -18,7 +18,7 @@ from bankctl.batch.payment_file import to_text
 from bankctl.batch.source.numbers import in_units
 from bankctl.batch.source.table import Source, Table
 from bankctl.commands.books.reconcile.notices import LeftOut, Notices, Reason, is_sentence, line_list
-from bankctl.commands.books.reconcile.rows import MONEY, CsvRows, JsonRows, NamedCells, Row
+from bankctl.commands.books.reconcile.rows import MONEY, CsvRows, JsonRows, NamedCells, Row, is_placeholder
 from bankctl.commands.books.reconcile.signs import (
     DEBIT,
     ZERO,
@@ -190,7 +190,7 @@ class FileReader:
             if source.has_decimals:
                 return amounts.read(text, signed=True).minor_units(self.currency), is_marked
             if not _MINOR_UNITS.fullmatch(text):
-                raise ValueError(f"{text!r:.60} is not in minor units, such as 1250 for 12.50 (add --units major)")
+                raise ValueError(f"{text!r:.60} is not in minor units, which are whole numbers (add --units major)")
         except ValueError as error:
             raise ValueError(f"{column}: {error}") from None
         return int(text), is_marked
@@ -263,7 +263,8 @@ def direction_columns(rows: CsvRows | JsonRows) -> list[list[str]]:
     sample = [row for row in islice(rows, SAMPLE_ROWS) if isinstance(row, Row) and row.cells.keys() & MONEY]
     columns = zip_longest(*(row.written for row in sample), fillvalue="")
     texts = ([text for text in dict.fromkeys(map(str, one)) if text.strip() not in ("", *ZERO)] for one in columns)
-    return [column for column in texts if column and all(map(side_of, column))]
+    said = ([text for text in column if not is_placeholder(text)] for column in texts)
+    return [column for column in said if column and all(map(side_of, column))]
 
 
 def find_wrong_columns(names: Collection[str], ignored: Collection[str], fees: Fees) -> str | None:

@@ -6,6 +6,7 @@ Several headings may mean the same column. The first of them that has a value co
 and credit go together, so that a row never has its debit from the gross columns and its credit from the net ones.
 """
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -38,6 +39,9 @@ MONEY: Final = ("amount", "debit", "credit")
 TITLE_CHARS_MAX: Final = 100_000
 REMEMBERED_KEYS: Final = 64  # The objects of a JSON file have few different sets of keys.
 
+# What exports write into a cell that has no amount. A single dash is 0. #N/A is an error of a spreadsheet, and a fault.
+_PLACEHOLDER: Final = re.compile(r"[$€£¥]? ?(?:[-–—]{2,}|-+[.,]-+)|n/?a|n\. ?a\.?|none|null|nil|nan", re.IGNORECASE)
+
 NamedCells = dict[str, object]
 
 
@@ -64,6 +68,7 @@ class Columns:
         places = {key: place for place, key in enumerate(self.keys) if naming.key(key) in read}
         if twice := [key for key, count in Counter(self.keys).items() if count > 1 and key in places]:
             raise ValueError(f"{naming.key(twice[0])} appears twice")
+        self._amounts = layout.amounts
         self._others: list[tuple[str, int]] = []
         self._money: dict[int, dict[str, int]] = defaultdict(dict)  # the first choice, the second, and so on
         seen: Counter[str] = Counter()
@@ -77,11 +82,14 @@ class Columns:
         self.money_places = [place for choice in self._money.values() for place in choice.values()]
 
     def pick(self, cells: Sequence[object]) -> NamedCells:
-        row = {name: cells[place] for name, place in reversed(self._others) if is_filled(cells[place])}
+        row = {name: cells[place] for name, place in reversed(self._others) if self._has_value(name, cells[place])}
         for choice in self._money.values():
-            if money := {name: cells[place] for name, place in choice.items() if is_filled(cells[place])}:
+            if money := {name: cells[place] for name, place in choice.items() if self._has_value(name, cells[place])}:
                 return row | money
         return row
+
+    def _has_value(self, column: str, cell: object) -> bool:
+        return is_filled(cell) and not (column in self._amounts and is_placeholder(cell))
 
 
 class CsvRows:
@@ -156,7 +164,9 @@ class CsvRows:
     def _may_be_cut(self, cells: Sequence[str]) -> bool:
         """Whether an amount and the next cell look like 12,50 or 1,250 without quotes."""
         places = self._columns.money_places if self._header.separator == "," else ()
-        pairs = [(cells[at].strip("+-($€£ "), cells[at + 1].strip("-)€ ")) for at in places if at + 1 < len(cells)]
+        pairs = [
+            (cells[at].strip("+-($€£¥￥₩\\ "), cells[at + 1].strip("-)€ ")) for at in places if at + 1 < len(cells)
+        ]
         return any(pair[0].isdecimal() and (may_be_cents(*pair) or may_be_thousands(*pair)) for pair in pairs)
 
     @cached_property
@@ -249,3 +259,7 @@ class JsonRows:
 
 def is_filled(cell: object) -> bool:
     return bool(tidy(cell)) if isinstance(cell, str) else cell is not None
+
+
+def is_placeholder(cell: object) -> bool:
+    return isinstance(cell, str) and _PLACEHOLDER.fullmatch(tidy(cell).removeprefix("'")) is not None

@@ -23,6 +23,8 @@ SIDES: Final = {
 ZERO: Final = frozenset({"-", "\N{EN DASH}", "\N{EM DASH}"})  # The accounting format shows 0 as a dash.
 ONLY_CREDITS: Final = "only credits are marked, as with CR, so the amounts without a mark are read as debits"
 
+# Japanese and Korean code pages have the sign of the currency at the byte 5C, which Python decodes as a backslash.
+_BACKSLASH_SIGNS: Final = {"JPY": "¥", "KRW": "₩"}
 _PLAIN: Final = re.compile(r"-?[0-9][0-9.,]*")
 _MARK: Final = re.compile(r"(?<![^\W\d])(DR|DB|CR|[DCSH])\.?\Z", re.IGNORECASE)
 _AROUND_DIGITS: Final = re.compile(r"([^0-9]*)([0-9](?:.*[0-9])?)([^0-9]*)")
@@ -61,9 +63,11 @@ def with_leading_minus(cell: str, code: str) -> tuple[str, bool]:
     A cell that is not understood comes back unchanged. `code` is that of the currency, which may be CR.
     """
     text = tidy(cell).removeprefix("'")  # It tells a spreadsheet that -30 is no formula.
+    if code in _BACKSLASH_SIGNS:
+        text = text.replace("\\", _BACKSLASH_SIGNS[code])
     if _PLAIN.fullmatch(text) or len(text) > AMOUNT_CHARS_MAX:
         return text, False
-    if text.strip(f"$€£¥ {code}") in ZERO:
+    if text.strip(f"$€£¥￥₩ {code}") in ZERO:
         return "0", False
     mark = _MARK.search(text)
     side = side_of(mark[1]) if mark and mark[1].upper() != code else None
