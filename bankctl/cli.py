@@ -8,7 +8,8 @@ import errno
 import os
 import signal
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from importlib import import_module
 from types import FrameType
 
@@ -131,10 +132,35 @@ def execute(asked: Invocation, context: CommandContext) -> Exit:
     # Before the command's time begins: OpenTelemetry takes long to load.
     if why := start_as_environment_says("bankctl"):
         context.printer.note(f"the command is not traced: {why}")
-    with context:
+    with context, printing_hint_about(asked.values.get("prefix"), context.printer):
         result: Exit = command(context, **asked.values)
     context.printer.finish()
     return result
+
+
+@contextmanager
+def printing_hint_about(prefix: object, printer: Printer) -> Iterator[None]:
+    """Print what the client logs about a prefix with a `*` as one warning, which also keeps stderr valid JSON."""
+    if not (isinstance(prefix, str) and prefix.endswith("*")):
+        yield
+        return
+    import logging  # Other commands start faster without these.
+
+    from bankd.client.toolkit.answers import PREFIX_LOGGER
+
+    logger, hints = logging.getLogger(PREFIX_LOGGER), list[str]()
+
+    def intercept(record: logging.LogRecord) -> bool:
+        hints.append(record.getMessage())
+        return False
+
+    logger.addFilter(intercept)
+    try:
+        yield
+    finally:
+        logger.removeFilter(intercept)
+    if hints:
+        printer.warn(hints[0])
 
 
 class EndSignals:

@@ -15,7 +15,7 @@ from bankd.client.operations import Client, countdown, id_or_new, mode_of, run
 from bankd.client.result_parts import NO_FIELDS
 from bankd.client.results import Account, AccountsPage, Balance
 from bankd.client.sending.writes import send_many, send_opening
-from bankd.client.toolkit.answers import NOT_SENT
+from bankd.client.toolkit.answers import NOT_SENT, warn_of_wildcard
 from bankd.client.toolkit.argument_types import IntLike, TextLike, TimeLike
 from bankd.client.toolkit.arguments import either, flag, moment, money, one_of, page_start, start_of_day, whole
 from bankd.client.toolkit.periods import time_zone
@@ -288,7 +288,10 @@ class AccountOperations(Client, Protocol):
         when, mode = _moment_of(self, at, at_index, read, None)
         after = page_start(page_token) or after
         call = calls.list_accounts(after, limit, system, mode, when, prefix, labels, balances_only=balances_only)
-        return await run(self, call, timeout_s)
+        page = await run(self, call, timeout_s)
+        if not (page.accounts or page.more or after):
+            warn_of_wildcard(prefix)
+        return page
 
     async def iter_accounts(
         self,
@@ -350,7 +353,10 @@ class AccountOperations(Client, Protocol):
         With `at` or `at_index`, the node adds up the balances of that moment, as in `trial_balance`.
         """
         when, mode = _moment_of(self, at, at_index, read, at_least)
-        return await run(self, calls.sum_balances(prefix, labels, system, mode, when), timeout_s)
+        found = await run(self, calls.sum_balances(prefix, labels, system, mode, when), timeout_s)
+        if not found.sums:
+            warn_of_wildcard(prefix)
+        return found
 
     async def trial_balance(
         self,
@@ -407,6 +413,8 @@ class AccountOperations(Client, Protocol):
             call = calls.list_accounts(after, PAGE_RECORDS_MAX, True, mode, when, prefix, labels, balances_only=True)
             pages.append(await run(self, call, timeout_s))
         accounts = [account for page in pages for account in page.accounts]
+        if not accounts:
+            warn_of_wildcard(prefix)
         return await _add_up(self, accounts, pages[0].index, pages[0].provisional, timeout_s)
 
 

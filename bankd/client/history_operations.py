@@ -14,6 +14,7 @@ from bankd.client.drivers.base import Driver
 from bankd.client.drivers.watch import OnError, Watch
 from bankd.client.operations import Client, countdown, mode_of, run, wall_ns
 from bankd.client.results import Balance, Change, ChangesPage, Transfer, TransfersPage
+from bankd.client.toolkit.answers import warn_of_wildcard
 from bankd.client.toolkit.argument_types import Conditions, IntLike, TextLike, TimeLike
 from bankd.client.toolkit.arguments import day, either, moment, one_of, page_start, seconds, start_of_day, text, whole
 from bankd.client.toolkit.periods import Period, time_zone
@@ -69,7 +70,10 @@ class HistoryOperations(Client, Protocol):
         Raises:
           AccountNotFound: the account does not exist.
         """
-        return await run(self, history_call(account, limit, page_start(page_token), conditions), timeout_s)
+        page = await run(self, history_call(account, limit, page_start(page_token), conditions), timeout_s)
+        if not (page.transfers or page.next_page_token or page_token):
+            warn_of_wildcard(conditions.get("prefix"))
+        return page
 
     async def get_balance_at(
         self,

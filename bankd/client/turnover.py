@@ -11,6 +11,7 @@ from bankd.client.core import calls
 from bankd.client.core.arguments import read_mode
 from bankd.client.operations import Client, run
 from bankd.client.result_parts import currency_json, fast_maker, without_none
+from bankd.client.toolkit.answers import warn_of_wildcard
 from bankd.client.toolkit.argument_types import IntLike, TextLike, TimeLike
 from bankd.client.toolkit.arguments import moment, one_of, start_of_day, text, whole
 from bankd.client.toolkit.periods import Period, period_of, time_zone
@@ -211,6 +212,8 @@ class TurnoverOperations(Client, Protocol):
         query = attrs.evolve(query, splits=tuple(starts))
         most = None if limit is None else _positive("limit", limit)
         page = await _read_pages(self, query, most, read_mode(read, None, LINEARIZABLE), timeout_s)
+        if not (page.totals or page.lines or after):
+            warn_of_wildcard(prefix)
         lines = tuple([_line(line, days) for line in page.lines])
         return Turnover(
             accounts=() if query.lists_groups else lines,

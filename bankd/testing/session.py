@@ -6,7 +6,7 @@ from contextlib import ExitStack
 from datetime import date
 from functools import partial
 from types import TracebackType
-from typing import Final, Generic, Self, TypeVar
+from typing import TYPE_CHECKING, Final, Generic, Self, TypeVar
 
 from bankd.base.system.os_sockets import is_monkey_patched
 from bankd.base.text.shell import with_variable
@@ -110,6 +110,14 @@ class Opening(Generic[C]):
         self._new_session = partial(Session, is_faulty=is_faulty, start=start, seed=seed)
         self._client = client
         self._entered: list[Session] = []
+
+    if not TYPE_CHECKING:  # A type checker would otherwise accept every attribute.
+
+        def __getattr__(self, name: str) -> object:
+            raise AttributeError(
+                f"this is a context manager and not yet a bank, so it has no {name!r}: "
+                "open the bank with `with`, as in `with open_memory_bank() as bank:`"
+            )
 
     def __enter__(self) -> C:
         self._entered.append(self._new_session().__enter__())

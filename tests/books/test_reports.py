@@ -232,10 +232,11 @@ async def test_async_client_gets_the_same_reports(async_bank):
     assert "Income:Fees" in await journal(async_bank, CHART, "2026-11")
 
 
-def test_prefix_that_is_written_like_a_pattern_of_a_chart_is_explained():
+@pytest.mark.parametrize("command", ["report turnover --month 2026-11", "account list", "history --text rent -o json"])
+def test_prefix_that_is_written_like_a_pattern_of_a_chart_is_explained(command):
     with RandomBooks(1, file_rows=0, rows_of_entry=3).nodes() as [server]:
-        ran = bankctl("report", "turnover", "--month", "2026-11", "--prefix", "w:*", "--endpoints", server.address)
-    assert "takes no *" in ran.err
+        ran = bankctl(*command.split(), "--prefix", "w:*", "--endpoints", server.address)
+    assert ran.err.count("takes no *") == 1
 
 
 @pytest.mark.slow

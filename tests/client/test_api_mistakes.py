@@ -10,7 +10,7 @@ import pytest
 
 import bankd
 from bankd import embedded, errors
-from bankd.client import BankClient, TransferRequest
+from bankd.client import BankClient, TransferRequest, legs
 from bankd.testing import open_memory_bank
 
 
@@ -69,3 +69,36 @@ def test_package_offers_open_bank_and_loads_nothing_until_then():
     assert not hasattr(bankd, "open_banks")
     program = "import sys; before = set(sys.modules); import bankd; print(*sorted(set(sys.modules) - before))"
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "bankd bankd.values\n"
+
+
+def test_a_bank_in_memory_without_with_says_so():
+    with pytest.raises(AttributeError, match="has no 'transfer': open the bank with `with`"):
+        open_memory_bank().transfer("ann", "bob", 1)
+
+
+@pytest.mark.parametrize(
+    "select",
+    [
+        lambda bank, prefix: bank.list_accounts(prefix=prefix),
+        lambda bank, prefix: [*bank.iter_accounts(prefix=prefix)],
+        lambda bank, prefix: bank.sum_balances(prefix=prefix),
+        lambda bank, prefix: bank.trial_balance(prefix=prefix),
+        lambda bank, prefix: bank.trial_balance(prefix=prefix, at=date(2200, 1, 1), by="value-date"),
+        lambda bank, prefix: bank.turnover(prefix=prefix, since=date(2020, 1, 1)),
+        lambda bank, prefix: bank.list_transfers(prefix=prefix),
+        lambda bank, prefix: bank.list_payments(prefix=prefix),
+        lambda bank, prefix: [*bank.iter_payments(prefix=prefix)],
+        lambda bank, prefix: bank.plan_undo(prefix=prefix, reference="stars"),
+    ],
+)
+def test_a_prefix_with_a_star_gets_one_hint_if_it_selects_nothing(bank, caplog, select):
+    bank.submit(
+        [legs.open("5*:hotel"), legs.open("4*:inn", floor=-1), legs.transfer("4*:inn", "5*:hotel", 1)],
+        tx_id="stars",
+        reference="stars",
+    )
+    for prefix in ("5*", "nobody", "an*"):
+        select(bank, prefix)
+    assert caplog.messages == [
+        "the prefix 'an*' selects nothing: unlike a pattern of a chart, a prefix takes no * (write 'an')"
+    ]

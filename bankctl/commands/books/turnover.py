@@ -75,8 +75,7 @@ def turnover(
         foot = Listing("totals", TOTALS, totals, total_in_words)
         context.printer.listing(Listing("accounts", ACCOUNTS, accounts(first), head=head, foot=lambda: foot))
     if not totals:
-        hint = " (unlike a pattern of a chart, --prefix takes no *)" if prefix and prefix.endswith("*") else ""
-        context.printer.note(f"no account matches in this period{hint}")
+        context.printer.note("no account matches in this period")
     if first.provisional:
         context.printer.warn("this period is not over, and more transfers may follow")
     return Exit.OK

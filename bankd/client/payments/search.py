@@ -22,6 +22,7 @@ from bankd.client.payments.row_cache import in_batches
 from bankd.client.payments.row_source import RowSource
 from bankd.client.payments.selection import Selection, is_replaced_by_captures
 from bankd.client.results import Transfer, TransfersPage
+from bankd.client.toolkit.answers import warn_of_wildcard
 from bankd.client.toolkit.argument_types import TextLike
 from bankd.client.toolkit.arguments import page_start, whole
 from bankd.client.toolkit.rows import transaction_id
@@ -52,6 +53,7 @@ class Search:
     selection: Selection
     _source: RowSource
     _for_undo: bool
+    _may_have_listed: bool  # a payment, on this page or an earlier one
     _reached_ns: int = 0
 
     @classmethod
@@ -78,7 +80,7 @@ class Search:
         source = RowSource(node, selection, cursor, with_refunds=not for_undo)
         if not page_token:
             await source.choose_method()
-        return cls(node, selection, source, for_undo)
+        return cls(node, selection, source, for_undo, bool(page_token))
 
     @property
     def is_done(self) -> bool:
@@ -104,6 +106,9 @@ class Search:
                 break
             rows_per_payment = rows_read // max(len(payments), 1) + 1
             rows_wanted = (limit - len(payments) + 1) * rows_per_payment
+        self._may_have_listed |= bool(payments)
+        if source.is_done and not self._may_have_listed:
+            warn_of_wildcard(self.selection.prefix)
         payments.sort(key=lambda payment: payment.index, reverse=self.selection.newest_first)
         token = "" if source.is_done else source.cursor.encode(self.selection)
         stopped_early = not source.is_done and len(payments) < limit

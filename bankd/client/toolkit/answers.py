@@ -10,6 +10,7 @@ from bankd.types import AtLeast, Bounded, ReadMode
 from bankd.values.json_result import Json
 
 NOT_SENT: Final = Refusal(Code.UNAVAILABLE, "NOT_SENT", "not sent", retryable=True)  # after an earlier failure
+PREFIX_LOGGER: Final = "bankd.client.prefix"
 REPEATED_END: Final = ", nothing moved now)"  # how the message of a repeated refusal ends
 
 
@@ -27,6 +28,16 @@ def read_name(mode: ReadMode) -> str:
 def warn_of_truth(what: str, instead: str, stacklevel: int = 3) -> None:
     """Warn the caller of a result's `__bool__`. The text names no id, so Python shows it once for a line of code."""
     warnings.warn(f"{what}, but its result counts as true: test {instead} instead", RuntimeWarning, stacklevel)
+
+
+def warn_of_wildcard(prefix: object) -> None:
+    """Log a hint if a prefix that has selected nothing ends with `*`. It is no error, because an id may have a `*`."""
+    if isinstance(prefix, str) and prefix.endswith("*"):
+        import logging  # Programs that never get here start faster without it.
+
+        advice = f"write {start!r}" if (start := prefix.rstrip("*")) else "leave it out"
+        sentence = "the prefix %r selects nothing: unlike a pattern of a chart, a prefix takes no * (%s)"
+        logging.getLogger(PREFIX_LOGGER).warning(sentence, prefix, advice)
 
 
 def use_json(use: LimitUse) -> Json:
