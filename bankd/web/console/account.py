@@ -12,6 +12,7 @@ from bankd.web.console import notation
 from bankd.web.console.filters import OUTCOMES, read_filter
 from bankd.web.console.finding import ROWS, Found, fill, find_holds
 from bankd.web.console.page import HISTORY_S, Values, Visit
+from bankd.web.console.payment import opening_of
 from bankd.web.console.payment_list import find_payments
 from bankd.web.console.pictures import balance_chart
 
@@ -40,6 +41,7 @@ async def account(visit: Visit) -> Values:
         "outcomes": OUTCOMES,
         "is_filtered": is_filtered,
         "activity": activity,
+        "opening": None if is_filtered or activity.next else opening_of([found]),
         "chart": balance_chart(points),
         "is_by_day": bool(days),
         "holds": await find_holds(bank, found.account, limit=FEW, share=0.25) if has_holds else None,

@@ -35,7 +35,7 @@ class Amount:
             named = [one for one in currencies if not one.code]  # Without a code, the default currency may be any.
         meanings = {one.code: _minor_units(number.lstrip("-−"), one.exponent) for one in named}
         if not any(meanings.values()):
-            advice = "write it as 1250.00, with the decimals of its currency" if named else f"it has no {signs[-1]}"
+            advice = "write only the number, with the decimals of its currency" if named else f"it has no {signs[-1]}"
             raise ValueError(f"{text[:SHOWN_CHARS_MAX]!r} is no amount in a currency of this bank ({advice})")
         return cls(meanings)
 

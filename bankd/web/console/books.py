@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final, cast
 
+import attrs
 from starlette.responses import Response
 
 from bankd.base.text.spreadsheet import exactly_for_spreadsheet
@@ -17,6 +18,7 @@ from bankd.books.chart import EQUITY, EXPENSES, INCOME, LIABILITIES
 from bankd.books.reading import CurrencyNeeded, ReportOptions, read_balance_sheet, read_income_statement
 from bankd.books.reports import BOTH_SIDES, EARNINGS, NET_INCOME, OUTSIDE, UNMAPPED, unmapped_warning
 from bankd.client import BalanceSum, TurnoverLine
+from bankd.types import OPENING_ACCOUNT
 from bankd.web.charts import visible_chart
 from bankd.web.console import notation
 from bankd.web.console.days import Days, name_moment
@@ -74,8 +76,19 @@ async def turnover(visit: Visit) -> Values:
 
     sums = whole.totals if group is None else [one for one in (*whole.groups, *whole.unmatched) if one.name == group]
     found = await fill(read_lines, visit.text("page"), LINES)
+    sums = sorted(_in_currency(sums, code), key=_is_unused)
+    # A bank that uses only named currencies still has the account of the opening balances in its default currency.
+    default = visit.currencies[0].code
+    shown = [line for line in sums if line.currency != default or line.accounts > 1 or not _is_unused(line)]
+    if shown and shown != sums:
+        sums = shown
+        found = attrs.evolve(found, rows=[line for line in found.rows if line.name != OPENING_ACCOUNT])
     moment = await name_moment(visit, days.at_index)
-    return {"days": days, "moment": moment, "turnover": whole, "sums": _in_currency(sums, code), "found": found}
+    return {"days": days, "moment": moment, "turnover": whole, "sums": sums, "found": found}
+
+
+def _is_unused(line: TurnoverLine) -> bool:
+    return not (line.count or line.opening_balance or line.debits or line.credits)
 
 
 async def turnover_file(visit: Visit) -> Response:

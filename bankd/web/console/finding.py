@@ -6,7 +6,7 @@ its time is up, and then says where it can go on.
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from itertools import product
+from itertools import accumulate, product
 from typing import Final, Generic, TypeVar
 
 import anyio
@@ -36,6 +36,7 @@ class Found(Generic[T]):
     is_cut: bool
     within: str = ""  # the prefix to which a tenant's list was narrowed
     reached_ns: int = 0  # the time of the last row that a list of payments has read
+    index: int = 0  # the log index up to which a list of payments goes
 
 
 async def fill(
@@ -79,28 +80,39 @@ async def find_accounts(
 
 
 def has_name(account: Account, name: str) -> bool:
-    """Whether a part of the id after a colon begins with this name, in any case."""
-    return f":{name.casefold()}" in account.account.casefold()
+    """Whether a part of the id begins with this name, in any case. A name that ends with a colon is a whole part."""
+    return f":{name.casefold()}" in f":{account.account.casefold()}:"
 
 
-async def find_named(bank: BankClient, name: str, *, limit: int, share: float) -> Found[Account]:
-    """Find `wallet:ann` by `ann`.
+def owner_of(account: Account, name: str) -> str:
+    """Return `wallet:ann:` for `wallet:ann:paid` and the name `ann`, or the whole id if it ends with the name."""
+    parts = account.account.split(":")
+    starts = (":".join(parts[:count]) + ":" for count in range(1, len(parts)))
+    return next((start for start in starts if f":{start}".casefold().endswith(f":{name}:".casefold())), account.account)
+
+
+async def find_named(
+    bank: BankClient, name: str, keep: Callable[[Account], bool], *, limit: int, share: float
+) -> Found[Account]:
+    """Find `wallet:ann` by `ann`. `keep` decides which accounts count.
 
     A scan of all ids does not get far in a large bank. So this also jumps from each first part of an id to the next,
-    and asks for the name right behind it.
+    and asks for the name right behind it. It asks with a colon, too, because digits sort before the colon.
     """
 
     async def read(after: str, count: int) -> tuple[Sequence[Account], str]:
         page = await bank.list_accounts(after=after, limit=ROWS)
-        heads = dict.fromkeys(one.account.partition(":")[0] for one in page.accounts if ":" in one.account)
-        rows: list[Account] = []
-        for head, spelling in product(heads, {name, name.lower()}):
+        heads = {one.account.partition(":")[0] + ":" for one in page.accounts if ":" in one.account}
+        heads.update(accumulate(f"{part}:" for part in page.next_after.split(":")[:-1]))  # as in shop:credit:42
+        rows: dict[str, Account] = {}
+        for head, spelling, end in product(heads if after else {"", *heads}, {name, name.lower()}, ("", ":")):
             with suppress(ValueError, InvalidArgument, NotAllowed):  # too long for an id, or not the tenant's
-                rows += (await bank.list_accounts(prefix=f"{head}:{spelling}", limit=count)).accounts
+                listed = await bank.list_accounts(prefix=f"{head}{spelling}{end}", limit=count)
+                rows.update((one.account, one) for one in listed.accounts if keep(one))
         head, colon, _ = page.next_after.partition(":")
-        return rows, "" if not page.more else f"{head};" if colon else head  # ";" follows ":"
+        return [*rows.values()], "" if not page.more else f"{head};" if colon else head  # ";" follows ":"
 
-    scanned = await find_accounts(bank, keep=lambda one: has_name(one, name), limit=limit, share=share)
+    scanned = await find_accounts(bank, keep=keep, limit=limit, share=share)
     if not scanned.is_cut:
         return scanned
     by_id = {one.account: one for one in (*scanned.rows, *(await fill(read, "", limit, share)).rows)}

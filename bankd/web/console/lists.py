@@ -8,7 +8,7 @@ from bankd.web.console.books import totals
 from bankd.web.console.filters import OUTCOMES, read_filter, read_label
 from bankd.web.console.finding import find_accounts, find_holds, has_name
 from bankd.web.console.page import Values, Visit
-from bankd.web.console.payment_list import find_payments
+from bankd.web.console.payment_list import find_opening, find_payments
 
 BY_BALANCE: Final[Mapping[str, Callable[[Account], bool]]] = {
     "above": lambda one: one.balance > 0,
@@ -44,7 +44,11 @@ async def accounts(visit: Visit) -> Values:
 
 
 async def payments(visit: Visit) -> Values:
-    return {"found": await find_payments(visit.bank, read_filter(visit), visit.text("page")), "outcomes": OUTCOMES}
+    wanted = read_filter(visit)
+    found = await find_payments(visit.bank, wanted, visit.text("page"))
+    has_only_prefix = [name for name, value in wanted.items() if value] == ["prefix"]
+    opening = await find_opening(visit.bank, wanted["prefix"], found) if has_only_prefix else None
+    return {"found": found, "opening": opening, "outcomes": OUTCOMES}
 
 
 async def holds(visit: Visit) -> Values:

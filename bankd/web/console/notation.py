@@ -1,6 +1,6 @@
 """Write amounts, times, limits and rows as the console shows them."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, date, datetime, timedelta
 from functools import partial
 from typing import Any, Final, Protocol
@@ -53,6 +53,13 @@ def places(rows: Iterable[Any], *names: str, exponent: int | None = None) -> int
     return places_of(
         (getattr(row, name) or 0, row.exponent if exponent is None else exponent) for row in rows for name in names
     )
+
+
+def places_by_currency(rows: Sequence[InCurrency], name: str) -> dict[str, int]:
+    """Return `places` for each currency by itself, so that one currency adds no zeros to another."""
+    return {
+        code: places([row for row in rows if row.currency == code], name) for code in {row.currency for row in rows}
+    }
 
 
 def places_of(amounts: Iterable[tuple[int, int]]) -> int:

@@ -5,15 +5,50 @@ from itertools import pairwise
 
 import attrs
 
-from bankd.client import Payment, PaymentState, Transfer
+from bankd.client import Account, Payment, PaymentState, Transfer
+from bankd.client.toolkit.party import WHOLE_BANK, Party
 from bankd.client.toolkit.payments import captures_of, charges_of, holds_of, state_of, sums_of
-from bankd.client.toolkit.totals import Sum, add_up, figure
+from bankd.client.toolkit.totals import Sum, add_up, figure, has_moved
 from bankd.types import LegKind, Reason
-from bankd.web.console.notation import money, places_of
+from bankd.web.console.notation import money, places_by_currency
 
 
 def sums(payment: Payment) -> list[Sum]:
     return sums_of(payment.legs, payment.holds)
+
+
+@attrs.frozen
+class Figure:
+    """What a line shows in one currency. Only the line of an account or a prefix has the last four fields."""
+
+    currency: str
+    exponent: int
+    is_reserved: bool
+    has_moved: bool
+    amount: int
+    is_signed: bool = False  # The balance changed by `amount`, which is `got` less `paid`.
+    got: int = 0  # from other accounts
+    paid: int = 0  # to other accounts
+    within: int = 0  # from one account of the prefix to another
+
+
+def figures(payment: Payment, prefix: str) -> list[Figure]:
+    """Return the figures of a line. `prefix` is that of its list, or empty."""
+    return [_figure(payment, of_currency, Party(payment.account, prefix)) for of_currency in sums(payment)]
+
+
+def _figure(payment: Payment, of_currency: Sum, party: Party) -> Figure:
+    is_paid = payment.transaction.ok and not of_currency.is_reserved
+    total = Figure(of_currency.currency, of_currency.exponent, of_currency.is_reserved, is_paid, of_currency.total)
+    if party == WHOLE_BANK:
+        return total
+    got = sum(amount for account, amount in of_currency.got.items() if party.owns(account))
+    paid = sum(amount for account, amount in of_currency.paid.items() if party.owns(account))
+    if not is_paid:  # A hold or a refusal among the party's own accounts would otherwise show 0.
+        return attrs.evolve(total, amount=abs(got - paid) or total.amount)
+    moved = [leg for leg in payment.legs if has_moved(leg) and leg.currency == total.currency]
+    within = sum(leg.amount for leg in moved if party.owns(leg.source) and party.owns(leg.target))
+    return attrs.evolve(total, amount=got - paid, is_signed=True, got=got - within, paid=paid - within, within=within)
 
 
 def total_text(totals: Sequence[Sum]) -> str:
@@ -75,7 +110,26 @@ def largest_first(payment: Payment) -> list[Transfer]:
     return sorted(legs, key=lambda leg: -figure(leg) if leg.currency == payment.currency else 1)
 
 
-def places(payments: Iterable[Payment]) -> int:
-    """Return the decimals that the column of totals needs."""
-    totals = [(one, payment.account) for payment in payments for one in sums(payment)]
-    return places_of((one.change(account) if account else one.total, one.exponent) for one, account in totals)
+@attrs.frozen
+class Opening:
+    """The sum of some opening balances. They are no payments, but without them a list does not add up."""
+
+    currency: str
+    exponent: int
+    amount: int
+    accounts: int
+    is_complete: bool
+
+
+def opening_of(accounts: Sequence[Account], *, is_complete: bool = True) -> Opening | None:
+    """Add up opening balances. Only accounts in the default currency can have one."""
+    if not (funded := [one for one in accounts if one.initial_balance]):
+        return None
+    amount = sum(one.initial_balance for one in funded)
+    return Opening(funded[0].currency, funded[0].exponent, amount, len(funded), is_complete)
+
+
+def places(payments: Iterable[Payment], prefix: str, opening: Opening | None) -> dict[str, int]:
+    """Return the decimals that each currency needs in the column of figures."""
+    shown = [one for payment in payments for one in figures(payment, prefix)]
+    return places_by_currency([*shown, opening] if opening else shown, "amount")

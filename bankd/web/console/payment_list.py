@@ -1,20 +1,22 @@
 """Ask the client for one page of a list of payments, within the time limit of the console."""
 
 import re
+import sys
 from contextlib import suppress
 from functools import partial
 from typing import Final
 
 import attrs
 
-from bankd.client import BankClient, Payment, PaymentState
+from bankd.client import Account, BankClient, Payment, PaymentState
 from bankd.client.toolkit.argument_types import Conditions
 from bankd.client.toolkit.payments import KINDS_BY_STATE, LISTED_KINDS, REFUSALS, PaymentConditions
 from bankd.errors import InvalidArgument, NotAllowed
 from bankd.types import LegKind
 from bankd.web.console import finding
-from bankd.web.console.finding import ROWS, SIFTED, Found
+from bankd.web.console.finding import ROWS, SIFTED, Found, find_accounts
 from bankd.web.console.page import HISTORY_S
+from bankd.web.console.payment import Opening, opening_of
 
 # Saved addresses of 0.3.0 have a node's page token. Those of 0.4.0 also have a log index, and the rows to skip.
 _SAVED_PAGE: Final = re.compile(
@@ -45,7 +47,9 @@ async def find_payments(
         page = await bank.list_payments(
             account, limit=limit, page_token=token, search_s=search_s, timeout_s=HISTORY_S, **conditions
         )
-        return Found(page.payments, page.next_page_token, page.stopped_early, reached_ns=page.reached_ns)
+        return Found(
+            page.payments, page.next_page_token, page.stopped_early, reached_ns=page.reached_ns, index=page.index
+        )
 
     try:
         if start and not (account or wanted.get("prefix")):  # A tenant's page token is valid only with its prefix.
@@ -56,6 +60,18 @@ async def find_payments(
             raise
         prefix = error.metadata["read_prefix"]
     return attrs.evolve(await read(wanted | {"prefix": prefix}), within=prefix)
+
+
+async def find_opening(bank: BankClient, prefix: str, payments: Found[Payment]) -> Opening | None:
+    """Return the opening balances of a prefix, if this is the last page of its payments."""
+
+    def is_counted(account: Account) -> bool:
+        return account.initial_balance != 0 and account.created_index <= payments.index
+
+    if payments.next:
+        return None
+    found = await find_accounts(bank, prefix=prefix, keep=is_counted, limit=sys.maxsize)
+    return opening_of(found.rows, is_complete=not found.next)
 
 
 async def _index_of_saved(

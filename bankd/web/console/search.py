@@ -1,7 +1,7 @@
 """The search box. It reads a text in every way that fits: 1042 may be an account, an id, a reference and an amount."""
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from datetime import date
 from typing import Final
@@ -11,11 +11,12 @@ import attrs
 from bankd.base.text.currency_signs import is_known_sign, split_signs
 from bankd.client import Account, Payment
 from bankd.errors import InvalidArgument, NotAllowed
+from bankd.types import OPENING_ACCOUNT
 from bankd.web.console import notation
 from bankd.web.console.amounts import Amount
 from bankd.web.console.days import split_day
 from bankd.web.console.filters import read_filter, read_label
-from bankd.web.console.finding import Found, find_accounts, find_named
+from bankd.web.console.finding import ROWS, Found, find_accounts, find_named, has_name, owner_of
 from bankd.web.console.lists import FEW
 from bankd.web.console.page import Values, Visit
 from bankd.web.console.payment_list import find_payments
@@ -41,6 +42,7 @@ class Part:
     path: str
     query: Mapping[str, str]
     found: Found[Account] | Found[Payment]
+    prefixes: Sequence[str] = ()  # whose pages it links to
 
 
 async def search(visit: Visit) -> Values:
@@ -81,13 +83,10 @@ class _Results:
             payment = await self.visit.bank.get_payment(text)
             self._add("The transaction with this id", {}, Found([payment] if payment else [], "", is_cut=False))
         with no_such_name:
-            await self._accounts("that begin with this", {"prefix": text})
-        if len(text.split()) == 1 and "=" not in text:
-            with no_such_name:
-                named = await find_named(self.visit.bank, text, limit=FEW, share=SHARE)
-                rows = [one for one in named.rows if not one.account.startswith(text)]  # The others are shown above.
-                found = attrs.evolve(named, rows=rows)
-                self.parts.append(Part("Accounts with this name", "accounts", {"name": text}, found))
+            if len(text.split()) == 1 and "=" not in text:
+                await self._named_accounts(text)
+            else:
+                await self._accounts("that begin with this", {"prefix": text})
         with no_such_name:
             await self._payments("with this reference", {"reference": text}, share=EXACT_SHARE)
         if "=" in text:
@@ -95,12 +94,60 @@ class _Results:
                 await self._accounts("with this label", {"label": text})
                 await self._payments("with this label", {"label": text}, share=EXACT_SHARE)
 
+    async def _named_accounts(self, name: str) -> None:
+        """Show whole parts of an id first. Otherwise the customers 420 to 429 would hide the customer 42."""
+
+        def is_further(account: Account) -> bool:
+            return (
+                has_name(account, name) and not has_name(account, f"{name}:") and not account.account.startswith(name)
+            )
+
+        whole = await self._with_whole_name(name, FEW)
+        further = await find_named(self.visit.bank, name, is_further, limit=FEW, share=SHARE)
+        if whole.rows or not further.is_cut:  # One offer to keep searching is enough.
+            prefixes = [owner for owner in _owners(whole, name) if owner.endswith(":")]
+            self.parts.append(Part("Accounts with this name", "accounts", {"name": f"{name}:"}, whole, prefixes))
+        with suppress(ValueError, InvalidArgument, NotAllowed):  # It may be no prefix, or not the tenant's.
+            await self._accounts("that begin with this", {"prefix": name}, lambda one: not has_name(one, f"{name}:"))
+        self.parts.append(Part("Accounts with a name that begins with this", "accounts", {"name": name}, further))
+
+    async def _with_whole_name(self, name: str, limit: int) -> Found[Account]:
+        return await find_named(self.visit.bank, name, lambda one: has_name(one, f"{name}:"), limit=limit, share=SHARE)
+
+    async def _read_as_name_and_amount(self, text: str, day: date | None) -> bool:
+        """Search `ann 21.60` and `21.60 ann` in Ann's accounts. Return whether the text names any accounts."""
+        words = text.split()
+        for word, rest in [(words[0], words[1:]), (words[-1], words[:-1])] if words[1:] else ():
+            name, amount = word.removesuffix(":"), " ".join(rest)
+            if is_known_sign(name) or not self._is_amount(amount):
+                continue
+            named = await self._with_whole_name(name, ROWS)
+            owners = _owners(named, name)
+            for owner in owners:
+                query = {"prefix" if owner.endswith(":") else "id": owner, "amount": amount}
+                await self._payments(f"of this amount for {owner}", query, day, TOTALS_SHARE / len(owners))
+            if named.next:
+                others = attrs.evolve(named, rows=[])
+                heading = f"Further accounts with the name {name}, whose payments were not searched"
+                self.parts.append(Part(heading, "accounts", {"name": f"{name}:"}, others))
+            if owners:
+                return True
+        return False
+
+    def _is_amount(self, text: str) -> bool:
+        try:
+            Amount.read(text, self.visit.currencies)
+        except ValueError:
+            return False
+        return True
+
     async def read_as_amount(self, text: str, day: date | None) -> None:
+        has_customer = await self._read_as_name_and_amount(text, day)
         try:
             amount = Amount.read(text, self.visit.currencies)
         except ValueError as error:
             _, signs = split_signs(text)
-            if _NUMBER.search(text) or any(map(is_known_sign, signs)):
+            if not has_customer and (_NUMBER.search(text) or any(map(is_known_sign, signs))):
                 self.unread.append(str(error))
             return
         await self._payments("of this amount", {"amount": text}, day, TOTALS_SHARE)
@@ -119,10 +166,12 @@ class _Results:
         except (ValueError, InvalidArgument) as error:
             self.unread.append(str(error))
 
-    async def _accounts(self, words: str, query: Mapping[str, str]) -> None:
+    async def _accounts(
+        self, words: str, query: Mapping[str, str], keep: Callable[[Account], bool] | None = None
+    ) -> None:
         prefix, labels = query.get("prefix", ""), read_label(query.get("label", ""))
-        found = await find_accounts(self.visit.bank, prefix=prefix, labels=labels, limit=FEW, share=SHARE)
-        self.parts.append(Part(f"Accounts {words}", "accounts", query, found))
+        found = await find_accounts(self.visit.bank, prefix=prefix, labels=labels, keep=keep, limit=FEW, share=SHARE)
+        self.parts.append(Part(f"Accounts {words}", "accounts", query, found, [prefix] if prefix else []))
 
     async def _payments(
         self, words: str, query: Mapping[str, str], day: date | None = None, share: float = SHARE
@@ -130,10 +179,17 @@ class _Results:
         if day is not None:
             words, query = f"{words} on {day:%A}, {notation.day(day)}", {**query, "from": str(day), "to": str(day)}
         wanted = read_filter(attrs.evolve(self.visit, query=query))
-        self._add(f"Payments {words}", query, await find_payments(self.visit.bank, wanted, limit=FEW, share=share))
+        found = await find_payments(self.visit.bank, wanted, account=query.get("id"), limit=FEW, share=share)
+        self._add(f"Payments {words}", query, found)
 
     def _add(self, heading: str, query: Mapping[str, str], found: Found[Payment]) -> None:
         """Leave out the payments that are shown already. Otherwise one payment would look like a double charge."""
         new = [payment for payment in found.rows if payment.tx_id not in self._shown]
         self._shown.update(payment.tx_id for payment in new)
-        self.parts.append(Part(heading, "payments", query, attrs.evolve(found, rows=new)))
+        self.parts.append(
+            Part(heading, "account" if "id" in query else "payments", query, attrs.evolve(found, rows=new))
+        )
+
+
+def _owners(named: Found[Account], name: str) -> list[str]:
+    return [*dict.fromkeys(owner_of(account, name) for account in named.rows if account.account != OPENING_ACCOUNT)]

@@ -105,3 +105,18 @@ def test_a_prefix_has_its_totals_accounts_and_payments(web):
     assert "wallet:ann:promo" in text_of(page)
     assert [tx_id for tx_id, _ in lines(page)] == ["order", "top-up"]
     assert "No account begins with this" in read(web, "/prefix", id="nobody")
+
+
+def test_the_turnover_leaves_out_the_unused_default_currency(web):
+    assert "Entries Closing Total of 6 accounts in USD" in read(web, "/turnover")
+    assert "@opening" not in read(web, "/turnover")
+
+
+def test_one_currency_adds_no_zeros_to_another(tmp_path):
+    with open_bank(tmp_path) as bank:
+        fill(bank)
+        bank.add_currency("ETH", exponent=9)
+        bank.submit([legs.open(name, currency="ETH", floor=NO_FLOOR) for name in ("wallet:joanna:eth", "mint")])
+        bank.transfer("mint", "wallet:joanna:eth", 1, currency="ETH")
+    with console(tmp_path, anonymous="read") as web:
+        assert set(re.findall(r"7\.0+ USD", read(web, "/prefix", id="wallet:joanna"))) == {"7.00 USD"}

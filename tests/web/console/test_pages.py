@@ -466,3 +466,9 @@ def test_a_report_names_its_moment_by_the_time_and_a_refund_its_largest_payer(ba
         assert f"as of {moment_utc(paid.time_ns)}" in read(web, "/turnover", at_index=paid.index)
         assert re.search(r"as of [^:]+:\d\d:\d\d UTC", read(web, "/statement", id="fees"))
         assert re.search(r"shop:\w+ and 2 more →", read(web, "/search", q="Refund"))
+
+
+def test_tenant_finds_its_payments_by_a_name_and_an_amount(tenant):
+    for text in ("acme 41.11", "till 41.11"):
+        assert "Paid +41.11" in read(tenant, "/search", q=text)
+    assert "2.22 EUR" not in read(tenant, "/search", q="fees 2.22")

@@ -1,0 +1,209 @@
+"""Support finds a customer, and the lines of the customer's page explain the balance."""
+
+import html
+import re
+from collections import Counter
+from contextlib import suppress
+from decimal import Decimal
+from random import Random
+
+import pytest
+
+from bankd import NO_FLOOR, legs, open_bank
+from bankd.errors import TransferRefused
+from bankd.web.console import finding, payment_list, prefix
+from tests.ages import aged
+from tests.web.console.browsing import console, follow, lines, read, text_of
+
+EXPONENTS = {"EUR": 2, "JPY": 0, "ETH": 9}
+OWNERS = ("seller:4:main", "seller:4:reserve", "seller:42:main", "fees", "cards")
+
+
+def write_history(bank, random, steps):
+    bank.add_currency("EUR", exponent=2, default=True)
+    for code in ("JPY", "ETH"):
+        bank.add_currency(code, exponent=EXPONENTS[code])
+    for owner in OWNERS[:-1]:
+        bank.create_account(f"{owner}:EUR", initial_balance=random.randrange(1, 5000))
+        bank.submit([legs.open(f"{owner}:{code}", currency=code) for code in ("JPY", "ETH")])
+    bank.submit([legs.open(f"cards:{code}", currency=code, floor=NO_FLOOR) for code in EXPONENTS])
+    done, holds = [], []
+
+    def move(make, source=None):
+        code, (first, second) = random.choice([*EXPONENTS]), random.sample(OWNERS[:-1] if source else OWNERS, 2)
+        return make(f"{source or first}:{code}", f"{second}:{code}", random.randrange(1, 900), currency=code)
+
+    def pay():
+        makers = random.choices([legs.transfer, legs.transfer, legs.hold], k=random.randint(1, 3))
+        note(bank.submit([move(make) for make in makers]))
+
+    def sell():
+        sale = move(legs.transfer, "cards")
+        note(bank.submit([sale, move(legs.transfer), move(legs.transfer, "cards")]))
+
+    def spend():
+        sources = ["seller:4:reserve:EUR", "seller:4:main:EUR"]
+        note(bank.spend(sources, random.choice(["fees:EUR", "seller:42:main:EUR"]), random.randrange(1, 4000)))
+
+    def capture():
+        part = legs.capture(random.choice(holds), random.randrange(1, 200), final=random.random() < 0.5)
+        note(bank.submit([part, *[move(legs.transfer)] * random.randrange(2)]))
+
+    def release():
+        bank.release(random.choice(holds).id)
+
+    def refund():
+        leg = random.choice(done)
+        bank.reverse(leg.tx_id, amount=random.randint(1, leg.amount))
+
+    def note(transaction):
+        done.extend(leg for leg in transaction.legs if leg.amount and leg.kind != "hold")
+        holds.extend(bank.get_hold(leg.tx_id) for leg in transaction.legs if leg.kind == "hold")
+
+    for _ in range(steps):
+        with suppress(TransferRefused):
+            random.choice([pay, pay, sell, spend, *[capture, capture, release] * bool(holds), *[refund] * bool(done)])()
+
+
+def amounts_in(markup):
+    """Return the sign, the minor units and the currency of each amount."""
+    found = re.findall(r"([+−]?)([\d,.]+) <small>(\w+)", html.unescape(markup))
+    return [
+        (sign, int(Decimal(number.replace(",", "")).scaleb(EXPONENTS[code])) * (-1 if sign == "−" else 1), code)
+        for sign, number, code in found
+    ]
+
+
+def check_page(web, bank, path, name):
+    """Add up the signed figures of all pages, as a person with a calculator would."""
+    page, added = web.get(path, params={"id": name}), Counter()
+    stated = Counter(
+        {code: units for _, units, code in amounts_in(" ".join(re.findall("<dt>Balance</dt>.*", page.text)))}
+    )
+    owned = [one for one in bank.iter_accounts() if one.account.startswith(name)]
+    assert stated == Counter({code: sum(one.balance for one in owned if one.currency == code) for code in EXPONENTS})
+    while True:
+        table = page.text.partition('<table class="rows payments')[2]
+        for row in table.partition("</table>")[0].split("<tr>")[2:]:
+            changes = Counter({code: units for sign, units, code in amounts_in(row.partition("num key")[2]) if sign})
+            if balance := re.search(r'data-name="Balance">([^<]+)', row):
+                [(_, units, code)] = amounts_in(f"{balance[1]} <small>{owned[0].currency}")
+                assert units == stated[code] - added[code], (name, row)
+            added.update(changes)
+        if not (onward := re.search(r'rel="next" href="\.([^"]*)"', table)):
+            break
+        page = web.get(html.unescape(onward[1]))
+    assert added == stated, name
+
+
+@pytest.mark.parametrize(
+    ("seed", "age", "steps"),
+    [
+        (0, "young", 30),
+        *(pytest.param(seed, ("young", "old")[seed % 2], 90, marks=pytest.mark.seeds) for seed in (1, 2, 3)),
+    ],
+)
+def test_the_lines_of_an_account_or_a_prefix_add_up_to_its_balance(tmp_path, seed, age, steps):
+    with aged(age, file_rows=16), open_bank(tmp_path, shared=True) as bank:
+        write_history(bank, Random(seed), steps)
+        with console(tmp_path, anonymous="read") as web:
+            for start in ("seller:4:", "seller:", "fees"):
+                check_page(web, bank, "/prefix", start)
+            for code in EXPONENTS:
+                check_page(web, bank, "/account", f"seller:4:main:{code}")
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory):
+    return tmp_path_factory.mktemp("customers")
+
+
+@pytest.fixture(scope="module")
+def bank(folder):
+    with open_bank(folder, shared=True) as bank:
+        credits = [f"credit:{number}:{kind}" for number in (4, 42, *range(420, 430)) for kind in ("paid", "promo")]
+        others = ["421:x", "loan:42", "loan:420", "wallet:ann", "wallet:anna", "points:ann:gift", "fees"]
+        bank.submit([legs.open("cards", floor=NO_FLOOR), *map(legs.open, credits + others)])
+        for account in ("wallet:ann", "wallet:anna", "points:ann:gift", "credit:42:paid", "credit:420:paid"):
+            bank.transfer("cards", account, 21_60, tx_id=account.replace(":", "-"))
+        bank.transfer("wallet:ann", "fees", 1_00)
+        sale = [
+            ("cards", "credit:4:paid", 20_00),
+            ("credit:4:paid", "fees", 2_00),
+            ("credit:4:paid", "credit:4:promo", 3_00),
+        ]
+        bank.submit([legs.transfer(*leg) for leg in sale], tx_id="sale")
+        bank.transfer("credit:4:paid", "cards", 10_00, tx_id="payout")
+        bank.hold("credit:4:paid", "credit:4:promo", 1_00, tx_id="reserve")
+        yield bank
+
+
+@pytest.fixture(scope="module")
+def web(bank, folder):
+    with console(folder, anonymous="read") as web:
+        yield web
+
+
+def test_a_line_of_a_prefix_says_what_came_and_went_and_what_stayed(web):
+    assert lines(web.get("/prefix?id=credit:4:")) == [
+        ("reserve", "Held 1.00 hold"),
+        ("payout", "Paid −10.00"),
+        ("sale", "Paid +18.00 20.00 in, 2.00 out 3.00 moved within"),
+    ]
+
+
+def test_a_payment_that_arrives_while_the_page_is_read_is_in_neither_its_total_nor_its_lines(web, bank, monkeypatch):
+    async def after_a_payment(*arguments, **options):
+        bank.transfer("cards", "credit:429:paid", 7_00)
+        bank.create_account("credit:429:new", initial_balance=7_00)
+        return await payment_list.find_payments(*arguments, **options)
+
+    monkeypatch.setattr(prefix, "find_payments", after_a_payment)
+    page = read(web, "/prefix", id="credit:429:")
+    assert "Balance 0.00" in page
+    assert "+7.00" not in page
+
+
+@pytest.mark.parametrize("is_large", [False, True])
+@pytest.mark.parametrize(
+    ("text", "first"),
+    [
+        ("42", ["credit:42:paid", "credit:42:promo", "loan:42", "421:x"]),
+        ("credit:42", ["credit:42:paid", "credit:42:promo", "credit:420:paid"]),
+    ],
+)
+def test_whole_parts_of_an_id_come_first(web, monkeypatch, text, first, is_large):
+    if is_large:  # The scan ends after a few accounts, and only the jumps find the others.
+        monkeypatch.setattr(finding, "SEARCH_S", 0)
+        monkeypatch.setattr(finding, "SIFTED", 3)
+        monkeypatch.setattr(finding, "ROWS", 100)
+    page = web.get("/search", params={"q": text})
+    assert re.findall(r"(\S+) Open", text_of(page))[: len(first)] == first
+    assert "Balance 21.60" in text_of(follow(web, page, "Totals and payments of <bdi>credit:42:</bdi>…"))
+
+
+@pytest.mark.parametrize(
+    ("text", "found"),
+    [
+        *((text, ["points-ann-gift", "wallet-ann"]) for text in ("ann 21.60", "21,60 Ann", "ann €21.60 today")),
+        ("42 21.60", ["credit-42-paid"]),
+        ("credit:42: 21.60", ["credit-42-paid"]),
+        ("ann 21.61", []),
+    ],
+)
+def test_a_name_with_an_amount_finds_only_the_payments_of_that_customer(web, text, found):
+    page = web.get("/search", params={"q": text})
+    assert [tx_id for tx_id, _ in lines(page)] == found
+    assert "could not read" not in text_of(page)
+
+
+@pytest.mark.parametrize("name", ["bob", "@opening"])
+def test_an_amount_with_a_name_of_no_customer_is_not_read(web, name):
+    assert "could not read" in read(web, "/search", q=f"{name} 21.60")
+
+
+@pytest.mark.parametrize(
+    "address", ["/prefix?id=", "/accounts?prefix=", "/payments?prefix=", "/turnover?prefix=", "/search?q="]
+)
+def test_a_prefix_with_a_star_gets_a_hint(web, address):
+    assert "no wildcard" in read(web, f"{address}credit:*")
