@@ -202,8 +202,8 @@ def compare(release: Worker, this: Worker, loads: Sequence[Load], rounds: int) -
     found: dict[Load, tuple[list[Figures], list[Figures]]] = {load: ([], []) for load in loads}
     for round_ in range(rounds):
         for load, (old, new) in found.items():
-            turns = [(release, load.of_release, old), (this, load.of_this, new)]
-            for ask, work, figures in reversed(turns) if round_ % 2 else turns:
+            sides = [(release, load.of_release, old), (this, load.of_this, new)]
+            for ask, work, figures in reversed(sides) if round_ % 2 else sides:
                 figures.append(ask(work))
     return [line(load.title, old, new) for load, (old, new) in found.items()]
 

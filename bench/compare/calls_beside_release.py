@@ -1,6 +1,6 @@
 """Embedded calls and an old bank's pages, beside a released program: `python -m bench.compare.calls_beside_release`.
 
-Each program has a worker process, as in beside_release.py, and the two take turns in short rounds. The old bank is that
+Each program has a worker process, as in beside_release.py, and the two alternate in short rounds. The old bank is that
 of old_bank/, served by one node over TCP. Its CPU times are those of the client and the node together.
 """
 

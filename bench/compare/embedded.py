@@ -1,6 +1,6 @@
 """Durable transfers of an embedded bank, beside SQLite doing the same work: `python -m bench.compare.embedded`.
 
-Both keep their files in the same folder, and take turns in each round. SQLite runs in WAL mode with
+Both keep their files in the same folder, and alternate in each round. SQLite runs in WAL mode with
 `synchronous=FULL`, so each of its commits is one sync, as a single transfer of the bank is.
 
 Threads and processes share the bank. In SQLite each has a connection of its own, and waits for the write lock as long

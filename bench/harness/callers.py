@@ -33,8 +33,8 @@ PROCESSES: Final = 16
 WORKERS_S: Final = 10  # A run of 2 s would measure mostly the warm-up of the processes.
 CURRENCY: Final = "EUR"
 TRANSFER: Final = "SELECT transfer(%s, %s, %s, 1)"
-# PostgreSQL keeps a row locked until a standby has the commit, so callers that change one row take turns. Its users
-# therefore split a busy account into several rows, and each call picks one of them at random.
+# PostgreSQL keeps a row locked until a standby has the commit, so callers that change one row wait for each other. Its
+# users therefore split a busy account into several rows, and each call picks one of them at random.
 BUSY_ROWS: Final = 64
 Payment = Callable[[int, int], None]  # from an account to another, by number
 

@@ -96,7 +96,7 @@ def calls(monkeypatch):
     """The calls that reach the driver, without the fields that are functions or objects."""
 
     def noting(driver, call, give_up_at):
-        calls.append(call._replace(decode=None, for_node=None, plain_write=None))
+        calls.append(call._replace(decode=None, for_node=None, direct_write=None))
         return run_until(driver, call, give_up_at)
 
     calls, run_until = [], SyncDriver.run_until

@@ -87,7 +87,7 @@ def compare_with_the_log(calls):
     """Apply the objects to one ledger, and their log entries to another. Yield each result."""
     live, restarted = opened_ledger(), opened_ledger()
     for call in filter(None, calls):
-        if (command := call.plain_write.command()) is None:
+        if (command := call.direct_write.command()) is None:
             continue
         request, index = decode_request(call.method, call.body), live.applied_index + 1
         assert isinstance(request, Write)
@@ -117,7 +117,7 @@ def test_leg_with_another_type_than_decoding_gives_travels_as_bytes(change):
     assert [row.command() is None for row in rows] == [False, True]
 
 
-def test_node_decodes_no_plain_write_and_a_restart_gives_the_same_state(folder, monkeypatch):
+def test_node_decodes_no_direct_write_and_a_restart_gives_the_same_state(folder, monkeypatch):
     with open_bank(folder, timeout_s=60) as bank:
         bank.get_account("ann")  # The first call opens the connection.
         with monkeypatch.context() as patch:

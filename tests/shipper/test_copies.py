@@ -120,7 +120,7 @@ def test_a_write_that_takes_no_socket_is_refused_too(folder, in_folder, monkeypa
             bank.backup.wait()
         with mock.patch.object(Inbox, "post", autospec=True, side_effect=Inbox.post) as post:
             assert_only_reads(bank)
-    assert any(posted.args[1].plain_write for posted in post.call_args_list)
+    assert any(posted.args[1].direct_write for posted in post.call_args_list)
 
 
 def test_a_keep_overrules_an_earlier_restore_to_a_named_moment(folder, in_folder):

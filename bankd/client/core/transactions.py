@@ -71,10 +71,10 @@ class TransactionRow(BatchRow[Transaction]):
 
     def single_call(self) -> ClientCall[list[Transaction]]:
         features = transaction_features(self.since)
-        return ClientCall(self.method, self.body, self._decode_single, write=True, features=features, plain_write=self)
+        return ClientCall(self.method, self.body, self._decode_single, write=True, features=features, direct_write=self)
 
     def command(self) -> commands.SubmitTransactions | None:
-        """See `PlainWrite`. The command shares no object that the caller could change."""
+        """See `DirectWrite`. The command shares no object that the caller could change."""
         sent, legs = self.transaction, self.transaction.legs
         if not (self.is_fast and all(map(_has_exact_types, legs))):
             return None

@@ -10,7 +10,7 @@ import attrs
 
 from bankd.client.core.batches import BatchRow
 from bankd.client.core.call_errors import own_error
-from bankd.client.core.pending import ClientCall, PlainWrite, T, write_call
+from bankd.client.core.pending import ClientCall, DirectWrite, T, write_call
 from bankd.client.core.records import refused_write
 from bankd.client.core.refusals import id_conflict, malformed
 from bankd.client.result_parts import EXPONENT, open_class
@@ -67,7 +67,7 @@ class TransferRow(BatchRow[Transfer]):
         return FastTransfer(self.idempotency_key, self.source, self.target, self.amount, **self.optional).call(self)
 
     def command(self) -> SubmitTransfers:
-        """See `PlainWrite`."""
+        """See `DirectWrite`."""
         texts = self.optional
         optional = {name: [texts[name]] for name in TRANSFER_TEXTS if texts.get(name)} if texts else {}
         return SubmitTransfers([self.idempotency_key], [self.source], [self.target], [self.amount], optional)  # type: ignore[list-item]
@@ -99,12 +99,12 @@ class FastTransfer(NamedTuple):
     reverses: str = ""
     currency: str = ""
 
-    def call(self, plain_write: PlainWrite[list[Transfer]] | None = None) -> ClientCall[list[Transfer]] | None:
+    def call(self, direct_write: DirectWrite[list[Transfer]] | None = None) -> ClientCall[list[Transfer]] | None:
         """Return the call if the transfer is certainly valid. Otherwise `TransferBatch.validate` must decide."""
         if (body := encode_fast_transfer(*self)) is None:
             return None
         features = _features_of_texts(self.memo != "", self.reference != "", self.reverses != "", self.currency != "")
-        return write_call(_SUBMIT, body, self._decode, features, plain_write)
+        return write_call(_SUBMIT, body, self._decode, features, direct_write)
 
     def batch(self) -> "TransferBatch":
         texts = {name: value for name in TRANSFER_TEXTS if (value := getattr(self, name))}

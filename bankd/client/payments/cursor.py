@@ -52,7 +52,7 @@ class Cursor:
     payments_done: int = 0  # Release 0.5.0 wrote this in place of `lines_done`. It knew fewer lines.
     token: str = ""  # of the node
     last_id: str = ""  # of the last transaction that is done. The node's next page may have more of its legs.
-    rival_token: str = ""  # while two lists are measured in turns, the node's token for the other list
+    rival_token: str = ""  # while two lists are measured alternately, the node's token for the other list
     lines_done: int = 0  # of those that the next row leads to
 
     def encode(self, selection: Selection) -> str:

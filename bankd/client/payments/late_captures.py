@@ -2,8 +2,8 @@
 
 The ledger does not link such a *late capture* to its hold (K63), and has no index for it. It has the accounts of its
 hold, so any one of three lists has all that are wanted: the later captures of the holds' sources, those of their
-targets, or those of the whole bank. Any of these can be long while another is short. So they are read in turns, and the
-first one that ends is used.
+targets, or those of the whole bank. Any of these can be long while another is short. So they are read alternately, and
+the first one that ends is used.
 
 A `settle` that pays with transfers after the expiry names its hold in the memo of one leg. It is found in the same way.
 """

@@ -1,7 +1,7 @@
 """Learn when the open holds of a selection were placed, so that a list of held payments can skip all other rows.
 
 A node lists open holds from memory, but in the order of their ids. So no row can be skipped before all are known. There
-may be a million, and then a plain scan fills its page sooner. So they are read in steps, in turns with that scan.
+may be a million, and then a plain scan fills its page sooner. So they are read in steps that alternate with that scan.
 """
 
 from bisect import bisect_left, bisect_right

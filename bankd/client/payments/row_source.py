@@ -11,8 +11,8 @@ to its captures and refunds. This is much faster than a scan, but it has no bala
 
 With `since`, a capture or a refund in the period may match only through a row before the period. Either of two lists
 finds these: the matches before the period (EARLIER_MATCHES), or the captures and refunds in it (LINKS_IN_PERIOD). Each
-can have millions of rows while the other has none. So they are measured page by page in turns, and the one that ends
-first is used. The cost is then bounded by the size of the period, however old the bank is.
+can have millions of rows while the other has none. So they are measured page by page, alternately, and the one that
+ends first is used. The cost is then bounded by the size of the period, however old the bank is.
 
 A tenant may search only the rows of a prefix (K49), and no header is among them. That is enough for labels, which each
 leg inherits. But the prefix must cover all accounts of the tenant, or a matching hold could be outside it.
@@ -39,10 +39,10 @@ from bankd.types import PAYMENT_KINDS, LegKind
 
 KINDS_WITH_TEXTS: Final = sorted(set(LegKind) - {LegKind.EXPIRE})
 FEW_MATCHES: Final = 100  # A reference or a label that no more rows of the bank have is rare.
-# The rows of one turn of measuring. An earlier match must be read whole, so it costs more than a row of the period.
-TURN_PERIOD_ROWS: Final = PAGE_RECORDS_MAX
-TURN_EARLIER_ROWS: Final = 250
-FIRST_TURN_EARLIER_ROWS: Final = 10  # enough for one order
+# The rows of one step of measuring. An earlier match must be read whole, so it costs more than a row of the period.
+STEP_PERIOD_ROWS: Final = PAGE_RECORDS_MAX
+STEP_EARLIER_ROWS: Final = 250
+FIRST_STEP_EARLIER_ROWS: Final = 10  # enough for one order
 ROWS_PER_OPEN_HOLD: Final = 4  # If open holds are further apart, each gets a call of its own.
 
 
@@ -134,7 +134,7 @@ class RowSource:
     # Pages
 
     async def list_rows(self, count: int) -> TransfersPage | None:
-        """Return the page at the cursor, with about `count` unused rows. Return None after a turn of measuring."""
+        """Return the page at the cursor, with about `count` unused rows. Return None after a step of measuring."""
         stage = self.cursor.stage
         if stage in (Stage.MEASURE_EARLIER, Stage.MEASURE_PERIOD):
             return await self._measure()
@@ -188,10 +188,10 @@ class RowSource:
         """
         cursor = self.cursor
         if cursor.stage is Stage.MEASURE_PERIOD:
-            stage, rival, count = Stage.LINKS_IN_PERIOD, Stage.MEASURE_EARLIER, TURN_PERIOD_ROWS
+            stage, rival, count = Stage.LINKS_IN_PERIOD, Stage.MEASURE_EARLIER, STEP_PERIOD_ROWS
         else:
             stage, rival = Stage.EARLIER_MATCHES if self.with_refunds else Stage.EARLIER_HOLDS, Stage.MEASURE_PERIOD
-            count = TURN_EARLIER_ROWS if cursor.rival_token else FIRST_TURN_EARLIER_ROWS
+            count = STEP_EARLIER_ROWS if cursor.rival_token else FIRST_STEP_EARLIER_ROWS
         page = await self._list(None, count, self._conditions(stage))
         if page.next_page_token:
             self.cursor = Cursor(rival, cursor.until_index, token=cursor.rival_token, rival_token=page.next_page_token)

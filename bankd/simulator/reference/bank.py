@@ -31,7 +31,7 @@ from bankd.core.ledger.commands import (
 )
 from bankd.core.velocity import pack_use, unpack_limits
 from bankd.simulator.reference import rules
-from bankd.simulator.reference.rules import INT64_MAX, Account, Books, Currencies, Effect, Place, Refusal
+from bankd.simulator.reference.rules import INT64_MAX, Account, Books, Currencies, Declined, Effect, Place
 from bankd.simulator.reference.validity import broken_rule, is_customer, is_id
 from bankd.types import (
     OPENING_ACCOUNT,
@@ -172,11 +172,11 @@ class ReferenceBank:
             return self._repeat(sent)
         ids, place = list(sent), Place(self.index, self.time_ns, caller, unforced)
         leg_ids = ids[-len(transaction.legs) :]
-        outcomes: dict[TxId, Effect | Refusal]
+        outcomes: dict[TxId, Effect | Declined]
         try:
             effects = self.books.transact({leg_id: for_rules(sent[leg_id]) for leg_id in leg_ids}, place)
-        except Refusal as refusal:
-            outcomes = dict.fromkeys(ids, Refusal(Reason.OTHER_LEG_REFUSED))
+        except Declined as refusal:
+            outcomes = dict.fromkeys(ids, Declined(Reason.OTHER_LEG_REFUSED))
             outcomes[leg_ids[refusal.leg - 1]] = refusal
             done = TransactionDone(
                 refusal.reason, self.index, self.time_ns, refusal.leg, refusal.available, refusal.missing
@@ -201,7 +201,7 @@ class ReferenceBank:
             self._append(self.rows[row_id])
         return done
 
-    def _record_of(self, row_id: TxId, leg: Leg, outcome: Effect | Refusal, caller: str) -> TransferRecord:
+    def _record_of(self, row_id: TxId, leg: Leg, outcome: Effect | Declined, caller: str) -> TransferRecord:
         """Only a transfer and a capture have an amount: what they moved, or what they asked for if they are refused."""
         values = {name: value for name, value in leg.values.items() if name != "currency"}
         kind, moves_money = leg.kind, leg.kind in (LegKind.TRANSFER, LegKind.CAPTURE)
@@ -209,9 +209,9 @@ class ReferenceBank:
             values["asked"] = leg.amount
         if outcome.beyond:
             values["beyond"] = outcome.beyond
-        if "beyond_hold" in values and (isinstance(outcome, Refusal) or outcome.beyond == leg.amount):
+        if "beyond_hold" in values and (isinstance(outcome, Declined) or outcome.beyond == leg.amount):
             values["named_hold"] = values.pop("hold")  # It took nothing from that hold (K63).
-        if isinstance(outcome, Refusal):
+        if isinstance(outcome, Declined):
             reason, amount, available, missing = outcome.reason, leg.amount, outcome.available, outcome.missing
             if outcome.exceeded is not None:
                 values["exceeded"] = pack_use(outcome.exceeded)
@@ -285,7 +285,7 @@ class ReferenceBank:
     def _open(self, command: CreateAccount) -> AccountCreated:
         try:
             self.books.create(command.account, command.initial_balance, Place(self.index))
-        except Refusal as refusal:
+        except Declined as refusal:
             return AccountCreated(False, self.index, limit_exceeded=refusal.reason is Reason.LIMIT_EXCEEDED)
         finally:
             self._touch(command.account, OPENING_ACCOUNT)

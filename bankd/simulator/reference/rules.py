@@ -194,7 +194,9 @@ class Effect(NamedTuple):
 
 
 @attrs.define(eq=False)
-class Refusal(Exception):
+class Declined(Exception):
+    """A rule says no. That becomes the recorded outcome."""
+
     reason: Reason
     available: int | None = None  # the figure that explains the reason, such as what could have been paid
     missing: tuple[AccountId, ...] = ()
@@ -218,7 +220,7 @@ class Books:
         return Books(copy(self.accounts), copy(self.holds), copy(self.reversible), self.currencies, self.closings)
 
     def transact(self, legs: Mapping[str, Leg], place: Place) -> list[Effect]:
-        """Run these legs, which come by their ids. If one is refused, undo the others and raise its Refusal (K24)."""
+        """Run these legs, which come by their ids. If one is refused, undo the others and raise its Declined (K24)."""
         before = self.copy() if len(legs) > 1 else self
         effects: list[Effect] = []
         taken = 0  # by the earlier legs of the present chain
@@ -236,9 +238,9 @@ class Books:
                 else:
                     effect = books._run(leg_id, leg, place)
                 if is_dated_back:
-                    raise Refusal(Reason.PERIOD_CLOSED)
+                    raise Declined(Reason.PERIOD_CLOSED)
                 effects.append(effect)
-        except Refusal as refusal:
+        except Declined as refusal:
             vars(self).update(vars(before))
             refusal.leg = len(effects) + 1
             raise
@@ -272,7 +274,7 @@ class Books:
     def _existing(self, *names: AccountId) -> list[Account]:
         accounts = [account for name in names if (account := self.accounts.get(name))]
         if len(accounts) < len(names):
-            raise Refusal(Reason.INVALID_ACCOUNT, missing=tuple(name for name in names if name not in self.accounts))
+            raise Declined(Reason.INVALID_ACCOUNT, missing=tuple(name for name in names if name not in self.accounts))
         return accounts
 
     # Transfers (K20, K26 to K30)
@@ -280,7 +282,7 @@ class Books:
     def _transfer(self, leg_id: str, leg: Leg, place: Place) -> Effect:
         source, target = self._parties(leg, place)
         if leg.reverses and leg.amount > (left := self._left_to_reverse(leg)):
-            raise Refusal(Reason.INVALID_REVERSAL, left)
+            raise Declined(Reason.INVALID_REVERSAL, left)
         if amount := self._admit(leg, source, target, place.time_ns):
             self._count(leg, source, target, amount, place.time_ns)
             self._move(leg_id, leg, amount)
@@ -290,13 +292,13 @@ class Books:
         """Test what every leg with two accounts needs. Return both, without the settings that this leg skips."""
         source, target = self._existing(leg.source, leg.target)
         if AccountState.CLOSED in (source.state, target.state):
-            raise Refusal(Reason.ACCOUNT_CLOSED)
+            raise Declined(Reason.ACCOUNT_CLOSED)
         self._check_currency(leg, source, target)
         return _as_seen_by(leg, source, leg.source, place), _as_seen_by(leg, target, leg.target, place)
 
     def _check_currency(self, leg: Leg, source: Account, target: Account) -> None:
         if not source.currency == target.currency == self.currencies.meant_by(leg.currency):
-            raise Refusal(Reason.CURRENCY_MISMATCH)
+            raise Declined(Reason.CURRENCY_MISMATCH)
 
     def _left_to_reverse(self, leg: Leg) -> int:
         first = self.reversible.get(leg.reverses)
@@ -308,7 +310,7 @@ class Books:
         """Test a transfer or a hold against the settings of its accounts. Return its amount, which `up_to` lowers."""
         _check_states(source, target)
         if source.has_ended(time_ns):
-            raise Refusal(Reason.ACCOUNT_EXPIRED)
+            raise Declined(Reason.ACCOUNT_EXPIRED)
         amount, outgoing = leg.amount, source.counters("out", time_ns)
         if leg.up_to:
             amount = min(amount, _most_from(source, leg, time_ns))
@@ -316,14 +318,14 @@ class Books:
             return 0
         _check_bounds(source, target, amount)
         if leg.kind in (LegKind.HOLD, LegKind.EXTEND) and max(source.held, target.incoming) + amount > INT64_MAX:
-            raise Refusal(Reason.LIMIT_EXCEEDED)
+            raise Declined(Reason.LIMIT_EXCEEDED)
         if leg.kind is LegKind.EXTEND and self.holds[leg.hold].held + self.holds[leg.hold].taken + amount > INT64_MAX:
-            raise Refusal(Reason.LIMIT_EXCEEDED)
+            raise Declined(Reason.LIMIT_EXCEEDED)
         for counter in (*outgoing, *target.counters("in", time_ns)):
             if amount > (counter.room if payments else counter.room_in_amount):
-                raise Refusal(Reason.VELOCITY_EXCEEDED, exceeded=counter.use)
+                raise Declined(Reason.VELOCITY_EXCEEDED, exceeded=counter.use)
             if counter.amount + amount > INT64_MAX:
-                raise Refusal(Reason.LIMIT_EXCEEDED)
+                raise Declined(Reason.LIMIT_EXCEEDED)
         return amount
 
     def _count(
@@ -361,12 +363,12 @@ class Books:
         """Run a transfer or a hold for what is still open after the earlier legs of its chain have `taken` so much."""
         source, target = self._existing(leg.source, leg.target)
         if target.state is AccountState.CLOSED:
-            raise Refusal(Reason.ACCOUNT_CLOSED)
+            raise Declined(Reason.ACCOUNT_CLOSED)
         self._check_currency(leg, source, target)
         still_open = leg.amount - taken
         part = still_open if leg.at_most is None else min(still_open, leg.at_most)
         if part < still_open and not leg.up_to:
-            raise Refusal(Reason.INSUFFICIENT_FUNDS, taken + min(part, _most_from(source, leg, place.time_ns)))
+            raise Declined(Reason.INSUFFICIENT_FUNDS, taken + min(part, _most_from(source, leg, place.time_ns)))
         return self._run_part(leg_id, leg, place, taken, part)
 
     def _run_in_waterfall(self, leg_id: str, leg: Leg, place: Place, taken: int) -> Effect:
@@ -381,7 +383,7 @@ class Books:
         if part < 0 or target.state is AccountState.CLOSED:
             part = 0
         if part < still_open and not leg.to_ceiling:
-            raise Refusal(Reason.CEILING_EXCEEDED, taken + part, left_over=still_open - part)
+            raise Declined(Reason.CEILING_EXCEEDED, taken + part, left_over=still_open - part)
         if leg.up_to and source.state not in NO_DEBITS:
             part = min(part, _most_from(source, leg, place.time_ns))
         return self._run_part(leg_id, leg, place, taken, part)
@@ -390,11 +392,11 @@ class Books:
         source = self.accounts[leg.source]
         if not part or source.state is AccountState.CLOSED or source.has_ended(place.time_ns):
             if part and not leg.up_to:
-                raise Refusal(Reason.INSUFFICIENT_FUNDS, taken)
+                raise Declined(Reason.INSUFFICIENT_FUNDS, taken)
             return Effect()
         try:
             return self._run(leg_id, attrs.evolve(leg, amount=part), place)
-        except Refusal as refusal:
+        except Declined as refusal:
             if refusal.reason is Reason.INSUFFICIENT_FUNDS:
                 refusal.available = taken + source.available
             raise
@@ -404,7 +406,7 @@ class Books:
     def _hold(self, leg_id: str, leg: Leg, place: Place) -> Effect:
         source, target = self._parties(leg, place)
         if not self._has_room_for_hold(place.caller):
-            raise Refusal(Reason.TOO_MANY_HOLDS)
+            raise Declined(Reason.TOO_MANY_HOLDS)
         if amount := self._admit(leg, source, target, place.time_ns):
             counted_by = self._count(leg, source, target, amount, place.time_ns)
             expires_ns = leg.expiry_ns(place.time_ns)
@@ -428,9 +430,9 @@ class Books:
     def _extend(self, leg: Leg, place: Place) -> Effect:
         source, target = self._parties(leg, place)
         if (hold := self._open_hold(leg, place)) is None:
-            raise Refusal(Reason.HOLD_NOT_OPEN)
+            raise Declined(Reason.HOLD_NOT_OPEN)
         if hold.extensions >= HOLD_EXTENSIONS_MAX:
-            raise Refusal(Reason.TOO_MANY_HOLD_EXTENSIONS)
+            raise Declined(Reason.TOO_MANY_HOLD_EXTENSIONS)
         if leg.amount:
             self._admit(leg, source, target, place.time_ns, payments=0)
             self._count(leg, source, target, leg.amount, place.time_ns, payments=0)
@@ -444,14 +446,14 @@ class Books:
         """Run a capture with `beyond_hold`. It is an ordinary capture if the hold can give the whole amount."""
         try:
             return self._settle(leg_id, leg, place)
-        except Refusal as refusal:
+        except Declined as refusal:
             if refusal.reason not in (Reason.HOLD_NOT_OPEN, Reason.HOLD_EXCEEDED, Reason.TOO_MANY_HOLD_PARTS):
                 raise
             covered = refusal.available or 0
         beyond, payments = leg.amount - covered, 0 if covered else 1
         try:
             self._admit(attrs.evolve(leg, amount=beyond), *self._parties(leg, place), place.time_ns, payments)
-        except Refusal as refusal:
+        except Declined as refusal:
             refusal.beyond = beyond
             raise
         source, target = self._existing(leg.source, leg.target)  # with the limits that `force` has not tested
@@ -465,13 +467,13 @@ class Books:
         """Capture or release. Bounds and limits were tested when the hold was placed, so none can refuse this."""
         source, target = self._parties(leg, place)
         if (hold := self._open_hold(leg, place)) is None:
-            raise Refusal(Reason.HOLD_NOT_OPEN)
+            raise Declined(Reason.HOLD_NOT_OPEN)
         amount = hold.held if leg.rest else leg.amount
         if amount > hold.held:
-            raise Refusal(Reason.HOLD_EXCEEDED, hold.held)
+            raise Declined(Reason.HOLD_EXCEEDED, hold.held)
         left = 0 if leg.ends_hold else hold.held - amount
         if left and hold.parts >= HOLD_PARTS_MAX:
-            raise Refusal(Reason.TOO_MANY_HOLD_PARTS)
+            raise Declined(Reason.TOO_MANY_HOLD_PARTS)
         captured = 0
         if leg.kind is LegKind.CAPTURE:
             _check_states(source, target)
@@ -518,11 +520,11 @@ class Books:
     # Accounts (K6 to K9, K30 to K32)
 
     def create(self, name: AccountId, balance: int, place: Place) -> None:
-        """Open an account whose first balance comes from `@opening`, as `CreateAccount` does. Raises Refusal."""
+        """Open an account whose first balance comes from `@opening`, as `CreateAccount` does. Raises Declined."""
         if name in self.accounts:
-            raise Refusal(Reason.ACCOUNT_EXISTS)
+            raise Declined(Reason.ACCOUNT_EXISTS)
         if self.accounts[OPENING_ACCOUNT].balance - balance < INT64_MIN:
-            raise Refusal(Reason.LIMIT_EXCEEDED)
+            raise Declined(Reason.LIMIT_EXCEEDED)
         self._add(OPENING_ACCOUNT, balance=-balance)
         self.accounts[name] = Account(balance, initial_balance=balance, created_index=place.log_index)
 
@@ -530,19 +532,19 @@ class Books:
         currency, existing = self.currencies.meant_by(leg.currency), self.accounts.get(leg.source)
         if existing is not None:
             if not leg.exist_ok or existing.currency != currency:
-                raise Refusal(Reason.ACCOUNT_EXISTS)
+                raise Declined(Reason.ACCOUNT_EXISTS)
         elif not self.currencies.has(currency):
-            raise Refusal(Reason.UNKNOWN_CURRENCY)
+            raise Declined(Reason.UNKNOWN_CURRENCY)
         else:
             self._configure(leg_id, leg, Account(currency=currency, created_index=place.log_index), place)
 
     def _configure(self, leg_id: str, leg: Leg, account: Account, place: Place) -> None:
         """Store an account with the settings that a leg names. A label with an empty value is removed."""
         if leg.state is AccountState.CLOSED and (account.balance or account.held or account.incoming):
-            raise Refusal(Reason.ACCOUNT_NOT_EMPTY)
+            raise Declined(Reason.ACCOUNT_NOT_EMPTY)
         labels = {key: value for key, value in sorted({**account.labels, **leg.account_labels}.items()) if value}
         if not labels_fit(labels):
-            raise Refusal(Reason.TOO_MANY_LABELS)
+            raise Declined(Reason.TOO_MANY_LABELS)
         if leg.velocity is not None:
             account = account._replace(velocity=with_limits(account.velocity, leg.velocity, leg_id, place.time_ns))
         self.accounts[leg.source] = account._replace(labels=labels, **leg.settings)
@@ -554,7 +556,7 @@ class Books:
             (leg.available_min, 0 if account.has_ended(time_ns) else account.available, leg.available_max),
         ):
             if (least is not None and found < least) or (most is not None and found > most):
-                raise Refusal(Reason.CHECK_FAILED, found)
+                raise Declined(Reason.CHECK_FAILED, found)
 
     # Currencies (K27) and periods (K45, K46)
 
@@ -562,19 +564,19 @@ class Books:
         default_code, exponents = self.currencies
         if self.currencies.has(new.code):
             if self.currencies.shown(new.code) != new:
-                raise Refusal(Reason.CURRENCY_EXISTS)
+                raise Declined(Reason.CURRENCY_EXISTS)
         elif new.is_default:
             if default_code:
-                raise Refusal(Reason.CURRENCY_EXISTS)
+                raise Declined(Reason.CURRENCY_EXISTS)
             self.currencies = Currencies(new.code, exponents)
         elif 1 + len(exponents) >= CURRENCIES_MAX:
-            raise Refusal(Reason.TOO_MANY_CURRENCIES)
+            raise Declined(Reason.TOO_MANY_CURRENCIES)
         else:
             self.currencies = Currencies(default_code, {**exponents, new.code: new.exponent})
 
     def _close_period(self, last_day: str, place: Place) -> None:
         if place.time_ns < day_over_ns(last_day):
-            raise Refusal(Reason.PERIOD_NOT_OVER)
+            raise Declined(Reason.PERIOD_NOT_OVER)
         if not self._is_closed(last_day):
             self.closings += ((last_day, place.log_index),)
 
@@ -607,17 +609,17 @@ def _most_from(source: Account, leg: Leg, time_ns: int) -> int:
 
 def _check_states(source: Account, target: Account) -> None:
     if source.state in NO_DEBITS or target.state in NO_CREDITS:
-        raise Refusal(Reason.ACCOUNT_FROZEN)
+        raise Declined(Reason.ACCOUNT_FROZEN)
 
 
 def _check_bounds(source: Account, target: Account, amount: int) -> None:
     """Money that is held counts as gone from its source, and as arrived at its target (K28)."""
     if source.balance - source.held - amount < source.floor:
         has_floor = source.floor > INT64_MIN
-        raise Refusal(Reason.INSUFFICIENT_FUNDS, source.available) if has_floor else Refusal(Reason.LIMIT_EXCEEDED)
+        raise Declined(Reason.INSUFFICIENT_FUNDS, source.available) if has_floor else Declined(Reason.LIMIT_EXCEEDED)
     if amount > (room := max(target.ceiling - target.balance - target.incoming, 0)):
         has_ceiling = target.ceiling < INT64_MAX
-        raise Refusal(Reason.CEILING_EXCEEDED, room) if has_ceiling else Refusal(Reason.LIMIT_EXCEEDED)
+        raise Declined(Reason.CEILING_EXCEEDED, room) if has_ceiling else Declined(Reason.LIMIT_EXCEEDED)
 
 
 def labels_fit(labels: Mapping[str, str]) -> bool:

@@ -50,9 +50,9 @@ def measure(cluster: LocalCluster, callers: Callers, address: str, work: Work, s
 
 def line(cluster: LocalCluster, callers: Callers, work: Work, rounds: int, seconds: float) -> list[str]:
     at_leader, at_gateway = list[Measured](), list[Measured]()
-    turns = [(cluster.grpc_addresses[cluster.wait_leader()], at_leader), (cluster.gateway_address, at_gateway)]
+    sides = [(cluster.grpc_addresses[cluster.wait_leader()], at_leader), (cluster.gateway_address, at_gateway)]
     for round_number in range(rounds):
-        for address, found in reversed(turns) if round_number % 2 else turns:
+        for address, found in reversed(sides) if round_number % 2 else sides:
             found.append(measure(cluster, callers, address, work, seconds))
     values = [[one.value for one in found] for found in (at_leader, at_gateway)]
     cpu_ratios = [gateway.nodes_s / leader.nodes_s for leader, gateway in zip(at_leader, at_gateway, strict=True)]

@@ -27,8 +27,8 @@ from bench.harness.table import markdown, number
 from bench.scale.long_history.load import ACCOUNTS, Bank
 
 MILLION: Final = 1_000_000
-BATCH_TURNS: Final = [FILE_ROWS // 8] * 64  # the transfers of each, for each kind of ids
-SINGLE_TURNS: Final = [FILE_ROWS // 32] * 192
+BATCH_ROUNDS: Final = [FILE_ROWS // 8] * 64  # the transfers of each, for each kind of ids
+SINGLE_ROUNDS: Final = [FILE_ROWS // 32] * 192
 WAKE_S: Final = 0.02  # for nodes that were suspended
 
 Rows = list[list[str]]
@@ -77,12 +77,12 @@ async def _compare(*banks: Bank) -> Rows:
 
     for bank in banks:
         await bank.go_to_end_of_file()
-    rates = await _in_turn(banks, Bank.batches, BATCH_TURNS)
+    rates = await _in_turn(banks, Bank.batches, BATCH_ROUNDS)
     rows.append(_row("batches of 1,000 (/s)", [rate.per_second for rate in rates]))
-    rates = await _in_turn(banks, partial(Bank.batches, random_ids=True), BATCH_TURNS)
+    rates = await _in_turn(banks, partial(Bank.batches, random_ids=True), BATCH_ROUNDS)
     rows.append(_row("the same with random ids (/s)", [rate.per_second for rate in rates]))
     await add_restart("batches")
-    rates = await _in_turn(banks, Bank.singles, SINGLE_TURNS)
+    rates = await _in_turn(banks, Bank.singles, SINGLE_ROUNDS)
     rows.append(_row("single transfers, 64 callers (/s)", [rate.per_second for rate in rates]))
     rows.append(_row("latency of these transfers, p99 (ms)", [rate.quantile_s(0.99) * 1e3 for rate in rates]))
     await add_restart("64 callers")
@@ -94,28 +94,28 @@ async def _compare(*banks: Bank) -> Rows:
 
 
 async def _in_turn(
-    banks: Sequence[Bank], load: Callable[[Bank, int], Awaitable[workloads.Rate]], rows_of_turns: Sequence[int]
+    banks: Sequence[Bank], load: Callable[[Bank, int], Awaitable[workloads.Rate]], rows_of_rounds: Sequence[int]
 ) -> list[workloads.Rate]:
-    """Return for each bank what all its turns did together. Each goes first equally often."""
-    turns: dict[Bank, list[workloads.Rate]] = {bank: [] for bank in banks}
+    """Return for each bank what all its rounds did together. Each goes first equally often."""
+    rounds: dict[Bank, list[workloads.Rate]] = {bank: [] for bank in banks}
     try:
-        for turn, rows in enumerate(rows_of_turns):
-            for bank in banks[:: -1 if turn % 2 else 1]:
+        for round_, rows in enumerate(rows_of_rounds):
+            for bank in banks[:: -1 if round_ % 2 else 1]:
                 for other in banks:
                     other.send(signal.SIGCONT if other is bank else signal.SIGSTOP)
                 await trio.sleep(WAKE_S)
-                turns[bank].append(await load(bank, rows))
+                rounds[bank].append(await load(bank, rows))
     finally:
         for bank in banks:
             bank.send(signal.SIGCONT)
-    print(*[[round(rate.per_second) for rate in rates] for rates in turns.values()], file=sys.stderr)
+    print(*[[round(rate.per_second) for rate in rates] for rates in rounds.values()], file=sys.stderr)
     return [
         workloads.Rate(
             sum(rate.done for rate in rates),
             sum(rate.seconds for rate in rates),
             sorted(latency for rate in rates for latency in rate.latencies_s),
         )
-        for rates in turns.values()
+        for rates in rounds.values()
     ]
 
 
@@ -145,7 +145,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     millions = options.millions or (100 if options.generated else 10)
     text = trio.run(partial(measure, millions, generated=options.generated))
     command = "python -m bench.scale.long_history" + " --generated" * options.generated
-    return page.publish(options.page, command, text, rounds=len(BATCH_TURNS))
+    return page.publish(options.page, command, text, rounds=len(BATCH_ROUNDS))
 
 
 if __name__ == "__main__":

@@ -21,7 +21,7 @@ from tests.core.transcripts import Transcript, each_transcript
 SMALL_STEPS = {  # so that a short history needs several of each
     node_reads: {"PAGE_RECORDS_MAX": 3},
     open_holds: {"PAGE_RECORDS_MAX": 4, "STEP_CALLS_MAX": 3},
-    row_source: {"FEW_MATCHES": 5, "TURN_PERIOD_ROWS": 6, "TURN_EARLIER_ROWS": 4, "FIRST_TURN_EARLIER_ROWS": 2},
+    row_source: {"FEW_MATCHES": 5, "STEP_PERIOD_ROWS": 6, "STEP_EARLIER_ROWS": 4, "FIRST_STEP_EARLIER_ROWS": 2},
     search: {"STEP_PAYMENTS": 8},
 }
 

@@ -21,9 +21,9 @@ def random(seed, monkeypatch):
     """With odd seeds, all steps are so small that a short history needs several of each."""
     if seed % 2:
         monkeypatch.setattr(search, "STEP_PAYMENTS", 2)
-        monkeypatch.setattr(row_source, "TURN_PERIOD_ROWS", 7)
-        monkeypatch.setattr(row_source, "TURN_EARLIER_ROWS", 3)
-        monkeypatch.setattr(row_source, "FIRST_TURN_EARLIER_ROWS", 1)
+        monkeypatch.setattr(row_source, "STEP_PERIOD_ROWS", 7)
+        monkeypatch.setattr(row_source, "STEP_EARLIER_ROWS", 3)
+        monkeypatch.setattr(row_source, "FIRST_STEP_EARLIER_ROWS", 1)
         monkeypatch.setattr(row_source, "FEW_MATCHES", 12)
         monkeypatch.setattr(open_holds, "PAGE_RECORDS_MAX", 1 + seed % 4)
     return Random(seed)

@@ -27,7 +27,7 @@ from bankd.simulator.history.records import (
     transactions_of,
 )
 from bankd.simulator.reference.limits import day_over_ns
-from bankd.simulator.reference.rules import Effect, Leg, Place, Refusal
+from bankd.simulator.reference.rules import Declined, Effect, Leg, Place
 from bankd.types import OPENING_ACCOUNT, PAYMENT_KINDS, ROW_ID_CONFLICT, TIME_NS_MAX, AccountId, Reason, TransferStatus
 
 _NOTHING_ASKED: Final = (AccountId(""), AccountId(""), 0)  # what no question for a transfer can be answered with
@@ -137,7 +137,7 @@ class FullBank:
         try:
             self._timed.books.create(operation.account, operation.balance, Place())
             fact = Fact(asked, OPENED)
-        except Refusal as refusal:
+        except Declined as refusal:
             fact = Fact(asked, ACCOUNT_EXISTED if refusal.reason is Reason.ACCOUNT_EXISTS else refusal.reason.status)
         if request_id is not None:
             self._requests = copy(self._requests)
@@ -155,7 +155,7 @@ class FullBank:
         try:
             amounts = tuple([effect.amount for effect in self._run(transaction)])
             outcome = Outcome(asked, TransferStatus.COMMITTED_OK, amounts=amounts)
-        except Refusal as refusal:
+        except Declined as refusal:
             outcome = Outcome(asked, refusal.reason.status, refusal.available, refusal.reason, refusal.leg)
         for row_number, id_ in enumerate(ids):
             self._decided[id_] = _Decided(legs, row_number, outcome)
@@ -170,7 +170,7 @@ class FullBank:
         return meant[: len(legs)] == meant[len(legs) :]
 
     def _run(self, transaction: Transact) -> list[Effect]:
-        """Run a transaction at its time. Raises _TooLate or Refusal, and then leaves the clocks as they were."""
+        """Run a transaction at its time. Raises _TooLate or Declined, and then leaves the clocks as they were."""
         legs = dict(legs_by_id(transaction))
         if not self._times.matter:
             return self._timed.books.transact(legs, Place())
