@@ -18,7 +18,7 @@ Forget = Callable[[], None]
 def our_fault() -> Refusal:
     """Log the present exception, and return the error for the call that met this bug. It is not an outcome."""
     _log.exception("call_failed")
-    return Refusal(Code.INTERNAL, "INTERNAL", "the gateway failed; its log says why")
+    return Refusal(Code.INTERNAL, "INTERNAL", "the server that took this call failed; its log says why")
 
 
 def nothing() -> None:
