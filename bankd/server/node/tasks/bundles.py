@@ -36,7 +36,8 @@ GATHERED_BYTES_MAX: Final = 64 * 1024  # of all bundles; it limits the decoding 
 # The limit for all bundles together. One turn may have to answer all of them, while other reads are answered in slices.
 BALANCES_WAITING_MAX: Final = 512
 
-Answer = bytes | Refusal | None  # None means that the call has had no effect, and must go alone
+GO_ALONE: Final = None  # in place of an answer: the call has had no effect, and must be made again without the bundle
+Answer = bytes | Refusal | None  # an encoded response, a refusal, or GO_ALONE
 
 
 def offer(session: Session, call: IncomingCall, now_s: float, *, may_run_late: bool = False) -> None:
@@ -109,44 +110,67 @@ class _Bundle:
 
 
 class _SharedReplies(Replies):
-    """Takes the one answer to a bundle, and gives each call its part."""
+    """Stands in for the callers of a bundle. It takes the one answer, splits it, and passes each part to its call.
+
+    The node sees one request, and calls one of three methods. Each splits the answer, and ends in `_answer_each`:
+
+        push_result      this node has the result      an outcome or a balance for each call
+        push_forwarded   the leader has answered       an outcome for each call, or the leader's refusal
+        push_refusal     the request has failed        a refusal for each call, or each goes alone (`split_refusal`)
+
+    While the request waits, `expect_answer` makes the node and each connection count it as the calls that it holds.
+    """
 
     def __init__(self, node: Node, bundle: _Bundle) -> None:
         super().__init__(bundle.sessions[0].replies.caller)
         self.calls = len(bundle.calls)
-        self.is_forwarded = False  # Only the node that answers a call counts it.
+        self.is_forwarded = False  # Only the node that answers a call counts it in its metrics.
         self._node = node
         self._bundle = bundle
         self._method = bundle.calls[0].method
-        self._outboxes = {session.replies: None for session in bundle.sessions}
+        self._connections = list(dict.fromkeys(session.replies for session in bundle.sessions))  # each only once
+
+    # While the request waits
 
     def expect_answer(self, size: int, is_write: bool) -> None:
-        for outbox in self._outboxes:
-            outbox.expect_answer(size // len(self._outboxes) + 1, is_write)
-        self._node.calls_under_way += self.calls - 1  # The node counts the request itself.
-        self._node.bundled_balances += 0 if is_write else self.calls
+        for connection in self._connections:
+            connection.expect_answer(self._share_of(size), is_write)
+        self._node.calls_under_way += self.calls - 1  # The node has counted the request as one call.
+        if not is_write:
+            self._node.bundled_balances += self.calls
 
     def end_expected_answer(self, size: int, is_write: bool) -> None:
-        for outbox in self._outboxes:
-            outbox.end_expected_answer(size // len(self._outboxes) + 1, is_write)
+        for connection in self._connections:
+            connection.end_expected_answer(self._share_of(size), is_write)
         self._node.calls_under_way -= self.calls - 1
-        self._node.bundled_balances -= 0 if is_write else self.calls
+        if not is_write:
+            self._node.bundled_balances -= self.calls
+
+    def _share_of(self, size: int) -> int:
+        """Return one connection's share of the expected bytes. It is never 0, or the connection would seem idle."""
+        return size // len(self._connections) + 1
+
+    # Splitting the one answer
 
     def push_result(self, method: int, call_id: int, request: Request, result: CallResult) -> Refusal | None:
-        if isinstance(result, ReadDone):  # This turn answers the shared read, so the ledger is fresh enough.
-            ledger, clock_ns = self._node.replica.ledger, self._node.replica.clock_ns
-            index, balances = ledger.applied_index, ledger.balances(self._bundle.parts, clock_ns)
-            self._answer_each([None if found is None else encode_balance(found, index) for found in balances])
+        if isinstance(result, ReadDone):
+            self._answer_each(self._read_balances())
         elif isinstance(request, Write) and isinstance(result, TransfersDone | TransactionsDone):
-            for outbox in self._outboxes:
-                outbox.writes_stall = False
+            for connection in self._connections:
+                connection.writes_stall = False
             self._answer_each(write_answers(self._method, request, result))
         else:  # The ledger has found the whole command malformed, and has recorded nothing.
-            self._answer_each([None] * self.calls)
+            self._answer_each([GO_ALONE] * self.calls)
         return None
 
-    def push_refusal(self, method: int, call_id: int, refusal: Refusal) -> None:
-        self._answer_each(split_refusal(refusal, self.calls))
+    def _read_balances(self) -> list[Answer]:
+        """Read the balance of each call. The shared read has just confirmed that the ledger is fresh enough.
+
+        A call for an unknown account goes alone, and gets its refusal there.
+        """
+        ledger, clock_ns = self._node.replica.ledger, self._node.replica.clock_ns
+        index, balances = ledger.applied_index, ledger.balances(self._bundle.parts, clock_ns)
+        return [GO_ALONE if balance is None else encode_balance(balance, index) for balance in balances]
 
     def push_forwarded(self, method: int, call_id: int, answer: Frame) -> None:
         try:
@@ -158,7 +182,7 @@ class _SharedReplies(Replies):
             self.push_refusal(method, call_id, refusals.outcome_unknown(None))
 
     def push_response(self, method: int, call_id: int, body: bytes) -> None:
-        """Split the leader's response. Raises ProtocolError if it does not fit the bundle."""
+        """Split the leader's response, for `push_forwarded`. Raises ProtocolError if it does not fit the bundle."""
         parts = self._bundle.parts
         if self._method == Method.SUBMIT_TRANSACTIONS:
             self._answer_each(transaction_answers(parts, body))
@@ -166,26 +190,32 @@ class _SharedReplies(Replies):
             assert self._method == Method.TRANSFER, "a follower bundles only the calls of gRPC, and forwards no read"
             self._answer_each(transfer_answers(join_transfers(parts), decode_submit_transfers(body, len(parts))))
 
-    def flush(self) -> None:
-        for outbox in self._outboxes:
-            outbox.flush()
+    def push_refusal(self, method: int, call_id: int, refusal: Refusal) -> None:
+        self._answer_each(split_refusal(refusal, self.calls))
+
+    # Passing the parts on
 
     def _answer_each(self, answers: Sequence[Answer]) -> None:
-        node, bundle, method, answered = self._node, self._bundle, self._method, 0
+        """Give each call its answer. `answers` has the order of the calls."""
+        node, bundle, method, responses = self._node, self._bundle, self._method, 0
         for session, call, answer in zip(bundle.sessions, bundle.calls, answers, strict=True):
             if isinstance(answer, bytes):
                 session.replies.push_response(method, call.call_id, answer)
-                answered += 1
-            elif answer is None:
-                if not session.replies.hand_back(call.call_id):
-                    # The node may be in the middle of a turn, so the call waits in the fair queue.
-                    node.receiver.fair_queue.post(self.caller, partial(self._take_alone, session, call))
+                responses += 1
+            elif answer is GO_ALONE:
+                self._send_alone(session, call)
             elif self.is_forwarded:
                 session.replies.push_refusal(method, call.call_id, answer)
             else:
-                node.refuse(session.replies, call.call_id, method, answer)
-        if answered and not self.is_forwarded:
-            node.counters.answered[method] += answered
+                node.refuse(session.replies, call.call_id, method, answer)  # This also counts and logs the refusal.
+        if responses and not self.is_forwarded:
+            node.counters.answered[method] += responses
+
+    def _send_alone(self, session: Session, call: IncomingCall) -> None:
+        """Let the call's protocol send it again. If that cannot, take the call again here."""
+        if not session.replies.hand_back(call.call_id):
+            # The node may be in the middle of a turn, so the call waits in the fair queue.
+            self._node.receiver.fair_queue.post(self.caller, partial(self._take_alone, session, call))
 
     def _take_alone(self, session: Session, call: IncomingCall) -> None:
         """Take a call again, with the time that it has left."""
@@ -196,3 +226,7 @@ class _SharedReplies(Replies):
         else:
             session.refuse(call, refusals.deadline_passed(node.replica.raft.leader_id))
         node.receiver.unsent[session.replies] = None
+
+    def flush(self) -> None:
+        for connection in self._connections:
+            connection.flush()
