@@ -10,8 +10,6 @@ from bankd.simulator.world.plans.plan import DiskOdds
 from bankd.testing.in_process.world import ELECTION_TIMEOUT_S
 from tests.faults.in_process.harness.client import OK, open_two
 
-pytestmark = pytest.mark.faults
-
 TRANSFERS = 20
 UNHARMED_S = 0.05
 
@@ -34,6 +32,7 @@ async def wait_refilled(cluster, node_id):
 
 @pytest.mark.parametrize("in_the_loop", [False, True])
 # D16.
+@pytest.mark.faults
 async def test_leader_whose_disk_hangs_is_replaced_and_continues_as_a_follower(cluster, faults, client, in_the_loop):
     """A small write may be made in the event loop itself, which then hangs with the disk."""
     for host in cluster.hosts.values():
@@ -53,6 +52,7 @@ async def test_leader_whose_disk_hangs_is_replaced_and_continues_as_a_follower(c
     assert cluster.leaders() == [new]
 
 
+@pytest.mark.faults
 @pytest.mark.parametrize("slow", ["follower", "leader"])
 async def test_one_slow_disk_does_not_slow_the_rest(cluster, faults, client, slow):  # D17
     leader = await cluster.wait_leader()
@@ -80,6 +80,7 @@ async def test_every_acknowledged_transfer_survives_the_loss_of_all_power_at_any
 
 @pytest.mark.parametrize("operation", ["sync", "pwrite"])
 # D14, D2.
+@pytest.mark.faults
 async def test_disk_that_fails_under_load_ends_its_node_and_costs_no_answer(cluster, faults, client, operation):
     await open_two(client)
     host = cluster.hosts[await cluster.wait_leader()]
@@ -91,6 +92,7 @@ async def test_disk_that_fails_under_load_ends_its_node_and_costs_no_answer(clus
     assert host.failure is not None
 
 
+@pytest.mark.faults
 async def test_voter_with_an_empty_disk_is_kept_out_until_its_directory_is_put_back(cluster, faults, client):  # D09
     """Also by nodes that were restarted since they met it."""
     await open_two(client)
@@ -116,6 +118,7 @@ async def test_voter_with_an_empty_disk_is_kept_out_until_its_directory_is_put_b
     assert isinstance(await client.move("a", "b", 1, timeout_s=10.0), Moved)
 
 
+@pytest.mark.faults
 async def test_directory_put_back_from_an_older_copy_is_refilled_under_another_leader(cluster, faults, client):  # D10
     """What it acknowledged since, it acknowledged to a leader that is gone."""
     await open_two(client)
@@ -143,6 +146,7 @@ async def test_directory_put_back_from_an_older_copy_is_refilled_under_another_l
     assert isinstance(await client.move("a", "b", 1, timeout_s=10.0), Moved)
 
 
+@pytest.mark.faults
 async def test_node_with_a_flipped_bit_in_its_log_is_refilled_and_counts_again(cluster, faults, client):  # D04, D05
     await open_two(client)
     await move_money(client)
@@ -156,6 +160,7 @@ async def test_node_with_a_flipped_bit_in_its_log_is_refilled_and_counts_again(c
     await move_money(client)
 
 
+@pytest.mark.faults
 async def test_leader_whose_state_differs_from_the_others_fetches_it_again(cluster, faults, client):  # R17
     await open_two(client)
     await move_money(client)

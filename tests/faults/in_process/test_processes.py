@@ -11,11 +11,10 @@ from bankd.wire.frames import FrameKind
 from bankd.wire.methods import Method
 from tests.faults.in_process.harness.client import open_two
 
-pytestmark = pytest.mark.faults
-
 STOPPED = pytest.mark.parametrize("stop", ["freeze", "keep_busy"])
 
 
+@pytest.mark.faults
 @STOPPED
 async def test_leader_that_stops_for_less_than_a_timeout_continues_to_lead(cluster, faults, client, stop):  # P02, P05
     await open_two(client)
@@ -29,6 +28,7 @@ async def test_leader_that_stops_for_less_than_a_timeout_continues_to_lead(clust
     assert cluster.leaders() == [leader]
 
 
+@pytest.mark.faults
 @STOPPED
 async def test_leader_that_stops_for_long_is_replaced_and_answers_nothing_stale_afterwards(
     cluster, faults, client, stop
@@ -48,6 +48,7 @@ async def test_leader_that_stops_for_long_is_replaced_and_answers_nothing_stale_
 
 @pytest.mark.parametrize("restarts", [False, True])
 # P01, V1.
+@pytest.mark.faults
 async def test_leader_that_is_killed_is_replaced_within_half_an_election_timeout(cluster, faults, client, restarts):
     await open_two(client)
     leader, began_s = await cluster.wait_leader(), trio.current_time()
@@ -58,6 +59,7 @@ async def test_leader_that_is_killed_is_replaced_within_half_an_election_timeout
     assert trio.current_time() - began_s < ELECTION_TIMEOUT_S / 2
 
 
+@pytest.mark.faults
 async def test_only_the_end_of_its_process_costs_a_leader_its_office(cluster, faults, client):  # P02, P05, N07, N12
     """Under load: pauses, connections that break or are replaced, a follower that reads nothing, a firewall."""
     await open_two(client)
@@ -97,6 +99,7 @@ async def test_only_the_end_of_its_process_costs_a_leader_its_office(cluster, fa
     assert cluster.node(leader).replica.raft.term == term
 
 
+@pytest.mark.faults
 async def test_rolling_restart_costs_one_election_by_which_leadership_is_transferred(cluster, client):  # P03
     await open_two(client)
     leader = await cluster.wait_leader()
@@ -111,6 +114,7 @@ async def test_rolling_restart_costs_one_election_by_which_leadership_is_transfe
         await trio.sleep(ELECTION_TIMEOUT_S)
 
 
+@pytest.mark.faults
 async def test_wall_clocks_that_jump_change_neither_order_nor_leader(cluster, client):  # P04
     await open_two(client)
     leader = await cluster.wait_leader()
@@ -127,6 +131,7 @@ async def test_wall_clocks_that_jump_change_neither_order_nor_leader(cluster, cl
 
 @pytest.mark.world(clock_rates={NodeId("n1"): 2.0, NodeId("n2"): 0.5})
 # P04.
+@pytest.mark.faults
 async def test_clocks_of_different_rates_cost_neither_leadership_nor_truth(cluster, faults, client, another_client):
     await open_two(client)
     for node_id in cluster.node_ids:  # each leads for a while, as far as it can
@@ -155,6 +160,7 @@ async def test_node_killed_at_any_step_of_a_transfer_leaves_all_or_nothing(clust
         await cluster.start(leader)
 
 
+@pytest.mark.faults
 async def test_call_cancelled_at_any_step_spoils_nothing_for_the_next(cluster, client):  # P06
     await open_two(client)
     for steps in range(60):
@@ -167,6 +173,7 @@ async def test_call_cancelled_at_any_step_spoils_nothing_for_the_next(cluster, c
     assert cluster.network.dials_by("c1") <= 4
 
 
+@pytest.mark.faults
 async def test_idle_nodes_wake_for_few_ticks(cluster):
     """A leader wakes for its heartbeats, and the others a few times in a second, for pings."""
     leader = await cluster.wait_leader()

@@ -16,7 +16,7 @@ from tests.server.gateway.harness.calls import DEADLINE_S, Bank, refused
 from tests.server.gateway.harness.secured import TENANT, TOKENS, run_secured
 from tests.server.gateway.helpers import get
 
-pytestmark = [pytest.mark.processes, pytest.mark.tools]
+pytestmark = pytest.mark.processes
 
 
 def client_of(secured, token, **options):
@@ -117,6 +117,7 @@ def test_everyday_commands_work_or_say_what_to_do(secured, line, code, text):
     assert "all balances" not in ran.out
 
 
+@pytest.mark.tools
 def test_its_books_balance_and_have_only_its_own_accounts(secured, tmp_path):
     chart, file = tmp_path / "chart.toml", tmp_path / "file.csv"
     chart.write_text('[accounts]\n"Liabilities:Own" = ["acme:*"]\n"Assets:Others" = ["x:*"]\n')

@@ -78,7 +78,6 @@ async def test_transfers_that_come_together_are_one_request_and_keep_their_texts
         ]
 
 
-@pytest.mark.slow
 @in_world()
 async def test_transfer_that_a_teller_may_not_make_is_the_only_one_refused(world):
     await world.start()
@@ -95,7 +94,6 @@ async def test_transfer_that_a_teller_may_not_make_is_the_only_one_refused(world
         assert [refused.reason for refused in without_token] == ["UNAUTHENTICATED"] * 2
 
 
-@pytest.mark.slow
 @in_world()
 async def test_transfers_without_rights_are_refused_also_while_there_is_no_leader(world):  # K17
     await world.start()

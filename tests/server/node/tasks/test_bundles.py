@@ -6,12 +6,14 @@ from collections import Counter
 import pytest
 import trio
 
+from bankd.errors import Code, Refusal
 from bankd.pb import ledger_pb2
 from bankd.server.auth.callers import Caller, Callers, hash_token, make_token
 from bankd.server.auth.limits import Rates
 from bankd.server.auth.roles import Rights, Role
 from bankd.server.node.io.receiver import HUSHED_S_MAX
 from bankd.server.node.io.sender import FrameSender
+from bankd.server.node.replica_driver.node import Node
 from bankd.testing.in_process.world import CLUSTER
 from bankd.types import NO_FLOOR, Stale
 from bankd.wire.client_codec import encode_get_balance, encode_submit_transfers
@@ -21,8 +23,6 @@ from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
 from tests.server.node.grpc.bundles import SUBMIT, UNKNOWN_FIELD, YEN, last_commands, move, recorded, submit
 from tests.server.node.scenarios import in_world
-
-pytestmark = pytest.mark.slow
 
 TRANSFERS = Method.SUBMIT_TRANSFERS
 ACCOUNTS = submit(
@@ -177,6 +177,15 @@ async def test_callers_with_equal_rights_keep_their_names(world):  # K34
 
 
 @in_world()
+async def test_caller_does_not_get_the_rights_of_another_that_arrives_with_it(world):  # X02
+    workers = await workers_of(world)
+    bodies = [pay(f"t{number}", source="b", target="a") for number in range(3)]
+    answers = await workers.ask(TRANSFERS, bodies, ["admin", "shop", "admin"])
+    assert reasons(answers) == ["ok", "PERMISSION_DENIED", "ok"]
+    assert workers.node.replica.ledger._transfers.find("t1") is None
+
+
+@in_world()
 async def test_each_call_counts_for_the_rate_and_a_forbidden_one_does_not(world):
     workers = await workers_of(world)
     workers.node.rates = Rates(1)  # A quiet caller may make two calls at once.
@@ -187,6 +196,7 @@ async def test_each_call_counts_for_the_rate_and_a_forbidden_one_does_not(world)
     assert reasons(answers) == ["PERMISSION_DENIED", "ok", "ok", "RATE_LIMITED"]
 
 
+@pytest.mark.slow
 @in_world(max_in_flight=9)
 async def test_each_call_takes_a_slot_and_gives_it_back(world):  # K13
     workers = await workers_of(world)
@@ -217,6 +227,25 @@ async def test_each_call_ends_at_its_own_deadline(world):  # K11
 
 
 @in_world()
+async def test_calls_go_alone_and_are_paid_once_if_the_replica_refuses_their_bundle(world, monkeypatch):
+    workers = await workers_of(world)
+    node = workers.node
+
+    def refuse_once(messages, calls):
+        if not calls:
+            return Node.submit(node, messages, calls)
+        monkeypatch.undo()
+        [call] = calls
+        node.calls_under_way += 1
+        return node.reply([(call.reply_to, Refusal(Code.INVALID_ARGUMENT, "MALFORMED", "one of the rows"))])
+
+    monkeypatch.setattr(node.receiver, "_submit", refuse_once)
+    assert reasons(await workers.ask(TRANSFERS, [pay("t0"), pay("t1")])) == ["ok"] * 2
+    assert list(map(len, last_commands(node))) == [1, 1]
+    assert node.waiting_calls == 0
+
+
+@in_world()
 async def test_connection_that_closes_takes_no_answer_from_the_others(world):
     workers = await workers_of(world)
     gone, *others = await workers.send(TRANSFERS, [pay(f"t{number}") for number in range(3)])
@@ -225,6 +254,7 @@ async def test_connection_that_closes_takes_no_answer_from_the_others(world):
     assert workers.node.waiting_calls == 0
 
 
+@pytest.mark.slow
 @in_world()
 async def test_read_does_not_wait_for_followers_that_leave_a_burst_waiting(world):
     workers = await workers_of(world)
@@ -243,6 +273,7 @@ async def test_read_does_not_wait_for_followers_that_leave_a_burst_waiting(world
     assert not workers.node.receiver._is_hushed
 
 
+@pytest.mark.slow
 @in_world()
 async def test_result_of_a_bundle_ends_the_stall_of_each_connection(world, monkeypatch):
     workers, stalled, expect_answer = await workers_of(world), [], FrameSender.expect_answer
