@@ -7,10 +7,10 @@ import attrs
 
 from bankctl.command_table.operations import YES
 from bankctl.command_table.read_flags import SINCE, TIMEZONE, UNTIL
-from bankctl.command_table.transactions import LABEL, MEMO, REFERENCE, VALUE_DATE
+from bankctl.command_table.transactions import CURRENCY, LABEL, MEMO, REFERENCE, VALUE_DATE
 from bankctl.errors import usage
 from bankctl.parsing.command_types import Argument, Command, Flag
-from bankctl.parsing.values import check_amount
+from bankctl.parsing.values import check_amount, parse_code
 
 REVERSE_ABOUT: Final = """\
 Moves money from the account that was paid to the one that paid. The original transfer stays as it is, and
@@ -19,8 +19,9 @@ Without --amount, the command sends and records nothing if nothing is left to re
 time**, unless you give the reversal an id with --tx-id.
 
 For a whole transaction, one new transaction returns what is left of each of its transfers and captures, last first.
-Its other legs are not undone, and no hold opens again. With --amount it returns only that much, and all payments of
-the transaction must have gone to one account, or be one waterfall.
+Its other legs are not undone, and no hold opens again. With --amount the payers get only that much. Add --pro-rata to
+let each leg return its share. Without it, all payments must have gone to one account, or be one waterfall. --account or
+--prefix takes only the legs of these accounts, such as one seller of a cart.
 
 Without TX_ID, it reverses all payments that match --reference, --label and --caller, between --since and --until. It
 shows their count and total, and asks. It takes whole transactions, at most 100,000 legs, and is safe to run again.
@@ -29,13 +30,28 @@ their holds, are left out with a warning, unless you give --holds. This form has
 --timeout."""
 SEE_HELP: Final = "see bankctl reverse --help"
 
+PRO_RATA: Final = Flag("--pro-rata", "with --amount: every leg returns the same fraction of what is left of it")
 OF_ONE: Final = (
     Flag("--amount", "return only this much (default: all that is left)", "AMOUNT", check_amount),
+    PRO_RATA,
+    attrs.evolve(
+        CURRENCY,
+        summary="with --pro-rata: the currency of --amount, if the payment has several; a code, or the word default",
+        parse=lambda code: "" if code == "default" else parse_code(code),  # The default currency may have no code.
+        needs=PRO_RATA,
+    ),
+    Flag("--account", "return only the legs from or to this account", "ACCOUNT"),
     Flag(
         "--tx-id", "idempotency key: the id of the reversal, which is a transfer of its own (default: a new one)", "ID"
     ),
 )
 OF_BOTH: Final = (
+    Flag(
+        "--prefix",
+        "return only the legs of accounts whose id begins with this; without TX_ID, select their whole payments, "
+        "which a tenant must do",
+        "TEXT",
+    ),
     MEMO,
     attrs.evolve(REFERENCE, summary="the reference of the reversal; without TX_ID, select the payments that have it"),
     VALUE_DATE,
@@ -44,7 +60,6 @@ OF_BOTH: Final = (
 )
 OF_SELECTION: Final = (
     Flag("--caller", "select the payments that the caller of this name made", "NAME"),
-    Flag("--prefix", "select only payments of accounts whose id begins with this; a tenant needs it", "TEXT"),
     SINCE,
     UNTIL,
     TIMEZONE,
@@ -59,6 +74,10 @@ def choose_form(arguments: Sequence[str], given: Collection[str]) -> Command:
     """Return the form that these arguments and flags mean. Raises CommandFailed (usage) for a mix of both."""
     if arguments:
         _refuse(OF_SELECTION, given, "is for a selection, and TX_ID names one payment")
+        if "pro_rata" in given and "amount" not in given:
+            raise usage("--pro-rata needs --amount", "to return all that is left, give neither")
+        if "account" in given and "prefix" in given:
+            raise usage("give --account or --prefix, but not both", SEE_HELP)
         return attrs.evolve(REVERSE, flags=(*OF_ONE, *OF_BOTH))
     if "reference" not in given and "label" not in given:
         if "caller" not in given:

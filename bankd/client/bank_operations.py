@@ -6,7 +6,7 @@ from datetime import date
 from typing import TYPE_CHECKING, Protocol
 
 from bankd.client import legs
-from bankd.client.core import calls, reversals
+from bankd.client.core import calls, refund_advice, reversals
 from bankd.client.core.arguments import read_mode
 from bankd.client.core.transactions import transaction_row
 from bankd.client.operations import Client, countdown, id_or_new, run
@@ -16,6 +16,7 @@ from bankd.client.sending.writes import send_many, send_row
 from bankd.client.toolkit.argument_types import IntLike, TextLike
 from bankd.client.toolkit.arguments import money, whole
 from bankd.client.toolkit.options import BATCH_SIZE
+from bankd.client.toolkit.refunds import Refund
 from bankd.client.toolkit.rows import header_of
 from bankd.client.transaction_operations import TransactionOperations, id_to_refund
 from bankd.client.transaction_results import Transaction
@@ -154,26 +155,26 @@ class BankOperations(Client, Protocol):
         every leg that moved money touches its accounts. Any other line is a part, such as that of one seller of two.
 
         Raises:
-          InvalidArgument: `original` is such a part (reason "PART_OF_PAYMENT"), and nothing was sent. Pass the
-            payment's id to refund all of it, or the line's `legs` one by one.
+          InvalidArgument: `original` is such a part (reason "PART_OF_PAYMENT"), and nothing was sent. To refund the
+            part, give `reverse_transaction` the line's `account` or `prefix`.
           InvalidReversal: less than `amount` is left after other reversals, the original moved no money or is a
             reversal itself, or it has 100 reversals already, which is the limit.
           InsufficientFunds: the account that was paid has too little.
           TransferNotFound: no transfer has the id `original`.
           NotATransfer: there is an `amount`, and `original` is a transaction or another kind of leg. To refund a part
-            of a payment from several accounts, use `reverse_transaction` with an `amount`. If it paid several accounts,
-            pass the id of one leg.
+            of a transaction, use `reverse_transaction`.
           IdConflict: `tx_id` is recorded with other fields. A call without an `amount` also raises this if `tx_id`
             belongs to a partial reversal and something is still left to pay back.
           OutcomeUnknown: no response came, and the money may have moved. Call again with the same `tx_id`.
         """
         left_s = countdown(self, timeout_s)
-        original = await id_to_refund(self, original, tx_id, left_s)
+        amount = None if amount is None else money("amount", amount)
+        original = await id_to_refund(self, original, Refund(amount), tx_id, left_s)
         try:
             first = await run(self, calls.get_transfer_status(original, LINEARIZABLE), timeout_s)
         except NotATransfer as error:
             if amount is not None:
-                raise await _with_advice(self, error, money("amount", amount), left_s()) from None
+                raise await _with_advice(self, error, amount, left_s()) from None
             first = None
         if first is None:
             reversal = await TransactionOperations.reverse_transaction(
@@ -188,7 +189,7 @@ class BankOperations(Client, Protocol):
                 timeout_s=left_s(),
             )
             return header_of(reversal)
-        amount = await _rest(self, first, tx_id, left_s) if amount is None else money("amount", amount)
+        amount = await _rest(self, first, tx_id, left_s) if amount is None else amount
         reversals.check_left(first, amount)
         tx_id, source, target = id_or_new(self, tx_id), first.target, first.source
         if value_date is None and not labels and force is False:  # a plain transfer, which older clusters accept, too
@@ -305,7 +306,7 @@ async def _with_advice(client: Client, error: NotATransfer, amount: int, timeout
     if error.metadata.get("kind") != LegKind.TRANSACTION.value:
         return error
     original = await run(client, calls.get_transaction(error.metadata["client_tx_id"], LINEARIZABLE), timeout_s)
-    return reversals.with_advice(error, original, amount)
+    return refund_advice.several_legs(error, original, amount)
 
 
 async def _rest(client: Client, original: Transfer, tx_id: TextLike | None, left_s: Callable[[], float]) -> int:

@@ -5,22 +5,24 @@ from contextlib import suppress
 from datetime import date
 from typing import Protocol
 
+import attrs
+
 from bankd.client import legs as make_leg
-from bankd.client.core import calls, reversals, transactions
+from bankd.client.core import calls, refund_advice, reversals, transactions
 from bankd.client.core.arguments import read_mode
 from bankd.client.operations import Client, countdown, id_of, id_or_new, mode_of, run
 from bankd.client.payments.results import Payment
 from bankd.client.results import Transfer
 from bankd.client.sending.writes import send_many, send_row
 from bankd.client.toolkit.argument_types import IntLike, TextLike
-from bankd.client.toolkit.arguments import money, text
+from bankd.client.toolkit.arguments import text
 from bankd.client.toolkit.lookups import ClientLookups, Lookups
 from bankd.client.toolkit.options import BATCH_SIZE
 from bankd.client.toolkit.party import WHOLE_BANK, Party
+from bankd.client.toolkit.refunds import Refund, select
 from bankd.client.transaction_results import ClosedPeriod, Transaction, TransactionRequest
 from bankd.core.ledger.commands import Leg
-from bankd.core.ledger.validation import validate_amount
-from bankd.errors import Code, IdConflict, InvalidArgument, NotAllowed, Refusal, TransferNotFound
+from bankd.errors import Code, IdConflict, InvalidArgument, Refusal, TransferNotFound
 from bankd.types import LINEARIZABLE, Currency, ReadMode
 
 
@@ -134,41 +136,55 @@ class TransactionOperations(Client, Protocol):
         force: bool = False,
         amount: IntLike | None = None,
         labels: Mapping[str, TextLike] | None = None,
+        pro_rata: bool = False,
+        currency: str | None = None,
+        account: TextLike | None = None,
+        prefix: str | None = None,
     ) -> Transaction:
-        """Pay back what is left of each transfer and capture of the transaction `original`, last first.
+        """Pay back what is left of each transfer and capture of the transaction `original`, last first, or a part.
 
-        `original` is a result or its id. A line of an account or a prefix must stand for its whole payment, as in
-        `reverse`.
-
-        With `amount`, it pays back only that many minor units in total, and never more to a source than that source
-        gave. All payments must then have the same target, or be one waterfall, whose last target pays back first. If
-        two partial refunds run at the same time, one may be refused although enough is left. Send that refund again
-        with a new id.
+        `original` is a result or its id. An id alone means the whole payment. A line that `is_part` needs `account` or
+        `prefix`. The payers are the accounts that paid more than they got.
 
         The reversal, which is returned, is one transaction with the id `tx_id`. Legs of other kinds, such as `open` or
         `hold`, are not undone, and no hold reopens. `force` works as in `legs.transfer`, and `value_date` and `labels`
         as in `submit`. The reversal inherits neither the original's value date nor its labels.
+
+        A retry gets the recorded outcome, also after later refunds. If two partial refunds run at the same time, one
+        may be refused although enough is left. Send that refund again with a new id.
+
+        Args:
+          amount: the minor units that the payers get back together. Without `pro_rata`, all payments must have one
+            target, and the last source gets its money first. Or they are one waterfall, whose last target pays first.
+          pro_rata: every leg returns the same fraction of what is left of it. Each leg and each account is within one
+            minor unit of its exact share.
+          currency: the currency of `amount`, with `pro_rata`. It is required if the payment has several.
+          account: pay back only the legs from or to this account. `amount` and `pro_rata` then apply to these legs. An
+            account whose line stands for the whole payment selects all legs.
+          prefix: the same for all accounts whose ids begin with this text.
 
         Raises:
           InvalidReversal: nothing is left, less than `amount` is left, or the original was refused. It is also raised
             if a leg is a reversal itself, or has 100 reversals already.
           TransferRefused: another rule refused a leg, such as the floor of an account that was paid. Nothing moved.
           TransferNotFound: no transaction has the id `original`.
-          InvalidArgument: `original` is the id of a single leg (use `reverse` for that), or `amount` is given and the
-            payments have several targets and are not one waterfall, or `original` is a line that shows only a part.
-          NotAllowed: there is no `amount`, and the caller is a tenant that does not see all legs.
-          IdConflict: `tx_id` is recorded with other fields or another total. A call without an `amount` also raises
-            this if `tx_id` belongs to a partial reversal and something is still left to pay back.
+          InvalidArgument: nothing was sent, and the `reason` says why. "NOT_A_TRANSACTION": `original` is the id of a
+            single leg. "PART_OF_PAYMENT": it is a line that shows only a part. "SEVERAL_TARGETS": `amount` needs
+            `pro_rata`. "SEVERAL_CURRENCIES" or "CURRENCY_NOT_PAID": `currency` is missing or wrong.
+            "PART_NOT_SEPARABLE": the payment has several currencies, the part's refund would pay an account that is no
+            payer, or a payee of the part passed money on outside it.
+          ValueError: `pro_rata` lacks `amount`, `currency` lacks `pro_rata`, or `account` and `prefix` are both given,
+            or one is empty.
+          NotAllowed: the caller is a tenant that does not see all legs. It may give only an `amount`.
+          IdConflict: `tx_id` is recorded with other fields, other legs or another amount. A call without an `amount`
+            also raises this if `tx_id` belongs to a partial reversal and something is still left to pay back.
           OutcomeUnknown: no response came, and the money may have moved. Call again with the same `tx_id`.
         """
-        left_s = countdown(self, timeout_s)
-        original = await id_to_refund(self, original, tx_id, left_s)
-        total = None if amount is None else money("amount", amount)
-        if total is not None and (refusal := validate_amount(total)):
-            raise InvalidArgument(refusal)
+        left_s, refund = countdown(self, timeout_s), Refund.of(amount, pro_rata, currency, account, prefix)
+        original = await id_to_refund(self, original, refund, tx_id, left_s)
 
         async def send() -> Transaction:
-            steps = await reversing_legs(ClientLookups(self, left_s), original, total, force, tx_id)
+            steps = await reversing_legs(ClientLookups(self, left_s), original, refund, force, tx_id)
             return await TransactionOperations.try_submit(
                 self,
                 steps,
@@ -252,55 +268,57 @@ async def whole_transaction(lookups: Lookups, tx_id: str, advice: str) -> Transa
 async def id_to_refund(
     client: Client,
     original: Transfer | Transaction | Payment | TextLike,
+    refund: Refund,
     tx_id: TextLike | None,
     left_s: Callable[[], float],
 ) -> str:
     """Return the id of what a refund is given. Raises InvalidArgument for a line that shows a part of its payment."""
     original_id = id_of("original", original)
-    if not isinstance(original, Payment) or (party := Party(original.account, original._prefix)) == WHOLE_BANK:
+    if not isinstance(original, Payment) or not original.is_part or refund.party != WHOLE_BANK:
         return original_id
-    whole = original.transaction
-    if len(whole.legs) < whole.legs[0].legs:  # A tenant has listed the line, and this caller may see more legs.
-        whole = await run(client, calls.get_transaction(whole.tx_id, LINEARIZABLE), left_s())
-    try:
-        reversals.check_whole(whole, party)
-    except InvalidArgument:
-        # If the id is taken, nothing can move. So a retry goes on, and gets the recorded outcome.
-        if tx_id is None or await TransactionOperations.get_transaction(client, tx_id, timeout_s=left_s()) is None:
-            raise
+    # The line may be old, or a tenant may have listed it, and this caller may see more legs.
+    whole = await run(client, calls.get_transaction(original.transaction.tx_id, LINEARIZABLE), left_s())
+    party = Party(original.account, original._prefix)
+    if party.stands_for(whole.legs):
+        return original_id
+    # If the id is taken, nothing can move. So a retry goes on, and gets the recorded outcome.
+    if tx_id is None or await TransactionOperations.get_transaction(client, tx_id, timeout_s=left_s()) is None:
+        raise refund_advice.part_of_payment(whole, party, refund)
     return original_id
 
 
 async def reversing_legs(
-    lookups: Lookups, original: str, amount: int | None, force: bool, tx_id: TextLike | None
+    lookups: Lookups, original: str, refund: Refund, force: bool, tx_id: TextLike | None
 ) -> list[Leg]:
     """Return the legs that `reverse_transaction` sends. This only reads."""
     return [
         make_leg.transfer(leg.target, leg.source, part, currency=leg.currency, reverses=leg.tx_id, force=force)
-        for leg, part in await _to_pay_back(lookups, original, amount, tx_id)
+        for leg, part in await _to_pay_back(lookups, original, refund, tx_id)
     ]
 
 
-async def _to_pay_back(
-    lookups: Lookups, original: str, amount: int | None, tx_id: TextLike | None
-) -> list[tuple[Transfer, int]]:
+async def _to_pay_back(lookups: Lookups, original: str, refund: Refund, tx_id: TextLike | None) -> reversals.Plan:
     """Return the payments that a reversal pays back, each with its amount (core/reversals.py)."""
     advice = "reverse {} as a whole, or use reverse for a leg that moved money"
-    first = await whole_transaction(lookups, original, advice)
-    if amount is None and len(first.legs) < first.legs[0].legs:
-        message = (
-            f"this caller does not see all legs of {original}, so it must reverse its own by their ids, "
-            "or name an amount"
-        )
-        raise NotAllowed(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", message))
-    sent = None
-    if tx_id is not None:
-        with suppress(TransferNotFound):
-            sent = await lookups.transaction(text("tx_id", tx_id))
-    if amount is not None:
-        return reversals.plan_partial_reversal(first, sent, amount)
-    if sent is not None and reversals.is_partial_reversal(sent.legs, first.legs):
-        first = await lookups.transaction(original)
-        if reversals.is_partial_reversal(sent.legs, first.legs):
-            raise reversals.conflict_with_partial(sent.tx_id, original)
-    return reversals.plan_full_reversal(first, sent)
+    part = select(await whole_transaction(lookups, original, advice), refund)
+    sent = None if tx_id is None else await _recorded(lookups, text("tx_id", tx_id))
+    reservation = None
+    if refund.amount is None:
+        if sent is not None and reversals.is_partial_reversal(sent.legs, part.legs):
+            part = select(await lookups.transaction(original), refund)
+            if reversals.is_partial_reversal(sent.legs, part.legs):
+                raise reversals.conflict_with_partial(sent.tx_id, original)
+    elif not refund.pro_rata:
+        if not part.has_order:
+            raise refund_advice.several_targets(part, refund)
+        if hold_id := reversals.settled_hold(part):
+            reservation = await _recorded(lookups, hold_id)
+    elif refund.currency == "":  # Rows have the code of the default currency, once it has one.
+        refund = attrs.evolve(refund, currency=(await lookups.currencies())[0].code)
+    return reversals.plan_reversal(part, refund, sent, reservation)
+
+
+async def _recorded(lookups: Lookups, tx_id: str) -> Transaction | None:
+    with suppress(TransferNotFound):
+        return await lookups.transaction(tx_id)
+    return None

@@ -18,6 +18,7 @@ from bankd.client import Leg, Prefix, legs
 from bankd.client.core.arguments import EXPIRES_IN_DEFAULT, Never, lifetime
 from bankd.client.toolkit.argument_types import IntLike, TextLike
 from bankd.client.toolkit.arguments import flag, money, text
+from bankd.client.toolkit.refunds import Refund
 from bankd.sql.core.arguments import identifier
 from bankd.types import EXPIRES_IN_MS_DEFAULT
 
@@ -65,11 +66,23 @@ def settle(reservation: TextLike, amount: IntLike, *, force: bool = False, beyon
     return Call(arguments, _sample(amount or 1))
 
 
-def reverse_transaction(original: TextLike, *, amount: IntLike | None = None, force: bool = False) -> Call:
-    """Pay back what is left of the transaction with the id `original`, or only `amount` minor units of it."""
-    original, total = identifier("original", original), None if amount is None else money("amount", amount)
-    arguments = {"name": "reverse_transaction", "original": original, "amount": total, "force": flag("force", force)}
-    return Call(arguments, _sample(1 if total is None else total))
+def reverse_transaction(
+    original: TextLike,
+    *,
+    amount: IntLike | None = None,
+    force: bool = False,
+    pro_rata: bool = False,
+    currency: str | None = None,
+    account: TextLike | None = None,
+    prefix: str | None = None,
+) -> Call:
+    """Pay back what is left of the transaction with the id `original`, or the part that the other arguments name."""
+    original, refund = identifier("original", original), Refund.of(amount, pro_rata, currency, account, prefix)
+    arguments = {"original": original, "amount": refund.amount, "force": flag("force", force)}
+    if refund.is_plain:
+        return Call({"name": "reverse_transaction", **arguments}, _sample(1))
+    # Release 0.7.0 would ignore the other arguments, and pay everyone back. It leaves an unknown name pending.
+    return Call({"name": "reverse_part", **arguments, **refund.given()}, _sample(1, currency=refund.currency or ""))
 
 
 def _sample(amount: int, target: str = "target", currency: str = "") -> list[Leg]:

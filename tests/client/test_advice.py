@@ -20,8 +20,7 @@ def shop(bank):
 @pytest.mark.parametrize(
     ("second_leg", "amount", "call"),
     [
-        (("ann", "fees"), 10_00, "reverse('order#1', 1000)"),
-        (("ann", "fees"), 29_50, "reverse('order#1', 2900)"),
+        (("ann", "fees"), 10_00, "reverse_transaction('order', amount=1000, pro_rata=True)"),
         (("gift", "shop"), 10_00, "reverse_transaction('order', amount=1000)"),
     ],
 )
@@ -36,12 +35,12 @@ def test_advice_for_a_partial_refund_works(shop, second_leg, amount, call):
     assert eval(f"shop.{call}").ok
 
 
-@pytest.mark.parametrize("amount", [50, 400])
-def test_advice_for_an_exchange_does_not_mix_its_currencies(shop, amount):
+def test_advice_for_an_exchange_does_not_mix_its_currencies(shop):
     shop.submit([legs.transfer("ann", "shop", 100), legs.transfer("desk", "yen", 150, currency="JPY")], tx_id="fx")
-    with pytest.raises(errors.NotATransfer, match=r"several currencies.* reverse_transaction\('fx'\)"):
-        shop.reverse("fx", amount)
-    assert shop.reverse_transaction("fx").ok
+    with pytest.raises(errors.NotATransfer, match="only 100 minor units"):
+        shop.reverse("fx", 101)
+    with pytest.raises(errors.NotATransfer, match=r"in the default currency.*amount=50, pro_rata=True, currency=''\)"):
+        shop.reverse("fx", 50)
 
 
 @pytest.mark.parametrize(

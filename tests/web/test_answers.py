@@ -48,6 +48,21 @@ def test_a_refund_says_what_it_paid_back(api):
 
 
 @pytest.mark.slow
+def test_a_line_says_that_it_is_a_part_and_its_account_refunds_only_that(api):
+    api.post("transactions", "cart", {"legs": [PAYMENT, {**PAYMENT, "target": "gift:2", "amount": 300}]})
+    for account, is_part in {"ann": False, "shop": True}.items():
+        assert api.http.get("/v1/payments/cart", params={"account": account}).json()["is_part"] is is_part
+    _, share = api.post("reversals", "share", {"original": "cart", "amount": 40, "pro_rata": True})
+    assert (share["total"], moved(share["parts"])) == ("40", [("gift:2", "ann", "30"), ("shop", "ann", "10")])
+    _, seller = api.post("reversals", "seller", {"original": "cart", "account": "shop"})
+    assert moved(seller["parts"]) == [("shop", "ann", "90")]
+    assert api.post("reversals", "leg", {"original": "cart#2", "amount": 1, "pro_rata": False})[0] == 201
+    for unclear in {"account": ""}, {"pro_rata": True}, {"currency": "JPY"}, {"original": "cart#2", "prefix": "gift:"}:
+        assert api.post("reversals", "unclear", {"original": "cart", **unclear})[0] == 422
+    assert api.post("reversals", "unclear", {"original": "t1", "account": "gift:2"})[1]["reason"] == "INVALID_REVERSAL"
+
+
+@pytest.mark.slow
 def test_a_refund_in_two_currencies_has_no_total(api):
     opened = [{"kind": "open", "account": name, "currency": "JPY", "floor": "none"} for name in ("y1", "y2")]
     in_yen = {"source": "y1", "target": "y2", "amount": 7, "currency": "JPY"}

@@ -27,7 +27,9 @@ from bankd.base.text.shell import shell_command
 from bankd.base.text.units import format_money
 from bankd.client import Transaction, Transfer
 from bankd.client.toolkit.causes import NOTHING_KNOWN, Background, beside_balance
-from bankd.client.toolkit.rows import hidden_waterfall_note, is_one_waterfall
+from bankd.client.toolkit.refunds import SEE_GUIDE
+from bankd.client.toolkit.rows import hidden_waterfall_note
+from bankd.client.toolkit.totals import has_moved
 from bankd.core.columns import BY_NAME
 from bankd.core.ledger.validation import validate_account_id, validate_tx_id, validate_value
 from bankd.errors import (
@@ -36,6 +38,7 @@ from bankd.errors import (
     Exit,
     IdConflict,
     InsufficientFunds,
+    InvalidArgument,
     InvalidReversal,
     NotATransfer,
     TransferRefused,
@@ -140,6 +143,10 @@ def reverse(
     *,
     original: str,
     amount: str | None,
+    pro_rata: bool,
+    currency: str | None,
+    account: str | None,
+    prefix: str | None,
     tx_id: str | None,
     memo: str,
     reference: str,
@@ -161,14 +168,23 @@ def reverse(
                 value_date=value_date,
                 labels=label,
                 force=force,
+                pro_rata=pro_rata,
+                currency=currency,
+                account=account,
+                prefix=prefix,
             )
         except InvalidReversal as error:
             if was_sent(error) or not error.left:
                 raise
-            currency = currency_to_reverse(context, original, recorded, tx_id)
-            left = format_money(error.left, currency.exponent, currency.code)
-            message = f"only {left} of transaction {original} is left to reverse"
+            left = format_money(error.left, unit.exponent, unit.code)
+            of_part = f" for {account or prefix}" if account or prefix else ""
+            message = f"only {left} of transaction {original} is left to reverse{of_part}"
             raise CommandFailed(attrs.evolve(failure_of(error), message=message, hint="nothing was sent")) from None
+        except InvalidArgument as error:
+            if error.reason != "SEVERAL_TARGETS":
+                raise
+            assert isinstance(recorded, Transaction)
+            raise several_targets(recorded, error.metadata) from None
 
     def send(sent_id: str) -> Transfer:
         try:
@@ -191,10 +207,13 @@ def reverse(
 
     warn_of_value_dates(context.printer, [value_date])
     with before_sending("transfer", tx_id):
-        recorded = find(context, original, LINEARIZABLE)
+        if not (pro_rata or account or prefix):
+            recorded = find(context, original, LINEARIZABLE)
+        elif (recorded := bank.get_transaction(original, timeout_s=context.left_s())) is None:
+            raise not_recorded(original, "nothing was sent")
     if amount is not None:
-        currency = currency_to_reverse(context, original, recorded, tx_id)
-        minor_units = read_amount("--amount", amount, parse_amount, currency, command="reverse")
+        unit = currency_to_reverse(context, original, recorded, currency, tx_id)
+        minor_units = read_amount("--amount", amount, parse_amount, unit, command="reverse")
     if not isinstance(recorded, Transaction):
         return send_once(context, tx_id, send)
     if any(leg.tx_id == original and leg.kind is LegKind.HOLD for leg in recorded.legs):
@@ -205,9 +224,12 @@ def reverse(
 
 
 def currency_to_reverse(
-    context: CommandContext, original: str, recorded: Transfer | Transaction | None, tx_id: str | None
+    context: CommandContext, original: str, recorded: Transfer | Transaction | None, code: str | None, tx_id: str | None
 ) -> Currency:
-    """Return the currency of the recorded payment, or else the only currency of the bank."""
+    """Return the currency with the given code, or else that of the recorded payment, or else the bank's only one."""
+    if code is not None:
+        with before_sending("transfer", tx_id):
+            return Currencies(context).named(code)
     if recorded:
         paid = recorded if isinstance(recorded, Transfer) else first_payment(original, recorded)
         return Currency(paid.currency, paid.exponent)
@@ -224,10 +246,17 @@ def first_payment(original: str, found: Transaction) -> Transfer:
     if not paid or original != found.tx_id:
         hint = f"see: {shell_command('bankctl status', found.tx_id)}"
         raise usage(f"{original} moved no money, and --amount is for a transfer", hint)
-    if len({leg.target for leg in paid}) > 1 and not is_one_waterfall(found.legs):
-        message = f"transaction {original} paid several accounts, and --amount does not say which one pays back"
-        raise usage(message + hidden_waterfall_note(paid), f"name a leg: {paid[0].tx_id}")
     return paid[0]
+
+
+def several_targets(found: Transaction, advised: Mapping[str, str]) -> CommandFailed:
+    """Return the failure for an amount that needs --pro-rata. `advised` has the arguments that the client advises."""
+    message = f"transaction {found.tx_id} paid several accounts, and --amount does not say which one pays back"
+    hint = SEE_GUIDE
+    if "pro_rata" in advised:
+        of_currency = f" --currency {advised['currency'] or 'default'}" if "currency" in advised else ""
+        hint = f"to let each leg return its share, add --pro-rata{of_currency}"
+    return usage(message + hidden_waterfall_note(filter(has_moved, found.legs)), hint)
 
 
 def find(context: CommandContext, tx_id: str, read: ReadMode) -> Transfer | Transaction | None:

@@ -7,27 +7,27 @@ recorded under its id.
 Copying is wrong if the id belongs to a partial reversal. The ledger cannot detect this, because that part may equal
 what is left. The client can: a full reversal leaves nothing, so if something is left, the recorded one was partial.
 
-The client also splits a partial refund of a transaction among its payments. It takes what is left of each payment, last
-first, until it has that amount. A retry copies the amounts of the recorded reversal if they have the same total.
+The client also splits an amount among the legs of a transaction: last first, or pro rata (shares.py). No arguments are
+recorded. So a call is a retry if the recorded legs reverse only legs that it selects, and give the payers its amount.
 """
 
-from collections.abc import Iterable, Sequence
-from typing import Final
+from collections.abc import Collection, Iterable, Sequence
 
 import attrs
 
 from bankd.base.text.times import rfc3339
+from bankd.client.core import shares
 from bankd.client.core.refusals import id_conflict, nothing_to_reverse, repeat_note
 from bankd.client.results import Transfer
-from bankd.client.toolkit.party import Party
-from bankd.client.toolkit.rows import hidden_waterfall_note, is_one_waterfall
-from bankd.client.toolkit.totals import add_up, is_charge
+from bankd.client.toolkit.party import WHOLE_BANK, payers_of
+from bankd.client.toolkit.refunds import Part, Refund
+from bankd.client.toolkit.totals import has_moved
 from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.validation import refuse
-from bankd.errors import BankError, Code, IdConflict, InvalidArgument, InvalidReversal, NotATransfer, Refusal
-from bankd.types import PAYMENT_KINDS, REVERSALS_MAX, LegKind
+from bankd.errors import BankError, Code, IdConflict, InvalidArgument, InvalidReversal, Refusal
+from bankd.types import REVERSALS_MAX, LegKind
 
-LEGS_NAMED_MAX: Final = 5  # in one message
+Plan = list[tuple[Transfer, int]]  # the legs to pay back, in this order, each with its amount
 
 
 def is_partial_reversal(recorded: Sequence[Transfer], original: Sequence[Transfer]) -> bool:
@@ -35,7 +35,7 @@ def is_partial_reversal(recorded: Sequence[Transfer], original: Sequence[Transfe
 
     A true answer counts only if `original` was read after `recorded`: a retry may overlap with the first try.
     """
-    paid = _paid(original)
+    paid = {row.tx_id: row for row in original if has_moved(row)}
     took_effect = all(row.ok and row.reverses in paid for row in recorded)
     return took_effect and any(row.reversed < row.amount for row in paid.values())
 
@@ -47,74 +47,117 @@ def conflict_with_partial(tx_id: str, original: str) -> IdConflict:
     return IdConflict(Refusal(Code.ALREADY_EXISTS, "ID_CONFLICT", message, metadata=metadata))
 
 
-def plan_full_reversal(
-    original: Transaction, recorded: Transaction | None, amount: int = 0
-) -> list[tuple[Transfer, int]]:
-    """Return the legs to pay back, last first, each with all that is left of it.
+def plan_reversal(
+    part: Part, refund: Refund, recorded: Transaction | None, reservation: Transaction | None = None
+) -> Plan:
+    """Return what a refund pays back of the legs that it has selected.
 
-    `recorded` is the transaction that already has the id of this reversal, if any. If it reverses `original`, this is a
-    retry, and gets its amounts. `amount` only goes into the error.
+    `recorded` is the transaction that already has the id of this refund, if any. `reservation` is the one that the
+    original may have settled. An amount without `pro_rata` needs a part that `has_order`.
 
     Raises:
-      InvalidReversal: nothing is left.
+      InvalidArgument: `currency` is missing or wrong.
+      IdConflict: `recorded` is another transaction than this refund.
+      InvalidReversal: nothing is left, or less than the amount.
     """
-    paid = _paid(original.legs)
-    if recorded is not None and all(leg.reverses in paid for leg in recorded.legs):
-        return [(paid[leg.reverses], leg.amount) for leg in recorded.legs]
-    if left := [(leg, leg.amount - leg.reversed) for leg in paid.values() if leg.reversed < leg.amount]:
+    payers = payers_of(part.paid)
+    if refund.pro_rata and part.paid:
+        currency = part.currency(refund.currency)
+        payers &= {leg.source for leg in part.paid if leg.currency == currency}
+    if recorded is not None and (repeated := _repeat(part, refund, recorded, payers)):
+        return repeated
+    left = _all_that_is_left(part, refund)
+    most = _gain(payers, left)
+    if most <= 0 and (refund.pro_rata or part.party != WHOLE_BANK):
+        why = f"the payers of {part.name} would get nothing back"
+        raise nothing_to_reverse(part.original.tx_id, why, refund.amount or 0)
+    if refund.amount is None:
         return left
-    why = "was reversed already" if paid else "moved no money"
-    if not paid and any(leg.ok and leg.kind is LegKind.HOLD for leg in original.legs):
-        why += " (a hold is released, and only its captures are reversed)"
-    raise nothing_to_reverse(original.tx_id, f"transaction {original.tx_id} {why}", amount)
+    if refund.amount > most:
+        raise _too_much(part, most, refund.amount)
+    if not refund.pro_rata:
+        return _first_of(_by_sources(left, part.original, reservation), refund.amount)
+    legs = [leg for leg, _ in left]
+    amounts = shares.pro_rata(legs, payers, refund.amount, most)
+    return [(leg, amount) for leg, amount in zip(legs, amounts, strict=True) if amount]
 
 
-def plan_partial_reversal(
-    original: Transaction, recorded: Transaction | None, amount: int
-) -> list[tuple[Transfer, int]]:
-    """Return the first legs of `plan_full_reversal`, with amounts whose total is `amount`.
+def _repeat(part: Part, refund: Refund, recorded: Transaction, payers: Collection[str]) -> Plan:
+    """Return the recorded amounts if the call is a retry. Otherwise raise IdConflict, or leave that to the ledger."""
+    paid = {leg.tx_id: leg for leg in part.paid}
+    if not all(leg.reverses in paid for leg in recorded.legs):
+        if refund == Refund():  # The ledger names the fields that differ.
+            return []
+        raise id_conflict(recorded.tx_id, ["reverses"], None)
+    plan = [(paid[leg.reverses], leg.amount) for leg in recorded.legs]
+    if refund.amount is not None and _gain(payers, plan) != refund.amount:
+        raise id_conflict(recorded.tx_id, ["amount"], None)
+    return plan
 
-    Raises:
-      InvalidArgument: the payments have several targets or currencies, and are not one waterfall.
-      IdConflict: `recorded` is not a reversal of `original` with this total.
-      InvalidReversal: less than `amount` is left.
-    """
-    paid = _paid(original.legs)
-    if not is_one_waterfall(original.legs):
-        advice = _refund_advice(original, amount)
-        check_one_target(original.tx_id, paid.values(), advice + hidden_waterfall_note(paid.values()))
-    if recorded is not None:
-        is_reversal = all(leg.reverses in paid for leg in recorded.legs)
-        if not is_reversal or sum([leg.amount for leg in recorded.legs]) != amount:
-            raise id_conflict(recorded.tx_id, ["amount" if is_reversal else "reverses"], None)
+
+def _all_that_is_left(part: Part, refund: Refund) -> Plan:
+    """Return the rest of each leg, last first. Raises InvalidReversal."""
+    left = [(leg, leg.amount - leg.reversed) for leg in part.paid if leg.reversed < leg.amount]
+    if not refund.is_plain and any(leg.reverses for leg, _ in left):  # The ledger would not see a share of 0.
+        why = "includes a refund, which cannot be reversed"
+    elif left:
+        return left
+    elif part.paid:
+        why = "was reversed already"
+    elif any(leg.ok and leg.kind is LegKind.HOLD for leg in part.legs):
+        why = "moved no money (a hold is released, and only its captures are reversed)"
+    else:
+        why = "moved no money"
+    raise nothing_to_reverse(part.original.tx_id, f"{part.name} {why}", refund.amount or 0)
+
+
+def _gain(payers: Collection[str], plan: Plan) -> int:
+    """Return what the payers get back, less what they give back."""
+    to_payers = sum([amount for leg, amount in plan if leg.source in payers])
+    return to_payers - sum([amount for leg, amount in plan if leg.target in payers])
+
+
+def _too_much(part: Part, left: int, amount: int) -> InvalidReversal:
+    message = f"{left} of {part.name} is left to reverse, {amount} needed (minor units): nothing was sent"
+    metadata = {"reverses": part.original.tx_id, "available": str(left), "needed": str(amount)}
+    return InvalidReversal(Refusal(Code.FAILED_PRECONDITION, "INVALID_REVERSAL", message, metadata=metadata))
+
+
+def _first_of(left: Plan, amount: int) -> Plan:
+    """Take what is left of each leg until the total is `amount`."""
     plan, missing = [], amount
-    for leg, available in plan_full_reversal(original, recorded, amount):
-        plan.append((leg, min(available, missing)))
+    for leg, available in left:
+        if missing > 0:
+            plan.append((leg, min(available, missing)))
         missing -= available
-        if missing <= 0:
-            return plan
-    left = amount - missing
-    message = (
-        f"{left} of transaction {original.tx_id} is left to reverse, {amount} needed (minor units): nothing was sent"
-    )
-    metadata = {"reverses": original.tx_id, "available": str(left), "needed": str(amount)}
-    raise InvalidReversal(Refusal(Code.FAILED_PRECONDITION, "INVALID_REVERSAL", message, metadata=metadata))
+    return plan
 
 
-def check_whole(original: Transaction, party: Party) -> None:
-    """Raise InvalidArgument if a party's line shows only a part of `original`, whose refund would pay others back."""
-    if party.stands_for(original.legs):
-        return
-    own = [leg.tx_id for leg in party.legs_of(original.legs) if is_charge(leg)]
-    calls = ", ".join(f"reverse({leg_id!r})" for leg_id in own[:LEGS_NAMED_MAX])
-    if len(own) > LEGS_NAMED_MAX:
-        calls += f", and {len(own) - LEGS_NAMED_MAX} more"
-    for_part = f"to refund this part, reverse its legs: {calls}" if own else "this part has no leg to refund"
-    message = (
-        f"the line of {party.account or party.prefix} is only a part of {original.tx_id}, so nothing was sent "
-        f"(to refund the whole payment, pass its id {original.tx_id!r}; {for_part})"
-    )
-    raise InvalidArgument(refuse("PART_OF_PAYMENT", message, reverses=original.tx_id))
+def settled_hold(part: Part) -> str:
+    """Return the id of a hold whose reservation may give the order of several sources, or else ""."""
+    if len({leg.source for leg in part.paid}) < 2:
+        return ""
+    return next((leg.hold or leg.named_hold for leg in part.original.legs if leg.kind is LegKind.CAPTURE), "")
+
+
+def _by_sources(left: Plan, settlement: Transaction, reservation: Transaction | None) -> Plan:
+    """Sort the legs of a settlement by the sources of its reservation, last first. Leave other legs as they are.
+
+    The transfers of an excess follow all captures, and begin at the first source again. So in the order of the legs,
+    a customer would get free credit back before the credit that she has paid for.
+    """
+    holds = [leg for leg in reservation.legs if leg.kind is LegKind.HOLD] if reservation else []
+    numbers = {hold.tx_id: hold.leg for hold in holds}
+    later_holds = iter(holds)  # A reservation may name a source twice.
+    places: dict[str, int | None] = {}
+    for leg in settlement.legs:
+        if leg.kind is LegKind.CAPTURE:
+            places[leg.tx_id] = numbers.get(leg.hold or leg.named_hold)
+        elif leg.kind in (LegKind.TRANSFER, LegKind.EMPTY):
+            places[leg.tx_id] = next((hold.leg for hold in later_holds if hold.source == leg.source), None)
+    if None in places.values():
+        return left
+    return sorted(left, key=lambda rest: places[rest[0].tx_id] or 0, reverse=True)
 
 
 def check_one_target(tx_id: str, rows: Iterable[Transfer], advice: str) -> None:
@@ -141,36 +184,3 @@ def with_limit(original: Transfer, refused: Transfer, error: BankError) -> BankE
         message += repeat_note(rfc3339(refused.time_ns))
     metadata = {**error.metadata, "limit": str(REVERSALS_MAX)}
     return InvalidReversal(attrs.evolve(error.refusal, message=message, metadata=metadata))
-
-
-def with_advice(error: NotATransfer, original: Transaction, amount: int) -> NotATransfer:
-    """Name the call that refunds `amount` of a transaction, whose id `reverse` could not take."""
-    message = f"{original.tx_id} has several legs ({_refund_advice(original, amount)})"
-    return NotATransfer(attrs.evolve(error.refusal, message=message))
-
-
-def _refund_advice(original: Transaction, amount: int) -> str:
-    """Say how to refund a part of a transaction. A call is advised only if enough is left for it."""
-    paid = _paid(original.legs).values()
-    left = {leg.tx_id: leg.amount - leg.reversed for leg in original.legs if is_charge(leg)}
-    if not left:
-        return "it made no payment that can be refunded"
-    if len({leg.currency for leg in paid}) > 1:  # The largest leg of an exchange may be the one that paid the customer.
-        whole = f"reverse_transaction({original.tx_id!r})"
-        return f"it has several currencies: refund each leg by its own id, or all of them with {whole}"
-    if amount < 1:
-        return "the amount of a refund must be 1 or more minor units"
-    [rest] = add_up([*filter(is_charge, original.legs)], lambda leg: left[leg.tx_id])
-    if amount > rest.total:
-        return f"only {rest.total} minor units of it are left to refund"
-    can_be_shared = is_one_waterfall(original.legs) or len({leg.target for leg in paid}) == 1
-    if can_be_shared and all(map(is_charge, paid)):
-        return f"to refund a part, call reverse_transaction({original.tx_id!r}, amount={amount})"
-    largest = max(filter(is_charge, original.legs), key=lambda leg: left[leg.tx_id])
-    call = f"reverse({largest.tx_id!r}, {min(amount, left[largest.tx_id])})"
-    return f"refund each leg by its own id: {call} takes money back from {largest.target}"
-
-
-def _paid(rows: Sequence[Transfer]) -> dict[str, Transfer]:
-    """Return the rows that moved money by their ids, last first."""
-    return {row.tx_id: row for row in reversed(rows) if row.ok and row.kind in PAYMENT_KINDS}

@@ -13,6 +13,8 @@ from bankd.client.pages import Page
 from bankd.client.result_parts import EXPONENT, NO_FIELDS, currency_json, without_none
 from bankd.client.results import Transfer
 from bankd.client.toolkit.argument_types import IntLike, TextLike, TimeLike
+from bankd.client.toolkit.party import Party
+from bankd.client.toolkit.rows import has_all_legs
 from bankd.client.transaction_results import Transaction
 from bankd.types import ReadMode
 from bankd.values.json_result import Json, fields_json, json_result
@@ -77,7 +79,7 @@ class Payment:
     reference: str = ""
     labels: Mapping[str, str] = NO_FIELDS
     value_date: date | None = None
-    refunded: int = 0  # how much has been paid back, in `currency`
+    refunded: int = 0  # how much of the total in `currency` has been paid back; compare it with `totals`, not `amount`
     account: str = ""
     passed_on: int = 0  # what the account both got and paid, as a card does whose `amount` is 0
     balance: int | None = None  # in the list of an account, its balance after this payment
@@ -91,6 +93,15 @@ class Payment:
         """When it was recorded, in UTC."""
         return to_datetime(self.time_ns)
 
+    @property
+    def is_part(self) -> bool:
+        """Whether the line shows only a part of its payment, as that of one seller of two does.
+
+        `tx_id` still means the whole payment. For a tenant, this is also true if any leg is hidden.
+        """
+        party = Party(self.account, self._prefix)
+        return not (has_all_legs(self.transaction) and party.stands_for(self.transaction.legs))
+
     def to_dict(self) -> Json:
         """Return the fields ready for JSON, without `transaction` and `holds`."""
         return without_none(
@@ -100,6 +111,7 @@ class Payment:
                 "amount": str(self.amount),
                 **currency_json(self.currency, self.exponent),
                 "moved": self.moved,
+                "is_part": self.is_part,
                 "totals": {code: str(total) for code, total in self.totals.items()},
                 "refunded": str(self.refunded) if self.refunded else None,
                 "index": str(self.index),

@@ -17,6 +17,10 @@ class Party(NamedTuple):
     account: str = ""
     prefix: str = ""
 
+    @property
+    def name(self) -> str:
+        return self.account or self.prefix
+
     def owns(self, account: str) -> bool:
         """Whether an account is one of the party's."""
         return account == self.account if self.account else account.startswith(self.prefix)
@@ -42,8 +46,13 @@ class Party(NamedTuple):
         moved = [*filter(has_moved, legs)]
         if len(self.legs_of(moved)) == len(moved):
             return True
-        payers = [account for sums in add_up(moved) for account in sums.paid if sums.change(account) < 0]
+        payers = payers_of(moved)
         return bool(payers) and all(map(self.owns, payers))
 
 
 WHOLE_BANK: Final = Party()
+
+
+def payers_of(moved: Sequence[Transfer]) -> set[str]:
+    """Return the accounts that paid more than they got in these legs, which all moved money."""
+    return {account for sums in add_up(moved) for account in sums.paid if sums.change(account) < 0}

@@ -22,6 +22,11 @@ def charged_hold(row: Transfer) -> str:
     return row.memo.removeprefix(LATE_CHARGE_MEMO) if row.memo.startswith(LATE_CHARGE_MEMO) else ""
 
 
+def has_all_legs(transaction: Transaction) -> bool:
+    """Whether no leg is hidden. A tenant gets only the legs that name one of its accounts (K49)."""
+    return len(transaction.legs) >= transaction.legs[0].legs
+
+
 def is_one_waterfall(legs: Sequence[Transfer]) -> bool:
     """Whether all legs that moved money belong to one waterfall. Its order then says whose part an amount is."""
     numbers = [leg.leg for leg in legs if leg.ok and leg.kind in PAYMENT_KINDS]

@@ -20,6 +20,7 @@ from bankd.client.spending.excess import Charge, needs_plain_legs
 from bankd.client.spending.operations import charging_legs, default_code, recorded_reservation
 from bankd.client.spending.settlements import recorded_legs, settling_legs
 from bankd.client.spending.sources import choose, recorded_sources
+from bankd.client.toolkit.refunds import Refund
 from bankd.client.transaction_operations import reversing_legs
 from bankd.core.labels import OUTBOX_LABEL
 from bankd.errors import BankError, Code, Refusal, TransferRefused
@@ -174,8 +175,9 @@ async def plan(bank: Bank, entry: Entry, recorded: Transaction | None) -> str:
             first_legs = [] if recorded is None else charge.recorded_legs(recorded)
             steps = first_legs or await _charging_legs(bank, charge, entry.tx_id)
             fields["memo"], fields["labels"] = charge.memo_and_labels(steps, fields.get("memo", ""), fields["labels"])
-        case "reverse_transaction":
-            steps = await reversing_legs(bank, call["original"], call["amount"], call["force"], entry.tx_id)
+        case "reverse_transaction" | "reverse_part":
+            refund = Refund(**{name: call[name] for name in attrs.fields_dict(Refund) if name in call})
+            steps = await reversing_legs(bank, call["original"], refund, call["force"], entry.tx_id)
         case _:
             raise _too_new(entry)
     return encode(steps, **fields)

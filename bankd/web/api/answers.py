@@ -207,8 +207,11 @@ class Payment(_InCurrency, total=False):
     state: Required[PaymentState]
     amount: Required[Money]
     moved: Required[Annotated[bool, Field(description="Money has moved.")]]
+    is_part: Required[
+        Annotated[bool, Field(description="The line shows only a part. Its `tx_id` alone means the whole payment.")]
+    ]
     totals: Required[Annotated[dict[str, Money], Field(description="By the code of the currency, without a sign.")]]
-    refunded: Money
+    refunded: Annotated[Money, Field(description="How much of the total was paid back. Compare it with `totals`.")]
     index: Required[Index]
     time: Required[Time]
     memo: str

@@ -293,8 +293,17 @@ class NewCapture(_Capture, total=False):
 
 
 class NewReversal(_Notes, total=False):
-    original: Required[Annotated[str, _about("The id of a transfer, a capture, a leg or a transaction.", minLength=1)]]
+    original: Required[
+        Annotated[
+            str,
+            _about("The id of a transfer, a capture, a leg or a transaction. Alone, it means all of it.", minLength=1),
+        ]
+    ]
     amount: Rest
+    pro_rata: Annotated[bool, _about("With `amount`: every leg returns the same fraction of what is left of it.")]
+    currency: Annotated[str, _about("With `pro_rata`: the currency of `amount`. Required if the payment has several.")]
+    account: Annotated[str, _about("Pay back only the legs from or to this account.", minLength=1, maxLength=128)]
+    prefix: Annotated[str, _about("The same for all accounts whose ids begin with this.", minLength=1, maxLength=128)]
     force: Force
     labels: Labels
 

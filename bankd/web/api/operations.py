@@ -285,12 +285,18 @@ async def dry_run(bank: BankClient, given: inputs.NewDryRun) -> Json:
 async def create_reversal(bank: BankClient, given: inputs.NewReversal, key: str) -> object:
     """Pay a transfer or a transaction back.
 
+    An id alone means the whole payment, even if it comes from a line of 20.00 in a cart of 320.00. To refund only a
+    line that has `is_part`, add its `account` or `prefix`.
+
     An `amount` works for a transfer, a capture, one leg such as `order-7#2`, a waterfall, and a transaction whose
-    payments have one target. The last leg is paid back first, and none by more than it moved. The answer's `parts` and
+    payments have one target. With `pro_rata` it works for any transaction: each leg returns its share, and the payers
+    get exactly the amount. The last leg is paid back first, and none by more than it moved. The answer's `parts` and
     `total` say what was paid back. In `total`, money that was passed on counts once.
     """
-    if await _is_one_transfer(bank, given["original"]):
-        row = await bank.reverse(**given, tx_id=key)
+    selects_legs = given.get("pro_rata") or given.keys() & {"currency", "account", "prefix"}
+    if not selects_legs and await _is_one_transfer(bank, given["original"]):
+        arguments: dict[str, Any] = {name: value for name, value in given.items() if name != "pro_rata"}
+        row = await bank.reverse(**arguments, tx_id=key)
         parts = [row]
     else:
         reversal = await bank.reverse_transaction(**given, tx_id=key)

@@ -328,9 +328,26 @@ def test_a_reversal_that_is_not_sent_does_not_report_what_else_has_its_id(ask, o
     assert (ran.exit, ran.out, "nothing was sent" in ran.err) == (Exit.REFUSED, "", True)
 
 
-def test_the_advice_for_a_part_of_a_transaction_names_a_leg_that_moved_money(ask):
+def test_the_advice_for_a_part_of_a_transaction_names_the_flags_that_work(ask, server):
+    add_currencies(server)
     ask("submit --tx-id t --leg 'open eve' --leg 'transfer acct1 eve 2' --leg 'transfer acct1 acct2 1'")
-    assert "(name a leg: t#2)" in ask("reverse t --amount 1").err
+    ask("submit --tx-id fx --leg 'transfer acct1 acct2 2' --leg 'transfer ext:JPY ann:JPY 300'")
+    advice = {"t": ("--pro-rata", ["50", "100"]), "fx": ("--pro-rata --currency default", ["225", "150"])}
+    for original, (flags, amounts) in advice.items():
+        assert f"add {flags})" in ask(f"reverse {original} --amount 1.50").err
+        ran = ask(f"reverse {original} --amount 1.50 {flags} -o json")
+        assert ran.exit is Exit.OK, ran.err
+        assert [leg["amount"] for leg in ran.json["legs"]] == amounts
+    assert "only 75 JPY of transaction fx is left" in ask("reverse fx --amount 76 --pro-rata --currency JPY").err
+    assert "transactions.md" in ask("reverse t --amount 1.51").err
+
+
+@pytest.mark.parametrize("flags", ["--account ''", "--prefix ''", "--account fees --prefix f", "--pro-rata"])
+def test_a_refund_whose_part_is_unclear_sends_nothing(ask, flags):
+    ask(ORDER)
+    assert ask(f"reverse order {flags}").exit is Exit.USAGE
+    assert "fees -> acct1  0.30" in (out := ask("reverse order --prefix fe").out)
+    assert "acct2" not in out
 
 
 def test_a_node_of_an_older_program_gets_no_transaction(ask, server):

@@ -30,18 +30,32 @@ def line_of(bank, payments, owner):
     ],
 )
 def test_a_line_that_stands_for_its_payment_refunds_all_of_it(bank, payments, owner):
-    bank.reverse(line_of(bank, payments, owner))
+    line = line_of(bank, payments, owner)
+    assert line.is_part is line.to_dict()["is_part"] is False
+    bank.reverse(line)
     assert {account.balance for account in bank.iter_accounts()} == {0}
 
 
 @pytest.mark.parametrize(
-    ("payments", "owner", "leg"), [(CART, "seller:a", 1), (WITH_FEE, "fees", 2), (SHARED, "wallet:b", 2)]
+    ("payments", "owner", "advice"),
+    [
+        (CART, "seller:a", "account='seller:a'"),
+        (WITH_FEE, "fees", "transactions.md"),
+        (SHARED, "wallet:b", "wallet:b'"),
+    ],
 )
-def test_a_part_is_refused_before_anything_is_sent_but_a_retry_gets_its_outcome(bank, payments, owner, leg):
+def test_a_part_is_refused_before_anything_is_sent_but_a_retry_gets_its_outcome(bank, payments, owner, advice):
     line = line_of(bank, payments, owner)
+    assert line.is_part is line.to_dict()["is_part"] is True
     for refund in bank.reverse, bank.reverse_transaction:
         for amount in None, 1:
-            with pytest.raises(InvalidArgument, match=rf"pass its id 'order'.*reverse\('order#{leg}'\)"):
+            with pytest.raises(InvalidArgument, match=f"only a part of order.*{advice}"):
                 refund(line, amount=amount, tx_id="refund")
     assert not bank.reverse("order", tx_id="refund").repeated
     assert bank.reverse(line, tx_id="refund").repeated
+
+
+def test_a_part_is_refunded_with_its_account(bank):
+    line = line_of(bank, CART, "seller:a")
+    bank.reverse_transaction(line, account=line.account)
+    assert [account.balance for account in bank.iter_accounts()] == [-300, 0, 300]

@@ -118,3 +118,28 @@ def test_amount_of_a_transaction_with_several_targets_is_invalid(client):
     client.submit([legs.transfer("paid", "shop", 9), legs.transfer("paid", "gift", 1)], tx_id="split")
     with pytest.raises(errors.InvalidArgument, match="split pays several accounts"):
         client.reverse_transaction("split", amount=1)
+
+
+@pytest.mark.parametrize("force", [False, True])
+@pytest.mark.parametrize("is_by_hand", [False, True], ids=["settle", "separate transfer"])
+def test_refund_of_an_excess_goes_by_the_sources_and_not_by_the_legs(bank, is_by_hand, force):
+    """The plan was busy when the job reserved, and paid the excess when it was free again."""
+    bank.create_account("usage")
+    for source, balance in {"plan": 100, "paid": 1000}.items():
+        bank.create_account(source, initial_balance=balance)
+    bank.hold("plan", "usage", 90, tx_id="other")
+    bank.reserve(["plan", "paid"], "usage", 50, tx_id="job")
+    bank.release("other")
+    if is_by_hand:
+        captures = [legs.capture(bank.get_hold(hold_id)) for hold_id in ("job#1", "job#2")]
+        bank.submit([*captures, legs.transfer("plan", "usage", 50, force=force)], tx_id="cost")
+    else:
+        bank.settle("job", 100, beyond_hold=True, force=force, tx_id="cost")
+    for _ in range(2):
+        assert returned(bank.reverse_transaction("cost", amount=45, tx_id="r")) == [("paid", 40), ("plan", 5)]
+
+
+def test_capture_beside_a_transfer_from_no_source_keeps_the_order_of_the_legs(client):
+    client.transfer("paid", "gift", 5)
+    client.submit([legs.capture(client.hold("paid", "shop", 10)), legs.transfer("gift", "shop", 5)], tx_id="t")
+    assert returned(client.reverse_transaction("t", amount=6)) == [("gift", 5), ("paid", 1)]

@@ -1,0 +1,68 @@
+"""Advise a call in place of a refund that is refused. A call is named only if it can be planned as things stand."""
+
+import attrs
+
+from bankd.client.core.reversals import plan_reversal
+from bankd.client.toolkit.party import Party
+from bankd.client.toolkit.refunds import SEE_GUIDE, Part, Refund, select
+from bankd.client.toolkit.rows import hidden_waterfall_note
+from bankd.client.transaction_results import Transaction
+from bankd.core.ledger.validation import refuse
+from bankd.errors import BankError, InvalidArgument, InvalidReversal, NotATransfer
+
+
+def several_targets(part: Part, refund: Refund) -> InvalidArgument:
+    """Return the error for an amount that does not say which legs pay it back."""
+    advice, metadata = _advice(part.original, refund)
+    message = f"{part.name} pays several accounts, so an amount alone does not say which one pays back"
+    return InvalidArgument(
+        refuse("SEVERAL_TARGETS", f"{message} ({advice}{hidden_waterfall_note(part.paid)})", **metadata)
+    )
+
+
+def part_of_payment(original: Transaction, party: Party, refund: Refund) -> InvalidArgument:
+    """Return the error for a line that shows only a part of `original`, whose refund would pay others back."""
+    of_line = attrs.evolve(refund, account=party.account or None, prefix=None if party.account else party.prefix)
+    advice, metadata = _advice(original, of_line)
+    message = (
+        f"the line of {party.name} is only a part of {original.tx_id}, whose id alone means the whole payment, "
+        f"so nothing was sent ({advice})"
+    )
+    return InvalidArgument(refuse("PART_OF_PAYMENT", message, reverses=original.tx_id, **metadata))
+
+
+def several_legs(error: NotATransfer, original: Transaction, amount: int) -> NotATransfer:
+    """Name the call that refunds `amount` of a transaction, whose id `reverse` could not take."""
+    advice, _ = _advice(original, Refund(amount))
+    return NotATransfer(attrs.evolve(error.refusal, message=f"{original.tx_id} has several legs ({advice})"))
+
+
+def _advice(original: Transaction, wanted: Refund) -> tuple[str, dict[str, str]]:
+    """Return the advice, and the arguments of its call as metadata, from which `bankctl` makes a command."""
+    if wanted.amount is not None and wanted.amount < 1:
+        return "the amount of a refund must be 1 or more minor units", {}
+    try:
+        refund = _workable(original, wanted)
+    except InvalidReversal as error:
+        return f"only {error.left} minor units of it are left to refund; {SEE_GUIDE}", {}
+    except BankError:
+        return SEE_GUIDE, {}
+    arguments = "".join(f", {name}={value!r}" for name, value in refund.given().items())
+    purpose = "to let each leg return its share" if refund.pro_rata else "to refund this part"
+    if refund.currency != wanted.currency:
+        purpose = f"if the amount is in {refund.currency or 'the default currency'}, {purpose}"
+    metadata = {name: "true" if value is True else str(value) for name, value in refund.given().items()}
+    return f"{purpose}, call reverse_transaction({original.tx_id!r}{arguments})", metadata
+
+
+def _workable(original: Transaction, wanted: Refund) -> Refund:
+    """Add `pro_rata` and the first currency if the amount needs them. Raises the error that this refund would get."""
+    part = select(original, wanted)
+    if wanted.amount is not None and not part.has_order:
+        wanted = attrs.evolve(wanted, pro_rata=True)
+        if wanted.currency is None and len({leg.currency for leg in part.paid}) > 1:
+            wanted = attrs.evolve(wanted, currency=part.paid[-1].currency)
+        part = select(original, wanted)  # A tenant may be allowed an amount, but not `pro_rata`.
+    if any(leg.reverses for leg, _ in plan_reversal(part, wanted, None)):
+        raise InvalidArgument(refuse("INVALID_REVERSAL", "a refund cannot be reversed"))
+    return wanted

@@ -1,0 +1,98 @@
+"""Scale the legs of a payment by one fraction, and round them to minor units.
+
+If each leg were rounded alone, the payers would get a cent too much or too little, and a clearing account would not
+return to 0. So the legs are rounded together, as a flow in a graph:
+
+- Each leg is an edge from its source to its target, and carries its exact share.
+- One more edge leads from each account to PAYERS or to OTHERS, and carries the account's balance of these shares.
+- An account that pays and gets in turns has a node for each turn, and an edge carries its balance to the next turn.
+  Otherwise rounding could take a cent from a clearing account before a later leg brings it.
+
+The edges of each node add up to a whole number. So a node that has one edge with a fraction has a second one, and these
+edges form cycles. Moving money around a cycle changes no node's sum, and makes one more edge whole. No edge passes a
+whole number, so each ends within one minor unit of its exact share.
+
+All flows are multiplied by the denominator of the fraction, which keeps them integers.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Sequence
+from typing import Final, NamedTuple
+
+from bankd.client.results import Transfer
+
+Node = tuple[str, int]  # an account and the number of its turn
+Step = tuple[int, int]  # the number of an edge, and 1 to go along it or -1 to go against it
+
+PAYERS: Final = ("", 0)
+OTHERS: Final = ("", 1)
+
+
+class Edge(NamedTuple):
+    tail: Node
+    head: Node
+    flow: int
+
+
+def pro_rata(legs: Sequence[Transfer], payers: Collection[str], amount: int, most: int) -> list[int]:
+    """Return `amount / most` of what is left of each leg. `most` is what is left for the `payers`, who get `amount`.
+
+    The legs come in the order in which they are paid back, and something is left of each.
+    """
+    # The ledger limits each leg, but not what the payers get on balance. If they also got money, such as a cashback,
+    # refunds that race could give them a cent too much. A leg that is always rounded up runs out before that.
+    rounded_up = len(legs) - 1 if any(leg.target in payers for leg in legs) else None
+    flows = _round(_edges(legs, payers, amount), most, rounded_up)
+    return [flow // most for flow in flows[: len(legs)]]
+
+
+def _edges(legs: Sequence[Transfer], payers: Collection[str], amount: int) -> list[Edge]:
+    """Return the edges of the legs, and then those of the balances."""
+    of_legs, of_balances = [], []
+    balances, turns, last_signs = Counter[str](), Counter[str](), dict[str, int]()
+    for leg in legs:
+        flow = (leg.amount - leg.reversed) * amount
+        for account, sign in (leg.source, -1), (leg.target, 1):
+            if last_signs.setdefault(account, sign) != sign:
+                of_balances.append(Edge((account, turns[account]), (account, turns[account] + 1), balances[account]))
+                turns[account] += 1
+                last_signs[account] = sign
+            balances[account] += sign * flow
+        of_legs.append(Edge((leg.source, turns[leg.source]), (leg.target, turns[leg.target]), flow))
+    for account, balance in balances.items():
+        of_balances.append(Edge((account, turns[account]), PAYERS if account in payers else OTHERS, balance))
+    return of_legs + of_balances
+
+
+def _round(edges: Sequence[Edge], unit: int, rounded_up: int | None) -> list[int]:
+    """Return the flow of each edge as a multiple of `unit`. The edge with the number `rounded_up` does not shrink."""
+    flows = [edge.flow for edge in edges]
+    fractional = defaultdict[Node, dict[int, int]](dict)  # the steps that lead away from each node
+    for number, edge in enumerate(edges):
+        if edge.flow % unit:
+            fractional[edge.tail][number], fractional[edge.head][number] = 1, -1
+    for start, steps in fractional.items():
+        while steps:
+            cycle = _find_cycle(start, edges, fractional)
+            forward = min([-sign * flows[number] % unit for number, sign in cycle])
+            backward = min([sign * flows[number] % unit for number, sign in cycle])
+            shorter = 1 if forward <= backward else -1
+            direction = next((sign for number, sign in cycle if number == rounded_up), shorter)
+            for number, sign in cycle:
+                flows[number] += sign * (forward if direction > 0 else -backward)
+                if flows[number] % unit == 0:
+                    del fractional[edges[number].tail][number], fractional[edges[number].head][number]
+    return flows
+
+
+def _find_cycle(node: Node, edges: Sequence[Edge], fractional: dict[Node, dict[int, int]]) -> list[Step]:
+    """Follow edges with a fraction until a node comes again, and return the steps since its first visit."""
+    path: list[Step] = []
+    visited: dict[Node, int] = {}
+    while node not in visited:
+        visited[node] = len(path)
+        came_by = path[-1][0] if path else None
+        number, sign = next(step for step in fractional[node].items() if step[0] != came_by)
+        path.append((number, sign))
+        node = edges[number].head if sign > 0 else edges[number].tail
+    return path[visited[node] :]

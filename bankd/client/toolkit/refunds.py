@@ -1,0 +1,146 @@
+"""Check the arguments of a refund, and select the legs that they name. This module reads nothing."""
+
+from collections.abc import Sequence
+from typing import Final, Self
+
+import attrs
+
+from bankd.client.results import Transfer
+from bankd.client.toolkit.arguments import flag, money, text
+from bankd.client.toolkit.party import WHOLE_BANK, Party, payers_of
+from bankd.client.toolkit.rows import has_all_legs, is_one_waterfall
+from bankd.client.toolkit.totals import has_moved
+from bankd.client.transaction_results import Transaction
+from bankd.core.ledger.validation import refuse, validate_account_id, validate_amount
+from bankd.errors import Code, InvalidArgument, NotAllowed, Refusal
+
+SEE_GUIDE: Final = 'see "Refund a payment" in docs/guide/transactions.md'
+
+
+@attrs.frozen
+class Refund:
+    """The arguments of `reverse_transaction` that say how much it pays back."""
+
+    amount: int | None = None
+    pro_rata: bool = False
+    currency: str | None = None
+    account: str | None = None
+    prefix: str | None = None
+
+    @classmethod
+    def of(cls, amount: object, pro_rata: object, currency: object, account: object, prefix: object) -> Self:
+        """Return the checked arguments. Raises TypeError, ValueError or InvalidArgument."""
+        refund = cls(
+            None if amount is None else money("amount", amount),
+            flag("pro_rata", pro_rata),
+            None if currency is None else text("currency", currency),
+            _accounts("account", account),
+            _accounts("prefix", prefix),
+        )
+        if refund.amount is not None and (refusal := validate_amount(refund.amount)):
+            raise InvalidArgument(refusal)
+        if refund.pro_rata and amount is None:
+            raise ValueError("pro_rata needs an amount (to refund all that is left, give neither)")
+        if currency is not None and not refund.pro_rata:
+            raise ValueError("currency is that of an amount with pro_rata, so give both or leave it out")
+        if account is not None and prefix is not None:
+            raise ValueError("give account or prefix, but not both")
+        return refund
+
+    @property
+    def party(self) -> Party:
+        return Party(self.account or "", self.prefix or "")
+
+    @property
+    def is_plain(self) -> bool:
+        """Whether it has no argument but perhaps an amount."""
+        return not self.pro_rata and self.party == WHOLE_BANK
+
+    def given(self) -> dict[str, object]:
+        """Return the arguments that differ from their defaults."""
+        return attrs.asdict(self, filter=lambda field, value: value is not field.default)
+
+
+def _accounts(name: str, value: object) -> str | None:
+    if value is None:
+        return None
+    if not (checked := text(name, value)):  # An unset variable must not refund the whole payment.
+        raise ValueError(f"{name} is empty: give a value, or leave it out")
+    if refusal := validate_account_id(checked, system_allowed=True):
+        raise InvalidArgument(refusal)
+    return checked
+
+
+@attrs.frozen
+class Part:
+    """The legs of a transaction that a refund may pay back. `party` is the whole bank if these are all legs."""
+
+    original: Transaction
+    party: Party = WHOLE_BANK
+
+    @property
+    def name(self) -> str:
+        """What messages call it."""
+        whole = f"transaction {self.original.tx_id}"
+        return whole if self.party == WHOLE_BANK else f"the part of {self.party.name} in {whole}"
+
+    @property
+    def legs(self) -> list[Transfer]:
+        return self.party.legs_of(self.original.legs)
+
+    @property
+    def paid(self) -> list[Transfer]:
+        """The legs that moved money, last first."""
+        return [leg for leg in reversed(self.legs) if has_moved(leg)]
+
+    @property
+    def has_order(self) -> bool:
+        """Whether an amount alone says which legs pay back: they have one target, or they are one waterfall."""
+        has_one_target = len({leg.target for leg in self.paid}) <= 1  # An account has one currency.
+        return has_one_target or is_one_waterfall(self.original.legs) or is_one_waterfall(self.legs)
+
+    def currency(self, given: str | None) -> str:
+        """Return the currency of an amount with `pro_rata`. Raises InvalidArgument."""
+        codes = [*dict.fromkeys(leg.currency for leg in reversed(self.paid))]
+        choices = " or ".join(map(repr, codes))
+        if given is None and len(codes) > 1:
+            message = f"{self.name} has several currencies, so nothing was sent (give the amount's currency: {choices})"
+            raise InvalidArgument(refuse("SEVERAL_CURRENCIES", message))
+        if given is not None and given not in codes:
+            message = f"{self.name} paid nothing in {given[:16]!r}, so nothing was sent (its currency is {choices})"
+            raise InvalidArgument(refuse("CURRENCY_NOT_PAID", message))
+        return codes[0] if given is None else given
+
+
+def select(original: Transaction, refund: Refund) -> Part:
+    """Return the legs that a refund is about.
+
+    Raises:
+      NotAllowed: the caller does not see all legs, and the refund needs them.
+      InvalidArgument: the part cannot be paid back without the other legs.
+    """
+    if not has_all_legs(original) and (refund.amount is None or not refund.is_plain):
+        advice = "it must reverse its own by their ids, or name only an amount"
+        message = f"this caller does not see all legs of {original.tx_id}, so {advice}"
+        raise NotAllowed(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", message))
+    if refund.party.stands_for(original.legs):
+        return Part(original)
+    part = Part(original, refund.party)
+    if obstacle := _obstacle(part.paid, Part(original).paid):
+        message = f"{part.name} cannot be refunded alone, because {obstacle}: nothing was sent ({SEE_GUIDE})"
+        raise InvalidArgument(refuse("PART_NOT_SEPARABLE", message, reverses=original.tx_id))
+    return part
+
+
+def _obstacle(own: Sequence[Transfer], paid: Sequence[Transfer]) -> str:
+    """Say why a refund of only the legs `own` of all that were `paid` would leave money in the wrong account."""
+    if own and len({leg.currency for leg in paid}) > 1:  # It might be one side of an exchange.
+        return "the payment has several currencies"
+    payers = payers_of(paid)
+    if gainers := payers_of(own) - payers:
+        return f"the money would go to {min(gainers)}, which is not a payer"
+    payees, own_ids = {leg.target for leg in own} - payers, {leg.tx_id for leg in own}
+    for leg in paid:
+        if leg.source in payees and leg.tx_id not in own_ids:
+            return f"{leg.source} passed money on to {leg.target}"
+    return ""
