@@ -51,7 +51,8 @@ class PaymentOperations(Client, Protocol):
           an `account`, a capture or a refund that matches only through an earlier row may come on that row's page.
         - `caller` sent the payment, or placed its hold at `since` or later.
         - `state` is a `PaymentState`, such as "refunded", or a list of states. "captured" selects the captures among
-          the paid ones. "refused" also selects refused transactions that were no payments, such as an opening.
+          the paid ones. "refused", "nothing paid" and "committed" also select transactions that other lists leave out,
+          such as an opening.
         - `amount` is the total, the amount of a leg, or what one account paid or got, in any currency. It may be a list
           of amounts. `leg_amount` compares only what single legs moved, and is much faster.
         - `where` is a function of yours that says whether to keep a payment.

@@ -212,7 +212,8 @@ class Search:
             return selection.fits(payment, payment.transaction.legs)
         if is_replaced_by_captures(payment, self._source.index):
             return False
-        return selection.fits(payment, payment.legs if payment.transaction.ok else payment.transaction.legs)
+        has_own_legs = payment.transaction.ok and payment.legs  # The line of an opening has none.
+        return selection.fits(payment, payment.legs if has_own_legs else payment.transaction.legs)
 
 
 def _take_balances(page: TransfersPage) -> list[int | None]:

@@ -188,7 +188,7 @@ class Selection:
         """Whether a payment meets all conditions other than `texts`. One of `legs` must meet those on a leg."""
         if not self.is_in_period(payment.time_ns) or not self._has_state(payment):
             return False
-        if not any(map(self._selects, legs)):
+        if not any(self._selects(leg, payment.state) for leg in legs):
             return False
         if self.amounts is not None and not any(amount in self.amounts for _, amount in amounts_in(payment)):
             return False
@@ -206,9 +206,10 @@ class Selection:
             return True
         return payment.state in self.states and payment.state is not PaymentState.CAPTURED
 
-    def _selects(self, leg: Transfer) -> bool:
+    def _selects(self, leg: Transfer, state: PaymentState) -> bool:
         has_prefix = leg.source.startswith(self.prefix) or leg.target.startswith(self.prefix)
-        is_listed = leg.kind in LISTED_KINDS or (not leg.ok and PaymentState.REFUSED in self.states)
+        # A list has the transactions that were no payments only if it asks for their state.
+        is_listed = leg.kind in LISTED_KINDS or (state in self.states and leg.kind in KINDS_BY_STATE[state])
         return has_prefix and is_listed and self.leg_amount in (None, leg.amount)
 
 

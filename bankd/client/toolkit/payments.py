@@ -17,7 +17,7 @@ from bankd.types import PAYMENT_KINDS, HoldState, LegKind, TransferStatus
 
 LISTED_KINDS: Final = (*PAYMENT_KINDS, LegKind.HOLD)
 REFUSALS: Final = sorted(set(TransferStatus) - {TransferStatus.UNKNOWN, TransferStatus.COMMITTED_OK})
-# The states that can be selected, each with the kinds of rows that lead to such a payment.
+# Each state, with the kinds of rows that lead to such a payment.
 KINDS_BY_STATE: Final[Mapping[str, Sequence[LegKind]]] = {
     PaymentState.PAID: PAYMENT_KINDS,
     PaymentState.PARTLY_REFUNDED: LISTED_KINDS,
@@ -28,6 +28,15 @@ KINDS_BY_STATE: Final[Mapping[str, Sequence[LegKind]]] = {
     PaymentState.RELEASED: [LegKind.HOLD],
     PaymentState.EXPIRED: [LegKind.HOLD],
     PaymentState.REFUND: [LegKind.TRANSFER],
+    PaymentState.NOTHING_PAID: [LegKind.EMPTY, LegKind.HOLD],
+    PaymentState.COMMITTED: [
+        LegKind.OPEN,
+        LegKind.UPDATE,
+        LegKind.CHECK,
+        LegKind.CURRENCY,
+        LegKind.CLOSE_PERIOD,
+        LegKind.EXTEND,
+    ],
 }
 
 _new_payment: Final = fast_maker(Payment)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from bankd.client import NO_FLOOR, legs
+from bankd.client import NO_FLOOR, PaymentState, legs
 from bankd.errors import InvalidArgument
 
 CART = [("buyer", "seller:a", 20), ("buyer", "seller:b", 300)]
@@ -59,3 +59,19 @@ def test_a_part_is_refunded_with_its_account(bank):
     line = line_of(bank, CART, "seller:a")
     bank.reverse_transaction(line, account=line.account)
     assert [account.balance for account in bank.iter_accounts()] == [-300, 0, 300]
+
+
+def test_a_line_is_found_by_its_state_even_if_it_paid_nothing(bank):
+    bank.submit([legs.open("ann"), legs.open("shop")], tx_id="opened")
+    bank.transfer("ann", "shop", 5, up_to=True, tx_id="empty")
+    bank.submit([legs.hold("ann", "shop", 5, up_to=True)], tx_id="no-hold")
+    bank.submit([legs.update("ann", floor=-9), legs.transfer("ann", "shop", 5)], tx_id="paid", memo="x")
+    bank.submit([legs.check("ann", balance_max=0)], tx_id="checked", memo="x")
+    for whose in {}, {"account": "ann"}, {"prefix": "an"}:
+        for state, ids in {"committed": ["checked", "opened"], "nothing paid": ["no-hold", "empty"]}.items():
+            assert [(line.tx_id, line.state) for line in bank.list_payments(**whose, state=state)] == [
+                (tx_id, state) for tx_id in ids
+            ]
+        assert [line.tx_id for line in bank.list_payments(**whose, text="x")] == ["paid"]
+        found = bank.list_payments(**whose, text="x", state=list(PaymentState))
+        assert [line.tx_id for line in found] == ["checked", "paid"]
