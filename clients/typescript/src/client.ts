@@ -50,6 +50,7 @@ import {
   ListTransfersRequestSchema,
   SumBalancesRequestSchema,
 } from './pb/bankd/pb/ledger_pb.js';
+import { checkRefund, REFUND_FIELDS, reversingLegs, settledHold, type RefundOptions } from './refunds.js';
 import {
   NO_CEILING,
   type Account,
@@ -74,7 +75,6 @@ import { checkId, checkPrefix, findSources, mayBeRetry, SETTLE_FIELDS, recordedL
 import type { ReserveRequest, SettleRequest, SpendRequest, WaterfallRequest } from './spending.js';
 import {
   checkTransaction,
-  reversingLegs,
   sendTransactions,
   toRecorded,
   type RecordedTransaction,
@@ -482,25 +482,28 @@ export class BankClient {
 
   /**
    * Pay back what is left of each transfer and capture of the transaction `original`, last first, in one transaction.
-   * Other kinds of legs are not undone. With `amount` it pays back only that much in total, and never more to a source
-   * than that source gave. All payments must then have one target, or be one waterfall. If two partial refunds run at the same time, one may
-   * be refused although enough is left. Send that refund again with a new id. It has only the `labels` that you give it.
+   * Other kinds of legs are not undone. An id alone means the whole payment, and `RefundOptions` choose a part. If two partial refunds run at the
+   * same time, one may be refused although enough is left. Send that refund again with a new id. It has only the `labels` that you give it.
    *
-   * Rejects with an `InvalidReversalError` if too little is left, with a `TransferNotFoundError` if no transaction has
-   * that id, and as `submit` does.
+   * Rejects with an `InvalidReversalError` if too little is left, with a `TransferNotFoundError` if no transaction has that id, with an
+   * `InvalidArgumentError` if the options do not fit the payment, and as `submit` does.
    */
   async reverseTransaction(
     original: string,
-    options: WriteOptions & Pick<TransactionRequest, 'memo' | 'reference' | 'labels'> & { amount?: bigint } = {},
+    options: WriteOptions & Pick<TransactionRequest, 'memo' | 'reference' | 'labels'> & RefundOptions = {},
   ): Promise<SentTransaction> {
-    const { timeoutMs, signal, amount, ...fields } = check.withFields('options', options, { ...WRITE_FIELDS, memo: true, reference: true, labels: true, amount: false });
-    if (amount !== undefined && check.money('amount', amount) <= 0n) throw invalid('AMOUNT_NOT_POSITIVE', 'amount must be 1 or more minor units');
+    const given = check.withFields('options', options, { ...WRITE_FIELDS, ...REFUND_FIELDS, memo: true, reference: true, labels: true });
+    const { timeoutMs, signal, amount, proRata, currency, account, prefix, ...fields } = given;
+    const refund = checkRefund(given);
     const left = this.#countdown({ timeoutMs, signal });
+    if (refund.currency === '') refund.currency = (await this.listCurrencies(left()))[0]!.code; // rows have the code, once there is one
     const send = async () => {
       const first = await this.#getWhole(original, 'name that, or send a transfer that reverses the leg', left());
       const sent = fields.txId === undefined ? null : await this.getTransaction(fields.txId, left());
       const latest = sent?.ok ? await this.#getTransaction(original, left()) : first; // the first try may have arrived between the two reads
-      return this.submit({ ...fields, legs: reversingLegs(latest, sent, amount) }, left());
+      const hold = settledHold(latest, refund);
+      const reservation = hold ? await this.getTransaction(hold, left()) : null;
+      return this.submit({ ...fields, legs: reversingLegs(latest, refund, sent, reservation) }, left());
     };
     // An earlier try may have been recorded since this one looked for it.
     return send().catch((error: unknown) => (error instanceof IdConflictError ? send() : Promise.reject(error)));

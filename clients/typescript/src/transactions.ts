@@ -5,8 +5,8 @@ import { fromMessage } from './answers.js';
 import * as check from './arguments.js';
 import type { Labels } from './arguments.js';
 import type { Caller } from './calls.js';
-import { invalid, outcomeUnknown, toError, unreadable, type BankError } from './errors.js';
-import { checkLeg, legs, toMessage, type Leg, type Notes } from './legs.js';
+import { invalid, outcomeUnknown, unreadable, type BankError } from './errors.js';
+import { checkLeg, toMessage, type Leg, type Notes } from './legs.js';
 import type { CallOptions } from './options.js';
 import { TransferStatus as Status } from './pb/bankd/pb/bank_pb.js';
 import {
@@ -153,61 +153,6 @@ export function toRecorded(messages: readonly RowMessage[]): RecordedTransaction
   const { status, reason, ok, error } = cause ?? first;
   const { txId, index, time, memo, reference, valueDate, labels, caller } = first;
   return { txId, status, reason, ok, ...(error && { error }), index, time, memo, reference, valueDate, labels, caller, legs, leg };
-}
-
-/**
- * The legs that pay back what is left of a transaction, or `total` of it, last first. `sent` is what is recorded under the id of the reversal:
- * a retry must send the legs of the first try, although less may be left by now. `original` must not be older than `sent`.
- */
-export function reversingLegs(original: RecordedTransaction, sent: Transaction | null, total?: bigint): Leg[] {
-  if (total === undefined && original.legs.some(({ legs: count }) => count > original.legs.length)) {
-    const message = `this caller does not see all legs of ${original.txId} (reverse each of its own by the id of the leg, or name an amount)`;
-    throw toError({ code: 'PERMISSION_DENIED', reason: 'PERMISSION_DENIED', message, retryable: false, metadata: {} });
-  }
-  const paid = new Map(original.legs.filter(({ ok, kind }) => ok && (kind === 'transfer' || kind === 'capture')).reverse().map((leg) => [leg.txId, leg]));
-  let rests = [...paid.values()].map((leg) => ({ leg, amount: leg.amount - leg.reversed })).filter(({ amount }) => amount > 0n);
-  const isRetry = sent !== null && sent.legs.every(({ reverses }) => paid.has(reverses));
-  if (total !== undefined) {
-    const payments = [...paid.values()];
-    const hasOneSource = payments.every(({ from }) => from === payments[0]!.from);
-    const note = hasOneSource ? 'a tenant sees a waterfall as separate payments unless it may read the source and all targets; ' : '';
-    if (!isOneWaterfall(original.legs, payments)) checkOneTarget(original.txId, payments, `${note}refund an amount of one leg with a transfer that reverses it`);
-    if (sent !== null && !(isRetry && sum(sent.legs) === total)) throw idConflict(sent.txId, [isRetry ? 'amount' : 'reverses']);
-  }
-  if (isRetry) {
-    // A full reversal leaves nothing, so the recorded one was partial. The ledger cannot find this conflict, because
-    // that part may equal what is left.
-    if (total === undefined && sent.ok && rests.length > 0) {
-      const message = `id ${sent.txId} is recorded for a reversal of only a part of ${original.txId}, so the rest needs a new id`;
-      const metadata = { client_tx_id: sent.txId, reverses: original.txId, differs: 'amount' };
-      throw toError({ code: 'ALREADY_EXISTS', reason: 'ID_CONFLICT', message, retryable: false, metadata });
-    }
-    rests = sent.legs.map(({ reverses, amount }) => ({ leg: paid.get(reverses)!, amount }));
-  }
-  if (rests.length === 0) {
-    const message = `transaction ${original.txId} ${paid.size > 0 ? 'was reversed already' : 'moved no money'}: nothing is left to reverse, and nothing was sent`;
-    throw toError({ code: 'FAILED_PRECONDITION', reason: 'INVALID_REVERSAL', message, retryable: false, metadata: { reverses: original.txId } });
-  }
-  const left = sum(rests);
-  let missing = total ?? left;
-  if (missing > left) {
-    const message = `${left} of transaction ${original.txId} is left to reverse, ${total} needed (minor units): nothing was sent`;
-    const metadata = { reverses: original.txId, available: String(left), needed: String(total) };
-    throw toError({ code: 'FAILED_PRECONDITION', reason: 'INVALID_REVERSAL', message, retryable: false, metadata });
-  }
-  return rests.flatMap(({ leg, amount: rest }) => {
-    const amount = rest < missing ? rest : missing;
-    missing -= amount;
-    return amount > 0n ? [legs.transfer({ from: leg.to, to: leg.from, amount, currency: leg.currency, reverses: leg.txId })] : [];
-  });
-}
-
-/** Whether these payments, which come last first, all belong to one waterfall. Its order then says whose part an amount is. */
-function isOneWaterfall(all: readonly Transfer[], payments: readonly Transfer[]): boolean {
-  const [first, last] = [payments.at(-1), payments[0]];
-  if (first === undefined || last === undefined) return false;
-  const continuing = all.filter(({ leg, continues }) => continues && leg > first.leg && leg <= last.leg);
-  return first.toCeiling && continuing.length === last.leg - first.leg;
 }
 
 /** Throw unless these rows pay one account. Otherwise an amount would not say whose part it is. */

@@ -249,3 +249,49 @@ test('the figures of a refusal are true', async () => {
   const sources = [{ account: from, atMost: 6n }, 't:empty'];
   for (const order of [sources, [...sources].reverse()]) await assert.rejects(bank.spend({ from: order, to, amount: 10n }), { shortfall: 34n });
 });
+
+test('a refund pro rata gives the payer its amount and each leg its share, and a retry gets the same', async () => {
+  await Promise.all([grant('p:ann', 10_000n), ...['clearing', 'a', 'b', 'fees'].map((name) => grant(`p:${name}`, 0n))]);
+  const moves = [['ann', 'clearing', 1001n], ['clearing', 'a', 1001n], ['a', 'fees', 77n], ['ann', 'clearing', 333n], ['clearing', 'b', 333n], ['b', 'ann', 5n]] as const;
+  await bank.submit({ txId: 'p', legs: moves.map(([from, target, amount]) => legs.transfer({ from: `p:${from}`, to: `p:${target}`, amount })) });
+  let most = 1329n;
+  for (const amount of [1n, 2n, 7n, 100n, 333n, 665n, 221n]) {
+    const rests = (await bank.getTransaction('p'))!.legs;
+    const refund = await bank.reverseTransaction('p', { amount, proRata: true, currency: '', txId: `p-${amount}` });
+    for (const rest of rests) {
+      const error = (refund.legs.find(({ reverses }) => reverses === rest.txId)?.amount ?? 0n) * most - (rest.amount - rest.reversed) * amount;
+      assert.ok(-most < error && error < most);
+    }
+    most -= amount;
+    assert.deepEqual(await balances('p:ann', 'p:clearing'), [10_000n - most, 0n]);
+    await assert.rejects(bank.reverseTransaction('p', { amount: most + 1n, proRata: true }), { name: 'InvalidReversalError', left: most });
+  }
+  assert.deepEqual(await balances('p:a', 'p:b', 'p:fees'), [0n, 0n, 0n]);
+  assert.ok((await bank.reverseTransaction('p', { amount: 7n, proRata: true, txId: 'p-7' })).repeated);
+  await assert.rejects(bank.reverseTransaction('p', { amount: 8n, proRata: true, txId: 'p-7' }), { name: 'IdConflictError' });
+});
+
+test('one seller of a cart is refunded alone, and an unclear part is refused', async () => {
+  await Promise.all([grant('q:buyer', 320n), ...['a', 'b', 'fees'].map((name) => grant(`q:${name}`, 0n))]);
+  const moves = [['buyer', 'a', 20n], ['a', 'fees', 2n], ['buyer', 'b', 300n]] as const;
+  await bank.submit({ txId: 'q', legs: moves.map(([from, target, amount]) => legs.transfer({ from: `q:${from}`, to: `q:${target}`, amount })) });
+  await assert.rejects(bank.reverseTransaction('q', { account: 'q:fees' }), { reason: 'PART_NOT_SEPARABLE' });
+  await assert.rejects(bank.reverseTransaction('q', { account: 'q:a', amount: 10n }), { reason: 'SEVERAL_TARGETS', message: /add proRata: true\)/ });
+  await assert.rejects(bank.reverseTransaction('q', { amount: 1n, proRata: true, currency: 'JPY' }), { reason: 'CURRENCY_NOT_PAID' });
+  for (const options of [{ account: '' }, { prefix: undefined }, { proRata: true }, { account: 'q:a', prefix: 'q:' }]) {
+    await assert.rejects(bank.reverseTransaction('q', options as never), (error) => error instanceof TypeError || error instanceof RangeError);
+  }
+  assert.deepEqual(given(await bank.reverseTransaction('q', { account: 'q:a', amount: 10n, proRata: true })), ['q:fees 1', 'q:a 10']);
+  for (const isRetry of [false, true]) assert.equal((await bank.reverseTransaction('q', { prefix: 'q:a', txId: 'q-a' })).repeated, isRetry);
+  assert.deepEqual(await balances('q:buyer', 'q:b', 'q:fees'), [20n, 300n, 0n]);
+});
+
+test('a refund of an excess goes by the sources, last first', async () => {
+  await Promise.all([grant('r:plan', 100n), grant('r:paid', 100n)]);
+  await bank.reserve({ from: ['r:plan'], to, amount: 90n, txId: 'r-other' });
+  await bank.reserve({ from: ['r:plan', 'r:paid'], to, amount: 50n, txId: 'r-job' });
+  await bank.settle('r-other', { amount: 0n });
+  await bank.settle('r-job', { amount: 100n, beyondHold: true, txId: 'r-cost' });
+  await bank.reverseTransaction('r-cost', { amount: 45n });
+  assert.deepEqual(await balances('r:plan', 'r:paid'), [45n, 100n]);
+});

@@ -1,0 +1,245 @@
+/** Work out the legs of a refund from the recorded payment. This module does no I/O. */
+
+import * as check from './arguments.js';
+import { BankError, invalid, toError } from './errors.js';
+import { legs, type Leg } from './legs.js';
+import { idConflict } from './refusals.js';
+import type { Transfer } from './results.js';
+import { proRata } from './shares.js';
+import { sum, type RecordedTransaction, type Transaction } from './transactions.js';
+
+/** Which part of a payment is refunded. The payers are the accounts that paid more than they got. */
+export interface RefundOptions {
+  /** What the payers get back together. Without `proRata`, the payments must have one target or be one waterfall, and the last one comes first. */
+  amount?: bigint;
+  /** With `amount`: every leg returns the same fraction of what is left of it, within one minor unit. */
+  proRata?: boolean;
+  /** With `proRata`: the currency of `amount`. It is required if the payment has several. */
+  currency?: string;
+  /** Only the legs from or to this account, such as one seller of a cart. An account that stands for the whole payment selects all legs. */
+  account?: string;
+  /** The same for all accounts whose ids begin with this. */
+  prefix?: string;
+}
+
+export const REFUND_FIELDS: check.Fields<RefundOptions> = { amount: false, proRata: true, currency: false, account: false, prefix: false };
+
+const ID_BYTES_MAX = 128;
+const SEE_GUIDE = 'see "Refund a payment" in docs/guide/transactions.md';
+
+type Row = RecordedTransaction['legs'][number];
+/** What is paid back of the leg `txId`. The accounts are those of that leg. */
+type Rest = Pick<Transfer, 'txId' | 'from' | 'to' | 'amount' | 'currency' | 'reverses'>;
+
+/** The legs of a transaction that a refund may pay back. `paid` has those that moved money, last first. */
+interface Part {
+  readonly original: RecordedTransaction;
+  readonly name: string;
+  readonly rows: readonly Row[];
+  readonly paid: readonly Row[];
+}
+
+export function checkRefund({ amount, proRata, currency, account, prefix }: RefundOptions): RefundOptions {
+  const refund: RefundOptions = {};
+  if (amount !== undefined) refund.amount = check.money('amount', amount);
+  if (proRata !== undefined && check.flag('proRata', proRata)) refund.proRata = true;
+  if (currency !== undefined) refund.currency = check.text('currency', currency);
+  if (account !== undefined) refund.account = accounts('account', account);
+  if (prefix !== undefined) refund.prefix = accounts('prefix', prefix);
+  if (amount !== undefined && amount <= 0n) throw invalid('AMOUNT_NOT_POSITIVE', 'amount must be 1 or more minor units');
+  if (proRata && amount === undefined) throw new TypeError('proRata needs an amount (to refund all that is left, give neither)');
+  if (currency !== undefined && !proRata) throw new TypeError('currency is that of an amount with proRata, so give both or leave it out');
+  if (account !== undefined && prefix !== undefined) throw new TypeError('give account or prefix, but not both');
+  return refund;
+}
+
+/** An empty one must not refund the whole payment. */
+function accounts(name: string, value: unknown): string {
+  const id = check.text(name, value);
+  if (id === '' || Buffer.byteLength(id) > ID_BYTES_MAX) throw new RangeError(`${name} must have 1 to ${ID_BYTES_MAX} bytes, or be left out`);
+  return id;
+}
+
+/**
+ * The legs that make a refund. `sent` is what is recorded under its id: a retry must send the legs of the first try, although less may be left by
+ * now. `original` must not be older than `sent`. `reservation` is the transaction of the `settledHold`.
+ */
+export function reversingLegs(original: RecordedTransaction, refund: RefundOptions, sent: Transaction | null, reservation: Transaction | null): Leg[] {
+  const part = select(original, refund);
+  if (refund.amount !== undefined && !refund.proRata && !hasOrder(part)) throw severalTargets(part, refund);
+  const payers = payersOf(part.paid, refund.proRata && part.paid.length > 0 ? currencyOf(part, refund.currency) : undefined);
+  const rests = (sent && repeat(part, refund, sent, payers)) ?? plan(part, refund, payers, reservation);
+  return rests.map(({ txId, from, to, amount, currency }) => legs.transfer({ from: to, to: from, amount, currency, reverses: txId }));
+}
+
+function plan(part: Part, { amount, ...refund }: RefundOptions, payers: ReadonlySet<string>, reservation: Transaction | null): Rest[] {
+  const rests = restsOf(part);
+  const most = gain(payers, rests);
+  const nothing = (why: string) => tooLittle(part, `${why}: nothing is left to reverse, and nothing was sent`, 0n, amount);
+  if (rests.length === 0) throw nothing(`${part.name} ${part.paid.length > 0 ? 'was reversed already' : 'moved no money'}`);
+  if (!isPlain(refund) && rests.some(({ reverses }) => reverses)) throw nothing(`${part.name} includes a refund, which cannot be reversed`);
+  if (most <= 0n && (refund.proRata || part.rows !== part.original.legs)) throw nothing(`the payers of ${part.name} would get nothing back`);
+  if (amount === undefined) return rests;
+  if (amount > most) throw tooLittle(part, `${most} of ${part.name} is left to reverse, ${amount} needed (minor units): nothing was sent`, most, amount);
+  const ordered = refund.proRata ? rests : bySources(rests, part.original, reservation);
+  const amounts = refund.proRata ? proRata(rests, payers, amount, most) : firstOf(ordered, amount);
+  return ordered.map((rest, at) => ({ ...rest, amount: amounts[at]! })).filter((rest) => rest.amount > 0n);
+}
+
+/** The recorded amounts, if the call is a retry. No options are recorded, so the legs and the payers' amount decide that. */
+function repeat(part: Part, refund: RefundOptions, sent: Transaction, payers: ReadonlySet<string>): Rest[] | null {
+  const paid = new Map(part.paid.map((leg) => [leg.txId, leg]));
+  if (!sent.legs.every(({ reverses }) => paid.has(reverses))) {
+    if (refund.amount === undefined && isPlain(refund)) return null; // the ledger names the fields that differ
+    throw idConflict(sent.txId, ['reverses']);
+  }
+  const rests = sent.legs.map(({ reverses, amount }) => ({ ...paid.get(reverses)!, amount }));
+  if (refund.amount !== undefined && gain(payers, rests) !== refund.amount) throw idConflict(sent.txId, ['amount']);
+  // A full reversal leaves nothing, so the recorded one was partial. The ledger cannot find this conflict, because that part may equal what is left.
+  if (refund.amount === undefined && sent.ok && restsOf(part).length > 0) {
+    const message = `id ${sent.txId} is recorded for a reversal of only a part of ${part.original.txId}, so the rest needs a new id`;
+    const metadata = { client_tx_id: sent.txId, reverses: part.original.txId, differs: 'amount' };
+    throw toError({ code: 'ALREADY_EXISTS', reason: 'ID_CONFLICT', message, retryable: false, metadata });
+  }
+  return rests;
+}
+
+function select(original: RecordedTransaction, refund: RefundOptions): Part {
+  if (original.legs[0]!.legs > original.legs.length && (refund.amount === undefined || !isPlain(refund))) {
+    const message = `this caller does not see all legs of ${original.txId} (reverse each of its own by the id of the leg, or name only an amount)`;
+    throw toError({ code: 'PERMISSION_DENIED', reason: 'PERMISSION_DENIED', message, retryable: false, metadata: {} });
+  }
+  const owns = (account: string) => (refund.account === undefined ? account.startsWith(refund.prefix ?? '') : account === refund.account);
+  const touches = ({ from, to }: Row) => owns(from) || owns(to);
+  const whole = { original, name: `transaction ${original.txId}`, rows: original.legs, paid: original.legs.filter(hasMoved).reverse() };
+  const payers = payersOf(whole.paid);
+  if (whole.paid.every(touches) || (payers.size > 0 && [...payers].every(owns))) return whole;
+  const name = `the part of ${refund.account ?? refund.prefix} in ${whole.name}`;
+  const part = { original, name, rows: whole.rows.filter(touches), paid: whole.paid.filter(touches) };
+  const obstacle = obstacleOf(part.paid, whole.paid, payers);
+  if (obstacle) throw invalid('PART_NOT_SEPARABLE', `${name} cannot be refunded alone, because ${obstacle}: nothing was sent (${SEE_GUIDE})`);
+  return part;
+}
+
+/** Why a refund of only the legs `own` of all that were `paid` would leave money in the wrong account. */
+function obstacleOf(own: readonly Row[], paid: readonly Row[], payers: ReadonlySet<string>): string | undefined {
+  if (own.length > 0 && codesOf(paid).length > 1) return 'the payment has several currencies';
+  const gainer = [...payersOf(own)].find((account) => !payers.has(account));
+  if (gainer !== undefined) return `the money would go to ${gainer}, which is not a payer`;
+  const [payees, ownLegs] = [new Set(own.map(({ to }) => to)), new Set(own)];
+  const onward = paid.find((leg) => payees.has(leg.from) && !payers.has(leg.from) && !ownLegs.has(leg));
+  return onward && `${onward.from} passed money on to ${onward.to}`;
+}
+
+/** The currency of an amount with `proRata`. */
+function currencyOf({ name, paid }: Part, given: string | undefined): string {
+  const codes = codesOf(paid);
+  const choices = codes.map((code) => JSON.stringify(code)).join(' or ');
+  if (given === undefined && codes.length > 1) {
+    throw invalid('SEVERAL_CURRENCIES', `${name} has several currencies, so nothing was sent (give the amount's currency: ${choices})`);
+  }
+  if (given !== undefined && !codes.includes(given)) {
+    throw invalid('CURRENCY_NOT_PAID', `${name} paid nothing in ${check.shown(given)}, so nothing was sent (its currency is ${choices})`);
+  }
+  return given ?? codes[0]!;
+}
+
+/** Name the call with `proRata` only if it can be planned as things stand. */
+function severalTargets({ original, name, paid }: Part, refund: RefundOptions): BankError {
+  const codes = codesOf(paid);
+  const added = { proRata: true, ...(codes.length > 1 && { currency: codes[0]! }) };
+  let advice = `to let each leg return its share, add proRata: true${added.currency === undefined ? '' : `, currency: ${JSON.stringify(added.currency)}`}`;
+  try {
+    reversingLegs(original, { ...refund, ...added }, null, null);
+  } catch (error) {
+    if (!(error instanceof BankError)) throw error;
+    advice = SEE_GUIDE;
+  }
+  const hasOneSource = paid.every(({ from }) => from === paid[0]!.from);
+  const note = hasOneSource ? '; a tenant sees a waterfall as separate payments unless it may read the source and all targets' : '';
+  return invalid('SEVERAL_TARGETS', `${name} pays several accounts, so an amount alone does not say which one pays back (${advice}${note})`);
+}
+
+function tooLittle({ original }: Part, message: string, left: bigint, needed = 0n): BankError {
+  const metadata = { reverses: original.txId, available: String(left), needed: String(needed) };
+  return toError({ code: 'FAILED_PRECONDITION', reason: 'INVALID_REVERSAL', message, retryable: false, metadata });
+}
+
+/** The id of a hold whose reservation may give the order of several sources. */
+export function settledHold(original: RecordedTransaction, refund: RefundOptions): string | undefined {
+  const sources = new Set(original.legs.filter(hasMoved).map(({ from }) => from));
+  const capture = original.legs.find(({ kind }) => kind === 'capture');
+  return refund.amount === undefined || refund.proRata || sources.size < 2 ? undefined : capture?.hold || capture?.namedHold;
+}
+
+/**
+ * Sort the legs of a settlement by the sources of its reservation, last first, and leave other legs as they are. The transfers of an excess follow
+ * all captures, and begin at the first source again. In that order, a customer would get free credit back before the credit that she has paid for.
+ */
+function bySources(rests: Rest[], settlement: Transaction, reservation: Transaction | null): Rest[] {
+  const holds = reservation?.legs.filter(({ kind }) => kind === 'hold') ?? [];
+  const places = new Map<string, number>();
+  let last = -1; // a reservation may name a source twice
+  for (const leg of settlement.legs) {
+    if (leg.kind === 'capture') {
+      places.set(leg.txId, holds.findIndex(({ txId }) => txId === (leg.hold || leg.namedHold)));
+    } else if (leg.kind === 'transfer' || leg.kind === 'empty') {
+      last = holds.findIndex(({ from }, at) => at > last && from === leg.from);
+      places.set(leg.txId, last);
+    }
+  }
+  return [...places.values()].includes(-1) ? rests : [...rests].sort((a, b) => places.get(b.txId)! - places.get(a.txId)!);
+}
+
+/** What is left of each leg, until the total is `missing`. */
+function firstOf(rests: readonly Rest[], missing: bigint): bigint[] {
+  return rests.map(({ amount }) => {
+    const taken = amount < missing ? amount : missing;
+    missing -= taken;
+    return taken;
+  });
+}
+
+/** Whether an amount alone says which legs pay back: they have one target, or they are one waterfall. */
+function hasOrder({ original, rows, paid }: Part): boolean {
+  return paid.every(({ to }) => to === paid[0]!.to) || isOneWaterfall(original.legs) || isOneWaterfall(rows);
+}
+
+function isOneWaterfall(rows: readonly Row[]): boolean {
+  const paid = rows.filter(hasMoved);
+  const [first, last] = [paid[0]!, paid.at(-1)!];
+  const continuing = rows.filter(({ leg, continues }) => continues && leg > first.leg && leg <= last.leg);
+  return first.toCeiling && continuing.length === last.leg - first.leg;
+}
+
+/** The accounts that paid more than they got, by default in any currency. */
+function payersOf(paid: readonly Row[], code?: string): Set<string> {
+  const changes = new Map<string, bigint>();
+  for (const { from, to, amount } of paid.filter(({ currency }) => currency === (code ?? currency))) {
+    changes.set(from, (changes.get(from) ?? 0n) - amount);
+    changes.set(to, (changes.get(to) ?? 0n) + amount);
+  }
+  return new Set([...changes.keys()].filter((account) => changes.get(account)! < 0n));
+}
+
+/** What the payers get back, less what they give back. */
+function gain(payers: ReadonlySet<string>, rests: readonly Rest[]): bigint {
+  return sum(rests.filter(({ from }) => payers.has(from))) - sum(rests.filter(({ to }) => payers.has(to)));
+}
+
+function restsOf({ paid }: Part): Rest[] {
+  return paid.map((leg) => ({ ...leg, amount: leg.amount - leg.reversed })).filter(({ amount }) => amount > 0n);
+}
+
+/** The currencies of legs that come last first, in the order of the payment. */
+function codesOf(paid: readonly Row[]): string[] {
+  return [...new Set(paid.map(({ currency }) => currency).reverse())];
+}
+
+function hasMoved({ ok, kind }: Row): boolean {
+  return ok && (kind === 'transfer' || kind === 'capture');
+}
+
+function isPlain({ proRata, account, prefix }: RefundOptions): boolean {
+  return !proRata && account === undefined && prefix === undefined;
+}
