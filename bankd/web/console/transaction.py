@@ -6,13 +6,15 @@ from typing import Final
 
 import attrs
 
-from bankd.base.text.shell import shell_command
-from bankd.client import Account, BankClient, Payment, PaymentState, Transfer
+from bankd.base.text.shell import shell_command, shell_word
+from bankd.client import Account, BankClient, Payment, PaymentState, Transaction, Transfer
 from bankd.client.toolkit.causes import BY_SETTINGS, NOTHING_KNOWN, Background
 from bankd.client.toolkit.party import WHOLE_BANK
 from bankd.client.toolkit.payments import PaymentConditions, captures_of, charges_of
+from bankd.client.toolkit.refunds import Refund, select
+from bankd.client.toolkit.rows import has_all_legs
 from bankd.client.toolkit.totals import is_charge
-from bankd.errors import AccountNotFound, NotAllowed
+from bankd.errors import AccountNotFound, InvalidArgument, NotAllowed
 from bankd.types import NO_FLOOR, LegKind, Reason
 from bankd.web.console.finding import Found
 from bankd.web.console.page import NotFound, Values, Visit
@@ -56,6 +58,7 @@ async def transaction(visit: Visit) -> Values:
         "has_more_followers": has_more,
         "refusals": refusals,
         "commands": [shell_command("bankctl reverse", tx_id) for tx_id in _ids_to_refund(payment)],
+        "part_commands": _part_commands(found, legs),
         "accounts": await _accounts(bank, [leg.source for leg in legs if leg.source and not leg.target]),
     }
 
@@ -126,8 +129,24 @@ def _ids_to_refund(payment: Payment) -> list[str]:
     """
     legs = payment.transaction.legs
     left = [leg.tx_id for leg in reversed(legs) if is_charge(leg) and leg.reversed < leg.amount]
-    is_whole = len(legs) >= legs[0].legs and not any(leg.reverses for leg in legs)
-    return [payment.transaction.tx_id] if left and is_whole else left
+    return [payment.transaction.tx_id] if left and _is_reversible(payment.transaction) else left
+
+
+def _is_reversible(found: Transaction) -> bool:
+    return has_all_legs(found) and not any(leg.reverses for leg in found.legs)
+
+
+def _part_commands(found: Transaction, shown: Sequence[Transfer]) -> list[str]:
+    """Return a command for each payee of these legs whose part can be refunded alone, as that of a cart's seller."""
+    if not _is_reversible(found):
+        return []
+    commands = []
+    for payee in dict.fromkeys(leg.target for leg in shown if is_charge(leg) and leg.reversed < leg.amount):
+        with suppress(InvalidArgument):
+            if select(found, Refund(account=payee)).party != WHOLE_BANK:
+                flag = f"--account={shell_word(payee)}" if payee.startswith("-") else f"--account {shell_word(payee)}"
+                commands.append(shell_command(f"bankctl reverse {flag}", found.tx_id))
+    return commands
 
 
 async def _background(bank: BankClient, row: Transfer) -> Background:

@@ -312,3 +312,13 @@ def test_amount_is_read_as_people_write_it(text, meanings):
 )
 def test_day_is_taken_out_of_a_search_on_a_tuesday(text, rest, day):
     assert split_day(text, date(2026, 12, 29)) == (rest, day and date(2026, 12, day))
+
+
+def test_page_shows_a_command_for_each_payee_that_can_be_refunded_alone(web):
+    shown = "partly", "passed-on", "refunded", "all-back", "refused"
+    commands = {
+        tx_id: re.findall("bankctl reverse[^<\n]*", web.get(f"/transaction?id={tx_id}").text) for tx_id in shown
+    }
+    assert commands["partly"] == ["bankctl reverse partly", "bankctl reverse --account shop partly"]
+    assert commands["passed-on"] == ["bankctl reverse passed-on"]
+    assert commands["refunded"] == commands["all-back"] == commands["refused"] == []
