@@ -96,19 +96,10 @@ async def cancel(bank: BankClient, key: str, hold: Hold) -> None:
 async def refund(bank: BankClient, key: str, order: Transaction, amount: int | None) -> Transaction:
     """Pay back a part of an order, or by default all that is left. The seller gets fee and tax back in proportion.
 
-    Each leg names the one that it `reverses`, so the ledger never pays back more than was paid. A part of the fee and
-    of the tax is rounded down, and a refund of all that is left also returns what this has kept.
+    A retry is recognized by its amount, so it gets the first outcome even after later refunds.
     """
-    tx_id = f"refund:{key}"
-    if amount is None:
-        return await bank.reverse_transaction(order.tx_id, tx_id=tx_id, memo="refund")
-    price = order.legs[0].amount
-    reversals = [
-        legs.transfer(paid.target, paid.source, part, currency=paid.currency, reverses=paid.tx_id)
-        for paid in reversed(order.legs)  # The seller needs fee and tax first, to be able to pay the buyer.
-        if (part := paid.amount * amount // price)
-    ]
-    return await bank.submit(reversals, tx_id=tx_id, memo="refund")
+    pro_rata = amount is not None
+    return await bank.reverse_transaction(order, amount=amount, pro_rata=pro_rata, tx_id=f"refund:{key}", memo="refund")
 
 
 async def find_order(bank: BankClient, order_id: str) -> Transaction:

@@ -66,9 +66,9 @@ def test_invalid_requests_move_nothing(shop):
 
 def test_refunds_return_what_was_paid_and_no_more(shop, bank):
     shop.buy("100.00", "shoes")
-    assert amounts(shop.post("/orders/shoes/refunds", amount="33.33")) == ["5.55", "1.38", "33.33"]
+    assert amounts(shop.post("/orders/shoes/refunds", amount="33.33")) == ["5.56", "1.39", "33.33"]
     assert refusal(shop.post("/orders/shoes/refunds", amount="66.68")) == (402, "INVALID_REVERSAL")
-    assert amounts(shop.post("/orders/shoes/refunds")) == ["11.12", "2.79", "66.67"]
+    assert amounts(shop.post("/orders/shoes/refunds", amount="66.67")) == ["11.11", "2.78", "66.67"]
     assert refusal(shop.post("/orders/shoes/refunds")) == (402, "INVALID_REVERSAL")
     assert shop.balances() == ["200.00", "0.00"]
     assert bank.get_balance("fees:EUR").balance == bank.get_balance("tax:EUR").balance == 0

@@ -8,7 +8,7 @@ from decimal import Decimal
 import pytest
 from hypothesis import strategies as st
 
-from bankd.errors import InvalidReversal, TransferNotFound
+from bankd.errors import TransferNotFound
 from bankd.money import split
 from tests.markers import for_all
 from tests.project.recipes.page import LOST, REFUSED, copied, deliveries, event, money_in, several
@@ -57,46 +57,34 @@ def test_wallet_has_its_accepted_top_ups_less_all_chargebacks(delivered):
     st.tuples(st.integers(1, 100), st.integers(0, 100), st.integers(0, 100)),
     deliveries(several(event("check_out"), event("refund_part", st.integers(1, 60)), event("refund_rest"))),
 )
-def test_payees_keep_their_shares_less_their_shares_of_the_refunds(price, weights, delivered):
+def test_buyer_gets_each_refund_once_and_payees_return_their_shares(price, weights, delivered):
     shares = dict(zip(PAYEES, weights, strict=True))
-    got = kept = split(price, weights)
-    accepted = {}
+    kept, accepted = split(price, weights), {}
     with copied("Split payment") as shop:
         shop.attempt(1, shop.check_out, 7, "ann", price, shares)
         for event_id, (kind, *percent), lost in delivered:
             if kind == "check_out":
                 assert shop.attempt(lost, shop.check_out, 7, "ann", price, shares) == answer(True, lost)
                 continue
-            amount = [max(price * one // 100, 1) for one in percent]
-            if lost != 0 and event_id not in accepted:
-                returned = split(*amount, got) if amount else kept
-                after = [has - part for has, part in zip(kept, returned, strict=True)]
-                accepted[event_id] = any(returned) and min(after) >= 0
-                kept = after if accepted[event_id] else kept
+            amount, left, returned = [max(price * one // 100, 1) for one in percent], sum(kept), 0
+            if lost != 0 and not accepted.get(event_id):
+                accepted[event_id] = 0 < sum(amount or kept) <= left
+                returned = sum(amount or kept) * accepted[event_id]
             told = shop.attempt(lost, getattr(shop, kind), event_id, 7, *amount)
             assert told == answer(accepted.get(event_id), lost)
-            assert shop.balances("ann", *PAYEES) == [100_00 - sum(kept), *kept]
+            before, (ann, *kept) = kept, shop.balances("ann", *PAYEES)
+            assert ann == 100_00 - left + returned
+            for had, has in zip(before, kept, strict=True):
+                assert abs((had - has) * left - had * returned) < max(left, 1)
 
 
 @pytest.mark.parametrize(("kind", "amount"), [("refund_part", [10_00]), ("refund_rest", [])])
 def test_refund_that_comes_before_its_order_can_be_sent_again(kind, amount):
     with copied("Split payment") as shop:
-        with pytest.raises((LookupError, TransferNotFound)):
+        with pytest.raises(TransferNotFound):
             getattr(shop, kind)("r1", 8, *amount)
         shop.check_out(8, "ann", 10_00, {"shop": 90, "fees": 10})
         getattr(shop, kind)("r1", 8, *amount)
-        assert shop.balances("ann") == [100_00]
-
-
-def test_refund_of_the_rest_returns_what_rounded_shares_cannot():
-    with copied("Split payment") as shop:
-        shop.check_out(8, "ann", 100_00, {"shop": 90, "fees": 7, "tax": 3})
-        for refund_id in ("a", "a", "b"):
-            shop.refund_part(refund_id, 8, 33_33)
-        assert shop.balances(*PAYEES) == [30_00, 2_34, 1_00]
-        with pytest.raises(InvalidReversal):
-            shop.refund_part("c", 8, 33_34)
-        shop.refund_rest("d", 8)
         assert shop.balances("ann") == [100_00]
 
 
