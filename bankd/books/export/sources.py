@@ -116,9 +116,8 @@ def _decode_rows(row: int, body: bytes) -> list[HistoryBlock]:
     found, blocks = decode_blocks_found(body, False, row), list[HistoryBlock]()
     first_row = found.first
     try:
-        for data in found.spilled or [
-            encode_block(*cast("tuple[EntryRows, TransferRows]", one)) for one in found.parts
-        ]:
+        recent = cast("Sequence[tuple[EntryRows, TransferRows]]", found.parts)
+        for data in found.spilled or [encode_block(*part) for part in recent]:
             blocks.append(decode_block(data, first_row))
             first_row += len(blocks[-1])
     except ValueError as error:

@@ -258,9 +258,8 @@ class SyncDriver:
             except DeadlineExceeded as error:
                 return [row for batch in batches for row in batch.failed(error)]
             timeouts_s = chain([give_up_at - real_monotonic()], repeat(timeout_s))
-            return await send_batches(
-                reservation.sockets, _lending(reservation.sockets, iter(batches)), timeouts_s, pace
-            )
+            sockets = reservation.sockets
+            return await send_batches(sockets, _lending(sockets, iter(batches)), timeouts_s, pace)
         except BaseException as error:
             self._options.token.clear_frames(error)
             raise

@@ -564,9 +564,7 @@ class Replica:
                 self._answer_ns_left -= costs.PREPARE_NS
                 continue
             rest = self._conclude(call, result)
-            if rest is not None and isinstance(
-                call, RestOfPage
-            ):  # Most pages have two parts. A long one lets others run.
+            if rest is not None and isinstance(call, RestOfPage):  # Most pages have two parts. A third must wait.
                 unprepared.append(rest)
             elif rest is not None:
                 self._reads.put_back(rest)

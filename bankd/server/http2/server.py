@@ -87,8 +87,7 @@ class GrpcServer:
 
     `connections_max` is for each address, and `tls_connections_max` may lower it for those with TLS.
 
-    Connections live for about `age_s_max`, and end without a failed call. `scheduler` is for a process that has other
-    work.
+    Connections live for about `age_s_max`, and end without a failed call. `scheduler` is for a process with other work.
     """
 
     def __init__(

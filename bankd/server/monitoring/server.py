@@ -6,9 +6,9 @@ a tenth of the event loop's time, and everyone else waits:
 - It makes one page at a time, in pieces if it is long, and after each it pauses for nine times as long as that took.
 - It has at most CONNECTIONS_MAX connections. If there are that many, a new one replaces the one that has been waiting
   for a request the longest.
-- A connection that has shown no rights is replaced first, whatever it is doing. It must ask within
-  UNTRUSTED_S_MAX. After that it gets one more answer, which says that the connection ends. Closing it without a
-  word would fail the probe that a load balancer sends at the same moment.
+- A connection that has shown no rights is replaced first, whatever it is doing. It must ask within UNTRUSTED_S_MAX.
+  After that it gets one more answer, which says that the connection ends. Closing it without a word would fail the
+  probe that a load balancer sends at the same moment.
 """
 
 import logging
@@ -42,8 +42,7 @@ PAUSES: Final = 9  # times what a page took, or a piece of it
 HANDSHAKE_S_MAX: Final = 5.0
 REQUEST_S_MAX: Final = 120.0  # a scraper keeps its connection between two scrapes, mostly a minute apart at most
 UNTRUSTED_S_MAX: Final = 10.0
-# An untrusted caller gets this much longer for its last request. Added to UNTRUSTED_S_MAX, it matches no
-# usual probe interval.
+# The time for an untrusted caller's last request. Added to UNTRUSTED_S_MAX, it matches no usual probe interval.
 PROBE_S_MAX: Final = 25.0
 ACCEPT_RETRY_S: Final = 0.1  # after a failure: mostly the process has too many open files
 

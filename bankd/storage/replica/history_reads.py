@@ -335,9 +335,8 @@ class _SpilledPart:
         within, ids = self._plan.query.within, self._ids
         if not within or LOWERING_FLAGS.isdisjoint(spilled.record.optional):
             return False
-        return not sees_row(
-            within, attrs.evolve(spilled.record, source=ids[spilled.source], target=ids[spilled.target])
-        )
+        record = attrs.evolve(spilled.record, source=ids[spilled.source], target=ids[spilled.target])
+        return not sees_row(within, record)
 
 
 def _tested_of(read: HistoryBlock | SpilledTransfer, row: int) -> tuple[Payment, int, ValueOf]:

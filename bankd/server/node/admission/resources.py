@@ -129,9 +129,7 @@ class Resources:
     def catches_up(self) -> bool:
         """Whether this node has room to store what a new leader needs, even if it stores no other writes."""
         resources = (self.disk, self.memory)
-        return all(
-            resource.left_bytes >= CATCH_UP_SHARE * resource.used_up * resource.min_bytes for resource in resources
-        )
+        return all(one.left_bytes >= CATCH_UP_SHARE * one.used_up * one.min_bytes for one in resources)
 
     def fit(self, rows: int) -> Fit:
         """Return whether a state of `rows` rows fits into memory beside the current one, or only instead of it.
@@ -148,9 +146,7 @@ class Resources:
     @property
     def shortages(self) -> tuple[Shortage, ...]:
         resources = (self.disk, self.memory)
-        return tuple(
-            Shortage(resource.name, resource.text, resource.is_short) for resource in resources if resource.is_low
-        )
+        return tuple(Shortage(one.name, one.text, one.is_short) for one in resources if one.is_low)
 
     def update_disk(self, free_bytes: int, history_bytes: int = 0) -> bool:
         """Return whether the node passed a limit, in either direction. So does `update_memory`.

@@ -6,8 +6,7 @@ Each kind has a limit of its own (bankd/server/process/descriptors.py), so that 
   If there are no others, the new one is closed.
 - Clients: a new one replaces an idle one of the caller that has the most (bankd/server/auth/limits.py). If none is
   idle, it replaces one of a caller that has more connections than its own caller, or else it is refused.
-- Clients without rights: each gives way to any new client, and is asked to leave after
-  UNTRUSTED_CHECKS_MAX seconds.
+- Clients without rights: each gives way to any new client, and is asked to leave after UNTRUSTED_CHECKS_MAX seconds.
 - Peers: each has one connection, and a new one replaces the old one. Peers that are in no configuration known here have
   a limit (tasks/acceptor.py).
 - Nodes that send gossip: each has one connection. Beyond the limit, a new one replaces the one that has been idle the

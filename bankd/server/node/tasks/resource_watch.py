@@ -77,9 +77,8 @@ def _figures(resource: Resource) -> tuple[bool, int, int, str]:
 
 
 def _remember(node: Node, resource: Resource) -> None:
-    node.timeline.add(
-        EventKind.FAILURE if resource.is_low else EventKind.NOTE, f"{node.identity.node_id} {resource.text}"
-    )
+    kind = EventKind.FAILURE if resource.is_low else EventKind.NOTE
+    node.timeline.add(kind, f"{node.identity.node_id} {resource.text}")
 
 
 def _members_short_of(node: Node) -> dict[NodeId, str]:
