@@ -32,7 +32,7 @@ from bankd.client.payments.results import Payment
 from bankd.client.payments.row_cache import Ids, RowCache, one_per_transaction, placed_ids
 from bankd.client.results import Transfer
 from bankd.client.toolkit.party import WHOLE_BANK, Party
-from bankd.client.toolkit.payments import ShownTexts, captures_of, is_plain_charge, make_lines, plain_line
+from bankd.client.toolkit.payments import ShownTexts, captures_of, fast_line, is_unrefunded_charge, make_lines
 from bankd.client.toolkit.rows import transaction_id
 from bankd.client.toolkit.totals import has_moved
 from bankd.types import HOLD_PARTS_MAX, HoldState, LegKind
@@ -105,17 +105,17 @@ class PaymentReader(RowCache):
     def lines(self, row: Transfer, party: Party = WHOLE_BANK, balance: int | None = None) -> list[Payment]:
         """Return the one or two lines of a row's transaction. `balance` is that of the account after this row."""
         inherits_texts = row.legs or row.hold or row.named_hold
-        if not inherits_texts and is_plain_charge(charge := self.rows[row.tx_id]):
+        if not inherits_texts and is_unrefunded_charge(charge := self.rows[row.tx_id]):
             texts = ShownTexts(charge.memo, charge.reference, charge.labels)
-            return [plain_line(transaction_of([charge]), charge, party, balance, texts)]
+            return [fast_line(transaction_of([charge]), charge, party, balance, texts)]
         linked = self.linked(row)
         legs = party.counted_legs(linked.transaction.legs)
         if balance is not None:
             later = [leg for leg in legs if leg.leg > row.leg and has_moved(leg)]
             balance += sum([leg.amount if leg.target == party.account else -leg.amount for leg in later])
         # The line of a prefix has the total of the other legs, too.
-        if len(legs) == 1 and is_plain_charge(legs[0]) and (party.account or len(linked.transaction.legs) == 1):
-            return [plain_line(linked.transaction, legs[0], party, balance, linked.shown_texts(legs, party))]
+        if len(legs) == 1 and is_unrefunded_charge(legs[0]) and (party.account or len(linked.transaction.legs) == 1):
+            return [fast_line(linked.transaction, legs[0], party, balance, linked.shown_texts(legs, party))]
         holds = self.holds_placed_by(legs if party.account else linked.transaction.legs)
         return make_lines(linked.transaction, holds, party, balance, linked.shown_texts)
 

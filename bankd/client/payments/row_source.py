@@ -149,7 +149,7 @@ class RowSource:
         if not self.cursor.token:
             self._fix_index(self.index)
 
-    def turn_page(self, page: TransfersPage) -> None:
+    def pass_page(self, page: TransfersPage) -> None:
         """Move the cursor behind a page whose rows are all done."""
         cursor, texts = self.cursor, self.selection.texts
         relevant = [*filter(self.is_relevant, page.transfers[cursor.rows_done :])]

@@ -99,7 +99,7 @@ class Search:
                 rows_read += max(len(page.transfers) - source.cursor.rows_done, 0)
                 # Even after a slow call, the rows that it has found get some time.
                 if await self._take(page, payments, limit, max(deadline_s, now() + search_s / 3)):
-                    source.turn_page(page)
+                    source.pass_page(page)
                 else:
                     source.stay_on_page()
             if now() >= deadline_s:

@@ -141,15 +141,13 @@ def _make_line(
     )
 
 
-def is_plain_charge(leg: Transfer) -> bool:
+def is_unrefunded_charge(leg: Transfer) -> bool:
     """Whether a leg moved money, and has nothing to do with a refund."""
     return leg.amount > 0 and not leg.reversed and is_charge(leg)
 
 
-def plain_line(
-    transaction: Transaction, row: Transfer, party: Party, balance: int | None, texts: ShownTexts
-) -> Payment:
-    """Return the line that `make_lines` makes of a single plain charge. Most lines are such, and this is faster."""
+def fast_line(transaction: Transaction, row: Transfer, party: Party, balance: int | None, texts: ShownTexts) -> Payment:
+    """Return the line that `make_lines` makes of a single unrefunded charge. This is the fast path for most lines."""
     pays, gets = party.owns(row.source), party.owns(row.target)
     net_amount = (row.amount if gets else 0) - (row.amount if pays else 0)
     if party == WHOLE_BANK:

@@ -121,7 +121,7 @@ def test_shortcut_for_plain_charges_changes_no_field(bank, random, monkeypatch):
 
     random_history(bank, random)
     with_shortcut = fields()
-    monkeypatch.setattr(reader, "is_plain_charge", lambda _: False)
+    monkeypatch.setattr(reader, "is_unrefunded_charge", lambda _: False)
     assert fields() == with_shortcut
 
 
