@@ -21,7 +21,6 @@ FIRST_FAULT = "   8.000000"
 IMPORTANT = re.compile(
     r"partition n|c12\.1 move|writes #\d+: (\d|nothing)|is leader|n1->n2 append|n2->n1 append-r|broke"
 )
-OF_THE_MACHINE = re.compile(r" in [\d.]+ s on|[\d.]+ seeds/s|\(\d+ s a second\)")
 
 
 def ran(directory, *words, stdout=subprocess.PIPE):
@@ -49,17 +48,19 @@ def quoted(beginning):
 
 
 def check(quoted, printed):
-    """Compare, but for what depends on the machine; or write what is printed into the page."""
+    """Compare, or write what is printed into the page."""
     if os.environ.get("SIMULATOR_PAGE_REWRITE"):
         PAGE.write_text(PAGE.read_text().replace(quoted, printed))
     else:
-        assert OF_THE_MACHINE.sub("_", quoted) == OF_THE_MACHINE.sub("_", printed)
+        assert quoted == printed
 
 
 @pytest.mark.tools
-def test_page_quotes_the_table_of_a_real_campaign(tmp_path):
-    words = ["--from", "44", "--count", "6", "--nodes", "3", "--seconds", "5", "--jobs", "2"]
-    check(quoted("6 seeds in "), ran(tmp_path, *words).stdout)
+def test_campaign_lists_the_seed_that_fails_and_its_command(tmp_path):
+    printed = ran(tmp_path, "--from", "44", "--count", "6", "--nodes", "3", "--seconds", "5", "--jobs", "2").stdout
+    assert re.search(r"^FAULT +DRAWN$", printed, re.MULTILINE)
+    assert re.findall(r"^ +(\d+) +(\w+) +[\d.]+s ", printed, re.MULTILINE) == [("47", "S4")]
+    assert printed.endswith("  bankd sim --seed 47 --nodes 3 --seconds 5\n")
 
 
 @pytest.mark.tools
