@@ -28,6 +28,7 @@ from tests.requirements import needs, needs_root
 from tests.waiting import wait_until
 
 PAGE = (ROOT / "docs/operate/security.md").read_text()
+DEPLOY_PAGE = (ROOT / "docs/operate/deploy.md").read_text()
 STORED = DATA / "version-1.tar.xz"
 
 pytestmark = pytest.mark.processes
@@ -58,8 +59,8 @@ def type_on_each(machines, *blocks):
             type_all(machines, block.replace("n1", node).replace("10.0.0.1", f"10.0.0.{number}"))
 
 
-def blocks_of(title):
-    return re.findall("^```console\n.*?^```\n", section_of(PAGE, title), re.DOTALL | re.MULTILINE)
+def blocks_of(title, page=PAGE):
+    return re.findall("^```console\n.*?^```\n", section_of(page, title), re.DOTALL | re.MULTILINE)
 
 
 def type_all(machines, block):
@@ -108,7 +109,9 @@ def refusal(client):
 
 @pytest.mark.tools
 def test_three_new_machines_are_secured_and_get_new_certificates_while_clients_pay(machines):
-    write, start, connect_to_all = blocks_of("Three new machines")
+    _, write = blocks_of("Three machines", DEPLOY_PAGE)
+    [start] = blocks_of("Without systemd")
+    _, connect_to_all = blocks_of("Start", DEPLOY_PAGE)
     type_all(machines, write)
     type_on_each(machines, start)
     type_all(machines, connect_to_all)
@@ -231,7 +234,7 @@ def test_cluster_of_the_released_version_is_secured_while_clients_pay(machines):
             set_keys_to_accept_tls(machines.home(node) / f"{node}.toml")
         [restart] = blocks_of("2. Accept TLS")
         type_on_each(machines, restart)
-        type_all(machines, blocks_of("Three new machines")[-1])  # saves a context
+        type_all(machines, blocks_of("Start", DEPLOY_PAGE)[-1])  # saves a context
     with paying(connect(machines, "admin.token", ca=ca), "alice") as second:
         type_on_each(machines, *blocks_of("4. Connect the nodes with TLS"), restart)
         upgrade, require = blocks_of("5. Require TLS and tokens")
