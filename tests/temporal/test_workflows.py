@@ -23,6 +23,22 @@ pytestmark = [pytest.mark.tools, pytest.mark.processes, pytest.mark.xdist_group(
 
 PAGE = (ROOT / "docs/recipes/several-clusters.md").read_text()
 PAID = (70, 0, 130)
+EXAMPLE_OUTPUT = """\
+order-1: eu:ann pays 10.00 to eu:eve: paid
+order-2: eu:ann pays 10.00 to us:bob: paid
+order-2: eu:ann pays 10.00 to us:bob: it was paid before
+order-3: eu:ann pays 10.00 to us:typo: refused with INVALID_ACCOUNT
+  cluster eu: eu:ann 80.00, eu:eve 10.00, settlement:us:EUR 10.00
+  cluster us: settlement:eu:EUR -10.00, us:bob 10.00
+  the settlement accounts cancel out; under way: nothing
+All nodes of cluster us are killed.
+order-4 waits, and eu:ann has 10.00 on hold.
+The nodes start again.
+order-4: eu:ann pays 10.00 to us:bob: paid
+  cluster eu: eu:ann 70.00, eu:eve 10.00, settlement:us:EUR 20.00
+  cluster us: settlement:eu:EUR -20.00, us:bob 20.00
+  the settlement accounts cancel out; under way: nothing
+"""
 
 
 class World:
@@ -245,14 +261,14 @@ def test_python_of_the_page_prints_what_its_comments_say(tmp_path, capsys):
         run_checked(code, {}, capsys)
 
 
-def test_example_prints_what_the_page_shows():
+def test_example_pays_once_and_outlasts_a_killed_cluster():
     needs_temporal()
     assert "python -m examples.several_clusters\n" in PAGE
     command = [sys.executable, "-m", "examples.several_clusters"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=2 * GIVE_UP_S)
     assert done.returncode == 0, done.stderr
     ours = [line for line in done.stdout.splitlines(True) if "TMPRL1104" not in line]  # The SDK warns of slow machines.
-    assert f"```text\n{''.join(ours)}```" in PAGE
+    assert "".join(ours) == EXAMPLE_OUTPUT
 
 
 def test_signal_during_the_start_of_temporal_ends_it(tmp_path, monkeypatch):

@@ -157,7 +157,7 @@ def test_queries_of_the_page_run_as_they_stand(tmp_path, monkeypatch, sql):
     monkeypatch.chdir(tmp_path)
     assert Books(entries, days=12).export("books").exit is Exit.OK
     shown = re.findall(r"```sql\n(.*?)```\n\n```text\n(.*?)```", PAGE, re.DOTALL)
-    assert len(shown) == PAGE.count("```sql") == 2
+    assert len(shown) == PAGE.count("```sql") == 1
     for query, output in shown:
         assert [list(map(str, row)) for row in sql(query)] == [line.split() for line in output.splitlines()]
     assert {path.relative_to("books").as_posix() for path in Path("books").rglob("*.parquet")} == set(

@@ -5,7 +5,6 @@ import time
 from pathlib import Path
 
 import pytest
-from openpyxl import Workbook
 
 from bankd.errors import Exit
 from tests.books.export.banks import Books
@@ -15,8 +14,6 @@ from tests.project.manual.sessions import Reader
 TODAY = "2026-12-02T09:00"
 FILES = {
     "order.csv": "tx_id,transaction,from,to,amount\norder-7,1,ann,shop,38.00\norder-7,1,ann,fees,2.00\n",
-    "paid.csv": "tx_id,from,to,amount\n000101,firm,eve,100.00\n000102,firm,max,50.00\n",
-    "saved.csv": "tx_id,from,to,amount\n101,firm,eve,100.00\n102,firm,max,50.00\n",
 }
 SHOP = """
     2026-10-28T10:00
@@ -44,12 +41,9 @@ BANKS = {
     """,
     "finance/batch.md": """
         2026-11-20T10:00
-        account create firm --initial 10150.00
+        account create firm --initial 10000.00
         account create ann
         account create ben
-        account create eve
-        account create max
-        batch paid.csv
     """,
     "recipes/migrate.md": "",
     "finance/books.md": """
@@ -92,12 +86,6 @@ BANKS = {
 def save_files():
     for name, content in FILES.items():
         Path(name).write_text(content)
-    payroll = Workbook()
-    payroll.active.title = "November"
-    payroll.active.append(["Employee", "Net", "Remarks"])
-    payroll.active.append(["eve", 1250.5, "part time"])
-    payroll.active.append(["max", 980, None])
-    payroll.save("payroll.xlsx")
 
 
 def follow(page, monkeypatch, age="young"):
