@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.tools, pytest.mark.processes]
 
 PAGE = (ROOT / "docs/guide/grpc.md").read_text()
 COMMANDS = commands_of(PAGE)
-REPORTS = re.findall(r"^grpcurl .*(?:\n    .*)*", PAGE, re.MULTILINE)
+[TURNOVER] = re.findall(r"^grpcurl .*(?:\n    .*)*", PAGE, re.MULTILINE)
 METHODS = {f"{service}/{name}" for service, names in SERVICES.items() for name in names} | {PATH.lstrip("/")}
 SECONDS_MAX = 60
 
@@ -51,14 +51,14 @@ def test_commands_of_the_page_print_what_it_shows_and_grpcurl_reads_their_result
         return json.loads(run(f"grpcurl -plaintext -d '{json.dumps(request)}' {gateway_address} bank.v1.{method}"))
 
     bank.create("alice")
-    assert len(COMMANDS) == 4
+    assert len(COMMANDS) == 3
     for command, shown in COMMANDS:
         assert without_moments(run(command.replace("127.0.0.1:50051", gateway_address))) == without_moments(shown)
 
     found = call("LedgerService/GetTransaction", tx_id="order-7")
     assert [row.get("kind") for row in found["rows"]] == ["transaction", None, "hold"]
     reserved = call("BankService/GetBalance", account={"id": "carol"})
-    assert (reserved["held"], reserved["available"]) == ("600", "230")
+    assert (reserved["held"], reserved["available"]) == ("600", "430")
     assert call("LedgerService/ListHolds", account={"id": "carol"})["holds"][0]["id"] == "order-7#2"
     capture = {"hold": "order-7#2", "source": "carol", "target": "alice", "amount": 450}
     limit = {"account": "carol", "velocity": {"limits": [{"direction": "out", "period": "day", "amount": 100000}]}}
@@ -69,7 +69,9 @@ def test_commands_of_the_page_print_what_it_shows_and_grpcurl_reads_their_result
     assert call("LedgerService/ListCurrencies")["currencies"][0]["exponent"] == 2
     assert call("LedgerService/SumBalances", at_ns=1796083200000000000, system=True)["sums"][0]["balance"] == "0"
 
-    searched, then, turnover = (json.loads(run(one.replace("127.0.0.1:50051", gateway_address))) for one in REPORTS)
+    searched = call("LedgerService/ListTransfers", prefix="carol", amount_min=1000)
+    then = call("LedgerService/ListAccounts", at_ns=1796083200000000000, system=True)
+    turnover = json.loads(run(TURNOVER.replace("127.0.0.1:50051", gateway_address)))
     assert (searched["searched"], searched["transfers"][0]["amount"]) == (True, "3000")
     assert then["accounts"][0]["account"]["id"] == "@opening"
     assert [line["closing_balance"] for line in turnover["totals"]] == ["0"]

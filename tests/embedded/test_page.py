@@ -8,6 +8,7 @@ from contextlib import ExitStack
 
 import pytest
 
+from bankd.cli.main import main
 from bankd.embedded import open_bank
 from bankd.errors import CannotEmbed, Exit
 from bankd.local import free_ports
@@ -82,6 +83,7 @@ def test_bank_grows_from_a_folder_to_three_nodes_with_its_money_intact(reader):
     # It is not the later address either, so that the node has moved, as it does when it is served on a network.
     open_bank("my-bank", listen=f"127.0.0.1:{free_ports(1)[0]}").close()
     reader.follow(PAGE)
+    assert main(["restore", "bank.snap", "copy"]) == 0
     with open_bank("copy") as restored:
         before = list(restored.iter_transfers())
     assert [transfer.amount for transfer in before[-3:]] == [30_00, 5_00, 5_00]

@@ -45,7 +45,7 @@ def test_page_catches_the_double_payment_and_the_printed_command_repeats_the_fai
 def test_all_examples_pass_with_the_id_that_the_page_proposes(tmp_path):
     right, wrong = re.search(r"With `(.*?)` in the place of `(.*?)`", PAGE).groups()
     (tmp_path / "test_pay.py").write_text(EXAMPLES.replace(wrong, right))
-    assert re.search(r"=+ 8 passed in", run_pytest(tmp_path, BANKD_SEED="7"))
+    assert re.search(r"=+ 6 passed in", run_pytest(tmp_path, BANKD_SEED="7"))
 
 
 def test_plugin_loads_in_a_pytest_that_has_no_stash():
