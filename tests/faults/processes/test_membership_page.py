@@ -65,7 +65,7 @@ class Terminal:
 @pytest.mark.tools
 def test_every_command_of_the_page_says_what_is_there(cluster):
     terminal, commands = Terminal(cluster), list(typed(PAGE))
-    assert len(commands) > 12
+    assert len(commands) > 11
     for _, command, said in commands:
         if command in READ_ONLY:
             wait_until(f"{command} says {said}", partial(terminal.says, command, said))
@@ -73,6 +73,7 @@ def test_every_command_of_the_page_says_what_is_there(cluster):
             assert terminal.says(command, said), command
         else:
             terminal.run(command)
+    assert terminal.says("tail -n 1 n3.log", ["error: REMOVED: this node was removed from the cluster ..."])
     assert terminal.says(
         "bankctl cluster add-node n9", ["waiting for n9 ...", "error: NODE_NOT_SEEN: ... (start it ...)"]
     )
