@@ -2,6 +2,7 @@
 
 from collections import Counter
 from enum import StrEnum
+from itertools import product
 from math import inf
 from random import Random
 from types import SimpleNamespace
@@ -18,7 +19,9 @@ from bankd.core.ledger.core import Ledger
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.embedded.direct_calls import DirectCall, submit
 from bankd.errors import InvalidArgument, Unavailable
+from bankd.server.node.io.replies import Replies
 from bankd.server.node.replica_driver.node import SHUTTING_DOWN
+from bankd.types import LegKind
 from bankd.wire.entries import decode_batch, encode_batch_head
 from bankd.wire.requests import Write, decode_request
 from bankd.wire.responses import encode_response
@@ -162,3 +165,35 @@ def test_bug_in_a_direct_call_ends_the_node(monkeypatch):
         monkeypatch.setattr(DirectCall, "hand_in", lambda *_: 1 / 0)
         with pytest.raises(Unavailable, match="ZeroDivisionError"):
             bank.list_accounts()
+
+
+def test_a_page_of_rows_is_the_same_as_an_object_and_through_the_codec(tmp_path, age, monkeypatch):
+    def all_pages(bank):
+        for account, conditions in product([None, "ann", "yen"], [{}, {"newest_first": True}, {"reference": "r"}]):
+            token = None
+            while token != "":
+                page = bank.list_transfers(account, kinds=list(LegKind), limit=4, page_token=token, **conditions)
+                token = page.next_page_token
+                yield (
+                    attrs.evolve(page, age_ms=0),
+                    [(attrs.asdict(row, recurse=False) | {"error": str(row.error)}) for row in page],
+                )
+
+    with open_bank(tmp_path) as bank:
+        bank.submit(OPENING)
+        texts = {"memo": "Thé", "reference": "r", "labels": {"job": "7"}, "value_date": "2026-01-02"}
+        bank.submit([legs.transfer("ann", "bob", 9), legs.hold("ann", "bob", 50)], tx_id="both", **texts)
+        bank.capture("both#2", 5, final=False)
+        bank.release("both#2")
+        bank.reverse("both#1", amount=2)
+        bank.transfer("yen", "sen", 7, currency="JPY")
+        bank.update_account("bob", state="no-debits", labels={"tier": "gold"})
+        for source, target in [("bob", "ann"), ("ann", "unknown"), ("ann", "sen")]:
+            bank.try_transfer(source, target, 1)
+            bank.try_submit([legs.transfer("ann", "bob", 1), legs.transfer(source, target, 1)])
+        bank.try_submit([legs.open("undone"), legs.transfer("undone", "ann", 1)])
+        bank.cluster.snapshot()
+        as_objects = [*all_pages(bank)]
+        monkeypatch.setattr(DirectCall, "push_result", Replies.push_result)
+        assert [*all_pages(bank)] == as_objects
+    assert len(as_objects) > 20
