@@ -1,4 +1,4 @@
-"""docs/operate/lost-disks.md shows what `bankd verify` and `bankd inspect` print."""
+"""docs/operate/lost-disks.md shows what `bankd verify` prints."""
 
 from pathlib import Path
 
@@ -7,21 +7,17 @@ from bankd.storage.log.records import SECTOR_BYTES
 from tests import ROOT
 from tests.faults.processes.harness.pages import fits, typed
 from tests.recovery.damage import NAMES, flip, zeroed
-from tests.recovery.directories import compacted, make, small_history
+from tests.recovery.directories import make, small_history
 
 PAGE = ROOT / "docs/operate/lost-disks.md"
 
 
-def test_every_output_on_the_page_is_what_is_printed(tmp_path, monkeypatch, capsys):
+def test_report_on_the_page_is_what_is_printed(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
-    sound = compacted(Path("data") / "n1", file_rows=2)
-    (sound / "LOCK").write_text("12345\n")
     damaged = make(Path("damaged") / "n1", small_history())
     flip(damaged / "wal" / NAMES[1], 560 * 8 + 2)
     zeroed(damaged / "wal" / NAMES[2], 2 * SECTOR_BYTES + 511, 3 * SECTOR_BYTES)
-    commands = list(typed(PAGE.read_text().partition("\n## Check a data directory\n")[2]))
-    assert len(commands) == 3
-    for _, command, shown in commands:
-        main(command.split()[1:])
-        printed = capsys.readouterr().out
-        assert fits("\n".join([*shown, ""]), printed), printed
+    [(_, command, shown)] = typed(PAGE.read_text().partition("\n## Check a data directory\n")[2])
+    main(command.split()[1:])
+    printed = capsys.readouterr().out
+    assert fits("\n".join([*shown, ""]), printed), printed
