@@ -93,9 +93,9 @@ def needing_extra(extra: str, what: str) -> Iterator[None]:
 
 # From the special to the general: the first class that fits gives the code.
 EXITS: Final[tuple[tuple[type[BankError], Exit], ...]] = (
+    (errors.InvalidArgument, Exit.USAGE),
     (errors.TransferRefused, Exit.REFUSED),
     (errors.AccountExists, Exit.REFUSED),
-    (errors.InvalidArgument, Exit.USAGE),
     (errors.NotATransfer, Exit.USAGE),
     (errors.NotFound, Exit.NOT_FOUND),
     (errors.NotAllowed, Exit.NOT_ALLOWED),

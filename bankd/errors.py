@@ -28,11 +28,11 @@ __all__ = [
     "DiskFull", "Exit", "FileUnusable", "HandshakeRefused", "HoldExceeded", "HoldNotFound", "HoldNotOpen", "IdConflict",
     "InsufficientFunds", "InvalidAccount", "InvalidArgument", "InvalidReversal", "JoinRefused", "Json", "Limit",
     "LimitExceeded", "LimitUse", "LogDamaged", "MomentNotFound", "MustJoin", "MustRefill", "MustRestart", "NoBackup",
-    "NodeCopied", "NodeError", "NodeRemoved", "NotATransfer", "NotAllowed", "NotFound", "OtherLegRefused",
+    "NoSources", "NodeCopied", "NodeError", "NodeRemoved", "NotATransfer", "NotAllowed", "NotFound", "OtherLegRefused",
     "OutOfMemory", "OutcomeUnknown", "Overloaded", "PeriodClosed", "PeriodNotOver", "ProtocolError", "Refusal",
-    "SnapshotNotFound", "TlsFailed", "TooManyCurrencies", "TooManyHoldExtensions", "TooManyHoldParts", "TooManyHolds",
-    "TooManyLabels", "TransferNotFound", "TransferRefused", "Unavailable", "UnknownCurrency", "UnknownEntryVersion",
-    "VelocityExceeded", "json_result", "without_tokens",
+    "SnapshotNotFound", "SourcesClosed", "TlsFailed", "TooManyCurrencies", "TooManyHoldExtensions", "TooManyHoldParts",
+    "TooManyHolds", "TooManyLabels", "TransferNotFound", "TransferRefused", "Unavailable", "UnknownCurrency",
+    "UnknownEntryVersion", "VelocityExceeded", "json_result", "without_tokens",
 ]  # fmt: skip
 
 _IDS_OF_WRITES: Final = ("client_tx_id", "request_id")  # keys of metadata
@@ -296,6 +296,17 @@ class LimitExceeded(TransferRefused):
 
 class AccountClosed(InvalidAccount):
     """One of the two accounts is closed. `metadata["account"]` names it, if the client could read that account."""
+
+
+class NoSources(InvalidArgument, InsufficientFunds):
+    """No account but the target has the `Prefix` of a payment. Nothing was sent, so the id stays unused.
+
+    `needed` and `shortfall` are the whole amount.
+    """
+
+
+class SourcesClosed(AccountClosed, InsufficientFunds):
+    """The `Prefix` of a payment has selected only closed accounts. `needed` and `shortfall` are the whole amount."""
 
 
 class CurrencyMismatch(InvalidAccount):

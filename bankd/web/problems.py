@@ -13,6 +13,7 @@ from bankd.errors import (
     BankError,
     Code,
     IdConflict,
+    NoSources,
     OutcomeUnknown,
     Refusal,
     TransferRefused,
@@ -20,7 +21,13 @@ from bankd.errors import (
 
 PROBLEM_JSON: Final = "application/problem+json"
 
-_BY_CLASS: Final = ((OutcomeUnknown, 504), (IdConflict, 409), (AccountExists, 409), (TransferRefused, 402))
+_BY_CLASS: Final = (
+    (OutcomeUnknown, 504),
+    (IdConflict, 409),
+    (AccountExists, 409),
+    (NoSources, 422),
+    (TransferRefused, 402),
+)
 _BY_CODE: Final = {
     Code.INVALID_ARGUMENT: 422,
     Code.OUT_OF_RANGE: 422,

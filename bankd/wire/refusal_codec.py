@@ -52,6 +52,11 @@ _RECORDED_ERRORS: Final[Mapping[str, type[BankError]]] = {
     "PERIOD_CLOSED": errors.PeriodClosed,
     "PERIOD_NOT_OVER": errors.PeriodNotOver,
 }
+# With a shortfall, these reasons mean that a prefix has selected no account that could pay.
+_ERROR_OF_PREFIX: Final[Mapping[str, type[BankError]]] = {
+    "NO_SOURCES": errors.NoSources,
+    "ACCOUNT_CLOSED": errors.SourcesClosed,
+}
 _ERROR_BY_CODE: Final[Mapping[Code, type[BankError]]] = {
     Code.INVALID_ARGUMENT: errors.InvalidArgument,
     Code.DEADLINE_EXCEEDED: errors.DeadlineExceeded,
@@ -85,6 +90,8 @@ def decode_refusal(body: bytes) -> Refusal:
 
 def to_error(refusal: Refusal) -> BankError:
     """The exception to raise for a refusal; a plain BankError where no class of its own fits."""
+    if refusal.reason in _ERROR_OF_PREFIX and "shortfall" in refusal.metadata:
+        return _ERROR_OF_PREFIX[refusal.reason](refusal)
     if refusal.code is Code.FAILED_PRECONDITION and refusal.reason in _RECORDED_ERRORS:
         return _RECORDED_ERRORS[refusal.reason](refusal)
     by_code = _ERROR_BY_CODE.get(refusal.code, BankError)

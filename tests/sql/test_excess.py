@@ -1,10 +1,10 @@
-"""A `settle` with `beyond_hold` in the outbox, if something comes between its stored legs and their sending."""
+"""Charges in the outbox: something comes between the stored legs and their sending, or no account can pay."""
 
 from datetime import timedelta
 
 import pytest
 
-from bankd import errors
+from bankd import Prefix, errors
 from bankd.sql import Pending, calls
 from bankd.sql.core import requests
 from tests.sql.apps import balances_of, once
@@ -28,3 +28,16 @@ def test_a_charge_whose_share_was_spent_meanwhile_is_paid_once_under_a_new_id(ap
     with pytest.raises(errors.HoldNotOpen):
         app.pay("cost:3", charge)
     assert balances_of(ledger) == {"ann": 0, "bob": 150, "cy": -50}
+
+
+@once
+def test_a_prefix_without_an_open_account_is_a_lack_of_funds_and_stored_as_0_7_0_knows_it(app, ledger):
+    ledger.create_account("gone:1")
+    ledger.close_account("gone:1")
+    for prefix, kind in ("new:", errors.InvalidArgument), ("gone:", errors.AccountClosed):
+        app.promise(prefix, calls.spend(Prefix(prefix), "bob", 60))
+        for _ in range(2):
+            with pytest.raises(errors.InsufficientFunds) as caught:
+                app.outbox.send(prefix)
+            assert (isinstance(caught.value, kind), caught.value.shortfall) == (True, 60)
+        assert requests.encode_error(caught.value).startswith(f'["{kind.__name__}"')

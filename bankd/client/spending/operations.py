@@ -17,7 +17,15 @@ from bankd.client.sending.own_token import TOKEN_IN_WRITE
 from bankd.client.sending.writes import send_row
 from bankd.client.spending.excess import Charge, needs_plain_legs
 from bankd.client.spending.settlements import placed_holds, recorded_legs, settling_legs
-from bankd.client.spending.sources import Prefix, check_id, choose, may_be_retry, note_left_out, recorded_sources
+from bankd.client.spending.sources import (
+    Prefix,
+    check_id,
+    choose,
+    may_be_retry,
+    note_closed,
+    note_left_out,
+    recorded_sources,
+)
 from bankd.client.toolkit.argument_types import IntLike, TextLike
 from bankd.client.toolkit.arguments import flag, money, text
 from bankd.client.toolkit.lookups import ClientLookups, Lookups
@@ -59,11 +67,14 @@ class SpendingOperations(Client, Protocol):
         Raises:
           InsufficientFunds: the sources could give too little in all, and nothing moved. The error's `shortfall` says
             how much was missing, and its `exceeded` has a velocity limit that held money back. This error and the next
-            two use up the id.
+            three use up the id.
           AccountExpired: the only source, or every account with the prefix, is past its `spend_until`. This is a
             subclass of `InsufficientFunds`.
+          SourcesClosed: every account with the prefix is closed. This is a subclass of `InsufficientFunds`, too.
           TransferRefused: another rule of `transfer` refused a leg, such as the freeze of a source that was needed.
-          InvalidArgument: the list is empty, or no account other than the target has the prefix. The id stays unused.
+          NoSources: no account other than the target has the prefix. This is a subclass of `InsufficientFunds` and of
+            `InvalidArgument`. The id stays unused.
+          InvalidArgument: the list is empty. The id stays unused.
           IdConflict: the id is recorded with other fields. That first outcome stands.
           OutcomeUnknown: no response came, and the money may have moved. Call again with the same id, which is in the
             error's `tx_id`.
@@ -90,6 +101,7 @@ class SpendingOperations(Client, Protocol):
         Test the result's `ok`. If a read for a `Prefix` has failed, the result has no legs.
 
         Raises:
+          NoSources: no account other than the target has the prefix, so nothing was sent. See `spend`.
           InvalidArgument: the call is invalid, and its id stays unused.
         """
         notes = memo, reference, value_date, labels
@@ -320,6 +332,7 @@ async def _pay(
             # nothing can move.
             done = await send(earlier, limited)
         note_left_out(done, accounts, code)
+        note_closed(done, accounts, amount)
     except InvalidArgument:
         raise
     except BankError as error:

@@ -17,8 +17,9 @@ from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.commands import AccountRecord
 from bankd.core.ledger.leg_validation import HEADER_ID_BYTES_MAX
 from bankd.core.ledger.validation import CLIENT_TX_ID_INVALID, refuse
-from bankd.errors import Code, InvalidArgument
+from bankd.errors import Code, InvalidArgument, Refusal
 from bankd.types import BALANCE_MAX, LEGS_MAX, AccountState, Reason, TransferStatus
+from bankd.wire.refusal_codec import to_error
 
 SOURCES_USUAL_MAX: Final = 100  # Each source costs a row of the history, even if it gives nothing.
 # Concurrent payments see the same list, and all empty its first accounts. So the sources should cover this many
@@ -47,6 +48,8 @@ class Prefix:
     never names more than 1,000. If it is refused while other accounts have money, the error says so, and
     `metadata["sources_left_out"]` has their number.
 
+    A forced `settle` with `beyond_hold` puts its debt into the last of these accounts. To choose that one, pass a list.
+
     Raises:
       ValueError: the prefix is empty.
     """
@@ -61,15 +64,14 @@ def choose(prefix: str, accounts: Sequence[AccountRecord], target: str, amount: 
     the call is the retry of a payment that was made earlier.
 
     Raises:
-      InvalidArgument: there is no account but the target.
+      NoSources: there is no account but the target.
     """
     faults = partial(_faults, code)
     others = [one for one in accounts if one.account != target]
     if not others:
         but = " other than the target" if accounts else ""
-        raise InvalidArgument(
-            refuse("NO_SOURCES", f"no account{but} begins with {prefix!r}, so nothing was sent", prefix=prefix)
-        )
+        message = f"no account{but} begins with {prefix!r}, so nothing was sent"
+        raise to_error(refuse("NO_SOURCES", message, prefix=prefix, **_all_missing(amount)))
     # The list is in byte order, which the sort keeps among equals.
     usable = sorted([one for one in others if not any(faults(one))], key=lambda one: one.spend_until)
     if len(usable) > SOURCES_USUAL_MAX:
@@ -112,6 +114,32 @@ def note_left_out(done: Transaction, accounts: Sequence[AccountRecord], code: st
             f"(send it with a new id, or in parts: one payment can take from at most {LEGS_MAX} accounts)"
         )
         add_note(done, note, {"sources_left_out": str(left_out)})
+
+
+def note_closed(done: Transaction, accounts: Sequence[AccountRecord], amount: int) -> None:
+    """If the only source was closed, make the error a lack of funds, too. A closed target is no such case."""
+    if done.reason is not Reason.ACCOUNT_CLOSED or done.error is None or len(done.legs) > 1:
+        return
+    source = done.legs[0].source
+    if _is_closed(source, accounts) or done.error.metadata.get("account") == source:  # It may have closed since.
+        add_note(done, "no account with the prefix could pay", _all_missing(amount))
+
+
+def check_open(sources: Sequence[str], accounts: Sequence[AccountRecord], target: str, amount: int) -> None:
+    """Raise SourcesClosed if `choose` has found only a closed account. An outbox does not store the prefix."""
+    if _is_closed(source := sources[0], accounts):
+        metadata = {"from": source, "to": target, "account": source, **_all_missing(amount)}
+        message = f"{source} was closed; no account with the prefix could pay"
+        raise to_error(Refusal(Code.FAILED_PRECONDITION, "ACCOUNT_CLOSED", message, metadata=metadata))
+
+
+def _is_closed(source: str, accounts: Sequence[AccountRecord]) -> bool:
+    return any(one.account == source and one.state is AccountState.CLOSED for one in accounts)
+
+
+def _all_missing(amount: int) -> dict[str, str]:
+    """Return the figures of an `InsufficientFunds` without any money. An invalid amount is not missing."""
+    return {"available": "0", "needed": str(amount), "shortfall": str(amount)} if 0 < amount <= BALANCE_MAX else {}
 
 
 def check_id(tx_id: str) -> None:

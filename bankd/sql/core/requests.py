@@ -19,7 +19,7 @@ from bankd.client.core.transactions import transaction_row
 from bankd.client.spending.excess import Charge, needs_plain_legs
 from bankd.client.spending.operations import charging_legs, default_code, recorded_reservation
 from bankd.client.spending.settlements import recorded_legs, settling_legs
-from bankd.client.spending.sources import choose, recorded_sources
+from bankd.client.spending.sources import check_open, choose, recorded_sources
 from bankd.client.toolkit.refunds import Refund
 from bankd.client.transaction_operations import reversing_legs
 from bankd.core.labels import OUTBOX_LABEL
@@ -33,6 +33,8 @@ from bankd.types import LegKind
 from bankd.wire.transactions import decode_transaction
 
 ADOPTED: Final = "adopted:"  # begins the digest of an entry that `adopt` has made
+# These are stored under the names that a process of 0.7.0 knows. Their shortfall tells them apart.
+_OF_PREFIX: Final = {"InvalidArgument": errors.NoSources, "AccountClosed": errors.SourcesClosed}
 
 
 def encode(
@@ -134,14 +136,16 @@ def encode_amounts(transaction: Transaction) -> str:
 
 
 def encode_error(error: BankError) -> str:
-    return to_json([type(error).__name__, *error.args])
+    name = next((name for name, kind in _OF_PREFIX.items() if isinstance(error, kind)), type(error).__name__)
+    return to_json([name, *error.args])
 
 
 def decode_error(entry: Entry) -> BankError:
     name, message, fields = _load(entry, entry.outcome)
     kind = getattr(errors, name, None)
     if isinstance(kind, type) and issubclass(kind, BankError):
-        return kind(message, fields)
+        error = kind(message, fields)
+        return _OF_PREFIX.get(name, kind)(error.refusal) if "shortfall" in error.metadata else error
     return TransferRefused(message, fields)  # a refusal that a newer release has added
 
 
@@ -189,6 +193,7 @@ async def _spending_legs(bank: Bank, call: Mapping[str, Any], recorded: Transact
     if not sources:
         accounts = await bank.sources(prefix)
         sources = choose(prefix, accounts, target, amount, currency or await default_code(bank, accounts))
+        check_open(sources, accounts, target, amount)
     if call["name"] == "spend":
         return legs.spend(sources, target, amount, currency=currency)
     expires_in = NEVER if call["expires_in_ms"] is None else timedelta(milliseconds=call["expires_in_ms"])

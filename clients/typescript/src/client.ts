@@ -71,7 +71,7 @@ import {
   type TransfersPage,
 } from './results.js';
 import { Charge, needsPlainLegs } from './excess.js';
-import { checkId, checkPrefix, findSources, mayBeRetry, SETTLE_FIELDS, recordedLegs, settlingLegs, SPEND_REQUEST_FIELDS, withLeftOut } from './spending.js';
+import { checkId, checkPrefix, findSources, mayBeRetry, SETTLE_FIELDS, recordedLegs, settlingLegs, SPEND_REQUEST_FIELDS, withClosed, withLeftOut } from './spending.js';
 import type { ReserveRequest, SettleRequest, SpendRequest, WaterfallRequest } from './spending.js';
 import {
   checkTransaction,
@@ -513,8 +513,8 @@ export class BankClient {
    * Pay from several accounts. Each source gives what it has available, until the amount is reached, and has a leg whose `amount` says what it
    * gave. The same `txId` gets the first answer, even if a prefix selects other accounts by then. `timeoutMs` is for all steps.
    *
-   * Rejects with an `InsufficientFundsError`, whose `shortfall` says how much was missing, with an `InvalidArgumentError` if there is no source,
-   * and as `submit` does.
+   * Rejects with an `InsufficientFundsError`, whose `shortfall` says how much was missing, and as `submit` does. If a prefix selects no
+   * account, that error is an `InvalidArgumentError`, too, and the id stays unused. If it selects only closed ones, it is an `AccountClosedError`, too.
    */
   async spend(request: SpendRequest, options: CallOptions = {}): Promise<SentTransaction> {
     return this.#pay(legs.spend, check.withFields('the request', request, SPEND_REQUEST_FIELDS), options);
@@ -633,11 +633,12 @@ export class BankClient {
     const prefix = checkPrefix(from);
     checkTransaction(withSources([prefix]), ''); // A wrong argument must not cost a read.
     checkId(txId);
-    const { chosen, usable } = await findSources(this.#caller, prefix, payment, left);
+    const { chosen, usable, closed } = await findSources(this.#caller, prefix, payment, left);
     const limited = new Set(usable.filter(({ velocity }) => velocity.length > 0).map(({ id }) => id));
     const send = (sources: readonly string[]) => {
       const limits: Hinted = { ...left(), [LIMITED]: limited };
-      return this.submit(withSources(sources), limits).catch((error: unknown) => Promise.reject(withLeftOut(error, sources, usable)));
+      const explained = (error: unknown) => withClosed(withLeftOut(error, sources, usable), sources, closed, payment.amount);
+      return this.submit(withSources(sources), limits).catch((error: unknown) => Promise.reject(explained(error)));
     };
     try {
       return await send(chosen);

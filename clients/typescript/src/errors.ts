@@ -71,6 +71,11 @@ export class TransferRefusedError extends BankError {
 
 /** The source had less than the amount. */
 export class InsufficientFundsError extends TransferRefusedError {
+  // A class can have only one parent. If a prefix selects no open account, the error has another class and this one (`withAllMissing`).
+  static override [Symbol.hasInstance](error: unknown): boolean {
+    return super[Symbol.hasInstance](error) || (this === InsufficientFundsError && error instanceof BankError && Object.hasOwn(error, 'shortfall'));
+  }
+
   /**
    * What the source had above its floor and its open holds, in minor units. With several sources, it is their sum. A
    * tenant gets 0 for an account that it may not read.
@@ -312,6 +317,12 @@ export function toError(refusal: Refusal, cause?: unknown, status?: string): Ban
 /** The error of a call that the client itself finds invalid. */
 export function invalid(reason: string, message: string, metadata: Refusal['metadata'] = {}): BankError {
   return toError({ code: 'INVALID_ARGUMENT', reason, message, retryable: false, metadata });
+}
+
+/** The error of a prefix that selects no open account. It keeps its class, and is an `InsufficientFundsError` for the whole amount, too. */
+export function withAllMissing(error: BankError, amount: bigint): BankError {
+  const metadata = { ...error.metadata, available: '0', needed: String(amount), shortfall: String(amount) };
+  return Object.assign(error, { metadata, available: 0n, needed: amount, shortfall: amount }, error instanceof TransferRefusedError ? {} : { leg: 1 });
 }
 
 /** The error of a write, with its id, that may have taken effect. */

@@ -9,7 +9,7 @@ import { create } from '@bufbuild/protobuf';
 import { toAccount } from './answers.js';
 import * as check from './arguments.js';
 import type { Caller } from './calls.js';
-import { BankError, InsufficientFundsError, invalid, toError, tooOld, TransferRefusedError } from './errors.js';
+import { BankError, InsufficientFundsError, invalid, toError, tooOld, TransferRefusedError, withAllMissing } from './errors.js';
 import { legs, NO_END, SPEND_FIELDS, type HoldName, type Leg, type Notes, type ReserveFields, type SpendFields, type WaterfallFields } from './legs.js';
 import type { CallOptions } from './options.js';
 import { LedgerService, ListAccountsRequestSchema, ListCurrenciesRequestSchema, type Account as AccountMessage } from './pb/bankd/pb/ledger_pb.js';
@@ -104,20 +104,23 @@ export function mayBeRetry(error: unknown): boolean {
 }
 
 /**
- * The `chosen` sources in the order of spending, and all `usable` accounts. If no account can pay, one of the others is chosen. The ledger then
- * records a refusal under the id, or finds that the call is the retry of an earlier payment.
+ * The `chosen` sources in the order of spending, and all `usable` and `closed` accounts. If no account can pay, one of the others is chosen. The
+ * ledger then records a refusal under the id, or finds that the call is the retry of an earlier payment.
  */
-export async function findSources(caller: Caller, prefix: string, payment: Omit<SpendFields, 'from'>, left: () => CallOptions): Promise<{ chosen: string[]; usable: Source[] }> {
+export async function findSources(caller: Caller, prefix: string, payment: Omit<SpendFields, 'from'>, left: () => CallOptions): Promise<{ chosen: string[]; usable: Source[]; closed: string[] }> {
   const accounts = await listAll(caller, prefix, left);
   const code = payment.currency || (await defaultCode(caller, accounts, left));
   const others = accounts.map((one) => toSource(one, code)).filter(({ id }) => id !== payment.to);
   if (others.length === 0) {
-    throw invalid('NO_SOURCES', `no account${accounts.length > 0 ? ' other than the target' : ''} begins with '${prefix}', so nothing was sent`, { prefix });
+    const message = `no account${accounts.length > 0 ? ' other than the target' : ''} begins with '${prefix}', so nothing was sent`;
+    const error = invalid('NO_SOURCES', message, { prefix });
+    throw payment.amount > 0n ? withAllMissing(error, payment.amount) : error;
   }
   // The list is in byte order, which the sort keeps among equals.
   const usable = others.filter(({ fault }) => fault === 0).sort((a, b) => Number(a.endNs - b.endNs));
-  if (usable.length === 0) return { chosen: [others.reduce((best, one) => (one.fault < best.fault ? one : best)).id], usable };
-  return { chosen: (usable.length > SOURCES_USUAL_MAX ? fewer(usable, payment.amount) : usable).map(({ id }) => id), usable };
+  const closed = accounts.filter(({ state }) => state === 'closed').map(({ account }) => account!.id);
+  if (usable.length === 0) return { chosen: [others.reduce((best, one) => (one.fault < best.fault ? one : best)).id], usable, closed };
+  return { chosen: (usable.length > SOURCES_USUAL_MAX ? fewer(usable, payment.amount) : usable).map(({ id }) => id), usable, closed };
 }
 
 /** If the `named` sources had too little and others with money were left out, return an error that says so. */
@@ -128,6 +131,12 @@ export function withLeftOut(error: unknown, named: readonly string[], usable: re
   const advice = `send it with a new id, or in parts: one payment can take from at most ${LEGS_MAX} accounts`;
   const message = `${error.message}; the payment named ${named.length} accounts, and left out ${leftOut} more that have money (${advice})`;
   return leftOut === 0 ? error : restated(error, message, { sources_left_out: String(leftOut) });
+}
+
+/** If the only source was closed, return an error that is a lack of funds, too. A closed target is no such case. */
+export function withClosed(error: unknown, named: readonly string[], closed: readonly string[], amount: bigint): unknown {
+  if (!(error instanceof BankError) || error.reason !== 'ACCOUNT_CLOSED' || named.length > 1) return error;
+  return closed.includes(named[0]!) || error.metadata['account'] === named[0] ? withAllMissing(error, amount) : error;
 }
 
 /** The read is linearizable, so it has every grant that was confirmed. */

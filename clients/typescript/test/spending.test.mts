@@ -1,7 +1,7 @@
 // Started by tests/contract/test_typescript.py: BANK_GATEWAY is the address of a new bank. Each test has accounts of its own.
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { AccountExpiredError, AccountFrozenError, BankClient, InsufficientFundsError, legs, LimitExceededError, NEVER, NO_FLOOR, NotAllowedError } from 'bank-cluster';
+import { AccountClosedError, AccountExpiredError, AccountFrozenError, BankClient, InsufficientFundsError, InvalidArgumentError, legs, LimitExceededError, NEVER, NO_FLOOR, NotAllowedError } from 'bank-cluster';
 import type { OpenFields, Transaction, TransactionRequest } from 'bank-cluster';
 
 const bank = new BankClient(process.env['BANK_GATEWAY']!, { timeoutMs: 60_000 });
@@ -52,6 +52,20 @@ test('a prefix spends what ends first, and leaves out what cannot pay', async ()
   assert.deepEqual(given(await bank.spend({ from: { prefix: 'b:' }, to: 'b:target', amount: 5n })), ['b:z 1', 'b:y 2', 'b:paid 2']);
   await assert.rejects(bank.spend({ from: { prefix: 'b:o' }, to, amount: 1n }), AccountExpiredError);
   await assert.rejects(bank.spend({ from: { prefix: 'b:t' }, to: 'b:target', amount: 1n }), { reason: 'NO_SOURCES' });
+});
+
+test('a prefix without an open account is a lack of funds, and keeps its class', async () => {
+  await Promise.all([grant('gone:1', 0n, { state: 'closed' }), grant('funded:1', 9n)]);
+  const refusal = (prefix: string, target = to) => bank.spend({ from: { prefix }, to: target, amount: 4n, txId: `${prefix}job` }).catch((error: unknown) => error);
+  for (const [prefix, kind] of [['never:', InvalidArgumentError], ['gone:', AccountClosedError]] as const) {
+    const error = await refusal(prefix);
+    assert.ok(error instanceof InsufficientFundsError);
+    assert.deepEqual([error.needed, error.shortfall, error.name, error instanceof kind, error instanceof AccountExpiredError], [4n, 4n, kind.name, true, false]);
+  }
+  assert.equal(await bank.getTransaction('never:job'), null);
+  await grant('gone:2', 9n);
+  assert.ok((await refusal('gone:')) instanceof InsufficientFundsError);
+  assert.ok(!((await refusal('funded:', 'gone:1')) instanceof InsufficientFundsError));
 });
 
 test('a retry with a prefix gets its first outcome after a new grant, and after all credit has ended', async () => {

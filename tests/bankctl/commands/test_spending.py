@@ -135,6 +135,15 @@ def test_a_tenant_that_cannot_read_the_target_pays_in_the_currency_of_its_prefix
     assert "no account begins with 'ann:x:'" in ask("spend --prefix ann:x: shop 4").err
 
 
+def test_a_prefix_without_an_open_account_keeps_its_exit_code_and_names_the_shortfall(ask):
+    assert {ask(line).exit for line in ("account create gone:1", "account close gone:1")} == {Exit.OK}
+    for prefix, code, reason in ("new:", Exit.USAGE, "NO_SOURCES"), ("gone:", Exit.REFUSED, "ACCOUNT_CLOSED"):
+        for command in "spend", "hold reserve":
+            answer = ask(f"{command} --prefix {prefix} shop 4 -o json")
+            error = json.loads(answer.err)
+            assert (answer.exit, error["reason"], error["metadata"]["shortfall"]) == (code, reason, "400")
+
+
 def test_an_expired_account_says_so_until_its_end_is_removed(ask):
     assert ask("balance ann:old").out.endswith("   available 0.00   expired yes\n")
     assert (

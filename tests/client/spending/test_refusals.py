@@ -137,3 +137,31 @@ def test_money_that_a_limit_holds_back_is_no_margin(bank):
     grant(bank, "ann:0", 1_000_000, velocity=[DAILY])
     grant_each(bank, 110, 1)
     assert bank.try_spend(Prefix("ann:"), "shop", 160).ok
+
+
+@pytest.mark.parametrize("call", ["spend", "reserve"])
+@pytest.mark.parametrize(
+    ("prefix", "kind", "reason"),
+    [("new:", errors.InvalidArgument, "NO_SOURCES"), ("gone:", errors.AccountClosed, "ACCOUNT_CLOSED")],
+)
+def test_prefix_without_an_open_account_is_a_lack_of_funds(bank, call, prefix, kind, reason):
+    bank.submit([legs.open("gone:1"), legs.update("gone:1", state="closed")])
+    with pytest.raises(errors.InsufficientFunds) as caught:
+        getattr(bank, call)(Prefix(prefix), "shop", 60, tx_id="t")
+    error = caught.value
+    assert (isinstance(error, kind), error.reason, error.needed, error.shortfall) == (True, reason, 60, 60)
+    grant(bank, f"{prefix}2", 100)
+    if kind is errors.InvalidArgument:
+        assert getattr(bank, call)(Prefix(prefix), "shop", 60, tx_id="t").ok
+    else:
+        with pytest.raises(errors.SourcesClosed):
+            getattr(bank, call)(Prefix(prefix), "shop", 60, tx_id="t")
+
+
+def test_closed_target_and_invalid_amount_are_no_lack_of_funds(bank):
+    grant(bank, "ann:paid", 100)
+    bank.update_account("shop", state="closed")
+    assert type(bank.try_spend(Prefix("ann:"), "shop", 60).error) is errors.AccountClosed
+    with pytest.raises(errors.InvalidArgument) as caught:
+        bank.spend(Prefix("new:"), "shop", -1)
+    assert not isinstance(caught.value, errors.InsufficientFunds)
