@@ -175,6 +175,16 @@ test('with force or one source, a charge counts whole and as one payment', async
   }
 });
 
+test('a charge that 0.7.0 has paid with transfers gets its outcome', async () => {
+  const [plan, paid, to] = ['earlier-plan', 'earlier-paid', 'fees'];
+  for (const account of [plan, paid]) await bank.createAccount(account, { initialBalance: 10n });
+  const job = await bank.reserve({ from: [plan, paid], to, amount: 8n });
+  const capture = legs.capture({ id: `${job.txId}#1`, from: plan, to, currency: '' }, { amount: 8n, force: true });
+  const excess = [legs.check(plan, { availableMin: 2n }), legs.transfer({ from: plan, to, amount: 2n, force: true }), legs.transfer({ from: paid, to, amount: 20n, force: true })];
+  await bank.submit({ txId: 'earlier-done', legs: [capture, ...excess] });
+  assert.equal((await bank.settle(job, { amount: 30n, force: true, beyondHold: true, txId: 'earlier-done' })).repeated, true);
+});
+
 test('a hold that takes no more extensions is charged once', async () => {
   await bank.createAccount('extended', { initialBalance: 500n });
   const job = await bank.reserve({ from: ['extended'], to: 'fees', amount: 8n });
