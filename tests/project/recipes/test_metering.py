@@ -6,6 +6,7 @@ from datetime import timedelta
 import pytest
 
 from bankd.client.spending import operations
+from bankd.testing import open_faulty_bank
 from tests.project.recipes.page import copied
 
 DOLLAR = 1_000_000
@@ -35,7 +36,9 @@ def test_balances_and_notices_agree_with_plain_arithmetic_although_messages_are_
                 paid, fills = paid + amount, fills + 1
             else:
                 estimate, cost = rng.randint(1, 3 * DOLLAR), rng.choice([0, 7, rng.randint(1, 20 * DOLLAR)])
-                may_start = paid >= 0 and estimate <= plan + paid
+                repaid = min(plan, max(-paid, 0))
+                plan, paid = plan - repaid, paid + repaid
+                may_start = estimate <= plan + paid
                 assert twice(meter.start, number, estimate) == may_start
                 if may_start:
                     meter.bank.clock.advance(timedelta(minutes=rng.choice([1, 20])))
@@ -69,3 +72,26 @@ def test_work_is_charged_once_if_something_comes_between_the_reads_and_the_write
             meter.finish("eve", "r1", 12 * DOLLAR)
             assert meter.balances("eve:plan", "usage") == [0, 12 * DOLLAR]
         assert [meter.bank.get_transaction(f"cost:eve:r1:{attempt}").ok for attempt in (1, 2)] == [False, True]
+
+
+def test_credit_that_one_request_releases_pays_the_overrun_of_another():
+    with copied("Meter an API") as meter:
+        meter.set_up()
+        meter.sign_up("eve")
+        meter.renew("eve", 1)
+        assert [meter.start("eve", request_id, 5 * DOLLAR) for request_id in ("r1", "r2")] == [True, True]
+        meter.finish("eve", "r1", 6 * DOLLAR)
+        meter.finish("eve", "r2", DOLLAR)
+        assert meter.start("eve", "r3", 3 * DOLLAR)
+
+
+@pytest.mark.clusters
+def test_a_charged_request_is_not_admitted_again_when_the_leader_fails():
+    with open_faulty_bank(seed=1) as bank, copied("Meter an API", bank) as meter:
+        meter.set_up()
+        meter.sign_up("eve")
+        meter.renew("eve", 1)
+        assert meter.start("eve", "r1", DOLLAR)
+        meter.finish("eve", "r1", DOLLAR)
+        bank.faults.kill_leader()
+        assert not meter.start("eve", "r1", DOLLAR)
