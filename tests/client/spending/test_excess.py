@@ -242,3 +242,17 @@ def test_an_undo_pays_back_or_names_a_charge_that_has_other_texts(sources, force
         if is_only_named:
             bank.reverse_transaction("done")
         assert (balances(bank, ["shop"]), bank.plan_undo(holds=True, **order).left_out) == ([90], ())
+
+
+@pytest.mark.parametrize("force", [False, True])
+@pytest.mark.parametrize("has_expired", [False, True])
+def test_a_partial_refund_goes_by_the_sources_last_first(force, has_expired):
+    with reserved() as bank:
+        bank.reserve(SOURCES, "shop", 50, tx_id="call", expires_in=HOUR)  # 20 of the plan, and 30 of `paid`
+        bank.settle("job", 0)
+        bank.clock.advance(2 * HOUR * has_expired)
+        bank.settle("call", 140, beyond_hold=True, force=force, tx_id="done")
+        bank.reverse_transaction("done", amount=45)
+        assert balances(bank) == [5, 0, 1000]
+        bank.reverse_transaction("done", amount=95, pro_rata=True)
+        assert balances(bank) == [100, 0, 1000]
