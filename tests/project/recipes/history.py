@@ -11,9 +11,13 @@ from contextlib import ExitStack, suppress
 from datetime import timedelta
 from unittest.mock import patch
 
+import pytest
+
 from bankd.errors import Code, OutcomeUnknown, Refusal, TransferNotFound, TransferRefused
 from bankd.testing.clients import SteppingDriver
+from tests.markers import marked
 
+for_seeds = pytest.mark.parametrize("seed", [0, *marked(pytest.mark.seeds, range(1, 8))])
 JUMPS = (timedelta(minutes=10), timedelta(days=1), timedelta(days=40))
 
 

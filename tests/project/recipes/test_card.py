@@ -1,13 +1,15 @@
 """The recipe "Card": the holder pays exactly what the network has settled, and each card keeps its limit."""
 
-from collections import Counter
+from collections import Counter, defaultdict
 from contextlib import contextmanager
 from datetime import timedelta
+from functools import partial
 
 import pytest
 from hypothesis import strategies as st
 
 from tests.markers import for_all
+from tests.project.recipes.history import History, for_seeds
 from tests.project.recipes.page import REFUSED, START, copied, deliveries, event, money_in, several
 
 LIMITS = {"card:0": 100_00, "card:1": 500_00}
@@ -168,3 +170,28 @@ def test_settlements_beyond_the_parts_that_a_hold_may_have_are_charged(cards):
     for number in range(102):
         cards.settle(number, cards.purchase(1), 1_00, final=False)
     assert cards.balances("eva") == [898_00]
+
+
+@for_seeds
+def test_card_holder_pays_the_settlements_less_the_refunds(seed):
+    def authorise(number, amount):
+        approved[number].add(cards.authorise(cards.purchase(number), amount))
+
+    with issuer(300_00) as cards:
+        history, approved = History(cards.bank, seed), defaultdict(set)
+        amount, calls, due = partial(history.dice.randint, 1, max(LIMITS.values()) // 2), [], 0
+        for number in range(3):
+            purchase, part, last, refund = cards.purchase(number), amount(), amount(), amount()
+            calls += [
+                partial(authorise, number, amount()),
+                partial(cards.increase, number, purchase, amount()),
+                partial(cards.reverse, number, purchase, history.dice.choice([None, amount()])),
+                partial(cards.settle, f"part {number}", purchase, part, final=False),
+                partial(cards.settle, f"last {number}", purchase, last),
+                partial(cards.refund, number, purchase, refund),
+            ]
+            due += part + last - refund
+        assert all(history.run(calls))
+        assert [len(answers) for answers in approved.values()] == [1, 1, 1]  # The network never gets two answers.
+        money = money_in(cards.bank)
+        assert [money[name] for name in ("eva", *LIMITS)] == [(300_00 - due, 0), (0, 0), (0, 0)]

@@ -3,6 +3,7 @@
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from datetime import timedelta
+from functools import partial
 from threading import Barrier
 
 import pytest
@@ -10,9 +11,10 @@ from hypothesis import strategies as st
 
 from bankd import open_bank
 from bankd.books import Chart, balance_sheet
-from bankd.errors import TransferNotFound
+from bankd.errors import InvalidReversal, TransferNotFound
 from bankd.types import LegKind
 from tests.markers import for_all
+from tests.project.recipes.history import History, for_seeds
 from tests.project.recipes.page import REFUSED, START, copied, deliveries, event, several
 
 LENT, FEE = 1000_00, 20_00
@@ -275,3 +277,22 @@ def test_loan_that_is_written_off_earns_no_more_and_leaves_the_assets(loans):
     chart = Chart({**assets, "Income": ["loan:*:earned"], "Expenses": ["loan:*:lost"], "Liabilities": ["*"]})
     amounts = {line.name: line.amount for line in balance_sheet(loans.bank, chart, until=day(401)).lines}
     assert [amounts[name] for name in (*assets, "Equity:Earnings")] == [10_00, 1_00, -LENT - FEE]
+
+
+@for_seeds
+def test_borrower_owes_what_a_lender_with_a_calendar_computes(seed):
+    def bounce(debit_id):
+        while True:
+            with suppress(InvalidReversal):  # Its repayment is under way, and only a refused try is recorded.
+                return loans.bounce("8", debit_id)
+
+    with lender() as loans:
+        history = History(loans.bank, seed)
+        when = partial(history.dice.randint, 0, END - 10)
+        payments = [(when(), history.dice.randint(1, 80_00)) for _ in range(3)]
+        calls = [partial(loans.repay, "8", "ben", n, amount, day(on)) for n, (on, amount) in enumerate(payments)]
+        calls += [partial(bounce, 0), partial(loans.accrue, "8", "ben", day(when()))]
+        calls.append(partial(loans.bank.close_period, day(when()), tx_id="close"))
+        assert all(history.run(calls))
+        loans.accrue("8", "ben", day(END))
+        assert (owed(loans), loans.balances("ben", "unclaimed")) == (debt_after(payments[1:], END), [LENT, 0])

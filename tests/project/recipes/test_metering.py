@@ -2,11 +2,13 @@
 
 import random
 from datetime import timedelta
+from functools import partial
 
 import pytest
 
 from bankd.client.spending import operations
 from bankd.testing import open_faulty_bank
+from tests.project.recipes.history import History, for_seeds
 from tests.project.recipes.page import copied
 
 DOLLAR = 1_000_000
@@ -95,3 +97,31 @@ def test_a_charged_request_is_not_admitted_again_when_the_leader_fails():
         meter.finish("eve", "r1", DOLLAR)
         bank.faults.kill_leader()
         assert not meter.start("eve", "r1", DOLLAR)
+
+
+@for_seeds
+def test_what_a_metered_customer_was_charged_is_what_she_used(seed):
+    def serve(request_id, estimate, cost):
+        was_charged = request_id in charged
+        if meter.start("eve", request_id, estimate):
+            assert not was_charged, "a request that was charged is admitted again"
+            used[request_id] = cost
+        if request_id in used:  # After a crash, the service repeats only `finish`.
+            meter.finish("eve", request_id, cost)
+            charged.add(request_id)
+
+    with copied("Meter an API") as meter:
+        history, used, charged = History(meter.bank, seed), {}, set()
+        meter.set_up()
+        meter.sign_up("eve")
+        meter.renew("eve", "January")
+        amount = partial(history.dice.randint, 1)
+        calls = [partial(serve, n, amount(5 * DOLLAR), amount(6 * DOLLAR) * (n % 4 > 0)) for n in range(6)]
+        bought = amount(DOLLAR)
+        calls += [partial(meter.top_up, "eve", "ch-1", bought), partial(meter.renew, "eve", "February")]
+        assert all(history.run(calls))
+        plan, paid, granted, usage = meter.balances("eve:plan", "eve:paid", "plans", "usage")
+        assert usage == sum(used.values()) > 0
+        assert (plan >= 0, plan + paid) == (True, bought - granted - usage)
+        assert not meter.start("eve", "too much", max(plan + paid, 0) + 1)
+        assert plan + paid <= 0 or meter.start("eve", "all that she has", plan + paid)

@@ -1,94 +1,21 @@
-"""The payment recipes under seeded histories: calls in parallel, each one repeated, lost responses, a moving clock.
+"""The payment recipes under seeded histories, each judged by what its user sees."""
 
-Each call has a thread, but only one thread runs at a time. The seed decides which one goes on before and after each
-call of the bank, and between the reads and the write of a refund.
-"""
-
-import random
-import threading
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, suppress
-from datetime import timedelta
+from contextlib import ExitStack
 from functools import partial
 
 import pytest
 
-from bankd.client.transaction_operations import TransactionOperations
-from bankd.errors import Code, OutcomeUnknown, Refusal, TransferNotFound, TransferRefused
-from tests.markers import marked
+from tests.project.recipes.history import History, for_seeds
 from tests.project.recipes.page import copied, money_in
 
-pytestmark = pytest.mark.parametrize("seed", [0, *marked(pytest.mark.seeds, range(1, 12))])
-
-
-class History:
-    """Stands in for the bank of a recipe, and runs calls of its functions."""
-
-    def __init__(self, bank, seed):
-        self.dice, self._bank = random.Random(seed), bank
-        self._waiting, self._paused = [], threading.Semaphore(0)
-        self._is_running = False
-
-    def __getattr__(self, name):
-        def call(*arguments, **options):
-            self.pause(may_lose=True)
-            try:
-                result = getattr(self._bank, name)(*arguments, **options)
-                return list(result) if name.startswith("iter_") else result
-            finally:
-                self.pause(may_lose=True)
-
-        return call
-
-    def pause(self, may_lose=False):
-        if not self._is_running:
-            return
-        self._waiting.append(turn := threading.Event())
-        self._paused.release()
-        turn.wait()
-        if may_lose and self.dice.random() < 0.15:
-            raise OutcomeUnknown(Refusal(Code.UNKNOWN, "OUTCOME_UNKNOWN", "the test has lost a message"))
-
-    def run(self, calls):
-        """Make each call twice, all in parallel. Return for each whether one of the two was told of a success."""
-        self._is_running, futures = True, []
-        with ThreadPoolExecutor(2 * len(calls)) as threads:
-            for call in calls * 2:
-                futures.append(threads.submit(self._until_answered, call))
-                self._paused.acquire()
-            while self._waiting:
-                if self.dice.random() < 0.05:
-                    self._bank.clock.advance(timedelta(hours=self.dice.choice([1, 24, 24 * 40])))
-                self._waiting.pop(self.dice.randrange(len(self._waiting))).set()
-                self._paused.acquire()
-        self._is_running = False
-        return [futures[n].result() | futures[n + len(calls)].result() for n in range(len(calls))]
-
-    def _until_answered(self, call):
-        try:
-            while True:
-                with suppress(OutcomeUnknown, TransferNotFound):  # A refund may come before its order.
-                    call()
-                    return True
-        except TransferRefused:
-            return False
-        finally:
-            self._paused.release()
+pytestmark = for_seeds
 
 
 @pytest.fixture
-def begin(seed, monkeypatch):
+def begin(seed):
     def begin(title):
         recipe = stack.enter_context(copied(title))
-        recipe.balances.__globals__["bank"] = history = History(recipe.bank, seed)
-        submit = TransactionOperations.try_submit
-
-        def submit_later(*arguments, **options):
-            history.pause()
-            return submit(*arguments, **options)
-
-        monkeypatch.setattr(TransactionOperations, "try_submit", submit_later)
-        return recipe, history
+        return recipe, History(recipe.bank, seed)
 
     with ExitStack() as stack:
         yield begin
