@@ -57,7 +57,7 @@ async def use(admin, ann, shop):
     with pytest.raises(errors.IdConflict):
         await ann.spend(ANN, "shop", 1, tx_id="of-abe")
 
-    with pytest.raises(errors.NotAllowed, match="or name an amount"):
+    with pytest.raises(errors.NotAllowed, match="or name only an amount"):
         await shop.reverse_transaction("paid")
     for repeated in (False, True):
         refund = await shop.reverse_transaction("paid", amount=15, tx_id="refund")
