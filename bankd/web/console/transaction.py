@@ -136,16 +136,16 @@ def _is_reversible(found: Transaction) -> bool:
     return has_all_legs(found) and not any(leg.reverses for leg in found.legs)
 
 
-def _part_commands(found: Transaction, shown: Sequence[Transfer]) -> list[str]:
+def _part_commands(found: Transaction, shown: Sequence[Transfer]) -> dict[str, str]:
     """Return a command for each payee of these legs whose part can be refunded alone, as that of a cart's seller."""
     if not _is_reversible(found):
-        return []
-    commands = []
+        return {}
+    commands = {}
     for payee in dict.fromkeys(leg.target for leg in shown if is_charge(leg) and leg.reversed < leg.amount):
         with suppress(InvalidArgument):
             if select(found, Refund(account=payee)).party != WHOLE_BANK:
                 flag = f"--account={shell_word(payee)}" if payee.startswith("-") else f"--account {shell_word(payee)}"
-                commands.append(shell_command(f"bankctl reverse {flag}", found.tx_id))
+                commands[payee] = shell_command(f"bankctl reverse {flag}", found.tx_id)
     return commands
 
 
