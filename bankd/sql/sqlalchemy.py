@@ -87,7 +87,8 @@ class Outbox(BlockingOutbox[Session]):
       bank: a client, or a function that returns the client of this process. The function is called for every use.
       sessions: makes sessions for PostgreSQL or SQLite. If the application has a scoped session, pass that: in handlers
         and in blocks of `begin`, it then stands for the outbox's session. Another database, AUTOCOMMIT, or a
-        `schema_translate_map` for the default schema raises ValueError.
+        `schema_translate_map` for the default schema raises ValueError. So does a version of SQLAlchemy that has
+        changed a name on which the outbox relies.
       name: marks the payments of this outbox in the bank. Give each database its own name, and never change it.
     """
 

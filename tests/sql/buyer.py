@@ -2,7 +2,8 @@
 
     python -m tests.sql.buyer ADAPTER DATABASE_URL BANK_URL
 
-It prints the id of each trade whose entry was committed, and ends after the first process that survives.
+It prints the id of each trade whose entry was committed, and ends when three processes have survived. The wait for the
+key takes a varying number of steps, so the first process that commits may also be the first that survives.
 """
 
 import gc
@@ -36,13 +37,16 @@ def trade(app, tx_id):
 
 def main(adapter, database_url, bank_url):
     gc.freeze()  # A collection in a child would copy all memory.
+    survivors = 0
     for step in count():
         if (pid := os.fork()) == 0:
             with APPS[adapter](sa.make_url(database_url)) as app, app.open_bank(bank_url) as app.client:
                 with killed_at(step, partial(os.kill, os.getpid(), signal.SIGKILL)):
                     trade(app, f"{adapter}{step}")
                 os._exit(0)
-        if (status := os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])) != -signal.SIGKILL:
+        status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+        survivors += status == 0
+        if survivors == 3 or status not in (0, -signal.SIGKILL):
             return status
 
 

@@ -162,6 +162,22 @@ def test_tenant_cancels_through_an_account_that_is_near_the_entry(app, ledger, p
     assert (app.states()["a"] == "refused", ledger.get_transaction("a") is not None) == (is_cancelled, is_cancelled)
 
 
+@pytest.mark.parametrize(("code", "state"), [(Code.PERMISSION_DENIED, "refused"), (Code.UNAUTHENTICATED, "pending")])
+def test_refused_call_ends_with_an_unused_id_only_if_no_retry_could_use_it_up(app, ledger, code, state):
+    app.promise("a", calls.settle("missing", 1))
+    with patch.object(type(ledger), "try_submit", side_effect=errors.NotAllowed(Refusal(code, code.name, "no"))):
+        app.outbox.flush()
+    assert app.states() == {"a": state}
+
+
+def test_refused_or_cancelled_call_ends_although_its_tombstone_cannot_be_read(app, ledger):
+    for tx_id in "ab":
+        app.promise(tx_id, calls.settle("missing", 1))
+    with patch.object(type(ledger), "get_transaction", return_value=None):
+        assert (app.outbox.cancel("a"), app.outbox.flush()) == (True, True)
+    assert app.notes() == ["CANCELLED", "HOLD_NOT_FOUND"]
+
+
 def test_wrong_arguments_are_refused_and_store_nothing(app, ledger):
     app.on("refused", "only-refused", print)
     for kind, message, call in [

@@ -119,18 +119,17 @@ def test_mirror_repairs_tables_from_a_backup_that_is_not_one_snapshot(app, ledge
     mirror.catch_up()
     assert "do not fit" not in caplog.text
     app.restore({table: earlier[table] for table in stale})
-    mirror.catch_up()
+    waits = []
+    mirror.run(stop=SimpleNamespace(is_set=lambda: len(waits) == 2, wait=waits.append))
     assert_mirrored(app, ledger)
     assert "do not fit its position" in caplog.text
     caplog.clear()
 
 
 @once
-@pytest.mark.parametrize(
-    ("accounts", "runs", "compared_s"), [(100, False, [0, 3, 6]), (101, False, [0, 6]), (3, True, [0, 60])]
-)
-def test_comparisons_are_further_apart_for_many_accounts_and_in_run(
-    app, ledger, monkeypatch, accounts, runs, compared_s
+@pytest.mark.parametrize(("pause_per_account_s", "compared_s"), [(0.05, [0, 60]), (30, [0, 90])])
+def test_only_run_reads_all_accounts_and_less_often_if_they_are_many(
+    app, ledger, monkeypatch, pause_per_account_s, compared_s
 ):
     async def read_balances(bank, index):
         times_s.append(clock.now)
@@ -139,18 +138,16 @@ def test_comparisons_are_further_apart_for_many_accounts_and_in_run(
     def wait(seconds):
         clock.now += 30 if seconds else 0
 
-    if accounts > 3:
-        ledger.submit([legs.open(f"a{number}") for number in range(accounts - 3)])
+    monkeypatch.setattr(mirror_module, "COMPARE_PAUSE_PER_ACCOUNT_S", pause_per_account_s)
     app.mirror().catch_up()
     read, times_s, clock = mirror_module._read_balances, [], SimpleNamespace(now=0, monotonic=lambda: clock.now)
     monkeypatch.setattr(mirror_module, "time", clock)
     monkeypatch.setattr(mirror_module, "_read_balances", read_balances)
     mirror = app.mirror()
-    if runs:
-        mirror.run(stop=SimpleNamespace(is_set=lambda: clock.now > 90, wait=wait))
-    else:
-        for clock.now in 0, 3, 6:
-            mirror.catch_up()
+    ledger.transfer("ann", "bob", 1)
+    mirror.catch_up()
+    assert (times_s, app.balances()["bob"]) == ([], 1)
+    mirror.run(stop=SimpleNamespace(is_set=lambda: clock.now > 90, wait=wait))
     assert times_s == compared_s
 
 

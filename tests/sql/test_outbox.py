@@ -105,15 +105,6 @@ def test_block_of_begin_runs_after_all_that_is_ahead_and_its_rollback_undoes_non
 
 
 @once
-def test_begin_keeps_its_lock_while_it_finishes_one_entry_and_a_rollback_leaves_that_pending(app, ledger):
-    app.promise("a", key="k")
-    with pytest.raises(ZeroDivisionError) as caught, app.begin("k"):  # `caught` keeps the frames of the block alive.
-        raise ZeroDivisionError
-    assert (caught.type, app.states(), app.notes()) == (ZeroDivisionError, {"a": "pending"}, [])
-    assert (app.outbox.send("a").repeated, app.notes(), balances_of(ledger)["bob"]) == (True, ["a"], 10)
-
-
-@once
 def test_keys_are_locked_once_and_in_order_and_a_handler_does_not_wait_for_its_own(app, ledger):
     def note_lock(connection, cursor, statement, parameters, *_):
         if "INSERT INTO bankd_keys" in statement:
@@ -195,8 +186,9 @@ def test_id_that_the_bank_has_with_other_arguments_runs_no_handler_and_is_listed
     assert app.notes() == []
 
 
-def test_check_lists_a_refused_entry_that_a_copy_of_the_database_has_paid(app, ledger):
-    reason_of(errors.TransferNotFound, app.pay, "a", calls.reverse_transaction("missing"))
+def test_check_lists_a_refused_entry_whose_id_a_restored_bank_has_paid(app, ledger):
+    app.promise("a")
+    app.query("UPDATE bankd_outbox SET state = 'refused'")
     ledger.submit(PAYMENT, tx_id="a", labels={"bankd.outbox": "shop"})
     findings = app.outbox.check()
     with pytest.warns(RuntimeWarning, match="has findings"):

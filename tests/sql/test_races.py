@@ -9,7 +9,7 @@ import pytest
 
 from bankd import Prefix, errors, legs
 from bankd.sql import Pending, calls
-from bankd.sql.core import requests
+from bankd.sql.core import requests, tombstones
 from bankd.sql.core.bank import Bank
 from bankd.sql.core.sender import Sender
 from tests.sql.apps import balances_of, on, on_each_adapter, once
@@ -44,6 +44,21 @@ def test_only_the_first_legs_of_a_call_are_sent(app, ledger):
     app.promise("a", calls.spend(Prefix("a"), "bob", 10))
     with overtaken(app, requests, "plan", store_other_legs_and_die, after=True):
         assert [leg.amount for leg in app.outbox.send("a").legs] == [1, 9]
+
+
+@once
+@pytest.mark.parametrize("has_money", [False, True])
+def test_sender_that_refuses_a_call_takes_the_outcome_of_a_faster_one(app, ledger, has_money):
+    def reach_the_bank_and_die():
+        if has_money:
+            ledger.create_account("dee", initial_balance=5)
+        with killed_at(None), overtaken(app, requests, "submit", raise_killed, after=True):
+            app.outbox.flush()
+
+    app.promise("a", calls.spend(Prefix("dee"), "bob", 5))
+    with overtaken(app, tombstones, "submit", reach_the_bank_and_die), suppress(errors.InvalidArgument):
+        app.outbox.send("a")
+    assert (app.notes(), balances_of(ledger)["bob"]) == ((["a"], 5) if has_money else (["NO_SOURCES"], 0))
 
 
 def test_cancel_stops_a_sender_on_its_way_even_if_it_dies_before_it_records(app, ledger):

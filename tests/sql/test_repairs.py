@@ -3,16 +3,18 @@
 import hashlib
 import logging
 from contextlib import ExitStack
+from types import SimpleNamespace
 from unittest.mock import patch
 from uuid import uuid4
 
 import pytest
 import sqlalchemy as sa
 
-from bankd import NEVER, Prefix, errors, open_bank
+from bankd import NEVER, AtMost, Prefix, errors, legs, open_bank
 from bankd.client import SyncBankClient
+from bankd.errors import Code, Refusal
 from bankd.sql import Findings, Pending, calls
-from bankd.sql.core import resending, worker
+from bankd.sql.core import requests, resending, worker
 from bankd.sql.sqlalchemy import Mirror, Outbox
 from tests.sql.apps import (
     METADATA,
@@ -56,7 +58,7 @@ def test_outbox_never_sends_or_resends_the_entries_of_another_name(app, ledger, 
 
 
 @once
-def test_refusal_that_reaches_nobody_is_logged_as_an_error(app, ledger, caplog):
+def test_refusal_is_logged_as_an_error_only_if_no_handler_or_caller_gets_it_in_time(app, ledger, caplog, monkeypatch):
     app.promise("asked", 1000, then=None)
     reason_of(errors.BankError, app.outbox.send, "asked")
     app.promise("begun", 1000, then=None, key="k")
@@ -69,8 +71,23 @@ def test_refusal_that_reaches_nobody_is_logged_as_an_error(app, ledger, caplog):
     app.promise("conflict")
     ledger.transfer("ann", "cy", 1, tx_id="conflict")
     app.outbox.flush()
-    assert [line.split()[0] for line in logged(caplog, logging.ERROR)] == ["begun", "ahead", "flushed", "conflict"]
-    assert [line.split()[0] for line in logged(caplog, logging.WARNING)] == ["handled"]
+    assert app.outbox.flush()
+    assert [line.split()[0] for line in logged(caplog, logging.ERROR)] == ["conflict"]
+    assert [line.split()[0] for line in logged(caplog, logging.WARNING)] == ["begun", "ahead", "handled", "flushed"]
+    reason_of(errors.InsufficientFunds, app.outbox.send, "begun")
+    monkeypatch.setattr(worker, "FETCH_NS", 0)
+    dump, waits = app.dump(), []
+    one_step = SimpleNamespace(is_set=lambda: waits, wait=waits.append)
+    for report in app.outbox.flush, lambda: app.outbox.run(stop=one_step):
+        caplog.clear()
+        report()
+        assert [line.split()[0] for line in logged(caplog, logging.ERROR) if "no handler" in line] == [
+            "ahead",
+            "flushed",
+        ]
+        caplog.clear()
+        assert (app.outbox.flush(), caplog.records) == (True, [])
+        app.restore(dump)
 
 
 @once
@@ -244,7 +261,107 @@ def test_handler_that_runs_again_adds_its_adopted_call_without_a_conflict(app, l
     app.outbox.adopt("a:on_done")
     app.outbox.adopt("a", then="sale")
     assert (app.notes(), app.outbox.flush(), balances_of(ledger)["bob"]) == (["False"], True, 6)
-    assert reason_of(errors.IdConflict, app.promise, "a:on_done", refund) == "ID_CONFLICT"
+
+
+@once
+@pytest.mark.parametrize(
+    ("payment", "other"),
+    [
+        (calls.reverse_transaction("sale", amount=2), calls.reverse_transaction("sale", amount=1)),
+        (calls.reverse_transaction("sale"), calls.reverse_transaction("missing")),
+        (calls.spend(Prefix("a"), "bob", 5), calls.spend(Prefix("a"), "cy", 5)),
+        (calls.reserve(Prefix("a"), "bob", 5), calls.spend(Prefix("a"), "bob", 5)),
+        (calls.settle("job", 7), calls.settle("job", 8)),
+        (calls.settle("job", 15, beyond_hold=True), calls.settle("job", 16, beyond_hold=True)),
+        ([legs.release("job", source="ann", target="bob")], move("ann", "bob", 1)),
+        (legs.waterfall("ann", [AtMost("bob", 2), "cy"], 5), move("ann", "bob", 5)),
+    ],
+)
+def test_retry_of_an_adopted_entry_gets_its_outcome_and_only_another_call_is_a_conflict(app, ledger, payment, other):
+    ledger.reserve(["ann"], "bob", 10, tx_id="job")
+    ledger.transfer("ann", "bob", 3, tx_id="sale")
+    dump = app.dump()
+    first = app.pay("a", payment, memo="hi")
+    ledger.create_account("amy", initial_balance=50)
+    app.restore(dump)
+    app.outbox.adopt("a", then="note")
+    rows = [*ledger.iter_transfers()]
+    assert not app.promise("a", payment, memo="hi")
+    assert app.outbox.send("a") == first
+    assert reason_of(errors.IdConflict, app.promise, "a", other, memo="hi") == "ID_CONFLICT"
+    assert (app.notes(), [*ledger.iter_transfers()]) == (["a"], rows)
+
+
+def test_retry_of_an_adopted_call_is_pending_while_the_bank_cannot_compare_it(app, ledger):
+    call, dump = calls.spend(Prefix("an"), "bob", 5), app.dump()
+    app.pay("a", call)
+    app.restore(dump)
+    app.outbox.adopt("a")
+    assert not app.promise("a", call)
+    app.query("UPDATE bankd_outbox SET bank_ns = 1")  # as if another bank had paid it
+    assert reason_of(Pending, app.promise, "a", call) == "BANK_BEHIND"
+
+
+@once
+@pytest.mark.parametrize(
+    "call",
+    [
+        calls.spend(Prefix("dee"), "bob", 5),
+        calls.reverse_transaction("later"),
+        calls.settle("later", 1),
+        calls.reverse_transaction("x" * 128),
+    ],
+    ids=["spend", "refund", "settle", "long error"],
+)
+def test_call_that_was_refused_without_legs_stays_refused_in_a_restored_database(app, ledger, call):
+    app.promise("a", call)
+    dump = app.dump()
+    with pytest.raises(errors.BankError) as first:
+        app.outbox.send("a")
+    ledger.create_account("dee", initial_balance=5)
+    ledger.transfer("ann", "bob", 5, tx_id="later")
+    app.restore(dump)
+    balances = balances_of(ledger)
+    with pytest.raises(type(first.value)) as again:
+        app.outbox.send("a")
+    assert again.value.refusal == first.value.refusal
+    assert (app.notes(), balances_of(ledger), app.outbox.check()) == ([first.value.reason], balances, Findings())
+
+
+@once
+def test_error_that_is_too_long_for_a_tombstone_keeps_its_class_and_its_figures(app, ledger):
+    metadata = {"needed": "5", "source": "é" * 200}
+    error = errors.InsufficientFunds(Refusal(Code.FAILED_PRECONDITION, "NO", "x" + "é" * 200, metadata=metadata))
+    app.promise("a", calls.spend(Prefix("an"), "bob", 5))
+    dump = app.dump()
+    with patch.object(requests, "plan", side_effect=error), pytest.raises(errors.InsufficientFunds) as first:
+        app.outbox.send("a")
+    app.restore(dump)
+    with pytest.raises(errors.InsufficientFunds) as again:
+        app.outbox.send("a")
+    assert (first.value.metadata, again.value.metadata) == (metadata, {"needed": "5"})
+
+
+@once
+def test_lone_resend_names_the_joint_one_and_a_loan_repairs_what_it_has_spoiled(app, ledger, restored, tmp_path):
+    with BlockingApp(app.url.set(database=str(tmp_path / "game.db"))) as game:
+        METADATA.create_all(game.observer)
+        game.outbox = Outbox(lambda: app.client, game.sessions, name="game")
+        game.pay("1", move("ann", "bob"), then=None)
+        game.pay("2", move("bob", "ann"), then=None)
+        app.pay("3", move("ann", "cy"))
+        game.pay("4", move("cy", "bob"), then=None)
+        app.pay("5", move("bob", "cy"))
+        app.client = restored
+        with pytest.raises(errors.BankError, match=r"5 cannot be resent.*outbox\.resend\(other\)"):
+            app.outbox.resend()
+        with pytest.raises(errors.BankError, match=r"1 cannot be resent.*one outbox alone"):
+            app.outbox.resend(game.outbox)
+        restored.create_account("lender", initial_balance=100)
+        restored.transfer("lender", "ann", 100)
+        assert app.outbox.resend(game.outbox) == 4
+        restored.transfer("ann", "lender", 100)
+        assert balances_of(restored) == {**balances_of(ledger), "lender": 100}
 
 
 @once

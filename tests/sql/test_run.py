@@ -7,13 +7,14 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
+from django.db import connections
 
 from bankd import legs
 from bankd.client.toolkit.blocking import run_blocking
 from bankd.errors import BankError, Code, Refusal
 from bankd.sql import Pending
 from bankd.sql.core import background, checking, mirror, worker
-from tests.sql.apps import logged, on, on_each_adapter, once
+from tests.sql.apps import DjangoApp, logged, on, on_each_adapter, once
 from tests.waiting import wait_until
 
 
@@ -124,6 +125,20 @@ def test_failing_entry_is_paused_ever_longer_and_logged_as_stuck(app, ledger, mo
     app.outbox.run(stop=SimpleNamespace(is_set=lambda: clock.now > 10, wait=wait))
     assert (tries, app.notes()) == ([0, 1, 3, 7], ["other"])
     assert caplog.text.count("the outbox shop needs an operator: 2 stuck (a, behind)") == 1
+
+
+@on("django-sqlite")
+@pytest.mark.usefixtures("hurried")
+def test_run_reconnects_to_another_database_after_a_handler_has_failed(app, ledger, tmp_path):
+    with DjangoApp(app.url.set(database=str(tmp_path / "catalogue.db"))) as catalogue:
+        catalogue.execute(None, "SELECT 1")
+        connections[catalogue.alias].connection.close()  # behind Django's back, as when a server restarts
+        app.on("done", "look", lambda session, tx, data: catalogue.execute(None, "SELECT 1"))
+        app.promise("a", then="look")
+        for state in "pending", "done":
+            waits = []
+            app.outbox.run(stop=SimpleNamespace(is_set=waits.__len__, wait=waits.append))
+            assert app.states() == {"a": state}
 
 
 @on("blocking-sqlite")

@@ -9,8 +9,10 @@ from types import SimpleNamespace
 import pytest
 import sqlalchemy as sa
 from django.db import transaction
+from sqlalchemy.engine.base import OptionEngine
 from sqlalchemy.ext.asyncio import async_scoped_session, async_sessionmaker, create_async_engine
-from sqlalchemy.orm import registry, scoped_session, sessionmaker
+from sqlalchemy.orm import Session, registry, scoped_session, sessionmaker
+from sqlalchemy.util import ScopedRegistry, ThreadLocalRegistry
 
 from bankd import legs
 from bankd.sql import Pending
@@ -146,7 +148,7 @@ def test_block_of_begin_sees_what_a_handler_has_changed_through_objects_and_thro
     app.promise("a", then="change", key="k")
     kept = []
     with app.begin("k") as session:
-        assert (session.get(Balance, "ann").balance, kept[0].currency) == (2, "EUR")
+        assert ((row := session.get(Balance, "ann")).balance, row.currency) == (2, "EUR")
 
 
 @once
@@ -244,6 +246,72 @@ def test_begin_rolls_back_if_the_session_that_it_displaces_has_changes(app, ledg
         outbox.add(scoped, PAYMENT, tx_id="a")
     scoped.remove()
     assert app.states() == ({"a": "pending"} if change == "none" else {})
+
+
+@on("blocking-sqlite", "blocking-psycopg")
+@pytest.mark.parametrize("change", ["flushed", "flushed and committed", "the same value"])
+def test_begin_rolls_back_if_its_block_has_flushed_changes_into_the_displaced_session(app, ledger, change, tmp_path):
+    # The row is in a database of its own, because SQLite has only one writer.
+    METADATA.create_all(other := engine_for(sa.make_url(f"sqlite:///{tmp_path}/other.db")))
+    app.callback(other.dispose)
+    scoped = scoped_session(sessionmaker(app.observer, binds={Note: other}))
+    outbox, of_request = Outbox(ledger, scoped, name="shop"), scoped()
+    of_request.add(loaded := Note("free"))
+    of_request.commit()
+    assert loaded.note == "free"
+    ending = pytest.raises(RuntimeError, match="inside the block") if change == "flushed" else nullcontext()
+    with ending, outbox.begin("k"):
+        loaded.note = "free" if change == "the same value" else "sold"
+        of_request.scalars(sa.select(Note)).all()
+        if change == "flushed and committed":
+            of_request.commit()
+        outbox.add(scoped, PAYMENT, tx_id="a")
+    scoped.remove()
+    assert app.states() == ({} if change == "flushed" else {"a": "pending"})
+
+
+@once
+@pytest.mark.parametrize("change", ["before the commit", "undone after the error", "after the commit"])
+def test_block_that_commits_itself_is_called_rolled_back_only_if_it_is(app, ledger, change, caplog):
+    scoped = scoped_session(app.sessions)
+    outbox, of_request, is_late = Outbox(ledger, scoped, name="shop"), scoped(), change == "after the commit"
+    with nullcontext() if is_late else pytest.raises(RuntimeError, match="rolled back"), outbox.begin("k"):
+        outbox.add(scoped, PAYMENT, tx_id="a")
+        if is_late:
+            scoped.commit()
+        of_request.add(Note("seen"))
+        if change == "before the commit":
+            scoped.commit()
+        if change == "undone after the error":
+            with pytest.raises(RuntimeError, match="rolled back"):
+                scoped.commit()
+            of_request.expunge_all()
+    scoped.remove()
+    assert (app.states(), "uncommitted changes" in caplog.text) == ({"a": "pending"} if is_late else {}, is_late)
+
+
+@pytest.mark.parametrize(
+    ("owner", "name", "replacement"),
+    [
+        (OptionEngine, "_proxied", property(fset=lambda engine, value: None)),
+        (pools._SecondEngine, "pool", None),
+        (sa.QueuePool, "recreate", lambda pool: pool),
+        (Session, "get_bind", None),
+        (Session, "close", property(lambda session: lambda: None)),
+        (Session, "commit", property(lambda session: lambda: None)),
+        (ThreadLocalRegistry, "createfunc", property(fset=lambda registry, value: None)),
+        (ThreadLocalRegistry, "set", lambda registry, session: None),
+        (ScopedRegistry, "has", None),
+        (ScopedRegistry, "clear", None),
+    ],
+)
+def test_outbox_does_not_start_if_sqlalchemy_has_changed_a_patched_name(bank, monkeypatch, owner, name, replacement):
+    if replacement is None:
+        monkeypatch.delattr(owner, name)
+    else:
+        monkeypatch.setattr(owner, name, replacement, raising=False)
+    with pytest.raises(ValueError, match=rf"SQLAlchemy {sa.__version__}, because .* changed .*\b{name}`"):
+        Outbox(bank, sessionmaker(), name="shop")
 
 
 @once

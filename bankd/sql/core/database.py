@@ -6,12 +6,15 @@ lock, whereas it fails at once when a reader tries to become a writer.
 """
 
 import json
+import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from datetime import UTC, tzinfo
 from inspect import iscoroutine
 from typing import Any, ClassVar, Final, Generic, TypeVar
+
+import anyio
 
 from bankd.client import BankClient, SyncBankClient
 from bankd.client.operations import Client
@@ -25,6 +28,7 @@ Handler = Callable[..., object]
 # misread a row, and keep reading the older versions.
 FORMAT: Final = 1
 BATCH_ROWS: Final = 1000  # keeps statements small and transactions short
+LOCK_WAIT_S: Final = 10  # longer than a healthy transaction holds a row, and shorter than the timeout of a web request
 
 _PUT_CHECKPOINT: Final = """
     INSERT INTO bankd_checkpoints (name, value) VALUES (:name, :new)
@@ -32,6 +36,11 @@ _PUT_CHECKPOINT: Final = """
 _FIRST_CHECKPOINT: Final = """
     INSERT INTO bankd_checkpoints (name, value) VALUES (:name, :new) ON CONFLICT (name) DO NOTHING RETURNING name"""
 _NEXT_CHECKPOINT: Final = "UPDATE bankd_checkpoints SET value = :new WHERE name = :name AND value = :old RETURNING name"
+_LIMIT_LOCK_WAITS: Final = {
+    "postgresql": """SELECT set_config(
+        'lock_timeout', coalesce(nullif(current_setting('lock_timeout'), '0'), :wait), true)""",
+    "sqlite": "SELECT :wait",  # The driver limits the wait for its one lock.
+}
 _ENCODINGS: Final = {
     "postgresql": "SELECT current_setting('server_encoding'), current_setting('client_encoding')",
     "sqlite": "SELECT 'UTF8', 'UTF8'",
@@ -68,15 +77,26 @@ class Database(ABC, Generic[S]):
         """Return the session of the `transaction` that this thread or task is in, if callers can have another one."""
         return None
 
-    def check_displaced(self, session: S) -> None:
-        """Raise RuntimeError if an open `transaction` has taken the place of a caller's session that has changes."""
+    def guard_block(self, session: S) -> AbstractContextManager[None]:
+        """Surround a block of `begin`. Raise RuntimeError in place of a commit that would leave out some changes."""
+        return nullcontext()
 
     def time_zone(self) -> tzinfo:
         """Return the zone in which `with_rows` takes a timestamp."""
         return UTC
 
     def recover(self) -> None:
-        """Drop a connection that has failed, unless the library does that by itself."""
+        """Drop the connections of this thread after a failure, unless the library does that by itself."""
+
+    async def sleep(self, seconds: float) -> None:
+        if self.client_class is SyncBankClient:
+            time.sleep(seconds)  # noqa: ASYNC251
+        else:
+            await anyio.sleep(seconds)
+
+    async def limit_lock_waits(self, session: S) -> None:
+        """Let the rest of a transaction wait at most LOCK_WAIT_S for a lock, unless it has a limit already."""
+        await self.execute(session, _LIMIT_LOCK_WAITS, wait=f"{LOCK_WAIT_S}s")
 
     async def execute_alone(self, statement: Statement, /, **parameters: object) -> Rows:
         """Run a statement in a transaction of its own."""
@@ -120,6 +140,13 @@ def call_blocking(handler: Handler, *arguments: object) -> None:
     if iscoroutine(result := handler(*arguments)):
         result.close()
         raise TypeError("the handler is async, and a blocking outbox cannot await it")
+
+
+def code_of(error: BaseException) -> str:
+    """Return PostgreSQL's SQLSTATE or SQLite's name for an error of SQLAlchemy or Django, if it has one."""
+    cause = getattr(error, "orig", error.__cause__)  # the driver's error
+    codes = [getattr(cause, name, None) for name in ("sqlstate", "pgcode", "sqlite_errorname")]
+    return next((str(code) for code in codes if code), "")
 
 
 def _stored(checkpoint: Mapping[str, object]) -> str:

@@ -18,7 +18,8 @@ Each UPDATE names the state that it expects, so of two racing processes only one
 done returns to "pending", and a refused one only if the bank has paid its id after all. That is why a handler commits
 only once.
 
-`bankd_queue` has a row for each key of each pending entry. The rows of `bankd_keys` exist only to be locked.
+`bankd_queue` has a row for each key of each pending entry. The rows of `bankd_keys` exist to be locked. Their
+`used_ns` is the time of the last lock, or a claim (locking.py), which is stored as a negative number.
 """
 
 import json
@@ -31,6 +32,9 @@ from typing import Any, Final, Generic
 import attrs
 
 from bankd.sql.core.database import BATCH_ROWS, FORMAT, Database, Rows, S, Statement, with_rows
+
+# The `bank_index` of a refusal that no caller, handler or error log has got yet. Older releases ignore it there.
+UNREPORTED: Final = -1
 
 
 class State(StrEnum):
@@ -65,7 +69,7 @@ class Entry(Content):
     outcome: str  # JSON: the amount of each leg, or the error; while pending, the outcomes that `add` had handlers for
     added_ns: int  # This time and the next are by the application's clock.
     ended_ns: int
-    bank_index: int  # the log entry that paid it, or 0; in a lost entry, only its rank for `resend`
+    bank_index: int  # the log entry that paid it, or 0; in a lost entry, only its rank for `resend`; or UNREPORTED
     bank_ns: int  # the time of that log entry
 
     @property
@@ -95,7 +99,9 @@ _FIRST_OF_ITS_KEYS: Final = """
 # its old snapshot, and miss the entry of the previous holder. This write makes that transaction fail instead.
 _LOCK: Final = """
     INSERT INTO bankd_keys (key, used_ns) VALUES (:key, :now)
-    ON CONFLICT (key) DO UPDATE SET used_ns = excluded.used_ns"""
+    ON CONFLICT (key) DO UPDATE
+    SET used_ns = CASE WHEN bankd_keys.used_ns < 0 THEN bankd_keys.used_ns ELSE excluded.used_ns END
+    RETURNING used_ns"""
 _ADD: Final = f"""{_INSERT}
     VALUES (:tx_id, :request, :handler, :data, :keys, :digest, {FORMAT}, 'pending', :known, :now, 0, 0, 0)
     ON CONFLICT (tx_id) DO NOTHING RETURNING id"""
@@ -122,6 +128,9 @@ _SET_CONTENT: Final = """
     WHERE id = :id AND state = :was AND request = :request AND handler = :handler RETURNING id"""
 _PENDING: Final = f"""
     {_SELECT} WHERE state = 'pending' AND bank_index = 0 AND id > :after ORDER BY id LIMIT {BATCH_ROWS}"""
+_UNREPORTED: Final = f"""
+    {_SELECT} WHERE state = 'refused' AND bank_index = {UNREPORTED} AND ended_ns <= :ns
+    ORDER BY id LIMIT {BATCH_ROWS}"""
 _SENDABLE: Final = f"""
     {_SELECT} WHERE state = 'pending' AND added_ns <= :ns AND id = coalesce(({_FIRST_OF_ITS_KEYS}), id)
     ORDER BY bank_index, id LIMIT :count"""
@@ -170,10 +179,20 @@ class Entries(Generic[S]):
 
     # Adding
 
-    async def lock(self, session: S, keys: Collection[str]) -> None:
-        """Lock keys until the transaction ends. The fixed order prevents a deadlock between two such calls."""
+    async def lock(self, session: S, keys: Collection[str]) -> set[int]:
+        """Lock keys until the transaction ends, and return their claims. The fixed order prevents a deadlock."""
+        locked = [await self.database.execute(session, _LOCK, key=key, now=time.time_ns()) for key in sorted(keys)]
+        return {-used_ns for [(used_ns,)] in locked if used_ns < 0}
+
+    async def claim(self, session: S, keys: Collection[str], claim: int) -> None:
+        update = "UPDATE bankd_keys SET used_ns = :stored WHERE key = :key"
         for key in sorted(keys):
-            await self.database.execute(session, _LOCK, key=key, now=time.time_ns())
+            await self.database.execute(session, update, key=key, stored=-claim)
+
+    async def end_claim(self, session: S, keys: Collection[str], claim: int) -> None:
+        update = "UPDATE bankd_keys SET used_ns = :now WHERE key = :key AND used_ns = :stored"
+        for key in sorted(keys):
+            await self.database.execute(session, update, key=key, stored=-claim, now=time.time_ns())
 
     async def digest_of(self, session: S, tx_id: str) -> str | None:
         query = "SELECT digest FROM bankd_outbox WHERE tx_id = :tx_id AND state <> 'unknown'"
@@ -237,6 +256,15 @@ class Entries(Generic[S]):
     async def pending_after(self, after: int) -> list[Entry]:
         """Return the next batch of pending entries, in the order of their `id`."""
         return await self._select(_PENDING, after=after)
+
+    async def unreported(self, ended_until_ns: int) -> list[Entry]:
+        """Return a batch of the refusals that are not reported yet."""
+        return await self._select(_UNREPORTED, ns=ended_until_ns)
+
+    async def set_reported(self, entry: Entry) -> bool:
+        """Note that a refusal is reported. Return False if another process was faster."""
+        update = f"UPDATE bankd_outbox SET bank_index = 0 WHERE id = :id AND bank_index = {UNREPORTED} RETURNING id"
+        return bool(await self._execute_alone(update, id=entry.id))
 
     # Checks and restores
 

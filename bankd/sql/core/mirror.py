@@ -7,7 +7,7 @@ applied once, whichever process crashes, and however many mirrors run.
 A mirror of balances begins with a list of all accounts. A mirror with transfers replays the feed from its start.
 
 A backup that is not one snapshot brings back balances that do not fit the position, and no later change corrects them.
-So a mirror compares its balances with the bank's now and then, and starts again if they differ.
+So `run` compares the balances with the bank's now and then, and starts again if they differ.
 """
 
 import codecs
@@ -29,7 +29,17 @@ from bankd.client.toolkit.rows import transaction_id
 from bankd.errors import BankError
 from bankd.sql.core.background import log, repeat
 from bankd.sql.core.bank import Bank
-from bankd.sql.core.database import BATCH_ROWS, Database, Misconfigured, Rows, S, Statement, client_getter, with_rows
+from bankd.sql.core.database import (
+    BATCH_ROWS,
+    Database,
+    Misconfigured,
+    Rows,
+    S,
+    Statement,
+    client_getter,
+    code_of,
+    with_rows,
+)
 from bankd.types import BALANCE_MAX, PAYMENT_KINDS, LegKind
 from bankd.values.times import to_datetime
 
@@ -37,8 +47,8 @@ POLL_S: Final = 0.2  # A busy bank's changes of this time share one commit.
 CHECKPOINT: Final = "mirror"
 # Comparing reads all accounts, so the pause until the next comparison grows with their number.
 COMPARE_PAUSE_PER_ACCOUNT_S: Final = 0.05
-COMPARE_PAUSE_IN_RUN_S_MIN: Final = 60.0
-COMPARE_ALWAYS_ACCOUNTS_MAX: Final = 100  # So few cost one small request, which each `catch_up` can afford.
+COMPARE_PAUSE_S_MIN: Final = 60.0
+SERIALIZATION_FAILURE: Final = "40001"
 _KINDS: Final = (*PAYMENT_KINDS, LegKind.CURRENCY)
 
 # One statement, so that it reads one snapshot.
@@ -90,14 +100,13 @@ class MirrorBase(Generic[S]):
         self._get_client = client_getter(bank, database)
         self._database = database
         self._with_transfers = flag("transfers", transfers)
-        self._compared_at_s = float("-inf")
-        self._compare_pause_s = 0.0
+        self._compare_at_s = float("-inf")
 
     async def _run(self, stop: threading.Event | None) -> None:
         async def step() -> float:
             batch = await self._step(bank := self._get_client())
             if batch is not None and batch.is_last:
-                await self._restart_if_wrong(bank, COMPARE_PAUSE_IN_RUN_S_MIN)
+                await self._restart_if_wrong(bank)
             return POLL_S if batch is None or batch.is_last else 0.0
 
         await repeat("mirror", step, self._database, stop)
@@ -123,23 +132,19 @@ class MirrorBase(Generic[S]):
         while (batch := await self._step(bank)) is None or batch.index < index:
             pass
 
-    async def _restart_if_wrong(self, bank: Client, pause_s_min: float = 0.0) -> bool:
-        """Compare the balances with the bank's, if that is due. If they differ, start again, and return True."""
-        if time.monotonic() < self._compared_at_s + max(self._compare_pause_s, pause_s_min):
-            return False
+    async def _restart_if_wrong(self, bank: Client) -> None:
+        """Compare the balances with the bank's, if that is due. If they differ, start again."""
+        if time.monotonic() < self._compare_at_s:
+            return
         rows = await self._database.execute_alone(_BALANCES_AND_CHECKPOINT, name=CHECKPOINT)
         stored = {account: balance for account, balance in rows if balance is not None}
         positions = [json.loads(value)["position"] for value, balance in rows if balance is None]
         if not positions or not (index := _index_of(positions[0])):
-            return False
-        is_wrong = stored != {account: balance for account, _, balance in await _read_balances(bank, index)}
-        if is_wrong:
+            return
+        if stored != {account: balance for account, _, balance in await _read_balances(bank, index)}:
             log.error("the mirror's balances do not fit its position, so it rebuilds (was a backup not one snapshot?)")
             await self._restart(bank)
-        self._compared_at_s = time.monotonic()
-        is_small = len(stored) <= COMPARE_ALWAYS_ACCOUNTS_MAX
-        self._compare_pause_s = 0.0 if is_small else len(stored) * COMPARE_PAUSE_PER_ACCOUNT_S
-        return is_wrong
+        self._compare_at_s = time.monotonic() + max(len(stored) * COMPARE_PAUSE_PER_ACCOUNT_S, COMPARE_PAUSE_S_MIN)
 
     async def _restart(self, bank: Client) -> None:
         start = await self._read_start(bank, None)
@@ -169,7 +174,7 @@ class MirrorBase(Generic[S]):
                 else:
                     await self._write_changes(session, update.changes)
         except self._database.errors as error:
-            if _is_serialization_failure(error):  # Above READ COMMITTED, this says that another mirror was faster.
+            if code_of(error) == SERIALIZATION_FAILURE:  # Above READ COMMITTED, another mirror was faster.
                 return False
             raise
         return True
@@ -223,8 +228,7 @@ class MirrorOperations(MirrorBase[S]):
     async def catch_up(self) -> None:
         """Copy what is missing. Afterwards the tables have every write that was acknowledged before this call.
 
-        The first call also compares all balances with the bank's, and later calls do so now and then. If they differ,
-        it logs an error and rebuilds the tables.
+        It reads only the changes, unless the tables are new or the bank was restored. It repairs no wrong balance.
 
         Raises:
           BankError: the tables were filled from another bank (reason "POSITION_UNKNOWN"). Call `rebuild`.
@@ -232,10 +236,7 @@ class MirrorOperations(MirrorBase[S]):
           ValueError: the tables were filled with another value of `transfers`. Call `rebuild`.
         """
         bank = self._get_client()
-        goal = (await _read_page(bank, None)).index
-        await self._reach(bank, goal)
-        if await self._restart_if_wrong(bank):
-            await self._reach(bank, goal)
+        await self._reach(bank, (await _read_page(bank, None)).index)
 
     async def rebuild(self) -> None:
         """Replace the content of the tables, and catch up. With `transfers`, they show past balances meanwhile."""
@@ -253,6 +254,7 @@ class BlockingMirror(MirrorBase[S]):
         """Copy new changes five times a second, until `stop` is set.
 
         It outlasts outages of the database and the bank, and logs them to "bankd.sql". Several processes may run it.
+        At its start and now and then, it compares all balances with the bank's, and rebuilds the tables if they differ.
 
         Raises:
           BankError: the client is closed, or the bank was restored (reason "WRONG_CLUSTER"). Restart the process.
@@ -301,11 +303,6 @@ def _balance_deltas(payments: Sequence[Transfer]) -> Iterator[Rows]:
     while parts := {account: max(-BALANCE_MAX, min(delta, BALANCE_MAX)) for account, delta in deltas.items() if delta}:
         yield list(parts.items())
         deltas.subtract(parts)
-
-
-def _is_serialization_failure(error: Exception) -> bool:
-    cause = getattr(error, "orig", error.__cause__)  # the driver's error, in SQLAlchemy and in Django
-    return "40001" in (getattr(cause, "sqlstate", None), getattr(cause, "pgcode", None))
 
 
 def _storable(text: str, encoding: str) -> str:

@@ -9,13 +9,11 @@ from datetime import date, timedelta
 from inspect import iscoroutinefunction
 from typing import Any, Generic, TypeVar
 
-import attrs
-
 from bankd.client import Leg, SyncBankClient, Transaction
 from bankd.client.toolkit.argument_types import TextLike
 from bankd.client.toolkit.blocking import blocking, run_blocking
 from bankd.core.labels import OUTBOX_LABEL
-from bankd.errors import BankError, Unavailable
+from bankd.errors import BankError
 from bankd.sql.calls import Call
 from bankd.sql.core import adopting, checking, requests, resending, worker
 from bankd.sql.core.arguments import data_json, identifier, key_set
@@ -23,8 +21,9 @@ from bankd.sql.core.background import repeat
 from bankd.sql.core.database import Database, Handler, S, client_getter, to_json
 from bankd.sql.core.entries import Content, Entries, State
 from bankd.sql.core.handlers import Handlers
-from bankd.sql.core.results import Findings, Pending
-from bankd.sql.core.sender import Sender, failure, id_conflict
+from bankd.sql.core.locking import KeyLock
+from bankd.sql.core.results import Findings, Pending, failure
+from bankd.sql.core.sender import Sender, id_conflict
 
 H = TypeVar("H", bound=Handler)
 
@@ -86,28 +85,21 @@ class OutboxBase(Generic[S]):
 
     @asynccontextmanager
     async def _begin(self, keys: frozenset[str]) -> AsyncIterator[S]:
-        sender = self._sender()
-        while True:
-            async with self._database.transaction() as session:
-                await self._entries.lock(session, keys)
-                ahead = await self._entries.last_pending(session, keys)
-                if len(ahead) == 1:
-                    # Keep the lock meanwhile. On a busy key, a caller that released it would always find a new entry.
-                    # This is not repeated, because the handler may add an entry, which must commit before it is sent.
-                    with _as_unavailable():
-                        await sender.finish_within(session, ahead[0])
-                    ahead = await self._entries.last_pending(session, keys)
-                if not ahead:
-                    self._begun[session] = keys
-                    try:
-                        yield session
-                    finally:
-                        del self._begun[session]
-                    self._database.check_displaced(session)
-                    return
-            with _as_unavailable():
-                for tx_id in ahead:
-                    await sender.finish(tx_id)
+        async with KeyLock(self._sender(), keys).held() as session:
+            self._begun[session] = keys
+            try:
+                with self._database.guard_block(session):
+                    yield session
+            finally:
+                del self._begun[session]
+
+    async def _repeats_adopted(self, session: S, content: Content, adopted_digest: str) -> bool:
+        """Return whether an `add` repeats a payment that `adopt` has recorded without the first arguments."""
+        digest = requests.digest_if_adopted(content.request)
+        is_call_of_handler = not digest and session in self._handlers.running  # It added the same in its first run.
+        if digest == adopted_digest or is_call_of_handler:
+            return True
+        return await self._sender().repeats_payment(session, content.tx_id, content.request)
 
     async def _lock_for_add(self, session: S, key: TextLike | Sequence[TextLike] | None) -> frozenset[str]:
         """Return the keys of a new entry, once the session has them to itself."""
@@ -137,16 +129,6 @@ class OutboxBase(Generic[S]):
         work = worker.Worker(new_sender, prefix and identifier("prefix", prefix), is_stopped)
         with work.watched():
             await repeat("outbox", work.step, self._database, stop)
-
-
-@contextmanager
-def _as_unavailable() -> Iterator[None]:
-    """Say that `begin` had no effect. The entry that is pending belongs to another caller."""
-    try:
-        yield
-    except Pending as error:
-        message = f"an earlier entry has the key, so nothing was added: {error}"
-        raise Unavailable(attrs.evolve(error.refusal, message=message, metadata={"ahead": error.tx_id})) from error
 
 
 class OutboxOperations(OutboxBase[S]):
@@ -184,6 +166,7 @@ class OutboxOperations(OutboxBase[S]):
         Raises:
           InvalidArgument: the transaction, a key or `data` is invalid.
           IdConflict: the id was added with other arguments. Keys are not compared.
+          Pending: the id was adopted, so only the bank can compare the arguments, and that has failed. Call again.
           ValueError: no handler has the name `then`, `begin` has locked other keys, or a second id is left out.
             Inside `begin`, also another session, unless the entry has a key of its own.
         """
@@ -197,14 +180,11 @@ class OutboxOperations(OutboxBase[S]):
         keys = to_json(sorted(await self._lock_for_add(session, key)))
         content = Content(tx_id, request, handler, stored_data, keys, digest)
         first_digest = await self._entries.insert(session, content, self._handlers.known(handler))
-        if first_digest is not None and first_digest.startswith(requests.ADOPTED):
-            # A call has no legs to compare. In a handler, it is what that handler added in its first run.
-            given = requests.digest_if_adopted(request)
-            if given == first_digest or (not given and session in self._handlers.running):
-                return False
-        if first_digest not in (None, digest):
-            raise id_conflict(f"the outbox already has the id {tx_id}, with other arguments", tx_id)
-        return first_digest is None
+        if first_digest is None or first_digest == digest:
+            return first_digest is None
+        if first_digest.startswith(requests.ADOPTED) and await self._repeats_adopted(session, content, first_digest):
+            return False
+        raise id_conflict(f"the outbox already has the id {tx_id}, with other arguments", tx_id)
 
     async def has(self, session: S, tx_id: TextLike) -> bool:
         """Return whether an entry with this id was added, whatever its outcome is.
@@ -223,7 +203,8 @@ class OutboxOperations(OutboxBase[S]):
             other errors of that call, such as `TransferNotFound`.
           IdConflict: the bank has the id with other arguments, so it may be paid. No handler has run, and `check` lists
             the entry until you `adopt` or `dismiss` it.
-          Pending: there is no recorded outcome yet, and the money may have moved.
+          Pending: there is no recorded outcome yet, and the money may have moved. A handler that waits 10 seconds for a
+            locked row also ends so. End your request's transaction before this call, since it may hold the lock.
           LookupError: no entry with this id is committed.
           BankError: an operator has dismissed the payment (reason "DISMISSED").
         """
@@ -240,6 +221,7 @@ class OutboxOperations(OutboxBase[S]):
         sender = self._sender()
         try:
             if key is None:
+                await worker.report_refusals(sender)
                 return not await worker.flush(sender, is_due=lambda entry: True)
             async with self._database.transaction() as session:
                 last = await self._entries.last_pending(session, key_set([key]))
@@ -272,7 +254,7 @@ class OutboxOperations(OutboxBase[S]):
         clients from writing meanwhile. After an error or a crash, call it again.
 
         Pass the `others` that use the same bank, and all their payments go in the order of the log. They must have
-        the same client object.
+        the same client object. Pass them from the first call on, or your payments may take money that theirs need.
 
         Raises:
           BankError: a payment would be refused, would move other amounts, or was pruned (reason "RESEND_DIFFERS").
@@ -366,15 +348,15 @@ class BlockingOutbox(OutboxBase[S]):
     def begin(self, key: TextLike, *more_keys: TextLike) -> Iterator[S]:
         """Open a transaction that has these keys to itself, after all their earlier entries have ended.
 
-        So the block sees what the handlers of those entries have changed. Entries that it adds get the keys. The
-        transaction commits at the end of the block, and rolls back after an error. Within the block, call only `add`
-        and `has`.
+        The handlers of those entries have committed, so every session can read their changes. Entries that the block
+        adds get the keys. The transaction commits at the end of the block, and rolls back after an error. Within the
+        block, call only `add` and `has`, and use only this session. End your request's transaction first.
 
         Raises:
           Unavailable: an earlier entry cannot be finished now, and the block has not run. `metadata["ahead"]` has the
             id of that entry, and `reason` is as in `Pending`.
-          RuntimeError: the outbox has a scoped session, whose session from before the block has unflushed changes.
-            They would not commit with the block, so the block is rolled back.
+          RuntimeError: the outbox has a scoped session, whose session from before the block has changes that are
+            unflushed, or that the block has flushed. They would not commit with the block, so it is rolled back.
         """
         block = self._begin(key_set([key, *more_keys]))
         session = run_blocking(block.__aenter__())

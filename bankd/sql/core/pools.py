@@ -7,11 +7,26 @@ burst of requests would hold all connections, and each would wait for another.
 import os
 import threading
 from functools import cache
-from typing import Any
+from typing import Any, Final
 
 import sqlalchemy as sa
-from sqlalchemy.engine.base import OptionEngine
+from sqlalchemy.engine.default import DefaultDialect
 from sqlalchemy.orm import Session
+
+from bankd.sql.core.database import Misconfigured
+
+
+def changed_in_sqlalchemy(names: str) -> Misconfigured:
+    return Misconfigured(
+        f"bankd.sql cannot work with SQLAlchemy {sa.__version__}, because that version has changed {names} "
+        "(upgrade bank-cluster, or go back to your last version of SQLAlchemy)"
+    )
+
+
+try:
+    from sqlalchemy.engine.base import OptionEngine
+except ImportError as error:
+    raise changed_in_sqlalchemy("`OptionEngine`") from error
 
 _lock = threading.Lock()
 
@@ -68,3 +83,30 @@ def _dispose(pools: dict[int, sa.Pool]) -> None:
     """Close the connections of this process. Those that it has inherited belong to its parent."""
     if (pool := pools.pop(os.getpid(), None)) is not None:
         pool.dispose()
+
+
+def _engine_can_have_another_pool() -> bool:
+    never_connects: Any = object
+    engine = sa.Engine(first_pool := sa.QueuePool(never_connects), DefaultDialect(), sa.make_url("probe://"))
+    second = _second_engine(engine.execution_options()).engine
+    return second.pool is _second_pool(engine) and second.pool is not first_pool and engine.pool is first_pool
+
+
+def _session_asks_its_get_bind() -> bool:
+    def get_bind(*args: object, **kwargs: object) -> None:
+        raise InterruptedError
+
+    with Session() as session:
+        vars(session)["get_bind"] = get_bind
+        try:
+            session.connection()
+        except InterruptedError:
+            return hasattr(Session, "get_bind")
+    return False
+
+
+# Each probe tries a patch on objects of its own, and says whether the patch has had its effect.
+PROBES: Final = {
+    "`OptionEngine`, its `pool` or `_proxied`, or `Pool.recreate`": _engine_can_have_another_pool,
+    "`Session.get_bind`": _session_asks_its_get_bind,
+}

@@ -141,7 +141,10 @@ def encode_error(error: BankError) -> str:
 
 
 def decode_error(entry: Entry) -> BankError:
-    name, message, fields = _load(entry, entry.outcome)
+    return error_named(*_load(entry, entry.outcome))
+
+
+def error_named(name: str, message: str, fields: Mapping[str, Any]) -> BankError:
     kind = getattr(errors, name, None)
     if isinstance(kind, type) and issubclass(kind, BankError):
         error = kind(message, fields)

@@ -25,7 +25,8 @@ from bankd.sql.core import requests
 from bankd.sql.core.bank import Bank
 from bankd.sql.core.checking import lost_ranges
 from bankd.sql.core.entries import Entry, State
-from bankd.sql.core.sender import Sender, failure
+from bankd.sql.core.results import failure
+from bankd.sql.core.sender import Sender
 from bankd.types import INDEX_STEP
 
 BATCH_LEGS: Final = 200  # A batch must fit into one request, because only that keeps its order.
@@ -45,7 +46,7 @@ async def resend(senders: Sequence[Sender[Any]]) -> int:
     while lost := await _first_lost(senders):
         groups = [list(group) for _, group in groupby(lost, lambda entry: entry.bank_index)]
         if erased := [entry for entry in groups[0] if not entry.request]:
-            await _find_erased(lost, erased[0])
+            await _find_erased(senders, lost, erased[0])
             continue
         order = await _fitting_start(bank, groups) or await _rehearse(senders, groups[0])
         for batch in _batches(order):
@@ -54,7 +55,7 @@ async def resend(senders: Sequence[Sender[Any]]) -> int:
             count += await _record(lost, {e: tx for e, tx in paid.items() if e in lost and not _difference(e, tx)})
             for entry, transaction in paid.items():
                 if difference := _difference(entry, requests.decided(transaction)):
-                    raise _differs(entry, difference)  # Another client has written since the dry run.
+                    raise _differs(senders, entry, difference)  # Another client has written since the dry run.
     return count
 
 
@@ -119,12 +120,12 @@ def _batches(order: Sequence[Entry]) -> Iterator[list[Entry]]:
     yield batch
 
 
-async def _find_erased(lost: Senders, entry: Entry) -> None:
+async def _find_erased(senders: Sequence[Sender[Any]], lost: Senders, entry: Entry) -> None:
     """Record a payment that has no legs. The bank has it if a newer backup was restored meanwhile."""
     payment = await lost[entry].bank.get_transaction(entry.tx_id)
     if payment is None or _difference(entry, payment):
         is_adopted = entry.digest.startswith(requests.ADOPTED)
-        raise _differs(entry, "it was adopted without its legs" if is_adopted else "prune has erased its legs")
+        raise _differs(senders, entry, "it was adopted without its legs" if is_adopted else "prune has erased its legs")
     await _record(lost, {entry: payment})
 
 
@@ -158,7 +159,7 @@ async def _rehearse(senders: Sequence[Sender[Any]], group: list[Entry]) -> list[
         longer_order, remaining = await _search_order(bank, [*added, *order], orders_max)
         if not remaining:
             return await _without_needless(bank, longer_order)
-    raise _differs(*next(iter(differences.items())))
+    raise _differs(senders, *next(iter(differences.items())))
 
 
 def _may_have_preceded(pending: Entry, group: Sequence[Entry]) -> bool:
@@ -216,6 +217,11 @@ def _difference(entry: Entry, transaction: Transaction) -> str:
     return ""
 
 
-def _differs(entry: Entry, difference: str) -> BankError:
-    message = f"{entry.tx_id} cannot be resent: {difference} (fix the cause or dismiss the id, and resend again)"
+def _differs(senders: Sequence[Sender[Any]], entry: Entry, difference: str) -> BankError:
+    advice = "fix the cause or dismiss the id, and resend again"
+    if len(senders) == 1:  # To dismiss a payment that only lacks the money of another outbox would lose it.
+        advice = f"if other outboxes use this bank, pass them all, as in outbox.resend(other); otherwise {advice}"
+    else:
+        advice = f"an earlier resend of one outbox alone may have taken its money; {advice}"
+    message = f"{entry.tx_id} cannot be resent: {difference} ({advice})"
     return failure("RESEND_DIFFERS", message, client_tx_id=entry.tx_id)

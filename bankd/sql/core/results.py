@@ -1,11 +1,11 @@
-"""Define the result of a check, and the error for an entry that has no outcome yet."""
+"""Define the result of a check, and the outbox's own errors."""
 
 from typing import Final
 
 import attrs
 
 from bankd.client.toolkit.answers import warn_of_truth
-from bankd.errors import Code, OutcomeUnknown, Refusal
+from bankd.errors import BankError, Code, OutcomeUnknown, Refusal
 from bankd.values.json_result import json_result
 
 IDS_SHOWN_MAX: Final = 10  # of each kind, so that a line of a log stays readable
@@ -18,12 +18,16 @@ class Pending(OutcomeUnknown):
     that of the failed call to the bank, or one of these:
 
     - `BANK_BEHIND`: the bank lacks a recorded payment. It was restored, or it is another bank.
-    - `NOT_RECORDED`: the bank has decided, but the handler or its transaction failed.
+    - `NOT_RECORDED`: the bank has decided, but the handler or its transaction failed, or waited too long for a lock.
     - `DATABASE_FAILED`: the outbox could not use its tables.
     - `HANDLER_UNKNOWN`: this process lacks a handler that the entry was added with, so it has sent nothing.
     - `OTHER_OUTBOX`: an outbox with another name has added the entry, so this one has sent nothing.
     - `ENTRY_TOO_NEW`: a newer release has stored the entry, and this one cannot read it.
     """
+
+
+def failure(reason: str, message: str, **metadata: str) -> BankError:
+    return BankError(Refusal(Code.FAILED_PRECONDITION, reason, message, metadata=metadata))
 
 
 def pending(tx_id: str, reason: str, cause: object) -> Pending:

@@ -13,27 +13,27 @@ so a bank that has this payment has all earlier ones, too.
 """
 
 import json
+import logging
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 from typing import Final, Generic
 
 import attrs
 
-from bankd.client import Transaction, TransactionRequest, legs
+from bankd.client import Transaction
 from bankd.client.operations import Client
 from bankd.errors import BankError, Code, IdConflict, InvalidArgument, NotAllowed, NotFound, Refusal, TransferRefused
-from bankd.sql.core import requests
+from bankd.sql.core import requests, tombstones
 from bankd.sql.core.background import log
 from bankd.sql.core.bank import Bank
-from bankd.sql.core.database import Handler, S
-from bankd.sql.core.entries import Entries, Entry, Situation, State
+from bankd.sql.core.database import Handler, S, code_of
+from bankd.sql.core.entries import UNREPORTED, Entries, Entry, Situation, State
 from bankd.sql.core.handlers import Handlers, Handling
-from bankd.sql.core.results import pending
-from bankd.types import BALANCE_MAX
+from bankd.sql.core.results import failure, pending
 
 Outcome = Transaction | BankError
 
-TOMBSTONE_LABEL: Final = "bankd.cancelled"  # marks the refused transaction with which `cancel` uses an id up
+LOCK_TIMEOUTS: Final = ("55P03", "SQLITE_BUSY")  # the codes of PostgreSQL and SQLite
 DISMISSED_HANDLER: Final = "bankd.dismissed"  # replaces the handler of an entry that `dismiss` records as done
 
 
@@ -60,12 +60,13 @@ class Sender(Generic[S]):
             while True:
                 situation = await self._read(tx_id)
                 if situation.entry.state != State.PENDING:
+                    if is_for_caller:
+                        await self._note_fetched(situation.entry)
                     return await self._recorded_outcome(situation.entry)
                 while situation.ahead is not None:
                     situation = await self._read(situation.ahead)
-                outcome = await self._advance(situation, None)
-                if not (is_for_caller and situation.entry.tx_id == tx_id):
-                    self._log_refusal(situation.entry, outcome)
+                is_awaited = is_for_caller and situation.entry.tx_id == tx_id
+                outcome = await self._advance(situation, None, is_awaited=is_awaited)
                 if outcome is not None and situation.entry.tx_id == tx_id:
                     return outcome
 
@@ -75,18 +76,19 @@ class Sender(Generic[S]):
             situation = await self.entries.situation(session, tx_id)
             entry = situation.entry
             if entry.state == State.PENDING and situation.ahead is None and requests.has_legs(entry):
-                self._log_refusal(entry, await self._advance(situation, session))
+                await self._advance(situation, session, is_awaited=False)
 
     async def cancel(self, tx_id: str) -> bool:
         """Refuse a pending entry unless the bank has decided it. Return whether it is cancelled. Raises Pending."""
         with self.as_pending(tx_id):
             while (situation := await self._read(tx_id)).entry.state == State.PENDING:
                 await self._check_may_send(situation)
-                await self._send_tombstone(situation)
+                await tombstones.submit(self.bank, situation)
                 recorded = await self.bank.get_transaction(tx_id)
-                if recorded is not None and not _is_tombstone(recorded):
+                error = tombstones.cancelled(tx_id) if recorded is None else tombstones.error_in(recorded)
+                if error is None:
                     return False
-                await self.record(situation.entry, _cancelled(tx_id), None)
+                await self.record(situation.entry, error, None)
             entry = situation.entry
             return entry.state == State.REFUSED and requests.decode_error(entry).reason == "CANCELLED"
 
@@ -101,7 +103,7 @@ class Sender(Generic[S]):
             self.require_own(entry)
             await self.require_last_payment(await self.entries.last_payment())
             # The id is paid, so sending moves no money. It shows whether the payment is that of this entry.
-            planned = entry.request if requests.has_legs(entry) else await self._plan(entry)
+            planned = entry.request if requests.has_legs(entry) else await self._plan(entry, payment)
             skipped = attrs.evolve(entry, handler=DISMISSED_HANDLER)
             if isinstance(planned, BankError):
                 outcome: Outcome = planned
@@ -109,6 +111,19 @@ class Sender(Generic[S]):
                 skipped = attrs.evolve(skipped, request=planned)
                 outcome = await self._submit(skipped)
             return isinstance(await self.record(skipped, outcome, None, replaces=entry), Transaction)
+
+    async def repeats_payment(self, session: S, tx_id: str, request: str) -> bool:
+        """Ask the bank whether a request repeats the recorded payment of its id. Nothing is sent. Raises Pending."""
+        with self.as_pending(tx_id):
+            entry = attrs.evolve((await self.entries.situation(session, tx_id)).entry, request=request)
+            if entry.state == State.DISMISSED:
+                return False
+            payment = await self._require_payment(entry)
+            planned = request if requests.has_legs(entry) else await self._plan(entry, payment)
+            if isinstance(planned, BankError):
+                return False
+            [result] = await self.bank.dry_run([requests.decode(attrs.evolve(entry, request=planned))])
+            return requests.decided(result).ok
 
     def require_own(self, entry: Entry) -> None:
         """Refuse an entry of another outbox, whose handlers may work on other tables."""
@@ -134,7 +149,7 @@ class Sender(Generic[S]):
         except BankError as error:
             raise pending(tx_id, error.reason, error) from error
         except self.entries.database.errors as error:
-            raise pending(tx_id, "DATABASE_FAILED", f"the database failed with {type(error).__name__}") from error
+            raise pending(tx_id, "DATABASE_FAILED", f"the database failed with {_describe(error)}") from error
 
     async def _read(self, tx_id: str) -> Situation:
         async with self.entries.transaction() as session:
@@ -160,40 +175,56 @@ class Sender(Generic[S]):
             raise failure("HANDLER_UNKNOWN", f"{message} ({advice})")
         await self.require_last_payment(situation.last_payment)
 
-    def _log_refusal(self, entry: Entry, outcome: Outcome | None) -> None:
-        """Log a refusal that no caller gets. It is an error unless a handler has got it."""
-        if isinstance(outcome, BankError):
-            handlers = self._handlers.by_name.get(entry.handler, {})
-            if State.REFUSED in handlers and not isinstance(outcome, IdConflict):
-                log.warning("%s has ended with %s: %s", entry.tx_id, outcome.reason, outcome)
-            else:
-                log.error("%s has ended with %s, and no handler was told: %s", entry.tx_id, outcome.reason, outcome)
+    async def _note_fetched(self, entry: Entry) -> None:
+        """Keep a refusal that another sender has recorded out of the error log, since its caller gets it now."""
+        if entry.bank_index == UNREPORTED:
+            with suppress(*self.entries.database.errors):  # The caller's outcome matters more than a false alarm.
+                await self.entries.set_reported(entry)
 
-    async def _advance(self, situation: Situation, session: S | None) -> Outcome | None:
-        """Send an entry that has none ahead, and record its outcome. Return None if another sender was faster."""
+    async def _advance(self, situation: Situation, session: S | None, *, is_awaited: bool) -> Outcome | None:
+        """Send an entry that has none ahead, and record its outcome. Return None if another sender was faster.
+
+        `is_awaited` says that the outcome goes to a caller who has asked for this entry.
+        """
         entry = situation.entry
         if entry.state != State.PENDING:
             return None
         await self._check_may_send(situation)
-        if not requests.has_legs(entry):
-            planned = await self._plan(entry)
-            if isinstance(planned, BankError):
-                return await self.record(entry, planned, session)
-            # Two senders may work out different legs. Only the legs that are committed here are ever sent.
-            try:
-                if not await self.entries.set_request(entry, planned):
-                    return None
-            except self.entries.database.errors as error:  # Its row may be locked, which stops no other entry.
-                message = f"the legs of {entry.tx_id} could not be stored: {type(error).__name__}"
-                raise failure("DATABASE_FAILED", message) from error
+        planned = entry.request if requests.has_legs(entry) else await self._commit_plan(situation)
+        if planned is None:
+            return None
+        if isinstance(planned, BankError):
+            outcome: Outcome = planned
+        else:
             entry = attrs.evolve(entry, request=planned)
-        return await self.record(entry, await self._submit(entry), session)
+            outcome = await self._submit(entry)
+        recorded = await self.record(entry, outcome, session, is_awaited=is_awaited)
+        if isinstance(recorded, BankError) and not is_awaited:
+            level = logging.ERROR if isinstance(recorded, IdConflict) else logging.WARNING
+            log.log(level, "%s has ended with %s: %s", entry.tx_id, recorded.reason, recorded)
+        return recorded
 
-    async def _plan(self, entry: Entry) -> str | BankError:
-        """Return the request with the legs of its call, or the error that ends the entry."""
+    async def _commit_plan(self, situation: Situation) -> str | BankError | None:
+        """Decide a call: store its legs, or use its id up. Return None if another sender was faster."""
+        entry = situation.entry
         recorded = await self.bank.get_transaction(entry.tx_id)
-        if _is_tombstone(recorded):
-            return _cancelled(entry.tx_id)
+        planned = await self._plan(entry, recorded)
+        if isinstance(planned, BankError):
+            return planned if recorded is not None else await self._refuse_in_bank(situation, planned)
+        # Two senders may work out different legs. Only the legs that are committed here are ever sent.
+        try:
+            return planned if await self.entries.set_request(entry, planned) else None
+        except self.entries.database.errors as error:  # Its row may be locked, which stops no other entry.
+            message = f"the legs of {entry.tx_id} could not be stored: {_describe(error)}"
+            raise failure("DATABASE_FAILED", message) from error
+
+    async def _plan(self, entry: Entry, recorded: Transaction | None) -> str | BankError:
+        """Return the request with the legs of its call, or the error that ends the entry.
+
+        `recorded` is what the bank has under the id.
+        """
+        if (refusal := tombstones.error_in(recorded)) is not None:
+            return refusal
         try:
             return await requests.plan(self.bank, entry, recorded)
         except (TransferRefused, IdConflict, NotFound, InvalidArgument) as error:
@@ -201,40 +232,31 @@ class Sender(Generic[S]):
                 return error
             return id_conflict(f"the bank has another transaction with the id {entry.tx_id}", entry.tx_id)
 
+    async def _refuse_in_bank(self, situation: Situation, error: BankError) -> BankError | None:
+        """Use up the id of a refused call, and return its error. Return None if the bank has got legs for it first."""
+        tx_id = situation.entry.tx_id
+        try:
+            await tombstones.submit(self.bank, situation, error)
+        except NotAllowed as denial:
+            if denial.code is not Code.PERMISSION_DENIED:
+                raise
+            # No retry could help this tenant, and a pending entry would hold up its keys forever.
+            log.warning("the id of the refused entry %s stays unused in the bank: %s", tx_id, denial)
+            return error
+        if (recorded := await self.bank.get_transaction(tx_id)) is None:  # A tenant cannot see every use of an id.
+            return error
+        if (first := tombstones.error_in(recorded)) is None:
+            return None
+        return error if first.reason == error.reason else first  # A tombstone may have only a part of the error.
+
     async def _submit(self, entry: Entry) -> Outcome:
         transaction = await requests.submit(self.bank, requests.decode(entry))
-        if isinstance(transaction.error, IdConflict) and _is_tombstone(await self.bank.get_transaction(entry.tx_id)):
-            return _cancelled(entry.tx_id)  # `cancel` has reached the bank, but not yet the database.
+        if isinstance(transaction.error, IdConflict):  # A tombstone reaches the bank before the database has its error.
+            return tombstones.error_in(await self.bank.get_transaction(entry.tx_id)) or transaction.error
         return transaction if transaction.error is None else transaction.error
 
-    async def _send_tombstone(self, situation: Situation) -> None:
-        """Use the id up with a check that fails. A payment that is still on its way can then no longer succeed."""
-        entry, accounts = situation.entry, await self._accounts_near(situation)
-        for account in accounts:
-            check = legs.check(account, balance_min=BALANCE_MAX)
-            tombstone = TransactionRequest([check], entry.tx_id, "cancelled", labels={TOMBSTONE_LABEL: "true"})
-            try:
-                await requests.submit(self.bank, tombstone)
-                return
-            except NotAllowed:  # A tenant may check only its own accounts.
-                if account == accounts[-1]:
-                    raise
-
-    async def _accounts_near(self, situation: Situation) -> list[str]:
-        """Return accounts of which a tenant probably may check one. They need not exist."""
-        named: list[str]
-        if requests.has_legs(situation.entry):
-            named = [name for leg in requests.decode(situation.entry).legs for name in (leg.source, leg.target)]
-        else:
-            call, last = requests.call_of(situation.entry), situation.last_payment
-            named = [call.get("prefix", ""), call.get("target", "")]
-            for tx_id in (call.get("original"), call.get("reservation"), last and last.tx_id):
-                if tx_id and (related := await self.bank.get_transaction(tx_id)) is not None:
-                    named += [name for leg in related.legs for name in (leg.source, leg.target)]
-        return [name for name in dict.fromkeys(named) if name] or ["none"]
-
     async def record(
-        self, entry: Entry, outcome: Outcome, outer: S | None, *, replaces: Entry | None = None
+        self, entry: Entry, outcome: Outcome, outer: S | None, *, replaces: Entry | None = None, is_awaited: bool = True
     ) -> Outcome | None:
         """Store an outcome, and run its handler. Return None if another sender was faster.
 
@@ -246,33 +268,34 @@ class Sender(Generic[S]):
             # After a conflict the id may be paid. So it has a state of its own, for which there is no handler.
             state = State.CONFLICT if isinstance(outcome, IdConflict) else State.REFUSED
             stored, paid_at = requests.encode_error(outcome), (0, 0)
+        handler = self._handlers.by_name.get(entry.handler, {}).get(state)
+        if state == State.REFUSED and handler is None and not is_awaited:
+            paid_at = (UNREPORTED, 0)
         try:
             async with self.entries.transaction() if outer is None else nullcontext(outer) as session:
                 if replaces is not None and not await self.entries.set_content(session, replaces, entry):
                     return None
                 if not await self.entries.set_outcome(session, entry, state, stored, *paid_at):
                     return None
-                if handler := self._handlers.by_name.get(entry.handler, {}).get(state):
+                if handler is not None:
                     await self._call_handler(session, handler, Handling(entry, state), outcome)
                 # This comes last, and also for an entry without keys. If the handler has swallowed an error of
                 # PostgreSQL, this statement fails, whereas COMMIT would roll back without an error.
                 await self.entries.dequeue(session, entry)
         except Exception as error:
-            # The text of the error may quote rows, and applications show this message to their users.
-            message = f"the handler of {entry.tx_id} or its transaction failed with {type(error).__name__}"
+            message = f"the handler of {entry.tx_id} or its transaction failed with {_describe(error)}"
             raise failure("NOT_RECORDED", message) from error
         return outcome
 
     async def _call_handler(self, session: S, handler: Handler, handling: Handling, outcome: Outcome) -> None:
+        # The caller's own request may have locked a row that the handler needs. PostgreSQL sees no deadlock there,
+        # because the request waits in Python.
+        await self.entries.database.limit_lock_waits(session)
         self._handlers.running[session] = handling
         try:
             await self.entries.database.call_handler(session, handler, outcome, json.loads(handling.entry.data))
         finally:
             del self._handlers.running[session]
-
-
-def failure(reason: str, message: str, **metadata: str) -> BankError:
-    return BankError(Refusal(Code.FAILED_PRECONDITION, reason, message, metadata=metadata))
 
 
 def id_conflict(message: str, tx_id: str = "") -> IdConflict:
@@ -283,9 +306,8 @@ def id_conflict(message: str, tx_id: str = "") -> IdConflict:
 PAID_AFTER_ALL: Final = requests.encode_error(id_conflict("the entry was refused, but the bank has paid its id"))
 
 
-def _cancelled(tx_id: str) -> TransferRefused:
-    return TransferRefused(failure("CANCELLED", f"{tx_id} was cancelled", client_tx_id=tx_id).refusal)
-
-
-def _is_tombstone(transaction: Transaction | None) -> bool:
-    return transaction is not None and TOMBSTONE_LABEL in transaction.labels
+def _describe(error: Exception) -> str:
+    """Name an error without its text, which may quote rows. Applications show our messages to their users."""
+    if code_of(error) in LOCK_TIMEOUTS:
+        return "a lock timeout (your own request may hold the lock: end its transaction before begin or send)"
+    return type(error).__name__

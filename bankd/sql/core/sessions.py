@@ -1,9 +1,7 @@
 """Run the transactions of the outbox and the mirror in SQLAlchemy's sessions, and refuse set-ups that cannot work."""
 
-import asyncio
-import threading
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, asynccontextmanager, contextmanager, suppress
 from contextvars import ContextVar
 from functools import cache
 from importlib import import_module
@@ -17,7 +15,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, async_ses
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from bankd.client import BankClient, SyncBankClient
-from bankd.sql.core.background import log
+from bankd.sql.core import pools, scopes
 from bankd.sql.core.database import (
     Database,
     Handler,
@@ -29,7 +27,7 @@ from bankd.sql.core.database import (
     check_dialect,
     in_dialect,
 )
-from bankd.sql.core.pools import use_second_pool
+from bankd.sql.core.scopes import Scopes, current_caller, listening
 
 
 class _Sessions(Database[S]):
@@ -39,38 +37,24 @@ class _Sessions(Database[S]):
     scoped_class: ClassVar[type[Any]]
 
     def __init__(self, sessions: Any) -> None:
-        # The outbox never takes the session that a scoped session has: an entry is visible there before its commit.
-        self._given_scopes = [sessions] if isinstance(sessions, self.scoped_class) else []
-        self._factory = sessions.session_factory if self._given_scopes else sessions
-        self._scopes = WeakSet[Any](self._given_scopes)  # and those that `add` has got
-        self._displaced: dict[S, list[Any]] = {}  # what the scoped session stood for before each open transaction
+        _check_patches()
+        scoped = sessions if isinstance(sessions, self.scoped_class) else None
+        self._factory = sessions if scoped is None else scoped.session_factory
         _check_factory(self._factory, self.factory_class)
-        for scoped in self._given_scopes:
-            if not isinstance(scoped.registry.createfunc, _SessionOfScope):
-                scoped.registry.createfunc = _SessionOfScope(scoped.registry.createfunc)
+        self._scopes = Scopes(scoped)
 
     def session_behind(self, session: Any) -> Any:
         if not isinstance(session, self.scoped_class):
             return session
-        if session not in self._scopes:
-            self._scopes = WeakSet([*self._scopes, session])  # Another thread may be iterating over the old set.
-            log.warning(
-                "the outbox was not made with the scoped session that add got: pass it as `sessions`, or the "
-                "background process loses what handlers change through it"
-            )
+        self._scopes.note(session)
         return session()
 
     def open_session(self) -> Any:
-        caller = _caller()
+        caller = current_caller()
         return next((own.session for own in _open.get() if own.database is self and own.caller == caller), None)
 
-    def check_displaced(self, session: S) -> None:
-        for other in self._displaced[session]:
-            if other.new or other.deleted or any(other.is_modified(row) for row in other.dirty):
-                raise RuntimeError(
-                    "the session from before begin has changes that would not commit with the block, so the block is "
-                    "rolled back: load, add and change your rows inside the block, or commit before it"
-                )
+    def guard_block(self, session: S) -> AbstractContextManager[None]:
+        return self._scopes.in_block(session)
 
     @contextmanager
     def _entered(self, session: S) -> Iterator[None]:
@@ -79,30 +63,13 @@ class _Sessions(Database[S]):
         if any(own.database is self for own in outer):
             message = "in a block of begin or a handler, only add and has work (make this call after the commit)"
             raise _NotCommitted(message)
-        _open.set(inner := [*outer, _Open(self, session, _caller())])
+        _open.set(inner := [*outer, _Open(self, session, current_caller())])
         try:
-            with _standing_for(session, self._given_scopes) as displaced:
-                self._displaced[session] = displaced
+            with self._scopes.in_transaction(session):
                 yield
         finally:
-            self._displaced.pop(session, None)
             inner.clear()
             _open.set(outer)
-
-    @contextmanager
-    def _lent(self, session: S, sync_session: Session) -> Iterator[None]:
-        """Make the scoped sessions stand for the session of a handler."""
-        with ExitStack() as stack:
-            stack.enter_context(_standing_for(session, self._scopes))
-            for scoped in self._given_scopes:
-                stack.enter_context(scoped.registry.createfunc.lending(session))
-            if self._scopes:  # Their `remove` closes the session, which would roll the outcome back.
-                sync_session.close = lambda: None  # type: ignore[method-assign]
-                stack.callback(delattr, sync_session, "close")
-            if len(self._scopes) > len(self._given_scopes):  # In 0.6.0, a handler had to commit such a scoped session.
-                sync_session.commit = sync_session.flush  # type: ignore[method-assign]
-                stack.callback(delattr, sync_session, "commit")
-            yield
 
 
 class BlockingDatabase(_Sessions[Session]):
@@ -111,7 +78,7 @@ class BlockingDatabase(_Sessions[Session]):
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[Session]:
-        use_second_pool(session := self._factory())
+        pools.use_second_pool(session := self._factory())
         with self._entered(session), session, session.begin():
             yield session
 
@@ -121,7 +88,7 @@ class BlockingDatabase(_Sessions[Session]):
         return _execute(session, statement, parameters)
 
     async def call_handler(self, session: Session, handler: Handler, outcome: object, data: object) -> None:
-        with self._lent(session, session), _around_handler(session):
+        with self._scopes.in_handler(session), _around_handler(session):
             call_blocking(handler, session, outcome, data)
             session.flush()
 
@@ -140,7 +107,7 @@ class AsyncDatabase(_Sessions[AsyncSession]):
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[AsyncSession]:
         session = self._factory()
-        use_second_pool(session.sync_session)
+        pools.use_second_pool(session.sync_session)
         with self._entered(session):
             async with session, session.begin():
                 yield session
@@ -151,7 +118,7 @@ class AsyncDatabase(_Sessions[AsyncSession]):
         return await session.run_sync(_execute, statement, parameters)
 
     async def call_handler(self, session: AsyncSession, handler: Handler, outcome: object, data: object) -> None:
-        with self._lent(session, session.sync_session), _around_handler(session.sync_session):
+        with self._scopes.in_handler(session), _around_handler(session.sync_session):
             # A plain function cannot await its queries, so the payment would be recorded without them.
             if not isawaitable(result := handler(session, outcome, data)):
                 raise TypeError("the handler of an AsyncOutbox must be async, and await its queries")
@@ -161,31 +128,6 @@ class AsyncDatabase(_Sessions[AsyncSession]):
 
 class _NotCommitted(LookupError, RuntimeError):
     """A call came before the commit. `send` promises a LookupError for that, and Django raises a RuntimeError."""
-
-
-class _SessionOfScope:
-    """Makes the session for each new scope of a scoped session. In a handler, that is the handler's session.
-
-    A handler may open a scope, such as Flask's application context. A new session there would drop its changes.
-    """
-
-    def __init__(self, create: Callable[[], object]) -> None:
-        self._create = create
-        self._lent: dict[object, list[object]] = {}  # by thread or task; the innermost handler comes last
-
-    def __call__(self) -> object:
-        return lent[-1] if (lent := self._lent.get(_caller())) else self._create()
-
-    @contextmanager
-    def lending(self, session: object) -> Iterator[None]:
-        lent = self._lent.setdefault(caller := _caller(), [])
-        lent.append(session)
-        try:
-            yield
-        finally:
-            lent.pop()
-            if not lent:
-                del self._lent[caller]
 
 
 class _Open(NamedTuple):
@@ -199,30 +141,15 @@ class _Open(NamedTuple):
 _open: ContextVar[Sequence[_Open]] = ContextVar("bankd.sql", default=())
 
 
-def _caller() -> object:
-    try:
-        return asyncio.current_task() or threading.current_thread()
-    except RuntimeError:  # No event loop runs.
-        return threading.current_thread()
-
-
-@contextmanager
-def _standing_for(session: object, scopes: Iterable[Any]) -> Iterator[list[Any]]:
-    """Make scoped sessions stand for this session. Yield the caller's own sessions, which it gets back afterwards."""
-    displaced = []
-    with ExitStack() as stack:
-        for registry in [scoped.registry for scoped in scopes]:
-            try:
-                has_session = registry.has()
-            except RuntimeError:  # There is no scope, such as Flask's application context, so no code can use it.
-                continue
-            if has_session:
-                displaced.append(registry())
-                stack.callback(registry.set, registry())
-            else:
-                stack.callback(registry.clear)
-            registry.set(session)
-        yield displaced
+def _check_patches() -> None:
+    """Refuse a SQLAlchemy on which a patch has no effect. Requests would hang there, or handlers would lose changes."""
+    for names, probe in (pools.PROBES | scopes.PROBES).items():
+        try:
+            has_effect = probe()
+        except Exception as error:
+            raise pools.changed_in_sqlalchemy(names) from error
+        if not has_effect:
+            raise pools.changed_in_sqlalchemy(names)
 
 
 def _check_factory(sessions: Any, kind: type[Any]) -> None:
@@ -286,14 +213,10 @@ def _is_autocommit(connection: sa.Connection) -> bool:
 def _around_handler(session: Session) -> Iterator[None]:
     """Keep a handler from ending the transaction, which would separate its changes from the recorded outcome."""
     transaction = session.get_transaction()
-    sa.event.listen(session, "before_commit", _refuse_commit)
-    try:
+    with listening(session, "before_commit", _refuse_commit):
         yield
-    finally:
-        sa.event.remove(session, "before_commit", _refuse_commit)
     if session.get_transaction() is not transaction:
         raise RuntimeError("a handler must not roll back or close its session: raise an error instead")
-    session.expire_all()  # The block of `begin` may get this session, and must read its rows afresh.
 
 
 def _refuse_commit(session: Session) -> None:

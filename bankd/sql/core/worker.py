@@ -9,6 +9,7 @@ from typing import Final, Generic
 import attrs
 
 from bankd.errors import TRY_LATER, BankError, Code
+from bankd.sql.core import requests
 from bankd.sql.core.background import is_permanent, log
 from bankd.sql.core.checking import findings, scan_bank
 from bankd.sql.core.database import BATCH_ROWS, S
@@ -20,6 +21,7 @@ POLL_S: Final = 1.0
 HEAD_START_NS: Final = 10**9  # The process that has added an entry usually sends it within this time.
 PAUSE_S_MAX: Final = 300.0  # A failing entry is retried after 1, 2, 4 and so on seconds, up to this.
 CHECK_INTERVAL_S: Final = 60.0
+FETCH_NS: Final = 60 * 10**9  # for a caller to fetch a refusal that another sender has recorded
 WATCH_S: Final = 30.0  # Work that is seen at two looks in a row is logged as stuck.
 
 # Begins each transaction of `run`, and ends with it. An entry whose row is locked then fails, and the next is tried.
@@ -72,6 +74,15 @@ def _affects_all_entries(error: Pending) -> bool:
     return is_outage or error.reason == "BANK_BEHIND" or is_permanent(error)
 
 
+async def report_refusals(sender: Sender[S]) -> None:
+    """Log an error for each refusal that has no handler, and that no caller has fetched in time."""
+    while refused := await sender.entries.unreported(time.time_ns() - FETCH_NS):
+        for entry in refused:
+            if await sender.entries.set_reported(entry):
+                error = requests.decode_error(entry)
+                log.error("%s has ended with %s, and no handler was told: %s", entry.tx_id, error.reason, error)
+
+
 def log_pending(error: Pending) -> None:
     log.error("%s: %s", error.reason, error, exc_info=error if error.reason == "NOT_RECORDED" else None)
 
@@ -80,6 +91,12 @@ def log_pending(error: Pending) -> None:
 class _Pause:
     duration_s: float
     ends_s: float
+
+
+@attrs.frozen
+class _Work:
+    number: int  # tells a repetition of the same work from work that hangs
+    description: str
 
 
 @attrs.define(eq=False)
@@ -91,17 +108,19 @@ class Worker(Generic[S]):
     _is_stopped: Callable[[], bool]
     _pauses: dict[str, _Pause] = attrs.field(factory=dict)
     _check_at_s: float = 0.0
-    _doing: tuple[int, str] = (0, "")  # a serial number, and the work in words
+    _work: _Work = _Work(0, "starting")
 
     @contextmanager
     def watched(self) -> Iterator[None]:
         """Log work that hangs where no limit of the database helps, as in a handler or on a dead connection."""
 
         def watch() -> None:
-            seen = self._doing
+            previous = self._work
             while not ended.wait(WATCH_S):
-                if seen == (seen := self._doing):
-                    log.error("the outbox is stuck: it has been %s for over %g s", seen[1], WATCH_S)
+                current = self._work
+                if current.number == previous.number:
+                    log.error("the outbox is stuck: it has been %s for over %g s", current.description, WATCH_S)
+                previous = current
 
         ended = threading.Event()
         threading.Thread(target=watch, name="bankd.sql watch", daemon=True).start()
@@ -110,19 +129,25 @@ class Worker(Generic[S]):
         finally:
             ended.set()
 
-    def _begin(self, work: str) -> None:
-        self._doing = (self._doing[0] + 1, work)
+    def _begin(self, description: str) -> None:
+        self._work = _Work(self._work.number + 1, description)
 
     async def step(self) -> float:
         """Do the work that is due, and return the seconds until the next step."""
+
+        def on_failure(entry: Entry) -> None:
+            self._pause(entry)
+            sender.entries.database.recover()  # The handler may have met a dead connection, even to another database.
+
         self._begin("reading the pending entries")
         sender = self._new_sender()
-        unfinished = await flush(sender, self._is_due, self._pause)
+        unfinished = await flush(sender, self._is_due, on_failure)
         self._pauses = {tx_id: pause for tx_id, pause in self._pauses.items() if tx_id in unfinished}
         if time.monotonic() < self._check_at_s or self._is_stopped():
             return POLL_S
         self._check_at_s = time.monotonic() + CHECK_INTERVAL_S  # A check that fails must not slow the sending.
         self._begin("comparing the database with the bank")
+        await report_refusals(sender)
         yield_at_s = time.monotonic() + POLL_S
         if not await scan_bank(sender, self._prefix, lambda: time.monotonic() > yield_at_s):
             self._check_at_s = 0.0

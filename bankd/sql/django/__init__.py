@@ -127,7 +127,7 @@ class _DjangoDatabase(Database[Any]):
         first = len(session.run_on_commit)
         # Inside `atomic`, Django itself refuses a commit, and any query after a rollback.
         call_blocking(handler, outcome, data)
-        # The transaction may be another caller's `begin`, which must not raise after its own entry has committed.
+        # The transaction may be another caller's `begin`, which must not fail for the callback of this entry.
         session.run_on_commit[first:] = [
             (savepoints, partial(_call_and_log, callback), is_robust)
             for savepoints, callback, is_robust in session.run_on_commit[first:]
@@ -139,8 +139,10 @@ class _DjangoDatabase(Database[Any]):
         return UTC if is_utc else ZoneInfo(connection.timezone_name)
 
     def recover(self) -> None:
-        if not (connection := connections[self._using]).in_atomic_block:
-            connection.close()
+        # Django replaces a dead connection only between requests, and a handler may use any database.
+        for connection in connections.all(initialized_only=True):
+            if not connection.in_atomic_block:
+                connection.close()
 
 
 def _check_no_other_transaction(using: str) -> None:

@@ -1,0 +1,111 @@
+"""Lock the keys of `begin`, at a moment when none of their entries is pending.
+
+**Safety.** A block runs only in a transaction that has locked its keys, has found no pending entry of them, and has
+done nothing else. So each earlier handler has committed, and every session of the application sees its changes.
+
+**Fairness.** A caller that finds a pending entry finishes it, commits, and tries again. That commit frees the lock, and
+another caller may take it and add the next entry. On a busy key, the same caller could starve in this way. So a caller
+that has lost the lock before leaves a *claim* on its keys, with the time of its arrival. Callers that arrived later
+back off until the claim is gone. Only the callers that arrived earlier can then go first, and their number is finite.
+
+Safety does not depend on claims. So it does no harm that clocks differ, that a slow caller is taken for dead, or that
+older releases ignore and overwrite claims.
+"""
+
+import time
+from collections import Counter
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
+from typing import Final, Generic
+
+import attrs
+
+from bankd.errors import Unavailable
+from bankd.sql.core.database import S
+from bankd.sql.core.results import Pending
+from bankd.sql.core.sender import Sender
+
+BACKOFF_S: Final = 0.05  # usually enough for the owner of a claim to lock its keys again, and to run its block
+BACKOFFS_MAX: Final = 10  # for one claim; then its owner counts as dead, and the claim is taken over
+
+
+@attrs.define(eq=False)
+class KeyLock(Generic[S]):
+    """One caller's wait for its keys."""
+
+    _sender: Sender[S]
+    _keys: frozenset[str]
+    _arrived_ns: int = attrs.field(factory=lambda: time.time_ns())  # also identifies the caller's claim
+    _backoffs: Counter[int] = attrs.field(factory=Counter)  # for each claim of another caller
+    _has_lost: bool = False
+    _has_claimed: bool = False
+
+    @asynccontextmanager
+    async def held(self) -> AsyncIterator[S]:
+        """Open the transaction for the block. Raises Unavailable if an earlier entry cannot be finished."""
+        entries = self._sender.entries
+        try:
+            while True:
+                async with entries.transaction() as session:
+                    claims = await entries.lock(session, self._keys)
+                    if earlier := [claim for claim in claims if claim < self._arrived_ns]:
+                        await self._note_backoff(session, min(earlier))
+                    elif ahead := await entries.last_pending(session, self._keys):
+                        ahead = await self._finish_under_lock(session, ahead)
+                    else:
+                        for claim in claims:
+                            await entries.end_claim(session, self._keys, claim)
+                        yield session
+                        return
+                if earlier:
+                    await entries.database.sleep(BACKOFF_S)
+                else:
+                    await self._finish_without_lock(ahead)
+        except Exception:
+            await self._withdraw_claim()
+            raise
+
+    async def _note_backoff(self, session: S, claim: int) -> None:
+        """Count the waits for an earlier caller's claim, and take the claim over if its owner seems dead."""
+        self._backoffs[claim] += 1
+        if self._backoffs[claim] > BACKOFFS_MAX:
+            await self._claim(session)
+
+    async def _finish_under_lock(self, session: S, ahead: list[str]) -> list[str]:
+        """Finish the entry that is ahead, if one transaction can. Return the entries that are left to finish."""
+        if len(ahead) == 1:  # The lock keeps all other waiting callers from sending it, too.
+            with _as_unavailable():
+                await self._sender.finish_within(session, ahead[0])
+            ahead = await self._sender.entries.last_pending(session, self._keys)
+        if self._has_lost:  # A claim makes others sleep, and the second try usually succeeds without one.
+            await self._claim(session)
+        self._has_lost = True
+        return ahead
+
+    async def _finish_without_lock(self, ahead: list[str]) -> None:
+        with _as_unavailable():
+            for tx_id in ahead:
+                await self._sender.finish(tx_id)
+
+    async def _claim(self, session: S) -> None:
+        await self._sender.entries.claim(session, self._keys, self._arrived_ns)
+        self._has_claimed = True
+
+    async def _withdraw_claim(self) -> None:
+        """Spare the next callers their wait for a claim that has outlasted a failed block."""
+        entries = self._sender.entries
+        if self._has_claimed:
+            with suppress(*entries.database.errors):
+                async with entries.transaction() as session:
+                    await entries.database.limit_lock_waits(session)
+                    await entries.end_claim(session, self._keys, self._arrived_ns)
+
+
+@contextmanager
+def _as_unavailable() -> Iterator[None]:
+    """Say that `begin` had no effect. The entry that is pending belongs to another caller."""
+    try:
+        yield
+    except Pending as error:
+        message = f"an earlier entry has the key, so nothing was added: {error}"
+        raise Unavailable(attrs.evolve(error.refusal, message=message, metadata={"ahead": error.tx_id})) from error

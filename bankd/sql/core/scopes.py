@@ -1,0 +1,209 @@
+"""Let an application's scoped session, such as `db.session` of Flask-SQLAlchemy, stand for a session of the outbox.
+
+The outbox never works in the request's own session, where an entry is visible before its commit. But a handler or a
+block of `begin` may use the scoped session, and those changes must commit with the outbox's transaction.
+
+This file and pools.py have all patches to SQLAlchemy's objects.
+"""
+
+import asyncio
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, contextmanager
+from typing import Any, Final
+from weakref import WeakSet
+
+import sqlalchemy as sa
+from sqlalchemy.ext.asyncio import AsyncSession
+from sqlalchemy.orm import Session, scoped_session, sessionmaker
+
+from bankd.sql.core.background import log
+
+
+class Scopes:
+    """The scoped sessions that an outbox knows: the one that it was given, if any, and those that `add` has got."""
+
+    def __init__(self, given: Any) -> None:
+        self._given = [] if given is None else [given]
+        self._known = WeakSet[Any](self._given)
+        self._displaced: dict[object, list[Session]] = {}  # the request's session, for each open transaction
+        if given is not None and not isinstance(given.registry.createfunc, _SessionOfScope):
+            given.registry.createfunc = _SessionOfScope(given.registry.createfunc)
+
+    def note(self, scoped: Any) -> None:
+        """Remember a scoped session that `add` has got."""
+        if scoped not in self._known:
+            self._known = WeakSet([*self._known, scoped])  # Another thread may be iterating over the old set.
+            log.warning(
+                "the outbox was not made with the scoped session that add got: pass it as `sessions`, or the "
+                "background process loses what handlers change through it"
+            )
+
+    @contextmanager
+    def in_transaction(self, session: object) -> Iterator[None]:
+        """Make the given scoped session stand for the session of a transaction."""
+        with _standing_for(session, self._given) as displaced:
+            self._displaced[session] = [sync_session(other) for other in displaced]
+            try:
+                yield
+            finally:
+                del self._displaced[session]
+
+    @contextmanager
+    def in_block(self, session: Any) -> Iterator[None]:
+        """Keep a block of `begin` from committing while the request's session has changes that would be left out."""
+        own, guard = sync_session(session), _Guard(self._displaced[session])
+        with ExitStack() as stack:
+            stack.enter_context(listening(own, "before_commit", guard.before_commit))  # The block may commit itself.
+            for other in guard.displaced:
+                stack.enter_context(listening(other, "after_flush", guard.after_flush))
+            yield
+        if own.in_transaction():
+            guard.check()
+        elif guard.has_changes():  # The block's entries may be committed. An error would make the customer order again.
+            log.warning("a block of begin has ended its transaction, but the request's session has uncommitted changes")
+
+    @contextmanager
+    def in_handler(self, session: Any) -> Iterator[None]:
+        """Make all known scoped sessions stand for the session of a handler."""
+        own = sync_session(session)
+        with ExitStack() as stack:
+            stack.enter_context(_standing_for(session, self._known))
+            for scoped in self._given:
+                stack.enter_context(scoped.registry.createfunc.lending(session))
+            if self._known:  # Their `remove` closes the session, which would roll the outcome back.
+                own.close = lambda: None  # type: ignore[method-assign]
+                stack.callback(delattr, own, "close")
+            if len(self._known) > len(self._given):  # In 0.6.0, a handler had to commit such a scoped session.
+                own.commit = own.flush  # type: ignore[method-assign]
+                stack.callback(delattr, own, "commit")
+            yield
+
+
+class _Guard:
+    """Watches the request's session during a block of `begin`."""
+
+    def __init__(self, displaced: list[Session]) -> None:
+        self.displaced = displaced
+        self._flushed: list[object] = []  # the transactions into which the block has flushed changes
+        self._has_refused = False
+
+    def after_flush(self, session: Session, context: object) -> None:
+        # Any query flushes, even a lazy load. This event is the last moment at which the session shows the changes.
+        if _has_unflushed_changes(session):
+            self._flushed.append(session.get_transaction())
+
+    def before_commit(self, session: Session) -> None:
+        if not session.in_nested_transaction():
+            self.check()
+
+    def has_changes(self) -> bool:
+        return any(
+            _has_unflushed_changes(other) or other.get_transaction() in self._flushed for other in self.displaced
+        )
+
+    def check(self) -> None:
+        """Refuse a commit. A block that catches this error cannot commit later either, so the message stays true."""
+        if self._has_refused or self.has_changes():
+            self._has_refused = True
+            raise RuntimeError(
+                "the session from before begin has changes that would not commit with the block, so the block is "
+                "rolled back: load, add and change your rows inside the block, or commit before it"
+            )
+
+
+def _has_unflushed_changes(session: Session) -> bool:
+    return bool(session.new or session.deleted) or any(session.is_modified(row) for row in session.dirty)
+
+
+class _SessionOfScope:
+    """Makes the session for each new scope of a scoped session. In a handler, that is the handler's session.
+
+    A handler may open a scope, such as Flask's application context. A new session there would drop its changes.
+    """
+
+    def __init__(self, create: Callable[[], object]) -> None:
+        self._create = create
+        self._lent: dict[object, list[object]] = {}  # by thread or task; the innermost handler comes last
+
+    def __call__(self) -> object:
+        return lent[-1] if (lent := self._lent.get(current_caller())) else self._create()
+
+    @contextmanager
+    def lending(self, session: object) -> Iterator[None]:
+        lent = self._lent.setdefault(caller := current_caller(), [])
+        lent.append(session)
+        try:
+            yield
+        finally:
+            lent.pop()
+            if not lent:
+                del self._lent[caller]
+
+
+@contextmanager
+def _standing_for(session: object, scopes: Iterable[Any]) -> Iterator[list[Any]]:
+    """Make scoped sessions stand for this session. Yield the caller's own sessions, which it gets back afterwards."""
+    displaced = []
+    with ExitStack() as stack:
+        for registry in [scoped.registry for scoped in scopes]:
+            try:
+                has_session = registry.has()
+            except RuntimeError:  # There is no scope, such as Flask's application context, so no code can use it.
+                continue
+            if has_session:
+                displaced.append(registry())
+                stack.callback(registry.set, registry())
+            else:
+                stack.callback(registry.clear)
+            registry.set(session)
+        yield displaced
+
+
+def current_caller() -> object:
+    """Return the running task, or else the running thread."""
+    try:
+        return asyncio.current_task() or threading.current_thread()
+    except RuntimeError:  # No event loop runs.
+        return threading.current_thread()
+
+
+def sync_session(session: Session | AsyncSession) -> Session:
+    return session.sync_session if isinstance(session, AsyncSession) else session
+
+
+@contextmanager
+def listening(session: Session, event: str, listener: Callable[..., None]) -> Iterator[None]:
+    sa.event.listen(session, event, listener)
+    try:
+        yield
+    finally:
+        sa.event.remove(session, event, listener)
+
+
+def _registry_can_be_patched() -> bool:
+    """Try both kinds of registry: that for threads, and that for scopes such as Flask's."""
+    results = []
+    for scoped in scoped_session(sessionmaker()), scoped_session(sessionmaker(), scopefunc=lambda: "scope"):
+        lent, stand_in = Session(), Session()
+        Scopes(scoped)
+        with _standing_for(stand_in, [scoped]):
+            results.append(scoped() is stand_in)
+        with scoped.registry.createfunc.lending(lent):  # type: ignore[attr-defined]
+            results.append(scoped() is lent)
+    return all(results)
+
+
+def _session_can_be_patched() -> bool:
+    scoped, called = scoped_session(sessionmaker()), list[str]()
+    vars(scoped()).update(commit=lambda: called.append("commit"), close=lambda: called.append("close"))
+    scoped.commit()
+    scoped.remove()
+    return called == ["commit", "close"]
+
+
+# Each probe tries a patch on objects of its own, and says whether the patch has had its effect.
+PROBES: Final = {
+    "`createfunc`, `has`, `set` or `clear` of a scoped session's `registry`": _registry_can_be_patched,
+    "`Session.commit` or `Session.close`": _session_can_be_patched,
+}

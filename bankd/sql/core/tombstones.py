@@ -1,0 +1,81 @@
+"""Use up the id of an entry that ends without a payment.
+
+The bank records the refusal of legs by itself. But it never sees an entry that is cancelled, or a call whose legs
+cannot be worked out. A slow sender, or a database that has lost the outcome, could still pay such an entry. So a sender
+first makes a *tombstone* under the id: a transaction with one check, which always fails. The tombstone carries the
+error, so every later sender records the same outcome.
+"""
+
+import json
+from typing import Final
+
+from bankd.client import Transaction, TransactionRequest, legs
+from bankd.errors import BankError, NotAllowed, TransferRefused
+from bankd.sql.core import requests
+from bankd.sql.core.bank import Bank
+from bankd.sql.core.database import to_json
+from bankd.sql.core.entries import Situation
+from bankd.sql.core.results import failure
+from bankd.types import BALANCE_MAX, LABELS_BYTES_MAX, MEMO_BYTES_MAX
+
+TOMBSTONE_LABEL: Final = "bankd.cancelled"
+ERROR_LABEL: Final = "bankd.error"  # the error of a refused call, whose message is in the memo
+_ERROR_BYTES_MAX: Final = LABELS_BYTES_MAX - len(f"{TOMBSTONE_LABEL}true{ERROR_LABEL}")
+
+
+async def submit(bank: Bank, situation: Situation, error: BankError | None = None) -> None:
+    """Make the tombstone of a refused call, or without `error` of a cancelled entry. An id that is used stays as it is.
+
+    Raises NotAllowed if the caller may check none of the accounts near the entry.
+    """
+    memo, labels = "cancelled", {TOMBSTONE_LABEL: "true"}
+    if error is not None:
+        memo = " ".join(str(error).split()).encode()[:MEMO_BYTES_MAX].decode(errors="ignore")
+        labels[ERROR_LABEL] = _label_for(error)
+    accounts = await _accounts_near(bank, situation)
+    for account in accounts:
+        check = legs.check(account, balance_min=BALANCE_MAX)
+        try:
+            await requests.submit(bank, TransactionRequest([check], situation.entry.tx_id, memo, labels=labels))
+            return
+        except NotAllowed:  # A tenant may check only its own accounts.
+            if account == accounts[-1]:
+                raise
+
+
+def error_in(transaction: Transaction | None) -> BankError | None:
+    """Return the error that a tombstone carries, or None if the transaction is no tombstone."""
+    if transaction is None or TOMBSTONE_LABEL not in transaction.labels:
+        return None
+    if ERROR_LABEL not in transaction.labels:
+        return cancelled(transaction.tx_id)
+    name, fields = json.loads(transaction.labels[ERROR_LABEL])
+    return requests.error_named(name, transaction.memo, fields)
+
+
+def cancelled(tx_id: str) -> TransferRefused:
+    return TransferRefused(failure("CANCELLED", f"{tx_id} was cancelled", client_tx_id=tx_id).refusal)
+
+
+def _label_for(error: BankError) -> str:
+    """Return an error without its message. If it does not fit into a label, leave out its longest metadata."""
+    metadata = sorted(error.metadata.items(), key=lambda item: len(item[1]))
+    while True:
+        fields = {"code": error.code.name, "reason": error.reason, "metadata": dict(metadata)}
+        if len(label := to_json([type(error).__name__, fields])) <= _ERROR_BYTES_MAX:
+            return label
+        metadata.pop()
+
+
+async def _accounts_near(bank: Bank, situation: Situation) -> list[str]:
+    """Return accounts of which a tenant probably may check one. They need not exist."""
+    named: list[str]
+    if requests.has_legs(situation.entry):
+        named = [name for leg in requests.decode(situation.entry).legs for name in (leg.source, leg.target)]
+    else:
+        call, last = requests.call_of(situation.entry), situation.last_payment
+        named = [call.get("prefix", ""), call.get("target", "")]
+        for tx_id in (call.get("original"), call.get("reservation"), last and last.tx_id):
+            if tx_id and (related := await bank.get_transaction(tx_id)) is not None:
+                named += [name for leg in related.legs for name in (leg.source, leg.target)]
+    return [name for name in dict.fromkeys(named) if name] or ["none"]
