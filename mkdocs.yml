@@ -62,6 +62,7 @@ nav:
       - Several clusters: docs/recipes/several-clusters.md
       - A marketplace: examples/marketplace/README.md
       - Usage credits: examples/credits/README.md
+      - Trades: examples/trades/README.md
   - Finance:
       - Answer a customer: docs/finance/support.md
       - Undo a bad job: docs/finance/undo.md
@@ -79,6 +80,7 @@ nav:
       - Upgrade: docs/operate/upgrade.md
       - Back up: docs/operate/backup.md
       - Restore: docs/operate/restore.md
+      - Restore with an outbox: docs/operate/outbox.md
       - Staging and copies: docs/operate/staging.md
       - Lost disks: docs/operate/lost-disks.md
       - Troubleshooting: docs/operate/troubleshooting.md

@@ -1,16 +1,19 @@
-"""The programs of docs/guide/database.md run as they stand."""
+"""The programs of docs/guide/database.md run as they stand, also through the steps of docs/operate/outbox.md."""
 
+import shutil
 import subprocess
 import sys
 
 import pytest
 
 from bankd import open_bank
+from bankd.sql import Pending
 from tests import ROOT
 from tests.project.manual.examples import python_of, run_checked
 
 GUIDE, DJANGO_GUIDE = (ROOT / "docs/guide/database.md").read_text().split("\n## Django\n")
 GUIDE += (ROOT / "docs/reference/outbox.md").read_text()
+REPAIR = python_of((ROOT / "docs/operate/outbox.md").read_text())
 DATABASES = 'DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db"}}'
 MODELS = """
 from django.db import models
@@ -20,6 +23,7 @@ class Order(models.Model):
     state = models.TextField()
 """
 ORDERS = """
+import pytest  # Libraries import it in production, too.
 from contextlib import suppress
 from unittest.mock import Mock
 
@@ -38,6 +42,33 @@ for order_id in "aabb":
 assert [buy(Mock(**{"user.username": "ann"}), order_id).status_code for order_id in "cd"] == [201, 402]
 print(*[order.state for order in Order.objects.order_by("id")], bank.get_balance("shop").balance)
 """
+RESTORES = """
+import shutil
+
+import django
+from django.core.management import call_command
+from django.db import connection
+
+django.setup()
+call_command("migrate", run_syncdb=True, verbosity=0)
+
+from bankd import open_bank
+from shop import ledger
+
+ledger.place_order("kept", "ann", 1)
+connection.close()
+shutil.copy("shop.db", "backup.db")
+ledger.place_order("lost", "ann", 2)
+connection.close()
+shutil.copy("backup.db", "shop.db")
+call_command("bankd_adopt", "order:lost", "--then", "order", "--data", '"lost"')
+print(*ledger.Order.objects.order_by("id").values_list("id", "state"))
+ledger.place_order("lost", "ann", 2)
+with ledger.bank, open_bank("backup") as ledger.bank:
+    call_command("bankd_resend")
+    call_command("bankd_check")
+    print(ledger.Order.objects.filter(state="paid").count(), ledger.bank.get_balance("shop").balance)
+"""
 TESTS = """
 from django.test import TestCase
 
@@ -49,6 +80,15 @@ class Orders(TestCase):
         bank.create_account("shop")
         place_order("test", "ann", 5)
         assert bank.get_balance("shop").balance == 5
+"""
+PYTEST = """
+import django
+
+django.setup()
+from shop.ledger import bank
+
+def test_bank_is_empty():
+    assert list(bank.iter_accounts()) == []
 """
 
 
@@ -63,21 +103,90 @@ def test_repeated_sale_neither_pays_nor_takes_the_item_from_its_next_owner(tmp_p
             names["engine"].dispose()
 
 
-@pytest.mark.processes
-def test_repeated_orders_in_django_get_the_states_of_their_payments(tmp_path, monkeypatch):
+def test_game_has_each_paid_item_after_both_kinds_of_restore(tmp_path, monkeypatch, capsys):
+    def state():
+        with game["Session"]() as session:
+            owners = {item.id: item.owner for item in session.query(game["Item"])}
+        return owners, {account.account: account.balance for account in game["bank"].iter_accounts()}
+
+    monkeypatch.chdir(tmp_path)
+    before, sale, after = python_of(GUIDE).partition("with Session.begin() as session:")
+    game = {"__name__": __name__}
+    exec(before.replace("Outbox(bank,", "Outbox(lambda: bank,"), game)
+    with game["bank"], open_bank(":memory:") as restored:
+        shutil.copy("game.db", "backup.db")
+        run_checked(sale + after, game, capsys)
+        expected = state()
+        assert expected[0] == {"sword": "bob"}
+
+        game["engine"].dispose()
+        shutil.copy("backup.db", "game.db")
+        exec(REPAIR, game)
+        assert (state(), game["outbox"].check().ok) == (expected, True)
+
+        for account in expected[1]:
+            restored.create_account(account, initial_balance=100)
+        game["bank"] = restored
+        with pytest.raises(Pending, match="call resend"):
+            game["trade"]("trade:1", "bob", "sword", 50)
+        assert game["outbox"].resend() == 3
+        assert game["trade"]("trade:1", "bob", "sword", 50).repeated
+        assert (state(), game["outbox"].check().ok) == (expected, True)
+    game["engine"].dispose()
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch):
+    """The guide's Django project, without a bank."""
     settings, ledger = map(python_of, DJANGO_GUIDE.split("`shop.ledger`"))
     (tmp_path / "shop").mkdir()
-    (tmp_path / "settings.py").write_text(settings + DATABASES)
+    (tmp_path / "settings.py").write_text(f"{settings}{DATABASES}\nROOT_URLCONF = 'urls'")
+    (tmp_path / "urls.py").write_text("from shop.ledger import buy\nurlpatterns = []")
     (tmp_path / "shop/__init__.py").touch()
     (tmp_path / "shop/models.py").write_text(MODELS)
     (tmp_path / "shop/ledger.py").write_text(ledger)
-    with open_bank(tmp_path / "bank") as bank:
+    monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
+    monkeypatch.delenv("PYTEST_VERSION")
+
+
+def create_bank(folder):
+    with open_bank(folder) as bank:
         bank.create_account("ann", initial_balance=100)
         bank.create_account("shop")
-    monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("project")
+def test_django_makes_migrations_before_a_bank_exists(tmp_path):
+    subprocess.run([sys.executable, "-m", "django", "makemigrations", "shop"], cwd=tmp_path, check=True, timeout=300)
+    assert ((tmp_path / "shop/migrations/0001_initial.py").exists(), (tmp_path / "bank").exists()) == (True, False)
+
+
+@pytest.mark.processes
+@pytest.mark.usefixtures("project")
+def test_django_shop_has_each_paid_order_after_both_kinds_of_restore(tmp_path):
+    for name in "bank", "backup":
+        create_bank(tmp_path / name)
+    printed = subprocess.check_output([sys.executable, "-c", RESTORES], cwd=tmp_path, text=True, timeout=300)
+    assert printed.splitlines() == [
+        "adopted order:lost",
+        "('kept', 'paid') ('lost', 'paid')",
+        "payments resent: 2",
+        "the database and the bank agree",
+        "2 3",
+    ]
+
+
+@pytest.mark.tools
+@pytest.mark.processes
+@pytest.mark.usefixtures("project")
+def test_repeated_orders_in_django_get_the_states_of_their_payments_and_tests_pay_nothing(tmp_path):
+    create_bank(tmp_path / "bank")
     printed = subprocess.check_output([sys.executable, "-c", ORDERS], cwd=tmp_path, text=True, timeout=300)
     assert printed == "paid refused paid refused 90\n"
     (tmp_path / "test_shop.py").write_text(TESTS)
     subprocess.run([sys.executable, "-m", "django", "test"], cwd=tmp_path, check=True, timeout=300)
+    (tmp_path / "test_bank.py").write_text(PYTEST)
+    subprocess.run([sys.executable, "-m", "pytest", "-q", "test_bank.py"], cwd=tmp_path, check=True, timeout=300)
     with open_bank(tmp_path / "bank") as bank:
         assert bank.get_balance("shop").balance == 90

@@ -6,6 +6,7 @@ import logging
 from datetime import timedelta
 from unittest import mock
 
+from django.apps import apps
 from django.conf import settings
 from django.test import TestCase
 from django.utils import timezone
@@ -14,7 +15,7 @@ from bankd.books import Chart, balance_sheet
 from bankd.testing import open_faulty_bank
 from shop import ledger, services
 from shop.ledger import outbox
-from shop.models import Job
+from shop.models import Customer, Job
 
 PAYMENT = {"type": "payment.succeeded", "customer": "ann", "payment": "p1", "amount": 30_00}
 REFUND = {**PAYMENT, "type": "payment.refunded", "refund": "r1", "refunded": 10_00}
@@ -126,6 +127,19 @@ class Jobs(ShopTest):
         for _ in range(2):
             self.assertEqual(self.refund("r1", "j1", 3_00).json(), {"paid": 2_00, "welcome": 1_00})
         self.assert_refused(self.refund("r2", "j1", 4_01), "INVALID_REVERSAL")
+        self.assert_credit(welcome=1_00, paid=30_00)
+
+    def test_requests_that_are_repeated_after_a_restore_of_the_database_pay_nothing_twice(self):
+        self.job("j1", words(7_00))
+        self.refund("r1", "j1", 3_00)
+        for model in (Customer, Job, *apps.get_app_config("bankd").get_models()):
+            model.objects.all().delete()
+        for tx_id in outbox.check().only_in_bank:
+            outbox.adopt(tx_id)
+        services.sign_up("ann")
+        self.assertEqual(self.send_event(PAYMENT).status_code, 200)
+        self.assertEqual(self.job("j1", words(7_00)).json()["cost"], 7_00)
+        self.assertEqual(self.refund("r1", "j1", 3_00).json(), {"paid": 2_00, "welcome": 1_00})
         self.assert_credit(welcome=1_00, paid=30_00)
 
     def test_activity_has_one_line_for_a_job_that_two_accounts_paid(self):

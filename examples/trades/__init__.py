@@ -1,0 +1,1 @@
+"""One trade through an outbox, in FastAPI and in Flask-SQLAlchemy."""
