@@ -398,7 +398,7 @@ class ReadLogRequest(_message.Message):
     def __init__(self, after: _Optional[int] = ...) -> None: ...
 
 class ReadLogResponse(_message.Message):
-    __slots__ = ("applied_index", "digest", "time_ns", "rows", "first_account", "digest_before", "is_compacted", "terms", "types", "bodies", "digests")
+    __slots__ = ("applied_index", "digest", "time_ns", "rows", "first_account", "digest_before", "is_compacted", "terms", "types", "bodies", "digests", "write_index", "write_digest")
     APPLIED_INDEX_FIELD_NUMBER: _ClassVar[int]
     DIGEST_FIELD_NUMBER: _ClassVar[int]
     TIME_NS_FIELD_NUMBER: _ClassVar[int]
@@ -410,6 +410,8 @@ class ReadLogResponse(_message.Message):
     TYPES_FIELD_NUMBER: _ClassVar[int]
     BODIES_FIELD_NUMBER: _ClassVar[int]
     DIGESTS_FIELD_NUMBER: _ClassVar[int]
+    WRITE_INDEX_FIELD_NUMBER: _ClassVar[int]
+    WRITE_DIGEST_FIELD_NUMBER: _ClassVar[int]
     applied_index: int
     digest: bytes
     time_ns: int
@@ -421,7 +423,9 @@ class ReadLogResponse(_message.Message):
     types: _containers.RepeatedScalarFieldContainer[int]
     bodies: _containers.RepeatedScalarFieldContainer[bytes]
     digests: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, applied_index: _Optional[int] = ..., digest: _Optional[bytes] = ..., time_ns: _Optional[int] = ..., rows: _Optional[int] = ..., first_account: _Optional[_Union[FirstAccount, _Mapping]] = ..., digest_before: _Optional[bytes] = ..., is_compacted: bool = ..., terms: _Optional[_Iterable[int]] = ..., types: _Optional[_Iterable[int]] = ..., bodies: _Optional[_Iterable[bytes]] = ..., digests: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    write_index: int
+    write_digest: bytes
+    def __init__(self, applied_index: _Optional[int] = ..., digest: _Optional[bytes] = ..., time_ns: _Optional[int] = ..., rows: _Optional[int] = ..., first_account: _Optional[_Union[FirstAccount, _Mapping]] = ..., digest_before: _Optional[bytes] = ..., is_compacted: bool = ..., terms: _Optional[_Iterable[int]] = ..., types: _Optional[_Iterable[int]] = ..., bodies: _Optional[_Iterable[bytes]] = ..., digests: _Optional[_Iterable[bytes]] = ..., write_index: _Optional[int] = ..., write_digest: _Optional[bytes] = ...) -> None: ...
 
 class FirstAccount(_message.Message):
     __slots__ = ("account", "index", "time_ns")

@@ -13,7 +13,7 @@ import attrs
 from bankd.core.ledger.queries import LogPage
 from bankd.core.raft.messages import EntryType
 from bankd.storage.archive.objects import Point
-from bankd.wire.entries import is_client_write, time_of_batch
+from bankd.wire.entries import has_command, time_of_batch
 
 BYTES_MAX: Final = 128 << 20  # some ten seconds of batches at full speed, or an hour of 100 transfers a second
 OBJECT_BYTES: Final = 8 << 20  # With so many, a log object is put without waiting for the interval.
@@ -40,10 +40,14 @@ class Part:
 
 
 def last_write_after(before: Point, page: LogPage) -> bytes:
-    """Return `Point.last_write` after the entries of a page."""
-    for kind, body, digest in zip(reversed(page.types), reversed(page.bodies), reversed(page.digests), strict=True):
-        if is_client_write(kind, body):
-            return digest
+    """Return `Point.last_write` after the entries of a page.
+
+    The node names only its newest write. If that lies beyond the page, or is not named, each command counts as a write.
+    """
+    may_have_written = min((page.write_index or page.applied_index) - before.index, len(page.bodies))
+    for offset in reversed(range(may_have_written)):
+        if has_command(page.types[offset], page.bodies[offset]):
+            return page.digests[offset]
     return before.last_write
 
 

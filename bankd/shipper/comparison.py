@@ -21,7 +21,7 @@ from typing import Final
 import attrs
 
 from bankd.core.ledger.queries import LogPage
-from bankd.shipper.buffer import last_write_after, newest_point
+from bankd.shipper.buffer import newest_point
 from bankd.shipper.notes import Notes, Position, RestoreNote
 from bankd.shipper.source import NO_ENTRIES, LogSource
 from bankd.shipper.verdict import Verdict, may_open, verdict_of
@@ -295,7 +295,8 @@ def compare(
     else:
         noted = None if relation_of(left_at.end, page) is Relation.DIFFERS else left_at.end
     relations = yield from _read_relations(source, timelines, differing)
-    had = [one.end for one in timelines if relations[one.number] in _HAD_STATE or one.end.digest == page.digest]
+    own_digests = page.digest, page.last_write
+    had = [one.end for one in timelines if relations[one.number] in _HAD_STATE or one.end.digest in own_digests]
     covered = yield from _last_covered(source, notes)
     now, _ = yield from newest_since(source, _furthest([*had, noted, last_seen, covered]))
     others = [one.end for one in timelines if relations[one.number] is Relation.DIFFERS]
@@ -305,25 +306,23 @@ def compare(
 
 
 def newest_since(source: LogSource, known: Point | None, asked_ns: int = 0) -> Work[tuple[Point, LogPage]]:
-    """Return the bank's state now, given one that it had. What its log no longer shows counts as a client's write."""
-    while True:
-        page = yield from io_step(partial(source.read_log, NO_ENTRIES if known is None else known.index))
-        if known is not None and known.digest == page.digest:
-            return newest_point(page, asked_ns, known.last_write), page
-        if known is None or known.digest != page.digest_before or not page.bodies:
-            return newest_point(page, asked_ns, page.digest), page
-        index, last_write = known.index + len(page.bodies), last_write_after(known, page)
-        if index == page.applied_index:
-            return newest_point(page, asked_ns, last_write), page
-        if last_write != known.last_write:  # The bank has written, and may do so faster than this can read.
-            return newest_point(page, asked_ns, page.digest), page
-        known = Point(index, page.digests[-1], write_digest=last_write)
+    """Return the bank's state now, given one that it had. Until a client writes, the history keeps its name."""
+    page = yield from io_step(partial(source.read_log, NO_ENTRIES if known is None else known.index))
+    last_write = known.last_write if known is not None and _is_idle_since(known, page) else page.last_write
+    return newest_point(page, asked_ns, last_write), page
+
+
+def _is_idle_since(known: Point, page: LogPage) -> bool:
+    """Return whether no client has written since a state. This needs no entries, so a snapshot hides nothing."""
+    if known.digest in (page.digest, page.last_write):
+        return True
+    return 0 < page.write_index <= known.index and relation_of(known, page) is not Relation.DIFFERS
 
 
 def _last_covered(source: LogSource, notes: Notes) -> Work[Point | None]:
     """Return the state in the folder's last report of progress, if the bank has or had that state.
 
-    A bank that rests ships no expiries. Once a snapshot has hidden them, only this report shows that no client wrote.
+    A bank that rests ships nothing, so its position falls behind. The report then has the newer name of its history.
     """
     covered = None if (progress := notes.progress()) is None else progress.covered
     if covered is None or not covered.write_digest:

@@ -91,7 +91,7 @@ def decode_batch(body: bytes, version_max: int = CLUSTER_VERSION_NEWEST) -> Deco
     return DecodedBatch(TimeNs(batch.time_ns), [_command(one, version) for one in batch.commands[:]], version)
 
 
-def is_client_write(entry_type: int, body: bytes) -> bool:
+def has_command(entry_type: int, body: bytes) -> bool:
     """Return whether an entry has a command. To expire holds, a leader proposes a COMMANDS entry without any."""
     try:
         return entry_type == EntryType.COMMANDS and bool(pb.SealedBatch.FromString(body).commands)

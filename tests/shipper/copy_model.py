@@ -1,6 +1,6 @@
 """Which copy is the bank, stated with payments alone. This shares no code with the shipper.
 
-A history is the tuple of a bank's payments. The model knows nothing of timelines, indexes, starts or expiries.
+A history is the tuple of a bank's payments. The model knows nothing of timelines, indexes, starts, repeats or expiries.
 """
 
 

@@ -21,7 +21,7 @@ from bankd.storage.archive.objects import Choice, Earlier, Point, Site
 from bankd.storage.archive.timelines import Target, choose, heads, newest_time_ns, origin_times
 from bankd.storage.replica.jobs import run_steps
 from tests.shipper.harness import HOUR_S
-from tests.shipper.world import Address, Folder, World
+from tests.shipper.world import REPEAT, Address, Folder, World
 
 POLL_S = 0.5
 
@@ -95,11 +95,14 @@ class Story:
         bank.append()
         self.histories[bank.log[bank.index].digest] = history
 
-    def expire(self, name):
+    def expire(self, name, commands=()):
         bank = self.folders[name].bank
         history = self._history(bank)
-        bank.append(commands=())
+        bank.append(commands=commands)
         self.histories[bank.log[bank.index].digest] = history
+
+    def repeat(self, name):
+        self.expire(name, REPEAT)
 
     def forget(self, name):
         """Let the node drop its log and its old digests, as snapshots and a start do."""

@@ -23,15 +23,15 @@ from bankd.storage.archive.timelines import Target, choose, forks
 from bankd.storage.replica.jobs import run_steps
 from tests.markers import marked
 from tests.shipper.copy_model import CopyModel, begins_with
-from tests.shipper.world import HANG_S_MAX, Folder, World, new_notes, run_seeds, shrink_limits
+from tests.shipper.world import HANG_S_MAX, REPEAT, Folder, World, new_notes, run_seeds, shrink_limits
 
 POLL_S = 1.0
 ALONE = {"open": 4, "pay": 3, "pay_and_wait": 5, "wait": 2, "expire_hold": 2, "close": 2, "crash": 2, "lose_power": 1}
 ALONE |= {"pause": 1, "idle": 0.3, "open_in_outage": 1, "open_without_backup": 1, "move": 1, "keep": 0.5}
-ALONE |= {"replace_by_restore": 1}
+ALONE |= {"replace_by_restore": 1, "repeat": 2}
 WITH_COPIES = ALONE | {"copy": 2, "restore": 2, "pay_together": 1, "open_together": 1}
 OF_CLUSTERS = {"pay": 3, "pay_and_wait": 4, "wait": 3, "expire_hold": 2, "close": 1, "crash": 1, "pause": 1, "open": 2}
-OF_CLUSTERS |= {"idle": 0.3, "restore": 1.5, "pay_together": 1}
+OF_CLUSTERS |= {"idle": 0.3, "restore": 1.5, "pay_together": 1, "repeat": 2}
 
 
 class History:
@@ -46,9 +46,9 @@ class History:
     def payments(self, folder):
         return self.payments_at[folder.bank.log[folder.bank.index].digest]
 
-    def append(self, folder, *, is_payment):
+    def append(self, folder, *, is_payment, otherwise=()):
         history = self.payments(folder) + ((len(self.payments_at),) if is_payment else ())
-        folder.bank.append(commands=(b"",) if is_payment else ())
+        folder.bank.append(commands=(b"",) if is_payment else otherwise)
         self.payments_at[folder.bank.log[folder.bank.index].digest] = history
 
     def observe(self):
@@ -159,6 +159,12 @@ class History:
     def expire_hold(self, folder):
         if folder.shipper is not None and folder.note is None:
             self.append(folder, is_payment=False)
+
+    def repeat(self, folder):
+        """The program starts, and sends its set-up again."""
+        self.open(folder)
+        if folder.note is None:
+            self.append(folder, is_payment=False, otherwise=REPEAT)
 
     def pay_and_wait(self, folder):
         self.pay(folder)

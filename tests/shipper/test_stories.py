@@ -101,6 +101,23 @@ def test_the_real_bank_opens(story):
     tell(story)
 
 
+@stories(
+    a_deploy_that_is_rolled_back="""
+        open a; pay a; wait a; restore b; open b; repeat b; wait b; close b
+        pay a; wait a; heads -> aa.; restore c; open c; repeat c; pay c; wait c; heads -> aac.""",
+    in_the_old_instance="open a; pay a; wait a; restore b; repeat a; wait a; open b; repeat a; pay b; wait b",
+    in_two_copies="run a; copy a b; open a; open b; repeat a; repeat b; wait a; wait b; pay b; wait b; heads -> ab.",
+    in_an_outdated_bank="open a; pay a; wait a; copy a b; run b; repeat a; wait a -> BankReplaced; heads -> ab.",
+    behind_a_snapshot="run a; copy a b; repeat b; forget b; open b; close b; run a; heads -> aa.",
+    before_the_first_shipment="pay a; copy a b; repeat a; repeat b; open a; close a; run b; heads -> ab.",
+    in_a_restored_cluster="""
+        serve a; run a; open a; repeat a; wait a; restore_file b a; serve b; repeat b; open b; wait b; close b
+        pay a; wait a; heads -> aa.""",
+)
+def test_a_repeat_is_no_write(story):
+    tell(story)
+
+
 REFUSED = "run a; save_archive; copy a b; run b; open a -> BankReplaced"
 
 

@@ -38,6 +38,7 @@ HANG_S_MAX = 10
 KEEP_S = 30  # longer than any request hangs
 FILE_ENTRIES = 20
 PAGE_ENTRIES = 4
+REPEAT = (b"a repeat",)  # the commands of an entry that changes the digest, and records nothing
 
 
 class MemoryStore:
@@ -85,6 +86,10 @@ def after_entry(before, kind, body):
     return Applied(kind, body, blake2b(before.digest + body, digest_size=16).digest(), time_of_batch(body))
 
 
+def is_write(entry):
+    return entry.kind is EntryType.COMMANDS and tuple(SealedBatch.FromString(entry.body).commands) not in ((), REPEAT)
+
+
 class Bank:
     """A `LogSource`. `log` has the state after each index that it ever had."""
 
@@ -116,6 +121,12 @@ class Bank:
         return Bank(self.world, {max(step * INDEX_STEP, base_index_after(index)): self.log[index]})
 
     def read_log(self, after):
+        first = min(self.log)
+        write_index = next((index for index in range(self.index, first, -1) if is_write(self.log[index])), first)
+        write_digest = self.log[max(write_index, self.digests_begin)].digest
+        return attrs.evolve(self._page(after), write_index=write_index, write_digest=write_digest)
+
+    def _page(self, after):
         head = self.index, self.log[self.index].digest, self.world.now_ns, self.index % INDEX_STEP, self.first_account
         if after > self.index:
             return LogPage(*head)

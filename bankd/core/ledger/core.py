@@ -131,11 +131,15 @@ class Ledger:
     """The state of the bank at `applied_index`. `Ledger()` is empty; `restore` makes one from blocks.
 
     `last_time_ns` is the timestamp of the last entry with commands, or 0.
+
+    No entry after `write_index` has recorded a client's request: the later ones have only repeats, id conflicts and
+    expiries. The backup tells copies apart by it. No outcome depends on it, and no snapshot stores it.
     """
 
     applied_index: LogIndex = LogIndex(0)
     last_time_ns: TimeNs = TimeNs(0)
     digest: bytes = EMPTY_DIGEST
+    write_index: int = 0
     _accounts: Accounts = attrs.field(factory=Accounts)
     _transfers: Transfers = attrs.field(default=attrs.Factory(lambda own: Transfers(own._accounts), takes_self=True))
     _openings: Openings = attrs.field(default=attrs.Factory(lambda own: Openings(own._accounts), takes_self=True))
@@ -274,13 +278,20 @@ class Ledger:
         if len(commands) > 1 and self.uses_fast_path:
             check_together(commands)
         outcomes: list[Outcome] = []
+        records_before = self._count_records()
         for applier, group in groupby(commands, _applier_of):
             run = list(group)
             outcomes += applier(recorder, run) if applier else [self._apply_other(command, recorder) for command in run]
+        if self._count_records() > records_before:
+            self.write_index = index
         self.digest = chained(self.digest, index, self.last_time_ns, recorder.trace)
         self.leg_work += recorder.leg_work
         self._finished_index = index
         return outcomes
+
+    def _count_records(self) -> int:
+        """Count the rows, the requests and the accounts. A command that changes the state adds at least one."""
+        return len(self._transfers) + len(self._openings) + len(self._accounts.ids)
 
     def skip(self, index: LogIndex) -> None:
         """Pass an entry without commands, such as a configuration. Only `applied_index` changes."""
@@ -480,8 +491,10 @@ class Ledger:
             case ReadBlocks():
                 return find_blocks(self._accounts, self._transfers, query, self._head())
             case ReadLog():
-                rows = self.transfer_count + self.request_count
-                return LogPage(self.applied_index, self.digest, self.last_time_ns, rows, self._marks.first_account)
+                rows, first = self.transfer_count + self.request_count, self._marks.first_account
+                return LogPage(
+                    self.applied_index, self.digest, self.last_time_ns, rows, first, write_index=self.write_index
+                )
             case _:
                 assert_never(query)
 

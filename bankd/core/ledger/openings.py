@@ -111,6 +111,12 @@ class Openings:
         at = row - self.first_row
         return RecordedRequest(self._named[at], self._initial_balances[at], self._answers[at], self._indexes[at])
 
+    def find_write_index(self) -> int | None:
+        """Return the log index of the newest request: 0 if there is none, and None if it has left the memory."""
+        if self._indexes:
+            return self._indexes[-1]
+        return None if self.first_row else 0
+
     def _recorded_answer(
         self, command: CreateAccount, spilled: Mapping[str, RecordedRequest]
     ) -> AccountCreated | RequestConflict | None:

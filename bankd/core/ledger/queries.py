@@ -498,6 +498,13 @@ class LogPage:
     types: tuple[int, ...] = ()
     bodies: tuple[bytes, ...] = ()
     digests: tuple[bytes, ...] = ()
+    write_index: int = 0
+    write_digest: bytes = b""
+
+    @property
+    def last_write(self) -> bytes:
+        """The earliest digest that the node knows to cover all writes of clients."""
+        return self.write_digest or self.digest
 
 
 @attrs.frozen

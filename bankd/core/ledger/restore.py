@@ -126,12 +126,21 @@ class LedgerBuilder:
             applied_index=head.applied_index,
             last_time_ns=head.last_time_ns,
             digest=head.digest,
+            write_index=self._find_write_index(head),
             accounts=self._accounts,
             transfers=self._transfers,
             openings=self._openings,
             holds=self._holds,
             periods=Periods(head.closings),
         )
+
+    def _find_write_index(self, head: StateHead) -> int:
+        """Return `Ledger.write_index`. If only a history file could show it, assume a write in the last entry."""
+        of_rows, of_requests = self._transfers.find_write_index(), self._openings.find_write_index()
+        if of_rows is None or of_requests is None:
+            return head.applied_index
+        of_accounts, _ = self._accounts.created(len(self._accounts.ids) - 1)
+        return max(of_rows, of_requests, of_accounts)
 
     def _count(self, block: Block, rows: Sized) -> StateHead:
         """Check that these rows come at the right place, and subtract them from the missing ones. Return the head."""

@@ -186,6 +186,12 @@ class DigestRing:
         self._cells[at : at + DIGEST_BYTES] = digest
         self.newest = index
 
+    def at_or_after(self, index: int) -> bytes:
+        """Return the digest after an applied entry, or the oldest one if that is no longer kept."""
+        digest = self.at(LogIndex(max(index, self.oldest)))
+        assert digest is not None, f"entry {index} is not applied"
+        return digest
+
     def at(self, index: LogIndex) -> bytes | None:
         """Return the digest after `index`, or None if it is no longer kept or not yet known."""
         if not self.oldest <= index <= self.newest:

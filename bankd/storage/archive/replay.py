@@ -44,7 +44,6 @@ from bankd.wire.entries import (
     decode_configuration,
     encode_batch_head,
     encode_configuration,
-    is_client_write,
     time_of_batch,
 )
 from bankd.wire.snapshots.rows import encode_block, with_index
@@ -188,15 +187,13 @@ class Replay:
     def _apply_part(self, before: Point, entries: Sequence[Entry]) -> None:
         """Go to the end of an object's first entries, and note the digest after their last write of a client.
 
-        An object has that digest only for its two ends. Without it, an expiry before the target would count as a write.
+        An object has that digest only for its two ends. Without it, a repeat or an expiry would count as a write.
         """
-        last_write = next((entry for entry in reversed(entries) if is_client_write(entry.type, entry.body)), None)
-        if last_write is None:
-            self._write_digest = before.write_digest
-        else:
-            self._apply(entries[self.reached.index - before.index : last_write.index - before.index])
-            self._write_digest = self.reached.digest
         self._apply(entries[self.reached.index - before.index :])
+        if (write_index := self._applier.ledger.write_index) > before.index:
+            self._write_digest = self._applier.digests.at_or_after(write_index)
+        else:
+            self._write_digest = before.write_digest
 
     def prove(self) -> None:
         """Go on to the end of the object that has the target, and compare the digest there.

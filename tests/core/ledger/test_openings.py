@@ -4,7 +4,7 @@ import attrs
 import pytest
 
 from bankd.core.ledger.commands import AccountCreated, Malformed, RequestConflict
-from tests.core.ledger.bank import Bank, create
+from tests.core.ledger.bank import Bank, create, restored
 
 INT64_MAX = 2**63 - 1
 CREATED_AT_1 = AccountCreated(success=True, index=1)
@@ -69,3 +69,16 @@ def test_an_opening_that_the_system_account_cannot_pay_opens_nothing_and_claims_
     assert bank.create("a", 2, "r") == attrs.evolve(refused, repeated=True)
     assert bank.create("a", 0).__class__ is AccountCreated
     assert bank.balance("a") == 0
+
+
+@pytest.mark.parametrize(
+    ("command", "is_write"),
+    [(create("b"), True), (create("a"), False), (create("a", 0, "new"), True), (create("a", 0, "first"), False)],
+    ids=["new without an id", "exists without an id", "exists with a new id", "repeat"],
+)
+def test_an_opening_is_a_write_if_it_records_an_account_or_an_id(command, is_write):
+    bank = Bank()
+    bank.create("a", 0, "first")
+    bank.apply(command)
+    bank.apply()
+    assert bank.ledger.write_index == restored(bank.ledger.freeze().blocks(None)).write_index == 1 + is_write

@@ -170,6 +170,14 @@ class Transfers:
         """The first row that is in memory."""
         return self.index.first
 
+    def find_write_index(self) -> int | None:
+        """Return the log index of the newest row that is no expiry: 0 if there is none, None if a file may have it."""
+        kinds = self._optional.get("kind")
+        for row in reversed(range(self.first_row, len(self))):
+            if kinds is None or kinds.at(row) != LegKind.EXPIRE:
+                return self.runs.moment(row)[0]
+        return None if self.first_row else 0
+
     # Rows in history files
 
     def forget(self, end: int) -> None:
