@@ -24,7 +24,15 @@ from bankd.recovery.inspect import run_snapshots
 from bankd.recovery.log_check import LogCheck
 from bankd.recovery.replay import Replay
 from bankd.recovery.report import LogSummary, Report, SnapshotLine, as_json, as_text
-from bankd.recovery.small_files import STATE_FILE, check_copy, check_marker, check_meta, check_peers, check_state
+from bankd.recovery.small_files import (
+    STATE_FILE,
+    FileCheck,
+    check_copy,
+    check_marker,
+    check_meta,
+    check_peers,
+    check_state,
+)
 from bankd.recovery.snapshot_check import SnapshotCheck, as_start_uses_it, check_own_snapshot, newest_sound
 from bankd.recovery.start_forecast import NEW, Evidence, begins_too_late, continues_snapshot, forecast_start
 from bankd.storage.files.file_names import (
@@ -50,6 +58,7 @@ from bankd.storage.files.lock import shared_lock
 from bankd.storage.files.replaced_note import read_replacement
 from bankd.storage.imported_data_dir import require_no_import
 from bankd.storage.log.segment import Owner, sequence_in
+from bankd.storage.log.state_file import StateFound
 from bankd.storage.replica.files import refuse_backup_folder
 from bankd.storage.snapshots.format import log_position_in
 from bankd.types import LogIndex
@@ -84,34 +93,44 @@ def verify(data_dir: Path) -> Report:
 def examine(data_dir: Path) -> tuple[Report, Replay]:
     """Check a data directory, and return the report with the replayed ledger. Raises the same errors as `run`."""
     meta = check_meta(data_dir)
-    identity, owner = meta.content, None if meta.content is None else Owner.of(meta.content)
-    segments, snapshot_files = _files(data_dir / WAL, sequence_in), _files(data_dir / SNAPSHOTS, log_position_in)
-    # The log is read, and then replayed.
+    identity = meta.content
+    owner = None if identity is None else Owner.of(identity)
+    segments = _files(data_dir / WAL, sequence_in)
+    snapshot_files = _files(data_dir / SNAPSHOTS, log_position_in)
+
+    # Read the large files. The segments count twice, because they are checked first and then replayed.
     total_bytes = sum(path.stat().st_size for path in (*segments, *segments, *snapshot_files))
     with Progress(sys.stderr, total_bytes, in_bytes=True) as progress:
         snapshots = _check_snapshots(snapshot_files, identity, progress)
-        history_files, history_damages = check_files(
-            data_dir, {file for snapshot in snapshots for file in snapshot.history_files}
-        )
-        damaged = {damage.file for damage in history_damages}
-        snapshots = [
-            as_start_uses_it(snapshot) if snapshot.history_files & damaged else snapshot for snapshot in snapshots
-        ]
+        listed_files = {file for snapshot in snapshots for file in snapshot.history_files}
+        history_files, history_damages = check_files(data_dir, listed_files)
+        snapshots = _with_damaged_history(snapshots, history_damages)
         log = LogCheck(owner)
         log.run(segments, progress)
-        state = check_state(data_dir, log, owner)
         replay = Replay()
         _replay(replay, log, snapshots, progress)
-    finders = () if history_damages else (find_repeated_id, find_wrong_hold)
-    in_rows = [damage for find in finders if (damage := find(replay.ledger, replay.history)) is not None]
-    ledger, marker, peers = replay.summary(), check_marker(data_dir), check_peers(data_dir)
-    is_written = log.damages or state.lines or any(line.batches for line in log.files)
-    if not meta.lines and is_written:
-        missing = Finding(META, None, "expected the name of this log's owner, but the file is missing")
-        meta = attrs.evolve(meta, damages=[missing])
+    row_damages = [] if history_damages else _check_rows(replay)
+
+    # Read the small files.
+    state = check_state(data_dir, log, owner)
+    marker = check_marker(data_dir)
+    peers = check_peers(data_dir)
+    copy = check_copy(data_dir, identity)
+    meta = _require_meta(meta, log, state)
+
+    evidence = Evidence(
+        identity=identity,
+        marker=marker,
+        log=log,
+        state=state,
+        snapshots=snapshots,
+        met=peers.content or frozenset(),
+        history_damaged=bool(history_damages),
+        original_address=copy.content,
+    )
     is_new = identity is None and not meta.damages
-    copy, met = check_copy(data_dir, identity), peers.content or frozenset()
-    evidence = Evidence(identity, marker, log, state, snapshots, met, bool(damaged), copy.content)
+    checked_names = (META, REFILL, PEERS, STATE_FILE, *(line.file for line in (*history_files, *copy.lines)))
+    checked_paths = {*segments, *snapshot_files, *(data_dir / name for name in checked_names)}
     report = Report(
         data_dir=str(data_dir),
         identity=identity,
@@ -121,17 +140,12 @@ def examine(data_dir: Path) -> tuple[Report, Replay]:
             *state.lines,
             *map(_snapshot_file, snapshots),
             *history_files,
-            *_others(
-                data_dir,
-                {data_dir / name for name in (META, REFILL, PEERS, STATE_FILE)}.union(
-                    segments, snapshot_files, {data_dir / line.file for line in (*history_files, *copy.lines)}
-                ),
-            ),
+            *_others(data_dir, checked_paths),
         ],
         snapshots=[SnapshotLine(snapshot, replay.equal_from.get(snapshot.file)) for snapshot in snapshots],
         log=_summary(log),
         start=NEW if is_new else forecast_start(evidence),
-        ledger=ledger,
+        ledger=replay.summary(),
         notes=[*log.notes, *_notes(log, snapshots), *replay.notes, *_replacement_notes(data_dir)],
         damages=[
             *(damage for file in (meta, marker, peers) for damage in file.damages),
@@ -141,11 +155,32 @@ def examine(data_dir: Path) -> tuple[Report, Replay]:
             *(snapshot.damage for snapshot in snapshots if snapshot.damage is not None),
             *history_damages,
             *replay.damages,
-            *in_rows,
+            *row_damages,
         ],
         log_damaged=bool(log.damages),
     )
     return report, replay
+
+
+def _with_damaged_history(snapshots: Sequence[SnapshotCheck], damages: Sequence[Finding]) -> list[SnapshotCheck]:
+    """Judge each snapshot that lists a damaged history file as a start would."""
+    damaged = {damage.file for damage in damages}
+    return [as_start_uses_it(snapshot) if snapshot.history_files & damaged else snapshot for snapshot in snapshots]
+
+
+def _check_rows(replay: Replay) -> list[Finding]:
+    """Search the whole history for an id that is used twice, and for a wrong hold. All its files must be sound."""
+    damages = find_repeated_id(replay.ledger, replay.history), find_wrong_hold(replay.ledger, replay.history)
+    return [damage for damage in damages if damage is not None]
+
+
+def _require_meta(meta: FileCheck[Identity], log: LogCheck, state: FileCheck[StateFound]) -> FileCheck[Identity]:
+    """Count a missing META as damage if a node has written here. Otherwise the directory is only new."""
+    is_written = log.damages or state.lines or any(line.batches for line in log.files)
+    if meta.lines or not is_written:
+        return meta
+    missing = Finding(META, None, "expected the name of this log's owner, but the file is missing")
+    return attrs.evolve(meta, damages=[missing])
 
 
 def _files(directory: Path, read_name: Callable[[str], object]) -> list[Path]:
