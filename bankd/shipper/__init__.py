@@ -4,7 +4,7 @@
 |---|---|
 | `core`, `bases` | decide what to read and to store, and when |
 | `verdict` | the rule: whether a bank is current, outdated, diverged or replaced |
-| `comparison`, `refusal` | find the facts for that rule, and word its errors |
+| `evidence`, `comparison`, `refusal` | read and derive the facts for that rule, and word its errors |
 | `joining` | continues the bank's timeline, or begins a new one |
 | `shipment`, `buffer` | hold the state of a timeline, and the entries between reading and storing them |
 | `notes`, `folder_notes` | what a shipper remembers, and the files in which a bank's folder keeps that |

@@ -10,26 +10,21 @@ client (`Point.last_write`). There are three sources of evidence, the strongest 
 
 A false refusal stops the real bank. So where the evidence leaves a doubt, the bank counts as having the writes.
 
-Only a few timelines are read, however many there are: the two newest, the bank's own, and those that the marks name.
+evidence.py reads all this. tests/shipper/test_tables.py has a story for each row of the two tables below.
 """
 
 from collections.abc import Iterable
 from enum import Enum, auto
-from functools import cached_property, partial
+from functools import cached_property
 from typing import Final
 
 import attrs
 
 from bankd.core.ledger.queries import LogPage
-from bankd.shipper.buffer import newest_point
-from bankd.shipper.notes import Notes, Position, RestoreNote
-from bankd.shipper.source import NO_ENTRIES, LogSource
+from bankd.shipper.notes import Position, RestoreNote
 from bankd.shipper.verdict import Verdict, may_open, verdict_of
-from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.objects import UNKNOWN_DIGEST, Fork, Point
-from bankd.storage.archive.timelines import Marks, Timeline, generation_of, heads, origin_times
-from bankd.storage.archive.together import together
-from bankd.storage.replica.jobs import Work, io_step
+from bankd.storage.archive.timelines import Marks, Timeline, generation_of, heads
 
 
 class Relation(Enum):
@@ -41,7 +36,7 @@ class Relation(Enum):
     DIFFERS = auto()  # It had another state at that index, or has not come so far.
 
 
-_HAD_STATE: Final = Relation.CONTINUES, Relation.COMPACTED
+HAD_STATE: Final = Relation.CONTINUES, Relation.COMPACTED
 
 
 def relation_of(point: Point, page: LogPage) -> Relation:
@@ -62,20 +57,20 @@ class ArchiveComparison:
     timelines: list[Timeline]  # those that were read, ascending; the last one is the archive's newest
     relations: dict[int, Relation]  # of the bank to the end of each of them
     marks: Marks
-    left_at: Position | None  # from the notes, before the archive was read
-    noted: Point | None  # its end, or else the state at the restore; None if the bank's log is older than its notes
+    left_at: Position | None  # where the bank's last shipper stopped, from the notes; None: it has never shipped here
+    checkpoint: Point | None  # the state at `left_at`, or at the restore; None if the log or the archive is older
     restore: RestoreNote | None
     now: Point  # the bank's newest state, after the archive was read
     archive: str
     folder: str  # of the bank; empty for a server
-    shipped_by_copy: Point | None  # see `_last_shipped_by_copy`
+    stored_by_copy: Point | None  # the newest of the bank's own writes that a copy of its folder has shipped
 
     # The verdict, and its facts
 
     @cached_property
     def verdict(self) -> Verdict:
         return verdict_of(
-            is_replaced=self.last_shipped is not None and self.last_shipped.is_replaced,
+            is_replaced=self.own_or_former is not None and self.own_or_former.is_replaced,
             has_a_head=not self.heads or any(map(self.has_all, self.heads)),
             has_unshipped_write=self._has_unshipped_write,
         )
@@ -87,28 +82,50 @@ class ArchiveComparison:
 
     @cached_property
     def heads(self) -> list[Timeline]:
-        return heads(self.timelines)
+        return heads([timeline for timeline in self.timelines if not self.passes_over(timeline)])
+
+    def passes_over(self, timeline: Timeline) -> bool:
+        """Return whether this is a new restore, and the timeline has writes that no restore could give.
+
+        Its bank has paid before its first base arrived, so no `wait` has returned for those writes. If that bank has
+        died, the base never arrives, and the timeline would refuse every restored folder.
+        """
+        return self.restore is not None and self.own_or_former is None and self.restore.could_not_give(timeline)
 
     def has_all(self, head: Timeline) -> bool:
-        """Return whether the bank has the writes of a head, or may have them, and no other writes of the archive."""
-        own, shipped = self.own, self._shipped
-        if head is own or head.end.last_write in (UNKNOWN_DIGEST, self.now.last_write):
+        """Return whether the bank has all writes of a head. The first row that applies decides.
+
+        | row | situation                                           | answer                                       |
+        |-----|-----------------------------------------------------|----------------------------------------------|
+        | 1   | the head is the bank's own timeline                 | yes                                          |
+        | 2   | damage hides the head's last write                  | yes, because doubt counts for the bank       |
+        | 3   | the head's last write is the bank's last write      | yes                                          |
+        | 4   | it is the bank's last write in the archive          | yes: the head is an idle copy or restore     |
+        | 5   | the bank's own timeline is newer, and has no ORIGIN | yes, unless the bank's log differs           |
+        | 6   | the bank has shipped to this archive                | no                                           |
+        | 7   | the bank was restored from this archive             | if it gave the head up, and no `keep` since  |
+        | 8   | the bank was restored from a file, or is new        | if the head is from before that restore      |
+        """
+        own, archived = self.own, self._newest_archived
+        if head is own:  # 1
             return True
-        if shipped is not None and head.end.last_write == shipped.last_write:
-            return True  # The head is that of a copy or a restore which has not written.
-        if own is not None and own.origin is None and head.number < own.number:
-            return self.relations[head.number] is not Relation.DIFFERS  # A lost ORIGIN only looks like a fork.
-        if self.last_shipped is not None:
+        if head.end.last_write in (UNKNOWN_DIGEST, self.now.last_write):  # 2 and 3
+            return True
+        if archived is not None and head.end.last_write == archived.last_write:  # 4
+            return True
+        if own is not None and own.origin is None and head.number < own.number:  # 5
+            return self.relations[head.number] is not Relation.DIFFERS
+        if self.own_or_former is not None:  # 6
             return False
-        # The bank has never shipped here, so it was restored: from this archive, or else from a file.
-        if self.restore is not None:
-            return self.restore.accounts_for(head, self.next_number)
-        return head.generation < self.generation
+        if self.restore is not None:  # 7
+            return self.restore.accounts_for(head, self.next_number) and not self.has_keep_since_restore
+        return head.generation < self.generation  # 8
 
     @property
     def _has_unshipped_write(self) -> bool:
         """A person's rewind counts as one: it changes the history, and the archive must learn of it."""
-        return self._shipped is None or self._shipped.last_write != self.now.last_write or self._is_unshipped_rewind
+        archived = self._newest_archived
+        return archived is None or archived.last_write != self.now.last_write or self._is_unshipped_rewind
 
     @property
     def _is_unshipped_rewind(self) -> bool:
@@ -121,16 +138,18 @@ class ArchiveComparison:
 
         If it is diverged, it is then refused. The mere start of a forgotten folder would fork the real bank's archive.
         """
-        if self.restore is None or not self._is_unshipped_rewind:
-            return False
-        has_kept = 0 < self.restore.as_of_ns < self.marks.choice.time_ns
-        return has_kept or any(head.generation >= self.generation for head in self.heads)
+        has_other_restore = any(head.generation >= self.generation for head in self.heads)
+        return self._is_unshipped_rewind and (self.has_keep_since_restore or has_other_restore)
+
+    @property
+    def has_keep_since_restore(self) -> bool:
+        return self.restore is not None and 0 < self.restore.as_of_ns < self.marks.choice.time_ns
 
     @property
     def successor(self) -> Timeline | None:
         """The head of a restored bank that has taken over. There is none while this bank still has its own head."""
         fitting = list(filter(self.has_all, self.heads))
-        if self._noted_timeline is None or not fitting:
+        if self._timeline_left is None or not fitting:
             return None
         return fitting[-1] if all(map(self.is_later_restore, fitting)) else None
 
@@ -148,7 +167,7 @@ class ArchiveComparison:
         later ones since, and then it is the last of those.
         """
         fitting = list(filter(self._fits, self.timelines))
-        own = self._noted_timeline if self._noted_timeline in fitting else self._best_of(fitting)
+        own = self._timeline_left if self._timeline_left in fitting else self._best_of(fitting)
         if own is None:
             return None
         for later in fitting:
@@ -157,26 +176,43 @@ class ArchiveComparison:
         return own
 
     @property
-    def last_shipped(self) -> Timeline | None:
+    def own_or_former(self) -> Timeline | None:
         """The bank's own timeline, or the one that was its own until a copy continued it."""
-        return self.own or self._noted_timeline
+        return self.own or self._timeline_left
 
     def _fits(self, timeline: Timeline) -> bool:
-        """Return whether the bank had the state at the end of this timeline, or may have had it."""
-        relation, noted, end = self.relations[timeline.number], self._noted, timeline.end
-        if timeline.generation != self.generation or relation is Relation.DIFFERS:
+        """Return whether the bank may have had the state at a timeline's end. The first row that applies decides.
+
+        From row 4 on, the log proves nothing: the bank has forgotten its digest, or damage hides that of the timeline.
+
+        | row | situation                                           | answer                                       |
+        |-----|-----------------------------------------------------|----------------------------------------------|
+        | 1   | a restore lies between the bank and the timeline    | no                                           |
+        | 2   | the bank's log differs at the end                   | no                                           |
+        | 3   | the bank's log has the end                          | yes                                          |
+        | 4   | the bank has no checkpoint, or damage hides the end | yes, because doubt counts for the bank       |
+        | 5   | the end has the last write of the checkpoint        | yes                                          |
+        | 6   | the end has further writes                          | if the bank has written since the checkpoint |
+        | 7   | the end lies before the checkpoint                  | if the bank left it there: objects are lost  |
+        """
+        relation, checkpoint, end = self.relations[timeline.number], self.checkpoint, timeline.end
+        if timeline.generation != self.generation or relation is Relation.DIFFERS:  # 1 and 2
             return False
-        if relation in _HAD_STATE or noted is None or end.last_write in (noted.last_write, UNKNOWN_DIGEST):
+        if relation in HAD_STATE:  # 3
             return True
-        if end.index > noted.index:  # The further writes can be this bank's only if it has written since the note.
-            return self.now.last_write != noted.last_write
-        return timeline is self._noted_timeline  # The archive has lost its newest objects.
+        if checkpoint is None or end.last_write == UNKNOWN_DIGEST:  # 4
+            return True
+        if end.last_write == checkpoint.last_write:  # 5
+            return True
+        if end.index > checkpoint.index:  # 6
+            return self.now.last_write != checkpoint.last_write
+        return timeline is self._timeline_left  # 7
 
     def _best_of(self, fitting: list[Timeline]) -> Timeline | None:
         """Prefer proof to a guess, a kept timeline to a replaced one, and then the longest."""
-        noted_index = 0 if self._noted is None else self._noted.index
+        index_min = 0 if self.checkpoint is None else self.checkpoint.index
         return max(
-            (timeline for timeline in fitting if timeline.end.index >= noted_index),
+            (timeline for timeline in fitting if timeline.end.index >= index_min),
             key=lambda timeline: (self._had_end_of(timeline), not timeline.is_replaced, timeline.end.index),
             default=None,
         )
@@ -192,28 +228,23 @@ class ArchiveComparison:
     # The evidence
 
     def _had_end_of(self, timeline: Timeline) -> bool:
-        return self.relations[timeline.number] in _HAD_STATE
+        return self.relations[timeline.number] in HAD_STATE
 
     def is_proven(self, timeline: Timeline) -> bool:
         """Return whether the bank certainly has all writes of a timeline."""
-        known = [point.last_write for point in (self.now, self._noted, self.shipped_by_copy) if point is not None]
+        known = [point.last_write for point in (self.now, self.checkpoint, self.stored_by_copy) if point is not None]
         return self._had_end_of(timeline) or timeline.end.last_write in known
 
     @cached_property
-    def _noted_timeline(self) -> Timeline | None:
+    def _timeline_left(self) -> Timeline | None:
         number = 0 if self.left_at is None else self.left_at.timeline
         return next((timeline for timeline in self.timelines if timeline.number == number), None)
 
     @cached_property
-    def _noted(self) -> Point | None:
-        """The notes say nothing about an older copy of the archive, which lacks their timeline."""
-        return None if self.left_at is not None and self._noted_timeline is None else self.noted
-
-    @cached_property
-    def _shipped(self) -> Point | None:
+    def _newest_archived(self) -> Point | None:
         """The bank's newest state that has reached the archive."""
         ends = [timeline.end for timeline in self.timelines if timeline is self.own or self._had_end_of(timeline)]
-        return _furthest([*ends, self._noted, self.shipped_by_copy])
+        return furthest([*ends, self.checkpoint, self.stored_by_copy])
 
     # What the shipper does next
 
@@ -246,11 +277,11 @@ class ArchiveComparison:
     def heads_after(self) -> list[Timeline]:
         """The heads once this bank has shipped all that it has to its own timeline."""
         marks = attrs.evolve(self.marks, forks=self.marks.forks | self.reports)
-        shipped = [
+        grown = [
             attrs.evolve(timeline, marks=marks, end=self.now if timeline is self.own else timeline.end)
             for timeline in self.timelines
         ]
-        return heads(shipped)
+        return heads(grown)
 
     @property
     def is_forked(self) -> bool:
@@ -278,116 +309,5 @@ class ArchiveComparison:
         return attrs.evolve(self, marks=marks, timelines=[attrs.evolve(one, marks=marks) for one in self.timelines])
 
 
-def compare(
-    source: LogSource, catalog: Catalog, notes: Notes, differing: set[int], last_seen: Point | None
-) -> Work[ArchiveComparison]:
-    """Read the archive, and then ask the bank about the end of each timeline.
-
-    `differing` has the timelines that were once found to have another history. This adds to it. `last_seen` is a recent
-    state of the bank.
-    """
-    left_at = notes.position()
-    page = yield from io_step(partial(source.read_log, NO_ENTRIES if left_at is None else left_at.end.index))
-    timelines, marks = yield from _read_timelines(catalog, left_at, generation_of(page.applied_index))
-    yield from io_step(partial(notes.find_restore, origin_times(timelines)))
-    if left_at is None:
-        noted = None if notes.restore is None else notes.restore.start
-    else:
-        noted = None if relation_of(left_at.end, page) is Relation.DIFFERS else left_at.end
-    relations = yield from _read_relations(source, timelines, differing)
-    own_digests = page.digest, page.last_write
-    had = [one.end for one in timelines if relations[one.number] in _HAD_STATE or one.end.digest in own_digests]
-    covered = yield from _last_covered(source, notes)
-    now, _ = yield from newest_since(source, _furthest([*had, noted, last_seen, covered]))
-    others = [one.end for one in timelines if relations[one.number] is Relation.DIFFERS]
-    by_copy = yield from _last_shipped_by_copy(source, _furthest([*had, noted]), now, others)
-    archive, folder = catalog.store.location, notes.site.folder
-    return ArchiveComparison(timelines, relations, marks, left_at, noted, notes.restore, now, archive, folder, by_copy)
-
-
-def newest_since(source: LogSource, known: Point | None, asked_ns: int = 0) -> Work[tuple[Point, LogPage]]:
-    """Return the bank's state now, given one that it had. Until a client writes, the history keeps its name."""
-    page = yield from io_step(partial(source.read_log, NO_ENTRIES if known is None else known.index))
-    last_write = known.last_write if known is not None and _is_idle_since(known, page) else page.last_write
-    return newest_point(page, asked_ns, last_write), page
-
-
-def _is_idle_since(known: Point, page: LogPage) -> bool:
-    """Return whether no client has written since a state. This needs no entries, so a snapshot hides nothing."""
-    if known.digest in (page.digest, page.last_write):
-        return True
-    return 0 < page.write_index <= known.index and relation_of(known, page) is not Relation.DIFFERS
-
-
-def _last_covered(source: LogSource, notes: Notes) -> Work[Point | None]:
-    """Return the state in the folder's last report of progress, if the bank has or had that state.
-
-    A bank that rests ships nothing, so its position falls behind. The report then has the newer name of its history.
-    """
-    covered = None if (progress := notes.progress()) is None else progress.covered
-    if covered is None or not covered.write_digest:
-        return None
-    page = yield from io_step(partial(source.read_log, covered.index))
-    return covered if covered.digest in (page.digest, page.digest_before) else None
-
-
-def _last_shipped_by_copy(
-    source: LogSource, shipped: Point | None, now: Point, ends: list[Point]
-) -> Work[Point | None]:
-    """Search the bank's log after `shipped` for the last writes of other timelines, and return the newest match.
-
-    A folder can be copied with unshipped writes. The copy ships them, and then its own starts and expiries. So the end
-    of that timeline differs from this bank's log, although this bank has all its writes.
-    """
-    if shipped is None or shipped.last_write == now.last_write:
-        return None
-    ends = [end for end in ends if generation_of(end.index) == generation_of(now.index)]
-    last_writes = {end.last_write for end in ends}
-    index, last_index, match = shipped.index, max((end.index for end in ends), default=0), None
-    while index < last_index:
-        page = yield from io_step(partial(source.read_log, index))
-        if not page.digests:
-            break
-        for digest in page.digests:
-            index += 1
-            if digest in last_writes:
-                match = Point(index, digest)
-    return match
-
-
-def _read_timelines(catalog: Catalog, left_at: Position | None, generation: int) -> Work[tuple[list[Timeline], Marks]]:
-    numbers, marks = yield from together(catalog.numbers(), catalog.marks())
-    wanted = {*numbers[-2:], *marks.numbers, 0 if left_at is None else left_at.timeline}
-    read = partial(catalog.timeline, may_stop_at_hole=left_at is not None)
-    found: list[Timeline] = yield from together(*[read(number) for number in numbers if number in wanted])
-    further = _further_numbers(found, generation) - wanted
-    found += yield from together(*[read(number) for number in numbers if number in further])
-    return [attrs.evolve(one, marks=marks) for one in sorted(found, key=lambda one: one.number)], marks
-
-
-def _read_relations(source: LogSource, timelines: list[Timeline], differing: set[int]) -> Work[dict[int, Relation]]:
-    relations = {}
-    for timeline in timelines:
-        page = yield from io_step(partial(source.read_log, timeline.end.index))
-        relation = relation_of(timeline.end, page)
-        if relation is Relation.DIFFERS:
-            differing.add(timeline.number)
-        elif relation is not Relation.UNKNOWN:
-            differing.discard(timeline.number)
-        relations[timeline.number] = Relation.DIFFERS if timeline.number in differing else relation
-    return relations
-
-
-def _furthest(points: Iterable[Point | None]) -> Point | None:
+def furthest(points: Iterable[Point | None]) -> Point | None:
     return max(filter(None, points), key=lambda point: point.index, default=None)
-
-
-def _further_numbers(found: list[Timeline], generation: int) -> set[int]:
-    """Return what to read besides, if the newest ORIGIN is lost, or restores have left the bank far behind."""
-    if not found:
-        return set()
-    newest = found[-1]
-    if newest.origin is None:
-        return set(range(1, newest.number))
-    alike = [one.timeline for one in newest.origin.earlier if generation_of(one.index) == generation]
-    return set(alike[-1:])

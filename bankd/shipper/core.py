@@ -28,7 +28,8 @@ from bankd.errors import ArchiveDamaged, NodeError
 from bankd.shipper import buffer
 from bankd.shipper.bases import BaseSaver
 from bankd.shipper.buffer import Buffer
-from bankd.shipper.comparison import ArchiveComparison, Relation, newest_since, relation_of
+from bankd.shipper.comparison import ArchiveComparison, Relation, relation_of
+from bankd.shipper.evidence import newest_since
 from bankd.shipper.joining import Joiner
 from bankd.shipper.notes import Notes
 from bankd.shipper.shipment import Counters, Goal, Shipment, is_stored

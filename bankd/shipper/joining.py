@@ -15,7 +15,8 @@ import attrs
 
 from bankd.core.ledger.queries import FirstAccount
 from bankd.errors import ArchiveDamaged, ArchiveForeign, ArchiveUnusable, BankReplaced, NodeError
-from bankd.shipper.comparison import ArchiveComparison, Relation, compare, newest_since
+from bankd.shipper.comparison import ArchiveComparison, Relation
+from bankd.shipper.evidence import compare, newest_since
 from bankd.shipper.notes import Notes, Position
 from bankd.shipper.refusal import conflict_of, error_of, is_lifted, refusal_at_opening, refusal_while_running
 from bankd.shipper.source import NO_ENTRIES, Clocks, LogSource
@@ -24,7 +25,7 @@ from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.objects import Bank, Earlier, Fork, Forks, Origin, Point
 from bankd.storage.archive.probe import probe
-from bankd.storage.archive.timelines import Timeline, newest_of
+from bankd.storage.archive.timelines import Timeline, heads, newest_of
 from bankd.storage.archive.together import together
 from bankd.storage.files.replaced_note import Replacement
 from bankd.storage.replica.jobs import Work, io_step
@@ -218,9 +219,8 @@ class Joiner:
         )
         timelines, relations = [*comparison.timelines, timeline], {**comparison.relations, number: Relation.CONTINUES}
         left_at = Position(number, start, last_object=0, serial=0, base=0)
-        yield from self._accept(
-            attrs.evolve(comparison, timelines=timelines, relations=relations, left_at=left_at, noted=start, now=start)
-        )
+        begun = attrs.evolve(comparison, timelines=timelines, relations=relations, left_at=left_at)
+        yield from self._accept(attrs.evolve(begun, checkpoint=start, now=start))
         return timeline
 
     def _accept(self, comparison: ArchiveComparison) -> Work[ArchiveComparison]:
@@ -254,6 +254,7 @@ class Joiner:
         if is_thorough:
             others = [one for one in joined.timelines if one.number != timeline and one.may_be_the_bank]
             looks += [catalog.has(objects.log_name(one.number, one.end.index + 1)) for one in others]
+            looks += [self._has_base(one) for one in others if not one.has_had_base and one.last_object]
         return any((yield from together(*looks)))
 
     def _lists_newer(self, joined: ArchiveComparison) -> Work[bool]:
@@ -261,6 +262,9 @@ class Joiner:
         if max(listed, default=0) < joined.next_number:
             return False
         return joined.next_number in (yield from self._catalog.numbers())  # That ignores an empty folder.
+
+    def _has_base(self, timeline: Timeline) -> Work[bool]:
+        return bool((yield from self._catalog.bases(timeline.number)))
 
     def _have_marks_changed(self, joined: ArchiveComparison) -> Work[bool]:
         return (yield from self._catalog.marks()) != joined.marks
@@ -283,6 +287,9 @@ def _earlier_ends(comparison: ArchiveComparison) -> tuple[Earlier, ...]:
     inherited = () if previous is None else previous.earlier
     ends = {one.timeline: attrs.evolve(one, differs=False, is_inherited=True) for one in inherited}
     for timeline in comparison.timelines:
+        if comparison.passes_over(timeline):
+            ends[timeline.number] = _before_writes_of(timeline, comparison)
+            continue
         number, end, counts = timeline.number, timeline.end, timeline in comparison.heads
         lacks = counts and not comparison.has_all(timeline)
         is_guess = counts and timeline is comparison.own and not comparison.is_proven(timeline)
@@ -291,6 +298,19 @@ def _earlier_ends(comparison: ArchiveComparison) -> tuple[Earlier, ...]:
             number, end.index, end.digest, differs, lacks_no_write=not (lacks or is_guess), write_digest=end.last_write
         )
     return tuple(ends[number] for number in sorted(ends))
+
+
+def _before_writes_of(timeline: Timeline, comparison: ArchiveComparison) -> Earlier:
+    """Describe a timeline without a base as if its writes had not arrived yet.
+
+    Its bank may be alive, and confirm them as soon as the base is stored. They then count like any write after a
+    restore: they overtake the restored bank while that is idle, and otherwise make a fork.
+    """
+    start = timeline.end if timeline.origin is None else timeline.origin.start
+    last_write = start.last_write
+    if heads(comparison.timelines) == [timeline] and comparison.restore is not None:
+        last_write = comparison.restore.last_write or last_write  # After a gap, even its start has further writes.
+    return Earlier(timeline.number, start.index - 1, objects.UNKNOWN_DIGEST, differs=True, write_digest=last_write)
 
 
 def _reason(comparison: ArchiveComparison, is_damaged: bool) -> str:

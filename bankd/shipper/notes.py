@@ -19,6 +19,22 @@ class RestoreNote:
     given_up: tuple[bytes, ...] = ()  # the last write of each head that a named moment or timeline gives up
     as_of_ns: int = 0  # the `newest_time_ns` of the archive; 0: version 0.6 or an earlier one wrote the note
 
+    @property
+    def last_write(self) -> bytes | None:
+        """The name of the restored history. The bank may have written since."""
+        return None if self.start is None else self.start.last_write
+
+    @property
+    def source(self) -> int:
+        """The newest timeline that ended with the restored writes, or 0."""
+        return max((then.timeline for then in self.ends if then.last_write == self.last_write), default=0)
+
+    def could_not_give(self, timeline: Timeline) -> bool:
+        """Return whether a timeline has writes that this restore saw, and had to leave out for lack of a base."""
+        if timeline.has_had_base or self.given_up or timeline.end.last_write == self.last_write:
+            return False
+        return any((then.timeline, then.last_write) == (timeline.number, timeline.end.last_write) for then in self.ends)
+
     def accounts_for(self, head: Timeline, next_number: int) -> bool:
         """Return whether the restore has given up this head, or the archive is an older copy, with nothing new."""
         is_older = any(

@@ -47,7 +47,7 @@ def conflict_of(comparison: ArchiveComparison) -> NodeError | None:
 def error_of(replacement: Replacement, comparison: ArchiveComparison) -> BankReplaced:
     if not comparison.folder:
         # The number of a timeline that a copy has continued would keep that copy.
-        own = comparison.last_shipped if comparison.verdict is Verdict.REPLACED else comparison.own
+        own = comparison.own_or_former if comparison.verdict is Verdict.REPLACED else comparison.own
         return replacement.error_of_server(None if own is None else own.number)
     if comparison.may_open:  # Only the note is in the way.
         replacement = attrs.evolve(replacement, why=f"its file {REPLACED} says that {replacement.why}")
@@ -78,7 +78,7 @@ def _gone_on_in(other: Timeline, comparison: ArchiveComparison) -> Replacement:
     if other.origin is not None and comparison.is_later_restore(other):
         began = f"began timeline {other.number} at {rfc3339(other.origin.start.seen_ns)}"
         return _note(comparison, other.number, f"a restored {where} {began}")
-    if comparison.is_overruled_rewind:
+    if comparison.is_overruled_rewind or (comparison.has_keep_since_restore and comparison.left_at is None):
         why = f"the {where} was kept or has taken over since this folder was restored, in {extent}"
         return _note(comparison, other.number, why)
     if comparison.restore is not None and comparison.left_at is None:

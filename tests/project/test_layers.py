@@ -103,7 +103,7 @@ PURE = (
     "types errors node_errors status values core base.cluster_view base.text.shell server.auth server.turns "
     "simulator.reference simulator.world storage.archive.catalog storage.archive.pruning storage.archive.timelines "
     "shipper.buffer shipper.core shipper.joining shipper.source shipper.bases "
-    "shipper.notes shipper.shipment shipper.comparison shipper.health "
+    "shipper.notes shipper.shipment shipper.comparison shipper.evidence shipper.health "
     "shipper.verdict storage.archive.completeness storage.archive.together"
 )
 # Some pure parts lie above these, but must not import them: they reach the world, or know other libraries.

@@ -10,15 +10,17 @@ from copy import copy
 from functools import partial
 
 import attrs
+import pytest
 
 from bankd.backup.changes import keep_timeline
 from bankd.core.ledger.queries import FirstAccount
 from bankd.errors import NodeError
-from bankd.shipper.comparison import compare
+from bankd.shipper.comparison import ArchiveComparison
+from bankd.shipper.evidence import compare
 from bankd.shipper.notes import Progress, RestoreNote
 from bankd.storage.archive import objects
-from bankd.storage.archive.objects import Choice, Earlier, Point, Site
-from bankd.storage.archive.timelines import Target, choose, heads, newest_time_ns, origin_times
+from bankd.storage.archive.objects import Choice, Point, Site
+from bankd.storage.archive.timelines import Target, choose, ends_of, heads, newest_time_ns, origin_times
 from bankd.storage.replica.jobs import run_steps
 from tests.shipper.harness import HOUR_S
 from tests.shipper.world import REPEAT, Address, Folder, World
@@ -35,6 +37,10 @@ def tell(story):
         assert re.match(rf"({expected or 'ok'})(?!\w)", outcome), f"{step}, but: {outcome}"
 
 
+def stories(**told):
+    return pytest.mark.parametrize("story", told.values(), ids=told)
+
+
 def described(error):
     return error and f"{type(error).__name__}: {error}"
 
@@ -43,7 +49,7 @@ class Story:
     def __init__(self):
         self.world = world = World()
         world.expected_errors = (NodeError,)
-        self.folders, self.noted, self.saved = {}, {}, None
+        self.folders, self.noted, self.stalled, self.saved = {}, {}, {}, None
         self.histories = {world.bank.log[world.bank.index].digest: ""}
         self._add("a", Folder(world.bank))
 
@@ -130,6 +136,27 @@ class Story:
         self.crash(name)
         return failure
 
+    def open_slowly(self, name):
+        """Open the bank. Its bases stay on their way until `store_base`."""
+        self.folders[name].bank.restart()
+        shipper = self._start(name)
+        self.stalled[name] = self.world.jobs.pop()
+        assert self.stalled[name].begin == shipper.save_base
+        return self._run_until(shipper, lambda: shipper.is_prepared) or self.idle(2)
+
+    def store_base(self, name):
+        self.world.jobs.append(self.stalled.pop(name))
+        self.idle(2)
+
+    def hang(self, name):
+        """Let the shipper read the log and store bases, but neither ship nor report."""
+        self.world.jobs = [job for job in self.world.jobs if job.begin != self.folders[name].shipper.ship]
+
+    def ship(self, name):
+        """Begin a wait, which stores the log even if there is no base yet."""
+        self.folders[name].shipper.request()
+        self.idle(2)
+
     def crash(self, name):
         self.world.kill(self.folders[name].shipper)
 
@@ -174,10 +201,11 @@ class Story:
         )
         folder = self._add(name, Folder(bank.restored(index, max(one.generation for one in timelines) + 1)))
         start = attrs.evolve(end, index=folder.bank.index)
-        ends = tuple(Earlier(one.number, one.end.index, one.end.digest, differs=False) for one in timelines)
         given_up = () if history is None else tuple(head.end.last_write for head in heads(timelines))
         origins, as_of_ns = origin_times(timelines), newest_time_ns(timelines)
-        folder.restore = RestoreNote(start.index, ends, origins, history is None, start, given_up, as_of_ns)
+        folder.restore = RestoreNote(
+            start.index, ends_of(timelines), origins, history is None, start, given_up, as_of_ns
+        )
 
     def restore_file(self, name, history):
         self.restore(name, history)
@@ -246,6 +274,18 @@ class Story:
     def verdicts(self):
         folders, catalog = self.folders.values(), self.world.catalog
         return " ".join(run_steps(compare(one.bank, catalog, one, set(), None)).verdict.name.lower() for one in folders)
+
+    def has_all(self, name, number):
+        return self._ask(name, number, ArchiveComparison.has_all)
+
+    def fits(self, name, number):
+        return self._ask(name, number, ArchiveComparison._fits)
+
+    def _ask(self, name, number, question):
+        folder = self.folders[name]
+        comparison = run_steps(compare(folder.bank, self.world.catalog, folder, set(), None))
+        (timeline,) = [one for one in comparison.timelines if one.number == int(number)]
+        return "yes" if question(comparison, timeline) else "no"
 
     def heads(self):
         return " ".join(self.histories[head.end.digest] for head in heads(self.world.timelines())) + "."

@@ -18,8 +18,8 @@ from bankd.backup.changes import keep_timeline
 from bankd.errors import BankReplaced
 from bankd.shipper.notes import RestoreNote
 from bankd.storage.archive import fetching
-from bankd.storage.archive.objects import Earlier, Site
-from bankd.storage.archive.timelines import Target, choose, forks
+from bankd.storage.archive.objects import Site
+from bankd.storage.archive.timelines import Target, choose, ends_of, forks
 from bankd.storage.replica.jobs import run_steps
 from tests.markers import marked
 from tests.shipper.copy_model import CopyModel, begins_with
@@ -248,13 +248,14 @@ class History:
         if forks(timelines) or not any(timeline.has_had_base for timeline in timelines):
             return False
         end = choose(timelines, Target()).end
+        if any(not one.has_had_base and one.end.last_write != end.last_write for one in timelines):
+            return False  # The model would count payments that no restore gives. test_crashed_starts.py has this case.
         source = next(
             bank for bank in self.world.banks if end.index in bank.log and bank.log[end.index].digest == end.digest
         )
         folder = Folder(source.restored(end.index, max(timeline.generation for timeline in timelines) + 1))
-        ends = tuple(Earlier(each.number, each.end.index, each.end.digest, differs=False) for each in timelines)
         start = attrs.evolve(end, index=folder.bank.index)
-        folder.restore = RestoreNote(start.index, ends, is_of_last_moment=True, start=start)
+        folder.restore = RestoreNote(start.index, ends_of(timelines), is_of_last_moment=True, start=start)
         self.folders.append(folder)
         if self.is_of_clusters:
             folder.restore = None

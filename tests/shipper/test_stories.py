@@ -1,12 +1,6 @@
 """The promises about copies, restores and broken archives (K59, K60), each as a story. stories.py has the words."""
 
-import pytest
-
-from tests.shipper.stories import tell
-
-
-def stories(**told):
-    return pytest.mark.parametrize("story", told.values(), ids=told)
+from tests.shipper.stories import stories, tell
 
 
 @stories(
@@ -54,6 +48,9 @@ def test_the_examples_of_the_manual(story):
         run a; run a; restore b a; restore c a; run b; open c -> BankReplaced.* host:b was kept or has taken over
         heads -> ab.; keep c; run c; heads -> ac.""",
     a_rewind_from_before_a_keep="run a; run a; restore b a; run a; keep a; open b -> BankReplaced; heads -> aaa.",
+    a_forgotten_rewind_after_a_keep="""
+        run a; run a; restore b a; keep a; open b -> BankReplaced.* host:a was kept; heads -> aa.
+        keep b; run b; heads -> ab.""",
     the_copy_of_a_rewind_that_was_given_up="""
         run a; run a; restore b a; copy b c; open c; close c; keep a; open b -> BankReplaced; heads -> aa.""",
     a_replaced_bank="run a; copy a b; run b; keep a; open b -> BankReplaced.* was kept in its place",
@@ -115,6 +112,37 @@ def test_the_real_bank_opens(story):
         pay a; wait a; heads -> aa.""",
 )
 def test_a_repeat_is_no_write(story):
+    tell(story)
+
+
+UNCONFIRMED = "run a; restore b; open_slowly b; pay b; ship b; heads -> ab."
+
+
+@stories(
+    it_has_died=f"{UNCONFIRMED}; crash b; restore c; open c; wait c; pay c; wait c; heads -> ac.",
+    the_next_one_has_died_too=f"""
+        {UNCONFIRMED}; crash b; restore c; open_slowly c; pay c; ship c; crash c; restore d; run d; heads -> ad.""",
+    after_a_gap="run a; pay a; forget a; open_slowly a; crash a; restore b; run b; heads -> ab.",
+    its_disk_comes_back=f"{UNCONFIRMED}; crash b; restore c; open c; open b -> BankReplaced.* a restored bank",
+    its_base_arrives_before_the_opening=f"{UNCONFIRMED}; restore c; store_base b; open c -> BankReplaced",
+    it_pays_before_the_opening=f"{UNCONFIRMED}; restore c; pay b; ship b; open c -> BankReplaced",
+    it_goes_on_beside_idle_restores=f"""
+        {UNCONFIRMED}; restore c; open c; close c; restore d; open d; store_base b; wait b; heads -> ab.
+        wait d -> BankReplaced""",
+    it_goes_on_after_a_gap="""
+        run a; pay a; forget a; open_slowly a; restore b; open b; close b; store_base a; wait a; heads -> aa.""",
+    both_have_paid=f"""
+        {UNCONFIRMED}; restore c; open c; pay c; wait c; store_base b; wait b -> ArchiveForked
+        wait c -> ArchiveForked; heads -> ab ac.""",
+    its_base_arrives_as_it_dies=f"""
+        {UNCONFIRMED}; restore c; open c; restore d; open d; hang b; store_base b; crash b
+        restore e; run e; heads -> abe.""",
+    the_restore_has_paid_before_it_ships=f"""
+        {UNCONFIRMED}; restore c; pay c; open c; wait c; store_base b; wait b -> ArchiveForked; heads -> ab ac.""",
+    an_older_restore_stays_refused="""
+        run a; restore c; run a; restore b; open_slowly b; pay b; ship b; crash b; open c -> BankReplaced""",
+)
+def test_a_bank_has_paid_before_its_first_base(story):
     tell(story)
 
 

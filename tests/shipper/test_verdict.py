@@ -6,7 +6,7 @@ import pytest
 
 from bankd.backup.changes import keep_timeline
 from bankd.errors import ArchiveUnreachable
-from bankd.shipper.comparison import compare
+from bankd.shipper.evidence import compare
 from bankd.shipper.notes import Notes
 from bankd.shipper.verdict import Verdict, may_open, verdict_of
 from bankd.storage.archive.objects import Site
