@@ -32,6 +32,7 @@ class Health:
     failure_counts: Counter[str] = attrs.field(factory=Counter)
     working_since_s: float = inf  # when this shipper got its turn
     asked_at_s: float = inf  # when `ship` sent the request that it waits for
+    warns_of_conflict: bool = True  # False while a command may end with the conflict as its error
     _failures: dict[str, Exception] = attrs.field(factory=dict)  # of the jobs whose last round failed
     _failing_since_s: float = inf
     _warned: tuple[type, float] | None = None  # the kind of conflict then, and when; None: it has worked since
@@ -75,7 +76,8 @@ class Health:
         """Log what has changed, and repeat a warning from time to time."""
         self._report_timeline()
         if (conflict := self._core.joiner.conflict) is not None:
-            self._warn_rarely(f"a restore from {self._location} may not give this bank: {describe(conflict)}")
+            if self.warns_of_conflict:
+                self._warn_rarely(conflict_warning(self._location, conflict))
         elif (why := self._why_behind()) is not None:
             self._warn_rarely(f"the backup is falling behind, and keeps trying: {why}")
         elif self._warned is not None and not self._failures:
@@ -92,6 +94,10 @@ class Health:
         if (shipment := self._core.shipment) is not None and shipment.timeline != self._timeline:
             self._timeline = shipment.timeline
             self._inform(f"shipping to timeline {shipment.timeline} of {self._location}")
+
+
+def conflict_warning(location: str, conflict: NodeError) -> str:
+    return f"a restore from {location} may not give this bank: {describe(conflict)}"
 
 
 def describe(error: Exception) -> str:

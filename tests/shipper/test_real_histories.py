@@ -3,13 +3,15 @@
 import re
 import shutil
 from contextlib import ExitStack
+from functools import partial
 
 import pytest
 
-from bankd import open_bank
+from bankd import NO_FLOOR, open_bank
 from bankd.backup import Archive
 from bankd.errors import ArchiveForked, BankReplaced
 from tests import ROOT
+from tests.bankctl.harness import bankctl
 from tests.shipper.copy_model import CopyModel
 from tests.shipper.harness import opened, pay, run
 
@@ -98,31 +100,66 @@ def test_a_copy_over_a_refused_folder_opens(folder, in_folder, tmp_path):
     assert run(folder, in_folder) == Archive(in_folder).check().index
 
 
-@pytest.mark.faults
-def test_deploys_on_disks_that_do_not_last_go_as_the_manual_says(folder, archive, tmp_path):
+@pytest.fixture
+def start(folder, archive, tmp_path, monkeypatch):
+    """A function that starts an instance on a disk, with the manual's code. Each instance repeats its set-up."""
     section = (ROOT / "docs/operate/backup.md").read_text().partition("## Run on disks that do not last")[2]
-    code = re.search(r"```python\n(.*?)```", section, re.DOTALL)[1].replace('"s3://acme/bank"', "archive")
+    code = re.search(r"```python\n(.*?)```", section, re.DOTALL)[1].replace("s3://acme/bank", archive)
+    monkeypatch.setattr("bankd.open_bank", partial(open_bank, backup_interval_s=60))
 
-    def start(name):
-        names = {"archive": archive, "folder": tmp_path / name}
-        exec(code.replace('"my-bank"', "folder"), names)
-        return stack.enter_context(names["bank"])
-
-    def confirm(bank):
-        pay(bank)
-        return outcome_of(bank.backup.wait)
+    def start(disk):
+        (tmp_path / disk).mkdir(exist_ok=True)
+        monkeypatch.chdir(tmp_path / disk)
+        exec(code, names := {})
+        bank = stack.enter_context(names["bank"])
+        bank.create_account("cards", floor=NO_FLOOR, tx_id="open-cards")
+        bank.create_account("shop", tx_id="open-shop")
+        return bank
 
     run(folder, archive)
     with ExitStack() as stack:
-        idle, serving = start("idle"), start("serving")
-        assert confirm(serving) == "ok"
-        idle.close()
-        start("rolled back").close()
-        assert confirm(serving) == "ok"
-        late = start("late")
-        assert (confirm(serving), outcome_of(late.backup.wait)) == ("ok", "BankReplaced")
-        late.close()
-        new = start("new")
-        assert new.get_balance("bob").balance == 4
-        assert (confirm(new), confirm(serving)) == ("ok", "ArchiveForked")
-        assert outcome_of(lambda: start("next")) == "ArchiveForked"
+        yield start
+
+
+def confirm(bank):
+    pay(bank)
+    return outcome_of(bank.backup.wait)
+
+
+@pytest.mark.faults
+def test_instances_that_follow_each_other_as_the_manual_says_lose_nothing(start, archive):
+    for number, disk in enumerate(["first", "second", "second", "third"]):
+        with start(disk) as bank:
+            assert bank.get_balance("bob").balance == 1 + number
+            assert number == 0 or bank.get_transaction(f"declined-{number - 1}") is not None
+            assert confirm(bank) == "ok"
+            bank.try_transfer("shop", "bob", 1, tx_id=f"declined-{number}")
+    assert Archive(archive).check().ok
+
+
+@pytest.mark.faults
+def test_instances_that_overlap_end_as_the_manual_says(start):
+    idle = start("idle")
+    idle.backup.wait()
+    serving = start("serving")
+    assert (confirm(serving), outcome_of(idle.backup.wait)) == ("ok", "BankReplaced")
+    idle.close()
+    start("rolled back").close()
+    assert confirm(serving) == "ok"
+    late = start("late")
+    assert (confirm(serving), outcome_of(late.backup.wait)) == ("ok", "BankReplaced")
+    late.close()
+    new = start("new")
+    assert new.get_balance("bob").balance == 4
+    assert (confirm(new), confirm(serving)) == ("ok", "ArchiveForked")
+    with pytest.raises(ArchiveForked) as fork:
+        start("next")
+    assert re.findall(r"/([a-z ]+)/my-bank", str(fork.value)) == ["serving", "new"]
+
+
+@pytest.mark.faults
+def test_a_refused_command_prints_its_refusal_once(folder, in_folder, tmp_path):
+    run(folder, in_folder)
+    run(shutil.copytree(folder, tmp_path / "copy"), in_folder)
+    result = bankctl("--data", str(folder), "backup", "run", in_folder, "--once")
+    assert [line.split(": ")[:2] for line in result.err.splitlines()] == [["error", "BANK_REPLACED"]]
