@@ -289,7 +289,7 @@ class ArchiveComparison:
         return len(self.heads_after) > 1 or (self.own is None and self.verdict is Verdict.DIVERGED)
 
     @property
-    def rests(self) -> bool:
+    def is_dormant(self) -> bool:
         """Whether the bank must put nothing into the archive, because it has no write to add, and is no head.
 
         Its starts and expiries would otherwise begin timelines that compete with the real bank's.

@@ -7,7 +7,7 @@ There are three jobs, so that none waits for another:
     save_base    stores a snapshot and its history files, when a timeline begins and then from time to time (bases.py)
 
 Each call does one round of its job as `Work` (storage/replica/jobs.py), and returns whether the next round should
-follow at once. The jobs take turns only at their steps. Any step may raise, and the next round then tries again.
+follow at once. The jobs alternate only at their steps. Any step may raise, and the next round then tries again.
 
 There is no lease. A log object is named by its first index, and is written with "create only". So of two shippers only
 one creates it. The other compares the digests, and goes on after it. A put whose answer was lost is the same case.
@@ -44,7 +44,7 @@ INTERVAL_S: Final = 1.0
 INTERVAL_S_MIN: Final = 0.1
 INTERVAL_S_MAX: Final = 3600.0
 RENEW_S: Final = 30.0  # between two writes of CURRENT
-FRESH_S: Final = 1.0  # A shipper that gets its turn so soon after `prepare` does not read the archive again.
+FRESH_S: Final = 1.0  # A shipper that gets the lock so soon after `prepare` does not read the archive again.
 BUSY_PAGE_BYTES: Final = 1 << 20  # A bank that writes so much between two reads keeps its log for less than a second.
 
 
@@ -98,10 +98,10 @@ class Shipper:
         self._final_ticket: float = inf
         self._prepared: tuple[ArchiveComparison | None, float] = None, -inf  # what `prepare` has read, and when
         self._judged_ticket = 0  # the last one from before the bank was compared with the archive
-        self._rests_until_s = -inf
+        self._dormant_until_s = -inf
 
     def prepare(self) -> Work[bool]:
-        """Check the archive. `ship` does so, too. This job is for a shipper that waits for its turn to work."""
+        """Check the archive. `ship` does so, too. This job is for a shipper that waits for the lock of its folder."""
         self._prepared = (yield from self._accept_archive()), self._clocks.monotonic_s()
         return False
 
@@ -196,14 +196,14 @@ class Shipper:
         return comparison
 
     def _join(self) -> Work[bool]:
-        if (yield from self._goes_on_resting()):
+        if (yield from self._stays_dormant()):
             return False
         (comparison, prepared_at_s), self._prepared = self._prepared, (None, -inf)
         if comparison is None or self._clocks.monotonic_s() > prepared_at_s + FRESH_S:
             comparison = yield from self._accept_archive()
-        self.joiner.resting_at = None
+        self.joiner.dormant_at = None
         if comparison is not None and self.joiner.must_rest(comparison):
-            self.joiner.resting_at, self._rests_until_s = comparison.now, self._clocks.monotonic_s() + RENEW_S
+            self.joiner.dormant_at, self._dormant_until_s = comparison.now, self._clocks.monotonic_s() + RENEW_S
             self.answer = Answer(self._judged_ticket, comparison.now, self.joiner.conflict)
             return True
         if comparison is None or (timeline := (yield from self.joiner.join(comparison))) is None:
@@ -223,17 +223,17 @@ class Shipper:
         self._notes.note_position(self.shipment.position)
         return True
 
-    def _goes_on_resting(self) -> Work[bool]:
+    def _stays_dormant(self) -> Work[bool]:
         """A client's write or a ticket ends a rest, and so does the time for the next look at the archive."""
-        if (before := self.joiner.resting_at) is None:
+        if (before := self.joiner.dormant_at) is None:
             return False
         now, _ = yield from newest_since(self._source, before, self._clocks.wall_ns())
         if now.last_write != before.last_write:
-            return False  # `resting_at` stays, or the write would count as stored if the store is down now.
-        self.joiner.resting_at = now
+            return False  # `dormant_at` stays, or the write would count as stored if the store is down now.
+        self.joiner.dormant_at = now
         if self.joiner.conflict is None:
             self.restorable = now
-        return self.answer.ticket == self._last_ticket and self._clocks.monotonic_s() < self._rests_until_s
+        return self.answer.ticket == self._last_ticket and self._clocks.monotonic_s() < self._dormant_until_s
 
     def _is_put_due(self, shipment: Shipment) -> bool:
         waiting = shipment.buffer

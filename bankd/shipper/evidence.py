@@ -66,7 +66,7 @@ def _is_idle_since(known: Point, page: LogPage) -> bool:
 def _last_covered(source: LogSource, notes: Notes) -> Work[Point | None]:
     """Return the state in the folder's last report of progress, if the bank has or had that state.
 
-    A bank that rests ships nothing, so its position falls behind. The report then has the newer name of its history.
+    A dormant bank ships nothing, so its position falls behind. The report then has the newer name of its history.
     """
     covered = None if (progress := notes.progress()) is None else progress.covered
     if covered is None or not covered.write_digest:

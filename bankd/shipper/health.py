@@ -30,7 +30,7 @@ class Health:
     _warn: Callable[[str], None]
     _inform: Callable[[str], None]
     failure_counts: Counter[str] = attrs.field(factory=Counter)
-    working_since_s: float = inf  # when this shipper got its turn
+    working_since_s: float = inf  # when this shipper got the lock of its folder
     asked_at_s: float = inf  # when `ship` sent the request that it waits for
     warns_of_conflict: bool = True  # False while a command may end with the conflict as its error
     _failures: dict[str, Exception] = attrs.field(factory=dict)  # of the jobs whose last round failed

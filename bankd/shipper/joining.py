@@ -63,7 +63,7 @@ class Joiner:
     damaged: int = 0  # a timeline that must not be continued, although its ends are sound
     differing: set[int] = attrs.field(factory=set)  # timelines with another history; the nodes soon forget the proof
     conflict: NodeError | None = None  # why a restore does not give this bank
-    resting_at: Point | None = None  # the bank's newest state, while it rests (`ArchiveComparison.rests`)
+    dormant_at: Point | None = None  # the bank's newest state, while it is dormant (`ArchiveComparison.is_dormant`)
     _joined: ArchiveComparison | None = None  # the archive as this shipper has last accepted it
     _is_probed: bool = False
     _waits_for_account: bool = False  # The place is empty and usable, so it need not be asked again.
@@ -161,12 +161,12 @@ class Joiner:
         return (yield from io_step(partial(self._source.read_log, NO_ENTRIES))).first_account
 
     def _compare(self) -> Work[ArchiveComparison]:
-        return compare(self._source, self._catalog, self._notes, self.differing, self.resting_at)
+        return compare(self._source, self._catalog, self._notes, self.differing, self.dormant_at)
 
     # Choosing a timeline
 
     def must_rest(self, comparison: ArchiveComparison) -> bool:
-        return comparison.rests and not self.is_kept and not self._must_repair
+        return comparison.is_dormant and not self.is_kept and not self._must_repair
 
     def join(self, comparison: ArchiveComparison) -> Work[Timeline | None]:
         """Return the timeline to continue, which may be new, or None if it is too early to say.

@@ -39,7 +39,7 @@ def conflict_of(comparison: ArchiveComparison) -> NodeError | None:
     """Return what `wait` raises: why a restore does not give this bank even if it ships everything."""
     if (replacement := refusal_while_running(comparison)) is not None:
         return error_of(replacement, comparison)
-    if comparison.verdict is Verdict.OUTDATED and comparison.rests:
+    if comparison.verdict is Verdict.OUTDATED and comparison.is_dormant:
         return error_of(_gone_on_in(comparison.heads[-1], comparison), comparison)
     return fork_error(comparison.heads_after) if comparison.is_forked else None
 

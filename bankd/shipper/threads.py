@@ -1,6 +1,6 @@
 """Run the three jobs of a shipper, each in a thread, and try again after their failures.
 
-A thread holds one lock while it runs the core, and releases it for each step. So the jobs take turns exactly where
+A thread holds one lock while it runs the core, and releases it for each step. So the jobs alternate exactly where
 they do in the simulation. The threads are daemons: a store that hangs must not keep a program from ending.
 """
 
@@ -42,7 +42,7 @@ NOTE_PROGRESS_S: Final = 0.5  # how often the other processes of a folder are to
 class RunningShipper:
     """A shipper at work. It uses `bank`, `store` and `notes` until `stop`, and closes them when its last thread ends.
 
-    `warn` and `inform` get sentences for the log. While `has_turn` returns False, it only checks the archive, and ships
+    `warn` and `inform` get sentences for the log. While `may_ship` returns False, it only checks the archive, and ships
     for the callers of `requesting`.
     """
 
@@ -55,7 +55,7 @@ class RunningShipper:
         *,
         warn: Callable[[str], None],
         inform: Callable[[str], None],
-        has_turn: Callable[[], bool] = lambda: True,
+        may_ship: Callable[[], bool] = lambda: True,
         repair: bool = False,
     ) -> None:
         self._nodes, clocks = Nodes(bank), Clocks(real_monotonic, time.time_ns)
@@ -65,7 +65,7 @@ class RunningShipper:
         self.health = Health(self.core, store.location, interval_s, clocks, warn, inform)
         self.is_stopped = False
         self._bank, self._store, self._notes = bank, store, notes
-        self._has_turn = has_turn
+        self._may_ship = may_ship
         self._lock = threading.Lock()  # Ctrl-C can leave a Condition locked in `with`, but not a plain lock.
         self._pause = threading.Condition(self._lock)
         self._tickets: set[int] = set()  # of the callers who still wait
@@ -165,7 +165,7 @@ class RunningShipper:
 
     def _run_round(self, job: Callable[[], Work[bool]]) -> bool:
         step = self._take_timed_step if job == self.core.ship else self._take_step
-        if self._has_turn() or self._tickets:
+        if self._may_ship() or self._tickets:
             return run_steps(job(), step)
         if job == self.core.ship and not self.core.is_prepared:
             return run_steps(self.core.prepare(), step)
@@ -189,8 +189,8 @@ class RunningShipper:
             self._lock.acquire()
 
     def _report(self) -> None:
-        """Write to the log and to the notes. Only the shipper that has the turn does so."""
-        if not self._has_turn():
+        """Write to the log and to the notes. Only the one with the shipper lock does so."""
+        if not self._may_ship():
             return
         now_s = real_monotonic()
         self.health.working_since_s = min(self.health.working_since_s, now_s)

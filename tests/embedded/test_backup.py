@@ -10,7 +10,7 @@ import pytest
 
 from bankd.backup import Archive
 from bankd.embedded import backup, backup_locks, open_bank, open_bank_async
-from bankd.embedded.backup_locks import Turn, UnshippedWrites
+from bankd.embedded.backup_locks import ShipperLock, UnshippedWrites
 from bankd.errors import ArchiveForeign, ArchiveUnreachable, ArchiveUnusable, BankReplaced, NodeError, Unavailable
 from bankd.shipper.folder_notes import FolderNotes
 from bankd.storage.archive.folder_store import FolderStore
@@ -87,7 +87,7 @@ def test_old_folder_is_refused_as_soon_as_the_restored_bank_is_open(folder, arch
         pay_blocking(folder, archive)
 
 
-def test_wait_ships_without_the_turn_and_the_next_client_gets_the_turn(folder, archive):
+def test_wait_ships_without_the_lock_and_the_next_client_gets_the_lock(folder, archive):
     with opened(folder, archive, shared=True) as first, opened(folder, archive, shared=True) as second:
         index = pay(second)
         second.backup.wait()
@@ -249,12 +249,12 @@ def test_empty_bank_waits_longer_for_a_slow_store(tmp_path, archive, monkeypatch
 # The locks
 
 
-def test_one_claim_has_the_turn_at_a_time_unless_there_is_no_lock_file(tmp_path):
-    first, second, third = turns = Turn(), Turn(), Turn()
+def test_one_claim_has_the_lock_at_a_time_unless_there_is_no_lock_file(tmp_path):
+    first, second, third = locks = ShipperLock(), ShipperLock(), ShipperLock()
     assert not first.take()
-    for turn, path in zip(turns, ["lock", "lock", "missing/lock"], strict=True):
-        turn.queue(tmp_path / path)
-    assert [turn.take() for turn in turns * 2] == [True, False, True] * 2
+    for lock, path in zip(locks, ["lock", "lock", "missing/lock"], strict=True):
+        lock.queue(tmp_path / path)
+    assert [lock.take() for lock in locks * 2] == [True, False, True] * 2
     first.pass_on()
     assert second.take()
     second.pass_on()
@@ -262,7 +262,7 @@ def test_one_claim_has_the_turn_at_a_time_unless_there_is_no_lock_file(tmp_path)
 
 
 def test_write_warns_once_if_the_folder_has_an_archive_and_no_shipper(folder, monkeypatch):
-    warnings, turn, lock_path = [], Turn(), FolderNotes("/archive", folder).lock_path
+    warnings, lock, lock_path = [], ShipperLock(), FolderNotes("/archive", folder).lock_path
     writes = UnshippedWrites(folder, warnings.append)
 
     def warnings_after_a_write_at(time_s):
@@ -271,10 +271,10 @@ def test_write_warns_once_if_the_folder_has_an_archive_and_no_shipper(folder, mo
         return len(warnings)
 
     assert warnings_after_a_write_at(0) == 0
-    turn.queue(lock_path)
-    turn.take()
+    lock.queue(lock_path)
+    lock.take()
     assert warnings_after_a_write_at(1) == 0
-    turn.pass_on()
+    lock.pass_on()
     assert [warnings_after_a_write_at(time_s) for time_s in (1.5, 2, 9)] == [0, 1, 1]
 
 

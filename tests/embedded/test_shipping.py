@@ -85,16 +85,16 @@ def is_restored(shipping):
     shipping.notes.restore = RestoreNote(5, ())
 
 
-def rests(shipping):
-    shipping.shipper.core.joiner.resting_at = point(5, 0)
+def is_dormant(shipping):
+    shipping.shipper.core.joiner.dormant_at = point(5, 0)
 
 
 def begins_a_timeline(shipping):
     shipping.notes.position = lambda: "the first position"
 
 
-def has_turn(shipping):
-    shipping.queue_for_turn()
+def has_lock(shipping):
+    shipping.queue_for_lock()
 
 
 def stops(shipping):
@@ -168,7 +168,7 @@ def finished(shipping):
     shipping.finish(1)
 
 
-RESTORED = [is_restored, is_prepared, has_turn]
+RESTORED = [is_restored, is_prepared, has_lock]
 
 
 @pytest.mark.parametrize(
@@ -178,11 +178,11 @@ RESTORED = [is_restored, is_prepared, has_turn]
         *((prepared, [step], False) for step in (is_prepared, fails, stops)),
         (announced, RESTORED, True),
         *((announced, [step for step in RESTORED if step is not missing], False) for missing in RESTORED),
-        *((announced, [*RESTORED, step], False) for step in (begins_a_timeline, rests, fails, stops)),
+        *((announced, [*RESTORED, step], False) for step in (begins_a_timeline, is_dormant, fails, stops)),
         (finished, [], False),
-        (finished, [has_turn], True),
-        (finished, [has_turn, is_replaced], True),
-        (finished, [has_turn, is_replaced, gets_a_note], False),
+        (finished, [has_lock], True),
+        (finished, [has_lock, is_replaced], True),
+        (finished, [has_lock, is_replaced, gets_a_note], False),
     ],
     ids=name_of,
 )
@@ -198,26 +198,26 @@ def test_opening_and_closing_wait_only_while_the_store_can_still_answer(wait, st
 
 
 def test_bank_counts_as_running_only_from_its_verdict_to_its_end(shipping):
-    has_turn(shipping)
-    assert (shipping.has_turn, shipping.notes.is_running()) == (True, False)
+    has_lock(shipping)
+    assert (shipping.has_lock, shipping.notes.is_running()) == (True, False)
     is_prepared(shipping)
-    shipping._take_turn()
+    shipping._take_lock()
     assert shipping.notes.is_running()
     stops(shipping)
     assert not shipping.notes.is_running()
 
 
 def test_opening_that_has_shipped_nothing_does_not_count_as_shipped(shipping, new_shipping):
-    has_turn(shipping)
+    has_lock(shipping)
     assert not new_shipping().notes.has_shipped
 
 
-@pytest.mark.parametrize("steps", [[stops, has_turn], [has_turn, finished]], ids=name_of)
-def test_turn_is_free_after_a_cancelled_opening_and_during_the_last_put(steps, shipping, new_shipping):
+@pytest.mark.parametrize("steps", [[stops, has_lock], [has_lock, finished]], ids=name_of)
+def test_lock_is_free_after_a_cancelled_opening_and_during_the_last_put(steps, shipping, new_shipping):
     shipping.shipper.wait_for_store = lambda *_: None
     take(steps, shipping)
-    has_turn(other := new_shipping())
-    assert other.has_turn
+    has_lock(other := new_shipping())
+    assert other.has_lock
 
 
 # The status
@@ -230,7 +230,7 @@ def assert_status(shipping, index, behind_s, words):
 
 
 def test_status_of_the_process_that_ships(shipping):
-    has_turn(shipping)
+    has_lock(shipping)
     assert_status(shipping, 0, 100, "no base")
     shipping.shipper.core.lost_ns = ago(40)
     fails(shipping)
@@ -258,8 +258,8 @@ def test_status_of_the_process_that_ships(shipping):
 )
 def test_status_of_another_process_adds_what_its_own_waits_have_found(reported, own, answer, expected, new_shipping):
     ships, waits = new_shipping(), new_shipping()
-    has_turn(ships)
-    has_turn(waits)
+    has_lock(ships)
+    has_lock(waits)
     if reported is not None:
         ships.notes.note_progress(reported)
     waits.shipper.core.restorable, waits.shipper.core.answer = own, answer
@@ -267,8 +267,8 @@ def test_status_of_another_process_adds_what_its_own_waits_have_found(reported, 
 
 
 def test_status_begins_with_what_the_last_shipper_has_reported(shipping, new_shipping):
-    has_turn(shipping)
+    has_lock(shipping)
     shipping.notes.note_progress(Progress(point(5, 9), None, ago(50)))
     stops(shipping)
-    has_turn(later := new_shipping())
+    has_lock(later := new_shipping())
     assert_status(later, 5, 9, None)

@@ -127,7 +127,7 @@ class History:
         assert self.run_until(lambda: shipper.is_prepared or shipper.joiner.conflict)
         if folder.note is None:
             assert was_current or self.is_of_clusters, "a folder that lacks a payment has opened"
-            self.run_until(lambda: folder.restore is None or folder.position() or shipper.joiner.resting_at)
+            self.run_until(lambda: folder.restore is None or folder.position() or shipper.joiner.dormant_at)
             return
         self.observe()
         assert folder.may_yield or not self.model.is_current(self.payments(folder)), "a current folder was refused"

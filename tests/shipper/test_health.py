@@ -66,7 +66,7 @@ def test_a_request_that_hangs_is_a_problem(world):
     assert "has had no answer" in problem_after(world, 0.2)
 
 
-def test_the_time_before_its_turn_is_no_lag_of_a_shipper(world):
+def test_the_time_before_it_has_the_lock_is_no_lag_of_a_shipper(world):
     assert problem_after(world, 3600) is not None
     world.health.working_since_s = world.now_ns / S
     assert problem_after(world, 1) is None

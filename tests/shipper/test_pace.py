@@ -128,7 +128,7 @@ def test_of_two_shippers_the_slower_one_goes_on_after_the_object_of_the_faster(w
 
 
 @pytest.mark.parametrize(("after_s", "reads_again"), [(FRESH_S / 2, False), (2 * FRESH_S, True)])
-def test_a_shipper_that_gets_its_turn_late_reads_the_archive_again(world, after_s, reads_again):
+def test_a_shipper_that_gets_the_lock_late_reads_the_archive_again(world, after_s, reads_again):
     shipper = world.start_shipper()
     run_steps(shipper.prepare())
     world.now_ns += int(after_s * S)
@@ -137,7 +137,7 @@ def test_a_shipper_that_gets_its_turn_late_reads_the_archive_again(world, after_
     assert (shipper.shipment.timeline, "get BANK" in counted) == (1, reads_again)
 
 
-def test_a_bank_that_rests_asks_the_store_only_for_a_caller_or_from_time_to_time(world):
+def test_a_dormant_bank_asks_the_store_only_for_a_caller_or_from_time_to_time(world):
     other = world.start_shipper(world.bank.restored(world.bank.index, 1))
     world.run(2)
     world.kill(other)

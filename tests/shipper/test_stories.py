@@ -71,7 +71,7 @@ def test_a_folder_that_is_not_the_bank_does_not_open(story):
     after_a_copy_has_shipped_its_writes="""
         run a; pay a; pay a; pay a; pay a; pay a; copy a b; open b; expire b; close b; pay a; run a
         heads -> aaaaaaaa.; warnings -> none; open b -> BankReplaced""",
-    after_a_snapshot_has_hidden_the_expiry_of_a_copy_that_rested="""
+    after_a_snapshot_has_hidden_the_expiry_of_a_dormant_copy="""
         run a; copy a b; forget a; open a; close a; open b; expire b; close b; forget b; open b; close b
         run a; heads -> aa.""",
     after_that_copy_has_expired_another_hold="""
@@ -188,7 +188,7 @@ def test_what_lifts_a_refusal(story):
         open a; pay a; wait a; restore b; run b; lose 2/ORIGIN; pay a; wait a -> ArchiveForked""",
     a_copy_takes_a_rotten_object_for_its_own="""
         open a; pay a; wait a; copy a b; pay a; wait a; rot log; pay b; repair b; wait a -> ArchiveForked""",
-    a_bank_that_rests="""
+    a_dormant_bank="""
         open a; pay a; wait a; restore b; open b; wait a; expire a; idle 1; covers a -> a.
         pay b; wait b; idle 40; status a -> BankReplaced; timelines -> first restore.""",
     a_bank_that_does_not_wait="open a; pay a; wait a; restore b; run b; idle 40; status a -> BankReplaced",

@@ -74,14 +74,14 @@ def test_an_idle_shipper_shows_that_it_is_not_frozen(world, monkeypatch):
     wait_until("it reports again", lambda: len(world.noted) > reports + 2)
 
 
-def test_without_its_turn_a_shipper_checks_the_archive_and_ships_only_for_its_callers(world):
+def test_without_the_lock_a_shipper_checks_the_archive_and_ships_only_for_its_callers(world):
     def wait_some_rounds():
         rounds.clear()
         wait_until("each job has had some rounds", lambda: len(rounds) > 30)
 
     rounds, reads, get = [], [], world.store.get
     world.store.get = lambda name, *size: reads.append(name) or get(name, *size)
-    shipper = world.start(has_turn=lambda: bool(rounds.append(1)))
+    shipper = world.start(may_ship=lambda: bool(rounds.append(1)))
     assert shipper.wait_until(lambda: shipper.core.is_prepared, GIVE_UP_S)
     wait_some_rounds()
     assert (world.timelines(), reads.count(objects.CHOICE)) == ([], 2)  # `timelines` has read it, too.

@@ -105,7 +105,7 @@ def test_a_write_that_ends_a_rest_is_not_called_restorable_while_the_store_is_do
     ship(world, bank.restored(bank.index, 0))
     shipper.request()
     world.run(3)
-    assert shipper.joiner.resting_at is not None
+    assert shipper.joiner.dormant_at is not None
 
     def is_down(*arguments):
         raise ArchiveUnreachable("the store is down")
