@@ -47,7 +47,7 @@ TRIALS = {
     "django": (*SQL_TESTS, "-k", "django-sqlite"),
     "otel": (
         *("tests/wire/tracing", "tests/faults/in_process/test_tracing.py", "tests/server/gateway/test_tracing.py"),
-        *named("tests/faults/processes/test_tracing.py", "program_and_trace_of_the_page"),
+        *named("tests/faults/processes/test_tracing.py", "payment_gives_the_trace_of_the_page"),
     ),
     "parquet": (
         *named(
