@@ -2,6 +2,7 @@
 # `make test-long`.
 
 PY      := .venv/bin/python
+PROGRAM := .venv/.program
 STAMP   := .venv/.installed
 INSTALL := -m pip install --quiet --disable-pip-version-check --constraint constraints.txt
 PROJECT := --build-constraint constraints.txt --no-compile --editable .
@@ -40,13 +41,17 @@ help:  ## list the commands
 
 setup: $(STAMP)  ## make .venv with the project and everything that its tests need
 
-# pip before 25.1 knows no dependency groups, hence the upgrade first. The stamp comes last: an
-# interrupted setup is simply run again.
-$(STAMP): pyproject.toml constraints.txt
+# The demo needs only the program, so the tools of the tests are a second step. pip before 25.3 lacks flags that we
+# use, hence the upgrade first. Each stamp comes last: an interrupted setup is simply run again.
+$(PROGRAM): pyproject.toml constraints.txt
 	$(NEED_PYTHON)
 	$(PYTHON) -m venv --clear .venv
-	$(PY) $(INSTALL) --upgrade pip
-	$(PY) $(INSTALL) $(PROJECT) --group dev
+	$(PY) $(INSTALL) --no-compile --upgrade pip
+	$(PY) $(INSTALL) $(PROJECT)
+	@touch $@
+
+$(STAMP): $(PROGRAM)
+	$(PY) $(INSTALL) --build-constraint constraints.txt --no-compile --group dev
 	@touch $@
 
 # It takes .venv as it is: after a change to pyproject.toml, the old constraints may allow no setup.
@@ -165,7 +170,7 @@ test-windows: $(STAMP)  ## embedded banks and the fixtures with a Python for Win
 e2e: $(STAMP)  ## only the tests that start real processes
 	$(PY) -m pytest -m processes
 
-demo: $(STAMP)  ## three real nodes, a killed leader, and the money still right
+demo: $(PROGRAM)  ## three real nodes, a killed leader, and the money still right
 	.venv/bin/bankd demo --tour
 
 bench-peers: $(STAMP)  ## the same work on PostgreSQL, etcd and this project; ROWS=one-caller,reads ROUNDS=3 SECONDS=2 choose
