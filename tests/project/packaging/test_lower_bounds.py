@@ -21,6 +21,7 @@ TOOLS = (
     "aiosqlite<0.22",  # The oldest SQLAlchemy cannot stop the threads of newer ones.
     "asyncpg",
     "duckdb",
+    "grpcio-status",
     "httpx",
     "hypothesis",
     "jsonschema-rs",
