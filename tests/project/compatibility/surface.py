@@ -67,7 +67,7 @@ PROTOS = ("bank", "cluster", "entry", "gossip", "ledger", "raft", "snapshot", "s
 
 def surface():
     """What each name is."""
-    parts = (python, commands, configuration, protocol, routes, loggers, reasons_and_events)
+    parts = (python, commands, configuration, protocol, routes, loggers, reasons_and_events, metrics_and_alerts)
     return dict(sorted(entry for part in parts for entry in part()))
 
 
@@ -285,6 +285,14 @@ def reasons_and_events():
                     events[event].update(re.findall(r"(\w+)=", keys))
     yield from ((f"reason {reason}", " ".join(sorted(codes))) for reason, codes in reasons.items())
     yield from ((f"event {event}", " ".join(["event", *sorted(keys)])) for event, keys in events.items())
+
+
+def metrics_and_alerts():
+    for module, text in sources():
+        if module.endswith(".metrics"):
+            yield from ((f"metric {name}", "metric") for name in re.findall(r'"(bank_\w+)"', text))
+    for name in re.findall(r"- alert: (\w+)", (ROOT / "deploy/prometheus/alerts.yml").read_text()):
+        yield f"alert {name}", "alert"
 
 
 def is_code(node):
