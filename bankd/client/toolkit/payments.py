@@ -209,9 +209,10 @@ def _amount_function(holds: Mapping[str, Hold]) -> Callable[[Transfer], int]:
 def amounts_in(payment: Payment) -> set[tuple[str, int]]:
     """Return each figure that a person may call its amount, with the code of the currency.
 
-    These are the amount of a leg, the total of all, and what one account paid or got.
+    These are the amount of a leg, the total of all, what one account paid or got, and the net amount of a prefix.
     """
     amounts = {(leg.currency, figure(leg)) for leg in payment.legs} | {*payment.totals.items()}
+    amounts.update((code, abs(amount)) for code, amount in payment.net_amounts.items() if amount)
     for of_currency in (*add_up(payment.legs), *sums_of(payment.legs, payment.holds)):
         changes = [abs(change) for account in of_currency.got if (change := of_currency.change(account))]
         figures = [of_currency.total, *of_currency.paid.values(), *of_currency.got.values(), *changes]

@@ -112,7 +112,18 @@ class _Results:
         self.parts.append(Part("Accounts with a name that begins with this", "accounts", {"name": name}, further))
 
     async def _with_whole_name(self, name: str, limit: int) -> Found[Account]:
-        return await find_named(self.visit.bank, name, lambda one: has_name(one, f"{name}:"), limit=limit, share=SHARE)
+        """Find ids with this whole part. Those that begin with it come first, or `branch:1:fees` would hide `fees`."""
+
+        def is_whole(account: Account) -> bool:
+            return has_name(account, f"{name}:")
+
+        leading: list[Account] = []
+        for prefix in (name, f"{name}:"):
+            with suppress(ValueError, InvalidArgument, NotAllowed):  # It may be no prefix, or not the tenant's.
+                leading += (await find_accounts(self.visit.bank, prefix=prefix, limit=1, share=SHARE)).rows
+        named = await find_named(self.visit.bank, name, is_whole, limit=limit, share=SHARE)
+        by_id = {one.account: one for one in (*filter(is_whole, leading), *named.rows)}
+        return attrs.evolve(named, rows=[*by_id.values()])
 
     async def _read_as_name_and_amount(self, text: str, day: date | None) -> bool:
         """Search `ann 21.60` and `21.60 ann` in Ann's accounts. Return whether the text names any accounts."""

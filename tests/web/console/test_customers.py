@@ -123,6 +123,7 @@ def bank(folder):
     with open_bank(folder, shared=True) as bank:
         credits = [f"credit:{number}:{kind}" for number in (4, 42, *range(420, 430)) for kind in ("paid", "promo")]
         others = ["421:x", "loan:42", "loan:420", "wallet:ann", "wallet:anna", "points:ann:gift", "fees"]
+        others += [f"branch:{number}:{kind}" for number in range(100, 130) for kind in ("fees", "loan")]
         bank.submit([legs.open("cards", floor=NO_FLOOR), *map(legs.open, credits + others)])
         for account in ("wallet:ann", "wallet:anna", "points:ann:gift", "credit:42:paid", "credit:420:paid"):
             bank.transfer("cards", account, 21_60, tx_id=account.replace(":", "-"))
@@ -182,6 +183,11 @@ def test_whole_parts_of_an_id_come_first(web, monkeypatch, text, first, is_large
     assert "Balance 21.60" in text_of(follow(web, page, "Totals and payments of <bdi>credit:42:</bdi>…"))
 
 
+@pytest.mark.parametrize(("text", "first"), [("fees", "fees"), ("loan", "loan:42")])
+def test_many_ids_that_end_with_a_name_do_not_hide_the_id_that_begins_with_it(web, text, first):
+    assert re.findall(r"(\S+) Open", read(web, "/search", q=text))[:2] == [first, f"branch:100:{text}"]
+
+
 @pytest.mark.parametrize(
     ("text", "found"),
     [
@@ -189,6 +195,8 @@ def test_whole_parts_of_an_id_come_first(web, monkeypatch, text, first, is_large
         ("42 21.60", ["credit-42-paid"]),
         ("credit:42: 21.60", ["credit-42-paid"]),
         ("ann 21.61", []),
+        ("4 18.00", ["sale"]),  # The customer's line shows 18.00, but no leg and no single account does.
+        ("fees 2.00", ["sale"]),
     ],
 )
 def test_a_name_with_an_amount_finds_only_the_payments_of_that_customer(web, text, found):
