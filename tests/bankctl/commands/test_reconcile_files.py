@@ -56,7 +56,8 @@ def test_advice_keeps_a_debit_below_zero(cell):
 
 
 @pytest.mark.parametrize(
-    "cell", ["--", "---", " -- ", "$--", "-,--", "'--", "——", "N/A", "n/a", "NA", "n.a.", "null", "None"]
+    "cell",
+    ["--", "---", " -- ", "$--", "\\--", "￥--", "-,--", "'--", "——", "N/A", "n/a", "NA", "n.a.", "null", "None"],
 )
 def test_a_placeholder_is_read_as_an_empty_cell(cell):
     assert read(f"reference;debit;credit\na1;{cell};125.00\nb2;30.00;{cell}\n") == (BOTH, "")

@@ -40,7 +40,9 @@ TITLE_CHARS_MAX: Final = 100_000
 REMEMBERED_KEYS: Final = 64  # The objects of a JSON file have few different sets of keys.
 
 # What exports write into a cell that has no amount. A single dash is 0. #N/A is an error of a spreadsheet, and a fault.
-_PLACEHOLDER: Final = re.compile(r"[$€£¥]? ?(?:[-–—]{2,}|-+[.,]-+)|n/?a|n\. ?a\.?|none|null|nil|nan", re.IGNORECASE)
+_PLACEHOLDER: Final = re.compile(
+    r"[$€£¥￥₩\\]? ?(?:[-–—]{2,}|-+[.,]-+)|n/?a|n\. ?a\.?|none|null|nil|nan", re.IGNORECASE
+)
 
 NamedCells = dict[str, object]
 
