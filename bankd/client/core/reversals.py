@@ -19,6 +19,7 @@ from bankd.base.text.times import rfc3339
 from bankd.client.core import shares
 from bankd.client.core.refusals import id_conflict, nothing_to_reverse, repeat_note
 from bankd.client.results import Transfer
+from bankd.client.toolkit.answers import wildcard_note
 from bankd.client.toolkit.party import WHOLE_BANK, payers_of
 from bankd.client.toolkit.refunds import Part, Refund
 from bankd.client.toolkit.totals import has_moved
@@ -106,8 +107,10 @@ def _all_that_is_left(part: Part, refund: Refund) -> Plan:
         why = "was reversed already"
     elif any(leg.ok and leg.kind is LegKind.HOLD for leg in part.legs):
         why = "moved no money (a hold is released, and only its captures are reversed)"
-    else:
+    elif part.legs:
         why = "moved no money"
+    else:
+        why = f"moved no money{wildcard_note(part.party.prefix)}"
     raise nothing_to_reverse(part.original.tx_id, f"{part.name} {why}", refund.amount or 0)
 
 

@@ -12,6 +12,7 @@ from typing import Final
 import attrs
 
 from bankd.client.sending.explanations import add_note, allowance
+from bankd.client.toolkit.answers import wildcard_note
 from bankd.client.toolkit.arguments import text
 from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.commands import AccountRecord
@@ -69,8 +70,8 @@ def choose(prefix: str, accounts: Sequence[AccountRecord], target: str, amount: 
     faults = partial(_faults, code)
     others = [one for one in accounts if one.account != target]
     if not others:
-        but = " other than the target" if accounts else ""
-        message = f"no account{but} begins with {prefix!r}, so nothing was sent"
+        but, note = (" other than the target", "") if accounts else ("", wildcard_note(prefix))
+        message = f"no account{but} begins with {prefix!r}, so nothing was sent{note}"
         raise to_error(refuse("NO_SOURCES", message, prefix=prefix, **_all_missing(amount)))
     # The list is in byte order, which the sort keeps among equals.
     usable = sorted([one for one in others if not any(faults(one))], key=lambda one: one.spend_until)

@@ -10,6 +10,7 @@ from bankd.types import AtLeast, Bounded, ReadMode
 from bankd.values.json_result import Json
 
 NOT_SENT: Final = Refusal(Code.UNAVAILABLE, "NOT_SENT", "not sent", retryable=True)  # after an earlier failure
+NO_WILDCARD: Final = "unlike a pattern of a chart, a prefix takes no *"
 PREFIX_LOGGER: Final = "bankd.client.prefix"
 REPEATED_END: Final = ", nothing moved now)"  # how the message of a repeated refusal ends
 
@@ -36,8 +37,15 @@ def warn_of_wildcard(prefix: object) -> None:
         import logging  # Programs that never get here start faster without it.
 
         advice = f"write {start!r}" if (start := prefix.rstrip("*")) else "leave it out"
-        sentence = "the prefix %r selects nothing: unlike a pattern of a chart, a prefix takes no * (%s)"
-        logging.getLogger(PREFIX_LOGGER).warning(sentence, prefix, advice)
+        logging.getLogger(PREFIX_LOGGER).warning("the prefix %r selects nothing: %s (%s)", prefix, NO_WILDCARD, advice)
+
+
+def wildcard_note(prefix: str) -> str:
+    """Return the hint for the error of a payment or a refund whose prefix selects nothing, or "" without a `*`.
+
+    It suggests no other prefix, because "credit:ann" in place of "credit:ann*" would also move Anna's money.
+    """
+    return f" ({NO_WILDCARD})" if prefix.endswith("*") else ""
 
 
 def use_json(use: LimitUse) -> Json:

@@ -255,6 +255,7 @@ def test_part_is_refused_if_only_the_commission_is_left(bank, arguments):
         (CART, {"prefix": "s" * 129}, errors.InvalidArgument, "128 bytes"),
         (CART, {"account": "s:1", "prefix": "s:"}, ValueError, "not both"),
         (CART, {"account": "s:"}, errors.InvalidReversal, "the part of s: in transaction order moved no money"),
+        (CART, {"prefix": "s:*"}, errors.InvalidReversal, "moved no money .* a prefix takes no "),
         (CART, {"account": "fees"}, errors.InvalidArgument, "would go to s:1, which is not a payer"),
         (CART, {"account": "s:1", "amount": 1}, errors.InvalidArgument, "amount=1, pro_rata=True, account='s:1'"),
         ([*CART, ("fees", "gift", 1)], {"account": "s:1"}, errors.InvalidArgument, "fees passed money on to gift"),

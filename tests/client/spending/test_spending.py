@@ -128,6 +128,7 @@ def test_error_says_how_much_was_missing_in_all(bank, call):
     [
         ([], 1, errors.InvalidArgument, "list of sources is empty"),
         (Prefix("bob:"), 1, errors.InvalidArgument, "no account begins with 'bob:'"),
+        (Prefix("ann:*"), 1, errors.InvalidArgument, "nothing was sent .* a prefix takes no "),
         (Prefix("sh"), 1, errors.InvalidArgument, "no account other than the target"),
         (Prefix("@"), 1, errors.InvalidArgument, "no account"),
         (ANN, 0, errors.InvalidArgument, "amount must be 1 or more"),
