@@ -14,6 +14,7 @@ from tests import ROOT
 from tests.bankctl.harness import bankctl
 from tests.shipper.copy_model import CopyModel
 from tests.shipper.harness import opened, pay, run
+from tests.waiting import GIVE_UP_S
 
 pytestmark = pytest.mark.usefixtures("patience")
 
@@ -105,7 +106,7 @@ def start(folder, archive, tmp_path, monkeypatch):
     """A function that starts an instance on a disk, with the manual's code. Each instance repeats its set-up."""
     section = (ROOT / "docs/operate/backup.md").read_text().partition("## Run on disks that do not last")[2]
     code = re.search(r"```python\n(.*?)```", section, re.DOTALL)[1].replace("s3://acme/bank", archive)
-    monkeypatch.setattr("bankd.open_bank", partial(open_bank, backup_interval_s=60))
+    monkeypatch.setattr("bankd.open_bank", partial(open_bank, backup_interval_s=60, timeout_s=GIVE_UP_S))
 
     def start(disk):
         (tmp_path / disk).mkdir(exist_ok=True)
