@@ -81,7 +81,7 @@ nav:
       - Back up: docs/operate/backup.md
       - Restore: docs/operate/restore.md
       - Restore with an outbox: docs/operate/outbox.md
-      - Staging and copies: docs/operate/staging.md
+      - Copies and split brain: docs/operate/copies.md
       - Lost disks: docs/operate/lost-disks.md
       - Troubleshooting: docs/operate/troubleshooting.md
   - Reference:

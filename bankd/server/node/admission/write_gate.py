@@ -23,7 +23,7 @@ log = logging.getLogger("bankd.node.write_gate")
 # Anyone may read this text at /readyz, so it names neither the archive nor the other bank.
 FOLDER_REPLACED: Final = Shortage(
     "folder",
-    "refuses all writes with BANK_REPLACED, because another copy has taken its place (see docs/operate/restore.md)",
+    "refuses all writes with BANK_REPLACED, because another copy has taken its place (see docs/operate/copies.md)",
     refuses_writes=True,
 )
 

@@ -216,7 +216,7 @@ def test_a_long_command_shows_its_progress_on_a_terminal(archive, line):
 
 @pytest.mark.faults
 def test_the_commands_of_the_manual_work_and_print_what_it_shows(archive, old_bank):
-    page = (ROOT / "docs/operate/backup.md").read_text() + (ROOT / "docs/operate/restore.md").read_text()
+    page = "".join((ROOT / f"docs/operate/{name}.md").read_text() for name in ("backup", "restore", "copies"))
     page = page.replace("2027-", "2025-").replace("s3://acme/bank", "archive")
     lines = re.findall(r"^(?:\$ )?(bank(?:ctl backup \w+|d restore) archive.*)", page, re.MULTILINE)
     assert len(lines) >= 9

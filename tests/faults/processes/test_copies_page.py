@@ -1,4 +1,4 @@
-"""docs/operate/staging.md is played by real nodes, also with release 0.5.0 on either side of a copy."""
+"""docs/operate/copies.md is played by real nodes, also with release 0.5.0 on either side of a copy."""
 
 import shutil
 import signal
@@ -15,7 +15,7 @@ from tests.project.compatibility.program import TODAY
 from tests.project.compatibility.program import release_0_5_0 as release_0_5_0
 from tests.waiting import wait_for_line
 
-PAGE = (ROOT / "docs/operate/staging.md").read_text()
+PAGE = (ROOT / "docs/operate/copies.md").read_text()
 
 pytestmark = [pytest.mark.processes, pytest.mark.tools]
 
