@@ -355,7 +355,7 @@ def test_lone_resend_names_the_joint_one_and_a_loan_repairs_what_it_has_spoiled(
         app.client = restored
         with pytest.raises(errors.BankError, match=r"5 cannot be resent.*outbox\.resend\(other\)"):
             app.outbox.resend()
-        with pytest.raises(errors.BankError, match=r"1 cannot be resent.*one outbox alone"):
+        with pytest.raises(errors.BankError, match=r"1 cannot be resent.*one outbox alone.*transfer the missing"):
             app.outbox.resend(game.outbox)
         restored.create_account("lender", initial_balance=100)
         restored.transfer("lender", "ann", 100)

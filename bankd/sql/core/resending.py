@@ -222,6 +222,7 @@ def _differs(senders: Sequence[Sender[Any]], entry: Entry, difference: str) -> B
     if len(senders) == 1:  # To dismiss a payment that only lacks the money of another outbox would lose it.
         advice = f"if other outboxes use this bank, pass them all, as in outbox.resend(other); otherwise {advice}"
     else:
-        advice = f"an earlier resend of one outbox alone may have taken its money; {advice}"
+        loan = "transfer the missing amount to the account, resend, and transfer it back"
+        advice = f"if a resend of one outbox alone has taken its money, {loan}; otherwise {advice}"
     message = f"{entry.tx_id} cannot be resent: {difference} ({advice})"
     return failure("RESEND_DIFFERS", message, client_tx_id=entry.tx_id)
