@@ -11,7 +11,7 @@ from unittest.mock import patch
 import pytest
 import sqlalchemy as sa
 
-from bankd import Prefix, legs
+from bankd import Prefix, errors, legs
 from bankd.sql import Pending, calls
 from bankd.sql.core import database, locking
 from bankd.sql.core.database import Database
@@ -102,6 +102,39 @@ def test_send_says_what_to_do_if_its_own_request_has_locked_a_row(app, ledger, p
         with pytest.raises(Pending, match="end its transaction before begin or send"):
             app.outbox.send("a")
     assert (app.outbox.send("a").ok, app.notes(), balances_of(ledger)["bob"]) == (True, ["paid"], 1)
+
+
+@pytest.mark.usefixtures("impatient")
+@on("blocking-psycopg")
+@pytest.mark.parametrize("payment", [1, calls.spend(Prefix("an"), "bob", 1)], ids=["legs", "call"])
+def test_send_does_not_wait_forever_for_the_row_of_its_entry(app, ledger, payment):
+    app.promise("a", payment, then=None)
+    with ThreadPoolExecutor(1) as threads, app.observer.begin() as of_request:
+        of_request.execute(sa.text("SELECT 1 FROM bankd_outbox FOR UPDATE"))
+        with pytest.raises(Pending, match="end its transaction before begin or send"):
+            threads.submit(app.outbox.send, "a").result(WAIT_S)
+    assert (app.outbox.send("a").ok, balances_of(ledger)["bob"]) == (True, 1)
+
+
+@on("blocking-psycopg", "async-asyncpg")
+def test_limit_of_a_handler_also_holds_in_another_database_of_its_session(app, ledger):
+    notes, limit = apps.METADATA.tables["notes"], sa.func.current_setting("lock_timeout")
+    app.sessions.configure(binds={notes: app.sessions.kw["bind"].execution_options()})  # a second connection
+    app.outbox.on_done("look")(lambda session, tx, data: session.execute(notes.insert().values(note=limit)))
+    app.pay("a", then="look")
+    assert app.notes() == ["10s"]
+
+
+@on("blocking-sqlite", "django-sqlite")
+def test_begin_is_unavailable_if_the_earlier_handler_fails_only_at_its_commit(app, ledger):
+    app.query("CREATE TABLE parts (id int PRIMARY KEY, whole int REFERENCES parts DEFERRABLE INITIALLY DEFERRED)")
+    if isinstance(app, apps.BlockingApp):
+        sa.event.listen(app.sessions.kw["bind"], "connect", lambda driver, _: driver.execute("PRAGMA foreign_keys = 1"))
+    app.on("done", "orphan", lambda session, tx, data: app.execute(session, "INSERT INTO parts VALUES (1, 2)"))
+    app.promise("a", then="orphan", key="k")
+    with pytest.raises(errors.Unavailable, match=r"a is pending: .* IntegrityError$"), app.begin("k"):
+        pytest.fail("the block must not run")
+    assert app.states() == {"a": "pending"}
 
 
 @on("blocking-psycopg")

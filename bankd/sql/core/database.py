@@ -36,7 +36,7 @@ _PUT_CHECKPOINT: Final = """
 _FIRST_CHECKPOINT: Final = """
     INSERT INTO bankd_checkpoints (name, value) VALUES (:name, :new) ON CONFLICT (name) DO NOTHING RETURNING name"""
 _NEXT_CHECKPOINT: Final = "UPDATE bankd_checkpoints SET value = :new WHERE name = :name AND value = :old RETURNING name"
-_LIMIT_LOCK_WAITS: Final = {
+LIMIT_LOCK_WAITS: Final = {
     "postgresql": """SELECT set_config(
         'lock_timeout', coalesce(nullif(current_setting('lock_timeout'), '0'), :wait), true)""",
     "sqlite": "SELECT :wait",  # The driver limits the wait for its one lock.
@@ -96,7 +96,7 @@ class Database(ABC, Generic[S]):
 
     async def limit_lock_waits(self, session: S) -> None:
         """Let the rest of a transaction wait at most LOCK_WAIT_S for a lock, unless it has a limit already."""
-        await self.execute(session, _LIMIT_LOCK_WAITS, wait=f"{LOCK_WAIT_S}s")
+        await self.execute(session, LIMIT_LOCK_WAITS, wait=f"{LOCK_WAIT_S}s")
 
     async def execute_alone(self, statement: Statement, /, **parameters: object) -> Rows:
         """Run a statement in a transaction of its own."""

@@ -177,6 +177,16 @@ class Entries(Generic[S]):
                 await self.database.execute(session, self._limits)
             yield session
 
+    @asynccontextmanager
+    async def limited_transaction(self) -> AsyncIterator[S]:
+        """Open a transaction that waits only a limited time for a lock. Each write of `send` needs one.
+
+        The caller's own request may hold the lock. PostgreSQL sees no deadlock there: the request waits in Python.
+        """
+        async with self.transaction() as session:
+            await self.database.limit_lock_waits(session)
+            yield session
+
     # Adding
 
     async def lock(self, session: S, keys: Collection[str]) -> set[int]:
@@ -233,7 +243,8 @@ class Entries(Generic[S]):
     async def set_request(self, entry: Entry, request: str) -> bool:
         """Replace a call by its legs. Return False if another process has changed the entry since it was read."""
         update = f"UPDATE bankd_outbox SET request = :new {_IF_UNCHANGED}"
-        return bool(await self._execute_alone(update, new=request, **_unchanged(entry)))
+        async with self.limited_transaction() as session:
+            return bool(await self.database.execute(session, update, new=request, **_unchanged(entry)))
 
     async def set_content(self, session: S, old: Entry, new: Entry) -> bool:
         """Replace what `add` has stored, except for the keys. Return False if the entry has changed meanwhile."""
@@ -264,7 +275,8 @@ class Entries(Generic[S]):
     async def set_reported(self, entry: Entry) -> bool:
         """Note that a refusal is reported. Return False if another process was faster."""
         update = f"UPDATE bankd_outbox SET bank_index = 0 WHERE id = :id AND bank_index = {UNREPORTED} RETURNING id"
-        return bool(await self._execute_alone(update, id=entry.id))
+        async with self.limited_transaction() as session:
+            return bool(await self.database.execute(session, update, id=entry.id))
 
     # Checks and restores
 

@@ -15,7 +15,7 @@ older releases ignore and overwrite claims.
 import time
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 from typing import Final, Generic
 
 import attrs
@@ -46,11 +46,14 @@ class KeyLock(Generic[S]):
         entries = self._sender.entries
         try:
             while True:
-                async with entries.transaction() as session:
+                async with AsyncExitStack() as around_commit, entries.transaction() as session:
                     claims = await entries.lock(session, self._keys)
                     if earlier := [claim for claim in claims if claim < self._arrived_ns]:
                         await self._note_backoff(session, min(earlier))
                     elif ahead := await entries.last_pending(session, self._keys):
+                        # The earlier handler can fail as late as the commit, on a deferred constraint.
+                        around_commit.enter_context(_as_unavailable())
+                        around_commit.enter_context(self._sender.as_pending(ahead[0]))
                         ahead = await self._finish_under_lock(session, ahead)
                     else:
                         for claim in claims:
@@ -72,10 +75,12 @@ class KeyLock(Generic[S]):
             await self._claim(session)
 
     async def _finish_under_lock(self, session: S, ahead: list[str]) -> list[str]:
-        """Finish the entry that is ahead, if one transaction can. Return the entries that are left to finish."""
-        if len(ahead) == 1:  # The lock keeps all other waiting callers from sending it, too.
-            with _as_unavailable():
-                await self._sender.finish_within(session, ahead[0])
+        """Finish the entry that is ahead, if one transaction can. Return the entries that are left to finish.
+
+        This only saves work. Without the lock, every caller that waits for a busy key would send the same entry.
+        """
+        if len(ahead) == 1:
+            await self._sender.finish_within(session, ahead[0])
             ahead = await self._sender.entries.last_pending(session, self._keys)
         if self._has_lost:  # A claim makes others sleep, and the second try usually succeeds without one.
             await self._claim(session)
@@ -96,8 +101,7 @@ class KeyLock(Generic[S]):
         entries = self._sender.entries
         if self._has_claimed:
             with suppress(*entries.database.errors):
-                async with entries.transaction() as session:
-                    await entries.database.limit_lock_waits(session)
+                async with entries.limited_transaction() as session:
                     await entries.end_claim(session, self._keys, self._arrived_ns)
 
 

@@ -203,8 +203,8 @@ class OutboxOperations(OutboxBase[S]):
             other errors of that call, such as `TransferNotFound`.
           IdConflict: the bank has the id with other arguments, so it may be paid. No handler has run, and `check` lists
             the entry until you `adopt` or `dismiss` it.
-          Pending: there is no recorded outcome yet, and the money may have moved. A handler that waits 10 seconds for a
-            locked row also ends so. End your request's transaction before this call, since it may hold the lock.
+          Pending: there is no recorded outcome yet, and the money may have moved. A wait of 10 seconds for a locked
+            row also raises it. End your request's transaction before this call, since it may hold the lock.
           LookupError: no entry with this id is committed.
           BankError: an operator has dismissed the payment (reason "DISMISSED").
         """

@@ -71,12 +71,12 @@ class Sender(Generic[S]):
                     return outcome
 
     async def finish_within(self, session: S, tx_id: str) -> None:
-        """Finish a committed entry in the caller's transaction, unless that needs a commit first. Raises Pending."""
-        with self.as_pending(tx_id):
-            situation = await self.entries.situation(session, tx_id)
-            entry = situation.entry
-            if entry.state == State.PENDING and situation.ahead is None and requests.has_legs(entry):
-                await self._advance(situation, session, is_awaited=False)
+        """Finish a committed entry in the caller's transaction, unless that needs a commit first."""
+        situation = await self.entries.situation(session, tx_id)
+        entry = situation.entry
+        if entry.state == State.PENDING and situation.ahead is None and requests.has_legs(entry):
+            await self.entries.database.limit_lock_waits(session)
+            await self._advance(situation, session, is_awaited=False)
 
     async def cancel(self, tx_id: str) -> bool:
         """Refuse a pending entry unless the bank has decided it. Return whether it is cancelled. Raises Pending."""
@@ -272,7 +272,7 @@ class Sender(Generic[S]):
         if state == State.REFUSED and handler is None and not is_awaited:
             paid_at = (UNREPORTED, 0)
         try:
-            async with self.entries.transaction() if outer is None else nullcontext(outer) as session:
+            async with self.entries.limited_transaction() if outer is None else nullcontext(outer) as session:
                 if replaces is not None and not await self.entries.set_content(session, replaces, entry):
                     return None
                 if not await self.entries.set_outcome(session, entry, state, stored, *paid_at):
@@ -288,9 +288,6 @@ class Sender(Generic[S]):
         return outcome
 
     async def _call_handler(self, session: S, handler: Handler, handling: Handling, outcome: Outcome) -> None:
-        # The caller's own request may have locked a row that the handler needs. PostgreSQL sees no deadlock there,
-        # because the request waits in Python.
-        await self.entries.database.limit_lock_waits(session)
         self._handlers.running[session] = handling
         try:
             await self.entries.database.call_handler(session, handler, outcome, json.loads(handling.entry.data))

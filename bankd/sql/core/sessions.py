@@ -17,6 +17,8 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 from bankd.client import BankClient, SyncBankClient
 from bankd.sql.core import pools, scopes
 from bankd.sql.core.database import (
+    LIMIT_LOCK_WAITS,
+    LOCK_WAIT_S,
     Database,
     Handler,
     Misconfigured,
@@ -213,10 +215,16 @@ def _is_autocommit(connection: sa.Connection) -> bool:
 def _around_handler(session: Session) -> Iterator[None]:
     """Keep a handler from ending the transaction, which would separate its changes from the recorded outcome."""
     transaction = session.get_transaction()
-    with listening(session, "before_commit", _refuse_commit):
+    with listening(session, "before_commit", _refuse_commit), listening(session, "after_begin", _limit_lock_waits):
         yield
     if session.get_transaction() is not transaction:
         raise RuntimeError("a handler must not roll back or close its session: raise an error instead")
+
+
+def _limit_lock_waits(session: Session, transaction: object, connection: sa.Connection) -> None:
+    """Limit a handler's waits in a further database of its session, where the request may have locked a row, too."""
+    if connection.dialect.name == "postgresql":
+        connection.execute(_parsed(LIMIT_LOCK_WAITS["postgresql"]), {"wait": f"{LOCK_WAIT_S}s"})
 
 
 def _refuse_commit(session: Session) -> None:
