@@ -109,9 +109,8 @@ def test_a_watch_ends_with_its_time_and_tells_no_error_of_its_end(server):
 
 def test_each_page_says_how_far_the_watch_has_looked(server, monkeypatch):
     monkeypatch.setattr(module, "WAIT_S", 0.01)
-    with SyncBankClient(server.address) as client:
-        with closing(client.watch_pages("b", after="2")) as pages:
-            first, *others = islice(pages, 3)
+    with SyncBankClient(server.address) as client, closing(client.watch_pages("b", after="2")) as pages:
+        first, *others = islice(pages, 3)
     assert ([bare(change) for change in first.changes], bare(first)) == (["3_1", "3_2", "3_3"], "3")
     assert {(page.changes, bare(page)) for page in others} == {((), "3")}
 
