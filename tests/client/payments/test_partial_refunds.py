@@ -11,10 +11,9 @@ from bankd import errors
 from bankd.client import NO_FLOOR, legs
 from bankd.client.transaction_operations import TransactionOperations
 from bankd.testing import open_memory_bank
+from tests.client.payments.random_payments import ACCOUNTS, CART, code_of, random_payment
 from tests.markers import marked
 
-ACCOUNTS = ["ann", "gift", "s:1", "s:2", "fees", "PTS:pool", "PTS:ann"]
-CART = [("ann", "s:1", 20_00), ("s:1", "fees", 2_00), ("ann", "s:2", 300_00), ("s:2", "fees", 30_00)]
 POINTS = [("ann", "s:1", 100_00), ("PTS:pool", "PTS:ann", 50)]
 
 
@@ -24,10 +23,6 @@ def bank():
         bank.add_currency("PTS", exponent=0)
         bank.submit([legs.open(name, currency=code_of(name), floor=NO_FLOOR) for name in ACCOUNTS])
         yield bank
-
-
-def code_of(account):
-    return "PTS" if account.startswith("PTS") else ""
 
 
 def pay(bank, moves, tx_id="order"):
@@ -43,14 +38,6 @@ def amounts(refund):
 
 
 # The model
-
-
-def random_payment(dice):
-    sizes = [1, 2, 3, 100, 1999, dice.randint(1, 10**13)]
-    moves = [(*dice.sample(ACCOUNTS[:5], 2), dice.choice(sizes)) for _ in range(dice.randint(2, 6))]
-    if dice.random() < 0.5:  # Few parts of wholly random legs can be refunded alone.
-        moves = [(source, target, dice.choice(sizes)) for source, target, _ in CART] + moves[: dice.randint(0, 1)]
-    return moves + [("PTS:pool", "PTS:ann", dice.choice(sizes))] * (dice.random() < 0.2)
 
 
 def net(moves):
