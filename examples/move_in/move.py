@@ -136,7 +136,9 @@ def movements(old: Connection, entry: int) -> Counter[tuple[str, str]]:
 def copy_hold(old: Connection, bank: SyncBankClient, event: Event) -> None:
     """Place a hold, or let the bank's hold follow a new amount or a later expiry."""
     query = "SELECT payer, payee, cents, expires_at FROM holds WHERE id = ?"
-    payer, payee, cents, expires_at = old.execute(query, [event.key]).fetchone()
+    if (row := old.execute(query, [event.key]).fetchone()) is None:  # A run that began later has copied this hold.
+        return
+    payer, payee, cents, expires_at = row
     now = bank.clock.now if hasattr(bank, "clock") else datetime.now(UTC)
     lifetime = timedelta.max if expires_at in (None, "infinity") else utc(expires_at) - now
     expires_in = NEVER if lifetime > HOLD_LIFETIME_MAX else lifetime
