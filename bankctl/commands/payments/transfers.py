@@ -211,6 +211,9 @@ def reverse(
             recorded = find(context, original, LINEARIZABLE)
         elif (recorded := bank.get_transaction(original, timeout_s=context.left_s())) is None:
             raise not_recorded(original, "nothing was sent")
+        elif recorded.tx_id != original:
+            hint = f"name {recorded.tx_id}, or leave these flags out"
+            raise usage(f"{original} is one leg, and --pro-rata, --account and --prefix are for a whole payment", hint)
     if amount is not None:
         unit = currency_to_reverse(context, original, recorded, currency, tx_id)
         minor_units = read_amount("--amount", amount, parse_amount, unit, command="reverse")

@@ -350,6 +350,12 @@ def test_a_refund_whose_part_is_unclear_sends_nothing(ask, flags):
     assert "acct2" not in out
 
 
+def test_a_share_of_one_leg_is_refused_with_the_id_of_its_transaction(ask):
+    ask(ORDER)
+    ran = ask("reverse 'order#1' --amount 0.10 --pro-rata")
+    assert (ran.exit, "is one leg" in ran.err, "(name order," in ran.err) == (Exit.USAGE, True, True)
+
+
 def test_a_node_of_an_older_program_gets_no_transaction(ask, server):
     server.reads = 6
     for line in (ORDER, "transfer acct1 acct2 1 --label a=b", "account create eve --floor none", "currency list"):
