@@ -137,10 +137,11 @@ def _first_of(left: Plan, amount: int) -> Plan:
 
 
 def settled_hold(part: Part) -> str:
-    """Return the id of a hold whose reservation may give the order of several sources, or else ""."""
-    if len({leg.source for leg in part.paid}) < 2:
+    """Return the id of a captured hold if transfers may have paid an excess of its reservation, or else ""."""
+    has_transfers = any(leg.kind is LegKind.TRANSFER for leg in part.paid)
+    if not has_transfers or len({leg.source for leg in part.paid}) < 2:
         return ""
-    return next((leg.hold or leg.named_hold for leg in part.original.legs if leg.kind is LegKind.CAPTURE), "")
+    return next((leg.hold for leg in part.original.legs if leg.kind is LegKind.CAPTURE), "")
 
 
 def _by_sources(left: Plan, settlement: Transaction, reservation: Transaction | None) -> Plan:
@@ -155,7 +156,7 @@ def _by_sources(left: Plan, settlement: Transaction, reservation: Transaction | 
     places: dict[str, int | None] = {}
     for leg in settlement.legs:
         if leg.kind is LegKind.CAPTURE:
-            places[leg.tx_id] = numbers.get(leg.hold or leg.named_hold)
+            places[leg.tx_id] = numbers.get(leg.hold)
         elif leg.kind in (LegKind.TRANSFER, LegKind.EMPTY):
             places[leg.tx_id] = next((hold.leg for hold in later_holds if hold.source == leg.source), None)
     if None in places.values():

@@ -165,11 +165,12 @@ function tooLittle({ original }: Part, message: string, left: bigint, needed = 0
   return toError({ code: 'FAILED_PRECONDITION', reason: 'INVALID_REVERSAL', message, retryable: false, metadata });
 }
 
-/** The id of a hold whose reservation may give the order of several sources. */
+/** The id of a captured hold, if transfers may have paid an excess of its reservation. */
 export function settledHold(original: RecordedTransaction, refund: RefundOptions): string | undefined {
-  const sources = new Set(original.legs.filter(hasMoved).map(({ from }) => from));
-  const capture = original.legs.find(({ kind }) => kind === 'capture');
-  return refund.amount === undefined || refund.proRata || sources.size < 2 ? undefined : capture?.hold || capture?.namedHold;
+  if (refund.amount === undefined || refund.proRata) return undefined;
+  const paid = original.legs.filter(hasMoved);
+  const mayHaveExcess = paid.some(({ kind }) => kind === 'transfer') && paid.some(({ from }) => from !== paid[0]!.from);
+  return mayHaveExcess ? paid.find(({ kind }) => kind === 'capture')?.hold : undefined;
 }
 
 /**
@@ -182,7 +183,7 @@ function bySources(rests: Rest[], settlement: Transaction, reservation: Transact
   let last = -1; // a reservation may name a source twice
   for (const leg of settlement.legs) {
     if (leg.kind === 'capture') {
-      places.set(leg.txId, holds.findIndex(({ txId }) => txId === (leg.hold || leg.namedHold)));
+      places.set(leg.txId, holds.findIndex(({ txId }) => txId === leg.hold));
     } else if (leg.kind === 'transfer' || leg.kind === 'empty') {
       last = holds.findIndex(({ from }, at) => at > last && from === leg.from);
       places.set(leg.txId, last);

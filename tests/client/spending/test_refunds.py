@@ -143,3 +143,10 @@ def test_capture_beside_a_transfer_from_no_source_keeps_the_order_of_the_legs(cl
     client.transfer("paid", "gift", 5)
     client.submit([legs.capture(client.hold("paid", "shop", 10)), legs.transfer("gift", "shop", 5)], tx_id="t")
     assert returned(client.reverse_transaction("t", amount=6)) == [("gift", 5), ("paid", 1)]
+
+
+def test_captures_without_an_excess_keep_the_order_of_the_legs(client):
+    client.transfer("paid", "gift", 5)
+    holds = client.submit([legs.hold("gift", "shop", 5), legs.hold("paid", "shop", 10)]).legs
+    client.submit([legs.capture(client.get_hold(hold.tx_id)) for hold in reversed(holds)], tx_id="t")
+    assert returned(client.reverse_transaction("t", amount=6)) == [("gift", 5), ("paid", 1)]
