@@ -43,7 +43,7 @@ from bankd.errors import (
     NotATransfer,
     TransferRefused,
 )
-from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, PAYMENT_KINDS, Currency, HoldState, LegKind, ReadMode, Reason
+from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, Currency, HoldState, LegKind, ReadMode, Reason
 
 COLUMNS: Final = (
     Column("tx_id", TEXT, "TX ID"),
@@ -245,7 +245,7 @@ def currency_to_reverse(
 
 def first_payment(original: str, found: Transaction) -> Transfer:
     """Return a payment of a transaction of which an amount is to be returned. Raises CommandFailed (usage)."""
-    paid = [leg for leg in found.legs if leg.ok and leg.kind in PAYMENT_KINDS]
+    paid = [*filter(has_moved, found.legs)]
     if not paid or original != found.tx_id:
         hint = f"see: {shell_command('bankctl status', found.tx_id)}"
         raise usage(f"{original} moved no money, and --amount is for a transfer", hint)

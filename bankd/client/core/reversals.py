@@ -11,7 +11,7 @@ The client also splits an amount among the legs of a transaction: last first, or
 recorded. So a call is a retry if the recorded legs reverse only legs that it selects, and give the payers its amount.
 """
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Sequence
 
 import attrs
 
@@ -24,8 +24,7 @@ from bankd.client.toolkit.party import WHOLE_BANK, payers_of
 from bankd.client.toolkit.refunds import Part, Refund
 from bankd.client.toolkit.totals import has_moved
 from bankd.client.transaction_results import Transaction
-from bankd.core.ledger.validation import refuse
-from bankd.errors import BankError, Code, IdConflict, InvalidArgument, InvalidReversal, Refusal
+from bankd.errors import BankError, Code, IdConflict, InvalidReversal, Refusal
 from bankd.types import REVERSALS_MAX, LegKind
 
 Plan = list[tuple[Transfer, int]]  # the legs to pay back, in this order, each with its amount
@@ -162,13 +161,6 @@ def _by_sources(left: Plan, settlement: Transaction, reservation: Transaction | 
     if None in places.values():
         return left
     return sorted(left, key=lambda rest: places[rest[0].tx_id] or 0, reverse=True)
-
-
-def check_one_target(tx_id: str, rows: Iterable[Transfer], advice: str) -> None:
-    """Raise InvalidArgument unless these rows pay one account. Otherwise an amount would not say whose part it is."""
-    if len({row.target for row in rows}) > 1:  # An account has one currency.
-        message = f"transaction {tx_id} pays several accounts, so one amount cannot be shared out ({advice})"
-        raise InvalidArgument(refuse("SEVERAL_TARGETS", message))
 
 
 def check_left(original: Transfer, amount: int) -> None:

@@ -5,7 +5,6 @@ other legs than the first try did. It then copies the legs that are recorded und
 """
 
 from bankd.client import legs
-from bankd.client.core.reversals import check_one_target
 from bankd.client.results import Transfer
 from bankd.client.toolkit.lookups import Lookups
 from bankd.client.transaction_results import Transaction
@@ -71,7 +70,9 @@ def placed_holds(reservation: Transaction) -> list[tuple[Transfer, int]]:
         raise InvalidArgument(
             refuse("NOT_A_RESERVATION", f"transaction {name} has no hold, so there is nothing to settle")
         )
-    check_one_target(name, holds, "capture or release each hold by its id")
+    if len({hold.target for hold in holds}) > 1:
+        message = f"transaction {name} pays several accounts, so one amount cannot be shared out"
+        raise InvalidArgument(refuse("SEVERAL_TARGETS", f"{message} (capture or release each hold by its id)"))
     if placed := [(hold, hold.held) for hold in holds if hold.held]:
         return placed
     message = f"reservation {name} {'reserved nothing' if reservation.ok else 'was refused'}, so nothing was sent"

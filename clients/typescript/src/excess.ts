@@ -18,7 +18,7 @@ import type { RecordedHold } from './holds.js';
 import { legs, type HoldName, type Leg } from './legs.js';
 import { NO_CEILING, NO_FLOOR, type Account, type Transfer } from './results.js';
 import { endingLeg, placedHolds } from './spending.js';
-import { LEGS_MAX, type Transaction, type TransactionRequest } from './transactions.js';
+import { LEGS_MAX, sum, type Transaction, type TransactionRequest } from './transactions.js';
 import { canGive } from './velocity.js';
 
 const EXPIRY_POLL_MS = 50; // The leader records an expiry a moment after the hold is due.
@@ -189,7 +189,7 @@ export class Charge {
     const others = rows.filter((row) => !isInChain(row));
     const hasCaptures = others.some(({ beyondHold }) => beyondHold);
     const steps = others.flatMap((row) => this.#repeat(row, hasCaptures) ?? []);
-    const excess = this.#amount - total(others);
+    const excess = this.#amount - sum(others);
     if (steps.length < others.length) return [];
     if (chain.length === 0) return excess === 0n ? [...steps, ...link] : [];
     if (excess <= 0n || chain.length !== this.#rows.length || (this.#force && this.#rows.at(-1)!.atMost === undefined)) return [];
@@ -261,8 +261,4 @@ function isInChain({ kind, force }: Transfer): boolean {
 
 function least(a: bigint, b: bigint): bigint {
   return a < b ? a : b;
-}
-
-function total(rows: readonly Transfer[]): bigint {
-  return rows.reduce((sum, { amount }) => sum + amount, 0n);
 }

@@ -14,7 +14,7 @@ import { legs, NO_END, SPEND_FIELDS, type HoldName, type Leg, type Notes, type R
 import type { CallOptions } from './options.js';
 import { LedgerService, ListAccountsRequestSchema, ListCurrenciesRequestSchema, type Account as AccountMessage } from './pb/bankd/pb/ledger_pb.js';
 import { restated } from './refusals.js';
-import { checkOneTarget, LEGS_MAX, type Transaction, type TransactionRequest } from './transactions.js';
+import { LEGS_MAX, type Transaction, type TransactionRequest } from './transactions.js';
 import { canGive, type LimitUse } from './velocity.js';
 
 const SOURCES_USUAL_MAX = 100; // Each source costs a row of the history, even if it gives nothing.
@@ -221,7 +221,9 @@ export function endingLeg(hold: HoldName, part: bigint, force: boolean): Leg {
 export function placedHolds({ txId, ok, legs: rows }: Transaction) {
   const holds = rows.filter(({ kind }) => kind === 'hold');
   if (holds.length === 0) throw invalid('NOT_A_RESERVATION', `transaction ${txId} has no hold, so there is nothing to settle`);
-  checkOneTarget(txId, holds, 'capture or release each hold by its id');
+  if (holds.some(({ to }) => to !== holds[0]!.to)) {
+    throw invalid('SEVERAL_TARGETS', `transaction ${txId} pays several accounts, so one amount cannot be shared out (capture or release each hold by its id)`);
+  }
   const placed = holds.map(({ txId: id, from, to, currency, held = 0n }) => ({ id, from, to, currency, held })).filter(({ held }) => held > 0n);
   if (placed.length === 0) {
     const message = `reservation ${txId} ${ok ? 'reserved nothing' : 'was refused'}, so nothing was sent`;

@@ -5,7 +5,7 @@ import { fromMessage } from './answers.js';
 import * as check from './arguments.js';
 import type { Labels } from './arguments.js';
 import type { Caller } from './calls.js';
-import { invalid, outcomeUnknown, unreadable, type BankError } from './errors.js';
+import { outcomeUnknown, unreadable, type BankError } from './errors.js';
 import { checkLeg, toMessage, type Leg, type Notes } from './legs.js';
 import type { CallOptions } from './options.js';
 import { TransferStatus as Status } from './pb/bankd/pb/bank_pb.js';
@@ -153,13 +153,6 @@ export function toRecorded(messages: readonly RowMessage[]): RecordedTransaction
   const { status, reason, ok, error } = cause ?? first;
   const { txId, index, time, memo, reference, valueDate, labels, caller } = first;
   return { txId, status, reason, ok, ...(error && { error }), index, time, memo, reference, valueDate, labels, caller, legs, leg };
-}
-
-/** Throw unless these rows pay one account. Otherwise an amount would not say whose part it is. */
-export function checkOneTarget(txId: string, rows: readonly Transfer[], advice: string): void {
-  if (rows.some(({ to }) => to !== rows[0]!.to)) {
-    throw invalid('SEVERAL_TARGETS', `transaction ${txId} pays several accounts, so one amount cannot be shared out (${advice})`);
-  }
 }
 
 export function sum(parts: readonly { amount: bigint }[]): bigint {
