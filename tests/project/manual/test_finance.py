@@ -32,7 +32,6 @@ SHOP = """
 # What happened before the reader of each page begins: commands, and the times at which they are typed.
 BANKS = {
     "finance/support.md": SHOP,
-    "guide/history.md": SHOP,
     "finance/reports.md": f"""{SHOP.rstrip()}
         {TODAY}
         reverse order-6 --amount 12.50 --tx-id refund-6
