@@ -230,7 +230,10 @@ class Joiner:
         # A lost ORIGIN only looks like a fork, and a repair ends that.
         doubtful = {one.number for one in comparison.timelines if one.origin is None}
         pairs = comparison.marks.forks | {pair for pair in seen if pair.later not in doubtful}
-        pairs = frozenset(pair for pair in pairs if pair in seen or pair.earlier in sides or pair.later in sides)
+        # An older timeline may have confirmed a write since the comparison, and so have overtaken an idle head.
+        # Shippers and restores read that timeline only while FORKS names it. So old pairs stay until the heads write.
+        if not any(head.is_idle for head in comparison.heads):
+            pairs = frozenset(pair for pair in pairs if pair in seen or pair.earlier in sides or pair.later in sides)
         if pairs != comparison.marks.forks:
             yield from self._catalog.replace(objects.FORKS, objects.encode(Forks(tuple(sorted(pairs)))))
         self._joined, self.conflict = comparison.with_forks(pairs), conflict_of(comparison)

@@ -148,6 +148,19 @@ class Story:
         self.world.jobs.append(self.stalled.pop(name))
         self.idle(2)
 
+    def open_and_freeze(self, name):
+        """Open the bank, and stop its shipper until `thaw`. It has compared the archive, and begun no timeline."""
+        self.folders[name].bank.restart()
+        shipper = self._start(name)
+        while not shipper.is_prepared:
+            self.world.run(0.001)
+        self.stalled[name] = [job for job in self.world.jobs if job.owner is shipper]
+        self.crash(name)
+
+    def thaw(self, name):
+        self.world.jobs += self.stalled.pop(name)
+        self.idle(2)
+
     def hang(self, name):
         """Let the shipper read the log and store bases, but neither ship nor report."""
         self.world.jobs = [job for job in self.world.jobs if job.begin != self.folders[name].shipper.ship]
@@ -286,6 +299,10 @@ class Story:
         comparison = run_steps(compare(folder.bank, self.world.catalog, folder, set(), None))
         (timeline,) = [one for one in comparison.timelines if one.number == int(number)]
         return "yes" if question(comparison, timeline) else "no"
+
+    def reported(self):
+        """Return the timelines that FORKS names."""
+        return " ".join(map(str, sorted(run_steps(self.world.catalog.marks()).numbers - {0}))) + "."
 
     def heads(self):
         return " ".join(self.histories[head.end.digest] for head in heads(self.world.timelines())) + "."

@@ -8,6 +8,7 @@ nothing else happens, its folder opens.
 
 import sys
 from collections import Counter
+from functools import partial
 from string import ascii_letters
 
 import pytest
@@ -19,6 +20,7 @@ from tests.shipper.stories import POLL_S, Story
 from tests.shipper.world import run_seeds
 
 EVENTS = {"start": 3, "pay": 5, "repeat": 1, "crash": 3, "freeze": 1, "stall_base": 3, "thaw": 3, "start_alone": 1.5}
+ROLLBACKS = {"roll_back": 6, "pay_during_start": 2, "pay": 3, "start": 1, "crash": 0.5, "stall_base": 0.5, "thaw": 1}
 
 
 class Deploys:
@@ -68,6 +70,22 @@ class Deploys:
             self.running.append(name)
         self.world.jobs += others
 
+    def roll_back(self, _):
+        if self.restore(new := next(self.names)) and self.story.open(new) is None:
+            self.story.close(new)
+
+    def pay_during_start(self, name):
+        """An instance pays and dies while the next one is frozen somewhere in its start. Then the next one pays."""
+        self.start(new := next(self.names))
+        if new in self.running:
+            self.world.run(self.world.random.uniform(0.05, 0.5))
+            self.freeze(new)
+            self.pay(name)
+            self.world.run(1.5)
+            self.crash(name)
+            self.thaw(new)
+            self.pay(new)
+
     def pay(self, name):
         folder = self.story.folders[name]
         if folder.note is None:
@@ -96,10 +114,10 @@ class Deploys:
         self.world.jobs += jobs
 
 
-def run_history(seed):
+def run_history(seed, events=EVENTS, count=20):
     deploys = Deploys(seed)
     try:
-        for event in [*deploys.world.random.choices([*EVENTS], [*EVENTS.values()], k=20), "start_alone"]:
+        for event in [*deploys.world.random.choices([*events], [*events.values()], k=count), "start_alone"]:
             deploys.happen(event)
     except AssertionError as error:
         error.add_note(", ".join(deploys.steps))
@@ -112,6 +130,12 @@ def run_history(seed):
 def test_a_restore_has_each_confirmed_payment_and_its_folder_opens(seeds, monkeypatch):
     monkeypatch.setattr(fetching, "REQUESTS_AT_ONCE", 1)
     assert run_seeds(run_history, seeds)["a timeline without a base"]
+
+
+@pytest.mark.seeds
+def test_a_restore_has_a_payment_that_was_confirmed_during_a_start_after_rollbacks(monkeypatch):
+    monkeypatch.setattr(fetching, "REQUESTS_AT_ONCE", 1)
+    run_seeds(partial(run_history, events=ROLLBACKS, count=10), range(40))
 
 
 if __name__ == "__main__":
