@@ -29,7 +29,8 @@ TOTALS_SHARE: Final = 0.75  # The client adds up totals itself, which takes long
 _NUMBER: Final = re.compile(r"(?:\A|\s)\W*\d(?![0-9a-fA-F]{7})|\d[.,]\d")  # but not the beginning of a UUID
 _TIME: Final = re.compile(
     r"\b(?:last|ago|week|weekend|month|morning|evening|mon|tue|wed|thu|fri|sat|sun"
-    r"|january|february|march|april|may|june|july|august|september|october|november|december)\b",
+    r"|january|february|march|april|may|june|july|august|september|october|november|december)\b"
+    r"|(?<![\w.,])\d\d?(?:[./]\d\d?[./]| (?:jan|feb|mar|apr|jun|jul|aug|sep|oct|nov|dec)\b)",  # 31.12. or 31 Dec
     re.IGNORECASE,
 )
 

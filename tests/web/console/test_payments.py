@@ -230,6 +230,11 @@ def test_search_says_what_it_could_not_read(web, text):
     assert "Nothing was found" not in shown
 
 
+@pytest.mark.parametrize("day", ["31 Dec 2026", "3 Nov", "31.12.2026", "12/31/2026"])
+def test_search_says_how_to_write_a_day(web, day):
+    assert "Write a day as" in read(web, "/search", q=f"49.90 {day}")
+
+
 def test_search_without_time_for_all_totals_still_finds_a_single_leg(web, monkeypatch):
     take_small_steps(monkeypatch)
     answer = web.get("/search?q=100")
