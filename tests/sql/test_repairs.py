@@ -122,6 +122,64 @@ def test_adopt_runs_each_handler_once_and_pays_no_follow_up_twice(app, ledger, o
     assert reason_of(errors.BankError, app.promise, "a", 11) == "ID_CONFLICT"
 
 
+def repair_sales(app, dump):
+    """Restore the database, and repair it as the manual says. A sale's id is the name of its handler."""
+    app.restore(dump)
+    app.outbox.flush()
+    for tx_id in app.outbox.check().only_in_bank:
+        app.outbox.adopt(tx_id, then=None if ":" in tx_id else tx_id)
+    app.outbox.flush()
+
+
+@once
+@pytest.mark.parametrize("fee", [1, 1000])  # The bank refuses the second.
+@pytest.mark.parametrize("is_in_backup", [False, True])
+@pytest.mark.parametrize("is_follow_up_first", [False, True])
+def test_repair_runs_the_handlers_of_follow_ups_in_their_first_order(
+    app, ledger, fee, is_in_backup, is_follow_up_first
+):
+    handled = []
+
+    def step(name, then):
+        def handler(session, outcome, data):
+            handled.append(name)
+            if then:
+                app.add(session, move("bob", "cy", fee), then=then, key="item")
+
+        for outcome in "done", "refused":
+            app.on(outcome, name, handler)
+
+    for name, then in {"first": "fee", "fee": "tax", "tax": None, "second": None}.items():
+        step(name, then)
+    dump = app.dump()
+    app.promise("first", then="first", key="item")
+    dump = app.dump() if is_in_backup else dump
+    with app.begin("item") if is_follow_up_first else app.transaction() as session:
+        app.add(session, move("ann", "bob", 10), tx_id="second", then="second", key="item")
+    with app.begin("item"):
+        pass
+    order = ["first", "fee", "tax", "second"] if is_follow_up_first else ["first", "second", "fee", "tax"]
+    assert handled == order
+    handled.clear()
+    repair_sales(app, dump)
+    app.outbox.flush()
+    assert (handled, app.outbox.check()) == (order, Findings())
+
+
+@once
+def test_repair_reports_a_follow_up_that_loses_its_handler_to_a_changed_fee(app, ledger, caplog):
+    app.on("done", "sale", lambda session, tx, data: app.add(session, move("bob", "cy", fee), then="note"))
+    dump, fee = app.dump(), 4
+    app.pay("sale", then="sale")
+    app.outbox.flush()
+    fee = 5
+    repair_sales(app, dump)
+    [error] = logged(caplog, logging.ERROR)
+    assert error.startswith("sale:on_done is adopted without its handler 'note'")
+    app.outbox.adopt("sale:on_done", then="note")
+    assert (app.notes(), balances_of(ledger)["cy"]) == (["sale:on_done"], 4)
+
+
 @once
 @pytest.mark.parametrize("wrong", [{"payment": 11}, {"then": None}, {"then": "broken"}])
 @pytest.mark.parametrize("is_sent", [False, True])

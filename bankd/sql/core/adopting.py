@@ -4,7 +4,8 @@ import attrs
 
 from bankd.client import Transaction
 from bankd.core.labels import OUTBOX_LABEL
-from bankd.sql.core import requests
+from bankd.sql.core import requests, worker
+from bankd.sql.core.background import log
 from bankd.sql.core.database import S
 from bankd.sql.core.entries import Entry, State
 from bankd.sql.core.results import Pending
@@ -19,6 +20,7 @@ async def adopt(sender: Sender[S], tx_id: str, handler: str, data: str) -> Trans
         await sender.require_last_payment(await entries.last_payment())
         async with entries.transaction() as session:
             await entries.note_paid(session, [tx_id], PAID_AFTER_ALL)
+        await _finish_earlier(sender, payment)
         entry = await entries.find(tx_id)
     if entry is not None and entry.state == State.PENDING and not _has_other_data(entry, handler, data):
         try:  # Its own handler and data go first. Another handler may just have added it.
@@ -39,11 +41,39 @@ async def adopt(sender: Sender[S], tx_id: str, handler: str, data: str) -> Trans
             if not is_recorded:
                 adopted = attrs.evolve(adopted, request=requests.rebuild(payment), digest=requests.digest_of(payment))
             if await sender.record(adopted, payment, None, replaces=entry) is not None:
+                if entry.handler and not handler:  # A wrong `add` looks like a handler whose legs a deploy has changed.
+                    log.error(
+                        "%s is adopted without its handler %r, because the bank has paid other legs than were added. "
+                        "If that handler must run, call adopt again with then and data",
+                        tx_id, entry.handler,
+                    )  # fmt: skip
                 return payment
     if entry is None:  # A check from the start has dropped the row meanwhile.
         return await adopt(sender, tx_id, handler, data)
     # Inside `as_pending`, this would become Pending, and the caller would retry forever.
     raise id_conflict(f"the handler {entry.handler!r} has already run for {tx_id}, with the data of its entry", tx_id)
+
+
+async def _finish_earlier(sender: Sender[S], payment: Transaction) -> None:
+    """Finish the pending entries that the bank decided before a payment, so that handlers run in their first order.
+
+    Handlers add such entries during a repair, and `only_in_bank` need not list them. An adopted payment has lost its
+    keys, so nothing else keeps an earlier handler from running later, and overwriting what this payment delivers.
+    """
+    earlier: dict[Entry, int] = {}  # the log index of each
+    after = 0
+    while True:
+        while batch := await sender.entries.pending_after(after):
+            for entry in batch:
+                decided = await sender.bank.get_transaction(entry.tx_id) if entry.handler else None
+                if decided is not None and decided.index < payment.index:
+                    earlier[entry] = decided.index
+            after = batch[-1].id
+        if not earlier:
+            return
+        oldest = min(earlier, key=lambda entry: earlier[entry])
+        del earlier[oldest]
+        await worker.try_to_finish(sender, oldest)  # Its handler may add the next one.
 
 
 def _has_other_data(entry: Entry, handler: str, data: str) -> bool:

@@ -46,7 +46,7 @@ async def flush(
         batch = await sender.entries.pending_after(after)
         for entry in batch:
             if waiting_keys.isdisjoint(entry.key_set) and is_due(entry):
-                if await _try_to_finish(sender, entry):
+                if await try_to_finish(sender, entry):
                     continue
                 if on_failure is not None:
                     on_failure(entry)
@@ -57,7 +57,8 @@ async def flush(
         after = batch[-1].id
 
 
-async def _try_to_finish(sender: Sender[S], entry: Entry) -> bool:
+async def try_to_finish(sender: Sender[S], entry: Entry) -> bool:
+    """Finish an entry, or log why it stays pending. Raises Pending if the other entries would fail, too."""
     try:
         await sender.finish(entry.tx_id)
     except Pending as error:
