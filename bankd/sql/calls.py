@@ -79,7 +79,7 @@ def reverse_transaction(
     """Pay back what is left of the transaction with the id `original`, or the part that the other arguments name."""
     original, refund = identifier("original", original), Refund.of(amount, pro_rata, currency, account, prefix)
     arguments = {"original": original, "amount": refund.amount, "force": flag("force", force)}
-    if refund.is_plain:
+    if refund.has_only_amount:
         return Call({"name": "reverse_transaction", **arguments}, _sample(1))
     # Release 0.7.0 would ignore the other arguments, and pay everyone back. It leaves an unknown name pending.
     return Call({"name": "reverse_part", **arguments, **refund.given()}, _sample(1, currency=refund.currency or ""))

@@ -98,7 +98,7 @@ def _repeat(part: Part, refund: Refund, recorded: Transaction, payers: Collectio
 def _all_that_is_left(part: Part, refund: Refund) -> Plan:
     """Return the rest of each leg, last first. Raises InvalidReversal."""
     left = [(leg, leg.amount - leg.reversed) for leg in part.paid if leg.reversed < leg.amount]
-    if not refund.is_plain and any(leg.reverses for leg, _ in left):  # The ledger would not see a share of 0.
+    if not refund.has_only_amount and any(leg.reverses for leg, _ in left):  # The ledger would not see a share of 0.
         why = "includes a refund, which cannot be reversed"
     elif left:
         return left

@@ -5,7 +5,7 @@ return to 0. So the legs are rounded together, as a flow in a graph:
 
 - Each leg is an edge from its source to its target, and carries its exact share.
 - One more edge leads from each account to PAYERS or to OTHERS, and carries the account's balance of these shares.
-- An account that pays and gets in turns has a node for each turn, and an edge carries its balance to the next turn.
+- An account that alternates between paying and getting has a node for each phase. An edge carries its balance on.
   Otherwise rounding could take a cent from a clearing account before a later leg brings it.
 
 The edges of each node add up to a whole number. So a node that has one edge with a fraction has a second one, and these
@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 
 from bankd.client.results import Transfer
 
-Node = tuple[str, int]  # an account and the number of its turn
+Node = tuple[str, int]  # an account and the number of its phase
 Step = tuple[int, int]  # the number of an edge, and 1 to go along it or -1 to go against it
 
 PAYERS: Final = ("", 0)
@@ -49,18 +49,18 @@ def pro_rata(legs: Sequence[Transfer], payers: Collection[str], amount: int, mos
 def _edges(legs: Sequence[Transfer], payers: Collection[str], amount: int) -> list[Edge]:
     """Return the edges of the legs, and then those of the balances."""
     of_legs, of_balances = [], []
-    balances, turns, last_signs = Counter[str](), Counter[str](), dict[str, int]()
+    balances, phases, last_signs = Counter[str](), Counter[str](), dict[str, int]()
     for leg in legs:
         flow = (leg.amount - leg.reversed) * amount
         for account, sign in (leg.source, -1), (leg.target, 1):
             if last_signs.setdefault(account, sign) != sign:
-                of_balances.append(Edge((account, turns[account]), (account, turns[account] + 1), balances[account]))
-                turns[account] += 1
+                of_balances.append(Edge((account, phases[account]), (account, phases[account] + 1), balances[account]))
+                phases[account] += 1
                 last_signs[account] = sign
             balances[account] += sign * flow
-        of_legs.append(Edge((leg.source, turns[leg.source]), (leg.target, turns[leg.target]), flow))
+        of_legs.append(Edge((leg.source, phases[leg.source]), (leg.target, phases[leg.target]), flow))
     for account, balance in balances.items():
-        of_balances.append(Edge((account, turns[account]), PAYERS if account in payers else OTHERS, balance))
+        of_balances.append(Edge((account, phases[account]), PAYERS if account in payers else OTHERS, balance))
     return of_legs + of_balances
 
 

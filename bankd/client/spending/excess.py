@@ -68,7 +68,7 @@ class Charge:
     amount: int
     force: bool
     has_reference: bool
-    is_plain: bool = False  # the excess must be in transfers, and the link in a check
+    must_transfer: bool = False  # the excess must be in transfers, and the link in a check
 
     @property
     def rows(self) -> list[Transfer]:
@@ -100,14 +100,14 @@ class Charge:
             # If an expired reservation is settled with the amount 0, a check records the id.
             return endings or [legs.check(self.rows[0].source, balance_max=BALANCE_MAX)]
         shares = self._shares(sources, accounts) if self.force or len(sources) == 1 else None
-        if shares is not None and not self.is_plain:
+        if shares is not None and not self.must_transfer:
             return self._captures(sources, shares, accounts)
         if shares is not None and self.force:
             transfers = self._forced_transfers(sources, shares)
         else:
             transfers = self._chain(excess, [source.cap for source in sources])
         needs_link = not endings and len(transfers) < LEGS_MAX
-        return endings + transfers + ([self._link(as_check=self.is_plain)] if needs_link else [])
+        return endings + transfers + ([self._link(as_check=self.must_transfer)] if needs_link else [])
 
     def _shares(self, sources: Sequence[Source], accounts: Mapping[str, Account]) -> list[int] | None:
         """Divide the excess: the earlier sources give what they have, and the last one gives the rest.
@@ -117,7 +117,7 @@ class Charge:
         *earlier, last = sources
         shares, rest, taken = [], self.excess(sources), Counter[str]()
         for row, hold, _, cap in earlier:
-            is_new_payment = hold is None or self.is_plain
+            is_new_payment = hold is None or self.must_transfer
             funds = _can_give(accounts[row.source], is_new_payment) - taken[row.source]
             share = max(min(rest, funds, rest if cap is None else cap), 0)
             shares.append(share)

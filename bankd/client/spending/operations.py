@@ -254,7 +254,7 @@ class SpendingOperations(Client, Protocol):
         if beyond_hold:
             done = await send(steps := await charging_legs(lookups, charge))
             if needs_plain_legs(done.error, steps):
-                done = await send(await charging_legs(lookups, attrs.evolve(charge, is_plain=True)))
+                done = await send(await charging_legs(lookups, attrs.evolve(charge, must_transfer=True)))
         else:
             done = await send(await settling_legs(lookups, placed, amount, force))
         if isinstance(done.error, IdConflict):

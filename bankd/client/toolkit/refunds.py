@@ -52,7 +52,7 @@ class Refund:
         return Party(self.account or "", self.prefix or "")
 
     @property
-    def is_plain(self) -> bool:
+    def has_only_amount(self) -> bool:
         """Whether it has no argument but perhaps an amount."""
         return not self.pro_rata and self.party == WHOLE_BANK
 
@@ -119,7 +119,7 @@ def select(original: Transaction, refund: Refund) -> Part:
       NotAllowed: the caller does not see all legs, and the refund needs them.
       InvalidArgument: the part cannot be paid back without the other legs.
     """
-    if not has_all_legs(original) and (refund.amount is None or not refund.is_plain):
+    if not has_all_legs(original) and (refund.amount is None or not refund.has_only_amount):
         advice = "it must reverse its own by their ids, or name only an amount"
         message = f"this caller does not see all legs of {original.tx_id}, so {advice}"
         raise NotAllowed(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", message))

@@ -218,5 +218,5 @@ async def _charging_legs(bank: Bank, charge: Charge, tx_id: str) -> list[Leg]:
         except BankError as error:
             if not needs_plain_legs(error, steps):
                 raise
-            return await charging_legs(bank, attrs.evolve(charge, is_plain=True))
+            return await charging_legs(bank, attrs.evolve(charge, must_transfer=True))
     return steps

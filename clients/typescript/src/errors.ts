@@ -135,7 +135,7 @@ export class AccountFrozenError extends LimitExceededError {}
 
 /** The target would have passed its ceiling. */
 export class CeilingExceededError extends LimitExceededError {
-  /** How much of a waterfall or a lone transfer was too much. It is `undefined` for other legs, and if the caller may not read the target. */
+  /** How much of a waterfall or a single transfer was too much. It is `undefined` for other legs, and if the caller may not read the target. */
   get leftOver(): bigint | undefined {
     const { left_over: leftOver, available, needed, leg } = this.metadata;
     if (leftOver !== undefined) return BigInt(leftOver);

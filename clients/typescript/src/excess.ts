@@ -99,18 +99,18 @@ export class Charge {
     return { memo: given.memo || this.#reservation.memo, ...(fits ? { labels } : {}) };
   }
 
-  /** With `isPlain`, the excess must be in transfers, and the link in a check. */
-  async legs(read: Reads, isPlain = false): Promise<Leg[]> {
+  /** With `mustTransfer`, the excess must be in transfers, and the link in a check. */
+  async legs(read: Reads, mustTransfer = false): Promise<Leg[]> {
     const sources = await this.#readSources(read);
     const endings = sources.filter(({ hold }) => hold).map(({ row, part }) => endingLeg(nameOf(row), part, this.#force));
     const excess = sources.reduce((missing, { part }) => missing - part, this.#amount);
     // If an expired reservation is settled with the amount 0, a check records the id.
     if (excess === 0n) return endings.length > 0 ? endings : [legs.check(this.#rows[0]!.from, { balanceMax: NO_CEILING })];
-    const shares = this.#force || sources.length === 1 ? await divide(excess, sources, read, isPlain) : undefined;
-    if (shares && !isPlain) return shares.flatMap((share) => this.#captureLegs(share));
+    const shares = this.#force || sources.length === 1 ? await divide(excess, sources, read, mustTransfer) : undefined;
+    if (shares && !mustTransfer) return shares.flatMap((share) => this.#captureLegs(share));
     const transfers = shares && this.#force ? shares.flatMap((share) => this.#forcedLegs(share)) : this.#chain(excess, sources.map(({ cap }) => cap));
     const needsLink = endings.length === 0 && transfers.length < LEGS_MAX;
-    return [...endings, ...transfers, ...(needsLink ? [this.#link(isPlain)] : [])];
+    return [...endings, ...transfers, ...(needsLink ? [this.#link(mustTransfer)] : [])];
   }
 
   async #readSources(read: Reads): Promise<Source[]> {
@@ -215,7 +215,7 @@ export class Charge {
  * Divide the excess: the earlier sources give what they have, and the last one gives the rest. It is `undefined` if the rest is above its cap, which
  * `force` does not lift. A chain then records what is missing.
  */
-async function divide(excess: bigint, sources: readonly Source[], read: Reads, isPlain: boolean): Promise<Share[] | undefined> {
+async function divide(excess: bigint, sources: readonly Source[], read: Reads, mustTransfer: boolean): Promise<Share[] | undefined> {
   const shares: Share[] = [];
   const taken = new Map<string, bigint>();
   let rest = excess;
@@ -223,7 +223,7 @@ async function divide(excess: bigint, sources: readonly Source[], read: Reads, i
     const account = await read.account(source.row.from);
     const before = taken.get(account.account) ?? 0n;
     // What a source adds to an open hold is no further payment for a count limit.
-    const uses = source.hold && !isPlain ? account.velocity.map((use) => ({ ...use, count: 0n })) : account.velocity;
+    const uses = source.hold && !mustTransfer ? account.velocity.map((use) => ({ ...use, count: 0n })) : account.velocity;
     const funds = account.state === 'closed' ? 0n : (canGive(account.available, uses).amount ?? NO_CEILING);
     const share = least(least(rest, funds - least(funds, before)), source.cap ?? rest);
     shares.push({ ...source, share, account });

@@ -258,7 +258,7 @@ function waterfall(fields: WaterfallFields): Leg[] {
   const targets = withCaps('to', to);
   const [first] = targets;
   if (first === undefined) throw invalid('NO_TARGETS', 'the list of targets is empty');
-  // The ledger takes the cap of a lone leg for one of its source. A second leg gets the refusal of a waterfall.
+  // The ledger takes the cap of a single leg for one of its source. A second leg gets the refusal of a waterfall.
   if (targets.length === 1 && !upTo && (first.atMost ?? amount) < amount) targets.push({ account: first.account, atMost: 0n });
   return targets.map(({ account, ...cap }, place) =>
     make('transfer', fields, { to: account, ...cap, toCeiling: upTo || place < targets.length - 1, continues: place > 0 }),

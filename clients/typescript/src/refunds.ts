@@ -77,7 +77,7 @@ function plan(part: Part, { amount, ...refund }: RefundOptions, payers: Readonly
   const most = gain(payers, rests);
   const nothing = (why: string) => tooLittle(part, `${why}: nothing is left to reverse, and nothing was sent`, 0n, amount);
   if (rests.length === 0) throw nothing(`${part.name} ${part.paid.length > 0 ? 'was reversed already' : 'moved no money'}`);
-  if (!isPlain(refund) && rests.some(({ reverses }) => reverses)) throw nothing(`${part.name} includes a refund, which cannot be reversed`);
+  if (!hasOnlyAmount(refund) && rests.some(({ reverses }) => reverses)) throw nothing(`${part.name} includes a refund, which cannot be reversed`);
   if (most <= 0n && (refund.proRata || part.rows !== part.original.legs)) throw nothing(`the payers of ${part.name} would get nothing back`);
   if (amount === undefined) return rests;
   if (amount > most) throw tooLittle(part, `${most} of ${part.name} is left to reverse, ${amount} needed (minor units): nothing was sent`, most, amount);
@@ -90,7 +90,7 @@ function plan(part: Part, { amount, ...refund }: RefundOptions, payers: Readonly
 function repeat(part: Part, refund: RefundOptions, sent: Transaction, payers: ReadonlySet<string>): Rest[] | null {
   const paid = new Map(part.paid.map((leg) => [leg.txId, leg]));
   if (!sent.legs.every(({ reverses }) => paid.has(reverses))) {
-    if (refund.amount === undefined && isPlain(refund)) return null; // the ledger names the fields that differ
+    if (refund.amount === undefined && hasOnlyAmount(refund)) return null; // the ledger names the fields that differ
     throw idConflict(sent.txId, ['reverses']);
   }
   const rests = sent.legs.map(({ reverses, amount }) => ({ ...paid.get(reverses)!, amount }));
@@ -105,7 +105,7 @@ function repeat(part: Part, refund: RefundOptions, sent: Transaction, payers: Re
 }
 
 function select(original: RecordedTransaction, refund: RefundOptions): Part {
-  if (original.legs[0]!.legs > original.legs.length && (refund.amount === undefined || !isPlain(refund))) {
+  if (original.legs[0]!.legs > original.legs.length && (refund.amount === undefined || !hasOnlyAmount(refund))) {
     const message = `this caller does not see all legs of ${original.txId} (reverse each of its own by the id of the leg, or name only an amount)`;
     throw toError({ code: 'PERMISSION_DENIED', reason: 'PERMISSION_DENIED', message, retryable: false, metadata: {} });
   }
@@ -241,6 +241,6 @@ function hasMoved({ ok, kind }: Row): boolean {
   return ok && (kind === 'transfer' || kind === 'capture');
 }
 
-function isPlain({ proRata, account, prefix }: RefundOptions): boolean {
+function hasOnlyAmount({ proRata, account, prefix }: RefundOptions): boolean {
   return !proRata && account === undefined && prefix === undefined;
 }

@@ -22,7 +22,7 @@ export function proRata(rests: readonly Rest[], payers: ReadonlySet<string>, amo
   return edges.slice(0, rests.length).map(({ flow }) => flow / most);
 }
 
-/** The edges of the legs, and then those of the balances. An account has a new node whenever it turns between paying and getting. */
+/** The edges of the legs, and then those of the balances. An account has a new node whenever it changes between paying and getting. */
 function edgesOf(rests: readonly Rest[], payers: ReadonlySet<string>, amount: bigint): Edge[] {
   const accounts = new Map<string, { node: string; sign: bigint; balance: bigint }>();
   const ofBalances: Edge[] = [];
