@@ -91,6 +91,7 @@ class Archive:
           ArchiveForked: several timelines could be meant.
           ArchiveDamaged: the moment cannot be reached. The message names the last one that can.
           DataDirUnusable: the folder is not empty, or cannot be made.
+          DataDirLocked: another process has begun to use the folder, for example for its own restore.
         """
         from bankd.backup.restoring import restore_node
         from bankd.embedded.folder_name import MEMORY, folder_of

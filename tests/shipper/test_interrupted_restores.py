@@ -45,3 +45,11 @@ def test_a_second_try_drops_the_note_of_the_first(folder, in_folder, tmp_path, m
     (first_note,) = shipper_files(new)
     Archive(shutil.copytree(in_folder, tmp_path / "other")).restore(new)
     assert (first_note.exists(), len(shipper_files(new))) == (False, 1)
+
+
+def test_a_worker_that_starts_after_the_restore_skips_its_own(folder, in_folder, tmp_path):
+    """The manual's recipe ignores only DataDirUnusable, so the lock of another worker must not be the error."""
+    run(folder, in_folder)
+    Archive(in_folder).restore(new := tmp_path / "new")
+    with opened(new, in_folder), pytest.raises(DataDirUnusable, match="not empty"):
+        Archive(in_folder).restore(new)
