@@ -118,7 +118,8 @@ def test_a_hold_grows_and_captures_say_what_was_beyond_it(api):
 def test_a_settlement_may_charge_more_than_was_reserved(api):
     api.post("holds", "job", PAYMENT)
     _, done = api.post("settlements", "done", {"reservation": "job", "amount": 105, "beyond_hold": True})
-    assert [(leg.get("hold"), leg["amount"]) for leg in done["legs"]] == [("job", "100"), (None, "5")]
+    legs = [(leg["kind"], leg["hold"], leg["amount"]) for leg in done["legs"]]
+    assert legs == [("extend", "job", "0"), ("capture", "job", "105")]
 
 
 def test_a_capture_says_what_it_released_and_succeeds_if_that_cannot_be_read(api, monkeypatch):
