@@ -58,7 +58,7 @@ from bankd.core.raft.refill import Refill
 from bankd.core.raft.replication import Replication
 from bankd.core.raft.state import State
 from bankd.core.raft.status import RaftStatus
-from bankd.types import LogIndex, NodeId
+from bankd.types import DirectoryId, LogIndex, NodeId
 
 __all__ = [
     "ChangeRefused",
@@ -87,6 +87,7 @@ class Raft(RaftStatus):
         entries: Sequence[Entry],
         commit_index: LogIndex = LogIndex(0),
         snapshot: SnapshotRef | None = None,
+        joined_with: DirectoryId | None = None,
         refilling: int = 0,
         copied: bool = False,
         options: RaftOptions,
@@ -101,6 +102,7 @@ class Raft(RaftStatus):
         `configuration`: the body of the CONFIG entry in effect at the snapshot or, without one, before the first
         entry. Empty: this node knows no configuration and waits until a leader adds it. Newer configurations are found
         in `entries`.
+        `joined_with`: the id of the data directory, unless the node began as one of the first members.
         `refilling`: a nonce if this disk has lost entries that it once held, else 0 (see `refill`). `copied`: the data
         directory is an older copy, so its term and vote may be out of date as well.
         """
@@ -120,6 +122,7 @@ class Raft(RaftStatus):
             snapshot=snapshot,
             written_hard_state=hard_state,
             stable_hard_state=hard_state,
+            joined_with=joined_with,
             refill=Refill(refilling, copied) if refilling else None,
             election_timeout_ticks=options.election_ticks + random.below(options.election_ticks),
         )

@@ -20,6 +20,8 @@ Rules for safety:
 - A voter does not vote for a node that the configuration it uses excludes if both logs are the same: the voter can win
   itself.
 - A refilling node does not vote, does not grant pre-votes, and does not campaign (see `refill`).
+- A node that returns under an old name receives the log from before it was added again. It does not campaign with a
+  configuration of that time: if that has no other voter, it would lead alone, beside the real leader.
 - A node that has a long backlog to apply could not serve as leader. So it campaigns an election timeout later than
   others, and takes over from a leader only when it has applied it.
 - A leader steps down if it has not heard a quorum for an election timeout, or if its disk has not finished a write for

@@ -34,7 +34,7 @@ from bankd.core.raft.ready import (
     RoleChanged,
 )
 from bankd.core.raft.refill import Refill
-from bankd.types import LogIndex, NodeId, Term
+from bankd.types import DirectoryId, LogIndex, NodeId, Term
 
 EMPTY_READY = Ready()
 QUICK_ELECTION_PART: Final = 4  # of the election timeout: still many round trips, so that a candidate can win in it
@@ -130,6 +130,7 @@ class State:
     snapshot: SnapshotRef | None  # the newest durable one on this node
     written_hard_state: HardState  # handed to the disk
     stable_hard_state: HardState  # confirmed by the disk
+    joined_with: DirectoryId | None = None  # None: this data directory is that of a first member
     refill: Refill | None = None  # None: this node lost nothing, and counts in quorums
     takes_commands: bool = True  # False: this node lacks room, so a follower stores little (see `follower`)
     catches_up: bool = True  # False: not even what a new leader needs
@@ -162,7 +163,20 @@ class State:
 
     @property
     def is_voter(self) -> bool:
-        return self.node_id in self.possible_voters
+        return self.node_id in self.possible_voters and not self._is_namesake
+
+    @property
+    def _is_namesake(self) -> bool:
+        """Whether this node's name, in the configuration that it uses, means the node whose disk it replaces."""
+        if self.joined_with is None:
+            return False
+        recorded = dict(self.configuration.directory_ids).get(self.node_id)
+        if recorded is not None:
+            return recorded != self.joined_with
+        # A first member has no recorded id, and neither has the survivor that begins a new cluster. While the survivor
+        # is alone, every term after that of its log is its own.
+        is_term_of_another = self.term > self.log.last_term and self.voted_for != self.node_id
+        return is_term_of_another and self.configuration.members == {self.node_id}
 
     @property
     def other_members(self) -> list[NodeId]:

@@ -23,7 +23,7 @@ THREE = Configuration(frozenset({N1, N2, N3}))
 QUIET = RaftOptions()
 
 
-def node(*, terms=(), term=0, configuration=THREE, options=QUIET, refilling=0):
+def node(*, terms=(), term=0, configuration=THREE, options=QUIET, refilling=0, joined_with=None):
     """Return n1, a follower with these entry terms on its disk."""
     entries = entries_of_terms(terms)
     last_term = entries[-1].term if entries else 0
@@ -33,6 +33,7 @@ def node(*, terms=(), term=0, configuration=THREE, options=QUIET, refilling=0):
         configuration=encode_configuration(configuration, {}),
         hard_state=HardState(max(term, last_term)),
         entries=entries,
+        joined_with=joined_with,
         refilling=refilling,
         options=options,
         random=Zeros(),

@@ -15,6 +15,7 @@ from tests.core.raft.solo import (
     N3,
     N4,
     N5,
+    QUIET,
     candidate,
     finish_writes,
     heartbeat,
@@ -250,3 +251,21 @@ def test_only_a_sound_node_without_other_members_leads_before_its_election_timeo
         raft.campaign_if_alone()
         finish_writes(raft)
     assert (raft.role, raft.term) == (role, int(role is Role.LEADER))
+
+
+@pytest.mark.parametrize(
+    ("directory_ids", "term", "role"),
+    [
+        pytest.param({}, 5, Role.FOLLOWER, id="the first member had its name"),
+        pytest.param({N1: 6}, 5, Role.FOLLOWER, id="a later member had its name"),
+        pytest.param({}, 2, Role.LEADER, id="it begins a new cluster"),
+        pytest.param({N1: 7}, 5, Role.LEADER, id="the others were removed"),
+    ],
+)
+def test_node_that_returns_under_an_old_name_does_not_lead_alone_with_the_old_members(directory_ids, term, role):
+    alone = Configuration(frozenset({N1}), directory_ids=frozenset(directory_ids.items()))
+    raft = node(terms=(2,), term=term, configuration=alone, joined_with=7)
+    for _ in range(3 * QUIET.election_ticks):
+        raft.tick()
+        finish_writes(raft)
+    assert raft.role is role
