@@ -144,8 +144,8 @@ def _part_commands(found: Transaction, shown: Sequence[Transfer]) -> dict[str, s
     for payee in dict.fromkeys(leg.target for leg in shown if is_charge(leg) and leg.reversed < leg.amount):
         with suppress(InvalidArgument):
             if select(found, Refund(account=payee)).party != WHOLE_BANK:
-                flag = f"--account={shell_word(payee)}" if payee.startswith("-") else f"--account {shell_word(payee)}"
-                commands[payee] = shell_command(f"bankctl reverse {flag}", found.tx_id)
+                joint = "=" if payee.startswith("-") else " "
+                commands[payee] = shell_command(f"bankctl reverse --account{joint}{shell_word(payee)}", found.tx_id)
     return commands
 
 
