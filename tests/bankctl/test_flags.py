@@ -146,7 +146,7 @@ EFFECTS = {
     "transfer ann bob 1 [--to-ceiling]": "to the ceiling",
     "hold reserve --from ann bob 1 [--expires-in never]": "never expires",
     "hold settle h1 1 [--force]": "1.00  forced",
-    "hold settle h1 3 [--beyond-hold]": "ann -> bob  2.00",
+    "hold settle h1 3 [--beyond-hold]": "2.00 beyond the hold",
     **{
         f"account {command} {flags}": seen
         for command in ("create eve", "update ann")
