@@ -37,10 +37,9 @@ def test_advice_for_a_partial_refund_works(shop, second_leg, amount, call):
 
 def test_advice_for_an_exchange_does_not_mix_its_currencies(shop):
     shop.submit([legs.transfer("ann", "shop", 100), legs.transfer("desk", "yen", 150, currency="JPY")], tx_id="fx")
-    with pytest.raises(errors.NotATransfer, match="only 100 minor units"):
-        shop.reverse("fx", 101)
-    with pytest.raises(errors.NotATransfer, match=r"in the default currency.*amount=50, pro_rata=True, currency=''\)"):
-        shop.reverse("fx", 50)
+    for amount in 50, 101:
+        with pytest.raises(errors.NotATransfer, match="with the amount's currency: '' or 'JPY'"):
+            shop.reverse("fx", amount)
 
 
 @pytest.mark.parametrize(

@@ -42,27 +42,31 @@ def _advice(original: Transaction, wanted: Refund) -> tuple[str, dict[str, str]]
     if wanted.amount is not None and wanted.amount < 1:
         return "the amount of a refund must be 1 or more minor units", {}
     try:
-        refund = _workable(original, wanted)
+        refund, choices = _workable(original, wanted)
     except InvalidReversal as error:
         return f"only {error.left} minor units of it are left to refund; {SEE_GUIDE}", {}
     except BankError:
         return SEE_GUIDE, {}
     arguments = "".join(f", {name}={value!r}" for name, value in refund.given().items())
     purpose = "to let each leg return its share" if refund.pro_rata else "to refund this part"
-    if refund.currency != wanted.currency:
-        purpose = f"if the amount is in {refund.currency or 'the default currency'}, {purpose}"
     metadata = {name: "true" if value is True else str(value) for name, value in refund.given().items()}
-    return f"{purpose}, call reverse_transaction({original.tx_id!r}{arguments})", metadata
+    call = f"{purpose}, call reverse_transaction({original.tx_id!r}{arguments}"
+    if choices:
+        return f"{call}, currency=...) with the amount's currency: {' or '.join(map(repr, choices))}", metadata
+    return f"{call})", metadata
 
 
-def _workable(original: Transaction, wanted: Refund) -> Refund:
-    """Add `pro_rata` and the first currency if the amount needs them. Raises the error that this refund would get."""
+def _workable(original: Transaction, wanted: Refund) -> tuple[Refund, list[str]]:
+    """Add `pro_rata` if the amount needs it. Raises the error that this refund would get.
+
+    Also return the currencies of which the caller must name one. A guess could take 40.00 for 4,000 points.
+    """
     part = select(original, wanted)
     if wanted.amount is not None and not part.has_order:
         wanted = attrs.evolve(wanted, pro_rata=True)
-        if wanted.currency is None and len({leg.currency for leg in part.paid}) > 1:
-            wanted = attrs.evolve(wanted, currency=part.paid[-1].currency)
         part = select(original, wanted)  # A tenant may be allowed an amount, but not `pro_rata`.
-    if any(leg.reverses for leg, _ in plan_reversal(part, wanted, None)):
+    lacks_currency = wanted.pro_rata and wanted.currency is None and len(part.currencies) > 1
+    tried = Refund() if lacks_currency else wanted  # Such an amount cannot be compared with what is left.
+    if any(leg.reverses for leg, _ in plan_reversal(part, tried, None)):
         raise InvalidArgument(refuse("INVALID_REVERSAL", "a refund cannot be reversed"))
-    return wanted
+    return wanted, part.currencies if lacks_currency else []

@@ -99,9 +99,14 @@ class Part:
         has_one_target = len({leg.target for leg in self.paid}) <= 1  # An account has one currency.
         return has_one_target or is_one_waterfall(self.original.legs) or is_one_waterfall(self.legs)
 
+    @property
+    def currencies(self) -> list[str]:
+        """The codes of the legs that moved money, each once."""
+        return [*dict.fromkeys(leg.currency for leg in reversed(self.paid))]
+
     def currency(self, given: str | None) -> str:
         """Return the currency of an amount with `pro_rata`. Raises InvalidArgument."""
-        codes = [*dict.fromkeys(leg.currency for leg in reversed(self.paid))]
+        codes = self.currencies
         choices = " or ".join(map(repr, codes))
         if given is None and len(codes) > 1:
             message = f"{self.name} has several currencies, so nothing was sent (give the amount's currency: {choices})"
@@ -136,10 +141,11 @@ def _obstacle(own: Sequence[Transfer], paid: Sequence[Transfer]) -> str:
     """Say why a refund of only the legs `own` of all that were `paid` would leave money in the wrong account."""
     if own and len({leg.currency for leg in paid}) > 1:  # It might be one side of an exchange.
         return "the payment has several currencies"
-    payers = payers_of(paid)
-    if gainers := payers_of(own) - payers:
+    own_payers = payers_of(own)
+    if gainers := own_payers - payers_of(paid):
         return f"the money would go to {min(gainers)}, which is not a payer"
-    payees, own_ids = {leg.target for leg in own} - payers, {leg.tx_id for leg in own}
+    # A buyer who gets a cashback is no payee of that seller's part. She is the payee of a voucher that tops her up.
+    payees, own_ids = {leg.target for leg in own} - own_payers, {leg.tx_id for leg in own}
     for leg in paid:
         if leg.source in payees and leg.tx_id not in own_ids:
             return f"{leg.source} passed money on to {leg.target}"

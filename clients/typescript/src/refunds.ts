@@ -124,10 +124,11 @@ function select(original: RecordedTransaction, refund: RefundOptions): Part {
 /** Why a refund of only the legs `own` of all that were `paid` would leave money in the wrong account. */
 function obstacleOf(own: readonly Row[], paid: readonly Row[], payers: ReadonlySet<string>): string | undefined {
   if (own.length > 0 && codesOf(paid).length > 1) return 'the payment has several currencies';
-  const gainer = [...payersOf(own)].find((account) => !payers.has(account));
+  const ownPayers = payersOf(own);
+  const gainer = [...ownPayers].find((account) => !payers.has(account));
   if (gainer !== undefined) return `the money would go to ${gainer}, which is not a payer`;
   const [payees, ownLegs] = [new Set(own.map(({ to }) => to)), new Set(own)];
-  const onward = paid.find((leg) => payees.has(leg.from) && !payers.has(leg.from) && !ownLegs.has(leg));
+  const onward = paid.find((leg) => payees.has(leg.from) && !ownPayers.has(leg.from) && !ownLegs.has(leg));
   return onward && `${onward.from} passed money on to ${onward.to}`;
 }
 
@@ -147,10 +148,11 @@ function currencyOf({ name, paid }: Part, given: string | undefined): string {
 /** Name the call with `proRata` only if it can be planned as things stand. */
 function severalTargets({ original, name, paid }: Part, refund: RefundOptions): BankError {
   const codes = codesOf(paid);
-  const added = { proRata: true, ...(codes.length > 1 && { currency: codes[0]! }) };
-  let advice = `to let each leg return its share, add proRata: true${added.currency === undefined ? '' : `, currency: ${JSON.stringify(added.currency)}`}`;
+  let advice = 'to let each leg return its share, add proRata: true';
+  if (codes.length > 1) advice += `, and the amount's currency: ${codes.map((code) => JSON.stringify(code)).join(' or ')}`;
   try {
-    reversingLegs(original, { ...refund, ...added }, null, null);
+    // An amount of an unknown currency cannot be compared with what is left.
+    reversingLegs(original, codes.length > 1 ? {} : { ...refund, proRata: true }, null, null);
   } catch (error) {
     if (!(error instanceof BankError)) throw error;
     advice = SEE_GUIDE;

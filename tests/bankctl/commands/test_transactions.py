@@ -333,8 +333,9 @@ def test_the_advice_for_a_part_of_a_transaction_names_the_flags_that_work(ask, s
     ask("submit --tx-id t --leg 'open eve' --leg 'transfer acct1 eve 2' --leg 'transfer acct1 acct2 1'")
     ask("submit --tx-id fx --leg 'transfer acct1 acct2 2' --leg 'transfer ext:JPY ann:JPY 300'")
     advice = {"t": ("--pro-rata", ["50", "100"]), "fx": ("--pro-rata --currency default", ["225", "150"])}
+    assert "add --pro-rata)" in ask("reverse t --amount 1.50").err
+    assert "--currency with that of the amount: JPY or default)" in ask("reverse fx --amount 1.50").err
     for original, (flags, amounts) in advice.items():
-        assert f"add {flags})" in ask(f"reverse {original} --amount 1.50").err
         ran = ask(f"reverse {original} --amount 1.50 {flags} -o json")
         assert ran.exit is Exit.OK, ran.err
         assert [leg["amount"] for leg in ran.json["legs"]] == amounts

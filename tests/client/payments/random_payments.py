@@ -13,4 +13,5 @@ def random_payment(dice):
     moves = [(*dice.sample(ACCOUNTS[:5], 2), dice.choice(sizes)) for _ in range(dice.randint(2, 6))]
     if dice.random() < 0.5:  # Few parts of wholly random legs can be refunded alone.
         moves = [(source, target, dice.choice(sizes)) for source, target, _ in CART] + moves[: dice.randint(0, 1)]
-    return moves + [("PTS:pool", "PTS:ann", dice.choice(sizes))] * (dice.random() < 0.2)
+    points = [("PTS:pool", "PTS:ann", dice.choice(sizes))] * (dice.random() < 0.2)
+    return points + moves if len(moves) % 2 else moves + points

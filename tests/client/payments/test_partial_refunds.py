@@ -56,7 +56,7 @@ def selected(moves, prefix):
     own = [n for n, move in enumerate(moves) if move[0].startswith(prefix) or move[1].startswith(prefix)]
     if len(own) == len(moves) or (payers(moves) and all(name.startswith(prefix) for name in payers(moves))):
         return list(range(len(moves)))
-    payees = {moves[n][1] for n in own} - payers(moves)
+    payees = {moves[n][1] for n in own} - payers([moves[n] for n in own])
     passes_on = any(move[0] in payees for n, move in enumerate(moves) if n not in own)
     has_one_currency = len({code_of(move[0]) for move in moves}) == 1
     is_safe = has_one_currency and not passes_on and payers([moves[n] for n in own]) <= payers(moves)
@@ -129,11 +129,13 @@ def test_the_call_that_an_error_advises_refunds_what_was_asked(bank, seeds):
         rests = [moves[n] for n in own or ()]
         paying = {name for name in payers(rests) if not code_of(name)}
         if -sum(net(rests)[name] for name in paying) < (amount or 1):
+            if "currency=..." in message:  # The amount may be one of points.
+                continue
             assert "docs/guide/transactions.md" in message
             assert "reverse_transaction" not in message
             continue
         [call] = re.findall(r"reverse_transaction\(.*?\)", message)
-        eval(f"bank.{call}")
+        eval(f"bank.{call}".replace("currency=...", "currency=''"))
         after = balances(bank)
         advised.add(reason)
         if amount is None:
@@ -248,6 +250,9 @@ def test_part_is_refused_if_only_the_commission_is_left(bank, arguments):
         ([*CART, ("fees", "gift", 1)], {"account": "s:1"}, errors.InvalidArgument, "fees passed money on to gift"),
         (CART, {"amount": 1, "pro_rata": True, "currency": "PTS"}, errors.InvalidArgument, "paid nothing in 'PTS'"),
         (POINTS, {"amount": 1, "pro_rata": True}, errors.InvalidArgument, "give the amount's currency: '' or 'PTS'"),
+        (POINTS[::-1], {"amount": 40}, errors.InvalidArgument, r"currency=\.\.\.\) with the amount's currency"),
+        (POINTS[::-1], {"amount": 40_00}, errors.InvalidArgument, "with the amount's currency: 'PTS' or ''"),
+        ([("gift", "ann", 5), *CART], {"account": "gift"}, errors.InvalidArgument, "ann passed money on to s:2"),
         (POINTS, {"account": "ann"}, errors.InvalidArgument, "the payment has several currencies"),
     ],
 )
