@@ -61,6 +61,14 @@ def test_sender_that_refuses_a_call_takes_the_outcome_of_a_faster_one(app, ledge
     assert (app.notes(), balances_of(ledger)["bob"]) == ((["a"], 5) if has_money else (["NO_SOURCES"], 0))
 
 
+@once
+def test_call_whose_prefix_is_no_account_id_ends_and_frees_its_key(app, ledger):
+    app.promise("a", calls.spend(Prefix("@dee:"), "bob", 5), key="k")
+    app.promise("b", key="k")
+    assert app.outbox.send("b").ok
+    assert (app.states(), ledger.get_transaction("a").ok) == ({"a": "refused", "b": "done"}, False)
+
+
 def test_cancel_stops_a_sender_on_its_way_even_if_it_dies_before_it_records(app, ledger):
     def cancel_and_die():
         with killed_at(None), overtaken(app, requests, "submit", raise_killed, after=True):

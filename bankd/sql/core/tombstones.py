@@ -10,6 +10,7 @@ import json
 from typing import Final
 
 from bankd.client import Transaction, TransactionRequest, legs
+from bankd.core.ledger.validation import validate_account_id
 from bankd.errors import BankError, NotAllowed, TransferRefused
 from bankd.sql.core import requests
 from bankd.sql.core.bank import Bank
@@ -78,4 +79,5 @@ async def _accounts_near(bank: Bank, situation: Situation) -> list[str]:
         for tx_id in (call.get("original"), call.get("reservation"), last and last.tx_id):
             if tx_id and (related := await bank.get_transaction(tx_id)) is not None:
                 named += [name for leg in related.legs for name in (leg.source, leg.target)]
-    return [name for name in dict.fromkeys(named) if name] or ["none"]
+    # A prefix such as "@ann:" is no valid id. The bank would never record its check, and the entry would stay pending.
+    return [name for name in dict.fromkeys(named) if not validate_account_id(name, system_allowed=False)] or ["none"]
