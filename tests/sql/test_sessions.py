@@ -249,7 +249,7 @@ def test_begin_rolls_back_if_the_session_that_it_displaces_has_changes(app, ledg
 
 
 @on("blocking-sqlite", "blocking-psycopg")
-@pytest.mark.parametrize("change", ["flushed", "flushed and committed", "the same value"])
+@pytest.mark.parametrize("change", ["flushed", "updated by a query", "flushed and committed", "the same value"])
 def test_begin_rolls_back_if_its_block_has_flushed_changes_into_the_displaced_session(app, ledger, change, tmp_path):
     # The row is in a database of its own, because SQLite has only one writer.
     METADATA.create_all(other := engine_for(sa.make_url(f"sqlite:///{tmp_path}/other.db")))
@@ -259,15 +259,19 @@ def test_begin_rolls_back_if_its_block_has_flushed_changes_into_the_displaced_se
     of_request.add(loaded := Note("free"))
     of_request.commit()
     assert loaded.note == "free"
-    ending = pytest.raises(RuntimeError, match="inside the block") if change == "flushed" else nullcontext()
-    with ending, outbox.begin("k"):
-        loaded.note = "free" if change == "the same value" else "sold"
+    is_lost, query = change in ("flushed", "updated by a query"), scoped.query(Note)
+    with pytest.raises(RuntimeError, match="inside the block") if is_lost else nullcontext(), outbox.begin("k"):
+        if change == "updated by a query":
+            of_request.rollback()
+            query.update({"note": "sold"}, synchronize_session=False)
+        else:
+            loaded.note = "free" if change == "the same value" else "sold"
         of_request.scalars(sa.select(Note)).all()
         if change == "flushed and committed":
             of_request.commit()
         outbox.add(scoped, PAYMENT, tx_id="a")
     scoped.remove()
-    assert app.states() == ({} if change == "flushed" else {"a": "pending"})
+    assert app.states() == ({} if is_lost else {"a": "pending"})
 
 
 @once

@@ -15,7 +15,7 @@ from weakref import WeakSet
 
 import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncSession
-from sqlalchemy.orm import Session, scoped_session, sessionmaker
+from sqlalchemy.orm import ORMExecuteState, Session, scoped_session, sessionmaker
 
 from bankd.sql.core.background import log
 
@@ -57,6 +57,7 @@ class Scopes:
             stack.enter_context(listening(own, "before_commit", guard.before_commit))  # The block may commit itself.
             for other in guard.displaced:
                 stack.enter_context(listening(other, "after_flush", guard.after_flush))
+                stack.enter_context(listening(other, "do_orm_execute", guard.before_statement))
             yield
         if own.in_transaction():
             guard.check()
@@ -92,6 +93,12 @@ class _Guard:
         # Any query flushes, even a lazy load. This event is the last moment at which the session shows the changes.
         if _has_unflushed_changes(session):
             self._flushed.append(session.get_transaction())
+
+    def before_statement(self, state: ORMExecuteState) -> None:
+        # A query that was built before the block belongs to the request's session, and its `update` flushes nothing.
+        if state.is_insert or state.is_update or state.is_delete:
+            state.session.connection(bind_arguments=dict(state.bind_arguments))  # Begins the transaction, if need be.
+            self._flushed.append(state.session.get_transaction())
 
     def before_commit(self, session: Session) -> None:
         if not session.in_nested_transaction():
