@@ -51,7 +51,6 @@ def send_all_again(bank):
             send(bank)
 
 
-@pytest.mark.slow
 def test_a_node_counts_a_request_as_a_write_only_the_first_time(age):
     with open_bank(":memory:") as bank:
         open_accounts(bank)
