@@ -172,7 +172,7 @@ CSV_FAULTS = [
     (
         "from,to,amount,tx_id\na,b,12,50,\n",
         2,
-        "5 fields, and 4 columns (a value that holds a comma, such as the amount",
+        "5 fields, and 4 columns (a value that holds a comma, such as an amount",
     ),
     ('from,to,amount,tx_id\na, "b",12,50,\n', 2, "5 fields, and 4 columns (a value that holds a comma"),
     ("from,to,amount,tx_id\na,b,1,250.00,\n", 2, "5 fields, and 4 columns (a value that holds a comma"),

@@ -282,7 +282,7 @@ def why_miscounted(cells: Sequence[str], columns: int, separator: str) -> str:
         return " (remove the spaces before the quotes)"
     causes = []
     if separator == "," and len(cells) > columns:
-        causes.append("a value that holds a comma, such as the amount 12,50, must be in quotes")
+        causes.append("a value that holds a comma, such as an amount, must be in quotes")
     if len(cells) > columns and is_blank(cells[columns:]):
         causes.append("remove the separators after the last value")
     return f" ({'; if there is none, '.join(causes)})" if causes else ""
