@@ -202,7 +202,7 @@ class Shipper:
         if comparison is None or self._clocks.monotonic_s() > prepared_at_s + FRESH_S:
             comparison = yield from self._accept_archive()
         self.joiner.dormant_at = None
-        if comparison is not None and self.joiner.must_rest(comparison):
+        if comparison is not None and self.joiner.stays_dormant(comparison):
             self.joiner.dormant_at, self._dormant_until_s = comparison.now, self._clocks.monotonic_s() + RENEW_S
             self.answer = Answer(self._judged_ticket, comparison.now, self.joiner.conflict)
             return True
@@ -224,7 +224,7 @@ class Shipper:
         return True
 
     def _stays_dormant(self) -> Work[bool]:
-        """A client's write or a ticket ends a rest, and so does the time for the next look at the archive."""
+        """A client's write or a ticket wakes a dormant bank, and so does the time for the next look at the archive."""
         if (before := self.joiner.dormant_at) is None:
             return False
         now, _ = yield from newest_since(self._source, before, self._clocks.wall_ns())

@@ -165,7 +165,7 @@ class Joiner:
 
     # Choosing a timeline
 
-    def must_rest(self, comparison: ArchiveComparison) -> bool:
+    def stays_dormant(self, comparison: ArchiveComparison) -> bool:
         return comparison.is_dormant and not self.is_kept and not self._must_repair
 
     def join(self, comparison: ArchiveComparison) -> Work[Timeline | None]:
@@ -277,7 +277,7 @@ class Joiner:
         comparison = yield from self._compare()
         if comparison.own is None or comparison.own.number != timeline or self._has_damage(comparison):
             return False
-        if self.must_rest(comparison):
+        if self.stays_dormant(comparison):
             return False
         yield from self._judge(comparison)
         yield from self._accept(comparison)

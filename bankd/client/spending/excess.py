@@ -148,6 +148,7 @@ class Charge:
         """Return a leg that the ledger refuses if the hold has ended. If it can, it leaves the hold open."""
         if sum([one.kind is LegKind.EXTEND for one in hold.rows]) < HOLD_EXTENSIONS_MAX:
             return _extension(row)
+        # The hold has had all its extensions, so the smallest capture stands in. After its last part, that must end it.
         takes_a_part = len(hold.rows) <= HOLD_EXTENSIONS_MAX + HOLD_PARTS_MAX
         return self._capture(row, 1 if takes_a_part else hold.held or 1, beyond_hold=False, final=not takes_a_part)
 

@@ -99,15 +99,18 @@ async def find_named(
     A scan of all ids does not get far in a large bank. So this also jumps from each first part of an id to the next,
     and asks for the name right behind it. It asks with a colon, too, because digits sort before the colon.
     """
+    spellings = {name, f"{name}:", name.lower(), f"{name.lower()}:"}
 
     async def read(after: str, count: int) -> tuple[Sequence[Account], str]:
         page = await bank.list_accounts(after=after, limit=ROWS)
         heads = {one.account.partition(":")[0] + ":" for one in page.accounts if ":" in one.account}
         heads.update(accumulate(f"{part}:" for part in page.next_after.split(":")[:-1]))  # as in shop:credit:42
         rows: dict[str, Account] = {}
-        for head, spelling, end in product(heads if after else {"", *heads}, {name, name.lower()}, ("", ":")):
+        if not after:
+            heads.add("")  # An id may begin with the name.
+        for head, spelling in product(heads, spellings):
             with suppress(ValueError, InvalidArgument, NotAllowed):  # too long for an id, or not the tenant's
-                listed = await bank.list_accounts(prefix=f"{head}{spelling}{end}", limit=count)
+                listed = await bank.list_accounts(prefix=head + spelling, limit=count)
                 rows.update((one.account, one) for one in listed.accounts if keep(one))
         head, colon, _ = page.next_after.partition(":")
         return [*rows.values()], "" if not page.more else f"{head};" if colon else head  # ";" follows ":"
