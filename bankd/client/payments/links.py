@@ -144,16 +144,21 @@ class LinkedTransaction:
         return captures
 
     def _purchase_settled_by(self, legs: Sequence[Transfer]) -> list[Transfer]:
-        """Return the captures and holds of the one purchase, if one of these legs passes its money on."""
+        """Return the captures and holds of the one purchase, if one of these legs pays it or passes its money on."""
         if not (captures := self._captures_of_purchase):
             return []
+        purchase = [*captures, *self._captured_holds(captures)]
+        # A source that reserved nothing may pay the excess of a settlement. Its transfer has the order's reference.
+        orders = {(row.target, row.reference) for row in purchase if row.reference != self.transaction.reference}
+        if any(leg.reference and (leg.target, leg.reference) in orders for leg in legs):
+            return purchase
         numbers = {leg.leg for leg in legs}
         involved = {account for capture in captures for account in (capture.source, capture.target)}
         for leg in self.transaction.legs:
             # The two sides of an exchange have no account in common.
             if leg.kind is LegKind.TRANSFER and (leg.source in involved or leg.currency != captures[0].currency):
                 if leg.leg in numbers:
-                    return [*captures, *self._captured_holds(captures)]
+                    return purchase
                 involved.add(leg.target)
         return []
 

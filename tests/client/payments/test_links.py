@@ -1,9 +1,12 @@
 """Which texts a line inherits from its transaction, from the holds that it captured, and from what it refunded."""
 
+from datetime import timedelta
+
 import pytest
 
 from bankd import books
 from bankd.client import NO_FLOOR, TransactionRequest, legs
+from bankd.testing import open_memory_bank
 
 ACCOUNTS = ["ann", "ben", "card", "shop", "fees"]
 
@@ -129,3 +132,19 @@ def test_reconcile_takes_the_reference_of_each_leg_or_of_the_hold_that_it_settle
     month = f"{paid.time:%Y-%m}"
     assert books.reconcile(shop, "shop", [("Inn", 5), ("Tip", 1)], month).open == ()
     assert books.reconcile(shop, "ben", [("Pub", -5), ("Own", -5)], month).open == ()
+
+
+@pytest.mark.parametrize("force", [False, True])
+@pytest.mark.parametrize("is_late", [False, True])
+@pytest.mark.parametrize(("of_order", "of_charge"), [("", ""), ("B-7", ""), ("B-7", "B-7"), ("B-7", "invoice")])
+def test_each_text_of_an_order_finds_the_refund_of_its_excess(force, is_late, of_order, of_charge):
+    with open_memory_bank() as bank:
+        for name, balance in ("plan", 100), ("wallet", 1000), ("owner", 0):
+            bank.create_account(name, initial_balance=balance)
+        bank.reserve(["plan", "wallet"], "owner", 80, tx_id="r", memo="Van", reference=of_order, labels={"trip": "7"})
+        bank.clock.advance(timedelta(days=8 if is_late else 1))
+        bank.settle("r", 150, beyond_hold=True, force=force, reference=of_charge, tx_id="charge")
+        bank.reverse_transaction("charge", amount=30)
+        for query in {"labels": {"trip": "7"}}, {"text": "van"}, {"reference": of_charge or of_order}:
+            for account, expected in ("owner", 120), ("wallet", -20):
+                assert sum(line.amount for line in bank.iter_payments(account, **query) if line.moved) == expected
