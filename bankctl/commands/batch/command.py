@@ -161,7 +161,7 @@ def send(context: CommandContext, file: str, prepared: Prepared, run: str | None
     for note in sending.sums.lines():
         context.printer.note(note)
     if code is Exit.ID_CONFLICT:
-        how = "see bankctl status ID; if that payment was refused or is another one, give the row a new id"
+        how = "see bankctl status ID; if that payment was refused or is another one, send the row alone with a new id"
         context.printer.note(f"note: a row was not paid now, because its id was used with other fields ({how})")
     advise(context.printer, sending, plan.payments)
     return code
@@ -228,8 +228,8 @@ def advise(printer: Printer, sending: Sending, payments: Sequence[Payment]) -> N
         how = f"to try again, unless they were paid since, {all_again}"
         printer.note(f"note: no row was paid, and refused rows stay refused ({how})")
     elif sending.refused:
-        own_file = "send them alone, in a file of their own" if names_no_ids else ""
-        these_again = " and ".join(filter(None, (own_file, "give them new ids" if names_ids else "")))
+        # An edited file is not safe even with ids, because a spreadsheet may save nov-1 as 1-Nov.
+        these_again = f"send them alone, in a file of their own{', with new ids' if names_ids else ''}"
         printer.note(f"note: refused rows stay refused (to try them again, {these_again})")
         if names_no_ids:
             printer.note("note: if this file is edited, all its rows are paid again")

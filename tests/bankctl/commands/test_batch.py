@@ -40,7 +40,7 @@ def test_every_row_gets_one_line_and_the_worst_gives_the_code(ask, tmp_path):
     ]
     assert ran.err.splitlines() == [
         "3 rows: 1 committed, 1 refused: insufficient funds, 1 refused: invalid account",
-        "note: refused rows stay refused (to try them again, give them new ids)",
+        "note: refused rows stay refused (to try them again, send them alone, in a file of their own, with new ids)",
     ]
 
 
@@ -178,7 +178,7 @@ def test_nothing_is_said_about_paying_again_unless_every_row_was_paid_before(ask
     ran = ask("batch - --format csv", stdin=many_rows(1) + b"acct1,acct2,6.00,t2\n")  # a conflict
     summary, note = ran.err.splitlines()
     assert summary == "2 rows: 1 already paid, 1 id conflict"
-    assert "if that payment was refused or is another one, give the row a new id" in note
+    assert "if that payment was refused or is another one, send the row alone with a new id" in note
 
 
 def test_a_run_that_was_cut_short_continues_under_its_name(ask, server):
