@@ -169,6 +169,27 @@ def test_totals_and_repeated_column_names_are_left_out_with_a_warning():
     ]
 
 
+@pytest.mark.parametrize(
+    ("row", "is_payment"),
+    [
+        ("Ben,Final balance,200.00,", True),
+        ("ROSSI MARIO,Saldo,200.00,", True),
+        ("NEW BALANCE,,-89.00,611.00", True),
+        (",Saldo,611.00,611.00", False),
+        ("EUR,Balance,611.00,", False),
+        ("Credit,Balance,611.00,", False),
+        ("Main account,Closing balance,611.00,", False),
+    ],
+)
+def test_a_row_called_balance_is_a_payment_if_it_has_a_name_or_moves_the_balance(row, is_payment):
+    rows, warnings = read(f"date,name,reference,amount,balance\n3 Nov 2026,Ann,a1,5.00,5.00\n5 Nov 2026,{row}\n")
+    assert (len(rows), "balances are left out" in warnings) == (1 + is_payment, not is_payment)
+
+
+def test_a_direction_may_be_d_or_k():
+    assert read("reference,amount,direction\na1,125.00,K\nb2,30.00,D\n") == (BOTH, "")
+
+
 def test_a_payment_is_not_taken_for_a_balance():
     text = (
         "reference,amount,text\na1,1.00,Final balance\nBALANCE-7,2.00,\nOpening balance,3.00,\n,4.00,Saldo der Posten"

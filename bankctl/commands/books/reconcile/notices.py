@@ -10,8 +10,8 @@ from typing import Final
 
 import attrs
 
-from bankctl.commands.books.reconcile.rows import Row
-from bankctl.commands.books.reconcile.signs import ZERO
+from bankctl.commands.books.reconcile.rows import MONEY, Row
+from bankctl.commands.books.reconcile.signs import ZERO, side_of
 from bankd.base.text.tidy import tidy
 
 LINES_SHOWN: Final = 20  # in one warning
@@ -30,6 +30,11 @@ _BALANCE: Final = re.compile(
     """,
     re.IGNORECASE | re.VERBOSE,
 )
+# People also write these on a payment, and a shop is called New Balance.
+_BALANCE_OR_PAYMENT: Final = re.compile(
+    r"(?:(?:final|new|account) )?balance|(?:saldo|solde)(?: finale?)?", re.IGNORECASE
+)
+_NAME: Final = re.compile(r"(?![A-Z]{3}$)[^\W\d]\D{2,}")  # words, but not the code of a currency
 _PLAIN: Final = re.compile(r"-?[0-9]+(?:[.,][0-9]+)?")
 _DIGIT: Final = re.compile(r"\d")
 _WORD_OR_DATE: Final = re.compile(r"[^\W\d]{4}|\d\d?[./]\d\d?[./]\d\d|\d{4}[-/]\d\d?[-/]\d|\d:\d\d|\d of \d")
@@ -88,7 +93,18 @@ class Notices:
 def is_balance(row: Row, reference: str) -> bool:
     """The label must stand first or in place of the reference: a payment may have the description "Final balance"."""
     texts = [reference, tidy(str(row.written[0]))] if reference else row.texts
-    return any(map(_BALANCE.fullmatch, texts))
+    if not (labels := [*filter(_BALANCE.fullmatch, texts)]):
+        return False
+    return not (all(map(_BALANCE_OR_PAYMENT.fullmatch, labels)) and _has_details_of_payment(row))
+
+
+def _has_details_of_payment(row: Row) -> bool:
+    """Whether a row has one amount, and beside it a name or a running balance that differs from the amount."""
+    if sum(name in row.cells for name in MONEY) != 1:
+        return False
+    others = [text[:TEXT_CHARS_MAX] for text in row.texts if not _BALANCE.fullmatch(text) and not side_of(text)]
+    figures = {figure[0] for text in others if (figure := _FIGURE.search(text))}
+    return len(figures) > 1 or any(map(_NAME.fullmatch, others))
 
 
 def is_sentence(row: Row) -> bool:

@@ -16,7 +16,7 @@ from bankd.base.text.tidy import tidy
 DEBIT, CREDIT = -1, 1
 SIDES: Final = {
     **dict.fromkeys(("debit", "débit", "debet", "dbit", "dr", "db", "d", "soll", "s", "af", "-"), DEBIT),
-    **dict.fromkeys(("credit", "crédit", "crdt", "cr", "c", "haben", "h", "bij", "+"), CREDIT),
+    **dict.fromkeys(("credit", "crédit", "kredit", "crdt", "cr", "c", "k", "haben", "h", "bij", "+"), CREDIT),
     **dict.fromkeys(("out", "outgoing", "outbound"), DEBIT),
     **dict.fromkeys(("in", "incoming", "inbound"), CREDIT),
 }
