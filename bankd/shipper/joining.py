@@ -212,6 +212,11 @@ class Joiner:
         if reason in _CAUSES and not self._must_repair:
             where = f"timeline {number} of {self._catalog.store.location}"
             self._warn(f"{where} begins with the reason {reason!r}: {_CAUSES[reason]} (see bankctl backup list)")
+        if reason == "gap" and comparison.folder and (own := comparison.own) and not comparison.is_proven(own):
+            self._warn(
+                f"{comparison.folder} may lack the last writes of timeline {own.number} (if this bank was ever moved "
+                f"or copied, stop it, and compare it with a restore of --timeline {own.number})"
+            )
         self._must_repair, self.damaged = False, 0
         self.differing.discard(number)
         timeline = Timeline(

@@ -35,6 +35,7 @@ def tell(story):
         verb, *names = words.split()
         outcome = getattr(teller, verb)(*names) or "ok"
         assert re.match(rf"({expected or 'ok'})(?!\w)", outcome), f"{step}, but: {outcome}"
+    return teller
 
 
 def stories(**told):

@@ -33,3 +33,9 @@ def test_whether_a_bank_has_all_writes_of_a_head(story):
 )
 def test_whether_a_bank_may_have_had_the_end_of_a_timeline(story):
     tell(story)
+
+
+def test_a_folder_warns_if_it_takes_over_on_a_guess():
+    for copy, warns in ("copy a b; run b", True), ("", False):
+        world = tell(f"run a; {copy}; forget a; forget a; pay a; forget a; run a").world
+        assert any("may lack the last writes of timeline 1" in warning for warning in world.warnings) == warns
