@@ -109,13 +109,13 @@ class OutboxBase(Generic[S]):
         # In another session, the entry would lack the keys of the block, or wait forever for their locks.
         if block is not session and block in self._begun and (not keys or keys & self._begun[block]):
             raise ValueError("inside begin, pass add the session of begin, or give the entry a key of its own")
-        if key is None:
-            return begun
+        handled = self._handlers.running.get(session)
+        if key is None:  # A follow-up keeps the keys, or a second buyer could come between a hold and its capture.
+            return begun if handled is None else handled.entry.key_set
         if begun and not keys <= begun:
             raise ValueError(f"begin has not locked the key {min(keys - begun)!r}: pass all keys to begin")
         # A handler needs no lock for the keys of its own entry, since every `begin` waits for that entry. Such a
         # `begin` may hold the lock while it waits, so asking for the lock could deadlock.
-        handled = self._handlers.running.get(session)
         await self._entries.lock(session, keys - (begun if handled is None else handled.entry.key_set))
         return keys
 
@@ -161,7 +161,7 @@ class OutboxOperations(OutboxBase[S]):
           data: a value for the handlers. It is stored as JSON, with at most 65,536 bytes.
           key: a key of at most 128 bytes, or a list of up to 100. Entries that share a key are sent in the order in
             which they were added. The keys stay locked until the transaction ends. In a block of `begin`, the default
-            is the keys of that block.
+            is the keys of that block. In a handler, it is the keys of the handled entry.
 
         Raises:
           InvalidArgument: the transaction, a key or `data` is invalid.
