@@ -85,6 +85,16 @@ def test_resend_sends_the_unrecorded_payments_that_a_lost_one_needs_and_no_other
     assert app.notes() == ["spent"]
 
 
+def test_resend_prefers_the_pending_entry_that_takes_no_money_of_a_later_payment(app, ledger, restored):
+    app.pay("to cy", move("ann", "cy", 10))
+    app.promise("never sent", move("ann", "bob", 80))
+    pay_unrecorded(app, ledger, {"top-up": move("cy", "bob", 10)})
+    app.pay("spent", move("bob", "cy", 10))
+    app.pay("later", move("ann", "cy", 90))
+    app.client = restored
+    assert (app.outbox.resend(), balances_of(restored)) == (3, balances_of(ledger))
+
+
 def test_resend_does_not_send_an_entry_that_waits_behind_the_lost_one(app, ledger, restored):
     ledger.transfer("ann", "bob", 10)
     app.pay("spent", move("bob", "cy", 10), key="k")

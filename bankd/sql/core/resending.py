@@ -48,7 +48,8 @@ async def resend(senders: Sequence[Sender[Any]]) -> int:
         if erased := [entry for entry in groups[0] if not entry.request]:
             await _find_erased(senders, lost, erased[0])
             continue
-        order = await _fitting_start(bank, groups) or await _rehearse(senders, groups[0])
+        later = [entry for group in groups[1:] for entry in group if entry.request]
+        order = await _fitting_start(bank, groups) or await _rehearse(senders, groups[0], later)
         for batch in _batches(order):
             results = await bank.submit_many([requests.decode(entry) for entry in batch])
             paid = dict(zip(batch, results, strict=True))
@@ -141,8 +142,11 @@ async def _record(lost: Senders, paid: Mapping[Entry, Transaction]) -> int:
     return count
 
 
-async def _rehearse(senders: Sequence[Sender[Any]], group: list[Entry]) -> list[Entry]:
-    """Return the payments of one log entry in an order that works, with the pending entries that they need."""
+async def _rehearse(senders: Sequence[Sender[Any]], group: list[Entry], later: list[Entry]) -> list[Entry]:
+    """Return the payments of one log entry in an order that works, with the pending entries that they need.
+
+    A pending entry may fit although it was never paid. So the choice that spoils the fewest `later` payments wins.
+    """
     bank = senders[0].bank
     order, differences = await _search_order(bank, group, ORDERS_MAX)
     if not differences:
@@ -155,10 +159,16 @@ async def _rehearse(senders: Sequence[Sender[Any]], group: list[Entry]) -> list[
         if requests.outbox_of(entry) == sender.name and _may_have_preceded(entry, group)
     ]
     trials = [([entry], ORDERS_EACH_MAX) for entry in unrecorded] + [(unrecorded, ORDERS_MAX)] if unrecorded else []
+    choices: dict[int, list[Entry]] = {}  # by the number of later payments that then differ
     for added, orders_max in trials:
         longer_order, remaining = await _search_order(bank, [*added, *order], orders_max)
         if not remaining:
-            return await _without_needless(bank, longer_order)
+            choice = await _without_needless(bank, longer_order)
+            if not (spoiled := _of_lost(await _dry_run(bank, [*choice, *later]))):
+                return choice
+            choices.setdefault(len(spoiled), choice)
+    if choices:
+        return choices[min(choices)]
     raise _differs(senders, *next(iter(differences.items())))
 
 
