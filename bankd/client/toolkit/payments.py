@@ -10,7 +10,7 @@ from bankd.client.payments.results import Payment, PaymentState
 from bankd.client.payments.results import PaymentConditions as PaymentConditions
 from bankd.client.result_parts import EXPONENT, NO_FIELDS, Fields, fast_maker
 from bankd.client.results import Transfer
-from bankd.client.toolkit.party import WHOLE_BANK, Party
+from bankd.client.toolkit.party import WHOLE_BANK, Party, payers_of
 from bankd.client.toolkit.totals import Sum, add_up, figure, has_moved, is_charge, is_reserving, totals_of
 from bankd.client.transaction_results import Transaction
 from bankd.types import PAYMENT_KINDS, HoldState, LegKind, TransferStatus
@@ -109,7 +109,6 @@ def _make_line(
     state = state_of(legs, own_holds) if transaction.ok else PaymentState.REFUSED
     # The captures of an open hold have lines of their own, and a refund must count only there.
     charges = [] if state is PaymentState.HELD else charges_of(legs, own_holds)
-    refunded = [row for row in charges if row.reversed and row.currency == first.currency]
     own_legs = legs or party.legs_of(transaction.legs) or transaction.legs
     with_amounts = [leg for leg in own_legs if amount_of(leg) and is_reserving(leg) == first.is_reserved] or own_legs
     texts = texts_of(with_amounts, party)
@@ -131,7 +130,7 @@ def _make_line(
         reference=texts.reference,
         labels=texts.labels,
         value_date=value_dates.pop() if len(value_dates) == 1 else transaction.value_date,
-        refunded=add_up(refunded, lambda row: row.reversed)[0].total if refunded else 0,
+        refunded=refunded_of(charges, first.currency),
         account=party.account,
         passed_on=first.passed_on(party.account) if moved else 0,
         balance=balance,
@@ -139,6 +138,17 @@ def _make_line(
         counterparty=_counterparty(with_amounts, amount_of, party) if legs else "",
         prefix=party.prefix,
     )
+
+
+def refunded_of(charges: Sequence[Transfer], currency: str) -> int:
+    """Return what the payers of these charges have got back in one currency. A seller's waived fee is no part of it."""
+    charges = [row for row in charges if row.currency == currency]
+    if not any(row.reversed for row in charges):
+        return 0
+    [returned] = add_up(charges, lambda row: row.reversed)
+    if not (payers := payers_of(charges)):  # All money went in a circle.
+        return returned.total
+    return max(-sum(map(returned.change, payers)), 0)
 
 
 def is_unrefunded_charge(leg: Transfer) -> bool:

@@ -7,7 +7,7 @@ import attrs
 
 from bankd.client import Account, Payment, PaymentState, Transfer
 from bankd.client.toolkit.party import WHOLE_BANK, Party
-from bankd.client.toolkit.payments import captures_of, charges_of, holds_of, state_of, sums_of
+from bankd.client.toolkit.payments import captures_of, charges_of, holds_of, refunded_of, state_of, sums_of
 from bankd.client.toolkit.totals import Sum, add_up, figure, has_moved
 from bankd.types import LegKind, Reason
 from bankd.web.console.notation import money, places_by_currency
@@ -73,9 +73,10 @@ def notes(payment: Payment) -> list[str]:
     holds = holds_of(payment.legs, payment.holds)
     if captures := captures_of(holds):
         found.append(f"{total_text(add_up(captures))} captured")
-    refunded = [row for row in charges_of(payment.legs, holds) if row.reversed]
+    charges = charges_of(payment.legs, holds)
+    refunded = [money(unit, amount) for unit in add_up(charges) if (amount := refunded_of(charges, unit.currency))]
     if refunded and payment.state is not PaymentState.REFUNDED:
-        found.append(f"{total_text(add_up(refunded, lambda row: row.reversed))} refunded")
+        found.append(f"{', '.join(refunded)} refunded")
     return found
 
 
