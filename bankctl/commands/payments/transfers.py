@@ -257,7 +257,8 @@ def several_targets(found: Transaction, advised: Mapping[str, str]) -> CommandFa
     message = f"transaction {found.tx_id} paid several accounts, and --amount does not say which one pays back"
     hint = SEE_GUIDE
     if "pro_rata" in advised:
-        hint = "to let each leg return its share, add --pro-rata"
+        effect = f", so that the amount goes to {advised['payers']}" if "payers" in advised else ""
+        hint = f"to let each leg return its share{effect}, add --pro-rata"
         if len(codes := {leg.currency or "default" for leg in found.legs if has_moved(leg)}) > 1:
             hint += f", and --currency with that of the amount: {' or '.join(sorted(codes))}"
     return usage(message + hidden_waterfall_note(filter(has_moved, found.legs)), hint)

@@ -1,14 +1,18 @@
 """Advise a call in place of a refund that is refused. A call is named only if it can be planned as things stand."""
 
+from typing import Final
+
 import attrs
 
 from bankd.client.core.reversals import plan_reversal
-from bankd.client.toolkit.party import Party
+from bankd.client.toolkit.party import Party, payers_of
 from bankd.client.toolkit.refunds import SEE_GUIDE, Part, Refund, select
 from bankd.client.toolkit.rows import hidden_waterfall_note
 from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.validation import refuse
 from bankd.errors import BankError, InvalidArgument, InvalidReversal, NotATransfer
+
+PAYERS_NAMED_MAX: Final = 3  # in one message
 
 
 def several_targets(part: Part, refund: Refund) -> InvalidArgument:
@@ -48,12 +52,21 @@ def _advice(original: Transaction, wanted: Refund) -> tuple[str, dict[str, str]]
     except BankError:
         return SEE_GUIDE, {}
     arguments = "".join(f", {name}={value!r}" for name, value in refund.given().items())
-    purpose = "to let each leg return its share" if refund.pro_rata else "to refund this part"
     metadata = {name: "true" if value is True else str(value) for name, value in refund.given().items()}
+    purpose = "to let each leg return its share" if refund.pro_rata else "to refund this part"
+    if refund.pro_rata and not choices:  # A card that has topped the buyer up is a payer, and she may be none.
+        metadata["payers"] = _payers(select(original, refund), refund)
+        purpose += f", so that the amount goes to {metadata['payers']}"
     call = f"{purpose}, call reverse_transaction({original.tx_id!r}{arguments}"
     if choices:
         return f"{call}, currency=...) with the amount's currency: {' or '.join(map(repr, choices))}", metadata
     return f"{call})", metadata
+
+
+def _payers(part: Part, refund: Refund) -> str:
+    currency = part.currency(refund.currency)
+    payers = sorted(payers_of([leg for leg in part.paid if leg.currency == currency]))
+    return " and ".join(payers) if len(payers) <= PAYERS_NAMED_MAX else f"{len(payers)} accounts"
 
 
 def _workable(original: Transaction, wanted: Refund) -> tuple[Refund, list[str]]:

@@ -148,7 +148,9 @@ function currencyOf({ name, paid }: Part, given: string | undefined): string {
 /** Name the call with `proRata` only if it can be planned as things stand. */
 function severalTargets({ original, name, paid }: Part, refund: RefundOptions): BankError {
   const codes = codesOf(paid);
-  let advice = 'to let each leg return its share, add proRata: true';
+  const payers = [...payersOf(paid)].sort();
+  const effect = codes.length > 1 ? '' : `, so that the amount goes to ${payers.length > 3 ? `${payers.length} accounts` : payers.join(' and ')}`;
+  let advice = `to let each leg return its share${effect}, add proRata: true`;
   if (codes.length > 1) advice += `, and the amount's currency: ${codes.map((code) => JSON.stringify(code)).join(' or ')}`;
   try {
     // An amount of an unknown currency cannot be compared with what is left.

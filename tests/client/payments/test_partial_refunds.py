@@ -261,3 +261,20 @@ def test_unclear_refund_sends_nothing(bank, moves, arguments, error, text):
     with pytest.raises(error, match=text):
         bank.reverse_transaction("order", tx_id="r", **arguments)
     assert bank.get_transaction("r") is None
+
+
+def test_advice_says_who_would_get_the_amount(bank):
+    pay(bank, [("gift", "ann", 50_00), ("ann", "s:1", 20_00)])
+    with pytest.raises(errors.InvalidArgument, match="its share, so that the amount goes to gift, call"):
+        bank.reverse_transaction("order", amount=10_00)
+
+
+def test_line_counts_as_refunded_only_what_its_payers_got_back(bank):
+    def refunded():
+        return [bank.get_payment("order", account).refunded for account in (None, "s:1", "ann", "fees")]
+
+    pay(bank, CART[:2])
+    bank.reverse("order#2")
+    assert refunded() == [0, 0, 0, 2_00]
+    bank.reverse_transaction("order", amount=1_50, pro_rata=True)
+    assert refunded() == [1_50, 1_50, 1_50, 2_00]
