@@ -39,6 +39,7 @@ BY_NUMBER: Final = "if columns have no headings, name each by its number, as in 
 # Pandas writes row numbers in a first column without a name, and reads it under this name.
 _ROW_NUMBERS: Final = "unnamed:_0"
 _LINE: Final = re.compile(r"[^\r\n]*(?:\r\n|\r|\n)|[^\r\n]+")
+_FIGURE: Final = re.compile(r"\W{0,3}[0-9][0-9.,']*\W{0,3}")  # with signs, as in -$5.00
 _NUMBER: Final = re.compile(r"[0-9]+(?:[., ][0-9]{3})*(?:[.,][0-9]+)?")
 _ONE_FIGURE: Final = re.compile(r"[^\d,;|]*\d[\d.,'\s]*+[^\d,;|]*")  # with any signs, but no further cell
 _COLUMN_NUMBER: Final = re.compile(r"[1-9][0-9]{0,3}")
@@ -216,6 +217,7 @@ def known_columns(keys: Sequence[str], layout: Layout) -> set[str]:
 def csv_rows(text: str, separator: str) -> Iterator[tuple[int, list[str] | ValueError]]:
     """The cells of every line that is not empty, with its number; ends at the first that is not CSV."""
     line = 1  # where the row begins that is being read
+    lines_of_row: list[str] = []
 
     def lines() -> Iterator[str]:
         # Not str.splitlines: it also cuts at characters that a name may hold.
@@ -223,16 +225,29 @@ def csv_rows(text: str, separator: str) -> Iterator[tuple[int, list[str] | Value
             written = match[0]
             if '"\t' in written or '" ' in written:
                 written = without_padding(written, separator, begins_in_quotes=number > line)
+            lines_of_row.append(written)
             yield written
 
     reader = csv.reader(lines(), delimiter=separator, strict=True)
     try:
         for cells in reader:
-            if cells:
+            if len(lines_of_row) > 1 and are_whole_rows(lines_of_row, separator, len(cells)):
+                why = f"two quotes join lines {line} to {reader.line_num} into one row, but each looks like a row"
+                yield line, ValueError(f"{why} (remove these quotes)")
+            elif cells:
                 yield line, cells
+            lines_of_row.clear()
             line = reader.line_num + 1
     except csv.Error as error:
         yield line, ValueError(f"this is not CSV: {error}")
+
+
+def are_whole_rows(lines: Sequence[str], separator: str, width: int) -> bool:
+    """Whether each line has all cells of a row, and a number in the same column. A text with line breaks does not."""
+    rows = [line.split(separator) for line in lines if line.strip()]
+    if any(len(cells) != width for cells in rows):
+        return False
+    return any(all(_FIGURE.fullmatch(cell.strip()) for cell in column) for column in zip(*rows, strict=True))
 
 
 def without_padding(line: str, separator: str, *, begins_in_quotes: bool) -> str:

@@ -285,3 +285,8 @@ def test_many_accounts_take_one_question_in_a_small_bank(send, bank, server):
     del server.requests[:]
     assert "under early" in send("from,to,amount\n" + "".join(f"{one},{other},1\n" for one, other in pairs)).err
     assert [method for method, _ in server.requests].count(Method.LIST_TRANSFERS) == 1
+
+
+def test_ditto_marks_swallow_no_payment(send, bank):
+    ran = send('from,to,amount,memo\nfirm,ann,61.00,milk\nfirm,ben,62.00,"\nfirm,cem,63.00,"\n')
+    assert (ran.exit, "lines 3 to 4" in ran.err, paid(bank)) == (Exit.USAGE, True, 0)

@@ -457,3 +457,15 @@ def test_a_row_of_another_width_is_a_fault_if_its_amount_is_in_doubt(row):
 
 def test_a_row_that_can_be_cut_in_two_ways_is_a_fault_and_not_a_notice():
     assert faults('reference;text;amount\na1;"Blue Door" cafe;125,00;"";\nb2;;1,00\n').startswith("2: this is not CSV")
+
+
+@pytest.mark.parametrize("total", ["", "Total,226.00,5.00", "Total,-226.00,5.00"])
+def test_a_returned_debit_or_a_total_does_not_turn_the_negative_debits_round(total):
+    rows, warnings = read(f"reference,debit,credit\na,,5.00\nb,-30.00,\nc,-200.00,\nd,4.00,\n{total}")
+    assert rows == read("reference,amount\na,5.00\nb,-30.00\nc,-200.00\nd,4.00")[0]
+    assert "most debits have a minus" in warnings
+
+
+def test_two_stray_quotes_swallow_no_row():
+    assert "lines 2 to 4" in faults('reference,amount,text\na,1280.00,"Blue Door ca\nx,-500.00,rent\ny,-6.00,hose 3"\n')
+    assert read('reference,amount,text\na1,125.00,"Ann\n1, Main Street, York"\nb2,-30.00,\n') == (BOTH, "")

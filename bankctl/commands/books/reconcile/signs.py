@@ -91,10 +91,13 @@ def settle_signs(entries: Sequence[Entry], warn: Warn) -> None:
         warn(ONLY_CREDITS)
         for entry in entries:
             entry.amount = -entry.amount
-    debit_sign = _sign_of("debit", [entry.debit for entry in entries], warn)
-    credit_sign = _sign_of("credit", [entry.credit for entry in entries], warn)
+    debit_sign = _sign_of("debit", [entry.debit for entry in entries if not entry.is_total], warn)
+    credit_sign = _sign_of("credit", [entry.credit for entry in entries if not entry.is_total], warn)
     for entry in entries:
-        entry.amount += entry.marked + entry.credit * credit_sign - entry.debit * debit_sign
+        debit, credit = entry.debit * debit_sign, entry.credit * credit_sign
+        if entry.is_total and debit_sign < 0:  # The total of negative debits may have no minus.
+            debit = abs(debit)
+        entry.amount += entry.marked + credit - debit
 
 
 def _follow_directions(entries: Sequence[Entry], warn: Warn) -> None:
@@ -147,10 +150,16 @@ def _marks_only_credits(entries: Sequence[Entry]) -> bool:
 
 
 def _sign_of(column: str, figures: Sequence[int], warn: Warn) -> int:
-    """Some banks write a minus before every debit. Among figures above 0, a minus marks a correction."""
+    """Some banks write a minus before every debit. Figures with the rarer sign are corrections."""
     if any(figures) and max(figures) <= 0:
         warn(f"every {column} has a minus, so these are read as ordinary {column}s")
         return -1
+    if sum(figures) < 0:
+        is_usual = sum(figure < 0 for figure in figures) > sum(figure > 0 for figure in figures)
+        if is_usual:
+            warn(f"most {column}s have a minus, so those without one are read as corrections")
+            return -1
+        warn(f"the {column}s with a minus are read as corrections, although they outweigh the others")
     return 1
 
 
