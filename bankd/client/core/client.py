@@ -179,8 +179,8 @@ class ClientCore:
         self._queue.clear()
         self._backlog.clear()
         self._coalescer.rows.clear()
-        for connection in list(self._connector.connections):
-            self._connector.close(connection)
+        while self._connector.connections:  # Closing the current connection also closes its probe.
+            self._connector.close(self._connector.connections[0])
 
     # The fast path
 

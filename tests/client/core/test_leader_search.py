@@ -75,6 +75,12 @@ def test_a_leader_that_is_out_of_reach_delays_no_call(fault):
     assert (table.opening().address, len(table.opened)) == ("balancer:9", 4)
 
 
+def test_a_client_closes_while_it_probes_the_leader():
+    table, _ = probing_the_leader()
+    table.core.close()
+    assert table.core.connections == []
+
+
 def test_nodes_that_name_each_other_end_the_search():
     table, follower = behind_a_balancer()
     for _ in range(1 + HOPS_MAX):
