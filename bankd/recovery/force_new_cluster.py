@@ -104,7 +104,7 @@ def run(config: Config, *, give_up: str | None, dry_run: bool) -> int:
         if not dry_run:
             finish_replacement(disk, path)
         survivor = check_survivor(config)
-        require_lost_quorum(survivor)
+        require_lost_quorum(survivor, config)
         show("\n".join(_warnings(survivor, path)))
         if dry_run:
             return Exit.OK
@@ -168,7 +168,7 @@ def _describe_log_set_aside(path: Path, last_term: Term, last_index: LogIndex) -
     )
 
 
-def require_lost_quorum(survivor: Survivor) -> None:
+def require_lost_quorum(survivor: Survivor, config: Config) -> None:
     """Raise SurvivorUnusable unless this node is a member, and the members that answer are not a majority."""
     name, configuration = survivor.identity.node_id, survivor.configuration
     if name not in configuration.members:
@@ -179,7 +179,7 @@ def require_lost_quorum(survivor: Survivor) -> None:
         raise SurvivorUnusable(
             f"{name} is the only voter of its cluster, and needs no other node (start it with `bankd serve`)"
         )
-    answering = _answering(survivor)
+    answering = _answering(survivor, config)
     if has_quorum(configuration, answering | {name}):
         raise SurvivorUnusable(
             f"the cluster still has a majority: {name} and {' '.join(sorted(answering))}, which answer "
@@ -187,16 +187,17 @@ def require_lost_quorum(survivor: Survivor) -> None:
         )
 
 
-def _answering(survivor: Survivor) -> frozenset[NodeId]:
+def _answering(survivor: Survivor, config: Config) -> frozenset[NodeId]:
     """Return the other members that run. A node that says it is refilling does not count: it cannot vote."""
     identity = survivor.identity
-    others = {address: name for name, address in survivor.addresses.items() if name != identity.node_id}
-    with SyncBankClient(list(others), cluster=identity.cluster) as client:
+    known = [*config.cluster.bootstrap.items(), *survivor.addresses.items()]  # After a move, the log's are out of date.
+    others = {address: name for name, address in known if name != identity.node_id}
+    with SyncBankClient([*dict.fromkeys([*others, *config.cluster.join])], cluster=identity.cluster) as client:
         answers = client.cluster.statuses(timeout_s=ANSWER_S)
     answering = set()
     for address, answer in answers:
         if not isinstance(answer, NodeStatus):
-            if answer.reason in REFUSALS:
+            if answer.reason in REFUSALS and address in others:
                 answering.add(others[address])
         elif answer.cluster_id == identity.cluster_id and not answer.refilling:
             answering.add(answer.node_id)

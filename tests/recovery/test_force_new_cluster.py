@@ -223,6 +223,15 @@ def test_only_voter_needs_no_force(tmp_path):
     refused(survivor_config(tmp_path), SurvivorUnusable, "start it with `bankd serve`")
 
 
+@pytest.mark.parametrize("setting", ["bootstrap", "join"])
+def test_member_that_has_moved_is_asked_at_its_configured_address(tmp_path, setting):
+    with FakeServer(FakeBank(), node_id="n2", cluster_id=CLUSTER_ID) as other:
+        with_members(tmp_path / "data" / "n1", "n1", "n2", "n3")
+        config, values = survivor_config(tmp_path), {"bootstrap": {"n2": other.address}, "join": (other.address,)}
+        config = attrs.evolve(config, cluster=attrs.evolve(config.cluster, **{setting: values[setting]}))
+        refused(config, SurvivorUnusable, "the cluster still has a majority: n1 and n2")
+
+
 def test_others_are_a_majority_unless_they_are_to_be_refilled_themselves(tmp_path):
     with FakeServer(FakeBank(), node_id="n2", cluster_id=CLUSTER_ID) as other:
         with_members(tmp_path / "data" / "n1", "n1", "n2", "n3", address=other.address)
