@@ -296,3 +296,17 @@ def test_borrower_owes_what_a_lender_with_a_calendar_computes(seed):
         assert all(history.run(calls))
         loans.accrue("8", "ben", day(END))
         assert (owed(loans), loans.balances("ben", "unclaimed")) == (debt_after(payments[1:], END), [LENT, 0])
+
+
+def test_a_cancelled_loan_owes_nothing(loans):
+    loans.accrue("8", "ben", day(3))
+    loans.bank.reverse_transaction("lend:8")
+    loans.accrue("8", "ben", day(30))
+    assert (owed(loans), loans.balances("ben", "loan:8:earned")) == (0, [0, 0])
+
+
+def test_an_accrual_that_was_undone_counts_as_never_charged(loans):
+    loans.accrue("8", "ben", day(90))  # a wrong day
+    loans.bank.reverse_transaction("accrue:0:8")
+    loans.repay("8", "ben", "d1", 100_00, day(30))
+    assert owed(loans) == debt_after([(30, 100_00)], 30)
