@@ -186,6 +186,10 @@ def test_a_row_called_balance_is_a_payment_if_it_has_a_name_or_moves_the_balance
     assert (len(rows), "balances are left out" in warnings) == (1 + is_payment, not is_payment)
 
 
+def test_a_booked_payment_may_have_the_reference_total():
+    assert read(f"{HEAD}TOTAL,-60.00\na1,5.00\n", booked={"TOTAL"}) == ([("TOTAL", -60_00), ("a1", 5_00)], "")
+
+
 def test_a_direction_may_be_d_or_k():
     assert read("reference,amount,direction\na1,125.00,K\nb2,30.00,D\n") == (BOTH, "")
 

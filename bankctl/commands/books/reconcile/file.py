@@ -167,7 +167,8 @@ class FileReader:
     def _entry(self, row: Row, source: Source, reading: Reading, amounts: Amounts) -> Entry:
         """Parse one row of the file. Raises ValueError if a cell is not what its column says."""
         cells, reference = row.cells, reference_of(row.cells, reading)
-        entry = Entry(row.line, reference, is_total=TOTAL.fullmatch(reference) is not None)
+        is_total = TOTAL.fullmatch(reference) is not None and reference not in self.booked
+        entry = Entry(row.line, reference, is_total=is_total)
         entry.is_only_fee = cells.keys().isdisjoint(MONEY)
         entry.direction = tidy(str(cells.get("direction", "")))
         for name in MONEY:

@@ -1,6 +1,17 @@
 """Find out which way money moved, from the many ways in which banks say it. This module does no I/O.
 
 A credit counts as above 0, and a debit as below 0. A sign that follows from the other rows of a file gets a warning.
+
+A column of debits, credits or fees may write its ordinary figures with either sign, and corrections with the other:
+
+| column        | its figures                                    | the ordinary sign is       | warning |
+|---------------|------------------------------------------------|----------------------------|---------|
+| debit, credit | add up to 0 or more                            | plus                       | no      |
+| debit, credit | add up to less, and most have a minus          | minus                      | yes     |
+| debit, credit | add up to less, and at most half have a minus  | plus                       | yes     |
+| fee           | of incoming payments have the sign of the sum  | that sign                  | no      |
+| fee           | of incoming payments have the other sign       | that of incoming payments  | yes     |
+| fee           | of incoming payments add up to 0               | that of the sum            | yes     |
 """
 
 import re
@@ -190,6 +201,11 @@ def _fee_sign(entries: Sequence[Entry], place: int, name: str, warn: Warn) -> in
     The fees on incoming payments show which, because these are charged. A fee on a refund may be given back.
     """
     charged = sum(entry.fees[place] for entry in entries if entry.amount > 0)
-    if not charged and (charged := sum(entry.fees[place] for entry in entries)):
+    total = sum(entry.fees[place] for entry in entries)
+    if charged * total < 0:
+        doubt = "if its incoming payments are returned payouts, that sign is wrong: book no difference"
+        warn(f"the column {name} is read as giving more fees back than it charges ({doubt})")
+    if total and not charged:
+        charged = total
         warn(f"no incoming payment has a fee in the column {name}, so its sum is read as charged, and not as returned")
     return -1 if charged > 0 else 1
