@@ -37,7 +37,7 @@ class RestoreNote:
 
     def accounts_for(self, head: Timeline, next_number: int) -> bool:
         """Return whether the restore has given up this head, or the archive is an older copy, with nothing new."""
-        is_older = any(
+        is_older = head.end.last_write == self.last_write or any(
             then.timeline >= next_number or (then.timeline == head.number and head.end.index < then.index)
             for then in self.ends
         )
