@@ -64,6 +64,7 @@ shutil.copy("backup.db", "shop.db")
 call_command("bankd_adopt", "order:lost", "--then", "order", "--data", '"lost"')
 print(*ledger.Order.objects.order_by("id").values_list("id", "state"))
 ledger.place_order("lost", "ann", 2)
+ledger.mark_refused(None, "lost")  # as the retry of an earlier attempt would
 with ledger.bank, open_bank("backup") as ledger.bank:
     call_command("bankd_resend")
     call_command("bankd_check")
@@ -116,6 +117,10 @@ def test_game_has_each_paid_item_after_both_kinds_of_restore(tmp_path, monkeypat
     with game["bank"], open_bank(":memory:") as restored:
         shutil.copy("game.db", "backup.db")
         run_checked(sale + after, game, capsys)
+        with game["Session"].begin() as session:
+            fee = [game["legs"].transfer("ann", "shop", 1)]
+            game["outbox"].add(session, fee, tx_id="trade:1:fee", reference="sword")
+        game["outbox"].flush()
         expected = state()
         assert expected[0] == {"sword": "bob"}
 
@@ -129,7 +134,7 @@ def test_game_has_each_paid_item_after_both_kinds_of_restore(tmp_path, monkeypat
         game["bank"] = restored
         with pytest.raises(Pending, match="call resend"):
             game["trade"]("trade:1", "bob", "sword", 50)
-        assert game["outbox"].resend() == 3
+        assert game["outbox"].resend() == 4
         assert game["trade"]("trade:1", "bob", "sword", 50).repeated
         assert (state(), game["outbox"].check().ok) == (expected, True)
     game["engine"].dispose()

@@ -2,7 +2,7 @@
 
 import hashlib
 import logging
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext, suppress
 from types import SimpleNamespace
 from unittest.mock import patch
 from uuid import uuid4
@@ -125,9 +125,10 @@ def test_adopt_runs_each_handler_once_and_pays_no_follow_up_twice(app, ledger, o
 def repair_sales(app, dump):
     """Restore the database, and repair it as the manual says. A sale's id is the name of its handler."""
     app.restore(dump)
-    app.outbox.flush()
-    for tx_id in app.outbox.check().only_in_bank:
-        app.outbox.adopt(tx_id, then=None if ":" in tx_id else tx_id)
+    for attempt in suppress(Pending), nullcontext():
+        with attempt:
+            for tx_id in app.outbox.check().only_in_bank:
+                app.outbox.adopt(tx_id, then=None if ":" in tx_id else tx_id)
     app.outbox.flush()
 
 
@@ -135,13 +136,16 @@ def repair_sales(app, dump):
 @pytest.mark.parametrize("fee", [1, 1000])  # The bank refuses the second.
 @pytest.mark.parametrize("is_in_backup", [False, True])
 @pytest.mark.parametrize("is_follow_up_first", [False, True])
+@pytest.mark.parametrize("fails_once", [None, "first", "fee", "second"])
 def test_repair_runs_the_handlers_of_follow_ups_in_their_first_order(
-    app, ledger, fee, is_in_backup, is_follow_up_first
+    app, ledger, fee, is_in_backup, is_follow_up_first, fails_once
 ):
-    handled = []
+    handled, failing = [], []
 
     def step(name, then):
         def handler(session, outcome, data):
+            if name in failing:
+                raise TimeoutError(failing.pop())
             handled.append(name)
             if then:
                 app.add(session, move("bob", "cy", fee), then=then, key="item")
@@ -161,7 +165,9 @@ def test_repair_runs_the_handlers_of_follow_ups_in_their_first_order(
     order = ["first", "fee", "tax", "second"] if is_follow_up_first else ["first", "second", "fee", "tax"]
     assert handled == order
     handled.clear()
+    failing.append(fails_once)
     repair_sales(app, dump)
+    app.outbox.flush("item")
     app.outbox.flush()
     assert (handled, app.outbox.check()) == (order, Findings())
 

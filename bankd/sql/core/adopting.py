@@ -4,7 +4,7 @@ import attrs
 
 from bankd.client import Transaction
 from bankd.core.labels import OUTBOX_LABEL
-from bankd.sql.core import requests, worker
+from bankd.sql.core import requests
 from bankd.sql.core.background import log
 from bankd.sql.core.database import S
 from bankd.sql.core.entries import Entry, State
@@ -73,7 +73,7 @@ async def _finish_earlier(sender: Sender[S], payment: Transaction) -> None:
             return
         oldest = min(earlier, key=lambda entry: earlier[entry])
         del earlier[oldest]
-        await worker.try_to_finish(sender, oldest)  # Its handler may add the next one.
+        await sender.finish(oldest.tx_id)  # Its handler may add the next one. If it fails, no later one may run.
 
 
 def _has_other_data(entry: Entry, handler: str, data: str) -> bool:

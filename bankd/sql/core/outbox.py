@@ -280,7 +280,7 @@ class OutboxOperations(OutboxBase[S]):
         Raises:
           LookupError: the bank has no such payment of this outbox, or the id was dismissed.
           IdConflict: the payment is recorded, and a handler has run that had another name or other `data`.
-          Pending: the bank, the database or the handler failed. Call again.
+          Pending: the bank, the database, the handler, or that of an earlier payment failed. Call again.
           ValueError: no `on_done` handler has the name `then`.
         """
         if (handler := self._handler_name(then)) and State.DONE not in self._handlers.by_name[handler]:
