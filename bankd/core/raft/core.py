@@ -28,7 +28,14 @@ from typing import assert_never
 from bankd.core.raft.configurations import Addresses, ConfigurationCodec, Configurations
 from bankd.core.raft.election import Election
 from bankd.core.raft.errors import ChangeRefused, InvalidTransferTarget, NotLeader, ProposalRefused
-from bankd.core.raft.follower import chunk_written, handle_append, handle_heartbeat, handle_snapshot, install_snapshot
+from bankd.core.raft.follower import (
+    chunk_written,
+    handle_append,
+    handle_heartbeat,
+    handle_snapshot,
+    has_room,
+    install_snapshot,
+)
 from bankd.core.raft.leadership_transfer import LeadershipTransfer
 from bankd.core.raft.log import log_after
 from bankd.core.raft.membership import Membership
@@ -276,6 +283,10 @@ class Raft(RaftStatus):
         Without it, a follower ignores them, except those that a new leader needs if it `catches_up` (see `follower`).
         """
         self._state.takes_commands, self._state.catches_up = takes_commands, catches_up
+
+    def lacks_room_for(self, index: LogIndex) -> bool:
+        """Return whether this node lacks the entry at `index`, and will not store it until it has more room."""
+        return not has_room(self._state, self._state.term) and index > self._state.log.last_index
 
     def set_applies_backlog(self, applies_backlog: bool) -> None:
         """Whether this node has so many committed entries to apply that it could not serve for a while as leader."""

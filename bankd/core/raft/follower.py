@@ -48,7 +48,7 @@ def handle_append(state: State, message: AppendRequest) -> None:
     While the disk is stalled the message is dropped. The answer could not leave, and answers would pile up with every
     heartbeat (B1). The leader sends the append again.
     """
-    if state.is_disk_stalled or not (_has_room(state, message.term) or _is_small(state, message)):
+    if state.is_disk_stalled or not (has_room(state, message.term) or _is_small(state, message)):
         return
     log = state.log
     prev_index = message.prev_index
@@ -95,7 +95,7 @@ def handle_snapshot(state: State, message: SnapshotRequest) -> None:
 
     While the disk is stalled the chunk is dropped, as in `handle_append`. The leader asks again how much has arrived.
     """
-    if state.is_disk_stalled or not _has_room(state, message.term):
+    if state.is_disk_stalled or not has_room(state, message.term):
         return
     log, snapshot = state.log, message.snapshot
     if snapshot.term > message.term or message.offset + len(message.data) > snapshot.size_bytes:
@@ -132,7 +132,7 @@ def install_snapshot(state: State, snapshot: SnapshotRef, configuration: bytes) 
     return needed
 
 
-def _has_room(state: State, term: Term) -> bool:
+def has_room(state: State, term: Term) -> bool:
     return state.takes_commands or (state.catches_up and state.log.last_term < term)
 
 

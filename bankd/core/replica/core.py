@@ -480,7 +480,10 @@ class Replica:
         if self._applier.backlog or ready.committed or ready.events:
             self._follow_log(ready)
         for state in ready.read_states:
-            reads.confirmed(state.read_id, state.index)
+            if self.raft.lacks_room_for(state.index):  # A refusal makes clients leave, and a timeout does not.
+                self._answer_all(reads.refused(state.read_id), refusals.lags_without_room())
+            else:
+                reads.confirmed(state.read_id, state.index)
         for refused in ready.reads_refused:
             self._answer_all(reads.refused(refused.read_id), refusals.read_not_confirmed(self.raft.leader_id))
         if reads.waiting or reads.answerable or reads.refresh is not None:

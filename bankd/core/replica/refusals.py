@@ -117,6 +117,11 @@ def too_old(age_ms: int, max_age_ms: int) -> Refusal:
     return _can_be_repeated(Code.UNAVAILABLE, "TOO_OLD", message)
 
 
+def lags_without_room() -> Refusal:
+    message = "this node has no disk space or memory left for the newest writes (ask another node)"
+    return _can_be_repeated(Code.UNAVAILABLE, "TOO_OLD", message)
+
+
 def quarantined() -> Refusal:
     """For reads, and for writes that certainly entered no log: this node's state is wrong."""
     return _can_be_repeated(

@@ -269,6 +269,19 @@ def test_node_without_room_refuses_writes_and_serves_reads():  # K13
     assert isinstance(group.answers["v"], AccountCreated)
 
 
+def test_follower_without_room_sends_readers_away_once_it_lacks_a_write():  # K13
+    group = led()
+    group.step(N2, RoomForWrites(None, takes_commands=False))
+    for name in "before", "after":
+        group.read(N2, name, "a")
+        group.settle()
+        group.tick(N1, 2)
+        group.write(N1, f"write {name}", create(name))
+        group.settle()
+    assert isinstance(group.answers["before"], ReadDone)
+    assert (refusal(group, "after").reason, refusal(group, "after").retryable) == ("TOO_OLD", True)
+
+
 @pytest.mark.parametrize("node", [N1, N2])
 def test_linearizable_read_is_served_by_any_node(node):  # thesis 6.4
     group = led()
