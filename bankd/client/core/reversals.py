@@ -22,6 +22,7 @@ from bankd.client.results import Transfer
 from bankd.client.toolkit.answers import wildcard_note
 from bankd.client.toolkit.party import WHOLE_BANK, payers_of
 from bankd.client.toolkit.refunds import Part, Refund
+from bankd.client.toolkit.rows import has_all_legs
 from bankd.client.toolkit.totals import has_moved
 from bankd.client.transaction_results import Transaction
 from bankd.errors import BankError, Code, IdConflict, InvalidReversal, Refusal
@@ -152,10 +153,13 @@ def _by_sources(left: Plan, settlement: Transaction, reservation: Transaction | 
     holds = [leg for leg in reservation.legs if leg.kind is LegKind.HOLD] if reservation else []
     numbers = {hold.tx_id: hold.leg for hold in holds}
     later_holds = iter(holds)  # A reservation may name a source twice.
+    has_hidden_sources = reservation is not None and not has_all_legs(reservation)  # A payee sees no hold of 0 (K49).
     places: dict[str, int | None] = {}
     for leg in settlement.legs:
         if leg.kind is LegKind.CAPTURE:
             places[leg.tx_id] = numbers.get(leg.hold)
+        elif has_hidden_sources and leg.kind is LegKind.TRANSFER and not leg.force:
+            places[leg.tx_id] = holds[0].legs - (leg.legs - leg.leg)  # The chain is last, with a leg for each source.
         elif leg.kind in (LegKind.TRANSFER, LegKind.EMPTY):
             places[leg.tx_id] = next((hold.leg for hold in later_holds if hold.source == leg.source), None)
     if None in places.values():

@@ -184,13 +184,17 @@ export function settledHold(original: RecordedTransaction, refund: RefundOptions
 function bySources(rests: Rest[], settlement: Transaction, reservation: Transaction | null): Rest[] {
   const holds = reservation?.legs.filter(({ kind }) => kind === 'hold') ?? [];
   const places = new Map<string, number>();
+  const rowCount = holds[0]?.legs ?? 0;
+  const hasHiddenSources = rowCount > (reservation?.legs.length ?? 0); // a payee sees no hold of 0
   let last = -1; // a reservation may name a source twice
   for (const leg of settlement.legs) {
     if (leg.kind === 'capture') {
-      places.set(leg.txId, holds.findIndex(({ txId }) => txId === leg.hold));
+      places.set(leg.txId, holds.find(({ txId }) => txId === leg.hold)?.leg ?? -1);
+    } else if (hasHiddenSources && leg.kind === 'transfer' && !leg.force) {
+      places.set(leg.txId, rowCount - (leg.legs - leg.leg)); // the chain comes last, with a leg for each source
     } else if (leg.kind === 'transfer' || leg.kind === 'empty') {
       last = holds.findIndex(({ from }, at) => at > last && from === leg.from);
-      places.set(leg.txId, last);
+      places.set(leg.txId, holds[last]?.leg ?? -1);
     }
   }
   return [...places.values()].includes(-1) ? rests : [...rests].sort((a, b) => places.get(b.txId)! - places.get(a.txId)!);
