@@ -64,6 +64,7 @@ class ArchiveComparison:
     archive: str
     folder: str  # of the bank; empty for a server
     stored_by_copy: Point | None  # the newest of the bank's own writes that a copy of its folder has shipped
+    restored_elsewhere: Point | None  # see `Notes`
 
     # The verdict, and its facts
 
@@ -104,7 +105,8 @@ class ArchiveComparison:
         | 5   | the bank's own timeline is newer, and has no ORIGIN | yes, unless the bank's log differs           |
         | 6   | the bank has shipped to this archive                | no                                           |
         | 7   | the bank was restored from this archive             | if it gave the head up, and no `keep` since  |
-        | 8   | the bank was restored from a file, or is new        | if the head is from before that restore      |
+        | 8   | it came from another archive, which ended earlier   | if the head has no further write             |
+        | 9   | the bank was restored in another way, or is new     | if the head is from before that restore      |
         """
         own, archived = self.own, self._newest_archived
         if head is own:  # 1
@@ -119,7 +121,9 @@ class ArchiveComparison:
             return False
         if self.restore is not None:  # 7
             return self.restore.accounts_for(head, self.next_number) and not self.has_keep_since_restore
-        return head.generation < self.generation  # 8
+        if (source := self.restored_elsewhere) is not None and source.time_ns < head.end.time_ns:  # 8
+            return head.end.last_write == source.last_write
+        return head.generation < self.generation  # 9
 
     @property
     def _has_unshipped_write(self) -> bool:

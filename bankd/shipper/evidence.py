@@ -46,7 +46,19 @@ def compare(
     if left_at is not None and all(timeline.number != left_at.timeline for timeline in timelines):
         checkpoint = None  # The notes say nothing about an older copy of the archive, which lacks their timeline.
     archive, folder, restore = catalog.store.location, notes.site.folder, notes.restore
-    return ArchiveComparison(timelines, relations, marks, left_at, checkpoint, restore, now, archive, folder, by_copy)
+    return ArchiveComparison(
+        timelines,
+        relations,
+        marks,
+        left_at,
+        checkpoint,
+        restore,
+        now,
+        archive,
+        folder,
+        by_copy,
+        notes.restored_elsewhere,
+    )
 
 
 def newest_since(source: LogSource, known: Point | None, asked_ns: int = 0) -> Work[tuple[Point, LogPage]]:

@@ -119,6 +119,8 @@ class FolderNotes(ProcessNotes):
         for stem, note in self._archive_notes().items():
             if note.restore is not None and (stem.name == name_in_0_5 or set(origins) & set(note.restore.origins)):
                 self.restore = note.restore
+            elif note.restore is not None and note.restore.is_of_last_moment:
+                self.restored_elsewhere = note.restore.start
 
     def is_running(self) -> bool:
         return is_locked(self.run_path)

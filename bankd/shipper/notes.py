@@ -71,6 +71,7 @@ class Notes:
         self.site = site
         self.has_shipped = False
         self.restore: RestoreNote | None = None
+        self.restored_elsewhere: Point | None = None  # the last moment of another archive, if the bank came from there
         self._position: Position | None = None
 
     def position(self) -> Position | None:

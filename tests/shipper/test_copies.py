@@ -290,3 +290,16 @@ def test_keep_needs_a_bank_and_obeys_its_timeout(folder, in_folder, monkeypatch)
     assert "--data is ignored" in keep(folder, in_folder, "1").err
     with hung_store(monkeypatch):
         assert "did not end within 0.1 s" in keep(folder, in_folder, "--timeout", "100ms").err
+
+
+def test_a_restore_from_another_archive_takes_over_only_an_archive_without_later_writes(folder, tmp_path):
+    oldest, former, newest = (tmp_path / name for name in ("oldest", "former", "newest"))
+    for archive in oldest, former, newest:
+        run(folder, archive)
+    for name in "stale", "ahead":
+        Archive(former).restore(tmp_path / name)
+    with pytest.raises(BankReplaced, match="has writes that this folder lacks"):
+        run(tmp_path / "stale", newest)
+    assert run(tmp_path / "ahead", oldest) == Archive(oldest).check().index
+    Archive(newest).keep_folder(tmp_path / "stale")
+    assert run(tmp_path / "stale", newest) == Archive(newest).check().index

@@ -14,7 +14,8 @@ from tests.shipper.stories import stories, tell
         run a; run a; restore b a; has_all b 1 -> yes; keep a; has_all b 1 -> no
         restore c a; has_all c 1 -> yes; run a; has_all c 1 -> no""",
     row_7_an_archive_from_before_the_restore="run a; save_archive; restore b; run b; put_archive_back; run b",
-    row_8_an_old_file="run a; run a; restore_file b a; has_all b 1 -> yes; restore c; run c; has_all b 2 -> no",
+    # Row 8 needs two archives, so its story is the last test of test_copies.py.
+    row_9_an_old_file="run a; run a; restore_file b a; has_all b 1 -> yes; restore c; run c; has_all b 2 -> no",
 )
 def test_whether_a_bank_has_all_writes_of_a_head(story):
     tell(story)
