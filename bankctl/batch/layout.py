@@ -99,7 +99,8 @@ def find_unknown_columns(keys: Sequence[str], layout: Layout, ignored: Collectio
 def how_to_name(missing: Sequence[str]) -> str:
     """Return advice for a file that lacks these required columns."""
     payer = ", or name the account that pays all rows with --from ACCOUNT" if "from" in missing else ""
-    return f"map a heading with --column HEADING={missing[-1]}{payer}"
+    units = " (for cents, add --units minor)" if "amount" in missing else ""
+    return f"map a heading with --column HEADING={missing[-1]}{units}{payer}"
 
 
 def words(names: Sequence[str]) -> str:

@@ -290,3 +290,9 @@ def test_many_accounts_take_one_question_in_a_small_bank(send, bank, server):
 def test_ditto_marks_swallow_no_payment(send, bank):
     ran = send('from,to,amount,memo\nfirm,ann,61.00,milk\nfirm,ben,62.00,"\nfirm,cem,63.00,"\n')
     assert (ran.exit, "lines 3 to 4" in ran.err, paid(bank)) == (Exit.USAGE, True, 0)
+
+
+def test_advice_for_a_column_of_cents_pays_cents(send, bank):
+    file = "from,to,amount_cents\nfirm,ann,3300\n"
+    assert "--column HEADING=amount (for cents, add --units minor)" in send(file).err
+    assert (send(file, "--column amount_cents=amount --units minor").exit, paid(bank)) == (Exit.OK, 33_00)
