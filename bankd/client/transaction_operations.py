@@ -299,7 +299,7 @@ async def reversing_legs(
 
 async def _to_pay_back(lookups: Lookups, original: str, refund: Refund, tx_id: TextLike | None) -> reversals.Plan:
     """Return the payments that a reversal pays back, each with its amount (core/reversals.py)."""
-    advice = "reverse {} as a whole, or use reverse for a leg that moved money"
+    advice = "reverse {} as a whole, or use reverse for a leg that moved money, and release for a hold"
     part = select(await whole_transaction(lookups, original, advice), refund)
     sent = None if tx_id is None else await _recorded(lookups, text("tx_id", tx_id))
     reservation = None
