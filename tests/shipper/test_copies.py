@@ -72,7 +72,7 @@ def test_the_folder_that_stayed_behind_is_refused_until_it_is_kept(folder, archi
     for _ in range(3):  # Each start adds an entry, so its log overtakes that of the archive.
         assert_refused(folder, archive, f"{second}.* `bankctl --data {folder} backup keep ")
     kept = keep(folder, archive)
-    assert (kept.exit, "the newest first: 'payout-1' (" in kept.err) == (Exit.OK, True)
+    assert (kept.exit, "the newest first: 'payout-1', and perhaps more (" in kept.err) == (Exit.OK, True)
     index, checked = run(folder, archive), Archive(archive).check()
     assert (checked.faults, checked.index) == ((), index)
     assert_refused(second, archive, "was kept in its place")
