@@ -139,7 +139,8 @@ def check_survivor(config: Config) -> Survivor:
     if (identity.cluster, identity.node_id) != (config.cluster.name, config.node.id):
         whose = f"node {identity.node_id} of cluster {identity.cluster}"
         raise DataDirForeign(f"{path} belongs to {whose}: correct node.data_dir, node.id or cluster.name")
-    assert replay.configuration is not None, "a log that is whole begins with a configuration"
+    if replay.configuration is None:
+        raise SurvivorUnusable(f"{identity.node_id} was never added, and has no data (use a node that is a member)")
     configuration, addresses = decode_configuration(replay.configuration)
     return Survivor(
         identity=identity,

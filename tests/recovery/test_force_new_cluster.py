@@ -218,6 +218,11 @@ def test_node_that_was_removed_is_no_survivor(tmp_path):
     refused(survivor_config(tmp_path), SurvivorUnusable, "n1 was removed from its cluster")
 
 
+def test_node_that_was_never_added_is_no_survivor(tmp_path):
+    make(tmp_path / "data" / "n1", [])
+    refused(survivor_config(tmp_path), SurvivorUnusable, "n1 was never added")
+
+
 def test_only_voter_needs_no_force(tmp_path):
     with_members(tmp_path / "data" / "n1", "n1")
     refused(survivor_config(tmp_path), SurvivorUnusable, "start it with `bankd serve`")
