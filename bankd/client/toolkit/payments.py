@@ -10,7 +10,7 @@ from bankd.client.payments.results import Payment, PaymentState
 from bankd.client.payments.results import PaymentConditions as PaymentConditions
 from bankd.client.result_parts import EXPONENT, NO_FIELDS, Fields, fast_maker
 from bankd.client.results import Transfer
-from bankd.client.toolkit.party import WHOLE_BANK, Party, payers_of
+from bankd.client.toolkit.party import WHOLE_BANK, Party
 from bankd.client.toolkit.totals import Sum, add_up, figure, has_moved, is_charge, is_reserving, totals_of
 from bankd.client.transaction_results import Transaction
 from bankd.types import PAYMENT_KINDS, HoldState, LegKind, TransferStatus
@@ -141,14 +141,14 @@ def _make_line(
 
 
 def refunded_of(charges: Sequence[Transfer], currency: str) -> int:
-    """Return what the payers of these charges have got back in one currency. A seller's waived fee is no part of it."""
+    """Return what the payees of these charges have paid back in one currency. A waived fee stays among the payees."""
     charges = [row for row in charges if row.currency == currency]
     if not any(row.reversed for row in charges):
         return 0
-    [returned] = add_up(charges, lambda row: row.reversed)
-    if not (payers := payers_of(charges)):  # All money went in a circle.
+    [paid], [returned] = add_up(charges), add_up(charges, lambda row: row.reversed)
+    if not (payees := [account for account in paid.got if paid.change(account) > 0]):  # All money went in a circle.
         return returned.total
-    return max(-sum(map(returned.change, payers)), 0)
+    return max(sum(map(returned.change, payees)), 0)
 
 
 def is_unrefunded_charge(leg: Transfer) -> bool:

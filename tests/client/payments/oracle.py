@@ -37,7 +37,7 @@ def state_and_refunded(legs, accounts, history):
         back[row.reverses] += row.amount
     charges = [leg for leg in touching(moved(legs), accounts) if not leg.reverses]
     returned = changes(charges, lambda leg: back[leg.tx_id])
-    refunded = max(-sum(returned[account] for account, change in changes(charges).items() if change < 0), 0)
+    refunded = max(sum(returned[account] for account, change in changes(charges).items() if change > 0), 0)
     if not any(back[leg.tx_id] for leg in charges):
         return "paid" if charges else "refund", 0
     return "refunded" if all(back[leg.tx_id] == leg.amount for leg in charges) else "partly refunded", refunded

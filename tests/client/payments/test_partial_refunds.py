@@ -269,7 +269,7 @@ def test_advice_says_who_would_get_the_amount(bank):
         bank.reverse_transaction("order", amount=10_00)
 
 
-def test_line_counts_as_refunded_only_what_its_payers_got_back(bank):
+def test_line_counts_as_refunded_only_what_left_its_payees(bank):
     def refunded():
         return [bank.get_payment("order", account).refunded for account in (None, "s:1", "ann", "fees")]
 
@@ -278,3 +278,6 @@ def test_line_counts_as_refunded_only_what_its_payers_got_back(bank):
     assert refunded() == [0, 0, 0, 2_00]
     bank.reverse_transaction("order", amount=1_50, pro_rata=True)
     assert refunded() == [1_50, 1_50, 1_50, 2_00]
+    pay(bank, [("gift", "ann", 100), ("ann", "s:1", 100)], "topped-up")
+    bank.reverse("topped-up#2", 40)
+    assert bank.get_payment("topped-up").refunded == 40

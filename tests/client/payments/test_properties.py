@@ -93,7 +93,9 @@ def test_refund_counts_on_one_line(age, bank, random):
     for line in bank.iter_payments():
         assert line == bank.get_payment(line.tx_id)
         amounts = [refunded.pop(leg.tx_id, 0) for leg in line.legs]
-        assert min(sum(amounts), 1) <= line.refunded <= sum(amounts)  # Money that was passed on counts once.
+        # Money that was passed on counts once, and not at all if it only returns to another payee.
+        is_passed_on = {leg.source for leg in line.legs} & {leg.target for leg in line.legs}
+        assert (0 if is_passed_on else sum(amounts)) <= line.refunded <= sum(amounts)
     assert refunded.total() == 0
 
 
