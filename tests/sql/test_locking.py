@@ -86,6 +86,18 @@ def test_entry_that_a_handler_adds_keeps_the_keys_unless_it_names_its_own(app, l
 
 
 @once
+def test_handler_that_retries_each_refusal_does_not_hold_up_begin(app, ledger):
+    def retry(session, error, attempt):
+        assert attempt < 3
+        app.add(session, [legs.transfer("ann", "bob", 1000)], then="retry", data=attempt + 1)
+
+    app.on("refused", "retry", retry)
+    app.promise("a", 1000, then="retry", data=0, key="k")
+    with app.begin("k"):
+        assert app.states() == {"a": "refused", "a:on_refused": "pending"}
+
+
+@once
 def test_claim_of_a_later_caller_delays_no_earlier_one(app, ledger):
     app.query(f"INSERT INTO bankd_keys VALUES ('k', {-(2**62)})")
     with patch.object(Database, "sleep") as sleep, app.begin("k"):

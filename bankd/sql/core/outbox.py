@@ -110,8 +110,10 @@ class OutboxBase(Generic[S]):
         if block is not session and block in self._begun and (not keys or keys & self._begun[block]):
             raise ValueError("inside begin, pass add the session of begin, or give the entry a key of its own")
         handled = self._handlers.running.get(session)
-        if key is None:  # A follow-up keeps the keys, or a second buyer could come between a hold and its capture.
-            return begun if handled is None else handled.entry.key_set
+        if key is None:
+            # The follow-up of a payment keeps the keys, or a second buyer could come between a hold and its capture.
+            # That of a refusal does not: a handler that tries again and again would hold up every `begin`.
+            return handled.entry.key_set if handled is not None and handled.state == State.DONE else begun
         if begun and not keys <= begun:
             raise ValueError(f"begin has not locked the key {min(keys - begun)!r}: pass all keys to begin")
         # A handler needs no lock for the keys of its own entry, since every `begin` waits for that entry. Such a
@@ -161,7 +163,7 @@ class OutboxOperations(OutboxBase[S]):
           data: a value for the handlers. It is stored as JSON, with at most 65,536 bytes.
           key: a key of at most 128 bytes, or a list of up to 100. Entries that share a key are sent in the order in
             which they were added. The keys stay locked until the transaction ends. In a block of `begin`, the default
-            is the keys of that block. In a handler, it is the keys of the handled entry.
+            is the keys of that block. In an `on_done` handler, it is the keys of the handled entry.
 
         Raises:
           InvalidArgument: the transaction, a key or `data` is invalid.
@@ -216,7 +218,8 @@ class OutboxOperations(OutboxBase[S]):
     async def flush(self, key: TextLike | None = None) -> bool:
         """Finish the pending entries of one key, or all of them. Return whether they all have an outcome now.
 
-        A refusal is an outcome. Why an entry stays pending is logged to "bankd.sql".
+        A refusal is an outcome. Why an entry stays pending is logged to "bankd.sql". Entries that handlers add
+        meanwhile may need another call, even after True.
         """
         sender = self._sender()
         try:
@@ -274,8 +277,8 @@ class OutboxOperations(OutboxBase[S]):
 
         Call it for the ids in `only_in_bank`, or after a wrong `add` of such an id. The payment is not made again, and
         a repeated call runs no handler. `then` and `data` are as in `add`. If the id is pending with other `data`,
-        they replace those of the entry. Any other pending entry is finished as in `send`, and they count only if that
-        fails.
+        they replace those of the entry. Any other pending entry is finished as in `send`, and `then` and `data`
+        count only if its own handler fails.
 
         Raises:
           LookupError: the bank has no such payment of this outbox, or the id was dismissed.
