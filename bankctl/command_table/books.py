@@ -49,7 +49,7 @@ SIGNS: Final = ("same", "opposite")
 RECONCILE_ABOUT: Final = """\
 The file has the columns reference and amount, or reference, debit and credit, and perhaps direction and currency.
 -12.50, 12.50-, (12.50) and 12.50 DR are the same amount. If --column gives several headings one meaning, the first
-that has a value counts. Notices, balances and totals are left out, and a warning says so. An unbooked reference
+that has a value counts. Notices, balances and totals are left out, and a warning says so. An unbooked row called
 Total or Subtotal must equal the sum of the rows. A last row without a reference counts as the total if it equals
 that sum.
 

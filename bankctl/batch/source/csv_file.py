@@ -233,7 +233,7 @@ def csv_rows(text: str, separator: str) -> Iterator[tuple[int, list[str] | Value
         for cells in reader:
             if len(lines_of_row) > 1 and are_whole_rows(lines_of_row, separator, len(cells)):
                 why = f"two quotes join lines {line} to {reader.line_num} into one row, but each looks like a row"
-                yield line, ValueError(f"{why} (remove these quotes)")
+                yield line, ValueError(f"{why} (remove these quotes; if it is one text, remove its line breaks)")
             elif cells:
                 yield line, cells
             lines_of_row.clear()
@@ -243,11 +243,12 @@ def csv_rows(text: str, separator: str) -> Iterator[tuple[int, list[str] | Value
 
 
 def are_whole_rows(lines: Sequence[str], separator: str, width: int) -> bool:
-    """Whether each line has all cells of a row, and a number in the same column. A text with line breaks does not."""
+    """Whether each line has all cells of a row, and in one column a number of the same form. A text rarely does."""
     rows = [line.split(separator) for line in lines if line.strip()]
     if any(len(cells) != width for cells in rows):
         return False
-    return any(all(_FIGURE.fullmatch(cell.strip()) for cell in column) for column in zip(*rows, strict=True))
+    numbers = (column for column in zip(*rows, strict=True) if all(_FIGURE.fullmatch(cell.strip()) for cell in column))
+    return any(len({cell.strip().isdecimal() for cell in column}) == 1 for column in numbers)
 
 
 def without_padding(line: str, separator: str, *, begins_in_quotes: bool) -> str:

@@ -176,6 +176,7 @@ def test_totals_and_repeated_column_names_are_left_out_with_a_warning():
         ("ROSSI MARIO,Saldo,200.00,", True),
         ("NEW BALANCE,,-89.00,611.00", True),
         (",Saldo,611.00,611.00", False),
+        (",Balance,0.00,611.00", False),
         ("EUR,Balance,611.00,", False),
         ("Credit,Balance,611.00,", False),
         ("Main account,Closing balance,611.00,", False),
@@ -184,6 +185,7 @@ def test_totals_and_repeated_column_names_are_left_out_with_a_warning():
 def test_a_row_called_balance_is_a_payment_if_it_has_a_name_or_moves_the_balance(row, is_payment):
     rows, warnings = read(f"date,name,reference,amount,balance\n3 Nov 2026,Ann,a1,5.00,5.00\n5 Nov 2026,{row}\n")
     assert (len(rows), "balances are left out" in warnings) == (1 + is_payment, not is_payment)
+    assert ("may be a balance" in warnings) == is_payment
 
 
 def test_a_booked_payment_may_have_the_reference_total():
@@ -472,4 +474,4 @@ def test_a_returned_debit_or_a_total_does_not_turn_the_negative_debits_round(tot
 
 def test_two_stray_quotes_swallow_no_row():
     assert "lines 2 to 4" in faults('reference,amount,text\na,1280.00,"Blue Door ca\nx,-500.00,rent\ny,-6.00,hose 3"\n')
-    assert read('reference,amount,text\na1,125.00,"Ann\n1, Main Street, York"\nb2,-30.00,\n') == (BOTH, "")
+    assert read('reference,amount,text\na1,125.00,"Ann\nCalle Mayor, 5, Madrid"\nb2,-30.00,\n') == (BOTH, "")

@@ -22,7 +22,7 @@ def test_a_column_whose_payments_outweigh_its_corrections_is_read_rightly_or_wit
         is_right = [entry.amount for entry in entries] == [figure * effect for figure in month]
         has_few_corrections = sum(figure < 0 for figure in month) * 2 < len(month)
         if sum(month) > 0:
-            assert is_right or (warnings and not has_few_corrections), month
+            assert is_right or (warnings and not (has_few_corrections and column == "debit")), month
             assert bool(warnings) == (written_sign < 0), month
 
 

@@ -17,7 +17,7 @@ from bankctl.batch.layout import TOTAL, BatchInvalid, Fault, Layout, words
 from bankctl.batch.payment_file import to_text
 from bankctl.batch.source.numbers import in_units
 from bankctl.batch.source.table import Source, Table
-from bankctl.commands.books.reconcile.notices import LeftOut, Notices, Reason, is_sentence, line_list
+from bankctl.commands.books.reconcile.notices import LeftOut, Notices, Reason, balance_labels, is_sentence, line_list
 from bankctl.commands.books.reconcile.rows import MONEY, CsvRows, JsonRows, NamedCells, Row, is_placeholder
 from bankctl.commands.books.reconcile.signs import (
     DEBIT,
@@ -167,6 +167,8 @@ class FileReader:
     def _entry(self, row: Row, source: Source, reading: Reading, amounts: Amounts) -> Entry:
         """Parse one row of the file. Raises ValueError if a cell is not what its column says."""
         cells, reference = row.cells, reference_of(row.cells, reading)
+        if reference not in self.booked and balance_labels(row, reference):
+            self.warnings.append(f"line {row.line} is read as a payment, but may be a balance (if so, do not book it)")
         is_total = TOTAL.fullmatch(reference) is not None and reference not in self.booked
         entry = Entry(row.line, reference, is_total=is_total)
         entry.is_only_fee = cells.keys().isdisjoint(MONEY)

@@ -91,19 +91,24 @@ class Notices:
 
 
 def is_balance(row: Row, reference: str) -> bool:
-    """The label must stand first or in place of the reference: a payment may have the description "Final balance"."""
-    texts = [reference, tidy(str(row.written[0]))] if reference else row.texts
-    if not (labels := [*filter(_BALANCE.fullmatch, texts)]):
+    if not (labels := balance_labels(row, reference)):
         return False
     return not (all(map(_BALANCE_OR_PAYMENT.fullmatch, labels)) and _has_details_of_payment(row))
+
+
+def balance_labels(row: Row, reference: str) -> list[str]:
+    """The label must stand first or in place of the reference: a payment may have the description "Final balance"."""
+    texts = [reference, tidy(str(row.written[0]))] if reference else row.texts
+    return [*filter(_BALANCE.fullmatch, texts)]
 
 
 def _has_details_of_payment(row: Row) -> bool:
     """Whether a row has one amount, and beside it a name or a running balance that differs from the amount."""
     if sum(name in row.cells for name in MONEY) != 1:
         return False
-    others = [text[:TEXT_CHARS_MAX] for text in row.texts if not _BALANCE.fullmatch(text) and not side_of(text)]
-    figures = {figure[0] for text in others if (figure := _FIGURE.search(text))}
+    texts = [text[:TEXT_CHARS_MAX] for text in row.texts if text != row.cells.get("currency")]
+    others = [text for text in texts if not _BALANCE.fullmatch(text) and not side_of(text)]
+    figures = {figure[0] for text in others if (figure := _FIGURE.search(text))} - {"0.00", "0,00"}
     return len(figures) > 1 or any(map(_NAME.fullmatch, others))
 
 

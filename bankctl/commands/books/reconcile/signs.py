@@ -7,8 +7,9 @@ A column of debits, credits or fees may write its ordinary figures with either s
 | column        | its figures                                    | the ordinary sign is       | warning |
 |---------------|------------------------------------------------|----------------------------|---------|
 | debit, credit | add up to 0 or more                            | plus                       | no      |
-| debit, credit | add up to less, and most have a minus          | minus                      | yes     |
-| debit, credit | add up to less, and at most half have a minus  | plus                       | yes     |
+| debit, credit | all have a minus                               | minus                      | yes     |
+| debit         | add up to less, and most have a minus          | minus                      | yes     |
+| debit, credit | add up to less, in any other way               | plus                       | yes     |
 | fee           | of incoming payments have the sign of the sum  | that sign                  | no      |
 | fee           | of incoming payments have the other sign       | that of incoming payments  | yes     |
 | fee           | of incoming payments add up to 0               | that of the sum            | yes     |
@@ -167,7 +168,7 @@ def _sign_of(column: str, figures: Sequence[int], warn: Warn) -> int:
         return -1
     if sum(figures) < 0:
         is_usual = sum(figure < 0 for figure in figures) > sum(figure > 0 for figure in figures)
-        if is_usual:
+        if is_usual and column == "debit":
             warn(f"most {column}s have a minus, so those without one are read as corrections")
             return -1
         warn(f"the {column}s with a minus are read as corrections, although they outweigh the others")
