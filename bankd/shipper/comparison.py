@@ -105,7 +105,7 @@ class ArchiveComparison:
         | 5   | the bank's own timeline is newer, and has no ORIGIN | yes, unless the bank's log differs           |
         | 6   | the bank has shipped to this archive                | no                                           |
         | 7   | the bank was restored from this archive             | if it gave the head up, and no `keep` since  |
-        | 8   | it came from another archive, which ended earlier   | if the head has no further write             |
+        | 8   | the bank came from an archive that ended earlier    | if the head has no further write             |
         | 9   | the bank was restored in another way, or is new     | if the head is from before that restore      |
         """
         own, archived = self.own, self._newest_archived

@@ -54,7 +54,7 @@ def _advice(original: Transaction, wanted: Refund) -> tuple[str, dict[str, str]]
     arguments = "".join(f", {name}={value!r}" for name, value in refund.given().items())
     metadata = {name: "true" if value is True else str(value) for name, value in refund.given().items()}
     purpose = "to let each leg return its share" if refund.pro_rata else "to refund this part"
-    if refund.pro_rata and not choices:  # A card that has topped the buyer up is a payer, and she may be none.
+    if refund.pro_rata and not choices:  # The payer may be a card that topped the buyer up, and not the buyer.
         metadata["payers"] = _payers(select(original, refund), refund)
         purpose += f", so that the amount goes to {metadata['payers']}"
     call = f"{purpose}, call reverse_transaction({original.tx_id!r}{arguments}"
