@@ -180,7 +180,7 @@ bench-peers: $(STAMP)  ## the same work on PostgreSQL, etcd and this project; RO
 STEPS := compare.peers compare.embedded compare.old_bank compare.grpc_load features.tls scale.memory
 PAGES := docs/reference/performance.md bench/README.md
 
-performance: $(STAMP)  ## measure the tables of the manual again, and write them there (about 20 minutes, on a quiet machine); STEPS=scale.memory chooses
+performance: $(STAMP)  ## measure the tables of the manual again, and write them there (about 35 minutes, on a quiet machine); STEPS=scale.memory chooses
 	@failed=; \
 	for step in $(STEPS); do \
 		echo "$$(date +%T) python -m bench.$$step"; \

@@ -102,7 +102,7 @@ def parse(argv: Sequence[str] | None) -> argparse.Namespace:
         "--worker-seconds", type=int, default=WORKERS_S, help=f"the same for worker processes ({WORKERS_S})"
     )
     parser.add_argument("--accounts", type=int, default=ACCOUNTS, help="how many there are (100,000)")
-    page.add_options(parser, rounds=3)
+    page.add_options(parser, rounds=9)
     options = parser.parse_args(argv)
     if options.page:
         if (options.rows, options.systems) != (keys, names):
