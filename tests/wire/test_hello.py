@@ -109,6 +109,8 @@ def test_node_with_another_directory_than_the_known_one_is_refused():
     assert check_hello(N1, N2, known=Start(0xA2)) is None
     for theirs in (N2, attrs.evolve(N2, refilling=True)):
         assert reason(check_hello(N1, theirs, known=Start(0xB2))) == "NODE_ID_REUSED"
+    newer = attrs.evolve(N2, configuration_index=N1.configuration_index + 1)
+    assert "transfer-leader" in check_hello(N1, newer, known=Start(0xB2)).message
 
 
 @pytest.mark.parametrize(

@@ -66,7 +66,10 @@ def require_data(folder: Path) -> None:
     from bankd.embedded.environment import lacks_bank
 
     if lacks_bank(folder):
-        advice = "correct node.data_dir, or mount its volume; to begin without data, add --set node.create=true"
+        advice = (
+            "correct node.data_dir, or mount its volume; if the data is lost, use bankd recover while the other nodes "
+            "run, or else bankd restore; node.create=true can begin a second, empty bank"
+        )
         raise DataDirUnusable(f"there is no data in {folder}, and node.create is false ({advice})")
 
 

@@ -241,4 +241,5 @@ def test_a_node_that_must_not_create_its_data_refuses_to_start_without(capsys, t
         (tmp_path / "volume").mkdir()
     code, _, err = ran(capsys, "serve", "n1.toml", "--set", "node.data_dir=volume", "--set", "node.create=false")
     assert (code, "volume, and node.create is false" in err) == (8, True), err
+    assert "use bankd recover while the other nodes run" in " ".join(err.split())
     assert list(tmp_path.glob("volume/*")) == []
