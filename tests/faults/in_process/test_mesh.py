@@ -91,13 +91,13 @@ async def test_member_that_is_asked_to_ask_answers_in_time_when_no_node_answered
     assert overdue_ns < 0.02 * SECOND
 
 
-async def move(cluster, moved):
+async def move(cluster, moved, address=None):
     """Have a node listen on another port of its host, of which only its own configuration tells;
     return when it is found.
     """
     host = cluster.hosts[moved]
     await host.shut_down()
-    address = f"{moved}:2"
+    address = address or f"{moved}:2"
     bootstrap = {**host.config.cluster.bootstrap, moved: address}
     host.config = attrs.evolve(
         host.config,
@@ -240,3 +240,16 @@ async def test_gossip_messages_of_another_cluster_or_an_earlier_data_directory_c
     await caller.stream.send_all(message(cluster, claim("n5", 4), claim("n4", before.directory_id - 1)))
     await trio.sleep(0.1)
     assert cluster.node(reader).mesh.members[N4].claim.directory_id == before.directory_id
+
+
+async def test_node_at_the_address_of_a_member_that_is_down_keeps_its_links(cluster, caplog):
+    await cluster.hosts["n3"].kill()
+    await move(cluster, "n2", cluster.hosts["n3"].config.listen.address)
+    await trio.sleep(5)
+    with caplog.at_level("INFO", "bankd.node.links"):
+        caplog.clear()
+        await trio.sleep(5)
+    assert "peer_connected" not in caplog.text
+    assert {cluster.node(name).replica.raft.leader_id for name in ("n1", "n2")} in ({"n1"}, {"n2"})
+    await move(cluster, "n2")
+    await cluster.start("n3")
