@@ -47,8 +47,10 @@ def _figure(payment: Payment, of_currency: Sum, party: Party) -> Figure:
     if not is_paid:  # A hold or a refusal among the party's own accounts would otherwise show 0.
         return attrs.evolve(total, amount=abs(got - paid) or total.amount)
     moved = [leg for leg in payment.legs if has_moved(leg) and leg.currency == total.currency]
-    within = sum(leg.amount for leg in moved if party.owns(leg.source) and party.owns(leg.target))
-    return attrs.evolve(total, amount=got - paid, is_signed=True, got=got - within, paid=paid - within, within=within)
+    inner = [leg for leg in moved if party.owns(leg.source) and party.owns(leg.target)]
+    own = sum(leg.amount for leg in inner)
+    within = add_up(inner)[0].total if inner else 0  # Money that is passed on counts once, as in every total.
+    return attrs.evolve(total, amount=got - paid, is_signed=True, got=got - own, paid=paid - own, within=within)
 
 
 def total_text(totals: Sequence[Sum]) -> str:
