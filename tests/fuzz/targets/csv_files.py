@@ -69,7 +69,10 @@ def command_of(data):
 
 
 def flags_of(data):
-    return FLAGS[int.from_bytes(data[1:2]) % len(FLAGS)]
+    flags = FLAGS[int.from_bytes(data[1:2]) % len(FLAGS)]
+    if command_of(data)[0] is ACCOUNTS and "naming" in flags and flags["naming"].supplied:
+        return {"naming": Naming(ignored=flags["naming"].ignored)}  # `account import` has no --from.
+    return flags
 
 
 def read_rows(layout, reader, source):
