@@ -17,6 +17,7 @@ from tests import ROOT
 
 COMMIT = "2fe6bbd61fb317f265a97517ddd456a112c4a3b6"
 EARLY_COMMIT = "526aefc54bddb7788a860d2400ebcae3ed382ea3"
+COMMIT_0_8_0 = "71e8fdf0294797a7bb1a8c5b8d035296c23c6020"
 COMMIT_0_7_0 = "fb9751e536c1c8152877143e9ced9763a0e86988"
 COMMIT_0_6_0 = "50b3795ccbc5f6e3c5c895c4c14e66998b8b5f9d"
 COMMIT_0_5_0 = "b0886cb3a52c1ae439fcfbc70f0743a4cf41c4f9"
@@ -100,6 +101,12 @@ def release_0_5_0(tmp_path_factory):
 def release_0_7_0(tmp_path_factory):
     """Release 0.7.0, which writes cluster version 12 and outbox format 1."""
     return unpack(tmp_path_factory.mktemp("release-0.7.0"), COMMIT_0_7_0)
+
+
+@pytest.fixture(scope="session")
+def release_0_8_0(tmp_path_factory):
+    """Release 0.8.0, which writes the formats of 0.7.0."""
+    return unpack(tmp_path_factory.mktemp("release-0.8.0"), COMMIT_0_8_0)
 
 
 def unpack(directory, commit=COMMIT):
