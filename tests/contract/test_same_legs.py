@@ -69,6 +69,9 @@ def charges_of_a_reservation(bank, dice, name):
     bank.reserve(capped, f"{name}shop", reserved, tx_id=f"{name}job", expires_in=lifetime, memo="job", reference="7")
     bank.release(busy)
     charge = {"amount": dice.randint(0, 70 * len(sources)), "beyond_hold": True, "force": dice.random() < 0.5}
+    if lifetime.days and dice.random() < 0.5:
+        bank.capture(bank.get_transaction(f"{name}job").legs[0].tx_id, 1, final=False)
+        charge |= {"amount": dice.choice([reserved, reserved - 1, reserved // 2]), "beyond_hold": False}
     return [
         ("settle", f"{name}job", {"tx_id": f"{name}cost", **charge}),
         ("settle", f"{name}job", {"tx_id": f"{name}again", **charge}),

@@ -215,8 +215,8 @@ class SpendingOperations(Client, Protocol):
         order, even if the `spend_until` of a source has passed since. `force` skips a freeze. The other arguments work
         as in `submit`. A caller with limited permissions needs the permissions for the target.
 
-        What `extend_hold` has added to a hold can be charged, too. So each hold that was placed with less than is still
-        to be charged costs a read.
+        Each hold gives what it still has, after any extensions and captures. So each hold that is charged costs a read.
+        The last hold of the reservation costs none if it was placed with enough.
 
         With `beyond_hold`, `amount` may be more than is held, and the reservation may have expired. The reservation's
         sources pay the excess in their order, and a cap covers hold and excess together. With `force`, the last source
@@ -231,6 +231,7 @@ class SpendingOperations(Client, Protocol):
           HoldNotOpen: the reservation has expired, was settled under another id, or was refused. Nothing was charged.
             With `beyond_hold`, an expiry raises this only if it comes during the call. Then call again with a new id.
           InvalidArgument: `amount` is more than was reserved, or the transaction has no holds for a single target.
+          HoldExceeded: `amount` was reserved, but earlier captures or releases have left less. The id is used up.
           InsufficientFunds: with `beyond_hold`, the sources lack the excess. The money stays reserved.
           CheckFailed: with `beyond_hold` and `force`, a source has spent its share during the call. Use a new id.
           HoldNotFound: no transaction has this id. Nothing was sent.

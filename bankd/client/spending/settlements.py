@@ -1,7 +1,7 @@
 """Work out the legs that settle a reservation.
 
-They follow from the amount, and from what each hold has reserved. An extension changes that, so a retry may work out
-other legs than the first try did. It then copies the legs that are recorded under its id, as a reversal does.
+They follow from the amount, and from what each hold still has. An extension or a capture changes that, so a retry may
+work out other legs than the first try did. It then copies the legs that are recorded under its id, as a reversal does.
 """
 
 from bankd.client import legs
@@ -17,22 +17,27 @@ from bankd.types import LegKind
 async def settling_legs(lookups: Lookups, reservation: Transaction, amount: int, force: bool) -> list[Leg]:
     """Return a leg for each hold, in order. They capture `amount` in all, and release the rest.
 
-    What a hold has reserved with its extensions never shrinks. So only a hold that was placed with too little is read.
+    The last hold gets what the others leave, and the ledger refuses that if it is too much. So the last hold is read
+    only if it was placed with less.
 
     Raises:
       InvalidArgument: the transaction is no reservation, or it reserved less than `amount`.
       HoldNotOpen: it reserved nothing.
     """
-    steps, missing = [], amount
-    for hold, placed in placed_holds(reservation):
-        part = missing if missing <= placed else min(missing, (await lookups.hold(hold.tx_id)).amount)
-        steps.append(ending_leg(hold, part, force))
-        missing -= part
-    if missing:
-        reserved = amount - missing
+    holds, parts = placed_holds(reservation), []
+    missing, reserved = amount, 0
+    for number, (row, placed) in enumerate(holds, 1):
+        needs_read = missing > placed or (missing > 0 and number < len(holds))
+        hold = await lookups.hold(row.tx_id) if needs_read else None
+        # A hold that has ended gets a part, too, so that the ledger refuses the settlement.
+        parts.append(min(missing, (hold.held or hold.amount) if hold else placed))
+        missing -= parts[-1]
+        reserved += hold.amount if hold else placed
+    if amount > reserved:
         message = f"{reservation.tx_id} reserved {reserved}, and {amount} was to be settled (minor units)"
         raise InvalidArgument(refuse("MORE_THAN_RESERVED", message, reserved=str(reserved)))
-    return steps
+    parts[-1] += missing
+    return [ending_leg(row, part, force) for (row, _), part in zip(holds, parts, strict=True)]
 
 
 def recorded_legs(reservation: Transaction, amount: int, force: bool, sent: Transaction) -> list[Leg]:

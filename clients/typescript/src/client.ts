@@ -539,8 +539,8 @@ export class BankClient {
 
   /**
    * Charge `amount` of a reservation, and release the rest, in one transaction. The holds are captured in their order, even if the `spendUntil` of
-   * a source has passed since. A reservation that is given by its id costs a read. So does each hold that was placed with less than is still to be
-   * charged, because it may have been extended.
+   * a source has passed since. A reservation that is given by its id costs a read. So does each hold that is charged, because it gives what it
+   * still has. The last hold costs none if it was placed with enough.
    *
    * Rejects with a `HoldNotOpenError` if it has expired, was settled under another id or was refused, with an `InvalidArgumentError` if it
    * reserved less, with a `HoldNotFoundError`, and as `submit` does. `beyondHold` also charges more than is held, and after an expiry.
@@ -556,11 +556,10 @@ export class BankClient {
       });
     // A result that is not `ok` may only mean that its answer was lost.
     const recorded = typeof reservation === 'string' ? await read(reservation) : check.object('the reservation', reservation).ok ? reservation : await read(reservation.txId);
-    const readReserved = async (id: string) => (await readHold(this.#caller, id, left())).amount;
     check.flag('force', force);
     const charge = check.flag('beyondHold', beyondHold) ? new Charge(recorded, amount, force, Boolean(fields.reference)) : undefined;
     const reads = { hold: (id: string) => readHold(this.#caller, id, left()), account: (id: string) => this.getAccount(id, left()) };
-    const steps = await (charge?.legs(reads) ?? settlingLegs(recorded, amount, force, readReserved));
+    const steps = await (charge?.legs(reads) ?? settlingLegs(recorded, amount, force, reads.hold));
     const send = (sent: Leg[]) => this.submit({ ...fields, ...charge?.inheritedTexts(sent, fields), legs: sent }, left());
     const sendPlain = async (error: unknown) => (charge && needsPlainLegs(error, steps) ? send(await charge.legs(reads, true)) : Promise.reject(error));
     return send(steps).catch(sendPlain).catch(async (error: unknown) => {

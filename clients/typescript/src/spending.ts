@@ -10,6 +10,7 @@ import { toAccount } from './answers.js';
 import * as check from './arguments.js';
 import type { Caller } from './calls.js';
 import { BankError, InsufficientFundsError, invalid, toError, tooOld, TransferRefusedError, withAllMissing } from './errors.js';
+import type { Hold } from './holds.js';
 import { legs, NO_END, SPEND_FIELDS, type HoldName, type Leg, type Notes, type ReserveFields, type SpendFields, type WaterfallFields } from './legs.js';
 import type { CallOptions } from './options.js';
 import { LedgerService, ListAccountsRequestSchema, ListCurrenciesRequestSchema, type Account as AccountMessage } from './pb/bankd/pb/ledger_pb.js';
@@ -182,22 +183,25 @@ function fewer(usable: readonly Source[], amount: bigint): Source[] {
   return funded.slice(0, Math.min(Math.max(needed, SOURCES_USUAL_MAX), LEGS_MAX));
 }
 
-/**
- * A leg for each hold, in order. They capture `amount` in all, and release the rest. `readReserved` says what a hold has reserved with its
- * extensions. That never shrinks, so it is only called for a hold that was placed with too little.
- */
-export async function settlingLegs(reservation: Transaction, amount: bigint, force: boolean, readReserved: (id: string) => Promise<bigint>): Promise<Leg[]> {
-  const steps: Leg[] = [];
-  let missing = amount;
-  for (const hold of placedHolds(reservation)) {
-    const reserved = missing <= hold.held ? hold.held : await readReserved(hold.id);
-    const part = reserved < missing ? reserved : missing;
-    missing -= part;
-    steps.push(endingLeg(hold, part, force));
+/** A leg for each hold, in order. They capture `amount` in all, and release the rest. The last hold is read only if it was placed with too little. */
+export async function settlingLegs(reservation: Transaction, amount: bigint, force: boolean, read: (id: string) => Promise<Hold>): Promise<Leg[]> {
+  const holds = placedHolds(reservation);
+  const parts: bigint[] = [];
+  let [missing, reserved] = [amount, 0n];
+  for (const [at, placed] of holds.entries()) {
+    const needsRead = missing > placed.held || (missing > 0n && at < holds.length - 1);
+    const hold = needsRead ? await read(placed.id) : undefined;
+    // A hold that has ended gets a part, too, so that the ledger refuses the settlement.
+    const has = hold ? hold.held || hold.amount : placed.held;
+    parts.push(has < missing ? has : missing);
+    missing -= parts[at]!;
+    reserved += hold?.amount ?? placed.held;
   }
-  if (missing === 0n) return steps;
-  const reserved = String(amount - missing);
-  throw invalid('MORE_THAN_RESERVED', `${reservation.txId} reserved ${reserved}, and ${amount} was to be settled (minor units)`, { reserved });
+  if (amount > reserved) {
+    throw invalid('MORE_THAN_RESERVED', `${reservation.txId} reserved ${reserved}, and ${amount} was to be settled (minor units)`, { reserved: String(reserved) });
+  }
+  // The last hold gets what the others leave, and the ledger refuses that if it is too much.
+  return holds.map((hold, at) => endingLeg(hold, parts[at]! + (at === holds.length - 1 ? missing : 0n), force));
 }
 
 /** The legs that repeat `sent`, or none unless it settles this reservation with this amount. After an extension, `settlingLegs` may give others. */

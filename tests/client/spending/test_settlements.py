@@ -69,6 +69,33 @@ def test_settlement_charges_or_releases_what_an_extension_has_added(client, amou
     assert client.list_holds().holds == ()
 
 
+@pytest.mark.parametrize(
+    ("amount", "expected"),
+    [
+        (10, [("capture", "gift", 10), ("release", "bonus", 15), ("release", "paid", 50)]),
+        (30, [("capture", "gift", 10), ("capture", "bonus", 15), ("capture", "paid", 5)]),
+        (75, [("capture", "gift", 10), ("capture", "bonus", 15), ("capture", "paid", 50)]),
+    ],
+)
+def test_settlement_takes_what_each_hold_still_has(client, amount, expected):
+    client.capture("job#1", 20, final=False)
+    client.release("job#3", 5)
+    assert steps(client.settle("job", amount, tx_id="done")) == expected
+    assert client.settle("job", amount, tx_id="done").repeated
+    assert (client.get_balance("shop").balance, client.list_holds().holds) == (20 + amount, ())
+
+
+def test_settlement_of_more_than_is_left_or_with_an_ended_hold_charges_nothing(client):
+    client.capture("job#1", 20, final=False)
+    with pytest.raises(errors.HoldExceeded, match="50 left, 51 needed"):
+        client.settle("job", 81)
+    client.capture("job#1", 10, final=False)
+    for amount in 0, 5, 70:
+        with pytest.raises(errors.HoldNotOpen):
+            client.settle("job", amount)
+    assert client.get_balance("shop").balance == 30
+
+
 def test_retry_after_an_extension_gets_the_first_refusal(client):
     client.update_account("bonus", state="frozen")
     for number in range(2):
