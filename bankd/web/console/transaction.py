@@ -15,7 +15,7 @@ from bankd.client.toolkit.refunds import Refund, select
 from bankd.client.toolkit.rows import has_all_legs
 from bankd.client.toolkit.totals import is_charge
 from bankd.errors import AccountNotFound, InvalidArgument, NotAllowed
-from bankd.types import NO_FLOOR, LegKind, Reason
+from bankd.types import NO_FLOOR, HoldState, LegKind, Reason
 from bankd.web.console.finding import Found
 from bankd.web.console.page import NotFound, Values, Visit
 from bankd.web.console.payment import chains_of, stopped_leg, sums, total_text
@@ -35,6 +35,7 @@ async def transaction(visit: Visit) -> Values:
     legs = found.legs[skipped : skipped + LEGS]
     hold_ids = dict.fromkeys(leg.tx_id if leg.tx_id in payment.holds else leg.hold for leg in legs)
     holds = [payment.holds.get(hold_id) or await bank.get_hold(hold_id) for hold_id in hold_ids if hold_id]
+    open_holds = [hold for hold in payment.holds.values() if hold.state is HoldState.OPEN]
     followers, has_more = await _followers(bank, payment)
     refusals = await _refused_followers(bank, payment, visit.text("refusals"))
     refused = [*map(_with_all_legs, refusals.rows)]
@@ -58,6 +59,7 @@ async def transaction(visit: Visit) -> Values:
         "has_more_followers": has_more,
         "refusals": refusals,
         "commands": [shell_command("bankctl reverse", tx_id) for tx_id in _ids_to_refund(payment)],
+        "release_commands": [shell_command("bankctl hold release", hold.id) for hold in open_holds],
         "part_commands": _part_commands(found, legs),
         "accounts": await _accounts(bank, [leg.source for leg in legs if leg.source and not leg.target]),
     }

@@ -327,3 +327,13 @@ def test_page_shows_a_command_for_each_payee_that_can_be_refunded_alone(web):
     assert commands["partly"] == ["bankctl reverse partly", "bankctl reverse --account shop partly"]
     assert commands["passed-on"] == ["bankctl reverse passed-on"]
     assert commands["refunded"] == commands["all-back"] == commands["refused"] == []
+
+
+def test_page_says_that_a_refund_leaves_a_hold_open(bank, web):
+    opening = [legs.open("guest", floor=NO_FLOOR), legs.open("inn")]
+    bank.submit([*opening, legs.transfer("guest", "inn", 90_00), legs.hold("guest", "inn", 210_00)], tx_id="stay")
+    page = web.get("/transaction?id=stay").text
+    assert "A refund ends no hold" in page
+    assert "bankctl hold release 'stay#4'" in html.unescape(page)
+    bank.release("stay#4")
+    assert "hold release" not in web.get("/transaction?id=stay").text
