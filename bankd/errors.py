@@ -453,12 +453,13 @@ class InvalidReversal(TransferRefused):
 
     A transfer can be reversed at most 100 times. If that is why `reverse` failed, `metadata["limit"]` is set.
 
-    The client itself raises this error, and sends nothing, in three cases. No refusal is recorded then, and the id
+    The client itself raises this error, and sends nothing, in these cases. No refusal is recorded then, and the id
     stays free:
 
     - `reverse` or `reverse_transaction` is called without an `amount`, and nothing is left.
     - `reverse_transaction` is called with an `amount`, and less than that is left.
     - The original moved no money, for example because it was refused.
+    - The payer would get nothing back, or the selected legs include a refund.
     """
 
     @property

@@ -19,9 +19,9 @@ Without --amount, the command sends and records nothing if nothing is left to re
 time**, unless you give the reversal an id with --tx-id.
 
 For a whole transaction, one new transaction returns what is left of each of its transfers and captures, last first.
-Its other legs are not undone, and no hold opens again. With --amount the payers get only that much. Add --pro-rata to
-let each leg return its share. Without it, all payments must have gone to one account, or be one waterfall. --account or
---prefix takes only the legs of these accounts, such as one seller of a cart.
+Its other legs are not undone: its holds stay open, and no hold opens again. With --amount, name the --payer, who gets
+exactly that much. Add --pro-rata to let each leg return its share. Without it, all payments must have gone to one
+account, or be one waterfall. --account or --prefix takes only the legs of these accounts, such as one seller of a cart.
 
 Without TX_ID, it reverses all payments that match --reference, --label and --caller, between --since and --until. It
 shows their count and total, and asks. It takes whole transactions, at most 100,000 legs, and is safe to run again.
@@ -31,12 +31,19 @@ their holds, are left out with a warning, unless you give --holds. This form has
 SEE_HELP: Final = "see bankctl reverse --help"
 
 PRO_RATA: Final = Flag("--pro-rata", "with --amount: every leg returns the same fraction of what is left of it")
+PAYERS: Final = (
+    Flag(
+        "--payer", "with --amount: the account that gets exactly the amount; may be repeated", "ACCOUNT", collect=tuple
+    ),
+    Flag("--payer-prefix", "the same for all accounts whose id begins with this, such as ann:", "TEXT"),
+)
 OF_ONE: Final = (
     Flag("--amount", "return only this much (default: all that is left)", "AMOUNT", check_amount),
+    *PAYERS,
     PRO_RATA,
     attrs.evolve(
         CURRENCY,
-        summary="with --pro-rata: the currency of --amount, if the payment has several; a code, or the word default",
+        summary="with --pro-rata: the currency of --amount, if the payer paid in several; a code, or the word default",
         parse=lambda code: "" if code == "default" else parse_code(code),  # The default currency may have no code.
         needs=PRO_RATA,
     ),
@@ -74,8 +81,10 @@ def choose_form(arguments: Sequence[str], given: Collection[str]) -> Command:
     """Return the form that these arguments and flags mean. Raises CommandFailed (usage) for a mix of both."""
     if arguments:
         _refuse(OF_SELECTION, given, "is for a selection, and TX_ID names one payment")
-        if "pro_rata" in given and "amount" not in given:
-            raise usage("--pro-rata needs --amount", "to return all that is left, give neither")
+        if "amount" not in given:
+            _refuse((*PAYERS, PRO_RATA), given, "needs --amount", "to return all that is left, give neither")
+        if all(flag.name in given for flag in PAYERS):
+            raise usage("give --payer or --payer-prefix, but not both", SEE_HELP)
         if "account" in given and "prefix" in given:
             raise usage("give --account or --prefix, but not both", SEE_HELP)
         return attrs.evolve(REVERSE, flags=(*OF_ONE, *OF_BOTH))
@@ -91,17 +100,20 @@ def choose_form(arguments: Sequence[str], given: Collection[str]) -> Command:
     return attrs.evolve(REVERSE, run=run, arguments=(), flags=(*flags, *OF_SELECTION), timeout_s=None)
 
 
-def _refuse(flags: Sequence[Flag], given: Collection[str], why: str) -> None:
+def _refuse(flags: Sequence[Flag], given: Collection[str], why: str, hint: str = SEE_HELP) -> None:
     for flag in flags:
         if flag.name in given:
-            raise usage(f"{flag.word} {why}", SEE_HELP)
+            raise usage(f"{flag.word} {why}", hint)
 
 
 REVERSE: Final = Command(
     ("reverse",),
     "refund a payment, a part of it, or many payments",
-    "bankctl.commands.payments.transfers:reverse",
-    ("reverse rent-2025-01 --amount 12.50 --tx-id rent-2025-01-back", "reverse --label job=7 --since 2026-11-01"),
+    "bankctl.commands.payments.refunds:reverse",
+    (
+        "reverse order-7 --amount 12.50 --payer ann --pro-rata --tx-id refund-7",
+        "reverse --label job=7 --since 2026-11-01",
+    ),
     (
         Argument(
             "original",

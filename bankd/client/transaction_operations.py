@@ -19,7 +19,7 @@ from bankd.client.toolkit.arguments import text
 from bankd.client.toolkit.lookups import ClientLookups, Lookups
 from bankd.client.toolkit.options import BATCH_SIZE
 from bankd.client.toolkit.party import WHOLE_BANK, Party
-from bankd.client.toolkit.refunds import Refund, select
+from bankd.client.toolkit.refunds import PayerLike, Refund, needs_pro_rata, select
 from bankd.client.transaction_results import ClosedPeriod, Transaction, TransactionRequest
 from bankd.core.ledger.commands import Leg
 from bankd.errors import Code, IdConflict, InvalidArgument, Refusal, TransferNotFound
@@ -140,11 +140,12 @@ class TransactionOperations(Client, Protocol):
         currency: str | None = None,
         account: TextLike | None = None,
         prefix: str | None = None,
+        payer: PayerLike | None = None,
     ) -> Transaction:
         """Pay back what is left of each transfer and capture of the transaction `original`, last first, or a part.
 
         `original` is a result or its id. An id alone means the whole payment. A line that `is_part` needs `account` or
-        `prefix`. The payers are the accounts that paid more than they got.
+        `prefix`. With an `amount`, name the `payer`.
 
         The reversal, which is returned, is one transaction with the id `tx_id`. Legs of other kinds, such as `open` or
         `hold`, are not undone, and no hold reopens. `force` works as in `legs.transfer`, and `value_date` and `labels`
@@ -154,33 +155,40 @@ class TransactionOperations(Client, Protocol):
         may be refused although enough is left. Send that refund again with a new id.
 
         Args:
-          amount: the minor units that the payers get back together. Without `pro_rata`, all payments must have one
-            target, and the last source gets its money first. Or they are one waterfall, whose last target pays first.
+          amount: the minor units that the payer gets back. Without `pro_rata`, all payments must have one target, and
+            the payer's last source gets its money first. Or they are one waterfall, whose last target pays first.
+          payer: an account, a list of at most 1,000 accounts, or a `Prefix`. They get exactly `amount` together, or
+            nothing moves. A top-up or a bonus that they got in this transaction stays, and so does a refund of an
+            earlier payment. Their own money that came back, such as a cashback, lowers the price. Without `payer`, all
+            accounts that paid more than they got share `amount`, even a card that only topped the buyer up.
           pro_rata: every leg returns the same fraction of what is left of it. Each leg and each account is within one
             minor unit of its exact share.
-          currency: the currency of `amount`, with `pro_rata`. It is required if the payment has several.
+          currency: the currency of `amount`, with `pro_rata`. It is required if the payer paid in several. Without
+            `payer`, it is required if the payment has several.
           account: pay back only the legs from or to this account. `amount` and `pro_rata` then apply to these legs. An
             account whose line stands for the whole payment selects all legs.
           prefix: the same for all accounts whose ids begin with this text.
 
         Raises:
           InvalidReversal: nothing is left, less than `amount` is left, or the original was refused. It is also raised
-            if a leg is a reversal itself, or has 100 reversals already.
+            if a leg has 100 reversals already, or without `payer`, if a leg is a reversal itself.
           TransferRefused: another rule refused a leg, such as the floor of an account that was paid. Nothing moved.
           TransferNotFound: no transaction has the id `original`.
           InvalidArgument: nothing was sent, and the `reason` says why. "NOT_A_TRANSACTION": `original` is the id of a
             single leg. "PART_OF_PAYMENT": it is a line that shows only a part. "SEVERAL_TARGETS": `amount` needs
             `pro_rata`. "SEVERAL_CURRENCIES" or "CURRENCY_NOT_PAID": `currency` is missing or wrong.
             "PART_NOT_SEPARABLE": the payment has several currencies, the part's refund would pay an account that is no
-            payer, or a payee of the part passed money on outside it.
-          ValueError: `pro_rata` lacks `amount`, `currency` lacks `pro_rata`, or `account` and `prefix` are both given,
-            or one is empty.
-          NotAllowed: the caller is a tenant that does not see all legs. It may give only an `amount`.
+            payer, or a payee of the part passed money on outside it. "NOT_A_PAYER": `payer` paid nothing in the legs
+            that are selected, and that the caller can see. "PRICE_UNCLEAR": `payer` got money that may or may not
+            belong to the price, such as the proceeds of an exchange.
+          ValueError: `payer` or `pro_rata` lacks `amount`, `currency` lacks `pro_rata`, `account` and `prefix` are both
+            given, or an account or a prefix is empty.
+          NotAllowed: the caller is a tenant that does not see all legs. It may give only `amount` and `payer`.
           IdConflict: `tx_id` is recorded with other fields, other legs or another amount. A call without an `amount`
             also raises this if `tx_id` belongs to a partial reversal and something is still left to pay back.
           OutcomeUnknown: no response came, and the money may have moved. Call again with the same `tx_id`.
         """
-        left_s, refund = countdown(self, timeout_s), Refund.of(amount, pro_rata, currency, account, prefix)
+        left_s, refund = countdown(self, timeout_s), Refund.of(amount, pro_rata, currency, account, prefix, payer)
         original = await id_to_refund(self, original, refund, tx_id, left_s)
 
         async def send() -> Transaction:
@@ -309,7 +317,7 @@ async def _to_pay_back(lookups: Lookups, original: str, refund: Refund, tx_id: T
             if reversals.is_partial_reversal(sent.legs, part.legs):
                 raise reversals.conflict_with_partial(sent.tx_id, original)
     elif not refund.pro_rata:
-        if not part.has_order:
+        if needs_pro_rata(part, refund):
             raise refund_advice.several_targets(part, refund)
         if hold_id := reversals.settled_hold(part):
             reservation = await _recorded(lookups, hold_id)

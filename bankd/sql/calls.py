@@ -18,7 +18,7 @@ from bankd.client import Leg, Prefix, legs
 from bankd.client.core.arguments import EXPIRES_IN_DEFAULT, Never, lifetime
 from bankd.client.toolkit.argument_types import IntLike, TextLike
 from bankd.client.toolkit.arguments import flag, money, text
-from bankd.client.toolkit.refunds import Refund
+from bankd.client.toolkit.refunds import PayerLike, Refund
 from bankd.sql.core.arguments import identifier
 from bankd.types import EXPIRES_IN_MS_DEFAULT
 
@@ -75,14 +75,18 @@ def reverse_transaction(
     currency: str | None = None,
     account: TextLike | None = None,
     prefix: str | None = None,
+    payer: PayerLike | None = None,
 ) -> Call:
     """Pay back what is left of the transaction with the id `original`, or the part that the other arguments name."""
-    original, refund = identifier("original", original), Refund.of(amount, pro_rata, currency, account, prefix)
+    original, refund = identifier("original", original), Refund.of(amount, pro_rata, currency, account, prefix, payer)
     arguments = {"original": original, "amount": refund.amount, "force": flag("force", force)}
-    if refund.has_only_amount:
+    if refund.has_only_amount and refund.payer is None:
         return Call({"name": "reverse_transaction", **arguments}, _sample(1))
-    # Release 0.7.0 would ignore the other arguments, and pay everyone back. It leaves an unknown name pending.
-    return Call({"name": "reverse_part", **arguments, **refund.given()}, _sample(1, currency=refund.currency or ""))
+    # Release 0.8.0 would ignore `payer`, and 0.7.0 the other arguments, too. Both leave an unknown name pending.
+    name, given = "reverse_part" if refund.payer is None else "reverse_for_payer", refund.given()
+    if isinstance(refund.payer, Prefix):
+        given["payer"] = {"prefix": refund.payer.prefix}
+    return Call({"name": name, **arguments, **given}, _sample(1, currency=refund.currency or ""))
 
 
 def _sample(amount: int, target: str = "target", currency: str = "") -> list[Leg]:

@@ -98,8 +98,10 @@ async def refund(bank: BankClient, key: str, order: Transaction, amount: int | N
 
     A retry is recognized by its amount, so it gets the first outcome even after later refunds.
     """
-    pro_rata = amount is not None
-    return await bank.reverse_transaction(order, amount=amount, pro_rata=pro_rata, tx_id=f"refund:{key}", memo="refund")
+    tx_id, buyer = f"refund:{key}", order.legs[0].source  # Each order begins with its sale.
+    if amount is None:
+        return await bank.reverse_transaction(order, tx_id=tx_id, memo="refund")
+    return await bank.reverse_transaction(order, amount=amount, payer=buyer, pro_rata=True, tx_id=tx_id, memo="refund")
 
 
 async def find_order(bank: BankClient, order_id: str) -> Transaction:

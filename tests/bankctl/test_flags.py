@@ -266,6 +266,8 @@ EFFECTS = {
     "transfer ann bob 1 [--memo hello]": "memo hello",
     "transfer ann bob 1 [--reference hello]": "reference hello",
     "reverse first [--amount 0.25]": "ann  0.25",
+    "reverse first --amount 1 [--payer eve]": "eve paid nothing",
+    "reverse first --amount 1 [--payer-prefix eve]": "begin with 'eve' paid nothing",
     "reverse first --amount 9 [--pro-rata]": "of transaction first",
     "reverse first --amount 1 --pro-rata [--currency JPY]": "paid nothing in 'JPY'",
     "reverse first [--account eve]": "the part of eve",

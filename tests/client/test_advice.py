@@ -20,8 +20,8 @@ def shop(bank):
 @pytest.mark.parametrize(
     ("second_leg", "amount", "call"),
     [
-        (("ann", "fees"), 10_00, "reverse_transaction('order', amount=1000, pro_rata=True)"),
-        (("gift", "shop"), 10_00, "reverse_transaction('order', amount=1000)"),
+        (("ann", "fees"), 10_00, "reverse_transaction('order', amount=1000, pro_rata=True, payer=...)"),
+        (("gift", "shop"), 10_00, "reverse_transaction('order', amount=1000, payer=...)"),
     ],
 )
 def test_advice_for_a_partial_refund_works(shop, second_leg, amount, call):
@@ -32,14 +32,19 @@ def test_advice_for_a_partial_refund_works(shop, second_leg, amount, call):
         shop.reverse("order", -amount)
     with pytest.raises(errors.NotATransfer, match=re.escape(call)):
         shop.reverse("order", amount)
-    assert eval(f"shop.{call}").ok
+    assert eval(f"shop.{call}".replace("...", "'ann'")).ok
+    assert shop.get_balance("ann").balance == (-20_00 if "ann" in second_leg else -19_00)
 
 
 def test_advice_for_an_exchange_does_not_mix_its_currencies(shop):
     shop.submit([legs.transfer("ann", "shop", 100), legs.transfer("desk", "yen", 150, currency="JPY")], tx_id="fx")
     for amount in 50, 101:
-        with pytest.raises(errors.NotATransfer, match="with the amount's currency: '' or 'JPY'"):
+        with pytest.raises(errors.NotATransfer, match=r"payer=\.\.\.\) with the account that gets the amount"):
             shop.reverse("fx", amount)
+    assert [leg.amount for leg in shop.reverse_transaction("fx", amount=50, payer="ann", pro_rata=True).legs] == [
+        75,
+        50,
+    ]
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from functools import partial
 
 import pytest
 
-from bankd import NO_FLOOR, AtMost, Limit, legs
+from bankd import NO_FLOOR, AtMost, Limit, Prefix, legs
 from bankd.errors import BankError
 from bankd.local import LocalCluster
 from tests.client.payments.random_payments import ACCOUNTS, code_of, random_payment
@@ -19,7 +19,7 @@ from tests.contract.helpers import run
 
 pytestmark = [pytest.mark.tools, pytest.mark.processes]
 
-CASES = {"young": 40, "old": 4}  # An old bank writes a file for every other row, which is slow.
+CASES = {"young": 120, "old": 4}  # An old bank writes a file for every other row, which is slow.
 
 # Makes the calls of a file in their order, and prints the reason of each.
 MAKE_CALLS = """
@@ -48,6 +48,9 @@ def refunds_of_a_payment(bank, dice, name):
         amount = {"amount": dice.choice([1, 2, dice.randint(1, dice.choice(moves)[2])])}
         pro_rata = amount | {"pro_rata": True}
         how_much = dice.choice([{}, amount, pro_rata, pro_rata, pro_rata, pro_rata | {"currency": ""}])
+        payers = [name + "ann", [name + "ann", name + dice.choice(ACCOUNTS)], {"prefix": f"{name}s:"}]
+        if how_much and dice.random() < 0.6:
+            how_much = how_much | {"payer": dice.choice(payers)}
         tx_id = f"{name}refund-{dice.choice([number] * 5 + [0])}"  # A used id is a retry or a conflict.
         calls.append(("reverse_transaction", f"{name}order", {"tx_id": tx_id, **whose, **how_much}))
     return calls
@@ -81,6 +84,8 @@ def charges_of_a_reservation(bank, dice, name):
 
 def in_python(bank, calls):
     def reason_of(method, first_id, arguments):
+        if isinstance(arguments.get("payer"), dict):
+            arguments = arguments | {"payer": Prefix(**arguments["payer"])}
         try:
             getattr(bank, method)(first_id, **arguments)
         except BankError as error:

@@ -11,7 +11,8 @@ import pytest
 from bankctl.batch.cell_reading import Reading
 from bankctl.batch.payment_file import to_value
 from bankctl.command_table import COMMANDS
-from bankctl.commands.payments import transfers as transfer_commands
+from bankctl.commands.payments.refunds import reverse
+from bankctl.commands.payments.transfers import transfer
 from bankd.client import Transfer, TransferRequest
 from bankd.client.bank_operations import BankOperations
 from bankd.core import columns
@@ -110,7 +111,7 @@ def test_bankctl_has_a_flag_for_each_column(word):
     flags = {flag.name for flag in command.flags}
     # A reversal has the currency of its original.
     assert flags >= {column.name for column in GIVEN if (word, column.name) != ("reverse", "currency")}
-    assert flags <= inspect.signature(getattr(transfer_commands, word)).parameters.keys()
+    assert flags <= inspect.signature({"transfer": transfer, "reverse": reverse}[word]).parameters.keys()
 
 
 @each_optional

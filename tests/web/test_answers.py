@@ -63,6 +63,19 @@ def test_a_line_says_that_it_is_a_part_and_its_account_refunds_only_that(api):
 
 
 @pytest.mark.slow
+def test_a_refund_gives_the_amount_to_its_payer_and_leaves_a_top_up(api):
+    api.post("transactions", "topped-up", {"legs": [{**PAYMENT, "source": "gift:2", "target": "ann"}, PAYMENT]})
+    body = {"original": "topped-up", "amount": 10, "pro_rata": True}
+    for number, payer in enumerate(["ann", ["ann", "bob"], {"prefix": "an"}]):
+        _, refund = api.post("reversals", f"payer-{number}", {**body, "payer": payer})
+        assert moved(refund["parts"]) == [("shop", "ann", "10")]
+    for payer in "", [], [""], 7, None, {}, {"prefix": ""}, {"prefix": "an", "account": "ann"}, ["a"] * 1001, "shop":
+        assert api.post("reversals", "bad", {**body, "payer": payer})[0] == 422, payer
+    assert api.post("reversals", "bad", {"original": "topped-up", "payer": "ann"})[0] == 422
+    assert api.post("reversals", "bad", {"original": "t1", "amount": 1, "payer": "shop"})[1]["reason"] == "NOT_A_PAYER"
+
+
+@pytest.mark.slow
 def test_a_refund_in_two_currencies_has_no_total(api):
     opened = [{"kind": "open", "account": name, "currency": "JPY", "floor": "none"} for name in ("y1", "y2")]
     in_yen = {"source": "y1", "target": "y2", "amount": 7, "currency": "JPY"}

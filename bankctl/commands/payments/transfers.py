@@ -1,6 +1,6 @@
-"""`transfer`, `reverse` and `status`: one transfer, sent or asked for.
+"""`transfer` and `status`: one transfer, sent or asked for.
 
-The last two also take the id of a transaction, and then leave the rest to `transactions`.
+`status` also takes the id of a transaction, and then leaves the rest to `transactions`.
 """
 
 from collections.abc import Callable, Mapping
@@ -11,8 +11,8 @@ from typing import Final
 import attrs
 
 from bankctl.commands.payments import transactions
-from bankctl.commands.payments.sending import before_sending, begin, id_conflict, refused_before, send_again, was_sent
-from bankctl.errors import CommandFailed, Failure, failure_of, usage
+from bankctl.commands.payments.sending import before_sending, begin, id_conflict, refused_before, send_again
+from bankctl.errors import CommandFailed, Failure, failure_of
 from bankctl.ledger.causes import LOOK_S, cause, find_background, find_missing, hold_fate, overdraft
 from bankctl.ledger.currencies import Currencies, read_amount
 from bankctl.ledger.lookups import Lookups
@@ -23,13 +23,8 @@ from bankctl.printing.columns import INT, MONEY, TEXT, TIME, WORD, YES_NO, Colum
 from bankctl.printing.output import Record
 from bankctl.session.command_context import CommandContext, Stopwatch
 from bankd.base.text.money_text import parse_amount
-from bankd.base.text.shell import shell_command
-from bankd.base.text.units import format_money
 from bankd.client import Transaction, Transfer
 from bankd.client.toolkit.causes import NOTHING_KNOWN, Background, beside_balance
-from bankd.client.toolkit.refunds import SEE_GUIDE
-from bankd.client.toolkit.rows import hidden_waterfall_note
-from bankd.client.toolkit.totals import has_moved
 from bankd.core.columns import BY_NAME
 from bankd.core.ledger.validation import validate_account_id, validate_tx_id, validate_value
 from bankd.errors import (
@@ -38,12 +33,10 @@ from bankd.errors import (
     Exit,
     IdConflict,
     InsufficientFunds,
-    InvalidArgument,
-    InvalidReversal,
     NotATransfer,
     TransferRefused,
 )
-from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, Currency, HoldState, LegKind, ReadMode, Reason
+from bankd.types import DEFAULT_CURRENCY, Currency, HoldState, LegKind, ReadMode, Reason
 
 COLUMNS: Final = (
     Column("tx_id", TEXT, "TX ID"),
@@ -136,132 +129,6 @@ def is_invalid(source: str, target: str, tx_id: str | None, **texts: str) -> boo
         None if tx_id is None else validate_tx_id(tx_id),
     ]
     return source == target or any(refusals)
-
-
-def reverse(
-    context: CommandContext,
-    *,
-    original: str,
-    amount: str | None,
-    pro_rata: bool,
-    currency: str | None,
-    account: str | None,
-    prefix: str | None,
-    tx_id: str | None,
-    memo: str,
-    reference: str,
-    value_date: date | None,
-    label: Mapping[str, str],
-    force: bool,
-) -> Exit:
-    bank, minor_units = context.bank, None
-
-    def send_all(sent_id: str) -> Transaction:
-        try:
-            return bank.reverse_transaction(
-                original,
-                amount=minor_units,
-                tx_id=sent_id,
-                timeout_s=context.left_s(),
-                memo=memo,
-                reference=reference,
-                value_date=value_date,
-                labels=label,
-                force=force,
-                pro_rata=pro_rata,
-                currency=currency,
-                account=account,
-                prefix=prefix,
-            )
-        except InvalidReversal as error:
-            if was_sent(error) or not error.left:
-                raise
-            left = format_money(error.left, unit.exponent, unit.code)
-            of_part = f" for {account or prefix}" if account or prefix else ""
-            message = f"only {left} of transaction {original} is left to reverse{of_part}"
-            raise CommandFailed(attrs.evolve(failure_of(error), message=message, hint="nothing was sent")) from None
-        except InvalidArgument as error:
-            if error.reason != "SEVERAL_TARGETS":
-                raise
-            assert isinstance(recorded, Transaction)
-            raise several_targets(recorded, error.metadata) from None
-
-    def send(sent_id: str) -> Transfer:
-        try:
-            return bank.reverse(
-                original,
-                minor_units,
-                tx_id=sent_id,
-                timeout_s=context.left_s(),
-                memo=memo,
-                reference=reference,
-                value_date=value_date,
-                labels=label,
-                force=force,
-            )
-        except TransferRefused as error:
-            refused = was_sent(error) and bank.get_transfer_status(sent_id, timeout_s=context.left_s())
-            if not refused:
-                raise
-            return attrs.evolve(refused, error=error)
-
-    warn_of_value_dates(context.printer, [value_date])
-    with before_sending("transfer", tx_id):
-        if not (pro_rata or account or prefix):
-            recorded = find(context, original, LINEARIZABLE)
-        elif (recorded := bank.get_transaction(original, timeout_s=context.left_s())) is None:
-            raise not_recorded(original, "nothing was sent")
-        elif recorded.tx_id != original:
-            hint = f"name {recorded.tx_id}, or leave these flags out"
-            raise usage(f"{original} is one leg, and --pro-rata, --account and --prefix are for a whole payment", hint)
-    if amount is not None:
-        unit = currency_to_reverse(context, original, recorded, currency, tx_id)
-        minor_units = read_amount("--amount", amount, parse_amount, unit, command="reverse")
-    if not isinstance(recorded, Transaction):
-        return send_once(context, tx_id, send)
-    if any(leg.tx_id == original and leg.kind is LegKind.HOLD for leg in recorded.legs):
-        show = shell_command("bankctl hold show", original)
-        hint = f"end it with bankctl hold release, or reverse one of its captures; see: {show}"
-        raise usage(f"{original} is a hold, which moves no money", hint)
-    return transactions.send_transaction(context, tx_id, send_all)
-
-
-def currency_to_reverse(
-    context: CommandContext, original: str, recorded: Transfer | Transaction | None, code: str | None, tx_id: str | None
-) -> Currency:
-    """Return the currency with the given code, or else that of the recorded payment, or else the bank's only one."""
-    if code is not None:
-        with before_sending("transfer", tx_id):
-            return Currencies(context).named(code)
-    if recorded:
-        paid = recorded if isinstance(recorded, Transfer) else first_payment(original, recorded)
-        return Currency(paid.currency, paid.exponent)
-    with before_sending("transfer", tx_id):
-        only = Currencies(context).only()
-    if only is None:
-        raise not_recorded(original, "nothing was sent")
-    return only
-
-
-def first_payment(original: str, found: Transaction) -> Transfer:
-    """Return a payment of a transaction of which an amount is to be returned. Raises CommandFailed (usage)."""
-    paid = [*filter(has_moved, found.legs)]
-    if not paid or original != found.tx_id:
-        hint = f"see: {shell_command('bankctl status', found.tx_id)}"
-        raise usage(f"{original} moved no money, and --amount is for a transfer", hint)
-    return paid[0]
-
-
-def several_targets(found: Transaction, advised: Mapping[str, str]) -> CommandFailed:
-    """Return the failure for an amount that needs --pro-rata. `advised` has the arguments that the client advises."""
-    message = f"transaction {found.tx_id} paid several accounts, and --amount does not say which one pays back"
-    hint = SEE_GUIDE
-    if "pro_rata" in advised:
-        effect = f", so that the amount goes to {advised['payers']}" if "payers" in advised else ""
-        hint = f"to let each leg return its share{effect}, add --pro-rata"
-        if len(codes := {leg.currency or "default" for leg in found.legs if has_moved(leg)}) > 1:
-            hint += f", and --currency with that of the amount: {' or '.join(sorted(codes))}"
-    return usage(message + hidden_waterfall_note(filter(has_moved, found.legs)), hint)
 
 
 def find(context: CommandContext, tx_id: str, read: ReadMode) -> Transfer | Transaction | None:

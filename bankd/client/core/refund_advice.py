@@ -1,18 +1,19 @@
-"""Advise a call in place of a refund that is refused. A call is named only if it can be planned as things stand."""
+"""Advise a call in place of a refund that is refused.
 
-from typing import Final
+A call is named only if it can be planned as things stand. A call with an amount asks for its payer, which only the
+caller knows.
+"""
 
 import attrs
 
-from bankd.client.core.reversals import plan_reversal
+from bankd.client.core.reversals import plan_reversal, too_much
 from bankd.client.toolkit.party import Party, payers_of
-from bankd.client.toolkit.refunds import SEE_GUIDE, Part, Refund, select
+from bankd.client.toolkit.refunds import SEE_GUIDE, Part, Refund, needs_pro_rata, select
 from bankd.client.toolkit.rows import hidden_waterfall_note
+from bankd.client.toolkit.totals import add_up, is_charge
 from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.validation import refuse
 from bankd.errors import BankError, InvalidArgument, InvalidReversal, NotATransfer
-
-PAYERS_NAMED_MAX: Final = 3  # in one message
 
 
 def several_targets(part: Part, refund: Refund) -> InvalidArgument:
@@ -46,40 +47,33 @@ def _advice(original: Transaction, wanted: Refund) -> tuple[str, dict[str, str]]
     if wanted.amount is not None and wanted.amount < 1:
         return "the amount of a refund must be 1 or more minor units", {}
     try:
-        refund, choices = _workable(original, wanted)
+        refund = _workable(original, wanted)
     except InvalidReversal as error:
-        return f"only {error.left} minor units of it are left to refund; {SEE_GUIDE}", {}
+        why = f"only {error.left} minor units of it are left to refund" if error.left else str(error)
+        return f"{why}; {SEE_GUIDE}", {}
     except BankError:
         return SEE_GUIDE, {}
     arguments = "".join(f", {name}={value!r}" for name, value in refund.given().items())
-    metadata = {name: "true" if value is True else str(value) for name, value in refund.given().items()}
+    without_payer = attrs.evolve(refund, payer=None).given()
+    metadata = {name: "true" if value is True else str(value) for name, value in without_payer.items()}
     purpose = "to let each leg return its share" if refund.pro_rata else "to refund this part"
-    if refund.pro_rata and not choices:  # The payer may be a card that topped the buyer up, and not the buyer.
-        metadata["payers"] = _payers(select(original, refund), refund)
-        purpose += f", so that the amount goes to {metadata['payers']}"
     call = f"{purpose}, call reverse_transaction({original.tx_id!r}{arguments}"
-    if choices:
-        return f"{call}, currency=...) with the amount's currency: {' or '.join(map(repr, choices))}", metadata
+    if refund.amount is not None and refund.payer is None:
+        return f"{call}, payer=...) with the account that gets the amount", metadata
     return f"{call})", metadata
 
 
-def _payers(part: Part, refund: Refund) -> str:
-    currency = part.currency(refund.currency)
-    payers = sorted(payers_of([leg for leg in part.paid if leg.currency == currency]))
-    return " and ".join(payers) if len(payers) <= PAYERS_NAMED_MAX else f"{len(payers)} accounts"
-
-
-def _workable(original: Transaction, wanted: Refund) -> tuple[Refund, list[str]]:
-    """Add `pro_rata` if the amount needs it. Raises the error that this refund would get.
-
-    Also return the currencies of which the caller must name one. A guess could take 40.00 for 4,000 points.
-    """
+def _workable(original: Transaction, wanted: Refund) -> Refund:
+    """Add `pro_rata` if the amount needs it. Raises the error that this refund would get, whatever its payer is."""
     part = select(original, wanted)
-    if wanted.amount is not None and not part.has_order:
+    if wanted.amount is not None and needs_pro_rata(part, wanted):
         wanted = attrs.evolve(wanted, pro_rata=True)
         part = select(original, wanted)  # A tenant may be allowed an amount, but not `pro_rata`.
-    lacks_currency = wanted.pro_rata and wanted.currency is None and len(part.currencies) > 1
-    tried = Refund() if lacks_currency else wanted  # Such an amount cannot be compared with what is left.
-    if any(leg.reverses for leg, _ in plan_reversal(part, tried, None)):
+    charges = [leg for leg in part.paid if is_charge(leg) and leg.reversed < leg.amount]
+    if wanted.amount is not None and wanted.payer is None and payers_of(charges):
+        left, *other_currencies = add_up(charges, lambda leg: leg.amount - leg.reversed)
+        if wanted.amount > left.total and not other_currencies:
+            raise too_much(part, left.total, wanted.amount)
+    elif any(leg.reverses for leg, _ in plan_reversal(part, wanted, None)):
         raise InvalidArgument(refuse("INVALID_REVERSAL", "a refund cannot be reversed"))
-    return wanted, part.currencies if lacks_currency else []
+    return wanted

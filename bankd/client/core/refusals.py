@@ -123,10 +123,10 @@ def malformed(row: Transfer) -> BankError:
     )
 
 
-def nothing_to_reverse(original: str, why: str, needed: int = 0) -> BankError:
-    """Return the error of a reversal that is not even sent."""
-    ids = {"reverses": original, "available": "0", "needed": str(needed)}
-    message = f"{why}: nothing is left to reverse, and nothing was sent"
+def not_reversed(original: str, why: str, needed: int | None, *, is_nothing_left: bool = False) -> BankError:
+    """Return the error of a reversal that is not even sent. Other arguments may still find something to reverse."""
+    ids = {"reverses": original, "available": "0", "needed": str(needed or 0)}
+    message = f"{why}: {'nothing is left to reverse, and ' if is_nothing_left else ''}nothing was sent"
     return to_error(Refusal(Code.FAILED_PRECONDITION, "INVALID_REVERSAL", message, metadata=ids))
 
 

@@ -17,10 +17,10 @@ import attrs
 
 from bankd.base.text.times import rfc3339
 from bankd.client.core import shares
-from bankd.client.core.refusals import id_conflict, nothing_to_reverse, repeat_note
+from bankd.client.core.refusals import id_conflict, not_reversed, repeat_note
 from bankd.client.results import Transfer
 from bankd.client.toolkit.answers import wildcard_note
-from bankd.client.toolkit.party import WHOLE_BANK, payers_of
+from bankd.client.toolkit.party import WHOLE_BANK
 from bankd.client.toolkit.refunds import Part, Refund
 from bankd.client.toolkit.rows import has_all_legs
 from bankd.client.toolkit.totals import has_moved
@@ -54,28 +54,30 @@ def plan_reversal(
     """Return what a refund pays back of the legs that it has selected.
 
     `recorded` is the transaction that already has the id of this refund, if any. `reservation` is the one that the
-    original may have settled. An amount without `pro_rata` needs a part that `has_order`.
+    original may have settled. The caller has checked `needs_pro_rata`.
 
     Raises:
       InvalidArgument: `currency` is missing or wrong.
       IdConflict: `recorded` is another transaction than this refund.
       InvalidReversal: nothing is left, or less than the amount.
     """
-    payers = payers_of(part.paid)
+    payers = part.payers
     if refund.pro_rata and part.paid:
         currency = part.currency(refund.currency)
-        payers &= {leg.source for leg in part.paid if leg.currency == currency}
+        payers &= {name for leg in part.paid if leg.currency == currency for name in (leg.source, leg.target)}
     if recorded is not None and (repeated := _repeat(part, refund, recorded, payers)):
         return repeated
     left = _all_that_is_left(part, refund)
+    if refund.payer is not None and not refund.pro_rata:
+        left = [(leg, rest) for leg, rest in left if leg.source in payers and leg.target not in payers]
     most = _gain(payers, left)
-    if most <= 0 and (refund.pro_rata or part.party != WHOLE_BANK):
-        why = f"the payers of {part.name} would get nothing back"
-        raise nothing_to_reverse(part.original.tx_id, why, refund.amount or 0)
+    if most <= 0 and (refund.pro_rata or refund.payer is not None or part.party != WHOLE_BANK):
+        who = "the payers" if refund.payer is None else "the payer"
+        raise not_reversed(part.original.tx_id, f"{who} of {part.name} would get nothing back", refund.amount)
     if refund.amount is None:
         return left
     if refund.amount > most:
-        raise _too_much(part, most, refund.amount)
+        raise too_much(part, most, refund.amount)
     if not refund.pro_rata:
         return _first_of(_by_sources(left, part.original, reservation), refund.amount)
     legs = [leg for leg, _ in left]
@@ -100,18 +102,24 @@ def _all_that_is_left(part: Part, refund: Refund) -> Plan:
     """Return the rest of each leg, last first. Raises InvalidReversal."""
     left = [(leg, leg.amount - leg.reversed) for leg in part.paid if leg.reversed < leg.amount]
     if not refund.has_only_amount and any(leg.reverses for leg, _ in left):  # The ledger would not see a share of 0.
-        why = "includes a refund, which cannot be reversed"
+        why = "includes a refund, which cannot be reversed (reverse its other legs by their ids)"
     elif left:
         return left
+    elif part.paid and not has_all_legs(part.original):
+        why = "was reversed already as far as this caller can see"
+    elif part.paid and part.staying:
+        why = "was reversed already, apart from the legs that are no part of the price"
     elif part.paid:
-        why = "was reversed already"
+        raise not_reversed(
+            part.original.tx_id, f"{part.name} was reversed already", refund.amount, is_nothing_left=True
+        )
     elif any(leg.ok and leg.kind is LegKind.HOLD for leg in part.legs):
         why = "moved no money (a hold is released, and only its captures are reversed)"
     elif part.legs:
         why = "moved no money"
     else:
         why = f"moved no money{wildcard_note(part.party.prefix)}"
-    raise nothing_to_reverse(part.original.tx_id, f"{part.name} {why}", refund.amount or 0)
+    raise not_reversed(part.original.tx_id, f"{part.name} {why}", refund.amount)
 
 
 def _gain(payers: Collection[str], plan: Plan) -> int:
@@ -120,8 +128,10 @@ def _gain(payers: Collection[str], plan: Plan) -> int:
     return to_payers - sum([amount for leg, amount in plan if leg.target in payers])
 
 
-def _too_much(part: Part, left: int, amount: int) -> InvalidReversal:
-    message = f"{left} of {part.name} is left to reverse, {amount} needed (minor units): nothing was sent"
+def too_much(part: Part, left: int, amount: int) -> InvalidReversal:
+    """Return the error for an amount of which only `left` can be paid back."""
+    for_whom = "" if part.named_payers is None else " for this payer"
+    message = f"{left} of {part.name} is left to reverse{for_whom}, {amount} needed (minor units): nothing was sent"
     metadata = {"reverses": part.original.tx_id, "available": str(left), "needed": str(amount)}
     return InvalidReversal(Refusal(Code.FAILED_PRECONDITION, "INVALID_REVERSAL", message, metadata=metadata))
 
@@ -171,7 +181,7 @@ def check_left(original: Transfer, amount: int) -> None:
     """Raise InvalidReversal if the ledger need not be asked, because nothing is left of a transfer."""
     if not original.ok or (amount == 0 and original.reversed == original.amount):
         moved = "was reversed already" if original.reversed else "moved no money"
-        raise nothing_to_reverse(original.tx_id, f"transfer {original.tx_id} {moved}", amount)
+        raise not_reversed(original.tx_id, f"transfer {original.tx_id} {moved}", amount, is_nothing_left=True)
 
 
 def with_limit(original: Transfer, refused: Transfer, error: BankError) -> BankError:

@@ -1,20 +1,26 @@
 """Check the arguments of a refund, and select the legs that they name. This module reads nothing."""
 
 from collections.abc import Sequence
-from typing import Final, Self
+from typing import Final, Self, TypeAlias
 
 import attrs
 
 from bankd.client.results import Transfer
+from bankd.client.spending.sources import Prefix
+from bankd.client.toolkit.argument_types import TextLike
 from bankd.client.toolkit.arguments import flag, money, text
 from bankd.client.toolkit.party import WHOLE_BANK, Party, payers_of
+from bankd.client.toolkit.price import doubt_about, incomes_of, paid_by
 from bankd.client.toolkit.rows import has_all_legs, is_one_waterfall
-from bankd.client.toolkit.totals import has_moved
+from bankd.client.toolkit.totals import has_moved, is_charge
 from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.validation import refuse, validate_account_id, validate_amount
 from bankd.errors import Code, InvalidArgument, NotAllowed, Refusal
+from bankd.types import LEGS_MAX
 
 SEE_GUIDE: Final = 'see "Refund a payment" in docs/guide/transactions.md'
+
+PayerLike: TypeAlias = TextLike | Sequence[TextLike] | Prefix
 
 
 @attrs.frozen
@@ -26,21 +32,27 @@ class Refund:
     currency: str | None = None
     account: str | None = None
     prefix: str | None = None
+    payer: tuple[str, ...] | Prefix | None = None
 
     @classmethod
-    def of(cls, amount: object, pro_rata: object, currency: object, account: object, prefix: object) -> Self:
+    def of(
+        cls, amount: object, pro_rata: object, currency: object, account: object, prefix: object, payer: object
+    ) -> Self:
         """Return the checked arguments. Raises TypeError, ValueError or InvalidArgument."""
         refund = cls(
             None if amount is None else money("amount", amount),
             flag("pro_rata", pro_rata),
             None if currency is None else text("currency", currency),
-            _accounts("account", account),
-            _accounts("prefix", prefix),
+            None if account is None else _account("account", account),
+            None if prefix is None else _account("prefix", prefix),
+            None if payer is None else _payer(payer),
         )
         if refund.amount is not None and (refusal := validate_amount(refund.amount)):
             raise InvalidArgument(refusal)
         if refund.pro_rata and amount is None:
             raise ValueError("pro_rata needs an amount (to refund all that is left, give neither)")
+        if payer is not None and amount is None:
+            raise ValueError("payer needs an amount (to refund all that is left, give neither)")
         if currency is not None and not refund.pro_rata:
             raise ValueError("currency is that of an amount with pro_rata, so give both or leave it out")
         if account is not None and prefix is not None:
@@ -53,17 +65,31 @@ class Refund:
 
     @property
     def has_only_amount(self) -> bool:
-        """Whether it has no argument but perhaps an amount."""
+        """Whether it has no argument but perhaps an amount and its payer."""
         return not self.pro_rata and self.party == WHOLE_BANK
 
     def given(self) -> dict[str, object]:
         """Return the arguments that differ from their defaults."""
-        return attrs.asdict(self, filter=lambda field, value: value is not field.default)
+        return attrs.asdict(self, recurse=False, filter=lambda field, value: value is not field.default)
+
+    def payers_in(self, original: Transaction) -> frozenset[str]:
+        """Return the accounts that `payer` names. A prefix names those of this transaction."""
+        if not isinstance(self.payer, Prefix):
+            return frozenset(self.payer or ())
+        accounts = {account for leg in original.legs for account in (leg.source, leg.target)}
+        return frozenset(account for account in accounts if account.startswith(self.payer.prefix))
 
 
-def _accounts(name: str, value: object) -> str | None:
-    if value is None:
-        return None
+def _payer(payer: object) -> tuple[str, ...] | Prefix:
+    if isinstance(payer, Prefix):
+        return Prefix(_account("payer", payer.prefix))
+    names = payer if isinstance(payer, Sequence) and not isinstance(payer, str | bytes) else [payer]
+    if not 1 <= len(names) <= LEGS_MAX:
+        raise ValueError(f"payer must name 1 to {LEGS_MAX} accounts, not {len(names)}")
+    return tuple(sorted({_account("payer", name) for name in names}))
+
+
+def _account(name: str, value: object) -> str:
     if not (checked := text(name, value)):  # An unset variable must not refund the whole payment.
         raise ValueError(f"{name} is empty: give a value, or leave it out")
     if refusal := validate_account_id(checked, system_allowed=True):
@@ -77,6 +103,8 @@ class Part:
 
     original: Transaction
     party: Party = WHOLE_BANK
+    named_payers: frozenset[str] | None = None  # None: the call has no `payer`
+    staying: frozenset[str] = frozenset()  # the ids of the legs that are no part of the named payer's price
 
     @property
     def name(self) -> str:
@@ -86,7 +114,7 @@ class Part:
 
     @property
     def legs(self) -> list[Transfer]:
-        return self.party.legs_of(self.original.legs)
+        return [leg for leg in self.party.legs_of(self.original.legs) if leg.tx_id not in self.staying]
 
     @property
     def paid(self) -> list[Transfer]:
@@ -100,9 +128,15 @@ class Part:
         return has_one_target or is_one_waterfall(self.original.legs) or is_one_waterfall(self.legs)
 
     @property
+    def payers(self) -> frozenset[str]:
+        """The accounts that get the amount together."""
+        return frozenset(payers_of(self.paid)) if self.named_payers is None else self.named_payers
+
+    @property
     def currencies(self) -> list[str]:
-        """The codes of the legs that moved money, each once."""
-        return [*dict.fromkeys(leg.currency for leg in reversed(self.paid))]
+        """The codes of the legs that moved money, each once. With a named payer, only of the legs that it paid."""
+        paid = self.paid if self.named_payers is None else paid_by(self.named_payers, self.paid)
+        return [*dict.fromkeys(leg.currency for leg in reversed(paid))]
 
     def currency(self, given: str | None) -> str:
         """Return the currency of an amount with `pro_rata`. Raises InvalidArgument."""
@@ -112,7 +146,8 @@ class Part:
             message = f"{self.name} has several currencies, so nothing was sent (give the amount's currency: {choices})"
             raise InvalidArgument(refuse("SEVERAL_CURRENCIES", message))
         if given is not None and given not in codes:
-            message = f"{self.name} paid nothing in {given[:16]!r}, so nothing was sent (its currency is {choices})"
+            who = self.name if self.named_payers is None else f"the payer of {self.name}"
+            message = f"{who} paid nothing in {given[:16]!r}, so nothing was sent (its currency is {choices})"
             raise InvalidArgument(refuse("CURRENCY_NOT_PAID", message))
         return codes[0] if given is None else given
 
@@ -122,19 +157,52 @@ def select(original: Transaction, refund: Refund) -> Part:
 
     Raises:
       NotAllowed: the caller does not see all legs, and the refund needs them.
-      InvalidArgument: the part cannot be paid back without the other legs.
+      InvalidArgument: the part cannot be paid back without the other legs, or the payer's price is unknown.
     """
     if not has_all_legs(original) and (refund.amount is None or not refund.has_only_amount):
-        advice = "it must reverse its own by their ids, or name only an amount"
+        advice = "it must reverse its own by their ids, or name only an amount and its payer"
         message = f"this caller does not see all legs of {original.tx_id}, so {advice}"
         raise NotAllowed(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", message))
-    if refund.party.stands_for(original.legs):
-        return Part(original)
-    part = Part(original, refund.party)
-    if obstacle := _obstacle(part.paid, Part(original).paid):
-        message = f"{part.name} cannot be refunded alone, because {obstacle}: nothing was sent ({SEE_GUIDE})"
-        raise InvalidArgument(refuse("PART_NOT_SEPARABLE", message, reverses=original.tx_id))
+    if refund.payer is None:
+        return _part_of(Part(original), refund.party)
+    payers = refund.payers_in(original)
+    incomes = incomes_of(payers, [*filter(is_charge, original.legs)])
+    refunds = [leg for leg in original.legs if leg.reverses]  # They belong to earlier payments.
+    staying = frozenset(leg.tx_id for leg in (*incomes, *refunds))
+    part = _part_of(Part(original, WHOLE_BANK, payers, staying), refund.party)
+    if any(map(has_moved, original.legs)) and not paid_by(payers, part.paid):
+        raise _not_a_payer(part, refund.payer)
+    # Without `pro_rata` only the payer's own legs go back, so no income can change their amounts.
+    if refund.pro_rata and (doubt := doubt_about(incomes, part.paid[::-1])):
+        message = f"the price in {part.name} is unclear, because {doubt}: nothing was sent ({SEE_GUIDE})"
+        raise InvalidArgument(refuse("PRICE_UNCLEAR", message, reverses=original.tx_id))
     return part
+
+
+def needs_pro_rata(part: Part, refund: Refund) -> bool:
+    """Whether an amount alone does not say which legs pay it back. The legs that a named payer keeps count, too."""
+    stands_for_all = refund.party.stands_for(part.original.legs)
+    return not part.has_order or not Part(part.original, WHOLE_BANK if stands_for_all else refund.party).has_order
+
+
+def _part_of(whole: Part, party: Party) -> Part:
+    if party.stands_for(whole.legs):
+        return whole
+    part = attrs.evolve(whole, party=party)
+    if obstacle := _obstacle(part.paid, whole.paid):
+        message = f"{part.name} cannot be refunded alone, because {obstacle}: nothing was sent ({SEE_GUIDE})"
+        raise InvalidArgument(refuse("PART_NOT_SEPARABLE", message, reverses=whole.original.tx_id))
+    return part
+
+
+def _not_a_payer(part: Part, payer: tuple[str, ...] | Prefix) -> InvalidArgument:
+    if isinstance(payer, Prefix):
+        who = f"the accounts that begin with {payer.prefix!r}"
+    else:
+        who = payer[0] if len(payer) == 1 else f"the {len(payer)} accounts of the payer"
+    seen = "" if has_all_legs(part.original) else " that this caller can see"
+    message = f"{who} paid nothing{seen} in {part.name}, so nothing was sent"
+    return InvalidArgument(refuse("NOT_A_PAYER", message, reverses=part.original.tx_id))
 
 
 def _obstacle(own: Sequence[Transfer], paid: Sequence[Transfer]) -> str:

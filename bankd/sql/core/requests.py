@@ -14,7 +14,7 @@ import attrs
 from google.protobuf.json_format import MessageToDict, ParseDict, ParseError
 
 from bankd import errors
-from bankd.client import NEVER, Leg, Transaction, TransactionRequest, legs
+from bankd.client import NEVER, Leg, Prefix, Transaction, TransactionRequest, legs
 from bankd.client.core.transactions import transaction_row
 from bankd.client.spending.excess import Charge, needs_plain_legs
 from bankd.client.spending.operations import charging_legs, default_code, recorded_reservation
@@ -182,12 +182,18 @@ async def plan(bank: Bank, entry: Entry, recorded: Transaction | None) -> str:
             first_legs = [] if recorded is None else charge.recorded_legs(recorded)
             steps = first_legs or await _charging_legs(bank, charge, entry.tx_id)
             fields["memo"], fields["labels"] = charge.memo_and_labels(steps, fields.get("memo", ""), fields["labels"])
-        case "reverse_transaction" | "reverse_part":
-            refund = Refund(**{name: call[name] for name in attrs.fields_dict(Refund) if name in call})
-            steps = await reversing_legs(bank, call["original"], refund, call["force"], entry.tx_id)
+        case "reverse_transaction" | "reverse_part" | "reverse_for_payer":
+            steps = await reversing_legs(bank, call["original"], _refund(call), call["force"], entry.tx_id)
         case _:
             raise _too_new(entry)
     return encode(steps, **fields)
+
+
+def _refund(call: Mapping[str, Any]) -> Refund:
+    given = {name: call[name] for name in attrs.fields_dict(Refund) if name in call}
+    if payer := given.get("payer"):
+        given["payer"] = Prefix(**payer) if isinstance(payer, dict) else tuple(payer)
+    return Refund(**given)
 
 
 async def _spending_legs(bank: Bank, call: Mapping[str, Any], recorded: Transaction | None) -> list[Leg]:

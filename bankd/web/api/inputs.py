@@ -292,6 +292,21 @@ class NewCapture(_Capture, total=False):
     labels: Labels
 
 
+class PayerPrefix(_Body):
+    """All accounts whose ids begin with a text. End it with a separator, because `ann` also selects `anna`."""
+
+    prefix: Annotated[str, _about("The beginning of the ids.", minLength=1, maxLength=128)]
+
+
+Payer = Annotated[
+    Annotated[Id, Tag("id")]
+    | Annotated[list[Id], *_items(1, LEGS_MAX, "Accounts that get the amount together."), Tag("list")]
+    | Annotated[PayerPrefix, Tag("by_prefix")],
+    Discriminator(lambda payer: {dict: "by_prefix", list: "list"}.get(type(payer), "id")),
+    _about("With `amount`: who gets exactly the amount. A top-up or a bonus in the same transaction stays."),
+]
+
+
 class NewReversal(_Notes, total=False):
     original: Required[
         Annotated[
@@ -300,8 +315,11 @@ class NewReversal(_Notes, total=False):
         ]
     ]
     amount: Rest
+    payer: Payer
     pro_rata: Annotated[bool, _about("With `amount`: every leg returns the same fraction of what is left of it.")]
-    currency: Annotated[str, _about("With `pro_rata`: the currency of `amount`. Required if the payment has several.")]
+    currency: Annotated[
+        str, _about("With `pro_rata`: the currency of `amount`. Required if the payer paid in several.")
+    ]
     account: Annotated[str, _about("Pay back only the legs from or to this account.", minLength=1, maxLength=128)]
     prefix: Annotated[str, _about("The same for all accounts whose ids begin with this.", minLength=1, maxLength=128)]
     force: Force

@@ -289,17 +289,21 @@ async def create_reversal(bank: BankClient, given: inputs.NewReversal, key: str)
     line that has `is_part`, add its `account` or `prefix`.
 
     An `amount` works for a transfer, a capture, one leg such as `order-7#2`, a waterfall, and a transaction whose
-    payments have one target. With `pro_rata` it works for any transaction: each leg returns its share, and the payers
-    get exactly the amount. The last leg is paid back first, and none by more than it moved. The answer's `parts` and
-    `total` say what was paid back. In `total`, money that was passed on counts once.
+    payments have one target. With `pro_rata` it works for other transactions, too: each leg returns its share. For a
+    transaction, name the `payer`, who then gets exactly the amount. The last leg is paid back first, and none by more
+    than it moved. The answer's `parts` and `total` say what was paid back. In `total`, money that was passed on counts
+    once.
     """
-    selects_legs = given.get("pro_rata") or given.keys() & {"currency", "account", "prefix"}
+    selects_legs = given.get("pro_rata") or given.keys() & {"currency", "account", "prefix", "payer"}
+    arguments: dict[str, Any] = dict(given)
+    if isinstance(payer := given.get("payer"), dict):
+        arguments["payer"] = Prefix(payer["prefix"])
     if not selects_legs and await _is_one_transfer(bank, given["original"]):
-        arguments: dict[str, Any] = {name: value for name, value in given.items() if name != "pro_rata"}
+        arguments.pop("pro_rata", None)
         row = await bank.reverse(**arguments, tx_id=key)
         parts = [row]
     else:
-        reversal = await bank.reverse_transaction(**given, tx_id=key)
+        reversal = await bank.reverse_transaction(**arguments, tx_id=key)
         row, parts = header_of(reversal), list(reversal.legs)
     answer: Json = {**row.to_dict(), "parts": [part.to_dict() for part in parts]}
     if len(sums := add_up(parts)) == 1:

@@ -493,7 +493,7 @@ export class BankClient {
     options: WriteOptions & Pick<TransactionRequest, 'memo' | 'reference' | 'labels'> & RefundOptions = {},
   ): Promise<SentTransaction> {
     const given = check.withFields('options', options, { ...WRITE_FIELDS, ...REFUND_FIELDS, memo: true, reference: true, labels: true });
-    const { timeoutMs, signal, amount, proRata, currency, account, prefix, ...fields } = given;
+    const { timeoutMs, signal, amount, payer, proRata, currency, account, prefix, ...fields } = given;
     const refund = checkRefund(given);
     const left = this.#countdown({ timeoutMs, signal });
     if (refund.currency === '') refund.currency = (await this.listCurrencies(left()))[0]!.code; // rows have the code, once there is one

@@ -3,18 +3,25 @@
 import * as check from './arguments.js';
 import { BankError, invalid, toError } from './errors.js';
 import { legs, type Leg } from './legs.js';
+import { doubtAbout, incomesOf, paidBy } from './price.js';
 import { idConflict } from './refusals.js';
 import type { Transfer } from './results.js';
 import { proRata } from './shares.js';
+import type { Prefix } from './spending.js';
 import { sum, type RecordedTransaction, type Transaction } from './transactions.js';
 
-/** Which part of a payment is refunded. The payers are the accounts that paid more than they got. */
+/** Which part of a payment is refunded. With an `amount`, name the `payer`. */
 export interface RefundOptions {
-  /** What the payers get back together. Without `proRata`, the payments must have one target or be one waterfall, and the last one comes first. */
+  /** What the payer gets back. Without `proRata`, the payments must have one target or be one waterfall, and the last one comes first. */
   amount?: bigint;
+  /**
+   * The account, or at most 1,000 accounts, that get exactly `amount` together. A top-up or a bonus that they got in this transaction stays, and a
+   * cashback lowers the price. Without it, all accounts that paid more than they got share the amount, even a card that only topped the buyer up.
+   */
+  payer?: string | readonly string[] | Prefix;
   /** With `amount`: every leg returns the same fraction of what is left of it, within one minor unit. */
   proRata?: boolean;
-  /** With `proRata`: the currency of `amount`. It is required if the payment has several. */
+  /** With `proRata`: the currency of `amount`. It is required if the payer paid in several. */
   currency?: string;
   /** Only the legs from or to this account, such as one seller of a cart. An account that stands for the whole payment selects all legs. */
   account?: string;
@@ -22,9 +29,10 @@ export interface RefundOptions {
   prefix?: string;
 }
 
-export const REFUND_FIELDS: check.Fields<RefundOptions> = { amount: false, proRata: true, currency: false, account: false, prefix: false };
+export const REFUND_FIELDS: check.Fields<RefundOptions> = { amount: false, payer: false, proRata: true, currency: false, account: false, prefix: false };
 
 const ID_BYTES_MAX = 128;
+const PAYERS_MAX = 1000;
 const SEE_GUIDE = 'see "Refund a payment" in docs/guide/transactions.md';
 
 type Row = RecordedTransaction['legs'][number];
@@ -37,20 +45,35 @@ interface Part {
   readonly name: string;
   readonly rows: readonly Row[];
   readonly paid: readonly Row[];
+  /** Whether these are only the legs of `account` or `prefix`. */
+  readonly isPartial: boolean;
+  /** The accounts of `payer`, if the refund has one. */
+  readonly namedPayers: ReadonlySet<string> | undefined;
 }
 
-export function checkRefund({ amount, proRata, currency, account, prefix }: RefundOptions): RefundOptions {
+export function checkRefund({ amount, payer, proRata, currency, account, prefix }: RefundOptions): RefundOptions {
   const refund: RefundOptions = {};
   if (amount !== undefined) refund.amount = check.money('amount', amount);
+  if (payer !== undefined) refund.payer = checkPayer(payer);
   if (proRata !== undefined && check.flag('proRata', proRata)) refund.proRata = true;
   if (currency !== undefined) refund.currency = check.text('currency', currency);
   if (account !== undefined) refund.account = accounts('account', account);
   if (prefix !== undefined) refund.prefix = accounts('prefix', prefix);
   if (amount !== undefined && amount <= 0n) throw invalid('AMOUNT_NOT_POSITIVE', 'amount must be 1 or more minor units');
   if (proRata && amount === undefined) throw new TypeError('proRata needs an amount (to refund all that is left, give neither)');
+  if (payer !== undefined && amount === undefined) throw new TypeError('payer needs an amount (to refund all that is left, give neither)');
   if (currency !== undefined && !proRata) throw new TypeError('currency is that of an amount with proRata, so give both or leave it out');
   if (account !== undefined && prefix !== undefined) throw new TypeError('give account or prefix, but not both');
   return refund;
+}
+
+function checkPayer(payer: unknown): readonly string[] | Prefix {
+  if (typeof payer === 'object' && payer !== null && !Array.isArray(payer)) {
+    return { prefix: accounts('the prefix of payer', check.withFields('payer', payer as Prefix, { prefix: true }).prefix) };
+  }
+  const names: readonly unknown[] = Array.isArray(payer) ? payer : [payer];
+  if (names.length === 0 || names.length > PAYERS_MAX) throw new RangeError(`payer must name 1 to ${PAYERS_MAX} accounts, not ${names.length}`);
+  return [...new Set(Array.from(names, (name) => accounts('payer', name)))];
 }
 
 /** An empty one must not refund the whole payment. */
@@ -66,24 +89,41 @@ function accounts(name: string, value: unknown): string {
  */
 export function reversingLegs(original: RecordedTransaction, refund: RefundOptions, sent: Transaction | null, reservation: Transaction | null): Leg[] {
   const part = select(original, refund);
-  if (refund.amount !== undefined && !refund.proRata && !hasOrder(part)) throw severalTargets(part, refund);
-  const payers = payersOf(part.paid, refund.proRata && part.paid.length > 0 ? currencyOf(part, refund.currency) : undefined);
+  if (refund.amount !== undefined && !refund.proRata && needsProRata(part, refund)) throw severalTargets(part, refund);
+  const code = refund.proRata && part.paid.length > 0 ? currencyOf(part, refund.currency) : undefined;
+  const inCurrency = part.paid.filter(({ currency }) => currency === (code ?? currency));
+  const named = part.namedPayers && inCurrency.flatMap(({ from, to }) => [from, to]).filter((account) => part.namedPayers!.has(account));
+  const payers = named ? new Set(named) : payersOf(inCurrency);
   const rests = (sent && repeat(part, refund, sent, payers)) ?? plan(part, refund, payers, reservation);
   return rests.map(({ txId, from, to, amount, currency }) => legs.transfer({ from: to, to: from, amount, currency, reverses: txId }));
 }
 
 function plan(part: Part, { amount, ...refund }: RefundOptions, payers: ReadonlySet<string>, reservation: Transaction | null): Rest[] {
-  const rests = restsOf(part);
+  const all = restsOf(part);
+  const rests = refund.payer !== undefined && !refund.proRata ? paidBy(payers, all) : all;
   const most = gain(payers, rests);
-  const nothing = (why: string) => tooLittle(part, `${why}: nothing is left to reverse, and nothing was sent`, 0n, amount);
-  if (rests.length === 0) throw nothing(`${part.name} ${part.paid.length > 0 ? 'was reversed already' : 'moved no money'}`);
-  if (!hasOnlyAmount(refund) && rests.some(({ reverses }) => reverses)) throw nothing(`${part.name} includes a refund, which cannot be reversed`);
-  if (most <= 0n && (refund.proRata || part.rows !== part.original.legs)) throw nothing(`the payers of ${part.name} would get nothing back`);
+  const nothing = (why: string) => tooLittle(part, `${why}: nothing was sent`, 0n, amount);
+  if (part.paid.length === 0) throw nothing(`${part.name} moved no money`);
+  if (all.length === 0) throw tooLittle(part, `${part.name} was reversed already${whatMayBeLeft(part)} nothing was sent`, 0n, amount);
+  if (!hasOnlyAmount(refund) && rests.some(({ reverses }) => reverses)) {
+    throw nothing(`${part.name} includes a refund, which cannot be reversed (reverse its other legs by their ids)`);
+  }
+  if (most <= 0n && (refund.proRata || refund.payer !== undefined || part.isPartial)) {
+    throw nothing(`the ${refund.payer === undefined ? 'payers' : 'payer'} of ${part.name} would get nothing back`);
+  }
   if (amount === undefined) return rests;
-  if (amount > most) throw tooLittle(part, `${most} of ${part.name} is left to reverse, ${amount} needed (minor units): nothing was sent`, most, amount);
+  const left = `${most} of ${part.name} is left to reverse${refund.payer === undefined ? '' : ' for this payer'}`;
+  if (amount > most) throw tooLittle(part, `${left}, ${amount} needed (minor units): nothing was sent`, most, amount);
   const ordered = refund.proRata ? rests : bySources(rests, part.original, reservation);
   const amounts = refund.proRata ? proRata(rests, payers, amount, most) : firstOf(ordered, amount);
   return ordered.map((rest, at) => ({ ...rest, amount: amounts[at]! })).filter((rest) => rest.amount > 0n);
+}
+
+/** What may be left of a transaction although nothing is left of this part. */
+function whatMayBeLeft({ original, rows, isPartial }: Part): string {
+  if (!hasAllLegs(original)) return ' as far as this caller can see:';
+  const hasStayingLegs = !isPartial && rows.length < original.legs.length;
+  return hasStayingLegs ? ', apart from the legs that are no part of the price:' : ': nothing is left to reverse, and';
 }
 
 /** The recorded amounts, if the call is a retry. No options are recorded, so the legs and the payers' amount decide that. */
@@ -105,26 +145,56 @@ function repeat(part: Part, refund: RefundOptions, sent: Transaction, payers: Re
 }
 
 function select(original: RecordedTransaction, refund: RefundOptions): Part {
-  if (original.legs[0]!.legs > original.legs.length && (refund.amount === undefined || !hasOnlyAmount(refund))) {
-    const message = `this caller does not see all legs of ${original.txId} (reverse each of its own by the id of the leg, or name only an amount)`;
+  if (!hasAllLegs(original) && (refund.amount === undefined || !hasOnlyAmount(refund))) {
+    const advice = 'reverse each of its own by the id of the leg, or name only an amount and its payer';
+    const message = `this caller does not see all legs of ${original.txId} (${advice})`;
     throw toError({ code: 'PERMISSION_DENIED', reason: 'PERMISSION_DENIED', message, retryable: false, metadata: {} });
   }
+  if (refund.payer === undefined) return separable(original, original.legs, refund, undefined);
+  const payers = payersIn(original, refund.payer);
+  const incomes = incomesOf(payers, original.legs.filter((leg) => hasMoved(leg) && !leg.reverses));
+  const staying = new Set(incomes);
+  // A leg that reverses another belongs to an earlier payment, so it stays, too.
+  const part = separable(original, original.legs.filter((leg) => !staying.has(leg) && !leg.reverses), refund, payers);
+  if (original.legs.some(hasMoved) && paidBy(payers, part.paid).length === 0) {
+    const seen = hasAllLegs(original) ? '' : ' that this caller can see';
+    throw invalid('NOT_A_PAYER', `the payer paid nothing${seen} in ${part.name}, so nothing was sent`, { reverses: original.txId });
+  }
+  // Without `proRata` only the payer's own legs go back, so no income can change their amounts.
+  const doubt = refund.proRata && doubtAbout(incomes, [...part.paid].reverse());
+  if (!doubt) return part;
+  throw invalid('PRICE_UNCLEAR', `the price in ${part.name} is unclear, because ${doubt}: nothing was sent (${SEE_GUIDE})`, { reverses: original.txId });
+}
+
+/** The accounts that `payer` names. A prefix names those of this transaction. */
+function payersIn(original: RecordedTransaction, payer: NonNullable<RefundOptions['payer']>): Set<string> {
+  if (typeof payer === 'string' || !('prefix' in payer)) return new Set([payer].flat());
+  return new Set(original.legs.flatMap(({ from, to }) => [from, to]).filter((account) => account.startsWith(payer.prefix)));
+}
+
+/** The legs that `account` or `prefix` selects among `rows`. */
+function partOf(original: RecordedTransaction, rows: readonly Row[], refund: RefundOptions, namedPayers?: ReadonlySet<string>): Part {
   const owns = (account: string) => (refund.account === undefined ? account.startsWith(refund.prefix ?? '') : account === refund.account);
   const touches = ({ from, to }: Row) => owns(from) || owns(to);
-  const whole = { original, name: `transaction ${original.txId}`, rows: original.legs, paid: original.legs.filter(hasMoved).reverse() };
+  const whole = { original, name: `transaction ${original.txId}`, rows, paid: rows.filter(hasMoved).reverse(), isPartial: false, namedPayers };
   const payers = payersOf(whole.paid);
   if (whole.paid.every(touches) || (payers.size > 0 && [...payers].every(owns))) return whole;
   const name = `the part of ${refund.account ?? refund.prefix} in ${whole.name}`;
-  const part = { original, name, rows: whole.rows.filter(touches), paid: whole.paid.filter(touches) };
-  const obstacle = obstacleOf(part.paid, whole.paid, payers);
-  if (obstacle) throw invalid('PART_NOT_SEPARABLE', `${name} cannot be refunded alone, because ${obstacle}: nothing was sent (${SEE_GUIDE})`);
+  return { ...whole, name, rows: rows.filter(touches), paid: whole.paid.filter(touches), isPartial: true };
+}
+
+/** The same, if these legs can go back without the others. */
+function separable(original: RecordedTransaction, rows: readonly Row[], refund: RefundOptions, namedPayers: ReadonlySet<string> | undefined): Part {
+  const part = partOf(original, rows, refund, namedPayers);
+  const obstacle = part.isPartial && obstacleOf(part.paid, rows.filter(hasMoved).reverse());
+  if (obstacle) throw invalid('PART_NOT_SEPARABLE', `${part.name} cannot be refunded alone, because ${obstacle}: nothing was sent (${SEE_GUIDE})`);
   return part;
 }
 
 /** Why a refund of only the legs `own` of all that were `paid` would leave money in the wrong account. */
-function obstacleOf(own: readonly Row[], paid: readonly Row[], payers: ReadonlySet<string>): string | undefined {
+function obstacleOf(own: readonly Row[], paid: readonly Row[]): string | undefined {
   if (own.length > 0 && codesOf(paid).length > 1) return 'the payment has several currencies';
-  const ownPayers = payersOf(own);
+  const [payers, ownPayers] = [payersOf(paid), payersOf(own)];
   const gainer = [...ownPayers].find((account) => !payers.has(account));
   if (gainer !== undefined) return `the money would go to ${gainer}, which is not a payer`;
   const [payees, ownLegs] = [new Set(own.map(({ to }) => to)), new Set(own)];
@@ -133,28 +203,25 @@ function obstacleOf(own: readonly Row[], paid: readonly Row[], payers: ReadonlyS
 }
 
 /** The currency of an amount with `proRata`. */
-function currencyOf({ name, paid }: Part, given: string | undefined): string {
-  const codes = codesOf(paid);
+function currencyOf({ name, paid, namedPayers }: Part, given: string | undefined): string {
+  const codes = codesOf(namedPayers ? paidBy(namedPayers, paid) : paid);
   const choices = codes.map((code) => JSON.stringify(code)).join(' or ');
   if (given === undefined && codes.length > 1) {
     throw invalid('SEVERAL_CURRENCIES', `${name} has several currencies, so nothing was sent (give the amount's currency: ${choices})`);
   }
   if (given !== undefined && !codes.includes(given)) {
-    throw invalid('CURRENCY_NOT_PAID', `${name} paid nothing in ${check.shown(given)}, so nothing was sent (its currency is ${choices})`);
+    throw invalid('CURRENCY_NOT_PAID', `${namedPayers ? 'the payer of ' : ''}${name} paid nothing in ${check.shown(given)}, so nothing was sent (its currency is ${choices})`);
   }
   return given ?? codes[0]!;
 }
 
-/** Name the call with `proRata` only if it can be planned as things stand. */
+/** Name the call with `proRata` only if it can be planned as things stand. Only the caller knows the payer. */
 function severalTargets({ original, name, paid }: Part, refund: RefundOptions): BankError {
-  const codes = codesOf(paid);
-  const payers = [...payersOf(paid)].sort();
-  const effect = codes.length > 1 ? '' : `, so that the amount goes to ${payers.length > 3 ? `${payers.length} accounts` : payers.join(' and ')}`;
-  let advice = `to let each leg return its share${effect}, add proRata: true`;
-  if (codes.length > 1) advice += `, and the amount's currency: ${codes.map((code) => JSON.stringify(code)).join(' or ')}`;
+  const andPayer = refund.payer === undefined ? ', and payer with the account that gets the amount' : '';
+  let advice = `to let each leg return its share, add proRata: true${andPayer}`;
   try {
-    // An amount of an unknown currency cannot be compared with what is left.
-    reversingLegs(original, codes.length > 1 ? {} : { ...refund, proRata: true }, null, null);
+    if (refund.payer !== undefined) reversingLegs(original, { ...refund, proRata: true }, null, null);
+    else if (!restsOf(select(original, { ...refund, proRata: true })).some(({ reverses }) => !reverses)) advice = SEE_GUIDE;
   } catch (error) {
     if (!(error instanceof BankError)) throw error;
     advice = SEE_GUIDE;
@@ -209,6 +276,11 @@ function firstOf(rests: readonly Rest[], missing: bigint): bigint[] {
   });
 }
 
+/** The legs that a named payer keeps count, too. */
+function needsProRata(part: Part, refund: RefundOptions): boolean {
+  return !hasOrder(part) || !hasOrder(partOf(part.original, part.original.legs, refund));
+}
+
 /** Whether an amount alone says which legs pay back: they have one target, or they are one waterfall. */
 function hasOrder({ original, rows, paid }: Part): boolean {
   return paid.every(({ to }) => to === paid[0]!.to) || isOneWaterfall(original.legs) || isOneWaterfall(rows);
@@ -221,10 +293,10 @@ function isOneWaterfall(rows: readonly Row[]): boolean {
   return first.toCeiling && continuing.length === last.leg - first.leg;
 }
 
-/** The accounts that paid more than they got, by default in any currency. */
-function payersOf(paid: readonly Row[], code?: string): Set<string> {
+/** The accounts that paid more than they got. */
+function payersOf(paid: readonly Row[]): Set<string> {
   const changes = new Map<string, bigint>();
-  for (const { from, to, amount } of paid.filter(({ currency }) => currency === (code ?? currency))) {
+  for (const { from, to, amount } of paid) {
     changes.set(from, (changes.get(from) ?? 0n) - amount);
     changes.set(to, (changes.get(to) ?? 0n) + amount);
   }
@@ -249,6 +321,11 @@ function hasMoved({ ok, kind }: Row): boolean {
   return ok && (kind === 'transfer' || kind === 'capture');
 }
 
+function hasAllLegs({ legs: rows }: RecordedTransaction): boolean {
+  return rows.length >= rows[0]!.legs;
+}
+
+/** A payer may be named, too. */
 function hasOnlyAmount({ proRata, account, prefix }: RefundOptions): boolean {
   return !proRata && account === undefined && prefix === undefined;
 }

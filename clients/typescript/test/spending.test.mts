@@ -290,12 +290,13 @@ test('one seller of a cart is refunded alone, and an unclear part is refused', a
   const moves = [['buyer', 'a', 20n], ['a', 'fees', 2n], ['buyer', 'b', 300n]] as const;
   await bank.submit({ txId: 'q', legs: moves.map(([from, target, amount]) => legs.transfer({ from: `q:${from}`, to: `q:${target}`, amount })) });
   await assert.rejects(bank.reverseTransaction('q', { account: 'q:fees' }), { reason: 'PART_NOT_SEPARABLE' });
-  await assert.rejects(bank.reverseTransaction('q', { account: 'q:a', amount: 10n }), { reason: 'SEVERAL_TARGETS', message: /add proRata: true\)/ });
+  await assert.rejects(bank.reverseTransaction('q', { account: 'q:a', amount: 10n }), { reason: 'SEVERAL_TARGETS', message: /add proRata: true, and payer with/ });
   await assert.rejects(bank.reverseTransaction('q', { amount: 1n, proRata: true, currency: 'JPY' }), { reason: 'CURRENCY_NOT_PAID' });
-  for (const options of [{ account: '' }, { prefix: undefined }, { proRata: true }, { account: 'q:a', prefix: 'q:' }]) {
+  const badPayers = ['', [], [7], null, undefined, {}, { prefix: '' }, { prefix: 'q:', to: 'q:a' }].map((payer) => ({ amount: 1n, payer }));
+  for (const options of [{ account: '' }, { prefix: undefined }, { proRata: true }, { account: 'q:a', prefix: 'q:' }, { payer: 'q:buyer' }, ...badPayers]) {
     await assert.rejects(bank.reverseTransaction('q', options as never), (error) => error instanceof TypeError || error instanceof RangeError);
   }
-  assert.deepEqual(given(await bank.reverseTransaction('q', { account: 'q:a', amount: 10n, proRata: true })), ['q:fees 1', 'q:a 10']);
+  assert.deepEqual(given(await bank.reverseTransaction('q', { account: 'q:a', amount: 10n, payer: 'q:buyer', proRata: true })), ['q:fees 1', 'q:a 10']);
   for (const isRetry of [false, true]) assert.equal((await bank.reverseTransaction('q', { prefix: 'q:a', txId: 'q-a' })).repeated, isRetry);
   assert.deepEqual(await balances('q:buyer', 'q:b', 'q:fees'), [20n, 300n, 0n]);
 });

@@ -73,7 +73,7 @@ def add_purchase(tx_id: str, customer: str, amount: int) -> None:
 
 def take_purchase_back(tx_id: str, customer: str, purchase: str, amount: int) -> None:
     """Book a refund that the provider has paid already. If the credit is spent, the account goes below 0."""
-    reversal = calls.reverse_transaction(purchase, amount=amount, force=True)
+    reversal = calls.reverse_transaction(purchase, amount=amount, payer="provider", force=True)
     outbox.add(reversal, tx_id=tx_id, key=customer, memo="purchase refunded", then="owed", data=tx_id)
 
 
@@ -90,7 +90,8 @@ def settle_job(tx_id: str, customer: str, job: str, cost: int) -> None:
 
 def refund_job(tx_id: str, customer: str, settlement: str, amount: int) -> None:
     """Return paid credit first, and then granted credit. Neither account gets more than it gave."""
-    outbox.add(calls.reverse_transaction(settlement, amount=amount), tx_id=tx_id, key=customer, memo="job refunded")
+    refund = calls.reverse_transaction(settlement, amount=amount, payer=Prefix(f"credit:{customer}:"))
+    outbox.add(refund, tx_id=tx_id, key=customer, memo="job refunded")
 
 
 @outbox.on_refused("owed")

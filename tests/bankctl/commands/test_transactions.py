@@ -332,18 +332,47 @@ def test_the_advice_for_a_part_of_a_transaction_names_the_flags_that_work(ask, s
     add_currencies(server)
     ask("submit --tx-id t --leg 'open eve' --leg 'transfer acct1 eve 2' --leg 'transfer acct1 acct2 1'")
     ask("submit --tx-id fx --leg 'transfer acct1 acct2 2' --leg 'transfer ext:JPY ann:JPY 300'")
-    advice = {"t": ("--pro-rata", ["50", "100"]), "fx": ("--pro-rata --currency default", ["225", "150"])}
-    assert "add --pro-rata)" in ask("reverse t --amount 1.50").err
-    assert "--currency with that of the amount: JPY or default)" in ask("reverse fx --amount 1.50").err
-    for original, (flags, amounts) in advice.items():
-        ran = ask(f"reverse {original} --amount 1.50 {flags} -o json")
+    advice = {"t": ["50", "100"], "fx": ["225", "150"]}
+    assert "add --pro-rata)" in ask("reverse t --amount 1.50 --payer acct1").err
+    for original, amounts in advice.items():
+        assert "add --pro-rata, and --payer with the account" in ask(f"reverse {original} --amount 1.50").err
+        ran = ask(f"reverse {original} --amount 1.50 --pro-rata --payer acct1 -o json")
         assert ran.exit is Exit.OK, ran.err
         assert [leg["amount"] for leg in ran.json["legs"]] == amounts
     assert "only 75 JPY of transaction fx is left" in ask("reverse fx --amount 76 --pro-rata --currency JPY").err
     assert "transactions.md" in ask("reverse t --amount 1.51").err
 
 
-@pytest.mark.parametrize("flags", ["--account ''", "--prefix ''", "--account fees --prefix f", "--pro-rata"])
+def test_the_amount_of_a_refund_has_the_decimals_of_its_payer(ask, server):
+    add_currencies(server)
+    ask("submit --tx-id fx --leg 'transfer acct1 acct2 2' --leg 'transfer ext:JPY ann:JPY 300'")
+    for flags in "--payer ext:JPY", "--payer-prefix ext:", "--payer nobody --payer ext:JPY", "--currency JPY":
+        ran = ask(f"reverse fx --amount 30 --pro-rata {flags} -o json")
+        assert [leg["amount"] for leg in ran.json["legs"]] == ["30", "20"]
+    ran = ask("reverse fx --amount 181 --pro-rata --payer ext:JPY")
+    assert "only 180 JPY of transaction fx is left to reverse for this payer" in ran.err
+    ran = ask("reverse fx --amount 1 --pro-rata --payer acct2")
+    assert (ran.exit, "acct2 paid nothing in transaction fx" in ran.err) == (Exit.USAGE, True)
+
+
+def test_a_refund_says_that_a_hold_stays_open_and_its_advice_releases_the_hold(ask):
+    ask("submit --tx-id stay --leg 'transfer acct1 acct2 1' --leg 'hold acct1 acct2 2'")
+    ran = ask("reverse stay --amount 0.50 --payer acct1")
+    assert (ran.exit, "the hold stay#2 stays open, and reserves 2.00 of acct1 for acct2" in ran.err) == (Exit.OK, True)
+    assert ask(ran.err.partition("to release it: bankctl ")[2].removesuffix(")\n")).exit is Exit.OK
+    assert ask("reverse stay").err == ""
+
+
+@pytest.mark.parametrize(
+    "flags",
+    [
+        *["--account ''", "--prefix ''", "--account fees --prefix f", "--pro-rata", "--payer acct1"],
+        *[
+            f"--amount 0.10 --pro-rata {payer}"
+            for payer in ("--payer ''", "--payer-prefix ''", "--payer a --payer-prefix a")
+        ],
+    ],
+)
 def test_a_refund_whose_part_is_unclear_sends_nothing(ask, flags):
     ask(ORDER)
     assert ask(f"reverse order {flags}").exit is Exit.USAGE

@@ -129,13 +129,16 @@ def test_the_call_that_an_error_advises_refunds_what_was_asked(bank, seeds):
         rests = [moves[n] for n in own or ()]
         paying = {name for name in payers(rests) if not code_of(name)}
         if -sum(net(rests)[name] for name in paying) < (amount or 1):
-            if "currency=..." in message:  # The amount may be one of points.
+            if any(code_of(move[0]) for move in rests):  # The amount may be one of points.
                 continue
             assert "docs/guide/transactions.md" in message
             assert "reverse_transaction" not in message
             continue
         [call] = re.findall(r"reverse_transaction\(.*?\)", message)
-        eval(f"bank.{call}".replace("currency=...", "currency=''"))
+        assert ("payer=..." in call) == (amount is not None)
+        if amount is not None and any(move[1] in paying for move in moves):
+            continue  # test_payer.py judges what becomes of a payer's income.
+        eval(f"bank.{call}".replace("payer=...", f"payer={sorted(paying)}"))
         after = balances(bank)
         advised.add(reason)
         if amount is None:
@@ -250,8 +253,8 @@ def test_part_is_refused_if_only_the_commission_is_left(bank, arguments):
         ([*CART, ("fees", "gift", 1)], {"account": "s:1"}, errors.InvalidArgument, "fees passed money on to gift"),
         (CART, {"amount": 1, "pro_rata": True, "currency": "PTS"}, errors.InvalidArgument, "paid nothing in 'PTS'"),
         (POINTS, {"amount": 1, "pro_rata": True}, errors.InvalidArgument, "give the amount's currency: '' or 'PTS'"),
-        (POINTS[::-1], {"amount": 40}, errors.InvalidArgument, r"currency=\.\.\.\) with the amount's currency"),
-        (POINTS[::-1], {"amount": 40_00}, errors.InvalidArgument, "with the amount's currency: 'PTS' or ''"),
+        (POINTS[::-1], {"amount": 40}, errors.InvalidArgument, r"payer=\.\.\.\) with the account that gets"),
+        (POINTS[::-1], {"amount": 40_00}, errors.InvalidArgument, r"payer=\.\.\.\) with the account that gets"),
         ([("gift", "ann", 5), *CART], {"account": "gift"}, errors.InvalidArgument, "ann passed money on to s:2"),
         (POINTS, {"account": "ann"}, errors.InvalidArgument, "the payment has several currencies"),
     ],
@@ -263,10 +266,12 @@ def test_unclear_refund_sends_nothing(bank, moves, arguments, error, text):
     assert bank.get_transaction("r") is None
 
 
-def test_advice_says_who_would_get_the_amount(bank):
+def test_advice_asks_who_gets_the_amount(bank):
     pay(bank, [("gift", "ann", 50_00), ("ann", "s:1", 20_00)])
-    with pytest.raises(errors.InvalidArgument, match="its share, so that the amount goes to gift, call"):
+    with pytest.raises(errors.InvalidArgument, match=r"pro_rata=True, payer=\.\.\.\) with the account that gets"):
         bank.reverse_transaction("order", amount=10_00)
+    with pytest.raises(errors.InvalidArgument, match=r"pro_rata=True, payer=\('ann',\)\)"):
+        bank.reverse_transaction("order", amount=10_00, payer="ann")
 
 
 def test_line_counts_as_refunded_only_what_left_its_payees(bank):

@@ -63,6 +63,14 @@ async def use(admin, ann, shop):
         refund = await shop.reverse_transaction("paid", amount=15, tx_id="refund")
         assert ([leg.amount for leg in refund.legs], refund.repeated) == ([5, 10], repeated)
 
+    await admin.create_account("clearing")
+    cleared = [legs.transfer("credit:abe:a", "clearing", 9), legs.transfer("clearing", "shop", 9)]
+    await admin.submit([*cleared, legs.transfer("credit:ann:d", "shop", 2)], tx_id="cleared")
+    with pytest.raises(errors.InvalidArgument, match="credit:abe:a paid nothing that this caller can see"):
+        await shop.reverse_transaction("cleared", amount=1, payer="credit:abe:a")
+    refund = await shop.reverse_transaction("cleared", amount=2, payer=ANN)
+    assert [(leg.target, leg.amount) for leg in refund.legs] == [("credit:ann:d", 2)]
+
     await ann.reserve(ANN, "shop", 20, tx_id="job")
     with pytest.raises(errors.NotAllowed):
         await ann.settle("job", 0)

@@ -1,9 +1,10 @@
-"""Release 0.7.0 and today's refunds take turns on the same tables and the same bank."""
+"""Earlier releases and today's refunds take turns on the same tables and the same bank."""
 
 import pytest
 
 from tests.project.compatibility.program import TODAY
 from tests.project.compatibility.program import release_0_7_0 as release_0_7_0
+from tests.project.compatibility.program import release_0_8_0 as release_0_8_0
 
 pytestmark = pytest.mark.clusters
 
@@ -66,3 +67,22 @@ def test_old_release_leaves_a_refund_of_a_part_pending_and_its_charges_are_refun
         assert ended.returncode == 0, ended.stderr
         printed += ended.stdout
     assert printed == "ENTRY_TOO_NEW -320\n-270 0 270\n"
+
+
+NAME_PAYERS = """
+from bankd import Prefix
+bank.submit([legs.open("ann", floor=-1000), legs.open("promo", floor=-1000), legs.open("potter"), legs.open("weaver")])
+bank.submit([legs.transfer("ann", "potter", 250), legs.transfer("promo", "potter", 50)], tx_id="cart")
+for tx_id, payer in {"seller": "ann", "list": ["bob", "ann"], "prefix": Prefix("an")}.items():
+    assert add(tx_id, calls.reverse_transaction("cart", amount=10, payer=payer))
+    assert not add(tx_id, calls.reverse_transaction("cart", amount=10, payer=payer))
+"""
+
+
+def test_release_0_8_0_leaves_a_refund_with_a_payer_pending(release_0_8_0, tmp_path):
+    printed = ""
+    for program, steps in (TODAY, NAME_PAYERS), (release_0_8_0, OLD_AGAIN), (TODAY, NEW_AGAIN):
+        ended = program.run("-c", f"{SHOP}{steps}bank.close()", cwd=tmp_path)
+        assert ended.returncode == 0, ended.stderr
+        printed += ended.stdout
+    assert printed == "ENTRY_TOO_NEW -250\n-220 270 0\n"

@@ -39,7 +39,9 @@ def test_buyer_has_paid_the_price_less_the_refunds_that_were_confirmed(begin):
     price = history.dice.randint(1_00, 100_00)
     amounts = [history.dice.randint(1, price // 2) for _ in range(5)]
     order = partial(shop.check_out, 7, "ann", price, {"shop": 87, "fees": 3, "tax": 10})
-    is_paid, *refunded = history.run([order, *[partial(shop.refund_part, n, 7, a) for n, a in enumerate(amounts)]])
+    is_paid, *refunded = history.run(
+        [order, *[partial(shop.refund_part, n, 7, "ann", a) for n, a in enumerate(amounts)]]
+    )
     assert (is_paid, any(refunded)) == (True, True)
     assert 100_00 - price + total(amounts, refunded) == shop.balances("ann")[0] <= 100_00
     history.run([partial(shop.refund_rest, refund_id, 7) for refund_id in "ab"])

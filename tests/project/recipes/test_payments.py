@@ -70,7 +70,7 @@ def test_buyer_gets_each_refund_once_and_payees_return_their_shares(price, weigh
             if lost != 0 and not accepted.get(event_id):
                 accepted[event_id] = 0 < sum(amount or kept) <= left
                 returned = sum(amount or kept) * accepted[event_id]
-            told = shop.attempt(lost, getattr(shop, kind), event_id, 7, *amount)
+            told = shop.attempt(lost, getattr(shop, kind), event_id, 7, *["ann"] * len(amount), *amount)
             assert told == answer(accepted.get(event_id), lost)
             before, (ann, *kept) = kept, shop.balances("ann", *PAYEES)
             assert ann == 100_00 - left + returned
@@ -78,13 +78,13 @@ def test_buyer_gets_each_refund_once_and_payees_return_their_shares(price, weigh
                 assert abs((had - has) * left - had * returned) < max(left, 1)
 
 
-@pytest.mark.parametrize(("kind", "amount"), [("refund_part", [10_00]), ("refund_rest", [])])
-def test_refund_that_comes_before_its_order_can_be_sent_again(kind, amount):
+@pytest.mark.parametrize(("kind", "part"), [("refund_part", ["ann", 10_00]), ("refund_rest", [])])
+def test_refund_that_comes_before_its_order_can_be_sent_again(kind, part):
     with copied("Split payment") as shop:
         with pytest.raises(TransferNotFound):
-            getattr(shop, kind)("r1", 8, *amount)
+            getattr(shop, kind)("r1", 8, *part)
         shop.check_out(8, "ann", 10_00, {"shop": 90, "fees": 10})
-        getattr(shop, kind)("r1", 8, *amount)
+        getattr(shop, kind)("r1", 8, *part)
         assert shop.balances("ann") == [100_00]
 
 

@@ -1,0 +1,165 @@
+"""`reverse` with an id: pay back one transfer, one leg, or a transaction."""
+
+from collections.abc import Mapping
+from datetime import date
+from functools import partial
+from typing import Any, Final
+
+import attrs
+
+from bankctl.commands.payments import transactions
+from bankctl.commands.payments.sending import before_sending, was_sent
+from bankctl.commands.payments.transfers import find, not_recorded, send_once
+from bankctl.errors import CommandFailed, failure_of, usage
+from bankctl.ledger.currencies import Currencies, read_amount
+from bankctl.ledger.rows import money_of
+from bankctl.parsing.slips import warn_of_value_dates
+from bankctl.session.command_context import CommandContext
+from bankd.base.text.money_text import parse_amount
+from bankd.base.text.shell import shell_command
+from bankd.base.text.units import format_money
+from bankd.client import Hold, Prefix, Transaction, Transfer
+from bankd.client.toolkit.price import paid_by
+from bankd.client.toolkit.refunds import SEE_GUIDE, Refund
+from bankd.client.toolkit.rows import hidden_waterfall_note
+from bankd.client.toolkit.totals import has_moved, is_charge
+from bankd.errors import Exit, InvalidArgument, InvalidReversal, TransferRefused
+from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, Currency, HoldState, LegKind
+
+HOLDS_NAMED_MAX: Final = 10  # each in a warning of its own
+
+
+def reverse(
+    context: CommandContext,
+    *,
+    original: str,
+    amount: str | None,
+    payer: tuple[str, ...],
+    payer_prefix: str | None,
+    pro_rata: bool,
+    currency: str | None,
+    account: str | None,
+    prefix: str | None,
+    tx_id: str | None,
+    memo: str,
+    reference: str,
+    value_date: date | None,
+    label: Mapping[str, str],
+    force: bool,
+) -> Exit:
+    refund = Refund(None, pro_rata, currency, account, prefix, Prefix(payer_prefix) if payer_prefix else payer or None)
+    fields = {"memo": memo, "reference": reference, "value_date": value_date, "labels": label, "force": force}
+    warn_of_value_dates(context.printer, [value_date])
+    with before_sending("transfer", tx_id):
+        recorded, unit = _find_original(context, original, refund), DEFAULT_CURRENCY
+        if amount is not None:
+            unit = _currency_of_amount(context, original, recorded, refund)
+            refund = attrs.evolve(refund, amount=read_amount("--amount", amount, parse_amount, unit, command="reverse"))
+        holds = _open_holds(context, original, recorded) if isinstance(recorded, Transaction) else []
+    if not isinstance(recorded, Transaction):
+        return send_once(context, tx_id, partial(_send_transfer, context, original, refund.amount, fields))
+    send = partial(_send_transaction, context, original, recorded, refund, unit, fields)
+    code = transactions.send_transaction(context, tx_id, send)
+    _warn_of_holds(context, original, holds)
+    return code
+
+
+def _find_original(context: CommandContext, original: str, refund: Refund) -> Transfer | Transaction | None:
+    if refund == Refund():
+        return find(context, original, LINEARIZABLE)
+    if (recorded := context.bank.get_transaction(original, timeout_s=context.left_s())) is None:
+        raise not_recorded(original, "nothing was sent")
+    if recorded.tx_id != original:
+        message = f"{original} is one leg, and --payer, --pro-rata, --account and --prefix are for a whole payment"
+        raise usage(message, f"name {recorded.tx_id}, or leave these flags out")
+    return recorded
+
+
+def _currency_of_amount(
+    context: CommandContext, original: str, recorded: Transfer | Transaction | None, refund: Refund
+) -> Currency:
+    """Return the currency that --currency names, or else that of the recorded payment, or else the bank's only one."""
+    if refund.currency is not None:
+        return Currencies(context).named(refund.currency)
+    if recorded:
+        paid = recorded if isinstance(recorded, Transfer) else _first_payment(original, recorded, refund)
+        return Currency(paid.currency, paid.exponent)
+    if (only := Currencies(context).only()) is None:
+        raise not_recorded(original, "nothing was sent")
+    return only
+
+
+def _first_payment(original: str, found: Transaction, refund: Refund) -> Transfer:
+    """Return a leg in the currency of the amount. If there could be several currencies, the client refuses the call."""
+    paid = paid_by(refund.payers_in(found), [*filter(is_charge, found.legs)]) or [*filter(has_moved, found.legs)]
+    if not paid or original != found.tx_id:
+        hint = f"see: {shell_command('bankctl status', found.tx_id)}"
+        raise usage(f"{original} moved no money, and --amount is for a transfer", hint)
+    return paid[0]
+
+
+def _open_holds(context: CommandContext, original: str, recorded: Transaction) -> list[Hold]:
+    """Return the open holds that a transaction has placed. Raises CommandFailed (usage) if `original` is a hold."""
+    hold_ids = [leg.tx_id for leg in recorded.legs if leg.kind is LegKind.HOLD]
+    if original in hold_ids:
+        show = shell_command("bankctl hold show", original)
+        hint = f"end it with bankctl hold release, or reverse one of its captures; see: {show}"
+        raise usage(f"{original} is a hold, which moves no money", hint)
+    payment = context.bank.get_payment(original, timeout_s=context.left_s()) if hold_ids else None
+    return [hold for hold in payment.holds.values() if hold.state is HoldState.OPEN] if payment else []
+
+
+def _warn_of_holds(context: CommandContext, original: str, holds: list[Hold]) -> None:
+    for hold in holds[:HOLDS_NAMED_MAX]:
+        release = shell_command("bankctl hold release", hold.id)
+        held = f"{money_of(hold, hold.held)} of {hold.source} for {hold.target}"
+        context.printer.warn(f"the hold {hold.id} stays open, and reserves {held} (to release it: {release})")
+    if others := len(holds[HOLDS_NAMED_MAX:]):
+        context.printer.warn(f"{others} more holds of {original} stay open (bankctl hold list shows them)")
+
+
+def _send_transfer(
+    context: CommandContext, original: str, amount: int | None, fields: Mapping[str, Any], sent_id: str
+) -> Transfer:
+    try:
+        return context.bank.reverse(original, amount, tx_id=sent_id, timeout_s=context.left_s(), **fields)
+    except TransferRefused as error:
+        refused = was_sent(error) and context.bank.get_transfer_status(sent_id, timeout_s=context.left_s())
+        if not refused:
+            raise
+        return attrs.evolve(refused, error=error)
+
+
+def _send_transaction(
+    context: CommandContext,
+    original: str,
+    recorded: Transaction,
+    refund: Refund,
+    unit: Currency,
+    fields: Mapping[str, Any],
+    sent_id: str,
+) -> Transaction:
+    arguments = {**fields, **refund.given()}
+    try:
+        return context.bank.reverse_transaction(original, tx_id=sent_id, timeout_s=context.left_s(), **arguments)
+    except InvalidReversal as error:
+        if was_sent(error) or not error.left:
+            raise
+        left = format_money(error.left, unit.exponent, unit.code)
+        whose = " and ".join(filter(None, [refund.party.name, "this payer" if refund.payer else ""]))
+        message = f"only {left} of transaction {original} is left to reverse" + (f" for {whose}" if whose else "")
+        raise CommandFailed(attrs.evolve(failure_of(error), message=message, hint="nothing was sent")) from None
+    except InvalidArgument as error:
+        if error.reason != "SEVERAL_TARGETS":
+            raise
+        raise _several_targets(recorded, refund, error.metadata) from None
+
+
+def _several_targets(found: Transaction, refund: Refund, advised: Mapping[str, str]) -> CommandFailed:
+    """Return the failure for an amount that needs --pro-rata. `advised` has the arguments that the client advises."""
+    message = f"transaction {found.tx_id} paid several accounts, and --amount does not say which one pays back"
+    hint = SEE_GUIDE
+    if "pro_rata" in advised:
+        and_payer = "" if refund.payer else ", and --payer with the account that gets the amount"
+        hint = f"to let each leg return its share, add --pro-rata{and_payer}"
+    return usage(message + hidden_waterfall_note(filter(has_moved, found.legs)), hint)

@@ -1,0 +1,61 @@
+"""Tell the price that a named payer paid from the money that the payer got in the same transaction.
+
+| a leg to the payer | example | in a refund |
+|---|---|---|
+| returns money that the payer has paid in this transaction | a cashback | It lowers the price. |
+| comes from an account that only gives | a top-up, a bonus | It stays. |
+| any other | the proceeds of an exchange | The refund is refused. |
+
+This module reads nothing.
+"""
+
+from collections import Counter
+from collections.abc import Collection, Sequence
+
+from bankd.client.results import Transfer
+from bankd.client.toolkit.totals import add_up
+
+
+def paid_by(payers: Collection[str], charges: Sequence[Transfer]) -> list[Transfer]:
+    """Return the legs from the payer's accounts to other accounts."""
+    return [leg for leg in charges if leg.source in payers and leg.target not in payers]
+
+
+def incomes_of(payers: Collection[str], charges: Sequence[Transfer]) -> list[Transfer]:
+    """Return the legs to the payer that may have brought the money of others. `charges` are in their order."""
+    sums = {of_currency.currency: of_currency for of_currency in add_up(charges)}
+    reached, returned, incomes = Counter[str](), Counter[str](), []  # how much of the payer's money, by account
+    for leg in charges:
+        if leg.source in payers:
+            reached[leg.target] += leg.amount
+        elif leg.target not in payers:
+            reached[leg.target] += min(leg.amount, reached[leg.source])
+        else:
+            # A clearing account that also got a bonus may be passing that on, and not a part of the price.
+            of_currency = sums[leg.currency]
+            is_mixed = not of_currency.change(leg.source) and of_currency.got[leg.source] > reached[leg.source]
+            if is_mixed or returned[leg.source] + leg.amount > reached[leg.source]:
+                incomes.append(leg)
+            else:
+                returned[leg.source] += leg.amount
+    return incomes
+
+
+def doubt_about(incomes: Sequence[Transfer], selected: Sequence[Transfer]) -> str:
+    """Say why the `selected` legs cannot go back while the `incomes` stay, or return "" if they can."""
+    by_giver = {leg.source: leg for leg in incomes}
+    by_currency = {leg.currency: leg for leg in incomes}
+    payees = {leg.target for leg in selected if leg.source not in by_giver}
+    for leg in selected:
+        if income := by_giver.get(leg.target):
+            return _doubt(income, f"leg {leg.leg} may have paid for it")
+        # A leg to a payee of the purchase is a subsidy. A leg to any other account may be the fee of a top-up.
+        if (income := by_giver.get(leg.source)) and leg.target not in payees:
+            return _doubt(income, f"leg {leg.leg} may belong to it")
+        if income := next((one for code, one in by_currency.items() if code != leg.currency), None):
+            return _doubt(income, f"leg {leg.leg}, in another currency, may have been exchanged for it")
+    return ""
+
+
+def _doubt(income: Transfer, why: str) -> str:
+    return f"{income.target} got money from {income.source} in leg {income.leg}, and {why}"
