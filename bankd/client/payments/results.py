@@ -51,6 +51,11 @@ class Payment:
     For an open hold, `amount` is what is still held. For a refused payment or an ended hold, it is what would have
     moved. So add up only the payments that have `moved`. A refund is a payment of its own, and changes no `amount`.
 
+    `refunded` is what has gone back to accounts that paid the money or passed all of it on, in the line's `currency`.
+    What returns to an account that kept money does not count, such as a fee that a shop gets back. It is at most the
+    total that the line's legs charged. The state is "refunded" once each of these legs is reversed in full. Until
+    then it is "partly refunded" if `refunded` is more than 0.
+
     A transaction that both pays and places holds has two lines. The line of the holds has the id of the first hold,
     such as "rental-1#2". Both have the same `transaction` and `holds`.
 
@@ -79,7 +84,7 @@ class Payment:
     reference: str = ""
     labels: Mapping[str, str] = NO_FIELDS
     value_date: date | None = None
-    refunded: int = 0  # how much of the total in `currency` has been paid back; compare it with `totals`, not `amount`
+    refunded: int = 0  # in `currency`, and without a sign
     account: str = ""
     passed_on: int = 0  # what the account both got and paid, as a card does whose `amount` is 0
     balance: int | None = None  # in the list of an account, its balance after this payment

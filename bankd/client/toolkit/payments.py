@@ -89,8 +89,13 @@ def _with_whole_total(line: Payment, holds: Mapping[str, Hold]) -> Payment:
     holds = holds_of(legs, holds)
     if line.state is not PaymentState.HELD and any(hold.state is HoldState.OPEN for hold in holds.values()):
         return attrs.evolve(line, tx_id=tx_id)  # What others still hold says nothing about holds that have ended.
-    totals = totals_of(sums_of(legs, holds))
-    return attrs.evolve(line, tx_id=tx_id, amount=totals.get(line.currency, line.amount), totals=Fields(totals))
+    totals, refunded = totals_of(sums_of(legs, holds)), line.refunded
+    if refunded and (sums := _paid_and_returned(charges_of(legs, holds), line.currency)):
+        paid, returned = sums
+        # The prefix's own legs count money twice that leaves its accounts, and comes to them again through others.
+        refunded = min(refunded, paid.total, returned.total)
+    amount = totals.get(line.currency, line.amount)
+    return attrs.evolve(line, tx_id=tx_id, amount=amount, totals=Fields(totals), refunded=refunded)
 
 
 def _make_line(
@@ -106,7 +111,7 @@ def _make_line(
     sums = add_up(legs, amount_of)
     first = sums[0] if sums else Sum("", EXPONENT, False, {}, {})
     totals, moved = totals_of(sums), any(map(has_moved, legs))
-    state = state_of(legs, own_holds) if transaction.ok else PaymentState.REFUSED
+    state = state_of(legs, own_holds, first.currency) if transaction.ok else PaymentState.REFUSED
     # The captures of an open hold have lines of their own, and a refund must count only there.
     charges = [] if state is PaymentState.HELD else charges_of(legs, own_holds)
     own_legs = legs or party.legs_of(transaction.legs) or transaction.legs
@@ -141,14 +146,29 @@ def _make_line(
 
 
 def refunded_of(charges: Sequence[Transfer], currency: str) -> int:
-    """Return what the payees of these charges have paid back in one currency. A waived fee stays among the payees."""
+    """Return how much of these charges has gone back in one currency, to accounts that kept none of the money.
+
+    These are the payers, and accounts that passed everything on, such as a wallet that a card filled for the purchase.
+    What returns to an account that kept money is no refund of the payment: a shop's waived fee has not reached the
+    buyer. A price that returns to a wallet with a larger top-up has the same rows, so it cannot count either.
+    """
+    if not (sums := _paid_and_returned(charges, currency)):
+        return 0
+    paid, returned = sums
+    payees = {account for account in paid.got if paid.change(account) > 0}
+    if not payees:  # All money went in a circle, so its way back may change no balance.
+        return min(returned.total, paid.total)
+    # `returned` has the direction of the charges, so an account that got money back has a negative change in it.
+    got_back = sum(max(-returned.change(account), 0) for account in returned.paid.keys() - payees)
+    return min(got_back, paid.total)  # A price can go back in full, although a cashback has lowered the total.
+
+
+def _paid_and_returned(charges: Sequence[Transfer], currency: str) -> tuple[Sum, Sum] | None:
+    """Add up the charges in one currency, and their reversed parts. Return None if no part is reversed."""
     charges = [row for row in charges if row.currency == currency]
     if not any(row.reversed for row in charges):
-        return 0
-    [paid], [returned] = add_up(charges), add_up(charges, lambda row: row.reversed)
-    if not (payees := [account for account in paid.got if paid.change(account) > 0]):  # All money went in a circle.
-        return returned.total
-    return max(sum(map(returned.change, payees)), 0)
+        return None
+    return add_up(charges)[0], add_up(charges, lambda row: row.reversed)[0]
 
 
 def is_unrefunded_charge(leg: Transfer) -> bool:
@@ -241,14 +261,15 @@ def charges_of(legs: Sequence[Transfer], holds: Mapping[str, Hold]) -> list[Tran
     return [*filter(is_charge, legs)]
 
 
-def state_of(legs: Sequence[Transfer], holds: Mapping[str, Hold]) -> PaymentState:
-    """Return the state of legs that took effect, and placed these holds."""
+def state_of(legs: Sequence[Transfer], holds: Mapping[str, Hold], currency: str) -> PaymentState:
+    """Return the state of legs that took effect, and placed these holds. `currency` is that of their line."""
     hold_states, charges = {hold.state for hold in holds.values()}, charges_of(legs, holds)
     if HoldState.OPEN in hold_states:
         return PaymentState.HELD
-    if any(row.reversed for row in charges):
-        is_whole = all(row.reversed == row.amount for row in charges)
-        return PaymentState.REFUNDED if is_whole else PaymentState.PARTLY_REFUNDED
+    if charges and all(row.reversed == row.amount for row in charges):
+        return PaymentState.REFUNDED
+    if refunded_of(charges, currency):
+        return PaymentState.PARTLY_REFUNDED
     if charges:
         return PaymentState.PAID if any(map(is_charge, legs)) else PaymentState.CAPTURED
     if any(map(has_moved, legs)):

@@ -211,7 +211,7 @@ class Payment(_InCurrency, total=False):
         Annotated[bool, Field(description="The line shows only a part. Its `tx_id` alone means the whole payment.")]
     ]
     totals: Required[Annotated[dict[str, Money], Field(description="By the code of the currency, without a sign.")]]
-    refunded: Annotated[Money, Field(description="How much of the total was paid back. Compare it with `totals`.")]
+    refunded: Annotated[Money, Field(description="How much went back to accounts that kept none of the money.")]
     index: Required[Index]
     time: Required[Time]
     memo: str

@@ -60,7 +60,7 @@ def total_text(totals: Sequence[Sum]) -> str:
 
 def leg_state(payment: Payment, leg: Transfer) -> PaymentState:
     """Return the state of one leg that took effect."""
-    return state_of([leg], holds_of([leg], payment.holds))
+    return state_of([leg], holds_of([leg], payment.holds), leg.currency)
 
 
 def stopped_leg(payment: Payment) -> Transfer | None:
@@ -69,14 +69,18 @@ def stopped_leg(payment: Payment) -> Transfer | None:
     return next(causes, None)
 
 
-def notes(payment: Payment) -> list[str]:
+def notes(payment: Payment, prefix: str = "") -> list[str]:
     """Return the figures that the total and the state leave open, such as `46.00 EUR captured`."""
     found = []
     holds = holds_of(payment.legs, payment.holds)
     if captures := captures_of(holds):
         found.append(f"{total_text(add_up(captures))} captured")
     charges = charges_of(payment.legs, holds)
-    refunded = [money(unit, amount) for unit in add_up(charges) if (amount := refunded_of(charges, unit.currency))]
+    units = add_up(charges)
+    amounts = {unit.currency: refunded_of(charges, unit.currency) for unit in units}
+    if prefix and payment.refunded:  # The line of a prefix has also compared its figure with the other legs.
+        amounts[payment.currency] = payment.refunded
+    refunded = [money(unit, amounts[unit.currency]) for unit in units if amounts[unit.currency]]
     if refunded and payment.state is not PaymentState.REFUNDED:
         found.append(f"{', '.join(refunded)} refunded")
     return found

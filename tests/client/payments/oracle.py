@@ -41,7 +41,7 @@ def state_and_refunded(legs, accounts, history):
     charges = [leg for leg in touching(moved(legs), accounts) if not leg.reverses]
     sellers = {leg.target for leg in charges}
     refunded = sum(back[leg.tx_id] for leg in charges if leg.source not in sellers)
-    if not any(back[leg.tx_id] for leg in charges):
+    if not refunded:
         return "paid" if charges else "refund", 0
     return "refunded" if all(back[leg.tx_id] == leg.amount for leg in charges) else "partly refunded", refunded
 

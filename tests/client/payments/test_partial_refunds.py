@@ -272,17 +272,3 @@ def test_advice_asks_who_gets_the_amount(bank):
         bank.reverse_transaction("order", amount=10_00)
     with pytest.raises(errors.InvalidArgument, match=r"pro_rata=True, payer=\('ann',\)\)"):
         bank.reverse_transaction("order", amount=10_00, payer="ann")
-
-
-def test_line_counts_as_refunded_only_what_left_its_payees(bank):
-    def refunded():
-        return [bank.get_payment("order", account).refunded for account in (None, "s:1", "ann", "fees")]
-
-    pay(bank, CART[:2])
-    bank.reverse("order#2")
-    assert refunded() == [0, 0, 0, 2_00]
-    bank.reverse_transaction("order", amount=1_50, pro_rata=True)
-    assert refunded() == [1_50, 1_50, 1_50, 2_00]
-    pay(bank, [("gift", "ann", 100), ("ann", "s:1", 100)], "topped-up")
-    bank.reverse("topped-up#2", 40)
-    assert bank.get_payment("topped-up").refunded == 40

@@ -11,7 +11,9 @@ import pytest
 from bankd.client import NO_FLOOR, TransactionRequest, legs
 from bankd.client.payments import open_holds, reader, row_source, search
 from bankd.types import LegKind
+from tests.client.payments import oracle
 from tests.client.payments.histories import ACCOUNTS, random_history
+from tests.client.payments.random_payments import code_of
 
 pytestmark = pytest.mark.parametrize("seed", [pytest.param(0, marks=pytest.mark.seeds), 1])
 
@@ -93,10 +95,48 @@ def test_refund_counts_on_one_line(age, bank, random):
     for line in bank.iter_payments():
         assert line == bank.get_payment(line.tx_id)
         amounts = [refunded.pop(leg.tx_id, 0) for leg in line.legs]
-        # Money that was passed on counts once, and not at all if it only returns to another payee.
-        is_passed_on = {leg.source for leg in line.legs} & {leg.target for leg in line.legs}
-        assert (0 if is_passed_on else sum(amounts)) <= line.refunded <= sum(amounts)
+        assert least_refunded(line.legs, amounts) <= line.refunded <= sum(amounts)  # What was passed on counts once.
     assert refunded.total() == 0
+
+
+def least_refunded(own_legs, amounts):
+    """A refund shows, unless money went back to an account that had kept some, or the refunds cancel each other."""
+    targets = {leg.target for leg in own_legs}
+    back = {leg.tx_id: amount for leg, amount in zip(own_legs, amounts, strict=True) if amount}
+    reversed_legs = [leg for leg in own_legs if leg.tx_id in back]
+    kept = oracle.changes([leg for leg in oracle.moved(own_legs) if not leg.reverses])
+    is_like_a_waived_fee = any(kept[leg.source] > 0 for leg in reversed_legs)
+    must_show = not is_like_a_waived_fee and any(oracle.changes(reversed_legs, lambda leg: back[leg.tx_id]).values())
+    to_plain_payers = sum(back[leg.tx_id] for leg in reversed_legs if leg.source not in targets)
+    return max(to_plain_payers, 1 if must_show else 0)
+
+
+@pytest.mark.parametrize("count", [4, pytest.param(60, marks=pytest.mark.seeds)])
+def test_no_line_is_partly_refunded_by_0_or_by_more_than_it_charged(bank, random, count):
+    names = [*ACCOUNTS, "PTS:1", "PTS:2"]
+    bank.add_currency("PTS", exponent=0)
+    bank.submit([legs.open(name, currency=code_of(name), floor=NO_FLOOR) for name in names])
+    for _ in range(count):
+        pairs = [
+            random.sample(names[:4] if random.random() < 0.9 else names[4:], 2) for _ in range(random.randint(2, 5))
+        ]
+        order = bank.submit(
+            [legs.transfer(*pair, random.choice([4, 4, 9]), currency=code_of(pair[0])) for pair in pairs]
+        )
+        for leg in random.sample(order.legs, random.randint(1, len(order.legs))):
+            bank.reverse(leg.tx_id, random.choice([1, leg.amount]))
+    for scope in {}, {"prefix": "a:"}, {"prefix": "b:"}, *[{"account": name} for name in names]:
+        lines = [line for line in bank.iter_payments(**scope) if line.state != "refund"]
+        for line in lines:
+            assert line.refunded <= line.totals[line.currency]
+            assert (line.state == "paid") == (line.refunded == 0)
+            assert (line.state == "refunded") == all(leg.reversed == leg.amount for leg in line.legs)
+            if not scope:
+                own_legs = [leg for leg in line.legs if leg.currency == line.currency]
+                assert least_refunded(own_legs, [leg.reversed for leg in own_legs]) <= line.refunded
+                assert line.state != "refunded" or line.refunded == line.amount
+        for state in "paid", "partly refunded", "refunded":
+            assert ids(in_pages(bank, random, **scope, state=state)) == ids(one for one in lines if one.state == state)
 
 
 def test_line_shows_the_texts_and_the_day_of_its_legs(bank, random):

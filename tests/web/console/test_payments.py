@@ -319,6 +319,20 @@ def test_day_is_taken_out_of_a_search_on_a_tuesday(text, rest, day):
     assert split_day(text, date(2026, 12, 29)) == (rest, day and date(2026, 12, day))
 
 
+def test_line_says_partly_refunded_only_with_an_amount(bank, web):
+    bank.submit([legs.open(name, floor=NO_FLOOR) for name in ("via:ann", "via:ben", "via-out", "via-in")])
+    route = [("via:ann", "via-out", 50_00), ("via-out", "via-in", 50_00), ("via-in", "via:ben", 50_00)]
+    bank.submit([legs.transfer(*move) for move in route], tx_id="via")
+    bank.reverse("via#1", 20_00)
+    assert dict(lines(web.get("/payments?prefix=via")))["via"].startswith("Partly refunded 20.00 EUR refunded")
+    bank.reverse("via#2", 20_00)
+    bank.reverse("via#3", 20_00)
+    assert dict(lines(web.get("/payments?prefix=via:")))["via"].startswith("Partly refunded 20.00 EUR refunded")
+    bank.submit([legs.transfer("via:ann", "via-out", 50_00), legs.transfer("via-out", "via-in", 2_00)], tx_id="waived")
+    bank.reverse("waived#2")
+    assert dict(lines(web.get("/search?q=waived")))["waived"] == "Paid 50.00 EUR"
+
+
 def test_page_shows_a_command_for_each_payee_that_can_be_refunded_alone(web):
     shown = "partly", "passed-on", "refunded", "all-back", "refused"
     commands = {

@@ -1,0 +1,199 @@
+"""The `state` and `refunded` of lines, as stories. Their figures follow from who got which money back.
+
+A story has the legs of one order, its refunds, and what the lines show then. A refund is the number of a leg and an
+amount. The line of the whole bank has the name "", and a name that ends with a colon is a prefix.
+"""
+
+from typing import NamedTuple
+
+import pytest
+
+from bankd.client import NO_FLOOR, legs
+from tests.client.payments.random_payments import CART, code_of
+
+PAID, PARTLY, WHOLLY = ("paid", 0), "partly refunded", "refunded"
+
+
+class Story(NamedTuple):
+    moves: list[tuple[str, str, int]]
+    refunds: list[tuple[int, int]]
+    lines: dict[str, tuple[str, int]]
+
+
+def partly(amount, *names):
+    return dict.fromkeys(names, (PARTLY, amount))
+
+
+def wholly(amount, *names):
+    return dict.fromkeys(names, (WHOLLY, amount))
+
+
+def paid(*names):
+    return dict.fromkeys(names, PAID)
+
+
+WITH_FEE = [("ann", "shop", 100_00), ("shop", "fees", 3_00)]
+PLATFORM = [("ann", "platform", 100_00), ("platform", "shop", 97_00), ("platform", "fees", 3_00)]
+CLEARING = [("ann", "clearing", 100_00), ("clearing", "s:1", 70_00), ("clearing", "s:2", 30_00)]
+EXACT_TOP_UP = [("card", "ann", 60_00), ("ann", "shop", 60_00)]
+LARGER_TOP_UP = [("card", "ann", 100_00), ("ann", "shop", 60_00)]
+VOUCHER = [("ann", "shop", 80_00), ("voucher", "shop", 20_00), ("shop", "fees", 10_00)]
+CASHBACK = [("ann", "shop", 100_00), ("shop", "ann", 5_00)]
+BONUS = [("promo", "ann", 10_00), ("ann", "shop", 100_00)]
+POINTS = [("ann", "shop", 100_00), ("PTS:pool", "PTS:ann", 50)]
+BETWEEN_WALLETS = [("w:ann", "out", 100_00), ("out", "in", 100_00), ("in", "w:ben", 100_00)]
+
+STORIES = {
+    "the shop refunds 40.00, and gets that share of its fee back": Story(
+        WITH_FEE, [(2, 1_20), (1, 40_00)], partly(40_00, "", "ann", "shop") | partly(1_20, "fees")
+    ),
+    "every leg goes back": Story(
+        WITH_FEE, [(2, 3_00), (1, 100_00)], wholly(100_00, "", "ann", "shop") | wholly(3_00, "fees")
+    ),
+    "the shop refunds the price, but the fee stays": Story(
+        WITH_FEE, [(1, 100_00)], partly(100_00, "", "shop") | wholly(100_00, "ann") | paid("fees")
+    ),
+    "a waived fee refunds nothing of the sale": Story(
+        WITH_FEE, [(2, 3_00)], paid("", "ann", "shop") | wholly(3_00, "fees")
+    ),
+    "a waived fee does not hide a smaller refund": Story(
+        WITH_FEE, [(2, 3_00), (1, 1_50)], partly(1_50, "", "ann", "shop") | wholly(3_00, "fees")
+    ),
+    "a platform refunds at its own cost": Story(
+        PLATFORM, [(1, 40_00)], partly(40_00, "", "ann", "platform") | paid("shop", "fees")
+    ),
+    "the seller repays a part of what the platform refunded": Story(
+        PLATFORM, [(1, 40_00), (2, 10_00)], partly(40_00, "", "ann", "platform") | partly(10_00, "shop") | paid("fees")
+    ),
+    "a platform that kept its commission refunds more than that": Story(
+        PLATFORM[:2], [(1, 40_00)], partly(40_00, "", "ann", "platform") | paid("shop")
+    ),
+    "a platform that added a subsidy refunds at its own cost": Story(
+        [("ann", "platform", 90_00), ("platform", "shop", 100_00)],
+        [(1, 40_00)],
+        partly(40_00, "", "ann", "platform") | paid("shop"),
+    ),
+    "a seller refunds through a clearing account": Story(
+        CLEARING, [(2, 25_00), (1, 25_00)], partly(25_00, "", "ann", "clearing", "s:1", "s:") | paid("s:2")
+    ),
+    "the seller's refund is still in the clearing account": Story(
+        CLEARING, [(2, 25_00)], partly(25_00, "", "clearing", "s:1", "s:") | paid("ann", "s:2")
+    ),
+    "a card paid exactly the price, and the refund stays in the wallet": Story(
+        EXACT_TOP_UP, [(2, 40_00)], partly(40_00, "", "ann", "shop") | paid("card")
+    ),
+    "the refund goes on to the card": Story(
+        EXACT_TOP_UP, [(2, 40_00), (1, 40_00)], partly(40_00, "", "ann", "shop", "card")
+    ),
+    "a card paid what the wallet lacked": Story(
+        [("card", "ann", 25_00), ("ann", "shop", 60_00)], [(2, 40_00)], partly(40_00, "", "ann", "shop") | paid("card")
+    ),
+    # These are the legs of a price and a waived fee. No row says that Ann is a buyer, so the lines must be the same.
+    "after a larger top-up, only the seller's line shows the refund": Story(
+        LARGER_TOP_UP, [(2, 60_00)], paid("", "ann", "card") | wholly(60_00, "shop")
+    ),
+    "a platform refunds at its own cost to a wallet that a card filled": Story(
+        [("card", "ann", 100_00), *PLATFORM],
+        [(2, 40_00)],
+        partly(40_00, "", "ann", "platform") | paid("card", "shop", "fees"),
+    ),
+    "the buyer gets 40.00, and the voucher its share in addition": Story(
+        VOUCHER,
+        [(3, 5_00), (2, 10_00), (1, 40_00)],
+        partly(50_00, "", "shop") | partly(40_00, "ann") | partly(10_00, "voucher") | partly(5_00, "fees"),
+    ),
+    "only the buyer gets money back, and not the voucher": Story(
+        VOUCHER, [(1, 40_00)], partly(40_00, "", "ann", "shop") | paid("voucher", "fees")
+    ),
+    "a platform refunds a filled wallet and a voucher at its own cost": Story(
+        [("card", "ann", 80_00), ("ann", "platform", 80_00), ("voucher", "platform", 20_00), *PLATFORM[1:]],
+        [(3, 10_00), (2, 40_00)],
+        partly(50_00, "", "platform") | partly(40_00, "ann") | partly(10_00, "voucher") | paid("card", "shop"),
+    ),
+    "a cashback goes back with its share of the price": Story(
+        CASHBACK, [(2, 2_00), (1, 40_00)], partly(38_00, "", "ann", "shop")
+    ),
+    "a cashback that stays does not raise the refund above the price of 95.00": Story(
+        CASHBACK, [(1, 100_00)], partly(95_00, "", "ann", "shop")
+    ),
+    "a cashback that is taken back is no refund": Story(CASHBACK, [(2, 5_00)], paid("", "ann", "shop")),
+    "a bonus stays": Story(BONUS, [(2, 40_00)], partly(40_00, "", "ann", "shop") | paid("promo")),
+    "a bonus goes back with its share of the price": Story(
+        BONUS, [(2, 40_00), (1, 4_00)], partly(40_00, "", "ann", "shop") | partly(4_00, "promo")
+    ),
+    "one seller of a cart refunds all": Story(
+        CART,
+        [(2, 2_00), (1, 20_00)],
+        partly(20_00, "", "ann", "s:") | wholly(20_00, "s:1") | paid("s:2") | partly(2_00, "fees"),
+    ),
+    "one seller of a cart refunds, and the other's fee is waived": Story(
+        CART, [(1, 5_00), (4, 30_00)], partly(5_00, "", "ann", "s:1", "s:") | paid("s:2") | partly(30_00, "fees")
+    ),
+    "two buyers of one transaction get 40.00 and 30.00": Story(
+        [*EXACT_TOP_UP, ("ben", "platform", 50_00), ("platform", "shop", 50_00)],
+        [(2, 40_00), (3, 30_00)],
+        partly(70_00, "") | partly(40_00, "ann", "shop") | partly(30_00, "ben", "platform"),
+    ),
+    "points go back with their share of the price": Story(
+        POINTS, [(2, 20), (1, 40_00)], partly(40_00, "", "ann", "shop") | partly(20, "PTS:ann", "PTS:")
+    ),
+    "only the points go back": Story(POINTS, [(2, 50)], paid("", "ann", "shop") | wholly(50, "PTS:ann", "PTS:")),
+    "money that leaves a prefix and enters it again counts once": Story(
+        BETWEEN_WALLETS, [(3, 40_00), (2, 40_00), (1, 40_00)], partly(40_00, "", "w:", "w:ann", "w:ben", "out")
+    ),
+    "a payment that went in a circle goes back": Story(
+        [("ann", "shop", 10_00), ("shop", "ann", 10_00)], [(2, 10_00), (1, 10_00)], wholly(10_00, "", "ann", "shop")
+    ),
+}
+
+
+def open_accounts(bank, *names):
+    bank.add_currency("PTS", exponent=0)
+    bank.submit([legs.open(name, currency=code_of(name), floor=NO_FLOOR) for name in names])
+
+
+def shown(bank, tx_id, name):
+    """Return the state and `refunded` of a line, which a search by its state must find, too."""
+    scope = {"prefix": name} if name.endswith(":") else {"account": name or None}
+    [line] = [line for line in bank.iter_payments(**scope) if line.tx_id == tx_id]
+    for state in "paid", PARTLY, WHOLLY:
+        assert (line in bank.iter_payments(**scope, state=state)) == (state == line.state)
+    return line.state, line.refunded
+
+
+@pytest.mark.parametrize("story", STORIES.values(), ids=STORIES)
+def test_lines_show_what_was_refunded(bank, story):
+    open_accounts(bank, *sorted({name for move in story.moves for name in move[:2]}))
+    bank.submit([legs.transfer(*move, currency=code_of(move[0])) for move in story.moves], tx_id="order")
+    for leg, amount in story.refunds:
+        bank.reverse(f"order#{leg}", amount)
+    assert {name: shown(bank, "order", name) for name in story.lines} == story.lines
+
+
+def test_rebooking_counts_the_refunds_of_its_new_charge(bank):
+    open_accounts(bank, "g:ann", "hotel")
+    bank.transfer("g:ann", "hotel", 90_00, tx_id="old")
+    change = [legs.transfer("hotel", "g:ann", 90_00, reverses="old"), legs.transfer("g:ann", "hotel", 120_00)]
+    bank.submit(change, tx_id="new")
+    names = "", "g:ann", "g:", "hotel"
+    assert {shown(bank, "new", name) for name in names} == {PAID}
+    bank.reverse("new#2", 100_00)
+    assert {shown(bank, "old", name) for name in names} == {(WHOLLY, 90_00)}
+    assert {shown(bank, "new", name) for name in names} == {(PARTLY, 100_00)}
+    assert bank.get_payment("new").amount == 30_00
+
+
+def test_capture_counts_its_refunds_and_not_its_waived_fee(bank):
+    def of_hold():
+        return [(line.state, line.refunded) for line in (bank.get_payment("stay"), bank.get_payment("stay", "ann"))]
+
+    open_accounts(bank, "ann", "hotel", "fees")
+    stay = bank.hold("ann", "hotel", 300_00, tx_id="stay")
+    bank.submit([legs.capture(stay, 240_00), legs.transfer("hotel", "fees", 24_00)], tx_id="bill")
+    bank.reverse("bill#2")
+    assert [shown(bank, "bill", name) for name in ("", "ann", "hotel", "fees")] == [PAID, PAID, PAID, (WHOLLY, 24_00)]
+    assert [line.tx_id for line in bank.iter_payments("hotel", state="captured")] == ["bill"]
+    assert of_hold() == [("captured", 0)] * 2
+    bank.reverse("bill#1", 40_00)
+    assert {shown(bank, "bill", name) for name in ("", "ann", "hotel")} == {(PARTLY, 40_00)}
+    assert of_hold() == [(PARTLY, 40_00)] * 2
