@@ -18,7 +18,7 @@ from bankctl.session.command_context import CommandContext
 from bankd.base.text.money_text import parse_amount
 from bankd.base.text.shell import shell_command
 from bankd.base.text.units import format_money
-from bankd.client import Hold, Prefix, Transaction, Transfer
+from bankd.client import Prefix, Transaction, Transfer
 from bankd.client.toolkit.price import paid_by
 from bankd.client.toolkit.refunds import SEE_GUIDE, Refund
 from bankd.client.toolkit.rows import hidden_waterfall_note
@@ -55,13 +55,13 @@ def reverse(
         if amount is not None:
             unit = _currency_of_amount(context, original, recorded, refund)
             refund = attrs.evolve(refund, amount=read_amount("--amount", amount, parse_amount, unit, command="reverse"))
-        holds = _open_holds(context, original, recorded) if isinstance(recorded, Transaction) else []
+        if isinstance(recorded, Transaction):
+            _refuse_hold(original, recorded)
+        _warn_of_holds(context, original, recorded)
     if not isinstance(recorded, Transaction):
         return send_once(context, tx_id, partial(_send_transfer, context, original, refund.amount, fields))
     send = partial(_send_transaction, context, original, recorded, refund, unit, fields)
-    code = transactions.send_transaction(context, tx_id, send)
-    _warn_of_holds(context, original, holds)
-    return code
+    return transactions.send_transaction(context, tx_id, send)
 
 
 def _find_original(context: CommandContext, original: str, refund: Refund) -> Transfer | Transaction | None:
@@ -98,24 +98,27 @@ def _first_payment(original: str, found: Transaction, refund: Refund) -> Transfe
     return paid[0]
 
 
-def _open_holds(context: CommandContext, original: str, recorded: Transaction) -> list[Hold]:
-    """Return the open holds that a transaction has placed. Raises CommandFailed (usage) if `original` is a hold."""
-    hold_ids = [leg.tx_id for leg in recorded.legs if leg.kind is LegKind.HOLD]
-    if original in hold_ids:
+def _refuse_hold(original: str, recorded: Transaction) -> None:
+    if any(leg.tx_id == original and leg.kind is LegKind.HOLD for leg in recorded.legs):
         show = shell_command("bankctl hold show", original)
         hint = f"end it with bankctl hold release, or reverse one of its captures; see: {show}"
         raise usage(f"{original} is a hold, which moves no money", hint)
-    payment = context.bank.get_payment(original, timeout_s=context.left_s()) if hold_ids else None
-    return [hold for hold in payment.holds.values() if hold.state is HoldState.OPEN] if payment else []
 
 
-def _warn_of_holds(context: CommandContext, original: str, holds: list[Hold]) -> None:
+def _warn_of_holds(context: CommandContext, original: str, recorded: Transfer | Transaction | None) -> None:
+    """Warn of the open holds that the transaction of `original` has placed, because a refund ends none."""
+    if isinstance(recorded, Transaction):
+        may_have_holds = any(leg.kind is LegKind.HOLD for leg in recorded.legs)
+    else:
+        may_have_holds = recorded is not None and recorded.legs > 1
+    payment = context.bank.get_payment(original, timeout_s=context.left_s()) if may_have_holds else None
+    holds = [hold for hold in payment.holds.values() if hold.state is HoldState.OPEN] if payment else []
     for hold in holds[:HOLDS_NAMED_MAX]:
         release = shell_command("bankctl hold release", hold.id)
         held = f"{money_of(hold, hold.held)} of {hold.source} for {hold.target}"
         context.printer.warn(f"the hold {hold.id} stays open, and reserves {held} (to release it: {release})")
     if others := len(holds[HOLDS_NAMED_MAX:]):
-        context.printer.warn(f"{others} more holds of {original} stay open (bankctl hold list shows them)")
+        context.printer.warn(f"{others} more holds stay open (bankctl hold list shows them)")
 
 
 def _send_transfer(

@@ -357,6 +357,7 @@ def test_the_amount_of_a_refund_has_the_decimals_of_its_payer(ask, server):
 
 def test_a_refund_says_that_a_hold_stays_open_and_its_advice_releases_the_hold(ask):
     ask("submit --tx-id stay --leg 'transfer acct1 acct2 1' --leg 'hold acct1 acct2 2'")
+    assert "the hold stay#2 stays open" in ask("reverse 'stay#1' --amount 0.10").err
     ran = ask("reverse stay --amount 0.50 --payer acct1")
     assert (ran.exit, "the hold stay#2 stays open, and reserves 2.00 of acct1 for acct2" in ran.err) == (Exit.OK, True)
     assert ask(ran.err.partition("to release it: bankctl ")[2].removesuffix(")\n")).exit is Exit.OK
