@@ -1,7 +1,7 @@
 """Advise a call in place of a refund that is refused.
 
-A call is named only if it can be planned as things stand. A call with an amount asks for its payer, which only the
-caller knows.
+A call is named only if it can be planned as things stand. The exception is an amount without a payer. Only the caller
+knows the payer, so the advice asks for one, and checks only the total that is left.
 """
 
 import attrs

@@ -24,32 +24,36 @@ def paid_by(payers: Collection[str], charges: Sequence[Transfer]) -> list[Transf
 def incomes_of(payers: Collection[str], charges: Sequence[Transfer]) -> list[Transfer]:
     """Return the legs to the payer that may have brought the money of others. `charges` are in their order."""
     sums = {of_currency.currency: of_currency for of_currency in add_up(charges)}
-    reached, returned, incomes = Counter[str](), Counter[str](), []  # how much of the payer's money, by account
+    reached, returned = Counter[str](), Counter[str]()  # how much of the payer's money, by account
+    from_others, incomes = set[tuple[str, int]](), []
     for leg in charges:
-        if leg.source in payers:
+        giver, of_currency = leg.source, sums[leg.currency]
+        if giver in payers:
             reached[leg.target] += leg.amount
         elif leg.target not in payers:
-            reached[leg.target] += min(leg.amount, reached[leg.source])
+            reached[leg.target] += min(leg.amount, reached[giver])
+            if not reached[giver]:
+                from_others.add((leg.target, leg.amount))
         else:
-            # A clearing account that also got a bonus may be passing that on, and not a part of the price.
-            of_currency = sums[leg.currency]
-            is_mixed = not of_currency.change(leg.source) and of_currency.got[leg.source] > reached[leg.source]
-            if is_mixed or returned[leg.source] + leg.amount > reached[leg.source]:
+            # A platform may be passing a top-up on: it got this very amount, or it has not kept what others gave it.
+            of_others = of_currency.got.get(giver, 0) - reached[giver]
+            may_pass_on = (giver, leg.amount) in from_others or 0 <= of_currency.change(giver) < of_others
+            if may_pass_on or returned[giver] + leg.amount > reached[giver]:
                 incomes.append(leg)
             else:
-                returned[leg.source] += leg.amount
+                returned[giver] += leg.amount
     return incomes
 
 
-def doubt_about(incomes: Sequence[Transfer], selected: Sequence[Transfer]) -> str:
+def doubt_about(payers: Collection[str], incomes: Sequence[Transfer], selected: Sequence[Transfer]) -> str:
     """Say why the `selected` legs cannot go back while the `incomes` stay, or return "" if they can."""
     by_giver = {leg.source: leg for leg in incomes}
     by_currency = {leg.currency: leg for leg in incomes}
-    payees = {leg.target for leg in selected if leg.source not in by_giver}
+    payees = {leg.target for leg in paid_by(payers, selected)}
     for leg in selected:
         if income := by_giver.get(leg.target):
             return _doubt(income, f"leg {leg.leg} may have paid for it")
-        # A leg to a payee of the purchase is a subsidy. A leg to any other account may be the fee of a top-up.
+        # A leg to a payee of the payer is a subsidy. A leg to any other account may be the fee of a top-up.
         if (income := by_giver.get(leg.source)) and leg.target not in payees:
             return _doubt(income, f"leg {leg.leg} may belong to it")
         if income := next((one for code, one in by_currency.items() if code != leg.currency), None):

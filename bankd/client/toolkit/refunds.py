@@ -173,7 +173,7 @@ def select(original: Transaction, refund: Refund) -> Part:
     if any(map(has_moved, original.legs)) and not paid_by(payers, part.paid):
         raise _not_a_payer(part, refund.payer)
     # Without `pro_rata` only the payer's own legs go back, so no income can change their amounts.
-    if refund.pro_rata and (doubt := doubt_about(incomes, part.paid[::-1])):
+    if refund.pro_rata and (doubt := doubt_about(payers, incomes, part.paid[::-1])):
         message = f"the price in {part.name} is unclear, because {doubt}: nothing was sent ({SEE_GUIDE})"
         raise InvalidArgument(refuse("PRICE_UNCLEAR", message, reverses=original.tx_id))
     return part

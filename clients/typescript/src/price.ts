@@ -21,6 +21,7 @@ export function incomesOf<T extends Charge>(payers: ReadonlySet<string>, charges
     got.add(to, amount);
   }
   const [reached, returned] = [new Amounts(), new Amounts()]; // how much of the payer's money
+  const fromOthers = new Set<string>();
   const incomes: T[] = [];
   for (const leg of charges) {
     const { from, to, amount } = leg;
@@ -28,10 +29,12 @@ export function incomesOf<T extends Charge>(payers: ReadonlySet<string>, charges
       reached.add(to, amount);
     } else if (!payers.has(to)) {
       reached.add(to, amount < reached.of(from) ? amount : reached.of(from));
+      if (reached.of(from) === 0n) fromOthers.add(`${amount} ${to}`);
     } else {
-      // A clearing account that also got a bonus may be passing that on, and not a part of the price.
-      const isMixed = got.of(from) === paid.of(from) && got.of(from) > reached.of(from);
-      if (isMixed || returned.of(from) + amount > reached.of(from)) incomes.push(leg);
+      // A platform may be passing a top-up on: it got this very amount, or it has not kept what others gave it.
+      const [kept, ofOthers] = [got.of(from) - paid.of(from), got.of(from) - reached.of(from)];
+      const mayPassOn = fromOthers.has(`${amount} ${from}`) || (kept >= 0n && kept < ofOthers);
+      if (mayPassOn || returned.of(from) + amount > reached.of(from)) incomes.push(leg);
       else returned.add(from, amount);
     }
   }
@@ -39,13 +42,13 @@ export function incomesOf<T extends Charge>(payers: ReadonlySet<string>, charges
 }
 
 /** Why the `selected` legs cannot go back while the `incomes` stay. */
-export function doubtAbout(incomes: readonly Charge[], selected: readonly Charge[]): string | undefined {
+export function doubtAbout(payers: ReadonlySet<string>, incomes: readonly Charge[], selected: readonly Charge[]): string | undefined {
   const byGiver = new Map(incomes.map((leg) => [leg.from, leg]));
-  const payees = new Set(selected.filter(({ from }) => !byGiver.has(from)).map(({ to }) => to));
+  const payees = new Set(paidBy(payers, selected).map(({ to }) => to));
   const doubt = (income: Charge, why: string) => `${income.to} got money from ${income.from} in leg ${income.leg}, and ${why}`;
   for (const { from, to, currency, leg } of selected) {
     if (byGiver.has(to)) return doubt(byGiver.get(to)!, `leg ${leg} may have paid for it`);
-    // A leg to a payee of the purchase is a subsidy. A leg to any other account may be the fee of a top-up.
+    // A leg to a payee of the payer is a subsidy. A leg to any other account may be the fee of a top-up.
     if (byGiver.has(from) && !payees.has(to)) return doubt(byGiver.get(from)!, `leg ${leg} may belong to it`);
     const foreign = incomes.find((income) => income.currency !== currency);
     if (foreign) return doubt(foreign, `leg ${leg}, in another currency, may have been exchanged for it`);

@@ -161,7 +161,7 @@ function select(original: RecordedTransaction, refund: RefundOptions): Part {
     throw invalid('NOT_A_PAYER', `the payer paid nothing${seen} in ${part.name}, so nothing was sent`, { reverses: original.txId });
   }
   // Without `proRata` only the payer's own legs go back, so no income can change their amounts.
-  const doubt = refund.proRata && doubtAbout(incomes, [...part.paid].reverse());
+  const doubt = refund.proRata && doubtAbout(payers, incomes, [...part.paid].reverse());
   if (!doubt) return part;
   throw invalid('PRICE_UNCLEAR', `the price in ${part.name} is unclear, because ${doubt}: nothing was sent (${SEE_GUIDE})`, { reverses: original.txId });
 }

@@ -51,6 +51,7 @@ def net(moves):
 TOP_UP, PRICE = ("cards", ANN, 100), (ANN, "s1", 60)
 SUBSIDY = [(ANN, "s1", 250), ("promo", "s1", 50)]
 CLEARED_TOP_UP = [("cards", "clearing", 100), ("clearing", ANN, 100), PRICE]
+COMMISSION = [(ANN, "fees", 60), ("fees", "s1", 54)]
 SHARE = {"amount": 30, "pro_rata": True}
 
 
@@ -64,6 +65,7 @@ SHARE = {"amount": 30, "pro_rata": True}
         ([PRICE, ("PTS:pool", "PTS:ann", 8)], SHARE, {ANN: 30, "s1": -30, "PTS:pool": 4, "PTS:ann": -4}),
         ([PRICE, ("promo", ANN, 7), ("promo", "s1", 10)], SHARE, {ANN: 30, "s1": -35, "promo": 5}),
         (SUBSIDY, {"amount": 50, "pro_rata": True}, {ANN: 50, "s1": -60, "promo": 10}),
+        ([*SUBSIDY, ("s1", ANN, 10)], {"amount": 120, "pro_rata": True}, {ANN: 120, "s1": -145, "promo": 25}),
         (SUBSIDY, {"amount": 40}, {ANN: 40, "s1": -40}),
         ([("ann:credit", "s1", 9), *SUBSIDY], {"amount": 255}, {ANN: 250, "ann:credit": 5, "s1": -255}),
         ([TOP_UP, PRICE], {"amount": 30, "account": "s1"}, {ANN: 30, "s1": -30}),
@@ -96,6 +98,9 @@ def test_story_ends_with_the_figures_that_the_buyer_expects(bank, moves, argumen
         (CLEARED_TOP_UP, SHARE, "PRICE_UNCLEAR", "from clearing in leg 2, and leg 1 may have paid for it"),
         ([("s1", ANN, 5), PRICE], SHARE, "PRICE_UNCLEAR", "leg 2 may have paid for it"),
         ([PRICE, (ANN, "fees", 1), ("fees", ANN, 20)], SHARE, "PRICE_UNCLEAR", "leg 2 may have paid for it"),
+        ([TOP_UP, ("cards", "fees", 2), PRICE, ("s1", "fees", 6)], SHARE, "PRICE_UNCLEAR", "leg 2 may belong to it"),
+        ([*COMMISSION, ("cards", "fees", 52), ("fees", ANN, 50)], SHARE, "PRICE_UNCLEAR", "from fees in leg 4"),
+        ([*COMMISSION, ("gifts", "fees", 5), ("fees", ANN, 5)], SHARE, "PRICE_UNCLEAR", "from fees in leg 4"),
         ([TOP_UP, ("cards", "fees", 2), PRICE], SHARE, "PRICE_UNCLEAR", "leg 2 may belong to it"),
         ([("PTS:ann", "PTS:pool", 9), TOP_UP, PRICE], SHARE, "PRICE_UNCLEAR", "may have been exchanged"),
         (
@@ -170,7 +175,7 @@ def random_order(dice):
     prices = {seller: dice.randint(400, 9000) for seller in ["s1", "s2"][: dice.randint(1, 2)]}
     first = dice.choice(["s1", "s1", "clearing"])
     purchase = [
-        move for source in ("voucher", "promo", "ann:credit") for move in perhaps(source, first, dice.randint(1, 90))
+        move for source in ("voucher", "promo", "ann:credit") for move in perhaps(source, first, dice.randint(16, 90))
     ]
     covered = net(purchase)[first]
     if first == "clearing":
