@@ -98,6 +98,7 @@ nav:
       - bankctl: docs/reference/bankctl.md
       - bankd: docs/reference/bankd.md
       - Configuration: docs/reference/configuration.md
+      - Payment files: docs/reference/payment-files.md
       - File formats: docs/reference/formats.md
       - Performance: docs/reference/performance.md
       - Changelog: CHANGELOG.md
