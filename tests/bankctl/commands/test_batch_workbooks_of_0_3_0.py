@@ -94,9 +94,9 @@ def test_file_that_was_sent_with_other_columns_is_refused(ask, bank, then, now):
 
 def test_edited_row_with_a_recorded_id_is_a_conflict_and_a_new_row_loses_its_escape(ask, bank):
     ask("batch - --format csv", stdin=csv_of(with_column("tx_id", "a_x000D_")))
-    rows = [[*HEADER, "tx_id"], ["acct1", "acct2", "5.00", "a_x000D_"], [*ROW, "b_x000D_"]]
+    rows = [[*HEADER, "tx_id"], ["acct1", "acct2", "5.00", "a_x000D_"], ["acct1", "acct2", "2.00", "b_x000D_"]]
     assert ask("batch -", stdin=workbook(rows)).exit is Exit.ID_CONFLICT
-    assert (bank.get_balance("acct2").balance, bank.get_transfer_status("b").amount) == (200, 100)
+    assert (bank.get_balance("acct2").balance, bank.get_transfer_status("b").amount) == (300, 200)
 
 
 def test_shared_text_lost_every_escape_of_an_underscore(ask, bank):

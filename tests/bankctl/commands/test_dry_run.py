@@ -17,7 +17,7 @@ acct1,acct2,10.00,,
 acct2,acct1,11.00,,from row 4
 acct2,acct1,99.00,,
 acct1,nobody,1.00,,
-acct1,acct2,1.00,refused,
+acct1,acct2,1.50,refused,
 """
 
 
@@ -48,7 +48,7 @@ def test_each_row_says_what_would_happen_and_why(ask):
         "5  acct2 -> acct1  11.00  would be committed",
         "6  acct2 -> acct1  99.00  would be refused: insufficient funds (acct2 had 1.00)",
         "7  acct1 -> nobody  1.00  would be refused: invalid account (nobody did not exist)",
-        "8  acct1 -> acct2  1.00  would be an id conflict (recorded with another amount)",
+        "8  acct1 -> acct2  1.50  would be an id conflict (recorded with another amount)",
     ]
     assert ran.lines[0] == "dry run as of index 6: nothing is sent"
     assert "8 rows: 1 already paid, 3 would be an id conflict, 2 would be committed" in ran.err
