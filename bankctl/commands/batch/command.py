@@ -33,7 +33,7 @@ from bankctl.batch.source.table import Source
 from bankctl.batch.source.versions import FileVersions
 from bankctl.batch.tally import NOT_SENT, Tally
 from bankctl.commands.batch import dry_run as dry
-from bankctl.errors import CommandFailed, Reached, usage
+from bankctl.errors import OutOfTime, Reached, usage
 from bankctl.ledger.lookups import Lookups
 from bankctl.parsing.slips import warn_of_value_dates
 from bankctl.printing.output import Listing, Printer
@@ -189,10 +189,11 @@ def prepare(
 
     Raises:
       BatchInvalid: the file cannot be sent.
+      CommandFailed: a flag is wrong, such as the folder of --data, so another try would not help.
     """
     try:
         return Prepared(plan_with(Lookups(context)), context.last_index() if payments else 0)
-    except (BankError, CommandFailed) as error:  # CommandFailed means that the time is up
+    except (BankError, OutOfTime) as error:
         if any(row.names_other_currency for row in payments):
             context.reached = Reached("nothing was sent", how_to_go_on(run, context.id_prefix))
             raise

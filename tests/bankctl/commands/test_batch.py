@@ -17,6 +17,7 @@ from bankd.core.versions import REVERSALS_SINCE
 from bankd.errors import Code, Exit, Refusal
 from bankd.types import AccountId, TxId
 from tests import ROOT
+from tests.bankctl.harness import bankctl
 from tests.client.fake_server import Answer, DropAfter, NeverAnswer, Refuse
 
 GOOD = b"from,to,amount,tx_id\nacct1,acct2,2.00,\nacct1,acct2,3.00,own\n"
@@ -238,6 +239,12 @@ def test_a_file_beyond_the_limit_is_refused_before_it_is_read_to_its_end(ask, tm
 def test_a_file_that_cannot_be_read_is_a_usage_error(ask, tmp_path):
     assert "No such file" in ask(f"batch {tmp_path}/none.csv").err
     assert "add --format" in ask("batch -").err
+
+
+def test_a_missing_folder_is_named(tmp_path):
+    ran = bankctl("--data", f"{tmp_path}/bnak", "batch", "-", "--format", "csv", stdin=GOOD)
+    assert (ran.exit, ran.out) == (Exit.USAGE, "")
+    assert ran.err.startswith(f"error: USAGE: there is no folder {tmp_path}/bnak (correct --data")
 
 
 def many_rows(count):
