@@ -35,7 +35,7 @@ PLURALS: Final = {"reverses": "reversals", "value_date": "value dates", "labels"
 SENT_BEFORE: Final = (
     "this file was sent before, and an edited file pays all its rows again: send corrected rows in a file of their own"
 )
-PAY_AGAIN: Final = "to pay it again, name a new run with --run NAME"
+NEW_OR_CORRECTED: Final = "for a correction, send only the unpaid rows; only new payments get a new --batch-id"
 
 
 class Difference(Enum):
@@ -288,5 +288,5 @@ def refuse_as_forgotten(payments: Sequence[Payment], columns: Sequence[str]) -> 
 
 def refuse(payments: Sequence[Payment], columns: Sequence[str], how: str, go_on: str) -> NoReturn:
     first = payments[first_without_id(payments) or 0]
-    sentence = f"{columns[0]}: this file was sent before {how} (to go on with it, {go_on}; {PAY_AGAIN})"
+    sentence = f"{columns[0]}: this file was sent before {how} (to go on with it, {go_on}; {NEW_OR_CORRECTED})"
     raise BatchInvalid([Fault(first.line, sentence)])

@@ -46,10 +46,15 @@ Amounts have the decimals of their accounts' currency, and may have its sign or 
 {"from":"a","to":"b","amount":1250}. In Parquet, whole numbers and floats need --units, and accounts and ids must be
 text. No amount is rounded, so a float with more than 15 digits is refused.
 
-An id moves money once. So the same file can be sent again after a crash: it continues, and nothing is paid twice. A
-row without an id gets one that is computed from all payments of the file, from --run and from --id-prefix. These two
-flags may have 75 bytes together. **A file without ids pays all its rows again if you edit it, or change one of these
-flags.** Only a file that was begun without a prefix keeps its ids when you add one.
+Name each file with --batch-id, which needs cluster version 7. If a dry run refuses any row, nothing is sent, and you
+can correct the file. Otherwise the bank records the list under that id. From then on the same list continues where it
+stopped, and any other list is refused. Under a new id, rows without a tx_id are new payments, however equal they are.
+So to correct a file that was sent, send only its unpaid rows under a new id.
+
+A row without an id gets one that is computed from all payments of the file, from --batch-id or --run, and from
+--id-prefix. The name and the prefix may have 75 bytes together. **Without --batch-id, a file without ids pays all its
+rows again if you edit it. It also does if you change one of these flags.** Only a file that was begun without a prefix
+keeps its ids when you add one.
 
 Rows with the accounts and the amount of a payment of the last 40 days get a warning. A file that was plainly paid
 before is refused. This check reads about 3,000 payments, or three for every ten rows of a larger file. It may go on
@@ -123,12 +128,13 @@ BATCH: Final = Command(
     ("batch",),
     "send the transfers of a file",
     "bankctl.commands.batch.command:batch",
-    ("batch payments.csv --confirm", "batch payments.txt --format jsonl -o csv"),
+    ("batch pay.csv --batch-id pay-2026-11 --confirm", "batch pay.txt --batch-id rent-12 --format jsonl -o csv"),
     (FILE,),
     (
         *FILE_FLAGS,
         Flag("--from", "the account that pays, for a file without the column from", "ACCOUNT"),
-        Flag("--run", "pay a file without ids again, once for each name", "NAME", parse_run),
+        Flag("--batch-id", "idempotency key of the whole file: it pays one list of payments, once", "ID", parse_run),
+        Flag("--run", "pay a file without ids again, once for each name; --batch-id is safer", "NAME", parse_run),
         *CONFIRMING,
         Flag(
             "--expect-total",

@@ -134,6 +134,15 @@ class Lookups:
         """Those of the ids that are on record. `at_least`: as of this index or later."""
         return self._ask_each("get_transfer_status", tx_ids, at_least=at_least)
 
+    def rows(self, tx_ids: Collection[str]) -> Mapping[str, Sequence[Transfer]]:
+        """For each of the ids that is on record, its transfer or the legs of its transaction, of any kind."""
+        try:
+            return {id_: found.legs for id_, found in self._ask_each("get_transaction", tx_ids, at_least=None).items()}
+        except BankError as error:
+            if error.reason != "PROGRAM_TOO_OLD":
+                raise
+            return {id_: [found] for id_, found in self.transfers(tx_ids).items()}  # it has no transactions
+
     def payment(self, tx_id: str) -> Transfer | None:
         """The transfer or the capture with this id. None also if the id is that of a row of another kind."""
         with suppress(NotATransfer):

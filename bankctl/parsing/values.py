@@ -105,10 +105,11 @@ def url_settings(text: str) -> dict[str, str]:
 
 
 def parse_run(text: str) -> str:
-    """The name of a run as a part of ids: "February 2026" is february-2026, so that no spelling pays twice."""
+    """A run or a batch id as a part of ids: "February 2026" is february-2026, so that no spelling pays twice."""
     name = re.sub(r"[\s_-]+", "-", normalize("NFC", text).casefold()).strip("-")
     if not re.fullmatch(r"[\w.-]+", name) or len(name.encode()) > RUN_BYTES_MAX:
-        raise ValueError(f"{text!r} is not a name for a run: use letters and digits, as in february-2026")
+        allowed = f"up to {RUN_BYTES_MAX} bytes of letters, digits, points and hyphens"
+        raise ValueError(f"{text!r} is not a name for a run or a batch: use {allowed}, as in february-2026")
     return name
 
 

@@ -288,6 +288,7 @@ EFFECTS = {
     "reverse --label job=7 [--until 2023-11-01]": "no payment",
     f"reverse --label job=7 --until 2023-11-15 {TOKYO}": "no payment",
     "batch pay.txt [--format csv]": "1 committed",
+    "batch pay.csv [--batch-id may]": "id batch-may-",
     "batch pay.csv [--run may]": "id batch-may-",
     "batch old.csv [--encoding cp1252]": "memo café",
     "batch memo.csv [--ignore memo]": "memo rent",

@@ -71,6 +71,7 @@ def understood(line, **environ):
                 "keep_forced": False,
                 "timezone": UTC,
                 "expect_total": (),
+                "batch_id": None,
                 "run": None,
                 "encoding": None,
                 "ignore": (),

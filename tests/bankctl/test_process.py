@@ -88,7 +88,7 @@ def test_ctrl_c_in_a_batch_tells_of_every_row(server, tmp_path):
     file = os.path.join(tmp_path, "rows.csv")
     with open(file, "w") as rows:
         rows.write("from,to,amount,tx_id\nacct1,acct2,0.01,t1\nacct1,acct2,0.01,t2\n")
-    code, out, err = interrupted(server, "batch", file, answered=5)  # what it asks before it sends
+    code, out, err = interrupted(server, "batch", file, answered=6)  # what it asks before it sends
     assert code == 130
     assert [line.split("  ")[3] for line in out.splitlines()] == ["OUTCOME_UNKNOWN", "OUTCOME_UNKNOWN"]
     assert err.splitlines()[-1].startswith("error: OUTCOME_UNKNOWN: ")

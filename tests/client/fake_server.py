@@ -201,6 +201,7 @@ class FakeServer:
         self.greets = True  # off: connections are accepted and never greeted
         self.tls = None  # with one it speaks TLS alone, by the ssl module's own sockets
         self.names_leader = True  # off: its greeting says nothing about who leads
+        self.before_writes = deque()  # one is called before each write, and may `script` what happens to it
         self._script = deque()
         self._lock = Lock()
         self._tls_lock = Lock()
@@ -370,6 +371,8 @@ class FakeServer:
 
     def _request(self, connection, frame, output):
         request = decode_request(frame.method, frame.body, Versions(self.accepts, CLUSTER_VERSION_NEWEST))
+        if isinstance(request, Write) and self.before_writes:
+            self.before_writes.popleft()()
         with self._lock:
             step = self._script.popleft() if self._script else Answer()
             self._note(frame, request)

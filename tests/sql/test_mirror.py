@@ -34,6 +34,7 @@ def trade(bank):
     bank.clock.advance(timedelta(hours=2))
     bank.capture(hold, 4, beyond_hold=True)
     bank.reverse("part", 3)
+    bank.submit([legs.check("ann", balance_min=NO_FLOOR)], tx_id="batch-id:nov")  # how bankctl records a batch
     bank.create_account("dee", initial_balance=5)
 
 

@@ -57,10 +57,10 @@ def secured_url(tmp_path_factory):
 
 
 @contextmanager
-def secured_node(folder):
-    """A node that needs one of TOKENS."""
+def secured_node(folder, more_callers=""):
+    """A node that needs one of TOKENS. `more_callers` is added to its file of callers."""
     callers = [f'[{name}]\n{rights}\ntoken = "{hash_token(TOKENS[name])}"\n' for name, rights in CALLERS.items()]
-    (folder / "tokens.toml").write_text("".join(callers))
+    (folder / "tokens.toml").write_text("".join(callers) + more_callers)
     files = Certificates(folder).issue(node("n1"))
     settings = {
         "auth": f'tokens = "{folder / "tokens.toml"}"',

@@ -1,4 +1,5 @@
 """Catch payments that the sender of a file did not intend, before anything is sent.
 
-`checks` has the refusals and warnings, and `summary` what a person confirms. Neither changes an id.
+`checks` has the refusals and warnings, and `summary` what a person confirms. `batch_id` ties a name to one list of
+payments. None of them changes the id of a row.
 """

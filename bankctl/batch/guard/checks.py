@@ -10,12 +10,15 @@ from typing import Final
 import attrs
 
 from bankctl.batch.amounts import Amounts
+from bankctl.batch.guard.batch_id import other_list
 from bankctl.batch.guard.lookalikes import Lookalikes
+from bankctl.batch.guard.moved_ids import refuse_moved_ids
 from bankctl.batch.guard.recent import DAYS, LIMIT_S, Recent
 from bankctl.batch.guard.summary import money, totals_of
 from bankctl.batch.layout import words
 from bankctl.batch.plan import Plan
 from bankctl.batch.report import DAY_CHARS
+from bankctl.batch.sent_before import NEW_OR_CORRECTED
 from bankctl.batch.tally import rows_in_words
 from bankctl.errors import CommandFailed, Failure, usage
 from bankctl.ledger.lookups import Lookups
@@ -38,7 +41,8 @@ class BatchOptions:
 
     rows: int | None
     totals: Sequence[str]
-    run: str | None
+    run: str | None  # of --run or --batch-id
+    batch_id: str | None
     refuses_lookalikes: bool
     allows_lookalikes: bool
     confirms: bool
@@ -69,11 +73,16 @@ def check(context: CommandContext, plan: Plan, options: BatchOptions, index: int
         return Verdict(refusal=refusal("NOT_AS_EXPECTED", "; ".join(differences), "check the file"))
     if not plan.requests:
         return Verdict()
+    # With a batch id the whole file has a dry run, and this check follows only if that finds a conflict.
+    if not options.batch_id and (moved := refuse_moved_ids(context, plan, index)):
+        return Verdict(refusal=moved)
     is_strict = options.refuses_lookalikes and not options.allows_lookalikes
     recent, ledger = Recent(context, plan.requests, index), Lookups(context, at_least=index)
     can_wait = options.confirms or len(plan.requests) < MANY_ROWS
     recent.search(LIMIT_S if is_strict else PATIENCE_S if can_wait else 0.0)
     found = Lookalikes(plan, recent.found, ledger.payment)
+    if options.batch_id and (other := found.find_other_list(options.batch_id)) is not None:
+        raise other_list(options.batch_id, other.time_ns)
     warnings = [*filter(None, [describe(found), describe_unchecked(plan, found, recent, was_thorough=is_strict)])]
     details = [
         f"line {row.payment.line} looks like {row.twins[0].tx_id} of {rfc3339(row.twins[0].time_ns)[:DAY_CHARS]}"
@@ -126,7 +135,10 @@ def describe(found: Lookalikes) -> str | None:
     ids = [one.tx_id for one in found.payments[:SHOWN_MAX]]
     ids += [f"{more} more (-v lists the rows)"] if (more := len(found.payments) - len(ids)) else []
     count = f"{len(found.rows)} of {rows_in_words(len(found.row_ids))} {'looks' if len(found.rows) == 1 else 'look'}"
-    return f"{count} like payments that were made {when}, with the same accounts and amounts, under {words(ids)}"
+    return (
+        f"{count} like payments that were made {when}, with the same accounts and amounts, under {words(ids)} "
+        f"({NEW_OR_CORRECTED})"
+    )
 
 
 def describe_unchecked(plan: Plan, found: Lookalikes, recent: Recent, *, was_thorough: bool) -> str | None:
@@ -147,11 +159,11 @@ def refuse_paid_file(found: Lookalikes, run: str | None) -> CommandFailed | None
     if pair := found.find_respelled():
         row, twin = pair
         why = f"the id {row.row_id} in line {row.payment.line} was written {twin.tx_id} then"
-        advice = "to continue it, write its ids as they were"
+        advice = "to continue it, write its ids as they were; for a correction, send only the unpaid rows"
     elif pair := found.find_repeated_file(run):
         row, twin = pair
         why = f"it repeats all payments of an earlier file, and line {row.payment.line} has the value date of {twin.tx_id}"  # noqa: E501
-        advice = "send only rows that were never paid, in a file of their own"
+        advice = NEW_OR_CORRECTED
     else:
         return None
     day = rfc3339(twin.time_ns)[:DAY_CHARS]

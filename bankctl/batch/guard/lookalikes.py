@@ -100,9 +100,18 @@ class Lookalikes:
             return None
         return next((found for file, found in files.items() if self._repeats(file)), None)
 
+    def find_other_list(self, run: str) -> Transfer | None:
+        """Return a payment between two accounts of a row that another file made under this name. Raises BankError.
+
+        `--run` records no list. So only the ids of its payments show that a file was edited after it was begun.
+        """
+        pairs = {(row.source, row.target) for row in self._plan.requests}
+        other = next((one for one in self._others if (one.source, one.target) in pairs and run_of(one) == run), None)
+        return None if other is None or self._is_begun() else other
+
     def _is_begun(self) -> bool:
         computed = [row_id for row_id, row in zip(self.row_ids, self._plan.payments, strict=True) if not row.tx_id]
-        return not self._recent.keys().isdisjoint(computed) or self._ask(computed[0]) is not None
+        return not self._recent.keys().isdisjoint(computed) or any(self._ask(one) is not None for one in computed[:1])
 
     @cached_property
     def _own_keys(self) -> Counter[Key]:

@@ -1,11 +1,12 @@
 """`batch`: many transfers from a file, one result line each.
 
 All rows are checked first. Then the ledger is asked what the `plan` must know, the `guard` checks the file as a whole,
-and the rows are sent. Sending the same file again continues where it stopped, because every row keeps its id. The exit
-code is that of the worst row.
+and the rows are sent. With a new `--batch-id`, every row must pass a dry run, and the list is recorded before its first
+row. Sending the same file again continues where it stopped, because every row keeps its id. The exit code is that of
+the worst row.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from datetime import UTC, date, datetime, tzinfo
 from functools import partial
@@ -13,9 +14,10 @@ from typing import Unpack
 
 import attrs
 
-from bankctl.batch.computed_ids import HASHED, NAMES_BYTES_MAX
+from bankctl.batch.computed_ids import HASHED, NAMES_BYTES_MAX, needs_ids
 from bankctl.batch.copying import date_by_times, days_warning, force_again, force_warning
 from bankctl.batch.currencies import check_shown_signs
+from bankctl.batch.guard.batch_id import UNPAID_ALONE, is_recorded, record
 from bankctl.batch.guard.checks import BatchOptions, check
 from bankctl.batch.layout import BatchInvalid
 from bankctl.batch.ledger import EitherPrefix
@@ -27,7 +29,7 @@ from bankctl.batch.plan import Plan, make_plan, unchecked_plan
 from bankctl.batch.recorded import capture_warning, check_expired, split_warning
 from bankctl.batch.report import COLUMNS, DAY_CHARS, line_of
 from bankctl.batch.sender import Prepared, Sending
-from bankctl.batch.sent_before import refuse_ignored_columns
+from bankctl.batch.sent_before import NEW_OR_CORRECTED, refuse_ignored_columns
 from bankctl.batch.source.loading import FileFlags, read_versions, refuse_file
 from bankctl.batch.source.table import Source
 from bankctl.batch.source.versions import FileVersions
@@ -41,7 +43,7 @@ from bankctl.session.command_context import CommandContext
 from bankctl.session.confirmation import wants_confirmation
 from bankd.base.text.shell import shell_word
 from bankd.base.text.times import rfc3339
-from bankd.errors import BankError, Exit, Unavailable
+from bankd.errors import BankError, Code, Exit, NotAllowed, Refusal, Unavailable
 from bankd.types import ReadMode
 
 
@@ -50,6 +52,7 @@ def batch(
     *,
     file: str,
     from_: str | None,
+    batch_id: str | None,
     run: str | None,
     expect_rows: int | None,
     expect_total: Sequence[str],
@@ -65,6 +68,7 @@ def batch(
     read: ReadMode,
     **flags: Unpack[FileFlags],
 ) -> Exit:
+    run = choose_run(context, run, batch_id)
     readings = read_versions(context, file, PAYMENTS, flags, {"from": from_} if from_ else None)
 
     def plan_with(ledger: Lookups) -> Plan:
@@ -81,12 +85,7 @@ def batch(
         payments = read_batch(source)
         if faults := source.format_faults:
             check_payment_formats(faults, payments, run, Lookups(context), context.id_prefix, context.printer.warn)
-        for sentence in source.ignored_options(PAYMENTS):
-            context.printer.warn(sentence)
-        if "transaction" not in flags["ignore"] and (warning := split_warning(payments)):
-            context.printer.warn(warning)
-        if warning := capture_warning(payments):
-            context.printer.warn(warning)
+        warn_of_reading(context.printer, source, payments, flags["ignore"])
         copying = {"--force-expired": force_expired, "--keep-forced": keep_forced, "--keep-dates": keep_dates}
         if payments and payments[0].is_recorded:
             keep_or_warn(context.printer, payments, timezone, keep_dates=keep_dates, keep_forced=keep_forced)
@@ -94,36 +93,82 @@ def batch(
             raise usage(f"{given[0]} is for copying an export, and {file} is none", "leave it out")
         days = {payment.value_date for payment in payments if payment.value_date}
         warn_of_value_dates(context.printer, map(date.fromisoformat, days))
-        if run:
-            check_run(context, file, payments, run)
+        if run and not batch_id and payments and not needs_ids(payments):
+            raise usage(f"every row of {file} has an id, so --run changes nothing", "to pay again, write new ids")
         if dry_run:
             as_of = dry.choose_index(context, read) if payments else dry.AsOf(0, read)
             # Not linearizable reads, which need a quorum: any node that has applied the index can answer.
             plan = plan_with(Lookups(context, at_least=as_of.index))
         else:
-            prepared = prepare(context, plan_with, payments, run)
+            prepared = prepare(context, plan_with, payments, run, batch_id)
     except BatchInvalid as error:
         raise refuse_file(context, file, error) from None
     confirms = not dry_run and wants_confirmation(context, confirm=confirm, yes=yes)
-    options = BatchOptions(expect_rows, expect_total, run, refuse_lookalikes, allow_lookalikes, confirms)
+    options = BatchOptions(expect_rows, expect_total, run, batch_id, refuse_lookalikes, allow_lookalikes, confirms)
     if dry_run:
-        return dry.dry_run(context, source, plan, as_of, check(context, plan, options, as_of.index))
+        return rehearse(context, file, source, plan, options, as_of)
     if prepared.failure is None:
-        verdict = check(context, prepared.plan, options, prepared.last_index)
-        verdict.warn(context)
-        verdict.enforce()
+        admit(context, file, source, prepared.plan, options, prepared.last_index)
         if confirms:
-            dry.confirm_batch(context, source, prepared.plan, prepared.last_index)
             prepared = attrs.evolve(prepared, last_index=context.last_index())  # A colleague may have sent it since.
-    return send(context, file, prepared, run)
+    return send(context, file, prepared, options)
 
 
-def check_run(context: CommandContext, file: str, payments: Sequence[Payment], run: str) -> None:
-    """Refuse a --run that would change no id, or make the ids too long."""
-    if payments and all(payment.tx_id for payment in payments):
-        raise usage(f"every row of {file} has an id, so --run changes nothing", "to pay again, write new ids")
-    if len(f"{context.id_prefix}{run}".encode()) > NAMES_BYTES_MAX:
-        raise usage(f"the id prefix and --run together may have {NAMES_BYTES_MAX} bytes", "choose a shorter run")
+def choose_run(context: CommandContext, run: str | None, batch_id: str | None) -> str | None:
+    """Return the name that computed ids get. Both flags give the same ids, so --batch-id continues a --run."""
+    if run and batch_id:
+        raise usage("--batch-id also names the run", "leave --run out; to continue a run, give its name to --batch-id")
+    name, flag = (batch_id, "--batch-id") if batch_id else (run, "--run")
+    if name and len(f"{context.id_prefix}{name}".encode()) > NAMES_BYTES_MAX:
+        raise usage(f"the id prefix and {flag} together may have {NAMES_BYTES_MAX} bytes", "choose a shorter name")
+    return name
+
+
+def rehearse(
+    context: CommandContext, file: str, source: Source, plan: Plan, options: BatchOptions, as_of: dry.AsOf
+) -> Exit:
+    """Print a dry run, and return or raise what the batch would end with."""
+    is_new = options.batch_id and not is_recorded(context, plan, options.batch_id, as_of.index)
+    verdict = check(context, plan, options, as_of.index)
+    decided = dry.decide(context, plan, as_of.index)
+    code = dry.show(context, source, plan, as_of, decided, verdict)
+    if is_new:
+        dry.require_every_row(context, file, plan, decided)
+    return code
+
+
+def admit(context: CommandContext, file: str, source: Source, plan: Plan, options: BatchOptions, index: int) -> None:
+    """Return if the rows may be sent. A new batch id is recorded last, so that every refusal leaves it free.
+
+    A batch that is recorded goes on whatever its rows will meet, because its file can no longer be corrected.
+    """
+    name = options.batch_id
+    new_name = name if name and not is_recorded(context, plan, name, None) else None
+    verdict = check(context, plan, options, index)
+    verdict.warn(context)
+    verdict.enforce()
+    if not (new_name or options.confirms):
+        return
+    decided = dry.decide(context, plan, index)
+    if new_name:
+        dry.require_every_row(context, file, plan, decided)
+        if decided.denied:  # The caller might be allowed to record the list, and then not to pay it.
+            raise NotAllowed(
+                Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", f"this caller may not pay all rows of {file}")
+            )
+    if options.confirms:
+        dry.confirm_batch(context, source, plan, index, decided)
+    if new_name:
+        record(context, plan, new_name, decided, how_to_go_on(None, context.id_prefix, new_name))
+
+
+def warn_of_reading(printer: Printer, source: Source, payments: Sequence[Payment], ignored: Collection[str]) -> None:
+    for sentence in source.ignored_options(PAYMENTS):
+        printer.warn(sentence)
+    if "transaction" not in ignored and (warning := split_warning(payments)):
+        printer.warn(warning)
+    if warning := capture_warning(payments):
+        printer.warn(warning)
 
 
 def keep_or_warn(
@@ -151,9 +196,9 @@ def choose_reading(context: CommandContext, readings: FileVersions, run: str | N
     return choose_payments_reading(readings, read_batch, run, ledger, context.id_prefix, context.printer.warn)
 
 
-def send(context: CommandContext, file: str, prepared: Prepared, run: str | None) -> Exit:
-    plan = prepared.plan
-    tally = Tally(context, file, plan.step_count, how_to_go_on(run, context.id_prefix), size=plan.size)
+def send(context: CommandContext, file: str, prepared: Prepared, options: BatchOptions) -> Exit:
+    plan, go_on = prepared.plan, how_to_go_on(options.run, context.id_prefix, options.batch_id)
+    tally = Tally(context, file, plan.step_count, go_on, size=plan.size)
     sending = Sending(context, prepared, tally)
     line = partial(line_of, context.printer)
     context.printer.listing(Listing("rows", COLUMNS, sending.results(), line, is_wide=plan.is_wide))
@@ -162,8 +207,9 @@ def send(context: CommandContext, file: str, prepared: Prepared, run: str | None
         context.printer.note(note)
     if code is Exit.ID_CONFLICT:
         how = "see bankctl status ID; if that payment was refused or is another one, send the row alone with a new id"
+        how += ", under a new --batch-id" if options.batch_id else ""
         context.printer.note(f"note: a row was not paid now, because its id was used with other fields ({how})")
-    advise(context.printer, sending, plan.payments)
+    advise(context.printer, sending, plan.payments, options.batch_id)
     return code
 
 
@@ -180,7 +226,11 @@ def with_ignored(source: Source) -> dict[tuple[str, ...], list[Payment]]:
 
 
 def prepare(
-    context: CommandContext, plan_with: Callable[[Lookups], Plan], payments: Sequence[Payment], run: str | None
+    context: CommandContext,
+    plan_with: Callable[[Lookups], Plan],
+    payments: Sequence[Payment],
+    run: str | None,
+    batch_id: str | None,
 ) -> Prepared:
     """Ask the ledger what must be known before the first row is sent.
 
@@ -195,7 +245,7 @@ def prepare(
         return Prepared(plan_with(Lookups(context)), context.last_index() if payments else 0)
     except (BankError, OutOfTime) as error:
         if any(row.names_other_currency for row in payments):
-            context.reached = Reached("nothing was sent", how_to_go_on(run, context.id_prefix))
+            context.reached = Reached("nothing was sent", how_to_go_on(run, context.id_prefix, batch_id))
             raise
         if not any(row.currency.code for row in payments):
             context.printer.warn(
@@ -205,32 +255,38 @@ def prepare(
         return Prepared(plan, 0, error if isinstance(error, BankError) else Unavailable(NOT_SENT))
 
 
-def how_to_go_on(run: str | None, id_prefix: str) -> str:
-    """Say how to continue. The run's name and the id prefix must be repeated, or the file would be paid again."""
-    flags = " and ".join(filter(None, [run and f"--run {shell_word(run)}", id_prefix and "the same id prefix"]))
+def how_to_go_on(run: str | None, id_prefix: str, batch_id: str | None = None) -> str:
+    """Say how to continue. The name and the id prefix must be repeated, or the file would be paid again."""
+    name = f"--batch-id {shell_word(batch_id)}" if batch_id else run and f"--run {shell_word(run)}"
+    flags = " and ".join(filter(None, [name, id_prefix and "the same id prefix"]))
     return f"send the same file again{f' with {flags}' if flags else ''}: no row takes effect twice"
 
 
-def advise(printer: Printer, sending: Sending, payments: Sequence[Payment]) -> None:
+def advise(printer: Printer, sending: Sending, payments: Sequence[Payment], batch_id: str | None) -> None:
     """Tell users who expected money to move what to do. No advice may lead to a second payment of a row.
 
-    A new run pays every row. So it is proposed only where all rows were paid before, or all were refused.
+    A new batch id pays every row without an id. So a whole file gets one only if its payments are new, or if it was
+    sent without one and all rows were refused.
     """
     names_ids, names_no_ids = any(row.tx_id for row in payments), not all(row.tx_id for row in payments)
-    new_run = "name a new run with --run NAME" if names_no_ids else ""
-    all_again = " and ".join(filter(None, (new_run, "write new ids" if names_ids else "")))
+    with_new_ids = ", with new ids" if names_ids else ""
     if sending.needs_upgrade:
         needs = "transactions, value dates and labels need cluster version 7"
         printer.note(f"note: {needs} (see bankctl cluster upgrade --help)")
     elif sending.repeated == sending.steps > 0:
         day = rfc3339(sending.first_paid_ns)[:DAY_CHARS]
-        printer.warn(f"nothing was paid now: these payments were made on {day} (to pay them again, {all_again})")
+        printer.warn(f"nothing was paid now: these payments were made on {day} ({NEW_OR_CORRECTED}{with_new_ids})")
+    elif sending.refused and batch_id:
+        how = f"unless they were paid since, {UNPAID_ALONE}{with_new_ids}, and never the whole file"
+        printer.note(f"note: refused rows stay refused ({how})")
     elif sending.refused == sending.steps > 0:
+        new_run = "name a new run with --run NAME" if names_no_ids else ""
+        all_again = " and ".join(filter(None, (new_run, "write new ids" if names_ids else "")))
         how = f"to try again, unless they were paid since, {all_again}"
         printer.note(f"note: no row was paid, and refused rows stay refused ({how})")
     elif sending.refused:
         # An edited file is not safe even with ids, because a spreadsheet may save nov-1 as 1-Nov.
-        these_again = f"send them alone, in a file of their own{', with new ids' if names_ids else ''}"
+        these_again = f"send them alone, in a file of their own{with_new_ids}"
         printer.note(f"note: refused rows stay refused (to try them again, {these_again})")
         if names_no_ids:
             printer.note("note: if this file is edited, all its rows are paid again")

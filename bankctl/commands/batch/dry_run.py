@@ -12,9 +12,12 @@ from typing import Final, cast
 import attrs
 
 from bankctl.batch.guard.checks import Verdict
+from bankctl.batch.guard.moved_ids import refuse_moved_ids
 from bankctl.batch.guard.summary import summary_of
-from bankctl.batch.plan import Plan
+from bankctl.batch.layout import BatchInvalid, Fault
+from bankctl.batch.plan import Plan, Step
 from bankctl.batch.report import DAY_CHARS, FIRST_COLUMNS, LATER_COLUMNS, Result, kind_of, rows_of, transfers_of
+from bankctl.batch.source.loading import refuse_file
 from bankctl.batch.source.table import Source
 from bankctl.batch.tally import CHUNK_ROWS, SEVERITY
 from bankctl.errors import exit_code, refusal
@@ -57,9 +60,10 @@ def choose_index(context: CommandContext, read: ReadMode) -> AsOf:
     return AsOf(page.index, read, None if isinstance(read, Linearizable | AtLeast) else page.age_ms)
 
 
-def dry_run(context: CommandContext, source: Source, plan: Plan, as_of: AsOf, verdict: Verdict) -> Exit:
-    """Return or raise what the batch would end with."""
-    decided = decide(context, plan, as_of.index)
+def show(
+    context: CommandContext, source: Source, plan: Plan, as_of: AsOf, decided: DryRunResult, verdict: Verdict
+) -> Exit:
+    """Print a dry run, and return or raise what the batch would end with."""
     results = cast("Sequence[Result]", decided.results)
     ledger = Lookups(context, at_least=as_of.index)
     summary = summary_of(source, plan, results, ledger) if context.printer.takes_notes else []
@@ -84,13 +88,39 @@ def dry_run(context: CommandContext, source: Source, plan: Plan, as_of: AsOf, ve
     return max((exit_code(one.error) if one.error else Exit.OK for one in results), key=SEVERITY.index, default=Exit.OK)
 
 
-def confirm_batch(context: CommandContext, source: Source, plan: Plan, index: int) -> None:
+def confirm_batch(context: CommandContext, source: Source, plan: Plan, index: int, decided: DryRunResult) -> None:
     """Show the summary of a dry run, and return if the user agrees. Raises CommandFailed and BankError."""
-    decided = decide(context, plan, index)
     results = cast("Sequence[Result]", decided.results)
     if not all(result.repeated for result in results):  # Otherwise nothing can move.
         warn_of(context, AsOf(index, LINEARIZABLE), decided.last_index, is_denied=decided.denied)
         ask_user(context, *summary_of(source, plan, results, Lookups(context)))
+
+
+def require_every_row(context: CommandContext, file: str, plan: Plan, decided: DryRunResult) -> None:
+    """Refuse a new batch unless each row would be paid, or is paid already. Raises CommandFailed and BankError."""
+    results = cast("Sequence[Result]", decided.results)
+    faults = []
+    for step, result in zip(plan.steps(), results, strict=True):
+        if not step.payments[0].tx_id and (result.repeated or isinstance(result.error, IdConflict)):
+            return  # --run has begun this file. A correction would change its ids, and pay the paid rows again.
+        if not result.ok:
+            faults.append(fault_of(step, result))
+    if faults:
+        error = BatchInvalid(faults)
+        error.warning = "correct the file or the accounts, and run the same command again"
+        raise refuse_moved_ids(context, plan, decided.index) or refuse_file(context, file, error)
+
+
+def fault_of(step: Step, result: Result) -> Fault:
+    """Say why a step would not be paid, in the line that has the cause."""
+    rows = zip(step.payments, transfers_of(step, result), rows_of(step, result, {}, is_repeated=False), strict=True)
+    payment, transfer, row = min(rows, key=lambda one: one[1].reason is Reason.OTHER_LEG_REFUSED)
+    sentence = words_of(result, transfer, row)
+    if isinstance(result.error, IdConflict):
+        sentence += f"; if {step.tx_id} was refused or is another payment, write a new tx_id"
+    elif result.repeated:
+        sentence += "; to try it again, write a new tx_id"
+    return Fault(payment.line, sentence)
 
 
 def head_of(as_of: AsOf) -> Record:

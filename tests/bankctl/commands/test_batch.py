@@ -1,6 +1,7 @@
 """`batch`: the result lines, what was sent before, and what happens when the world fails in the middle."""
 
 import json
+from functools import partial
 from hashlib import sha256
 from itertools import groupby
 
@@ -13,7 +14,7 @@ from bankctl.batch.tally import CHUNK_ROWS
 from bankctl.ledger.lookups import ONE_BY_ONE_MAX
 from bankd.base.text.spreadsheet import for_spreadsheet, from_spreadsheet
 from bankd.core.ledger.commands import SubmitTransfers
-from bankd.core.versions import REVERSALS_SINCE
+from bankd.core.versions import CLUSTER_VERSION_NEWEST, REVERSALS_SINCE
 from bankd.errors import Code, Exit, Refusal
 from bankd.types import AccountId, TxId
 from tests import ROOT
@@ -119,14 +120,15 @@ def test_an_apostrophe_before_a_formula_is_undone(text, cell):
 
 
 def test_a_file_that_was_paid_before_moves_nothing_and_says_how_to_pay_it_again(ask):
+    advice = "for a correction, send only the unpaid rows; only new payments get a new --batch-id"
     for content, again in (
-        (b"from,to,amount\nacct1,acct2,2.00\n", "name a new run with --run NAME"),
-        (b"from,to,amount,tx_id\nacct1,acct2,2.00,t1\n", "write new ids"),
-        (GOOD, "name a new run with --run NAME and write new ids"),
+        (b"from,to,amount\nacct1,acct2,2.00\n", advice),
+        (b"from,to,amount,tx_id\nacct1,acct2,2.00,t1\n", f"{advice}, with new ids"),
+        (GOOD, f"{advice}, with new ids"),
     ):
         ask("batch - --format csv", stdin=content)
         assert ask("batch - --format csv", stdin=content).err.splitlines()[1:] == [
-            f"warning: nothing was paid now: these payments were made on 2023-11-14 (to pay them again, {again})"
+            f"warning: nothing was paid now: these payments were made on 2023-11-14 ({again})"
         ]
 
 
@@ -263,11 +265,14 @@ def test_rows_are_sent_in_chunks_and_in_order(ask, server):
     assert [json.loads(line)["row"] for line in ran.lines] == [str(row) for row in range(1, CHUNK_ROWS * 2 + 2)]
 
 
-LOOKED_UP = [Answer()] * 4  # the first and the last id with a space in front, the last index, and the look-alikes
+def script_writes(server, *steps):
+    """Say what happens to the next writes. The node is a new one, so it need not be asked for each id before."""
+    server.reads = CLUSTER_VERSION_NEWEST
+    server.before_writes += [partial(server.script, step) for step in steps]
 
 
 def test_a_lost_answer_is_asked_for_again_under_the_same_ids(ask, server):
-    server.script(*LOOKED_UP, Answer(), DropAfter())
+    script_writes(server, Answer(), DropAfter())
     assert ask("batch - --format csv", stdin=many_rows(CHUNK_ROWS + 1)).exit is Exit.OK
     assert server.tx_id_counts["t1"] == 1
     assert server.tx_id_counts[f"t{CHUNK_ROWS + 1}"] == 2
@@ -278,7 +283,7 @@ def test_a_lost_answer_is_asked_for_again_under_the_same_ids(ask, server):
 def test_after_an_unknown_outcome_nothing_more_is_sent_and_the_file_can_be_sent_again(ask, server):
     file = many_rows(CHUNK_ROWS * 2 + 1)
     server.bank.open_account("rich", 100_000)
-    server.script(*LOOKED_UP, Answer(), NeverAnswer(apply=True))
+    script_writes(server, Answer(), NeverAnswer(apply=True))
     ran = ask("batch - --format csv --timeout 2s", stdin=file.replace(b"acct1", b"rich"))
     assert ran.exit is Exit.OUTCOME_UNKNOWN
     assert outcomes(ran.lines) == [("committed", CHUNK_ROWS), ("OUTCOME_UNKNOWN", CHUNK_ROWS), ("NOT_SENT", 1)]
@@ -292,7 +297,11 @@ def test_after_an_unknown_outcome_nothing_more_is_sent_and_the_file_can_be_sent_
 
 @pytest.mark.slow
 def test_a_cluster_that_says_no_is_not_asked_for_the_rest(ask, server):
-    server.script(*LOOKED_UP, Answer(), Refuse(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", "not allowed")))
+    script_writes(
+        server,
+        Answer(),
+        Refuse(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", "not allowed")),
+    )
     ran = ask("batch - --format csv", stdin=many_rows(CHUNK_ROWS * 2 + 1))
     assert ran.exit is Exit.NOT_ALLOWED
     assert [count for _, count in outcomes(ran.lines)] == [CHUNK_ROWS, CHUNK_ROWS, 1]
@@ -308,7 +317,7 @@ def test_progress_is_shown_on_a_terminal_only(ask):
 
 
 def test_a_lost_answer_is_not_mistaken_for_an_earlier_payment(ask, server):
-    server.script(*LOOKED_UP, DropAfter())
+    script_writes(server, DropAfter())
     ran = ask("batch - --format csv", stdin=many_rows(3))
     assert server.tx_id_counts["t1"] == 2
     assert ran.err == "3 rows: 3 committed\n"

@@ -128,7 +128,8 @@ def test_lookalikes_are_a_warning_that_nothing_hides(send, bank):
     bank.transfer("ben", "firm", 19_00)
     warning = (
         f"1 of 2 rows looks like payments that were made on {rfc3339(first.time_ns)[:10]}, "
-        "with the same accounts and amounts, under early"
+        "with the same accounts and amounts, under early "
+        "(for a correction, send only the unpaid rows; only new payments get a new --batch-id)"
     )
     assert f"warning: {warning}\n" in send(PLAIN, "--dry-run").err
     assert "line 2 looks like early of " in send(PLAIN, "--dry-run -v").err

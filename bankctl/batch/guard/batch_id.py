@@ -1,0 +1,121 @@
+"""`--batch-id`: record which list of payments an id stands for, and refuse every other list.
+
+The content of a file cannot tell a correction from next month's payments, so the sender names the list. Before the
+first row, a check that always passes is recorded under that name, with a digest of the list as its memo. A check moves
+nothing, and is no payment. The ledger records an id only once. So of two lists only one is paid, also if they race,
+and neither a search nor a clock is needed.
+
+The id of the record and its memo are stored formats. The digest has the id of each row, so two senders who agree on it
+cannot pay a row under two ids. It has no line numbers, so a sorted list is the same list. It has the number of each
+leg, because the ledger answers a transaction in another order with a conflict.
+"""
+
+from collections.abc import Iterable, Sequence
+from typing import Final, cast
+
+import attrs
+
+from bankctl.batch.computed_ids import TEXTS, digest_of
+from bankctl.batch.payment import Payment
+from bankctl.batch.plan import Plan
+from bankctl.batch.report import DAY_CHARS, Result
+from bankctl.errors import CommandFailed, Failure, failure_of, refusal, usage
+from bankctl.ledger.lookups import Lookups
+from bankctl.session.command_context import LOOK_UP_S, CommandContext
+from bankd.base.text.times import rfc3339
+from bankd.client import NO_FLOOR, DryRunResult, TransferRequest, legs
+from bankd.core.versions import CLUSTER_VERSION_FIRST, TRANSACTIONS_SINCE
+from bankd.errors import Code, Exit, IdConflict, NotAllowed
+from bankd.types import LegKind
+
+ACCOUNTS_TRIED_MAX: Final = 8  # of the payers, and then of the payees. Only a tenant may need more than the first.
+UNPAID_ALONE: Final = "send the unpaid rows alone under a new --batch-id"
+
+
+def is_recorded(context: CommandContext, plan: Plan, name: str, at_least: int | None) -> bool:
+    """Return whether this list is recorded under the name. False means that the name is free.
+
+    Raises:
+      CommandFailed: the name stands for something else, or the cluster is too old.
+      BankError: the ledger could not be asked.
+    """
+    tx_id = record_id(context, name)
+    if any(request.tx_id == tx_id for request in plan.requests):
+        raise usage(f"a row has the id {tx_id}, which --batch-id {name} needs", "nothing was sent; choose another name")
+    status = context.bank.cluster.node_status(timeout_s=context.at_most_s(LOOK_UP_S))
+    if (version := status.cluster_version or CLUSTER_VERSION_FIRST) < TRANSACTIONS_SINCE:
+        message = f"--batch-id needs cluster version {TRANSACTIONS_SINCE}, and this cluster has version {version}"
+        raise refusal("CLUSTER_VERSION_TOO_LOW", message, "nothing was sent; have an operator upgrade the cluster")
+    rows = Lookups(context, at_least=at_least).rows([tx_id]).get(tx_id)
+    if not rows:
+        return False
+    if rows[0].kind is not LegKind.CHECK:
+        raise taken(tx_id)
+    if rows[0].memo != memo_of(plan):
+        raise other_list(name, rows[0].time_ns)
+    return True
+
+
+def record(context: CommandContext, plan: Plan, name: str, decided: DryRunResult, go_on: str) -> None:
+    """Bind the name to this list. No row may be sent unless this returns. Raises CommandFailed and BankError.
+
+    The check names an account of a row that passed the dry run. That account exists, so the check cannot be refused.
+    A list without such a row pays nothing, and is not recorded.
+    """
+    steps = zip(plan.steps(), cast("Sequence[Result]", decided.results), strict=True)
+    accepted = [request for step, result in steps if result.ok for request in step.requests]
+    tx_id, memo = record_id(context, name), memo_of(plan)
+    payers, payees = first_few(row.source for row in accepted), first_few(row.target for row in accepted)
+    denials: list[NotAllowed] = []
+    for account in (*payers, *payees):
+        check = legs.check(account, balance_min=NO_FLOOR, memo=memo)
+        try:
+            with context.writing(f"only the record of the batch {name}", go_on=go_on, metadata={}):
+                context.bank.submit([check], tx_id=tx_id, timeout_s=context.at_most_s(LOOK_UP_S))
+        except NotAllowed as error:  # A tenant may check only an account that it may both read and pay from.
+            denials.append(error)
+            continue
+        except IdConflict:  # Another sender came first, maybe with the same list and another of its accounts.
+            if not is_recorded(context, plan, name, None):
+                raise taken(tx_id) from None
+        return
+    if denials and "read_prefix" in denials[0].metadata:
+        advice = "--batch-id needs an account of the file that this caller may both read and pay from"
+        raise CommandFailed(attrs.evolve(failure_of(denials[0]), hint=f"nothing was sent; {advice}"))
+    if denials:
+        raise denials[0]
+
+
+def first_few(accounts: Iterable[str]) -> list[str]:
+    return sorted(set(accounts))[:ACCOUNTS_TRIED_MAX]
+
+
+def record_id(context: CommandContext, name: str) -> str:
+    """A name has no colon and no #, so this is neither a computed id nor the id of a leg."""
+    return f"{context.id_prefix}batch-id:{name}"
+
+
+def memo_of(plan: Plan) -> str:
+    return f"payment list {digest_of(sorted(map(line_of, plan.payments, plan.requests)))}"
+
+
+def line_of(payment: Payment, request: TransferRequest) -> str:
+    """Return the line that is hashed for a row. No text contains the separator."""
+    texts = [getattr(request, name) for name in TEXTS]
+    values = (request.tx_id, payment.leg, request.source, request.target, request.amount, *texts, payment.value_date)
+    return "\0".join(map(str, (*values, payment.labels))) + "\n"
+
+
+def other_list(name: str, time_ns: int) -> CommandFailed:
+    message = f"the batch {name} was sent on {rfc3339(time_ns)[:DAY_CHARS]} with another list of payments"
+    advice = f"to finish it and see what is paid, send the file as it was; then {UNPAID_ALONE}"
+    return id_refusal("BATCH_ID_USED", message, advice)
+
+
+def taken(tx_id: str) -> CommandFailed:
+    message = f"the id {tx_id} belongs to another write, or to a batch that this caller may not see"
+    return id_refusal("BATCH_ID_USED", message, f"find out whether rows were paid, and {UNPAID_ALONE}")
+
+
+def id_refusal(reason: str, message: str, advice: str) -> CommandFailed:
+    return CommandFailed(Failure(Exit.ID_CONFLICT, Code.ALREADY_EXISTS, reason, message, f"nothing was sent; {advice}"))

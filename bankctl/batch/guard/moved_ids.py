@@ -1,0 +1,81 @@
+"""Refuse a file whose ids have moved to other rows, as when a row is inserted above ids that count down a column.
+
+The ledger would answer most rows with an id conflict, and pay the last row again under its new id. The ids have moved
+if an id of the file is recorded for another payment, and that payment now stands in a row with another id. A row that
+is recorded under its own id does not count, because equal payments are often meant.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from bankctl.batch.guard.batch_id import id_refusal
+from bankctl.batch.guard.lookalikes import Key, key_of
+from bankctl.batch.plan import Plan, Step
+from bankctl.batch.sent_before import day_of
+from bankctl.errors import CommandFailed
+from bankctl.ledger.lookups import Lookups
+from bankctl.session.command_context import LOOK_UP_S, CommandContext
+from bankd.client import Transfer, TransferRequest
+from bankd.errors import BankError, IdConflict
+from bankd.types import PAYMENT_KINDS, AtLeast, LogIndex
+
+
+class Details(NamedTuple):
+    """What tells two payments apart. Their texts and days are needed only if their keys are equal."""
+
+    key: Key
+    memo: str
+    reference: str
+    value_date: str
+
+
+def refuse_moved_ids(context: CommandContext, plan: Plan, index: int) -> CommandFailed | None:
+    """Return the refusal for a file whose ids have moved, or None. Raises BankError and CommandFailed."""
+    if not may_conflict(context, plan, index):
+        return None
+    displaced: dict[Key | Details, str] = {}  # the id of each recorded payment that its row no longer has
+    unrecorded: dict[Key | Details, int] = {}  # the line of each payment that is not recorded under its row's id
+    for step, recorded in with_records(plan, Lookups(context, at_least=index)):
+        rows = zip(step.payments, step.requests, strict=True)
+        now = {details_of(request, payment.value_date): payment.line for payment, request in rows}
+        then = [details_of(row, day_of(row)) for row in recorded]
+        keys_now = {details.key for details in now}
+        for details in then:
+            if details not in now:
+                displaced.setdefault(details if details.key in keys_now else details.key, step.tx_id)
+        for details in now.keys() - then:
+            unrecorded.setdefault(details, now[details])
+            unrecorded.setdefault(details.key, now[details])
+    for payment, tx_id in displaced.items():
+        if line := unrecorded.get(payment):
+            message = f"the ids have moved to other rows: {tx_id} is recorded for the payment in line {line}"
+            return id_refusal("IDS_MOVED", message, "send only the unpaid rows, in a file of their own with new ids")
+    return None
+
+
+def may_conflict(context: CommandContext, plan: Plan, index: int) -> bool:
+    """Ask by dry runs whether an id of the file is used otherwise. That is faster than a question for each id."""
+    if not any(payment.tx_id for payment in plan.payments):
+        return False
+    read = AtLeast(LogIndex(index))
+    for steps in plan.chunks():
+        requests = [step.transaction() if plan.needs_transactions else step.transfer() for step in steps]
+        try:
+            results = context.bank.dry_run(requests, read=read, timeout_s=context.at_most_s(LOOK_UP_S)).results
+        except BankError:  # An old node has no dry runs, and a tenant has none of rows that it may not send.
+            return True
+        if any(isinstance(getattr(result, "error", None), IdConflict) for result in results):
+            return True
+    return False
+
+
+def with_records(plan: Plan, ledger: Lookups) -> Iterator[tuple[Step, list[Transfer]]]:
+    """Yield each step with the payments that are recorded under its id."""
+    for steps in plan.chunks():
+        recorded = ledger.rows([step.tx_id for step in steps])
+        for step in steps:
+            yield step, [row for row in recorded.get(step.tx_id, ()) if row.kind in PAYMENT_KINDS]
+
+
+def details_of(payment: Transfer | TransferRequest, value_date: str) -> Details:
+    return Details(key_of(payment), payment.memo, payment.reference, value_date)

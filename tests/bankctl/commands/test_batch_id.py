@@ -1,0 +1,333 @@
+"""`batch --batch-id` pays one list of payments, once."""
+
+import json
+from hashlib import sha256
+
+import pytest
+
+from bankctl.batch import tally
+from bankctl.batch.guard.recent import DAY_NS
+from bankd.client import NO_FLOOR, legs
+from bankd.errors import Code, Exit, Refusal
+from tests.bankctl.commands.club import LIST, NOTHING, ONCE, PAYEES, TWICE, got
+from tests.bankctl.commands.club import bank as bank
+from tests.bankctl.commands.club import send as send
+from tests.bankctl.workbooks import workbook
+from tests.client.fake_server import DropAfter, DropBefore, NeverAnswer, Refuse
+
+ROWS = [line.split(",") for line in LIST.splitlines()]
+WITH_IDS = "tx_id,from,to,amount\nnov-1,club,coach,180.00\nnov-2,club,hall,420.00\nnov-3,club,referee,35.00\n"
+TOGETHER = "transaction,from,to,amount\na,club,coach,180.00\na,club,hall,420.00\n,club,referee,35.00\n"
+KINDS = pytest.mark.parametrize("file", [LIST, WITH_IDS, TOGETHER], ids=["plain", "with ids", "transactions"])
+STOP = Refuse(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", "revoked"))
+UNPAID_ALONE = "send the unpaid rows alone under a new --batch-id"
+
+
+def with_column(name, value):
+    return LIST.replace("\n", f",{value}\n").replace(f"amount,{value}", f"amount,{name}")
+
+
+def at_write(server, number, action):
+    """Do something just before this write. The record of a new batch is the first."""
+    server.before_writes += [*[lambda: None] * (number - 1), action]
+
+
+@pytest.fixture
+def two_by_two(monkeypatch):
+    monkeypatch.setattr(tally, "CHUNK_ROWS", 2)
+
+
+# Before the first row
+
+
+@KINDS
+def test_typo_sends_nothing_and_is_corrected_in_place(send, bank, server, file):
+    index = server.bank.ledger.applied_index
+    ran = send(file.replace("hall", "hal"))
+    assert (ran.exit, ran.out, server.bank.ledger.applied_index) == (Exit.USAGE, "", index)
+    assert ran.err.splitlines() == [
+        "pay.csv:3: would be refused: invalid account (hal did not exist)",
+        "error: BATCH_INVALID: 1 row of pay.csv cannot be sent "
+        "(nothing was sent; correct the file or the accounts, and run the same command again)",
+    ]
+    assert (send(file).exit, got(bank)) == (Exit.OK, ONCE)
+
+
+def test_lack_of_money_for_the_last_row_pays_none(send, bank):
+    bank.transfer("club", "acct1", 1400_00)
+    assert [*send(LIST, "--batch-id nov -o json").error["metadata"]] == ["line 4"]
+    assert got(bank) == NOTHING
+
+
+@pytest.mark.parametrize("flags", ["--dry-run", "--confirm", "--expect-rows 4"])
+def test_dry_run_and_refusals_leave_the_id_free(send, bank, server, flags):
+    index = server.bank.ledger.applied_index
+    ran = send(LIST.replace("35.00", "53.00"), f"--batch-id nov {flags}", b"no\n")
+    assert (ran.exit is Exit.OK, server.bank.ledger.applied_index) == (flags == "--dry-run", index)
+    assert (send(LIST, "--batch-id nov --confirm", b"yes\n").exit, got(bank)) == (Exit.OK, ONCE)
+
+
+def test_dry_run_ends_as_the_batch_would(send):
+    ran = send(LIST.replace("hall", "hal"), "--batch-id nov --dry-run")
+    assert (ran.exit, len(ran.lines)) == (Exit.USAGE, 4)
+    send(LIST)
+    assert send(LIST, "--batch-id nov --dry-run").out.count("already paid") == 3
+    ran = send(LIST.replace("35.00", "53.00"), "--batch-id nov --dry-run")
+    assert (ran.exit, ran.out) == (Exit.ID_CONFLICT, ""), "no paid row is listed as one that would be committed"
+
+
+@pytest.mark.slow
+def test_rows_may_spend_and_refund_what_rows_of_earlier_requests_brought(send, bank):
+    filler = "".join(f"f{number},club,hall,0.01,\n" for number in range(2100))
+    last = "on,coach,referee,35.00,\nback,coach,club,145.00,first\n"
+    file = f"tx_id,from,to,amount,reverses\nfirst,club,coach,180.00,\n{filler}{last}"
+    assert (send(file.replace("145.00", "145.01")).exit, got(bank)) == (Exit.USAGE, NOTHING)
+    assert (send(file).exit, got(bank)) == (Exit.OK, [0, 21_00, 35_00])
+
+
+# One id, one list
+
+
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [
+        (LIST, LIST.replace("35.00", "35.01")),
+        (LIST, LIST + "club,referee,35.00\n"),
+        (LIST, LIST.replace("club,hall,420.00\n", "")),
+        (LIST, "from,to,amount\n"),
+        (LIST, WITH_IDS),
+        (WITH_IDS, WITH_IDS.replace("nov-1", "1-Nov")),
+        (WITH_IDS, WITH_IDS.replace("35.00", "35.01")),
+        (with_column("memo", "007"), with_column("memo", "7")),
+        (with_column("value_date", "2026-11-30"), with_column("value_date", "2026-12-31")),
+        (TOGETHER, "transaction,from,to,amount\na,club,hall,420.00\na,club,coach,180.00\n,club,referee,35.00\n"),
+    ],
+)
+def test_another_list_is_refused_whole_also_a_year_later(send, bank, server, first, second):
+    server.bank.clock_ns -= 365 * DAY_NS
+    send(first)
+    server.bank.clock_ns += 365 * DAY_NS
+    ran = send(second, "--batch-id nov --allow-lookalikes -o json")
+    assert (ran.exit, ran.error["reason"], got(bank)) == (Exit.ID_CONFLICT, "BATCH_ID_USED", ONCE)
+    assert ran.error["message"].endswith(f"{UNPAID_ALONE})")
+    assert (send(first).exit, got(bank)) == (Exit.OK, ONCE)
+
+
+def test_list_of_a_closed_period_is_still_known_and_a_new_one_is_refused_whole(send, bank, server):
+    file = with_column("value_date", "2024-01-31")
+    send(file)
+    server.bank.clock_ns += 365 * DAY_NS
+    bank.submit([legs.close_period("2024-12-31")])
+    assert [send(file).exit, send(LIST).exit, send(file, "--batch-id dec").exit] == [
+        Exit.OK,
+        Exit.ID_CONFLICT,
+        Exit.USAGE,
+    ]
+    assert got(bank) == ONCE
+
+
+AS_JSON = [{"from": "club", "to": name, "amount": amount} for name, amount in zip(PAYEES, ONCE, strict=True)]
+
+
+@pytest.mark.parametrize(
+    ("saved", "flags"),
+    [
+        (LIST.replace(",", ";").replace(".", ",").replace("\n", "\r\n").encode("utf-8-sig"), ""),
+        (LIST.replace(",", "\t").replace(".00", "").encode("utf-16"), ""),
+        ('Amount,To,From\n"35.0",referee,club\n420,hall,club\n180.00,coach,club\n,,\n', ""),
+        ("\n".join(map(json.dumps, AS_JSON)), "--format jsonl"),
+        (workbook(ROWS), ""),
+    ],
+    ids=["semicolons", "utf-16", "sorted", "json", "workbook"],
+)
+@pytest.mark.usefixtures("two_by_two")
+def test_same_list_goes_on_in_any_form(send, bank, server, saved, flags):
+    at_write(server, 3, lambda: server.script(STOP))
+    ran = send(LIST)
+    assert got(bank) == [180_00, 420_00, 0]
+    assert "(send the same file again with --batch-id nov: no row takes effect twice)" in ran.err
+    ran = send(saved, f"--batch-id Nov {flags}")
+    assert (ran.exit, got(bank)) == (Exit.OK, ONCE), ran.err
+
+
+def test_list_from_stdin_is_the_list_of_the_file(ask, send, bank):
+    assert ask("batch - --format csv --batch-id nov", stdin=LIST.encode()).exit is Exit.OK
+    assert (send(LIST).exit, send(WITH_IDS).exit, got(bank)) == (Exit.OK, Exit.ID_CONFLICT, ONCE)
+
+
+@pytest.mark.parametrize("file", [LIST, with_column("value_date", "2026-11-30"), TOGETHER])
+def test_equal_file_without_ids_is_a_new_payment_under_a_new_id(send, bank, file):
+    send(file)
+    ran = send(file, "--batch-id dec")
+    assert (ran.exit, got(bank)) == (Exit.OK, TWICE)
+    assert "(for a correction, send only the unpaid rows; only new payments get a new --batch-id)" in ran.err
+
+
+def test_rows_with_their_own_ids_are_paid_once_under_any_batch_id(send, bank):
+    send(WITH_IDS.rpartition("nov-3")[0], "")
+    assert [send(WITH_IDS, f"--batch-id {name}").exit for name in ("nov", "dec")] == [Exit.OK, Exit.OK]
+    assert got(bank) == ONCE
+
+
+def test_own_id_that_is_used_up_stops_a_new_batch(send, bank):
+    bank.try_transfer("club", "hall", 420_00 * 9, tx_id="nov-2")
+    bank.update_account("referee", state="frozen")
+    bank.try_transfer("club", "referee", 35_00, tx_id="nov-3")
+    bank.update_account("referee", state="open")
+    conflict, refused, _ = send(WITH_IDS).err.splitlines()
+    assert conflict.endswith("amount); if nov-2 was refused or is another payment, write a new tx_id")
+    assert (refused.endswith("to try it again, write a new tx_id"), got(bank)) == (True, NOTHING)
+
+
+def test_record_has_the_stored_format(send, bank):
+    """A later release must compute the same memo, or it would refuse to finish a file of this one."""
+    header = "tx_id,from,to,amount,memo,reference,value_date,labels,transaction\n"
+    send(f"{header}b,club,hall,4.20,m,r,2026-11-30,,t\nb,club,coach,1.80,,,,,t\na,club,coach,0.01,,,,,\n")
+    rows = ["a|0|club|coach|1|||||", "b|1|club|hall|420|m|r||2026-11-30|", "b|2|club|coach|180|||||"]
+    digest = sha256("".join(f"{row}\n" for row in rows).replace("|", "\0").encode()).hexdigest()[:32]
+    [row] = bank.get_transaction("batch-id:nov").legs
+    assert (row.kind, row.source, row.memo) == ("check", "club", f"payment list {digest}")
+
+
+# After the dry run
+
+
+@KINDS
+def test_row_that_is_refused_after_the_dry_run_is_sent_alone_under_a_new_id(send, bank, server, file):
+    at_write(server, 2, lambda: bank.update_account("referee", state="frozen"))
+    for _again in range(2):
+        ran = send(file)
+        assert (ran.exit, got(bank)) == (Exit.REFUSED, [180_00, 420_00, 0])
+        assert (UNPAID_ALONE in ran.err, ran.err.endswith("and never the whole file)\n")) == (True, True)
+        bank.update_account("referee", state="open")
+    assert (send("from,to,amount\nclub,referee,35.00\n", "--batch-id nov-rest").exit, got(bank)) == (Exit.OK, ONCE)
+
+
+@pytest.mark.usefixtures("two_by_two")
+def test_recorded_list_goes_on_although_a_row_will_be_refused(send, bank, server):
+    at_write(server, 2, lambda: server.script(STOP))
+    send(LIST)
+    bank.update_account("coach", state="closed")
+    assert (send(LIST).exit, got(bank)) == (Exit.REFUSED, [0, 420_00, 35_00])
+
+
+@pytest.mark.parametrize("write", [1, 2, 3])
+@pytest.mark.parametrize("fault", [DropBefore(), DropAfter()])
+@pytest.mark.usefixtures("two_by_two")
+def test_lost_answer_changes_nothing(send, bank, server, write, fault):
+    at_write(server, write, lambda: server.script(fault))
+    ran = send(LIST)
+    assert (ran.exit, ran.err, got(bank)) == (Exit.OK, "3 rows: 3 committed\n", ONCE)
+
+
+@pytest.mark.faults
+@pytest.mark.parametrize("is_recorded", [False, True])
+def test_no_row_is_sent_while_the_record_is_in_doubt(send, bank, server, is_recorded):
+    at_write(server, 1, lambda: server.script(NeverAnswer(apply=is_recorded)))
+    ran = send(LIST, "--batch-id nov --timeout 2s")
+    assert (ran.exit, got(bank)) == (Exit.OUTCOME_UNKNOWN, NOTHING)
+    assert "send the same file again with --batch-id nov" in ran.err
+    assert (send(LIST).exit, got(bank)) == (Exit.OK, ONCE)
+
+
+@pytest.mark.parametrize(
+    ("other", "code", "paid"),
+    [(LIST, Exit.OK, ONCE), (LIST.replace("35.00", "53.00"), Exit.ID_CONFLICT, [180_00, 420_00, 53_00])],
+)
+def test_colleague_who_is_faster_after_the_dry_run_decides_the_list(ask, send, bank, server, other, code, paid):
+    at_write(server, 1, lambda: ask("batch - --format csv --batch-id nov", stdin=other.encode()))
+    assert (send(LIST).exit, got(bank)) == (code, paid)
+
+
+def test_race_of_equal_lists_needs_no_agreement_on_the_account_of_the_record(ask, send, bank, server):
+    """A tenant may be denied the first account, which a colleague with other permissions takes."""
+    bank.create_account("bar", initial_balance=1_00)
+    file = f"{LIST}bar,coach,1.00\n"
+    at_write(server, 1, lambda: server.script(STOP))
+    at_write(server, 1, lambda: ask("batch - --format csv --batch-id nov", stdin=file.encode()))
+    assert (send(file).exit, got(bank)) == (Exit.OK, [181_00, 420_00, 35_00])
+    assert bank.get_transaction("batch-id:nov").legs[0].source == "bar"
+
+
+# --run
+
+
+@pytest.mark.usefixtures("two_by_two")
+def test_batch_id_continues_a_run_and_never_invites_a_correction_of_it(send, bank, server):
+    file = f"{LIST}club,nobody,1.00\n"
+    at_write(server, 2, lambda: server.script(STOP))
+    send(file, "--run nov")
+    for _before_and_after_the_record in range(2):
+        ran = send(LIST)
+        assert (ran.exit, "BATCH_ID_USED" in ran.err) == (Exit.ID_CONFLICT, True)
+        assert (send(file).exit, got(bank)) == (Exit.REFUSED, ONCE)
+
+
+def test_run_with_its_legs_in_another_order_is_not_offered_a_correction(send, bank):
+    send(TOGETHER.rpartition("\n,club")[0], "--run nov")
+    ran = send("transaction,from,to,amount\na,club,hall,420.00\na,club,coach,180.00\n")
+    assert (ran.exit, "correct the file" in ran.err, got(bank)) == (Exit.ID_CONFLICT, False, [180_00, 420_00, 0])
+
+
+def test_two_files_of_one_run_do_not_block_each_other(send, bank):
+    send(LIST, "--run nov")
+    assert send("from,to,amount\nclub,coach,1.00\n", "--run nov").exit is Exit.OK
+    assert (send(LIST).exit, got(bank)) == (Exit.OK, [181_00, 420_00, 35_00])
+
+
+# Names, and old clusters
+
+
+@pytest.mark.parametrize(
+    ("flags", "said"),
+    [
+        ("--batch-id ''", "--batch-id is empty"),
+        ("--batch-id a:b", "letters, digits, points and hyphens"),
+        ("--batch-id 'a#1'", "letters, digits, points and hyphens"),
+        (f"--batch-id {'é' * 31}", "up to 60 bytes"),
+        (f"--batch-id {'n' * 12} --id-prefix {'p' * 64}", "the id prefix and --batch-id together may have 75 bytes"),
+        ("--batch-id nov --run nov", "leave --run out"),
+    ],
+)
+def test_bad_name_is_refused(send, bank, flags, said):
+    ran = send(LIST, flags)
+    assert (ran.exit, said in ran.err, got(bank)) == (Exit.USAGE, True, NOTHING), ran.err
+
+
+def test_longest_name_pays(send, bank):
+    assert (send(TOGETHER, f"--batch-id {'é' * 30} --id-prefix {'p' * 15}").exit, got(bank)) == (Exit.OK, ONCE)
+
+
+def test_batch_id_and_the_ids_of_rows_do_not_meet(send, bank):
+    assert "choose another name" in send(WITH_IDS.replace("nov-2", "batch-id:nov")).err
+    bank.transfer("club", "acct1", 1, tx_id="batch-id:nov")
+    assert ("belongs to another write" in send(LIST).err, got(bank)) == (True, NOTHING)
+    assert (send(WITH_IDS, "--batch-id nov-1").exit, got(bank)) == (Exit.OK, ONCE)
+
+
+def test_id_prefix_is_a_part_of_the_id_but_pays_no_recent_list_again(send, bank):
+    send(LIST, "--batch-id nov --id-prefix a-")
+    assert (send(LIST).exit, got(bank)) == (Exit.ID_CONFLICT, ONCE)
+    assert send("from,to,amount\nacct1,acct2,1.00\n", "--batch-id nov --id-prefix b-").exit is Exit.OK
+
+
+@pytest.mark.parametrize(("node", "version"), [(1, 1), (6, 6), (12, 6)])
+@pytest.mark.parametrize("flags", ["", "--dry-run"])
+def test_cluster_before_version_7_is_refused_and_nothing_is_paid(send, bank, server, node, version, flags):
+    server.reads, server.bank.version = node, version
+    ran = send(LIST, f"--batch-id nov {flags}")
+    assert f"--batch-id needs cluster version 7, and this cluster has version {version}" in ran.err
+    assert (ran.exit, got(bank)) == (Exit.UNAVAILABLE, NOTHING)
+
+
+def test_cluster_of_version_7_is_enough(send, bank, server):
+    server.accepts = server.bank.version = 7
+    assert (send(LIST).exit, send(WITH_IDS).exit, got(bank)) == (Exit.OK, Exit.ID_CONFLICT, ONCE)
+
+
+def test_yen_are_one_list_in_csv_and_json(send, bank):
+    bank.add_currency("JPY", exponent=0)
+    bank.submit([legs.open("ext", currency="JPY", floor=NO_FLOOR), legs.open("yen", currency="JPY")])
+    send("from,to,amount\next,yen,1630\n")
+    assert send('{"from":"ext","to":"yen","amount":1630}', "--batch-id nov --format jsonl").exit is Exit.OK
+    assert bank.get_balance("yen").balance == 1630
