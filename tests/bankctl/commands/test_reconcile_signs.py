@@ -1,10 +1,11 @@
-"""Every small month, written with either sign, against the table in the header of signs.py."""
+"""Every small month, written with either sign, against the table in the header of column_signs.py."""
 
 from itertools import combinations_with_replacement
 
 import pytest
 
-from bankctl.commands.books.reconcile.signs import Entry, settle_signs, signed_fees
+from bankctl.commands.books.reconcile.column_signs import Evidence
+from bankctl.commands.books.reconcile.signs import Entry, Fees, settle_signs, signed_fees
 
 
 def months(events):
@@ -18,12 +19,13 @@ def test_a_column_whose_payments_outweigh_its_corrections_is_read_rightly_or_wit
 ):
     for month in months([3, 50, -3, -50]):  # Corrections are below 0.
         entries, warnings = [Entry(1, "r", **{column: figure * written_sign}) for figure in month], []
-        settle_signs(entries, warnings.append)
+        settle_signs(entries, Evidence(), warnings.append)
         is_right = [entry.amount for entry in entries] == [figure * effect for figure in month]
         has_few_corrections = sum(figure < 0 for figure in month) * 2 < len(month)
         if sum(month) > 0:
-            assert is_right or (warnings and not (has_few_corrections and column == "debit")), month
-            assert bool(warnings) == (written_sign < 0), month
+            assert is_right or (warnings and not has_few_corrections), month
+            # 50, -3 and -3 may as well be two payments with a minus, and one large correction.
+            assert bool(warnings) == (written_sign < 0 or not has_few_corrections), month
 
 
 @pytest.mark.parametrize("written_sign", [1, -1])
@@ -31,7 +33,7 @@ def test_the_fees_of_a_month_that_cost_money_are_read_rightly_or_with_a_warning(
     sale, refund, payout, returned_payout = (100, 3), (-100, -3), (-50, 2), (50, -2)
     for month in months([sale, refund, payout, returned_payout]):
         entries, warnings = [Entry(1, "r", amount=amount, fees=[fee * written_sign]) for amount, fee in month], []
-        found = -sum(fee for _, fee in signed_fees(entries, ["fee"], warnings.append))
+        found = -sum(fee for _, fee in signed_fees(entries, Fees(("fee",), "fees"), Evidence(), warnings.append))
         if (cost := sum(fee for _, fee in month)) > 0:
             assert found == cost or (warnings and returned_payout in month), month
             assert not warnings or sale not in month or returned_payout in month, month

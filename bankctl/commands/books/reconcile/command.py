@@ -3,7 +3,7 @@
 All amounts are shown with the signs of the file.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from datetime import UTC, datetime, tzinfo
 from typing import Final, Literal, Unpack
 
@@ -13,7 +13,9 @@ from bankctl.batch.layout import BatchInvalid, Naming, words
 from bankctl.batch.source.loading import FileFlags, read_source, refuse_file
 from bankctl.batch.source.table import Source
 from bankctl.commands.books.period import period_in_words, period_of_flags
-from bankctl.commands.books.reconcile.file import COLUMNS, Fees, FileReader, FileRow, layout_with
+from bankctl.commands.books.reconcile.column_signs import Evidence
+from bankctl.commands.books.reconcile.file import COLUMNS, FileReader, FileRow, layout_with
+from bankctl.commands.books.reconcile.signs import Fees
 from bankctl.errors import refusal, usage
 from bankctl.ledger.lookups import Lookups
 from bankctl.ledger.outcomes import named_values
@@ -21,10 +23,11 @@ from bankctl.printing.columns import CURRENCY, EXACT_TEXT, INT, MONEY, TIME, WOR
 from bankctl.printing.output import Format, Listing, Record
 from bankctl.printing.table import GAP
 from bankctl.session.command_context import HISTORY_S, CommandContext
-from bankd import books
 from bankd.base.text.tidy import tidy, to_key
 from bankd.books import ReconciledItem, Reconciliation
-from bankd.books.matching import Status, count_signs, is_usable
+from bankd.books.matching import Booking, Status, booked_references, count_signs, is_usable
+from bankd.books.reconciliation import read_reconciliation
+from bankd.client.toolkit.blocking import run_blocking
 from bankd.client.toolkit.periods import Period
 from bankd.errors import Exit, InvalidArgument
 from bankd.types import LINEARIZABLE, Currency
@@ -41,6 +44,7 @@ HEAD: Final = (
     *(Column("account", EXACT_TEXT), Column("since", TIME), Column("until", TIME), Column("timezone", WORD)),
     *(Column("by", WORD), Column("index", INT), Column("signs", WORD), Column("open", INT)),
 )
+LEDGER_SIGNS: Final = {"same": (1,), "opposite": (-1,), None: (1, -1)}  # by --signs
 
 
 def reconcile(
@@ -73,23 +77,26 @@ def reconcile(
         raise usage(f"the currency of {account} needs a code before others can be skipped", "see bankctl currency add")
     source = open_file(context, file, flags, fees)
 
-    def rows(booked: Collection[str]) -> list[tuple[str, int, int]]:
-        read = read_rows(context, file, source, flags, FileReader(currency, skip_other_currencies, fees, booked))
-        return [(row.reference, row.amount, row.line) for row in read]
+    def rows(bookings: Sequence[Booking]) -> list[tuple[str, int, int]]:
+        evidence = Evidence(bookings, LEDGER_SIGNS[signs])
+        reader = FileReader(currency, skip_other_currencies, fees, booked_references(bookings), evidence)
+        return [(row.reference, row.amount, row.line) for row in read_rows(context, file, source, flags, reader)]
 
+    reading = read_reconciliation(
+        context.bank,
+        account,
+        rows,
+        None,
+        since=span.since_ns,
+        until=span.until_ns,
+        timezone=timezone,
+        by=by,
+        at_index=at_index or found.index,
+        signs=signs or "auto",
+        timeout_s=context.left_s() or HISTORY_S,
+    )
     try:
-        result = books.reconcile(
-            context.bank,
-            account,
-            rows,
-            since=span.since_ns,
-            until=span.until_ns,
-            timezone=timezone,
-            by=by,
-            at_index=at_index or found.index,
-            signs=signs or "auto",
-            timeout_s=context.left_s() or HISTORY_S,
-        )
+        result = run_blocking(reading)
     except InvalidArgument as error:
         if error.reason != "SIGNS_UNCLEAR":
             raise

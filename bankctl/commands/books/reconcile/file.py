@@ -17,12 +17,14 @@ from bankctl.batch.layout import TOTAL, BatchInvalid, Fault, Layout, words
 from bankctl.batch.payment_file import to_text
 from bankctl.batch.source.numbers import in_units
 from bankctl.batch.source.table import Source, Table
+from bankctl.commands.books.reconcile.column_signs import BALANCE_ROWS, Evidence
 from bankctl.commands.books.reconcile.notices import LeftOut, Notices, Reason, balance_labels, is_sentence, line_list
 from bankctl.commands.books.reconcile.rows import MONEY, CsvRows, JsonRows, NamedCells, Row, is_placeholder
 from bankctl.commands.books.reconcile.signs import (
     DEBIT,
     ZERO,
     Entry,
+    Fees,
     has_unsigned_fees,
     settle_signs,
     side_of,
@@ -48,14 +50,6 @@ class FileRow:
     amount: int  # in minor units
 
 
-@attrs.frozen
-class Fees:
-    """The columns with fees, and the reference under which the ledger has their sum."""
-
-    columns: tuple[str, ...] = ()
-    reference: str = ""
-
-
 def layout_with(fees: Fees) -> Layout:
     return Layout((*COLUMNS, *fees.columns), ("reference",), (*MONEY, *fees.columns), "a row", is_foreign=True)
 
@@ -68,6 +62,7 @@ class FileReader:
     skips_other_currencies: bool
     fees: Fees
     booked: Collection[str]  # the references in the ledger
+    evidence: Evidence = attrs.Factory(Evidence)
     warnings: list[str] = attrs.Factory(list)
     _left_out: LeftOut = attrs.Factory(LeftOut)
 
@@ -85,14 +80,17 @@ class FileReader:
             raise BatchInvalid([Fault(1, wrong)])
         if isinstance(rows, CsvRows) and (lines := rows.repaired_lines):
             self.warnings.append(f"quotes inside a cell are not doubled in {line_list(lines)}, and are read as text")
-        entries, skipped = self._entries(rows, source)
+        notices = Notices((*MONEY, *self.fees.columns), self.currency.code, self.booked)
+        amounts = Amounts(lambda: self._amount_texts(rows, notices), stated=source.mark, compared_in=self.currency)
+        evidence = attrs.evolve(self.evidence, figure_of=lambda cell: self._figure_or_none(cell, source, amounts))
+        entries, skipped = self._entries(rows, source, notices, amounts)
         if "direction" not in source.naming.renamed.values():
             self._forget_unknown_directions(entries)
         is_unsigned = not any(entry.amount < 0 or entry.debit or entry.marked for entry in entries)
         has_directions = any(entry.direction for entry in entries)
         if is_unsigned and not has_directions:
             self._point_to_directions(rows)
-        settle_signs(entries, self.warnings.append)
+        settle_signs(entries, evidence, self.warnings.append)
         # The total of amounts without signs says nothing about their sum with signs.
         entries = self._without_totals(entries, is_checked=not skipped and not (is_unsigned and has_directions))
         self.warnings += [*self._left_out.warnings(), *dict.fromkeys(rows.warnings)]
@@ -109,13 +107,13 @@ class FileReader:
         self._point_to_total(payments)
         if has_unsigned_fees(entries) and not any(entry.fee_direction for entry in entries):
             self._point_to_fee_directions(rows, has_directions=has_directions)
-        fees = signed_fees(entries, self.fees.columns, self.warnings.append)
+        fees = signed_fees(entries, self.fees, evidence, self.warnings.append)
         return payments + [FileRow(line, self.fees.reference, amount) for line, amount in fees]
 
-    def _entries(self, rows: CsvRows | JsonRows, source: Source) -> tuple[list[Entry], int]:
+    def _entries(
+        self, rows: CsvRows | JsonRows, source: Source, notices: Notices, amounts: Amounts
+    ) -> tuple[list[Entry], int]:
         """Return the rows with money, and how many have another currency. Raises BatchInvalid."""
-        notices = Notices((*MONEY, *self.fees.columns), self.currency.code, self.booked)
-        amounts = Amounts(lambda: self._amount_texts(rows, notices), stated=source.mark, compared_in=self.currency)
         reading = Reading(source.is_csv, is_exact=False)
         entries: list[Entry] = []
         faults: list[Fault] = []
@@ -137,6 +135,7 @@ class FileReader:
                         skipped += 1
                     else:
                         entries.append(self._entry(row, source, reading, amounts))
+                        entries[-1].unread = row.unread if len(entries) <= BALANCE_ROWS else ()
                         short += [row.line] if row.is_short else []
                 except ValueError as error:
                     faults.append(Fault(row.line, str(error)))
@@ -197,6 +196,12 @@ class FileReader:
         except ValueError as error:
             raise ValueError(f"{column}: {error}") from None
         return int(text), is_marked
+
+    def _figure_or_none(self, cell: object, source: Source, amounts: Amounts) -> int | None:
+        try:
+            return self._figure("", cell, source, amounts)[0]
+        except ValueError:
+            return None
 
     def _amount_texts(self, rows: CsvRows | JsonRows, notices: Notices) -> Iterator[str]:
         for row in rows:

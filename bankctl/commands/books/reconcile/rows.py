@@ -60,6 +60,11 @@ class Row:
     def texts(self) -> list[str]:
         return [tidy(str(cell)) for cell in self.written if is_filled(cell)]
 
+    @property
+    def unread(self) -> list[object]:
+        """All cells, with None in place of those that are read or repeat such a cell."""
+        return [None if cell in self.cells.values() else cell for cell in self.written]
+
 
 class Columns:
     """Where the columns of a layout stand among these headings. Raises ValueError: a heading appears twice."""

@@ -1,27 +1,26 @@
 """Find out which way money moved, from the many ways in which banks say it. This module does no I/O.
 
 A credit counts as above 0, and a debit as below 0. A sign that follows from the other rows of a file gets a warning.
-
-A column of debits, credits or fees may write its ordinary figures with either sign, and corrections with the other:
-
-| column        | its figures                                    | the ordinary sign is       | warning |
-|---------------|------------------------------------------------|----------------------------|---------|
-| debit, credit | add up to 0 or more                            | plus                       | no      |
-| debit, credit | all have a minus                               | minus                      | yes     |
-| debit         | add up to less, and most have a minus          | minus                      | yes     |
-| debit, credit | add up to less, in any other way               | plus                       | yes     |
-| fee           | of incoming payments have the sign of the sum  | that sign                  | no      |
-| fee           | of incoming payments have the other sign       | that of incoming payments  | yes     |
-| fee           | of incoming payments add up to 0               | that of the sum            | yes     |
+`column_signs` decides about columns that may write their figures with either sign.
 """
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 import attrs
 
 from bankctl.batch.layout import BatchInvalid, Fault
+from bankctl.commands.books.reconcile.column_signs import (
+    Column,
+    Evidence,
+    Guess,
+    Payment,
+    Warn,
+    guess_of_fees,
+    guess_of_payments,
+    ordinary_signs,
+)
 from bankd.base.text.currency_signs import AMOUNT_CHARS_MAX
 from bankd.base.text.tidy import tidy
 
@@ -45,8 +44,6 @@ _DASHES: Final = str.maketrans(dict.fromkeys("\N{MINUS SIGN}\N{EN DASH}", "-"))
 # What a number begins with, by the signs that stand before and after it. Anything else, such as (-5), is not read.
 _LEADING: Final = {("", ""): "", ("+", ""): "", ("", "+"): "", ("-", ""): "-", ("", "-"): "-", ("(", ")"): "-"}
 
-Warn = Callable[[str], None]
-
 
 @attrs.define
 class Entry:
@@ -63,6 +60,15 @@ class Entry:
     fee_direction: str = ""
     is_total: bool = False
     is_only_fee: bool = False
+    unread: Sequence[object] = ()  # the other cells, among which a running balance may be
+
+
+@attrs.frozen
+class Fees:
+    """The columns with fees, and the reference under which the ledger has their sum."""
+
+    columns: tuple[str, ...] = ()
+    reference: str = ""
 
 
 def side_of(word: str) -> int | None:
@@ -95,7 +101,7 @@ def with_leading_minus(cell: str, code: str) -> tuple[str, bool]:
     return ("-" if side == DEBIT else _LEADING[signs]) + unsigned, side is not None
 
 
-def settle_signs(entries: Sequence[Entry], warn: Warn) -> None:
+def settle_signs(entries: Sequence[Entry], evidence: Evidence, warn: Warn) -> None:
     """Make `amount` the whole movement of each entry, with its sign. Raises BatchInvalid."""
     if any(entry.direction for entry in entries):
         _follow_directions(entries, warn)
@@ -103,13 +109,22 @@ def settle_signs(entries: Sequence[Entry], warn: Warn) -> None:
         warn(ONLY_CREDITS)
         for entry in entries:
             entry.amount = -entry.amount
-    debit_sign = _sign_of("debit", [entry.debit for entry in entries if not entry.is_total], warn)
-    credit_sign = _sign_of("credit", [entry.credit for entry in entries if not entry.is_total], warn)
+    debit_sign, credit_sign = _signs_of_debits_and_credits([one for one in entries if not one.is_total], evidence, warn)
     for entry in entries:
         debit, credit = entry.debit * debit_sign, entry.credit * credit_sign
         if entry.is_total and debit_sign < 0:  # The total of negative debits may have no minus.
             debit = abs(debit)
         entry.amount += entry.marked + credit - debit
+
+
+def _signs_of_debits_and_credits(entries: Sequence[Entry], evidence: Evidence, warn: Warn) -> Sequence[int]:
+    debits, credits = [entry.debit for entry in entries], [entry.credit for entry in entries]
+    columns = [
+        Column("debits", [-debit for debit in debits], guess_of_payments("debit", debits)),
+        Column("credits", credits, guess_of_payments("credit", credits)),
+    ]
+    payments = [Payment(entry.reference, entry.amount + entry.marked, entry.unread) for entry in entries]
+    return ordinary_signs(columns, payments, evidence, warn)
 
 
 def _follow_directions(entries: Sequence[Entry], warn: Warn) -> None:
@@ -161,21 +176,7 @@ def _marks_only_credits(entries: Sequence[Entry]) -> bool:
     return any(entry.marked for entry in entries) and any(entry.amount and not entry.is_total for entry in entries)
 
 
-def _sign_of(column: str, figures: Sequence[int], warn: Warn) -> int:
-    """Some banks write a minus before every debit. Figures with the rarer sign are corrections."""
-    if any(figures) and max(figures) <= 0:
-        warn(f"every {column} has a minus, so these are read as ordinary {column}s")
-        return -1
-    if sum(figures) < 0:
-        is_usual = sum(figure < 0 for figure in figures) > sum(figure > 0 for figure in figures)
-        if is_usual and column == "debit":
-            warn(f"most {column}s have a minus, so those without one are read as corrections")
-            return -1
-        warn(f"the {column}s with a minus are read as corrections, although they outweigh the others")
-    return 1
-
-
-def signed_fees(entries: Sequence[Entry], columns: Sequence[str], warn: Warn) -> list[tuple[int, int]]:
+def signed_fees(entries: Sequence[Entry], fees: Fees, evidence: Evidence, warn: Warn) -> list[tuple[int, int]]:
     """Return the line and the sum of the fees of each entry that has any, below 0 if charged. Raises BatchInvalid."""
     paying = [entry for entry in entries if any(entry.fees)]
     sides = {side_of(entry.fee_direction) for entry in paying if entry.fee_direction}
@@ -184,29 +185,27 @@ def signed_fees(entries: Sequence[Entry], columns: Sequence[str], warn: Warn) ->
         if sides != {CREDIT}:  # Where only credits are marked, the other fees are charged.
             _require_sides("fee_direction", [(entry.line, entry.fee_direction) for entry in paying])
         return [(entry.line, abs(sum(entry.fees)) * (side_of(entry.fee_direction) or DEBIT)) for entry in paying]
-    signs = [_fee_sign(entries, place, name, warn) for place, name in enumerate(columns)]
-    sums = [(entry, sum(fee * sign for fee, sign in zip(entry.fees, signs, strict=True))) for entry in paying]
+    signs = _signs_of_fees(entries, fees, evidence, warn) if paying else ()
+    sums = [(entry, -sum(fee * sign for fee, sign in zip(entry.fees, signs, strict=True))) for entry in paying]
     if against := [entry for entry, amount in sums if amount * (side_of(entry.fee_direction) or 0) < 0]:
         warn(f"the sign of the fee in line {against[0].line} contradicts its direction, and the signs are used")
     return [(entry.line, amount) for entry, amount in sums]
 
 
+def _signs_of_fees(entries: Sequence[Entry], fees: Fees, evidence: Evidence, warn: Warn) -> Sequence[int]:
+    """Return the sign of a charged fee in each column."""
+    columns = []
+    for place, name in enumerate(fees.columns):
+        figures = [entry.fees[place] for entry in entries]
+        guess = guess_of_fees(name, figures, [entry.amount for entry in entries])
+        charged = -sum(entry.fees[place] * (side_of(entry.fee_direction) or 0) for entry in entries)
+        if guess.is_doubtful and charged:  # The directions of the fees leave no doubt.
+            guess = Guess(1 if charged > 0 else -1)
+        columns.append(Column(f"in the column {name}, fees", [-fee for fee in figures], guess, fees.reference))
+    payments = [Payment(entry.reference, entry.amount, entry.unread) for entry in entries]
+    return ordinary_signs(columns, payments, evidence, warn)
+
+
 def has_unsigned_fees(entries: Sequence[Entry]) -> bool:
     fees = [fee for entry in entries for fee in entry.fees if fee]
     return bool(fees) and min(fees) > 0
-
-
-def _fee_sign(entries: Sequence[Entry], place: int, name: str, warn: Warn) -> int:
-    """Return the factor that makes a charged fee negative. Stripe writes it as 0.59, and PayPal as -0.59.
-
-    The fees on incoming payments show which, because these are charged. A fee on a refund may be given back.
-    """
-    charged = sum(entry.fees[place] for entry in entries if entry.amount > 0)
-    total = sum(entry.fees[place] for entry in entries)
-    if charged * total < 0:
-        doubt = "if its incoming payments are returned payouts, that sign is wrong: book no difference"
-        warn(f"the column {name} is read as giving more fees back than it charges ({doubt})")
-    if total and not charged:
-        charged = total
-        warn(f"no incoming payment has a fee in the column {name}, so its sum is read as charged, and not as returned")
-    return -1 if charged > 0 else 1

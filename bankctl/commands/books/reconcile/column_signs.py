@@ -1,0 +1,170 @@
+"""Decide with which sign a column of debits, credits or fees writes its ordinary figures. This module does no I/O.
+
+A column may write its ordinary figures with either sign, and corrections with the other. Its figures suggest which:
+
+| column        | its figures                                    | the ordinary sign seems to be |
+|---------------|------------------------------------------------|-------------------------------|
+| debit, credit | add up to less than 0, and most have a minus   | minus                         |
+| debit, credit | are any others                                 | plus                          |
+| fee           | of incoming payments do not add up to 0        | that of their sum             |
+| fee           | of incoming payments add up to 0               | that of the sum of all        |
+
+That is certain enough if the sum and most figures have that sign, and the sign is plus or comes from incoming payments.
+Otherwise one correction may have decided it. Then the `Evidence` decides, and a warning says so, or that it could not.
+
+The ledger is asked about no other column, because a column that was booked the wrong way round would then match. For
+the same reason it is not asked about two or more debits that all have a minus, or fees that all have one sign: many
+files look like that. These get only a warning.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+from functools import cached_property
+from itertools import accumulate, product, zip_longest
+from typing import Final, NamedTuple
+
+import attrs
+
+from bankd.books.matching import Booking, is_usable
+
+BALANCE_ROWS: Final = 1000  # in which a running balance is looked for
+DOUBTFUL_COLUMNS_MAX: Final = 4  # Each doubles the readings that are tried. Further ones keep their guess.
+UNDECIDED: Final = "neither a running balance nor the ledger decides that: check it before you book a difference"
+BY_BALANCE: Final = "as the running balance shows"
+BY_LEDGER: Final = "as the ledger has them (check that they were not booked the wrong way round)"
+
+Warn = Callable[[str], None]
+Reading = tuple[int, ...]  # the ordinary sign of each column
+
+
+class Guess(NamedTuple):
+    sign: int  # of the ordinary figures
+    warning: str = ""
+    is_doubtful: bool = False
+
+
+class Column(NamedTuple):
+    title: str  # such as "debits"
+    amounts: Sequence[int]  # what each row's figure brings in, if the ordinary figures have no minus
+    guess: Guess
+    reference: str = ""  # under which the ledger has the column's sum, if not under those of the rows
+
+
+class Payment(NamedTuple):
+    """What is known of a row, apart from the columns whose signs are sought."""
+
+    reference: str
+    amount: int
+    unread: Sequence[object]  # its other cells
+
+
+@attrs.frozen
+class Evidence:
+    """What can tell an ordinary figure from a correction."""
+
+    bookings: Sequence[Booking] = ()
+    ledger_signs: Sequence[int] = (1, -1)  # 1 if the ledger may have the signs of the file, and -1 if the opposite ones
+    figure_of: Callable[[object], int | None] = lambda cell: None  # returns a cell in minor units, if it is an amount
+
+
+def guess_of_payments(name: str, figures: Sequence[int]) -> Guess:
+    """Some banks write a minus before every debit. `name` is "debit" or "credit"."""
+    minuses, pluses = sum(figure < 0 for figure in figures), sum(figure > 0 for figure in figures)
+    if not minuses or (pluses > minuses and sum(figures) >= 0):
+        return Guess(1)
+    if not pluses:
+        is_common = name == "debit" and minuses > 1
+        return Guess(-1, f"every {name} has a minus, so these are read as ordinary {name}s", is_doubtful=not is_common)
+    if minuses > pluses and sum(figures) < 0:
+        return Guess(-1, f"most {name}s have a minus, so those without one are read as corrections", is_doubtful=True)
+    return Guess(1, f"the {name}s with a minus are read as corrections", is_doubtful=True)
+
+
+def guess_of_fees(name: str, fees: Sequence[int], amounts: Sequence[int]) -> Guess:
+    """Stripe writes a charged fee as 0.59, and PayPal as -0.59.
+
+    The fees on incoming payments show which, because these are charged, unless a payout has come back with its fee.
+    """
+    of_incoming, total = sum(fee for fee, amount in zip(fees, amounts, strict=True) if amount > 0), sum(fees)
+    sign = 1 if (of_incoming or total) > 0 else -1
+    charged, returned = sum(fee * sign > 0 for fee in fees), sum(fee * sign < 0 for fee in fees)
+    if total and not of_incoming:
+        warning = f"no incoming payment has a fee in the column {name}, so its sum is read as charged"
+        return Guess(sign, warning, is_doubtful=returned > 0 or charged == 1)
+    if total * sign < 0 or (total and returned >= charged):
+        warning = f"in the column {name}, the fees of incoming payments are read as charged, and not as given back"
+        return Guess(sign, warning, is_doubtful=True)
+    return Guess(sign)
+
+
+def ordinary_signs(columns: Sequence[Column], payments: Sequence[Payment], evidence: Evidence, warn: Warn) -> Reading:
+    """Return the sign of the ordinary figures of each column. `payments` has the same rows as each column."""
+    guesses = [column.guess for column in columns]
+    doubtful = [place for place, guess in enumerate(guesses) if guess.is_doubtful][:DOUBTFUL_COLUMNS_MAX]
+    choices = [(one.sign, -one.sign) if place in doubtful else (one.sign,) for place, one in enumerate(guesses)]
+    scores = _Scores(columns, payments, evidence)
+    # The balance of a credit card may be what is owed, which falls when money comes in. Rows with a certain sign show
+    # whether it does. Without such rows, a balance that contradicts the ledger decides nothing.
+    possible = _best(list(product(*choices)), lambda one: scores.fits_balance(one, 1) or scores.fits_balance(one, -1))
+    by_balance = _best(possible, lambda one: scores.fits_balance(one, 1))
+    readings = [one for one in _best(possible, scores.matched_references) if one in by_balance] or possible
+    for place, column in enumerate(columns):
+        if place in doubtful and _agree(readings, place):
+            meaning = "corrections" if readings[0][place] > 0 else "ordinary ones"
+            source = BY_BALANCE if _agree(by_balance, place) else BY_LEDGER
+            warn(f"{column.title} with a minus are read as {meaning}, {source}")
+        elif column.guess.warning:
+            warn(f"{column.guess.warning} ({UNDECIDED})" if column.guess.is_doubtful else column.guess.warning)
+    return readings[0]  # In `product` the guesses come first, so they win a tie.
+
+
+def _best(readings: list[Reading], score_of: Callable[[Reading], int]) -> list[Reading]:
+    if len(readings) == 1:  # Most files leave no doubt, and need not be gone through again.
+        return readings
+    scores = [score_of(reading) for reading in readings]
+    return [reading for reading, score in zip(readings, scores, strict=True) if score == max(scores)]
+
+
+def _agree(readings: Sequence[Reading], place: int) -> bool:
+    return len({reading[place] for reading in readings}) == 1
+
+
+@attrs.frozen
+class _Scores:
+    """Says how well a reading fits the evidence."""
+
+    _columns: Sequence[Column]
+    _payments: Sequence[Payment]
+    _evidence: Evidence
+
+    def fits_balance(self, reading: Reading, balance_sign: int) -> bool:
+        """Whether some column changes by the amount of each row, with the oldest row first or last."""
+        amounts = [payment.amount for payment in self._payments[:BALANCE_ROWS]]
+        for column, sign in zip(self._columns, reading, strict=True):
+            amounts = [amount + sign * added for amount, added in zip(amounts, column.amounts, strict=False)]
+        oldest_first, newest_first = [*accumulate(amounts)], [*accumulate(amounts[::-1])][::-1]
+        for balances, sums in product(self._figure_columns, (oldest_first, newest_first)):
+            starts = {balance_sign * balance - sums[row] for row, balance in balances.items()}
+            if len(starts) == 1:
+                return True
+        return False
+
+    @cached_property
+    def _figure_columns(self) -> list[dict[int, int]]:
+        """The unread columns that have at least two amounts, each by the number of its row."""
+        columns = zip_longest(*(payment.unread for payment in self._payments[:BALANCE_ROWS]))
+        figures = (enumerate(map(self._evidence.figure_of, cells)) for cells in columns)
+        filled = ({row: figure for row, figure in column if figure is not None} for column in figures)
+        return [column for column in filled if len(column) > 1]
+
+    def matched_references(self, reading: Reading) -> int:
+        in_file, in_ledger = Counter[str](), Counter[str]()
+        for row, payment in enumerate(self._payments):
+            in_file[payment.reference] += payment.amount
+            for column, sign in zip(self._columns, reading, strict=True):
+                in_file[column.reference or payment.reference] += sign * column.amounts[row]
+        usable = set(filter(is_usable, in_file))
+        for booking in self._evidence.bookings:
+            in_ledger[booking.reference_among(usable)] += booking.amount
+        sums = [(in_file[reference], in_ledger[reference]) for reference in usable & in_ledger.keys()]
+        return max(sum(amount == sign * booked for amount, booked in sums) for sign in self._evidence.ledger_signs)
