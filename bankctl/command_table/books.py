@@ -51,7 +51,7 @@ The file has the columns reference and amount, or reference, debit and credit, a
 -12.50, 12.50-, (12.50) and 12.50 DR are the same amount. If --column gives several headings one meaning, the first
 that has a value counts. Notices, balances and totals are left out, and a warning says so. An unbooked row called
 Total or Subtotal must equal the sum of the rows. A last row without a reference counts as the total if it equals
-that sum.
+that sum, and either has no date or says Total.
 
 All rows with one reference are added up. A reversal counts under its own reference if the file has that, and
 otherwise under the reference of its original. A capture without a reference counts under that of its hold. The exit

@@ -116,10 +116,10 @@ def test_each_kind_of_difference_is_listed_and_added_up(run, books):
         (None, "offset", "0", None, "t5", "2 transfers"),
         ("ch_6", "other-period", "6000", "6", None, "booked on 2026-12-01"),
         ("ch_2", "differs", "4550", "3", "t2", "2 rows in the file"),
-        (None, "only-in-file", "300", "7", None, None),
+        (None, "only-in-file", "300", "7", None, "no reference"),
         ("ch_9", "only-in-file", "100", "8", None, None),
         ("ch_3", "only-in-ledger", "-700", None, "t3", None),
-        (None, "only-in-ledger", "-300", None, "t4", None),
+        (None, "only-in-ledger", "-300", None, "t4", "no reference"),
     ]
     total = {"status": "total", "items": "9", "file": "133500", "ledger": "123550", "difference": "9950"}
     assert (ran.exit, ran.json["open"], ran.json["totals"][-1]) == (Exit.UNHEALTHY, "6", total)
@@ -170,6 +170,14 @@ def test_rows_without_a_usable_reference_never_cancel_each_other(run, books, ref
         *((reference, "only-in-file", difference) for difference in ("700", "-700")),
         *((reference, "only-in-ledger", difference) for difference in ("-700", "700")),
     ]
+
+
+def test_the_steps_for_a_fee_that_was_booked_without_a_reference_leave_nothing_open(run, books):
+    book(books, 28, "fee", -5_95)
+    book(books, 33, "fee-again", -5_95, reference="fee-2026-11", value_date="2026-11-28")
+    book(books, 33, "fee-back", 5_95, reverses="fee", value_date="2026-11-28")
+    ran = run(f"{CLEAN}fee-2026-11,-5.95\n")
+    assert (ran.exit, "reference are never" in ran.err) == (Exit.OK, False)
 
 
 def test_fees_that_differ_from_their_booking_are_open(run, books):

@@ -12,6 +12,7 @@ from bankctl.batch.source.csv_file import csv_rows
 from bankctl.batch.source.table import Source
 from bankctl.commands.books.reconcile.file import Fees, FileReader
 from bankd.types import Currency
+from tests import ROOT
 
 USD, JPY = Currency("USD", 2), Currency("JPY", 0)
 HEAD = "reference,amount\n"
@@ -67,6 +68,26 @@ def test_a_placeholder_is_read_as_an_empty_cell(cell):
     assert read(with_fees, fees=("fee",))[0] == [*BOTH, ("fees", -1_63)]
     assert read(f"reference;gross;net\na1;125.00;1.00\nb2;{cell};-30.00\n", gross="amount", net="amount") == (BOTH, "")
     assert "is empty, here and in every row" in faults(f"reference;amount\na1;{cell}\n")
+
+
+@pytest.mark.parametrize(
+    ("cell", "cents"),
+    [
+        *((".47", 47), (",47", 47), ("+.47", 47), (".5", 50), (".00", 0), ("$.47", 47), ("USD .47", 47)),
+        *(("-.47", -47), ("-,47", -47), (".47-", -47), ("(.47)", -47), ("-$.47", -47), (".47 DR", -47)),
+    ],
+)
+def test_an_amount_may_lack_its_leading_zero(cell, cents):
+    assert read(f"reference;amount\na1;{cell}\n") == ([("a1", cents)], "")
+
+
+def test_a_point_after_the_name_of_a_currency_is_no_decimal_mark():
+    assert read(f"{HEAD}a1,Fr.47\nb2,Fr. .47\n", Currency("CHF", 2))[0] == [("a1", 47_00), ("b2", 47)]
+
+
+@pytest.mark.parametrize("cell", [".", "..47", ".47.00", ".471", "1 .47"])
+def test_other_amounts_that_begin_with_a_point_are_faults(cell):
+    assert faults(f"{HEAD}a1,{cell}\n").startswith("2: amount: ")
 
 
 def test_a_backslash_is_the_sign_of_the_yen_and_the_won_only():
@@ -470,6 +491,14 @@ def test_a_returned_debit_or_a_total_does_not_turn_the_negative_debits_round(tot
     rows, warnings = read(f"reference,debit,credit\na,,5.00\nb,-30.00,\nc,-200.00,\nd,4.00,\n{total}")
     assert rows == read("reference,amount\na,5.00\nb,-30.00\nc,-200.00\nd,4.00")[0]
     assert "most debits have a minus" in warnings
+
+
+def test_the_rows_with_quotes_in_the_manual_are_read_as_it_says():
+    table = re.findall(r"^\| `(a1;.*)` \| It is (\w+)", (ROOT / "docs/finance/reconcile.md").read_text(), re.MULTILINE)
+    assert [result for _, result in table] == ["read", "read", "read", "refused"]
+    *texts, refused = (f"reference;text;amount;branch\n{row}\nb2;;-30,00;\n" for row, _ in table)
+    assert [read(text)[0] for text in texts] == [BOTH] * 3
+    assert faults(refused).startswith("2: this is not CSV")
 
 
 def test_two_stray_quotes_swallow_no_row():

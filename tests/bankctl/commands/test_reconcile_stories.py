@@ -140,3 +140,30 @@ def test_the_directions_of_the_fees_decide_without_a_warning(compare):
     text = "reference,amount,fee,fee_direction\na,-90,2,DR\nb,-50,2,DR\nc,-40,2,DR\nd,90,-2,CR\n"
     ran, differences = compare(text, PAID, *FEES)
     assert (differences, "fee" in ran.err) == ({"fees": -4}, False)
+
+
+DUES = "date,reference,text,amount\n2026-11-03,a,Dues,310\n2026-11-03,b,Dues,310\n"
+DAYS = ["2026-11-28", "28.11.2026", "28.11.", "11/28/26", "11/28", "20261128", "28 Nov 2026", "28-Nov-26", "46354"]
+
+
+@pytest.mark.parametrize("day", [*DAYS, '"Nov 28, 2026"', "2026-11-28T10:00:00Z", "1795860000", "2026年11月28日"])
+@pytest.mark.parametrize(("reference", "text"), [("", "Dues for two months"), ("", ""), ("Total Fitness", "Dues")])
+def test_a_dated_last_payment_that_equals_all_others_is_open(compare, day, reference, text):
+    ran, differences = compare(f"{DUES}{day},{reference},{text},620\n", {"a": 310, "b": 310})
+    assert (ran.exit, differences) == (Exit.UNHEALTHY, {reference or None: 620})
+
+
+@pytest.mark.parametrize("row", [",,,620.00", ",,2 payments,620", "2026-11-30,,Total,620", ",Total November,,620"])
+def test_a_last_row_without_a_date_or_with_the_word_total_is_the_total(compare, row):
+    assert compare(f"{DUES}{row}\n", {"a": 310, "b": 310})[1] == {}
+
+
+@pytest.mark.parametrize("reference", ["", "NOTPROVIDED"])
+def test_a_booked_fee_without_a_reference_says_why_it_stays_open(compare, reference):
+    ran, _ = compare(f"reference,amount\na,310\nb,20\n{reference},-6\n", {"a": 310, "": -6})
+    assert [(item["status"], item.get("note")) for item in ran.json["items"]] == [
+        ("only-in-file", None),
+        ("only-in-file", "no reference"),
+        ("only-in-ledger", "no reference"),
+    ]
+    assert "stay open even if they are booked: line 4 " in ran.err

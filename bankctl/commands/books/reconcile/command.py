@@ -15,6 +15,7 @@ from bankctl.batch.source.table import Source
 from bankctl.commands.books.period import period_in_words, period_of_flags
 from bankctl.commands.books.reconcile.column_signs import Evidence
 from bankctl.commands.books.reconcile.file import COLUMNS, FileReader, FileRow, layout_with
+from bankctl.commands.books.reconcile.notices import line_list
 from bankctl.commands.books.reconcile.signs import Fees
 from bankctl.errors import refusal, usage
 from bankctl.ledger.lookups import Lookups
@@ -43,6 +44,10 @@ TOTALS: Final = (Column("status", WORD), Column("items", INT), *SUMS, *CURRENCY)
 HEAD: Final = (
     *(Column("account", EXACT_TEXT), Column("since", TIME), Column("until", TIME), Column("timezone", WORD)),
     *(Column("by", WORD), Column("index", INT), Column("signs", WORD), Column("open", INT)),
+)
+NEVER_PAIRED: Final = (
+    "rows without a reference are never paired, so they stay open even if they are booked: {lines} (do not book them "
+    'twice; see "Rows without a reference" in docs/finance/reconcile.md)'
 )
 LEDGER_SIGNS: Final = {"same": (1,), "opposite": (-1,), None: (1, -1)}  # by --signs
 
@@ -106,6 +111,8 @@ def reconcile(
         context.printer.warn(assumed_signs(account, result))
     head = head_of(context, account, span, by, result)
     context.printer.listing(attrs.evolve(listing_of(result, currency, only_open=only_open), head=head))
+    if lines := [row.line for item in result.open if not is_usable(item.reference) for row in item.rows]:
+        context.printer.warn(NEVER_PAIRED.format(lines=line_list(lines)))
     if span.until_ns is None or span.until_ns > datetime.now(UTC).timestamp() * 10**9:
         context.printer.warn("this period is not over, and more transfers may follow")
     return Exit.UNHEALTHY if result.open else Exit.OK
@@ -188,6 +195,7 @@ def row_of(item: ReconciledItem, status: Status) -> Row:
     if item.bookings:
         row |= {"ledger": item.in_ledger, "tx_id": item.bookings[0].tx_id, "day": str(item.bookings[0].day)}
     notes = [
+        "no reference" if status.is_open and not is_usable(item.reference) else "",
         f"booked on {item.other_day}" if item.other_day else "",
         f"{len(item.rows)} rows in the file" if len(item.rows) > 1 else "",
         f"{len(item.bookings)} transfers" if len(item.bookings) > 1 else "",

@@ -18,7 +18,15 @@ from bankctl.batch.payment_file import to_text
 from bankctl.batch.source.numbers import in_units
 from bankctl.batch.source.table import Source, Table
 from bankctl.commands.books.reconcile.column_signs import BALANCE_ROWS, Evidence
-from bankctl.commands.books.reconcile.notices import LeftOut, Notices, Reason, balance_labels, is_sentence, line_list
+from bankctl.commands.books.reconcile.notices import (
+    LeftOut,
+    Notices,
+    Reason,
+    balance_labels,
+    is_sentence,
+    line_list,
+    may_be_total,
+)
 from bankctl.commands.books.reconcile.rows import MONEY, CsvRows, JsonRows, NamedCells, Row, is_placeholder
 from bankctl.commands.books.reconcile.signs import (
     DEBIT,
@@ -169,7 +177,7 @@ class FileReader:
         if reference not in self.booked and balance_labels(row, reference):
             self.warnings.append(f"line {row.line} is read as a payment, but may be a balance (if so, do not book it)")
         is_total = TOTAL.fullmatch(reference) is not None and reference not in self.booked
-        entry = Entry(row.line, reference, is_total=is_total)
+        entry = Entry(row.line, reference, is_total=is_total, may_be_total=may_be_total(row, reference))
         entry.is_only_fee = cells.keys().isdisjoint(MONEY)
         entry.direction = tidy(str(cells.get("direction", "")))
         for name in MONEY:
@@ -251,7 +259,7 @@ class FileReader:
         if len(kept) == len(entries) > 2:  # The word "Total" may stand in a column that is not read.
             last = kept[-1]
             is_sum = not last.is_only_fee and last.amount * 2 == whole
-            if is_sum and (not last.reference or TOTAL.match(last.reference)):
+            if is_sum and last.may_be_total:
                 self.warnings.append(f"line {last.line} is the sum of the other rows, and is left out as their total")
                 return kept[:-1]
         return kept

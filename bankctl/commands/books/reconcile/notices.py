@@ -10,6 +10,7 @@ from typing import Final
 
 import attrs
 
+from bankctl.batch.layout import TOTAL
 from bankctl.commands.books.reconcile.rows import MONEY, Row
 from bankctl.commands.books.reconcile.signs import ZERO, side_of
 from bankd.base.text.tidy import tidy
@@ -38,6 +39,16 @@ _NAME: Final = re.compile(r"(?![A-Z]{3}$)[^\W\d]\D{2,}")  # words, but not the c
 _PLAIN: Final = re.compile(r"-?[0-9]+(?:[.,][0-9]+)?")
 _DIGIT: Final = re.compile(r"\d")
 _WORD_OR_DATE: Final = re.compile(r"[^\W\d]{4}|\d\d?[./]\d\d?[./]\d\d|\d{4}[-/]\d\d?[-/]\d|\d:\d\d|\d of \d")
+_DATE: Final = re.compile(
+    r"""
+      \d\d? [-./] \d\d? [-./] | \d\d? / \d\d? \Z                # 28.11.2025, 28.11. and 11/28
+    | (?:19|20) \d\d (?: [-./年] \d\d? [-./月] | [01]\d[0-3]\d )     # 2025-11-28 and 20251128
+    | \d\d? [-. ]* [^\W\d]{3,9} [-., ]* \d\d                    # 28 Nov 2025
+    | [^\W\d]{3,9} \.? [ ] \d\d? ,? [ ] \d{4}                   # Nov 28, 2025
+    | 4\d{4} \Z | 1\d{9} (?:\d{3})? \Z                          # a spreadsheet's days, and Unix time
+    """,
+    re.VERBOSE,
+)
 _FIGURE: Final = re.compile(r"(?<![\d.,])\d+(?:[.,']\d{3})*[.,]\d\d?(?![.,]?\d)")  # 1,250.00, but not 30.11.2026
 
 
@@ -110,6 +121,14 @@ def _has_details_of_payment(row: Row) -> bool:
     others = [text for text in texts if not _BALANCE.fullmatch(text) and not side_of(text)]
     figures = {figure[0] for text in others if (figure := _FIGURE.search(text))} - {"0.00", "0,00"}
     return len(figures) > 1 or any(map(_NAME.fullmatch, others))
+
+
+def may_be_total(row: Row, reference: str) -> bool:
+    """Whether a row could be the total, if its amount fits. A row with a date is a payment, unless it says Total."""
+    if reference and not TOTAL.match(reference):
+        return False
+    is_dated = any(_DATE.match(tidy(str(cell))) for cell in row.unread if cell is not None)
+    return not is_dated or any(map(TOTAL.fullmatch, row.texts))
 
 
 def is_sentence(row: Row) -> bool:

@@ -37,6 +37,8 @@ ONLY_CREDITS: Final = "only credits are marked, as with CR, so the amounts witho
 # Japanese and Korean code pages have the sign of the currency at the byte 5C, which Python decodes as a backslash.
 _BACKSLASH_SIGNS: Final = {"JPY": "¥", "KRW": "₩"}
 _PLAIN: Final = re.compile(r"-?[0-9][0-9.,]*")
+# .47 and -$.47, but not Fr.47 or €.47, whose point may end the sign of the currency.
+_WITHOUT_ZERO: Final = re.compile(r"\A((?:[^0-9]*[-+( $£\N{MINUS SIGN}\N{EN DASH}])?)([.,][0-9]+[^0-9]*)\Z")
 _MARK: Final = re.compile(r"(?<![^\W\d])(DR|DB|CR|[DCSH])\.?\Z", re.IGNORECASE)
 _AROUND_DIGITS: Final = re.compile(r"([^0-9]*)([0-9](?:.*[0-9])?)([^0-9]*)")
 _SIGN: Final = re.compile(r"[-+()]")
@@ -59,6 +61,7 @@ class Entry:
     fees: Sequence[int] = ()  # one for each column of fees
     fee_direction: str = ""
     is_total: bool = False
+    may_be_total: bool = False
     is_only_fee: bool = False
     unread: Sequence[object] = ()  # the other cells, among which a running balance may be
 
@@ -78,13 +81,15 @@ def side_of(word: str) -> int | None:
 def with_leading_minus(cell: str, code: str) -> tuple[str, bool]:
     """Return $(30.00), - $30.00 and $30.00 DR as -$30.00, and whether the cell has a mark such as DR.
 
-    A cell that is not understood comes back unchanged. `code` is that of the currency, which may be CR.
+    .47 becomes 0.47. A cell that is not understood comes back unchanged. `code` is that of the currency, which may be
+    CR.
     """
     text = tidy(cell).removeprefix("'")  # It tells a spreadsheet that -30 is no formula.
     if code in _BACKSLASH_SIGNS:
         text = text.replace("\\", _BACKSLASH_SIGNS[code])
     if _PLAIN.fullmatch(text) or len(text) > AMOUNT_CHARS_MAX:
         return text, False
+    text = _WITHOUT_ZERO.sub(r"\g<1>0\2", text)
     if text.strip(f"$€£¥￥₩ {code}") in ZERO:
         return "0", False
     mark = _MARK.search(text)
