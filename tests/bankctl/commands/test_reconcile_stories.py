@@ -85,7 +85,8 @@ def test_the_running_balance_decides_and_shows_what_was_booked_the_wrong_way_rou
 
 def test_a_running_balance_beside_one_column_decides_unless_the_ledger_contradicts_it(compare):
     refunds = "reference,debit,credit,balance\na,,-30,970\nb,,-200,770\nc,,4,774\n"
-    assert compare(refunds, {})[1] == {"a": -30, "b": -200, "c": 4}
+    ran, differences = compare(refunds, {})
+    assert (differences, "if it rises when money comes in" in ran.err) == ({"a": -30, "b": -200, "c": 4}, True)
     owed_on_a_card = "reference,debit,credit,balance\na,50,,1050\nb,-200,,850\n"
     ran, differences = compare(owed_on_a_card, {"a": -50, "b": 200})
     assert (differences, UNDECIDED in ran.err) == ({}, True)
@@ -123,6 +124,11 @@ def test_the_running_balance_decides_about_fees_before_they_are_booked(compare, 
 @pytest.mark.parametrize("balances", [("", "", "", ""), (910, 860, 820, 910)], ids=["none", "without fees"])
 def test_fees_whose_sign_nothing_decides_are_said_to_be_a_guess(compare, balances):
     assert UNDECIDED in compare(PAYOUTS.format(*balances), PAID, *FEES)[0].err
+
+
+def test_a_running_balance_that_includes_fees_decides_about_credits(compare):
+    text = "reference,debit,credit,fee,balance\na,,-30,1,969\nb,,-200,1,768\nc,,4,1,771\n"
+    assert compare(text, {"fees": -3}, *FEES)[1] == {"a": -30, "b": -200, "c": 4}
 
 
 def test_one_large_returned_fee_does_not_turn_two_small_ones_round(compare):

@@ -18,7 +18,7 @@ files look like that. These get only a warning.
 """
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
 from itertools import accumulate, product, zip_longest
 from typing import Final, NamedTuple
@@ -31,6 +31,7 @@ BALANCE_ROWS: Final = 1000  # in which a running balance is looked for
 DOUBTFUL_COLUMNS_MAX: Final = 4  # Each doubles the readings that are tried. Further ones keep their guess.
 UNDECIDED: Final = "neither a running balance nor the ledger decides that: check it before you book a difference"
 BY_BALANCE: Final = "as the running balance shows"
+BY_RISING_BALANCE: Final = f"{BY_BALANCE}, if it rises when money comes in"
 BY_LEDGER: Final = "as the ledger has them (check that they were not booked the wrong way round)"
 
 Warn = Callable[[str], None]
@@ -56,6 +57,7 @@ class Payment(NamedTuple):
     reference: str
     amount: int
     unread: Sequence[object]  # its other cells
+    fee: int = 0  # whose sign is not known yet, and which the running balance may include
 
 
 @attrs.frozen
@@ -111,7 +113,8 @@ def ordinary_signs(columns: Sequence[Column], payments: Sequence[Payment], evide
     for place, column in enumerate(columns):
         if place in doubtful and _agree(readings, place):
             meaning = "corrections" if readings[0][place] > 0 else "ordinary ones"
-            source = BY_BALANCE if _agree(by_balance, place) else BY_LEDGER
+            sources = ((possible, BY_BALANCE), (by_balance, BY_RISING_BALANCE), (readings, BY_LEDGER))
+            source = next(words for left, words in sources if _agree(left, place))
             warn(f"{column.title} with a minus are read as {meaning}, {source}")
         elif column.guess.warning:
             warn(f"{column.guess.warning} ({UNDECIDED})" if column.guess.is_doubtful else column.guess.warning)
@@ -139,15 +142,19 @@ class _Scores:
 
     def fits_balance(self, reading: Reading, balance_sign: int) -> bool:
         """Whether some column changes by the amount of each row, with the oldest row first or last."""
-        amounts = [payment.amount for payment in self._payments[:BALANCE_ROWS]]
-        for column, sign in zip(self._columns, reading, strict=True):
-            amounts = [amount + sign * added for amount, added in zip(amounts, column.amounts, strict=False)]
-        oldest_first, newest_first = [*accumulate(amounts)], [*accumulate(amounts[::-1])][::-1]
-        for balances, sums in product(self._figure_columns, (oldest_first, newest_first)):
+        for balances, sums in product(self._figure_columns, self._running_sums(reading)):
             starts = {balance_sign * balance - sums[row] for row, balance in balances.items()}
             if len(starts) == 1:
                 return True
         return False
+
+    def _running_sums(self, reading: Reading) -> Iterator[list[int]]:
+        for fee_sign in (0, 1, -1):
+            amounts = [payment.amount + fee_sign * payment.fee for payment in self._payments[:BALANCE_ROWS]]
+            for column, sign in zip(self._columns, reading, strict=True):
+                amounts = [amount + sign * added for amount, added in zip(amounts, column.amounts, strict=False)]
+            yield [*accumulate(amounts)]
+            yield [*accumulate(amounts[::-1])][::-1]
 
     @cached_property
     def _figure_columns(self) -> list[dict[int, int]]:

@@ -128,7 +128,7 @@ def _signs_of_debits_and_credits(entries: Sequence[Entry], evidence: Evidence, w
         Column("debits", [-debit for debit in debits], guess_of_payments("debit", debits)),
         Column("credits", credits, guess_of_payments("credit", credits)),
     ]
-    payments = [Payment(entry.reference, entry.amount + entry.marked, entry.unread) for entry in entries]
+    payments = [Payment(one.reference, one.amount + one.marked, one.unread, sum(one.fees)) for one in entries]
     return ordinary_signs(columns, payments, evidence, warn)
 
 
