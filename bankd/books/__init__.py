@@ -28,8 +28,9 @@ from bankd.books.reading import (
     read_income_statement,
 )
 from bankd.books.reconciliation import GivenRows, ReconcileOptions, Reconciliation, Rows, read_reconciliation
-from bankd.books.reports import Report, ReportLine, unmapped_warning
-from bankd.client import BankClient, SyncBankClient, Turnover
+from bankd.books.reports import Report, ReportLine, opening_warnings, unmapped_warning
+from bankd.client import BankClient, SyncBankClient
+from bankd.client.toolkit.answers import late_openings_warning
 from bankd.client.toolkit.blocking import run_blocking
 from bankd.client.toolkit.options import FilePath
 
@@ -49,6 +50,7 @@ __all__ = [
 
 T = TypeVar("T")
 Pending = Coroutine[Any, Any, T]
+Warn = Callable[[str, type[Warning]], None]
 
 
 class UnmappedWarning(UserWarning):
@@ -76,7 +78,7 @@ def balance_sheet(
 
     `since`, `until`, `timezone`, `by`, `at_index`, `read` and `timeout_s` work as in a client's `turnover`. So the
     report assigns transfers to periods by their value date, unless you pass `by="time"`. Accounts without a class cause
-    an `UnmappedWarning`.
+    an `UnmappedWarning`. Opening balances that count too late, or have made an asset negative, cause a `UserWarning`.
 
     Raises:
       ChartInvalid: the file of the chart cannot be read, or has a mistake.
@@ -124,11 +126,12 @@ def journal(
 
     The other arguments and the errors are those of `balance_sheet`.
     """
-    loaded, warn_of_unmapped = _chart(chart), _warner()
+    loaded, warn = _chart(chart), _warner()
 
     async def read() -> str:
         parts = await read_days(bank, loaded, month, **options)
-        warn_of_unmapped(parts[-1])
+        warn(unmapped_warning(parts[-1]), UnmappedWarning)
+        warn(late_openings_warning(parts[-1].late_openings), UserWarning)
         return journal_text(loaded, parts)
 
     return _finish(bank, read())
@@ -182,24 +185,26 @@ def _chart(given: Chart | FilePath) -> Chart:
     return Chart.load(given)
 
 
-async def _with_warning(reading: Pending[Report], warn_of_unmapped: Callable[[Turnover], None]) -> Report:
+async def _with_warning(reading: Pending[Report], warn: Warn) -> Report:
     report = await reading
-    warn_of_unmapped(report.turnover)
+    warn(unmapped_warning(report.turnover), UnmappedWarning)
+    for sentence in opening_warnings(report):
+        warn(sentence, UserWarning)
     return report
 
 
-def _warner() -> Callable[[Turnover], None]:
-    """Return a function that warns of unmapped accounts, in the name of the line that has asked for the report.
+def _warner() -> Warn:
+    """Return a function that warns unless its sentence is empty, in the name of the line that has asked for the report.
 
     A `stacklevel` cannot find that line later: a coroutine that runs as a task has only the event loop above it.
     """
     caller = sys._getframe(2)  # above this function and the public one
     file, line, namespace = caller.f_code.co_filename, caller.f_lineno, caller.f_globals
 
-    def warn_of_unmapped(turnover: Turnover) -> None:
-        if sentence := unmapped_warning(turnover):
+    def warn(sentence: str, category: type[Warning]) -> None:
+        if sentence:
             module = namespace.get("__name__", "<string>")
             shown_before = namespace.setdefault("__warningregistry__", {})  # where `warnings.warn` keeps them, too
-            warnings.warn_explicit(sentence, UnmappedWarning, file, line, module, shown_before)
+            warnings.warn_explicit(sentence, category, file, line, module, shown_before)
 
-    return warn_of_unmapped
+    return warn

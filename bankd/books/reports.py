@@ -14,6 +14,7 @@ import attrs
 from bankd.base.text.times import local_time
 from bankd.books.chart import ASSETS, EQUITY, EXPENSES, INCOME, LIABILITIES, Chart
 from bankd.client import Turnover, TurnoverLine
+from bankd.client.toolkit.answers import SEE_START, late_openings_warning, some_of
 from bankd.client.toolkit.periods import Period, next_month
 from bankd.core.days import FIRST_DAY
 from bankd.types import Currency
@@ -66,6 +67,9 @@ class Report:
     `headings` are the titles of the columns, each a day or a period. The first belongs to `amount`, and with `compare`
     a second belongs to `previous`. `turnover` holds the figures behind the report, with their period, time zone and log
     index.
+
+    Two fields warn of opening balances. `late_openings` is as in a `Turnover`. In a balance sheet, `negative_assets`
+    has one account of each class of assets in which an account with an opening balance is a negative asset.
     """
 
     title: str
@@ -73,6 +77,8 @@ class Report:
     headings: tuple[str, ...]
     lines: tuple[ReportLine, ...]
     turnover: Turnover = attrs.field(repr=False)
+    late_openings: tuple[str, ...] = attrs.field(default=(), eq=False)
+    negative_assets: tuple[str, ...] = attrs.field(default=(), eq=False)
 
     def total(self, name: str, *, previous: bool = False) -> int:
         """Return the amount of a class with all classes below it, in minor units.
@@ -99,10 +105,12 @@ class Report:
     def to_dict(self) -> Json:
         """Return the fields ready for JSON."""
         turnover = self.turnover.to_dict()
+        suspects = {"late_openings": self.late_openings, "negative_assets": self.negative_assets}
         shared = ("since", "until", "timezone", "by", "index", "provisional", "closed", "unmatched_accounts")
         return {
             "title": self.title,
             **{name: turnover[name] for name in shared if name in turnover},
+            **{name: list(accounts) for name, accounts in suspects.items() if accounts},
             "currency": self.currency.code,
             "exponent": self.currency.exponent,
             "headings": list(self.headings),
@@ -122,6 +130,17 @@ def unmapped_warning(turnover: Turnover) -> str:
     return f"the chart has no class for {accounts} (add patterns for what is in the line {UNMAPPED})"
 
 
+def opening_warnings(report: Report) -> list[str]:
+    """Return a sentence for each way in which opening balances spoil a report."""
+    sentences = [late_openings_warning(report.late_openings)] if report.late_openings else []
+    if report.negative_assets:
+        why = "it raises the account's balance, but an asset needs a balance below 0"
+        sentences.append(
+            f"an opening balance has made the asset {some_of(report.negative_assets)} negative: {why} ({SEE_START})"
+        )
+    return sentences
+
+
 def make_balance_sheet(chart: Chart, turnover: Turnover, currency: Currency, *, compare: bool) -> Report:
     """Return the balance sheet at the end of the period. `compare` adds a column for the beginning of the period."""
     period = _period_of(turnover)
@@ -139,7 +158,11 @@ def make_balance_sheet(chart: Chart, turnover: Turnover, currency: Currency, *, 
         # Without the unmapped accounts, this total would not equal the assets.
         tree.result(BOTH_SIDES, f"Total {BOTH_SIDES.lower()}", (LIABILITIES, EQUITY, UNMAPPED)),
     )
-    return Report("Balance sheet", currency, tuple(headings), lines, turnover)
+    assets = [line for line in turnover.groups if line.currency == currency.code and _section(line.name) == ASSETS]
+    negative = tuple([line.funded_account for line in assets if line.funded_account])
+    return Report(
+        "Balance sheet", currency, tuple(headings), lines, turnover, _late_openings(turnover, currency), negative
+    )
 
 
 def make_income_statement(chart: Chart, turnover: Turnover, before: Turnover | None, currency: Currency) -> Report:
@@ -154,7 +177,15 @@ def make_income_statement(chart: Chart, turnover: Turnover, before: Turnover | N
         tree.result(NET_INCOME, NET_INCOME, (INCOME, EXPENSES)),
         *tree.unmapped(),
     )
-    return Report("Income statement", currency, tuple(headings), lines, turnover)
+    return Report("Income statement", currency, tuple(headings), lines, turnover, _late_openings(turnover, currency))
+
+
+def _late_openings(turnover: Turnover, currency: Currency) -> tuple[str, ...]:
+    return turnover.late_openings if currency.is_default else ()  # Only the default currency has opening balances.
+
+
+def _section(name: str) -> str:
+    return name.partition(":")[0]
 
 
 def _period_of(turnover: Turnover) -> Period:
@@ -210,7 +241,7 @@ def by_class(turnover: Turnover, currency: Currency, figure: Callable[[TurnoverL
 
 def income_and_expenses(amounts: Amounts) -> Amounts:
     """Return only the classes of these two sections. Their sum is the earnings."""
-    return {name: amount for name, amount in amounts.items() if name.partition(":")[0] in (INCOME, EXPENSES)}
+    return {name: amount for name, amount in amounts.items() if _section(name) in (INCOME, EXPENSES)}
 
 
 def _with_earnings(balances: Amounts) -> Amounts:

@@ -24,7 +24,7 @@ from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.transaction_results import Sums, Transaction, TrialBalance
 from bankd.client.turnover import Turnover, TurnoverOperations
 from bankd.core.ledger.commands import AccountCreated, Leg, has_ended
-from bankd.core.ledger.queries import PAGE_RECORDS_MAX, Moment
+from bankd.core.ledger.queries import LATE_OPENINGS_MAX, PAGE_RECORDS_MAX, Moment
 from bankd.core.velocity import Limit, LimitUse, period_end_ns
 from bankd.errors import (
     AccountExists,
@@ -405,7 +405,9 @@ class AccountOperations(Client, Protocol):
                 timeout_s=timeout_s,
             )
             accounts = await _with_balances(self, dated, prefix, labels, timeout_s)
-            return attrs.evolve(await _add_up(self, accounts, dated.index, dated.provisional, timeout_s), by=by)
+            added = await _add_up(self, accounts, dated.index, dated.provisional, timeout_s)
+            late = _late_openings(accounts, dated.since_ns) if labels else dated.late_openings
+            return attrs.evolve(added, by=by, late_openings=late)
         pages = list[AccountsPage]()
         while not pages or pages[-1].more:
             after, index = (pages[-1].next_after, pages[0].index) if pages else ("", at_index)
@@ -438,6 +440,13 @@ async def _with_balances(
         if not page.more:
             return found
         after = page.next_after
+
+
+def _late_openings(accounts: list[Account], at_ns: int) -> tuple[str, ...]:
+    """A turnover knows no labels, so its own `late_openings` may be accounts that are not listed."""
+    return tuple(
+        [one.account for one in accounts if one.initial_balance and one.created_ns >= at_ns][:LATE_OPENINGS_MAX]
+    )
 
 
 async def _add_up(

@@ -116,6 +116,9 @@ class Balance:
     None.
 
     `expired` says that the account's `spend_until` has passed, by the bank's clock. Then `available` is 0.
+
+    `late_openings` has the account if a balance by value date counts payments that were dated back, but not the
+    balance with which the account was opened later.
     """
 
     account: str
@@ -131,6 +134,7 @@ class Balance:
     # Comparisons ignore this field.
     available: int | None = attrs.field(default=None, eq=False)
     expired: bool = False
+    late_openings: tuple[str, ...] = attrs.field(default=(), eq=False)
 
     def to_dict(self) -> Json:
         """Return the fields ready for JSON.
@@ -151,6 +155,7 @@ class Balance:
                 **holds,
                 "available": str(self.available) if (holds or self.expired) and self.available is not None else None,
                 "expired": self.expired or None,
+                "late_openings": list(self.late_openings) or None,
             }
         )
 

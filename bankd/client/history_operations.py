@@ -125,9 +125,15 @@ class HistoryOperations(Client, Protocol):
             conditions["read"] = read
         left_s = countdown(self, timeout_s)
         page = await HistoryOperations.list_transfers(self, account, limit=1, timeout_s=timeout_s, **conditions)
+        late_openings: tuple[str, ...] = ()
         if by_value_date:
             last_index = min(at_index or page.index, page.index)
             moved = await _moved_by_value_dates(self, text("account", account), afterwards, last_index, left_s)
+            if (
+                page.balance is None and moved is not None
+            ):  # The account was opened later, and payments were dated back.
+                opened = await run(self, calls.get_account(account, AtLeast(LogIndex(page.index))), left_s())
+                late_openings = (opened.account,) if opened.initial_balance else ()
             balance = page.balance if moved is None else (page.balance or 0) + moved
             page = attrs.evolve(page, balance=balance, index=last_index)
         found = calls.past_balance(text("account", account), page, at_index, read_mode(read, None, LINEARIZABLE))
@@ -135,7 +141,9 @@ class HistoryOperations(Client, Protocol):
         known: Transfer | Balance | None = next((row for row in page.transfers if row.ok), None)
         if known is None:
             known = await run(self, calls.get_balance(account, AtLeast(LogIndex(page.index))), left_s())
-        return attrs.evolve(found, provisional=is_future, currency=known.currency, exponent=known.exponent)
+        return attrs.evolve(
+            found, provisional=is_future, currency=known.currency, exponent=known.exponent, late_openings=late_openings
+        )
 
     async def list_changes(
         self: Client,

@@ -58,6 +58,9 @@ class Statement:
     `opening_balance` and the amounts of the `lines` add up to `closing_balance`. `provisional` says that the period was
     not over by this machine's clock, so more lines may follow. If the period is closed, `index` is the log index at
     which it was closed. `by` says when a transfer counts: "time" or "value-date".
+
+    `late_openings` has the account if it was opened with a balance after the period. The statement then counts the
+    payments that were dated back, but not that balance.
     """
 
     account: str
@@ -72,6 +75,7 @@ class Statement:
     provisional: bool = attrs.field(eq=False)
     timezone: tzinfo = attrs.field(default=UTC, eq=False, repr=False)
     by: str = attrs.field(default="time", eq=False)
+    late_openings: tuple[str, ...] = attrs.field(default=(), eq=False)
 
     @property
     def since(self) -> datetime:
@@ -98,5 +102,6 @@ class Statement:
                 "closing_balance": str(self.closing_balance),
                 "index": str(self.index),
                 "provisional": self.provisional or None,
+                "late_openings": list(self.late_openings) or None,
             }
         )

@@ -182,7 +182,7 @@ class TrialBalance:
     """The balances of accounts as of the log index `index`, and what they add up to in each currency.
 
     `provisional` says that `at` is in the future by the node's clock. The result then has the current balances. `by`
-    says when a transfer counts: "time" or "value-date".
+    says when a transfer counts: "time" or "value-date". `late_openings` is as in a `Turnover`.
     """
 
     accounts: tuple[Account, ...]  # in byte order of their ids
@@ -190,6 +190,7 @@ class TrialBalance:
     index: int
     provisional: bool = False
     by: str = attrs.field(default="time", eq=False)
+    late_openings: tuple[str, ...] = attrs.field(default=(), eq=False)
 
     @property
     def is_balanced(self) -> bool:
@@ -199,7 +200,10 @@ class TrialBalance:
     def to_dict(self) -> Json:
         """Return the fields ready for JSON."""
         accounts = [account.to_dict() for account in self.accounts]
-        return {"accounts": accounts, **Sums(self.sums, self.index, self.provisional).to_dict(), "by": self.by}
+        sums = Sums(self.sums, self.index, self.provisional).to_dict()
+        return without_none(
+            {"accounts": accounts, **sums, "by": self.by, "late_openings": list(self.late_openings) or None}
+        )
 
 
 @json_result

@@ -32,6 +32,9 @@ class TurnoverLine:
     were. `opening_balance` less `debits` plus `credits` is `closing_balance`. Each figure may exceed 64 bits.
 
     `days` is filled only for groups, with `daily`. It has the credits less the debits of each day on which they differ.
+
+    `funded_account` is filled only for groups. It is the group's oldest account whose opening balance counts, and
+    whose closing balance is above 0. In a group of assets, that is a mistake.
     """
 
     name: str  # of the account or the group; empty in `totals` and `unmatched`
@@ -44,6 +47,7 @@ class TurnoverLine:
     closing_balance: int
     accounts: int = 1
     days: Mapping[date, int] = attrs.field(factory=dict, hash=False)
+    funded_account: str = attrs.field(default="", eq=False, repr=False)
 
     @property
     def account(self) -> str:
@@ -87,6 +91,8 @@ class Turnover:
       provisional: the period was not over by the node's clock, so more may follow.
       closed: the period is closed, so these figures never change.
       next_after: pass this as `after` to list the accounts that `limit` cut off. It is empty if all were listed.
+      late_openings: the first 10 accounts whose opening balances the figures lack, although they count a payment of
+        the account. Such an account was opened after the period, and the payment was dated back.
     """
 
     accounts: tuple[TurnoverLine, ...]
@@ -102,6 +108,7 @@ class Turnover:
     closed: bool = attrs.field(eq=False)
     next_after: str = ""
     timezone: tzinfo = attrs.field(default=UTC, eq=False, repr=False)
+    late_openings: tuple[str, ...] = attrs.field(default=(), eq=False)
 
     @property
     def since(self) -> datetime | None:
@@ -128,6 +135,7 @@ class Turnover:
                 "groups": [line.to_dict() for line in self.groups] or None,
                 "unmatched": [line.to_dict() for line in self.unmatched] or None,
                 "unmatched_accounts": list(self.unmatched_accounts) or None,
+                "late_openings": list(self.late_openings) or None,
                 "totals": [line.to_dict() for line in self.totals],
                 "next_after": self.next_after or None,
             }
@@ -229,6 +237,7 @@ class TurnoverOperations(Client, Protocol):
             closed=page.closed,
             next_after=page.next_after,
             timezone=period.zone,
+            late_openings=page.late_openings,
         )
 
 
@@ -285,4 +294,4 @@ def _line(line: queries.TurnoverLine, days: list[date]) -> TurnoverLine:
     changes = line.changes or (line.credits - line.debits,)  # a period of one day is not split
     by_day = {day: change for day, change in zip(days, changes, strict=False) if change} if days else {}
     figures = (line.opening_balance, line.debits, line.credits, line.count, line.closing_balance, line.accounts)
-    return _new_line(line.name, line.currency.code, line.currency.exponent, *figures, by_day)
+    return _new_line(line.name, line.currency.code, line.currency.exponent, *figures, by_day, line.funded_account)

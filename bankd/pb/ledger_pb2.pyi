@@ -602,7 +602,7 @@ class AccountGroup(_message.Message):
     def __init__(self, name: _Optional[str] = ..., patterns: _Optional[_Iterable[str]] = ..., wildcards: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class GetTurnoverResponse(_message.Message):
-    __slots__ = ("lines", "totals", "unmatched_accounts", "next_after", "index", "provisional", "closed")
+    __slots__ = ("lines", "totals", "unmatched_accounts", "next_after", "index", "provisional", "closed", "late_openings")
     LINES_FIELD_NUMBER: _ClassVar[int]
     TOTALS_FIELD_NUMBER: _ClassVar[int]
     UNMATCHED_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
@@ -610,6 +610,7 @@ class GetTurnoverResponse(_message.Message):
     INDEX_FIELD_NUMBER: _ClassVar[int]
     PROVISIONAL_FIELD_NUMBER: _ClassVar[int]
     CLOSED_FIELD_NUMBER: _ClassVar[int]
+    LATE_OPENINGS_FIELD_NUMBER: _ClassVar[int]
     lines: _containers.RepeatedCompositeFieldContainer[TurnoverLine]
     totals: _containers.RepeatedCompositeFieldContainer[TurnoverLine]
     unmatched_accounts: _containers.RepeatedScalarFieldContainer[str]
@@ -617,10 +618,11 @@ class GetTurnoverResponse(_message.Message):
     index: int
     provisional: bool
     closed: bool
-    def __init__(self, lines: _Optional[_Iterable[_Union[TurnoverLine, _Mapping]]] = ..., totals: _Optional[_Iterable[_Union[TurnoverLine, _Mapping]]] = ..., unmatched_accounts: _Optional[_Iterable[str]] = ..., next_after: _Optional[str] = ..., index: _Optional[int] = ..., provisional: bool = ..., closed: bool = ...) -> None: ...
+    late_openings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, lines: _Optional[_Iterable[_Union[TurnoverLine, _Mapping]]] = ..., totals: _Optional[_Iterable[_Union[TurnoverLine, _Mapping]]] = ..., unmatched_accounts: _Optional[_Iterable[str]] = ..., next_after: _Optional[str] = ..., index: _Optional[int] = ..., provisional: bool = ..., closed: bool = ..., late_openings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class TurnoverLine(_message.Message):
-    __slots__ = ("name", "currency", "opening_balance", "debits", "credits", "count", "closing_balance", "accounts", "changes")
+    __slots__ = ("name", "currency", "opening_balance", "debits", "credits", "count", "closing_balance", "accounts", "changes", "funded_account")
     NAME_FIELD_NUMBER: _ClassVar[int]
     CURRENCY_FIELD_NUMBER: _ClassVar[int]
     OPENING_BALANCE_FIELD_NUMBER: _ClassVar[int]
@@ -630,6 +632,7 @@ class TurnoverLine(_message.Message):
     CLOSING_BALANCE_FIELD_NUMBER: _ClassVar[int]
     ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
     CHANGES_FIELD_NUMBER: _ClassVar[int]
+    FUNDED_ACCOUNT_FIELD_NUMBER: _ClassVar[int]
     name: str
     currency: Currency
     opening_balance: str
@@ -639,7 +642,8 @@ class TurnoverLine(_message.Message):
     closing_balance: str
     accounts: int
     changes: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, name: _Optional[str] = ..., currency: _Optional[_Union[Currency, _Mapping]] = ..., opening_balance: _Optional[str] = ..., debits: _Optional[str] = ..., credits: _Optional[str] = ..., count: _Optional[int] = ..., closing_balance: _Optional[str] = ..., accounts: _Optional[int] = ..., changes: _Optional[_Iterable[str]] = ...) -> None: ...
+    funded_account: str
+    def __init__(self, name: _Optional[str] = ..., currency: _Optional[_Union[Currency, _Mapping]] = ..., opening_balance: _Optional[str] = ..., debits: _Optional[str] = ..., credits: _Optional[str] = ..., count: _Optional[int] = ..., closing_balance: _Optional[str] = ..., accounts: _Optional[int] = ..., changes: _Optional[_Iterable[str]] = ..., funded_account: _Optional[str] = ...) -> None: ...
 
 class DryRunRequest(_message.Message):
     __slots__ = ("calls", "read", "at_index", "keep", "carried")

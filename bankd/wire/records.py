@@ -232,6 +232,7 @@ def turnover_message(line: TurnoverLine) -> ledger_pb2.TurnoverLine:
         closing_balance=str(line.closing_balance),
         accounts=line.accounts,
         changes=map(str, line.changes) if line.changes else None,
+        funded_account=line.funded_account or None,
     )
 
 
@@ -245,7 +246,8 @@ def decode_turnover(line: ledger_pb2.TurnoverLine) -> TurnoverLine:
             line.count,
             int(line.closing_balance),
         )
-        return TurnoverLine(line.name, currency, *figures, line.accounts, tuple(map(int, changes)) if changes else ())
+        by_part = tuple(map(int, changes)) if changes else ()
+        return TurnoverLine(line.name, currency, *figures, line.accounts, by_part, line.funded_account)
     except ValueError:
         raise ProtocolError("a sum that is not a number") from None
 

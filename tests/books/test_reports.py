@@ -63,6 +63,7 @@ def below(amounts, *sections):
 
 @pytest.mark.tools
 @pytest.mark.filterwarnings("ignore::bankd.books.UnmappedWarning")
+@pytest.mark.filterwarnings("ignore:.*opening balance")  # Random books date payments before their accounts.
 @pytest.mark.parametrize(("seed", "file_rows", "main"), [(1, 0, ""), (2, 16, ""), (1, 0, "EUR")])
 def test_reports_and_beancount_agree_with_duckdb(seed, file_rows, main, tmp_path):
     books, chart = RandomBooks(seed, file_rows=file_rows, rows_of_entry=3, code=main), Chart(CLASSES)

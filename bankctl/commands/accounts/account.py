@@ -40,7 +40,7 @@ from bankctl.printing.output import Listing, Record
 from bankctl.session.command_context import CommandContext, Stopwatch
 from bankd.base.text.times import local_time, rfc3339
 from bankd.client import Account, Balance, BalanceSum
-from bankd.client.toolkit.answers import read_name
+from bankd.client.toolkit.answers import late_openings_warning, read_name
 from bankd.client.toolkit.periods import Period
 from bankd.errors import BankError, Exit
 from bankd.types import NO_CEILING, TIME_NS_MAX, AccountState, AtLeast, Linearizable, ReadMode
@@ -270,6 +270,8 @@ def balance(
     details = context.printer.details(f"{index}  {how}  {stopwatch}") or filter(None, caveats)
     text = "   ".join([f"{account}  {money_in(found.balance, row)}", *details])
     context.printer.record(Record(columns, row, "   ".join([text, *named_values((*HOLDS, AVAILABLE, EXPIRED), row)])))
+    if found.late_openings:
+        context.printer.warn(late_openings_warning(found.late_openings))
     if moment is not None and found.provisional:
         consequence = "more payments may follow" if is_dated else "this is the balance now, and it may change"
         context.printer.warn(moment.future_warning(consequence))

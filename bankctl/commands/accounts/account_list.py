@@ -37,6 +37,7 @@ from bankctl.printing.output import Format, Listing, Record
 from bankctl.session.command_context import HISTORY_S, LOOK_UP_S, PAGE_ROWS, CommandContext
 from bankd.base.text.units import format_money
 from bankd.client import AccountsPage, BalanceSum, Sums, TrialBalance
+from bankd.client.toolkit.answers import late_openings_warning
 from bankd.client.toolkit.rows import RunningSums
 from bankd.errors import BankError, Code, Exit
 from bankd.types import DEFAULT_CURRENCY, OPENING_ACCOUNT, ReadMode
@@ -226,7 +227,7 @@ def trial_balance(
 
 
 def by_value_date(context: CommandContext, selection: Selection, moment: DatedMoment, read: ReadMode) -> TrialBalance:
-    return context.bank.trial_balance(
+    found = context.bank.trial_balance(
         at=moment.before,
         at_index=moment.after_index,
         by="value-date",
@@ -236,6 +237,9 @@ def by_value_date(context: CommandContext, selection: Selection, moment: DatedMo
         read=read,
         timeout_s=context.left_s() or HISTORY_S,
     )
+    if found.late_openings:
+        context.printer.warn(late_openings_warning(found.late_openings))
+    return found
 
 
 def dated_page(

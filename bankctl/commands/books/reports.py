@@ -17,8 +17,9 @@ from bankd.base.text.wrapping import width
 from bankd.books.beancount import journal_text
 from bankd.books.chart import Chart, ChartInvalid
 from bankd.books.reading import JOURNAL_NEEDS_END, PeriodOptions, read_balance_sheet, read_days, read_income_statement
-from bankd.books.reports import Report, ReportLine, unmapped_warning
+from bankd.books.reports import Report, ReportLine, opening_warnings, unmapped_warning
 from bankd.client import Turnover
+from bankd.client.toolkit.answers import late_openings_warning
 from bankd.client.toolkit.blocking import run_blocking
 from bankd.client.toolkit.periods import Period
 from bankd.errors import Exit
@@ -97,7 +98,7 @@ def journal(context: CommandContext, **given: Any) -> Exit:
     parts = run_blocking(read_days(context.bank, chart, None, **flags.options(context, span)))
     context.printer.use_utf8()  # Beancount reads no other encoding.
     context.printer.raw(journal_text(chart, parts))
-    _warn(context, parts[-1])
+    _warn(context, parts[-1], [late_openings_warning(parts[-1].late_openings)])
     return Exit.OK
 
 
@@ -124,12 +125,12 @@ def _report(
         rows = [_row(report, line) for report in reports for line in report.lines]
         head = head_of(context, span, first.turnover, first.title.lower())
         context.printer.listing(Listing("lines", LINES, rows, head=head))
-    _warn(context, first.turnover)
+    _warn(context, first.turnover, opening_warnings(first))
     return Exit.OK
 
 
-def _warn(context: CommandContext, turnover: Turnover) -> None:
-    if sentence := unmapped_warning(turnover):
+def _warn(context: CommandContext, turnover: Turnover, of_openings: Sequence[str]) -> None:
+    for sentence in filter(None, [unmapped_warning(turnover), *of_openings]):
         context.printer.warn(sentence)
     if turnover.provisional:
         context.printer.warn("this period is not over, and more transfers may follow")

@@ -17,7 +17,8 @@ from bankctl.printing.columns import EXACT_TEXT, INT, MONEY, TEXT, TIME, WORD, C
 from bankctl.printing.output import Listing, Record
 from bankctl.session.command_context import HISTORY_S, PAGE_ROWS, CommandContext
 from bankd.base.text.times import is_utc, local_rfc3339
-from bankd.client import Account, StatementLine
+from bankd.client import Account, Statement, StatementLine
+from bankd.client.toolkit.answers import late_openings_warning
 from bankd.client.toolkit.blocking import run_blocking
 from bankd.client.toolkit.periods import Period
 from bankd.client.toolkit.statement_reader import StatementReader
@@ -69,11 +70,13 @@ def statement(
         raise usage("--at-index works only with --by value-date", "a period that is over never changes without it")
     found = context.bank.get_account(account, read=read, timeout_s=context.left_s())
     reader = StatementReader(context.bank, found, span, read, lambda: context.left_s() or HISTORY_S)
-    if by == "time":
-        listing = by_time(context, reader, found, span, wide=wide)
-    else:
-        listing = by_value_date(reader, found, span, at_index)
+    if at_index is not None and at_index > found.index:
+        raise refusal("NOT_APPLIED", f"the log has not reached index {at_index}", f"it ends at {found.index}")
+    dated = None if by == "time" else run_blocking(reader.by_value_date(at_index))
+    listing = by_time(context, reader, found, span, wide=wide) if dated is None else by_value_date(dated, found, span)
     context.printer.listing(in_zone(listing, timezone, is_json=context.printer.for_programs))
+    if dated is not None and dated.late_openings:
+        context.printer.warn(late_openings_warning(dated.late_openings))
     if span.until_ns is not None and span.until_ns > time_ns():
         context.printer.warn("this period is not over, and more transfers may follow")
     return Exit.OK
@@ -114,10 +117,7 @@ def by_time(context: CommandContext, reader: StatementReader, account: Account, 
     return Listing("lines", STATEMENT, rows(), head=head, is_wide=is_wide)
 
 
-def by_value_date(reader: StatementReader, account: Account, span: Period, at_index: int | None) -> Listing:
-    if at_index is not None and at_index > account.index:
-        raise refusal("NOT_APPLIED", f"the log has not reached index {at_index}", f"it ends at {account.index}")
-    made = run_blocking(reader.by_value_date(at_index))
+def by_value_date(made: Statement, account: Account, span: Period) -> Listing:
     index = made.index
     own, first, last = own_values(account), str(span.first_day), None if span.until_ns is None else str(span.last_day)
     rows: list[Row] = [

@@ -11,6 +11,7 @@ from bankctl.printing.output import Format, Listing, Record
 from bankctl.printing.table import GAP
 from bankctl.session.command_context import HISTORY_S, PAGE_ROWS, CommandContext
 from bankd.client import Turnover, TurnoverLine
+from bankd.client.toolkit.answers import late_openings_warning
 from bankd.client.toolkit.periods import Period
 from bankd.errors import Exit
 from bankd.types import ReadMode
@@ -76,6 +77,8 @@ def turnover(
         context.printer.listing(Listing("accounts", ACCOUNTS, accounts(first), head=head, foot=lambda: foot))
     if not totals:
         context.printer.note("no account matches in this period")
+    if first.late_openings:
+        context.printer.warn(late_openings_warning(first.late_openings))
     if first.provisional:
         context.printer.warn("this period is not over, and more transfers may follow")
     return Exit.OK

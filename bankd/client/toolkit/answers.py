@@ -1,6 +1,7 @@
 """Describe what a call has answered, in the same way in the client and in the programs on top of it."""
 
 import warnings
+from collections.abc import Sequence
 from typing import Final
 
 from bankd.base.text.times import rfc3339
@@ -12,6 +13,7 @@ from bankd.values.json_result import Json
 NOT_SENT: Final = Refusal(Code.UNAVAILABLE, "NOT_SENT", "not sent", retryable=True)  # after an earlier failure
 NO_WILDCARD: Final = "unlike a pattern of a chart, a prefix takes no *"
 PREFIX_LOGGER: Final = "bankd.client.prefix"
+SEE_START: Final = 'see "Start your books" in docs/finance/books.md'
 REPEATED_END: Final = ", nothing moved now)"  # how the message of a repeated refusal ends
 
 
@@ -38,6 +40,18 @@ def warn_of_wildcard(prefix: object) -> None:
 
         advice = f"write {start!r}" if (start := prefix.rstrip("*")) else "leave it out"
         logging.getLogger(PREFIX_LOGGER).warning("the prefix %r selects nothing: %s (%s)", prefix, NO_WILDCARD, advice)
+
+
+def late_openings_warning(accounts: Sequence[str]) -> str:
+    """Return a sentence about the `late_openings` of a result, or "" if there are none."""
+    if not accounts:
+        return ""
+    why = "an opening balance counts from the day on which its account was opened, but payments are dated before that"
+    return f"these figures lack the opening balance of {some_of(accounts)}: {why} ({SEE_START})"
+
+
+def some_of(accounts: Sequence[str]) -> str:
+    return ", ".join(accounts[:3]) + (" and others" if accounts[3:] else "")
 
 
 def wildcard_note(prefix: str) -> str:

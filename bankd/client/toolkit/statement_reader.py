@@ -86,7 +86,8 @@ class StatementReader:
         for place, line in enumerate(lines):
             balance += line.amount
             lines[place] = attrs.evolve(line, balance=balance)
-        return attrs.evolve(self._statement(opening, lines, index), by="value-date")
+        late = (account.account,) if account.initial_balance and not is_opened else ()
+        return attrs.evolve(self._statement(opening, lines, index), by="value-date", late_openings=late)
 
     async def _find_closing(self) -> int | None:
         """Return the log index from which the period is closed, or None."""

@@ -27,6 +27,10 @@ Status = Annotated[str, Field(description="COMMITTED_OK, or a refusal such as CO
 Reason = Annotated[str, Field(description="Why it was refused, such as ACCOUNT_FROZEN.")]
 Repeated = Annotated[bool, Field(description="The key was recorded before, and nothing moved now.")]
 Provisional = Annotated[bool, Field(description="That time has not come, so the figures may still change.")]
+LateOpenings = Annotated[
+    list[str],
+    Field(description="The first 10 accounts whose opening balances are missing, although their payments count."),
+]
 
 
 class _InCurrency(TypedDict, total=False):
@@ -294,6 +298,7 @@ class _Period(TypedDict, total=False):
     by: Required[By]
     index: Required[Index]
     provisional: Provisional
+    late_openings: LateOpenings
 
 
 class Statement(_Period, _InCurrency):
@@ -330,6 +335,7 @@ class TrialBalance(TypedDict, total=False):
     by: Required[By]
     index: Required[Index]
     provisional: Provisional
+    late_openings: LateOpenings
 
 
 class TurnoverLine(_InCurrency, total=False):
@@ -366,6 +372,9 @@ class Report(_Period, _InCurrency, total=False):
     lines: Required[list[ReportLine]]
     closed: bool
     unmatched_accounts: Annotated[list[str], Field(description="The first 10 accounts that have no class.")]
+    negative_assets: Annotated[
+        list[str], Field(description="Accounts that an opening balance has made a negative asset, one for each class.")
+    ]
 
 
 class ClosedPeriod(TypedDict):

@@ -16,8 +16,9 @@ from bankd.base.text.units import format_money
 from bankd.books import Chart, Report
 from bankd.books.chart import EQUITY, EXPENSES, INCOME, LIABILITIES
 from bankd.books.reading import CurrencyNeeded, ReportOptions, read_balance_sheet, read_income_statement
-from bankd.books.reports import BOTH_SIDES, EARNINGS, NET_INCOME, OUTSIDE, UNMAPPED, unmapped_warning
+from bankd.books.reports import BOTH_SIDES, EARNINGS, NET_INCOME, OUTSIDE, UNMAPPED, opening_warnings, unmapped_warning
 from bankd.client import BalanceSum, TurnoverLine
+from bankd.client.toolkit.answers import late_openings_warning
 from bankd.types import OPENING_ACCOUNT
 from bankd.web.charts import visible_chart
 from bankd.web.console import notation
@@ -84,7 +85,8 @@ async def turnover(visit: Visit) -> Values:
         sums = shown
         found = attrs.evolve(found, rows=[line for line in found.rows if line.name != OPENING_ACCOUNT])
     moment = await name_moment(visit, days.at_index)
-    return {"days": days, "moment": moment, "turnover": whole, "sums": sums, "found": found}
+    warnings = [late_openings_warning(whole.late_openings)]
+    return {"days": days, "moment": moment, "warnings": warnings, "turnover": whole, "sums": sums, "found": found}
 
 
 def _is_unused(line: TurnoverLine) -> bool:
@@ -152,9 +154,16 @@ async def _report_file(report: Report, days: Days) -> Response:
 
 
 async def _report_values(visit: Visit, report: Report, days: Days, before: Days | None) -> Values:
-    warning = unmapped_warning(report.turnover)
+    warnings = [unmapped_warning(report.turnover), *opening_warnings(report)]
     moment = await name_moment(visit, days.at_index)
-    return {"report": report, "days": days, "moment": moment, "before": before, "warning": warning, "outside": OUTSIDE}
+    return {
+        "report": report,
+        "days": days,
+        "moment": moment,
+        "before": before,
+        "warnings": warnings,
+        "outside": OUTSIDE,
+    }
 
 
 def _options(visit: Visit, days: Days, *, compare: bool) -> ReportOptions:

@@ -9,6 +9,7 @@ from bankd.base.text.spreadsheet import exactly_for_spreadsheet
 from bankd.base.text.times import local_rfc3339
 from bankd.base.text.units import format_money
 from bankd.client import Statement
+from bankd.client.toolkit.answers import late_openings_warning
 from bankd.web.console.days import Days, name_moment
 from bankd.web.console.downloads import LINES_MAX, csv_file
 from bankd.web.console.page import Values, Visit
@@ -24,6 +25,7 @@ async def statement(visit: Visit) -> Values:
         "days": days,
         "moment": await name_moment(visit, None if days.by == "time" else days.at_index),
         "statement": made,
+        "warnings": [late_openings_warning(made.late_openings)],
         "paid": -sum(line.amount for line in made.lines if line.amount < 0),
         "received": sum(line.amount for line in made.lines if line.amount > 0),
         "lines": made.lines[skipped : skipped + LINES],

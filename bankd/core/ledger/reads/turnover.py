@@ -11,7 +11,7 @@ A tally is the work for one question, as of one log index. It goes in steps, and
 Rows and accounts never change up to a log index, so a tally needs no copy of the ledger. The last tallies are kept for
 further pages, and for a call that is repeated after a timeout.
 
-Limits: a tally takes 41 bytes for each account, or up to 73 with value dates and large amounts. So at most TALLIES_MAX
+Limits: a tally takes 41 bytes for each account, or up to 74 with value dates and large amounts. So at most TALLIES_MAX
 are kept, and fewer in a large bank. If that many are unfinished, a new query first helps to finish one of them.
 """
 
@@ -25,6 +25,7 @@ import attrs
 from bankd.core.days import DAY_NS, ended_everywhere_ns
 from bankd.core.ledger.commands import Closing
 from bankd.core.ledger.queries import (
+    LATE_OPENINGS_MAX,
     TURNOVER_CHANGES_MAX,
     Boundary,
     GetTurnover,
@@ -70,6 +71,7 @@ class _Line:
     credits: int = 0
     count: int = 0
     accounts: int = 0
+    funded_account: str = ""
 
     @property
     def figures(self) -> tuple[int, int, int, int]:
@@ -99,6 +101,7 @@ class Tally:
         self._shown: list[_Line] = []  # those with an account, in the order of the answer
         self._totals: dict[int, _Line] = {}  # by currency
         self._unmatched: list[str] = []
+        self._late_openings: list[str] = []
         self._wanted: PaymentsWanted | None = None
         self._read: PaymentsRead | None = None
         self._steps = self._run()
@@ -191,7 +194,9 @@ class Tally:
         """An account that was opened after the period is left out, unless value dates give it a part in the period."""
         ids, opened = self._accounts.ids, self._accounts.count_opened_before(self._until.time_ns)
         for numbers in _cut(self._count, STEP_ACCOUNTS):
-            for number, figures in zip(numbers, self._columns.figures(slice(numbers.start, numbers.stop)), strict=True):
+            all_figures = self._columns.figures(slice(numbers.start, numbers.stop))
+            initial_balances = self._accounts.initial_balances(numbers.start, numbers.stop)
+            for number, figures, initial_balance in zip(numbers, all_figures, initial_balances, strict=True):
                 line = self._lines[self._line_of[number]]
                 is_listed = line.number != _NOT_SELECTED and (number < opened or any(figures))
                 self._is_listed.append(is_listed)
@@ -199,8 +204,20 @@ class Tally:
                     line.add(figures, 1)
                     if self.question.groups and not line.name:
                         self._unmatched.append(ids[number])
+                    if initial_balance and number < opened and line.name and not line.funded_account:
+                        opening, debits, credits, _ = figures
+                        line.funded_account = ids[number] if opening - debits + credits > 0 else ""
             self._unmatched = sorted(self._unmatched)[:UNMATCHED_MAX]
+            self._find_late_openings(range(max(numbers.start, opened), numbers.stop))
             yield None
+
+    def _find_late_openings(self, opened_later: range) -> None:
+        """An opening balance has no value date, so payments that are dated back may count without it."""
+        initial_balances = self._accounts.initial_balances(opened_later.start, opened_later.stop)
+        for number in self._columns.with_dated_payments(opened_later):
+            if initial_balances[number - opened_later.start] and self._line_of[number] != _NOT_SELECTED:
+                self._late_openings.append(self._accounts.ids[number])
+        self._late_openings = sorted(self._late_openings)[:LATE_OPENINGS_MAX]
 
     def page(self, query: GetTurnover) -> TurnoverPage:
         """Return the page that this query names. The tally must be done."""
@@ -208,7 +225,8 @@ class Tally:
             return TurnoverPage(index=self._index, is_too_large=True)
         lines, next_after = self._page_of_groups(query) if query.lists_groups else self._page_of_accounts(query)
         totals = tuple([self._result(self._totals[currency]) for currency in sorted(self._totals)])
-        return TurnoverPage(tuple(lines), totals, tuple(self._unmatched), next_after, self._index)
+        unmatched, late = tuple(self._unmatched), tuple(self._late_openings)
+        return TurnoverPage(tuple(lines), totals, unmatched, next_after, self._index, late_openings=late)
 
     def _page_of_groups(self, query: GetTurnover) -> tuple[list[TurnoverLine], str]:
         begin = int(query.after or 0)
@@ -228,14 +246,20 @@ class Tally:
 
     def _result(self, line: _Line, changes: tuple[int, ...] = ()) -> TurnoverLine:
         currency = self._accounts.currencies.by_number[line.currency]
-        return _result(line.name, currency, line.figures, line.accounts, changes)
+        return _result(line.name, currency, line.figures, line.accounts, changes, line.funded_account)
 
 
 def _result(
-    name: str, currency: Currency, figures: tuple[int, int, int, int], accounts: int, changes: tuple[int, ...] = ()
+    name: str,
+    currency: Currency,
+    figures: tuple[int, int, int, int],
+    accounts: int,
+    changes: tuple[int, ...] = (),
+    funded_account: str = "",
 ) -> TurnoverLine:
     opening, debits, credits, count = figures
-    return TurnoverLine(name, currency, opening, debits, credits, count, opening - debits + credits, accounts, changes)
+    closing = opening - debits + credits
+    return TurnoverLine(name, currency, opening, debits, credits, count, closing, accounts, changes, funded_account)
 
 
 def _cut(count: int, step: int) -> Iterable[range]:

@@ -73,6 +73,7 @@ class TurnoverColumns:
         self._recorded, self._counts = np.zeros(len(line_of), np.int64), np.zeros(len(line_of), np.int64)
         self._recorded[: len(recorded)] = recorded
         self._corrections, self._debits, self._credits = [WideSums(len(line_of)) for _ in range(3)]
+        self._has_earlier_payment = np.zeros(len(line_of), np.uint8)  # recorded later, and dated before the period
         self._changes = WideSums(lines * self._parts if self._parts > 1 else 0)
 
     def add(self, payments: Payments) -> None:
@@ -89,6 +90,8 @@ class TurnoverColumns:
             if rows.any():
                 self._corrections.add(sources[rows], amounts[rows], -sign)
                 self._corrections.add(targets[rows], amounts[rows], sign)
+        if (rows := has_moved & dated_back).any():
+            self._has_earlier_payment[sources[rows]] = self._has_earlier_payment[targets[rows]] = 1
 
         rows = has_moved & (counted > 0) & (counted <= self._parts)
         amounts, parts = amounts[rows], counted[rows] - 1
@@ -103,6 +106,13 @@ class TurnoverColumns:
         openings = zip(self._recorded[numbers].tolist(), self._corrections.values(numbers), strict=True)
         others = (self._debits.values(numbers), self._credits.values(numbers), self._counts[numbers].tolist())
         return zip([recorded + correction for recorded, correction in openings], *others, strict=True)
+
+    def with_dated_payments(self, numbers: range) -> list[int]:
+        """Of accounts that were opened after the period, return those with a payment that counts in it or before it."""
+        places = slice(numbers.start, numbers.stop)
+        return [
+            numbers[one] for one in np.flatnonzero(self._counts[places] + self._has_earlier_payment[places]).tolist()
+        ]
 
     def changes(self, line: int) -> tuple[int, ...]:
         """Return the credits less the debits of a line in each part, or nothing if the period is not split."""
