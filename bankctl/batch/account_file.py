@@ -25,7 +25,8 @@ from bankctl.batch.account_lists import ACCOUNTS, SETTINGS, Record, account_reco
 from bankctl.batch.amounts import Amounts, name_of
 from bankctl.batch.cell_reading import Reading
 from bankctl.batch.cells import is_pointed_date, read_date
-from bankctl.batch.layout import TOTAL, TOTAL_ADVICE, BatchInvalid, Fault, words
+from bankctl.batch.headings import find_misfit, read_headings
+from bankctl.batch.layout import TOTAL, TOTAL_ADVICE, BatchInvalid, Fault, Layout, words
 from bankctl.batch.older_versions import name_in_0_2_0, reading_in_0_2_0
 from bankctl.batch.payment_file import to_labels, to_text
 from bankctl.batch.source.numbers import integer_text
@@ -128,7 +129,7 @@ class NewAccount:
 
 
 def read_accounts(source: Source, currencies: Currencies = lambda: (DEFAULT_CURRENCY,)) -> list[NewAccount]:
-    """Return all accounts of the file. `currencies` is called only if the file names a currency or has settings.
+    """Return all accounts of the file. `currencies` is called only if the file may name a currency, or has settings.
 
     Raises:
       BatchInvalid: with every fault that was found.
@@ -162,6 +163,7 @@ def _read_table(currencies: Currencies, table: Table) -> list[NewAccount]:
         except ValueError as error:
             faults.append(Fault(line, str(error)))
     faults += (*_repeated(rows), *_missing_balances(rows), *(() if ends_with_account else _total(rows)))
+    faults = faults or [*_misfit_headings(rows, table, layout, currencies)]
     if faults:
         raise BatchInvalid(sorted(faults, key=lambda fault: fault.line), rows)
     # If early builds read two rows as the same name, they refused the file and opened nothing.
@@ -294,6 +296,24 @@ def _missing_balances(rows: Sequence[NewAccount]) -> Iterator[Fault]:
                 yield Fault(
                     row.line, "initial_balance: an amount is missing: write 0.00 to open the account with nothing"
                 )
+
+
+def _misfit_headings(
+    rows: Sequence[NewAccount], table: Table, layout: Layout, currencies: Currencies
+) -> Iterator[Fault]:
+    for column in ACCOUNTS.amounts:
+        if headings := read_headings(table, layout, column):
+            filled = (row for row in rows if _has_amount(row, column))
+            amounts = ((row.line, row.settings.currency if row.settings.code else currencies()[0]) for row in filled)
+            if fault := find_misfit(headings, amounts, currencies()):
+                yield fault
+
+
+def _has_amount(row: NewAccount, column: str) -> bool:
+    """0 and `none` are the same in every unit and every currency, so they fit every heading."""
+    if column in _NO_BOUND:
+        return getattr(row.settings, column) not in (0, _NO_BOUND[column])
+    return row.initial_balance != 0
 
 
 def _total(rows: Sequence[NewAccount]) -> Iterator[Fault]:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Protocol
 
 from bankctl.batch.amounts import Written, name_of
+from bankctl.batch.headings import find_misfit
 from bankctl.batch.layout import BatchInvalid, Fault, words
 from bankctl.batch.payment import Payment
 from bankd.base.text.currency_signs import is_sign_of
@@ -34,7 +35,7 @@ def set_currencies(payments: Sequence[Payment], accounts: Accounts, ledger: Curr
     """Set the currency and the amount of each payment. Copies would double the memory that a large file takes.
 
     Raises:
-      BatchInvalid: a row has no single currency, or an amount does not fit it.
+      BatchInvalid: a row has no single currency, or an amount or its heading does not fit it.
       BankError: the ledger could not be asked.
     """
     currencies = ledger.currencies() if payments else ()
@@ -49,6 +50,9 @@ def set_currencies(payments: Sequence[Payment], accounts: Accounts, ledger: Curr
             faults.append(Fault(row.line, str(error)))
     if faults:
         raise BatchInvalid(faults)
+    amounts = ((row.line, row.currency) for row in payments)
+    if payments and (fault := find_misfit(payments[0].headings, amounts, currencies)):
+        raise BatchInvalid([fault])
 
 
 def check_shown_signs(payments: Sequence[Payment], signs: Mapping[int, str]) -> None:

@@ -11,6 +11,7 @@ from typing import Final
 import attrs
 
 from bankctl.batch.amounts import Written
+from bankctl.batch.headings import Heading
 from bankctl.batch.layout import Layout
 from bankd.core.columns import BY_NAME, NO_VALUES, OF_LEGS, OPTIONAL, STORED, Kind, Values
 from bankd.core.labels import pack_labels
@@ -58,7 +59,7 @@ class Payment:
     """A row that can be sent. `typed` and `in_0_2_0` are set where they differ from the values here.
 
     A decimal amount is taken to be in the default currency, until `currencies` sets the real one and corrects `amount`.
-    Apart from that, only `recorded.check_expired` and `copying` change a payment.
+    Apart from that, only `recorded.check_expired` and `copying` change a payment of a file that has been read.
     """
 
     number: int  # the first payment is 1
@@ -80,6 +81,7 @@ class Payment:
     legs: int = 0
     named_exponent: int | None = None
     doubt: str = ""  # a possible misreading, which is reported as a fault unless the currency has two decimals
+    headings: tuple[Heading, ...] = ()  # of the file's amounts, which must fit the currency
     currency: Currency = DEFAULT_CURRENCY
     is_capture: bool = False  # the ledger recorded it as a capture
     time: str = ""  # when the ledger recorded it, as the file has it

@@ -10,6 +10,7 @@ Rules
 - If every amount is whole and two digits follow in the next cell, as in `firm,ann,12,50`, commas may have cut the
   amounts in two. That is one fault for the whole file. Ids that count up (10, 11, 12) are not cents. Three digits, as
   in `firm,ann,1,630`, are such a fault only in a currency that is written so, which the caller knows.
+- A single row is a fault if `typing_slips` finds an unquoted 1,250.00 in it, or quotes that swallow another row.
 - A column that is not known is a fault, unless the caller ignores it by name: it could be the id, or another currency.
 - Tabs and spaces after a closing quote are left out. Some banks write them so that a spreadsheet keeps a cell as text.
 - The file of a bank may have no column names. The user then names its columns by their numbers.
@@ -18,7 +19,8 @@ Rules
 
 import csv
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
+from functools import partial
 from itertools import islice, pairwise
 from statistics import multimode
 from typing import Final
@@ -27,6 +29,14 @@ import attrs
 
 from bankctl.batch.amounts import GROUP_DIGITS
 from bankctl.batch.layout import Cells, Layout, Naming, find_unknown_columns, how_to_name, words
+from bankctl.batch.source.typing_slips import (
+    LINE_BREAK,
+    Pair,
+    counts_up,
+    cut_sentence,
+    find_cut_thousands,
+    swallows_row,
+)
 from bankd.base.text.currency_signs import is_known_sign, split_signs
 from bankd.base.text.tidy import tidy
 
@@ -44,6 +54,7 @@ _NUMBER: Final = re.compile(r"[0-9]+(?:[., ][0-9]{3})*(?:[.,][0-9]+)?")
 _ONE_FIGURE: Final = re.compile(r"[^\d,;|]*\d[\d.,'\s]*+[^\d,;|]*")  # with any signs, but no further cell
 _COLUMN_NUMBER: Final = re.compile(r"[1-9][0-9]{0,3}")
 _REST_OF_AMOUNT: Final = re.compile(r"\d\d|\d{3}\.\d\d")  # of 12,50 and of 1,250.00
+_COMMA_IN_NUMBER: Final = re.compile(r",(?<=[0-9],)[0-9]{3}(?![0-9])")
 _LATE_QUOTE: Final = re.compile(r'\s+"(?:[^"]|"")*')  # and no closing one: the separator in the value has cut it in two
 
 
@@ -54,6 +65,7 @@ class Header:
     line: int  # 0 if the file has no such row, and its columns are known by their numbers
     separator: str
     keys: Sequence[str]
+    headings: Sequence[str] = ()  # as the file has them
 
 
 def csv_records(text: str, layout: Layout, naming: Naming) -> Iterator[tuple[int, Cells | ValueError]]:
@@ -74,15 +86,40 @@ def csv_records(text: str, layout: Layout, naming: Naming) -> Iterator[tuple[int
         yield split[0], ValueError(split[1])
         return
     places = [header.keys.index(column) if column in header.keys else None for column in layout.columns]
-    for line, cells in csv_rows(text, header.separator):
+    cut = find_cut_amounts(text, header, layout, ignored)
+    hides_row = partial(swallows_row, separator=header.separator, keys=header.keys, money=layout.amounts[0])
+    for line, cells in csv_rows(text, header.separator, hides_row):
         if isinstance(cells, ValueError):
             yield line, cells
         elif line == header.line or is_blank(cells):
             continue
-        elif wrong := misplaced(line, cells, header, layout):
+        elif wrong := misplaced(line, cells, header, layout) or cut.get(line):
             yield line, ValueError(wrong)
         elif line > header.line:
             yield line, tuple("" if place is None else cells[place] for place in places)
+
+
+def find_cut_amounts(text: str, header: Header, layout: Layout, ignored: Collection[str]) -> dict[int, str]:
+    """Return a sentence for each line in which an unquoted comma may have cut an amount, as in 1,250.00."""
+    sentences: dict[int, str] = {}
+    if header.separator != "," or layout.is_record:
+        return sentences
+    for place, (money, key) in enumerate(pairwise(header.keys)):
+        may_be_cut = money in layout.amounts and money not in ignored and key not in ("", *layout.required)
+        if may_be_cut and _COMMA_IN_NUMBER.search(text):  # Most files have none, and are not read again.
+            for row in find_cut_thousands(partial(pairs_at, place, text, header), key, layout):
+                sentences.setdefault(row.line, f"{money}: {cut_sentence(tidy(row.amount), tidy(row.following))}")
+    return sentences
+
+
+def pairs_at(place: int, text: str, header: Header) -> Iterator[Pair]:
+    """Yield the cell at this place of each row, and the next cell."""
+    written = LINE_BREAK.split(text)
+    for line, cells in csv_rows(text, ","):
+        if line > header.line and isinstance(cells, list) and len(cells) == len(header.keys):
+            amount, following = cells[place : place + 2]
+            is_quoted = f'"{amount}",' in written[line - 1] or f',"{following}"' in written[line - 1]
+            yield Pair(line, amount, following, is_quoted)
 
 
 def find_split_thousands(text: str, layout: Layout, naming: Naming) -> dict[int, str]:
@@ -128,11 +165,6 @@ def find_split_amounts(
     return line, f"{money}: {split_sentence(whole, rest)}"
 
 
-def counts_up(digits: Sequence[str]) -> bool:
-    """Whether these are numbers that increase by one, as ids do."""
-    return len(digits) > 1 and all(float(after) == float(before) + 1 for before, after in pairwise(digits))
-
-
 def split_sentence(whole: str, rest: str) -> str:
     amount = f"{whole},{rest}"
     return (
@@ -156,7 +188,7 @@ def find_header(text: str, layout: Layout, naming: Naming) -> Header:
             keys = [naming.key(cell) for cell in (naming.headings(headings) if layout.is_foreign else headings)]
             if len(known_columns(keys, layout)) > len(known_columns(nearest[1], layout)):
                 nearest = (line, keys)
-                found = None if naming.missing(keys, layout) else Header(line, separator, keys)
+                found = None if naming.missing(keys, layout) else Header(line, separator, keys, headings)
     if found is not None:
         return found
     line, keys = nearest
@@ -214,8 +246,13 @@ def known_columns(keys: Sequence[str], layout: Layout) -> set[str]:
     return set(layout.columns) & set(keys)
 
 
-def csv_rows(text: str, separator: str) -> Iterator[tuple[int, list[str] | ValueError]]:
-    """The cells of every line that is not empty, with its number; ends at the first that is not CSV."""
+def csv_rows(
+    text: str, separator: str, hides_row: Callable[[Sequence[str]], bool] = lambda _: False
+) -> Iterator[tuple[int, list[str] | ValueError]]:
+    """The cells of every line that is not empty, with its number; ends at the first that is not CSV.
+
+    A caller that knows the columns passes `hides_row`, which gets the cells of each row that has several lines.
+    """
     line = 1  # where the row begins that is being read
     lines_of_row: list[str] = []
 
@@ -231,7 +268,7 @@ def csv_rows(text: str, separator: str) -> Iterator[tuple[int, list[str] | Value
     reader = csv.reader(lines(), delimiter=separator, strict=True)
     try:
         for cells in reader:
-            if len(lines_of_row) > 1 and are_whole_rows(lines_of_row, separator, len(cells)):
+            if len(lines_of_row) > 1 and (are_whole_rows(lines_of_row, separator, len(cells)) or hides_row(cells)):
                 why = f"two quotes join lines {line} to {reader.line_num} into one row, but each looks like a row"
                 yield line, ValueError(f"{why} (remove these quotes; if it is one text, remove its line breaks)")
             elif cells:

@@ -14,8 +14,8 @@ import attrs
 
 from bankctl.batch.cells import PointedDates
 from bankctl.batch.layout import AS_NAMED, BatchInvalid, Cells, Fault, Layout, Naming
-from bankctl.batch.source.csv_file import column_names, csv_records
-from bankctl.batch.source.json_file import json_records
+from bankctl.batch.source.csv_file import column_names, csv_records, find_header
+from bankctl.batch.source.json_file import json_records, json_values
 from bankctl.batch.source.numbers import UNITS, in_units, is_whole
 from bankd.base.text.textfile import MARKS, NotText, decode
 from bankd.base.text.tidy import tidy
@@ -51,6 +51,8 @@ class Source:
     # What is wrong with a cell of a workbook that is only compared, by line. That does not matter in a notice.
     cell_faults: Mapping[int, str] = attrs.Factory(dict)
     format_faults: Sequence[Fault] = ()  # of cells that `content` has as plain numbers; `local_formats` decides
+    # The user gave `units`. A workbook or a Parquet file gets some anyway when it is converted.
+    has_stated_units: bool = attrs.Factory(lambda own: own.units is not None, takes_self=True)
 
     @property
     def is_csv(self) -> bool:
@@ -119,6 +121,12 @@ class Table:
         if self.source.is_csv:
             return column_names(self.text, layout, naming)
         return [*map(naming.key, {match[1] for match in _JSON_KEY.finditer(self.text)})]
+
+    def headings(self, layout: Layout) -> Sequence[str]:
+        """Return the headings as the file has them. Call this only for a file whose rows have no fault."""
+        if self.source.is_csv:
+            return find_header(self.text, layout, self.source.naming).headings
+        return [*dict.fromkeys(key for _, row in json_values(self.text) if isinstance(row, dict) for key in row)]
 
     def records(self, layout: Layout) -> Iterator[tuple[int, Cells | ValueError]]:
         """Yield the line of each row with a cell for each column of the layout, or with what is wrong there.

@@ -1,0 +1,109 @@
+"""What the heading of a column of amounts says about their unit and their currency. This module does no I/O.
+
+A heading never changes an amount. It only refuses a file that would be paid in another unit or currency than it names.
+Only a heading that `--column` maps can say anything, because all others are plain names such as `amount`.
+
+Many codes and signs are also words: "second try", "PHP course", "Mo-Fr". These count only where a unit stands, as in
+`amount_try`, `Net PHP` and `Betrag (Fr.)`.
+"""
+
+import re
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import Final
+from unicodedata import normalize
+
+import attrs
+
+from bankctl.batch.amounts import name_of
+from bankctl.batch.layout import Fault, Layout
+from bankctl.batch.source.table import Table
+from bankd.base.text.currency_signs import is_known_sign, is_sign_of
+from bankd.base.text.tidy import tidy
+from bankd.types import Currency
+
+_HUMP: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")  # between the words of amountInCents
+_WORD: Final = re.compile(r"[A-Z]{0,2}[$¥]|[^\W\d_]+|[^\w\s.-]")  # or a sign such as US$, or a bracket
+_MINOR_UNITS: Final = re.compile(
+    r"(?<!per )(?<!pour )(?<!and )(?<!und )(?<!& )"  # as in "5 per cent" and "dollars and cents"
+    r"\b(?:amount|in|euro?|usd)*(?:cents?|centimes?|centavos?|c[eé]ntimos?|centesimi|pence|pennies|rappen|paise|[øö]re)\b"
+    r"|\b(?:minor|smallest|sub) ?(?:currency )?units?\b|\bminor(?: amount| \)|$)|\bcts?(?: \)|$)|¢"
+)
+_NAMES: Final = {"dollar": "$", "dollars": "$", "euro": "€", "euros": "€", "pounds": "£", "yen": "¥"}
+_CODES_WITHOUT_SIGN: Final = frozenset(
+    {"AED", "BDT", "BGN", "GHS", "JOD", "KES", "OMR", "QAR", "RSD", "SAR", "XAF", "XOF"}
+)
+_ALSO_WORDS: Final = frozenset({"ARS", "CAD", "COP", "PHP", "RON", "RUB", "TRY"})
+_BEFORE_UNIT: Final = frozenset({"(", "[", "in", "amount", "net", "total"})
+_AFTER_UNIT: Final = frozenset({")", "]", "", "cents"})
+
+
+@attrs.frozen
+class Heading:
+    """The heading of a column of amounts, as the file has it."""
+
+    column: str
+    text: str
+    lacks_units: bool  # it says minor units, and the amounts are read as major ones because no flag decides
+
+    def misfit(self, currency: Currency, codes: Collection[str]) -> str | None:
+        """Return why amounts in this currency do not belong under the heading. `codes` are those of the bank."""
+        signs = [*named_currencies(self.text, codes)]
+        if not currency.code:  # It may be any currency, except the other ones of the bank.
+            signs = signs if all(sign in codes for sign in signs) else []
+        if signs and not any(is_sign_of(sign, currency.code) for sign in signs):
+            advice = "if the accounts and the amounts are right, correct the heading"
+            return f"says {signs[0]}, and the accounts have {name_of(currency)} ({advice})"
+        if self.lacks_units and currency.exponent:
+            return "says cents or other minor units (add --units minor; if 1250 means 1250.00, add --units major)"
+        return None
+
+
+def read_headings(table: Table, layout: Layout, column: str) -> tuple[Heading, ...]:
+    """Return the headings of a column of amounts, or none if they cannot say anything. JSON may have several."""
+    source = table.source
+    if column not in source.naming.renamed.values():
+        return ()
+    assumes_major_units = source.has_decimals and not source.has_stated_units
+    texts = [tidy(text) for text in table.headings(layout) if source.naming.key(text) == column]
+    return tuple([Heading(column, text, assumes_major_units and says_minor_units(text)) for text in texts])
+
+
+def find_misfit(
+    headings: Sequence[Heading], amounts: Iterable[tuple[int, Currency]], currencies: Sequence[Currency]
+) -> Fault | None:
+    """Return a fault for the first amount that fits none of the headings. An amount is its line and its currency."""
+    codes = {currency.code for currency in currencies}
+    checked: set[Currency] = set()
+    for line, currency in amounts if headings else ():
+        if currency not in checked:
+            checked.add(currency)
+            misfits = [heading.misfit(currency, codes) for heading in headings]
+            if all(misfits):
+                return Fault(line, f"{headings[0].column}: the heading {headings[0].text!r} {misfits[0]}")
+    return None
+
+
+def words_of(heading: str) -> list[str]:
+    return _WORD.findall(_HUMP.sub(" ", normalize("NFKC", heading)))
+
+
+def says_minor_units(heading: str) -> bool:
+    return _MINOR_UNITS.search(" ".join(words_of(heading)).lower()) is not None
+
+
+def named_currencies(heading: str, codes: Collection[str]) -> Iterator[str]:
+    """Yield the sign or the code of each currency that a heading names."""
+    words = ["", *words_of(heading), ""]
+    for before, word, after in zip(words, words[1:], words[2:], strict=False):
+        code, is_last = word.upper(), after.lower() in _AFTER_UNIT
+        is_unit = is_last and before.lower() in _BEFORE_UNIT
+        if code in _ALSO_WORDS:
+            is_named = (is_unit and not word.istitle()) or (is_last and word.isupper())
+        elif len(word) < 3 and word.isalpha():  # a sign such as kr
+            is_named = is_unit and is_known_sign(word)
+        else:
+            is_named = is_known_sign(code) or code in _CODES_WITHOUT_SIGN
+        if is_named or (is_unit and word in codes):
+            yield word if is_known_sign(word) else code
+        elif is_last and word.lower() in _NAMES:
+            yield _NAMES[word.lower()]
