@@ -309,3 +309,8 @@ def test_ignored_text_may_have_several_lines(send, bank, file, note):
 def test_memo_may_have_commas_quotes_and_a_line_end(send, bank):
     send(f'{MEMO}club,ann,12.50,"hose 3"", rent, and milk\n"\nclub,ben,63,""""\n')
     assert received(bank) == {"ann": 12_50, "ben": 63_00}
+
+
+@pytest.mark.parametrize("amount", ["$.47", "US$.47", "£.47"])
+def test_cents_directly_after_a_sign_are_not_paid_as_a_whole_amount(bank, send, amount):
+    assert_refused(send(f"{MEMO}club,ann,{amount},tip\n"), bank, "write 0.47 if that is meant")
