@@ -66,6 +66,11 @@ SHARE = {"amount": 30, "pro_rata": True}
         ([PRICE, ("promo", ANN, 7), ("promo", "s1", 10)], SHARE, {ANN: 30, "s1": -35, "promo": 5}),
         (SUBSIDY, {"amount": 50, "pro_rata": True}, {ANN: 50, "s1": -60, "promo": 10}),
         ([*SUBSIDY, ("s1", ANN, 10)], {"amount": 120, "pro_rata": True}, {ANN: 120, "s1": -145, "promo": 25}),
+        (
+            [(ANN, "fees", 82), ("voucher", "fees", 20), ("fees", "s1", 90), ("fees", ANN, 2)],
+            {"amount": 40, "pro_rata": True},
+            {ANN: 40, "voucher": 10, "s1": -45, "fees": -5},
+        ),
         (SUBSIDY, {"amount": 40}, {ANN: 40, "s1": -40}),
         ([("ann:credit", "s1", 9), *SUBSIDY], {"amount": 255}, {ANN: 250, "ann:credit": 5, "s1": -255}),
         ([TOP_UP, PRICE], {"amount": 30, "account": "s1"}, {ANN: 30, "s1": -30}),
@@ -175,7 +180,7 @@ def random_order(dice):
     prices = {seller: dice.randint(400, 9000) for seller in ["s1", "s2"][: dice.randint(1, 2)]}
     first = dice.choice(["s1", "s1", "clearing"])
     purchase = [
-        move for source in ("voucher", "promo", "ann:credit") for move in perhaps(source, first, dice.randint(16, 90))
+        move for source in ("voucher", "promo", "ann:credit") for move in perhaps(source, first, dice.randint(1, 90))
     ]
     covered = net(purchase)[first]
     if first == "clearing":
@@ -192,12 +197,22 @@ def random_order(dice):
     return purchase, income + perhaps("gifts", dice.choice(BUYER), dice.randint(1, 500))
 
 
+def has_twin(purchase):
+    """A cashback that equals a voucher has the legs of a bonus that the shop has passed on."""
+    cashbacks = [amount for source, target, amount in purchase if (source, target) == ("s1", ANN)]
+    return any((source, "s1", amount) in purchase for source in ("voucher", "promo") for amount in cashbacks)
+
+
 @pytest.mark.parametrize("seeds", [range(15), *marked(pytest.mark.seeds, [range(15, 800)])])
 def test_buyer_gets_exactly_the_amount_and_the_others_their_share(bank, seeds):
     for seed in seeds:
         dice, order, sent = random.Random(seed), f"order-{seed}", []
         purchase, income = random_order(dice)
         pay(bank, income + purchase if dice.random() < 0.7 else purchase + income, order)
+        if has_twin(purchase):
+            with pytest.raises(errors.InvalidArgument, match="is unclear"):
+                bank.reverse_transaction(order, amount=1, payer=BUYER, pro_rata=True)
+            continue
         kept = net(purchase)  # what each account still has of the purchase
         for number in range(3):
             left, before = -sum(kept[name] for name in BUYER), balances(bank)
