@@ -108,8 +108,9 @@ def line_of(payment: Payment, request: TransferRequest) -> str:
 
 def other_list(name: str, time_ns: int) -> CommandFailed:
     message = f"the batch {name} was sent on {rfc3339(time_ns)[:DAY_CHARS]} with another list of payments"
-    advice = f"to finish it and see what is paid, send the file as it was; then {UNPAID_ALONE}"
-    return id_refusal("BATCH_ID_USED", message, advice)
+    # To send the old file would pay the row that the user is correcting, or one that has a new batch id by then.
+    advice = "once that run has ended, use its file only with --dry-run, to see which rows are paid"
+    return id_refusal("BATCH_ID_USED", message, f"{advice}; then {UNPAID_ALONE}")
 
 
 def taken(tx_id: str) -> CommandFailed:

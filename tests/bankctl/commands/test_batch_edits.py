@@ -124,7 +124,7 @@ def pay_a_month(office, sheet, month):
         assert code is not Exit.OK or office.paid() - before == sums(sheet)
         sheet = edited(random, sheet)
 
-    # She follows the advice: the file as it was, and then the unpaid rows alone.
+    # She finishes the accepted list, and then sends the further rows alone.
     accepted = accepted or corrected(sheet)
     assert (office.send(accepted, month), office.paid() - before) == (Exit.OK, sums(accepted))
     unpaid = [*(Counter(corrected(sheet)) - Counter(accepted)).elements()]

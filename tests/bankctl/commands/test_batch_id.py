@@ -113,6 +113,18 @@ def test_another_list_is_refused_whole_also_a_year_later(send, bank, server, fir
     assert (send(first).exit, got(bank)) == (Exit.OK, ONCE)
 
 
+@pytest.mark.usefixtures("two_by_two")
+def test_advice_for_a_corrected_list_does_not_pay_the_wrong_row(send, bank, server):
+    mistyped = LIST.replace("35.00", "350.00")
+    at_write(server, 3, lambda: server.script(STOP))
+    send(mistyped)
+    assert f"use its file only with --dry-run, to see which rows are paid; then {UNPAID_ALONE})" in send(LIST).err
+    ran = send(mistyped, "--batch-id nov --dry-run")
+    assert ["already paid" in line for line in ran.lines[1:]] == [True, True, False]
+    assert "3 rows: 2 already paid, 1 would be committed" in ran.err
+    assert (send("from,to,amount\nclub,referee,35.00\n", "--batch-id nov-rest").exit, got(bank)) == (Exit.OK, ONCE)
+
+
 def test_list_of_a_closed_period_is_still_known_and_a_new_one_is_refused_whole(send, bank, server):
     file = with_column("value_date", "2024-01-31")
     send(file)
