@@ -50,7 +50,7 @@ class BatchOptions:
 
 @attrs.frozen
 class Verdict:
-    """The outcome of the checks. `details` are printed with -v."""
+    """The outcome of the checks. `warnings` say that rows may have been paid before. `details` are printed with -v."""
 
     warnings: Sequence[str] = ()
     details: Sequence[str] = ()

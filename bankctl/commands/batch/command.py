@@ -133,7 +133,7 @@ def rehearse(
     decided = dry.decide(context, plan, as_of.index)
     code = dry.show(context, source, plan, as_of, decided, verdict)
     if is_new:
-        dry.require_every_row(context, file, plan, decided)
+        dry.require_every_row(context, file, plan, decided, verdict)
     return code
 
 
@@ -151,7 +151,7 @@ def admit(context: CommandContext, file: str, source: Source, plan: Plan, option
         return
     decided = dry.decide(context, plan, index)
     if new_name:
-        dry.require_every_row(context, file, plan, decided)
+        dry.require_every_row(context, file, plan, decided, verdict)
         if decided.denied:  # The caller might be allowed to record the list, and then not to pay it.
             raise NotAllowed(
                 Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", f"this caller may not pay all rows of {file}")

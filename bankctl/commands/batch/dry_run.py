@@ -43,6 +43,11 @@ SAMPLE_HITS_EXPECTED: Final = 20
 DENIED: Final = (
     "PERMISSION_DENIED: this caller may not send this file, and the outcomes are those for a caller that may"
 )
+CORRECT_IN_PLACE: Final = "correct the file or the accounts, and run the same command again"
+MAY_BE_PAID: Final = (
+    "rows of this file may have been paid before: for a correction, send only the unpaid rows; "
+    "send the whole file again only if all its payments are new"
+)
 
 
 @attrs.frozen
@@ -96,7 +101,7 @@ def confirm_batch(context: CommandContext, source: Source, plan: Plan, index: in
         ask_user(context, *summary_of(source, plan, results, Lookups(context)))
 
 
-def require_every_row(context: CommandContext, file: str, plan: Plan, decided: DryRunResult) -> None:
+def require_every_row(context: CommandContext, file: str, plan: Plan, decided: DryRunResult, verdict: Verdict) -> None:
     """Refuse a new batch unless each row would be paid, or is paid already. Raises CommandFailed and BankError."""
     results = cast("Sequence[Result]", decided.results)
     faults = []
@@ -107,7 +112,7 @@ def require_every_row(context: CommandContext, file: str, plan: Plan, decided: D
             faults.append(fault_of(step, result))
     if faults:
         error = BatchInvalid(faults)
-        error.warning = "correct the file or the accounts, and run the same command again"
+        error.warning = MAY_BE_PAID if verdict.warnings else CORRECT_IN_PLACE
         raise refuse_moved_ids(context, plan, decided.index) or refuse_file(context, file, error)
 
 

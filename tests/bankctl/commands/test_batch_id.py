@@ -53,6 +53,18 @@ def test_typo_sends_nothing_and_is_corrected_in_place(send, bank, server, file):
     assert (send(file).exit, got(bank)) == (Exit.OK, ONCE)
 
 
+@pytest.mark.parametrize("flags", ["", "--dry-run"])
+def test_half_paid_file_that_gets_the_flag_is_not_advised_a_correction_in_place(send, bank, flags):
+    mistyped = LIST.replace("hall", "hal")
+    send(mistyped, "")
+    error = send(mistyped, f"--batch-id nov {flags}").err.splitlines()[-1]
+    assert error.endswith(
+        "(nothing was sent; rows of this file may have been paid before: for a correction, send only the unpaid rows; "
+        "send the whole file again only if all its payments are new)"
+    )
+    assert (send("from,to,amount\nclub,hall,420.00\n").exit, got(bank)) == (Exit.OK, ONCE)
+
+
 def test_lack_of_money_for_the_last_row_pays_none(send, bank):
     bank.transfer("club", "acct1", 1400_00)
     assert [*send(LIST, "--batch-id nov -o json").error["metadata"]] == ["line 4"]
