@@ -29,14 +29,7 @@ import attrs
 
 from bankctl.batch.amounts import GROUP_DIGITS
 from bankctl.batch.layout import Cells, Layout, Naming, find_unknown_columns, how_to_name, words
-from bankctl.batch.source.typing_slips import (
-    LINE_BREAK,
-    Pair,
-    counts_up,
-    cut_sentence,
-    find_cut_thousands,
-    swallows_row,
-)
+from bankctl.batch.source.typing_slips import LINE_BREAK, Pair, cut_sentence, find_cut_thousands, swallows_row
 from bankd.base.text.currency_signs import is_known_sign, split_signs
 from bankd.base.text.tidy import tidy
 
@@ -54,7 +47,7 @@ _NUMBER: Final = re.compile(r"[0-9]+(?:[., ][0-9]{3})*(?:[.,][0-9]+)?")
 _ONE_FIGURE: Final = re.compile(r"[^\d,;|]*\d[\d.,'\s]*+[^\d,;|]*")  # with any signs, but no further cell
 _COLUMN_NUMBER: Final = re.compile(r"[1-9][0-9]{0,3}")
 _REST_OF_AMOUNT: Final = re.compile(r"\d\d|\d{3}\.\d\d")  # of 12,50 and of 1,250.00
-_COMMA_IN_NUMBER: Final = re.compile(r",(?<=[0-9],)[0-9]{3}(?![0-9])")
+_COMMA_IN_NUMBER: Final = re.compile(r",(?<=[0-9],)(?:[0-9]{3}\.|000)")
 _LATE_QUOTE: Final = re.compile(r'\s+"(?:[^"]|"")*')  # and no closing one: the separator in the value has cut it in two
 
 
@@ -107,7 +100,7 @@ def find_cut_amounts(text: str, header: Header, layout: Layout, ignored: Collect
     for place, (money, key) in enumerate(pairwise(header.keys)):
         may_be_cut = money in layout.amounts and money not in ignored and key not in ("", *layout.required)
         if may_be_cut and _COMMA_IN_NUMBER.search(text):  # Most files have none, and are not read again.
-            for row in find_cut_thousands(partial(pairs_at, place, text, header), key, layout):
+            for row in find_cut_thousands(partial(pairs_at, place, text, header), is_next_money=key in layout.amounts):
                 sentences.setdefault(row.line, f"{money}: {cut_sentence(tidy(row.amount), tidy(row.following))}")
     return sentences
 
@@ -163,6 +156,11 @@ def find_split_amounts(
         return None
     line, whole, rest = found[0]
     return line, f"{money}: {split_sentence(whole, rest)}"
+
+
+def counts_up(digits: Sequence[str]) -> bool:
+    """Whether these are numbers that increase by one, as ids do."""
+    return len(digits) > 1 and all(float(after) == float(before) + 1 for before, after in pairwise(digits))
 
 
 def split_sentence(whole: str, rest: str) -> str:

@@ -1,26 +1,26 @@
 """Find two slips in typed CSV that leave a valid row: an unquoted comma in an amount, and two stray quotes. Pure.
 
-`club,hall,1,250.00` fits the columns from, to, amount and memo, and would pay 1.00. But `club,hall,50,101` may be
-right, so the other rows decide whether the next column has such numbers of its own.
+`club,hall,1,250.00` and `club,hall,2,000` fit the columns from, to, amount and memo, and would pay 1.00 and 2.00. They
+pass only if the next column has such numbers in other rows. `club,hall,1,250` always passes, because nothing tells it
+from a payment of 1 with the memo 250.
 
 Two ditto marks in consecutive rows make one quoted cell, which swallows a row. But an address with line breaks is such
 a cell, too, so its lines must look like rows of this file.
 """
 
 import re
-from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from itertools import pairwise
 from typing import Final, NamedTuple
 
 from bankctl.batch.amounts import GROUP_DIGITS
-from bankctl.batch.layout import Layout
 from bankd.base.text.currency_signs import is_known_sign, split_signs
 from bankd.base.text.tidy import tidy
 
 LINE_BREAK: Final = re.compile(r"\r\n|\r|\n")
 
-_THOUSANDS: Final = re.compile(r"[-−]?[1-9][0-9]{0,2},[0-9]{3}(?:\.[0-9]+)?")
+_THOUSANDS: Final = re.compile(r"[-−]?[1-9][0-9]{0,2},(?:[0-9]{3}\.[0-9]{2,}|000(?:\.[0-9])?)")
+_DECIMAL: Final = re.compile(r"[-−]?[0-9,]+\.[0-9]+")
+_PADDED: Final = re.compile(r"0[0-9]+")
 _NUMBER: Final = re.compile(r"[-−]?[0-9][0-9.,' ]*")
 
 
@@ -39,41 +39,30 @@ class Pair(NamedTuple):
         return _THOUSANDS.fullmatch(number_in(f"{self.amount},{self.following}")) is not None
 
 
-def find_cut_thousands(rows: Callable[[], Iterable[Pair]], next_column: str, layout: Layout) -> list[Pair]:
+def find_cut_thousands(rows: Callable[[], Iterable[Pair]], *, is_next_money: bool) -> list[Pair]:
     """Return the rows in which a comma may have cut an amount, because the next column has no such numbers."""
     if not (suspects := [row for row in rows() if row.may_be_one]):
         return []
-    others: Counter[str] = Counter()  # the forms of what the other rows have in the next column
-    has_zero_cents = False
+    has_decimals, has_padded_numbers, has_zero_cents = is_next_money, False, False
     for row in rows():
         if not row.may_be_one:
+            following = number_in(row.following)
+            has_decimals |= _DECIMAL.fullmatch(following) is not None
+            has_padded_numbers |= _PADDED.fullmatch(following) is not None
             has_zero_cents |= number_in(row.amount).endswith(".00")
-            others[form_of(row.following)] += 1
-    del others[""]
-    rests = [number_in(row.following) for row in suspects]
-    are_ids = not others and counts_up(rests)
-    is_money, is_unknown = next_column in layout.amounts, next_column not in layout.columns
 
     def is_own_value(rest: str) -> bool:
-        is_whole = rest.isdecimal()
-        if has_zero_cents and not is_whole:  # This file would have 1.00 in place of 1.
-            return False
-        # Whole numbers may be ids or references, and then do not explain 250.00.
-        alike = others["decimal"] + (others["whole"] if is_whole or is_money or is_unknown else 0)
-        if alike * 2 > others.total() or (is_whole and are_ids):
-            return True
         if rest.startswith("000"):
-            return False
-        # If no other row shows what the column has, its name decides.
-        return is_money or (not others and (is_unknown or (is_whole and next_column != "memo")))
+            return has_padded_numbers  # such as the ids 000 and 001
+        return has_decimals and not has_zero_cents  # A file with zero cents would have 1.00 in place of 1.
 
-    return [row for row, rest in zip(suspects, rests, strict=True) if not is_own_value(rest)]
+    return [row for row in suspects if not is_own_value(row.following)]
 
 
 def cut_sentence(whole: str, rest: str) -> str:
     return (
         f"a comma separates the cells, so {whole},{rest} may be one amount "
-        f'(if so, move its commas to the end of the row; if {rest} is not part of it, write "{whole}" in quotes)'
+        f"(if so, write these two cells as '{whole}{rest},' and otherwise as '\"{whole}\",{rest}')"
     )
 
 
@@ -81,18 +70,6 @@ def number_in(cell: str) -> str:
     """Return the number in a cell without its currency, or "" if the cell has anything else."""
     number, signs = split_signs(tidy(cell))
     return number if _NUMBER.fullmatch(number) and all(map(is_known_sign, signs)) else ""
-
-
-def form_of(cell: str) -> str:
-    """Return "whole", "decimal" or "text", and "" for an empty cell."""
-    if number := number_in(cell):
-        return "decimal" if "." in number else "whole"
-    return "text" if cell.strip() else ""
-
-
-def counts_up(digits: Sequence[str]) -> bool:
-    """Whether these are numbers that increase by one, as ids do."""
-    return len(digits) > 1 and all(float(after) == float(before) + 1 for before, after in pairwise(digits))
 
 
 def swallows_row(cells: Sequence[str], separator: str, keys: Sequence[str], money: str) -> bool:

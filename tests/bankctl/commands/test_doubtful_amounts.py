@@ -175,7 +175,7 @@ def test_import_needs_no_unit_and_no_currency_for_what_is_no_amount(send, bank):
 # Commas
 
 
-@pytest.mark.parametrize("amount", ["1,250.00", "12,500.00", "1,250", "999,000.5", "€1,250.00", "1,250.00 EUR"])
+@pytest.mark.parametrize("amount", ["1,250.00", "12,500.00", "2,000", "999,000.5", "€1,250.00", "1,250.00 EUR"])
 @pytest.mark.parametrize("others", ["", "club,ben,80,October\n", "club,ben,80.00,May\nclub,cem,5,2026\n"])
 def test_one_amount_with_an_unquoted_comma_keeps_the_file_back(send, bank, amount, others):
     assert_refused(send(f"{MEMO}club,ann,{amount}\n{others}"), bank, ":2: amount: a comma separates the cells")
@@ -185,11 +185,12 @@ def test_one_amount_with_an_unquoted_comma_keeps_the_file_back(send, bank, amoun
     "file",
     [
         f'{MEMO}club,ann,1,250.00\nclub,ben,"2,000.00","Rent, May"\n',
-        'from,to,amount,reference\nclub,ann,1,250\nclub,ben,80,"Rent, May"\n',
-        f"{MEMO}yen,kai,1,630\nyen,kai,80,October\n",
+        f"{MEMO}yen,kai,2,000\nyen,kai,80,October\n",
+        f"{MEMO}club,ann,1,250.00\nclub,ben,80,30.11.2026\n",
         "from,to,amount,reference\nclub,ann,1,250.00\nclub,ben,80,4711\n",
         "from,to,amount,reference\nclub,ann,2,000\n",
-        "from,to,amount,memo,reference\nclub,ann,1,250,000.00\nclub,ben,80,May,R7\n",
+        "from,to,amount,reference\nclub,ann,2,000\nclub,ben,80,417\n",
+        "from,to,amount,gross\nclub,ann,1,250.00\nclub,ben,900.50,2026\n",
         "from,to,amount,gross\nclub,ann,1,250.00\nclub,ben,80.00,95.20\n",
         "from, to, amount, memo\nclub, ann, 1,250.00\nclub, ben, 80.00, May\n",
     ],
@@ -200,7 +201,7 @@ def test_unquoted_comma_is_found_before_any_column(send, bank, file):
 
 @pytest.mark.parametrize(("row", "paid"), [("1250.00,", 1250_00), ('"1",250.00', 1_00)])
 def test_advice_for_an_unquoted_comma_pays_what_was_meant(send, bank, row, paid):
-    advice = '(if so, move its commas to the end of the row; if 250.00 is not part of it, write "1" in quotes)'
+    advice = """(if so, write these two cells as '1250.00,' and otherwise as '"1",250.00')"""
     assert advice in send(f"{MEMO}club,ann,1,250.00\nclub,ben,80.00,May\n").err
     send(f"{MEMO}club,ann,{row}\nclub,ben,80.00,May\n")
     assert received(bank) == {"ann": paid, "ben": 80_00}
@@ -216,6 +217,11 @@ def test_advice_for_an_unquoted_comma_pays_what_was_meant(send, bank, row, paid)
         ("memo", "50.00,250.00", "70,May"),
         ("memo", '50,"1,250.00 in all"', "70,May"),
         ("memo", "50,101", "70,102"),
+        ("memo", "50,101", "70,205"),
+        ("memo", "50,101", "70,May"),
+        ("reference", "50,101", "70,INV-7"),
+        ("tx_id", "50,100", "70,100a"),
+        ("left", "50,119.75", "70,83.3"),
         ("memo", "50,101", "70.00,17"),
         ("reference", "50,417", "70,205"),
         ("reference", "50,417", "70,"),
@@ -243,16 +249,17 @@ def test_other_separators_cut_no_amount(send, bank):
         ("account,initial_balance,name\ndee,1,250.00\neve,80.00,Eve\n", "initial_balance"),
         ("account,initial_balance,ceiling\ndee,1,250.00\neve,80.00,5000.00\n", "initial_balance"),
         ("account,floor,ceiling\ndee,-1,000\neve,-80,none\n", "floor"),
-        ("account,ceiling,name\ndee,2,500\neve,80,Eve\n", "ceiling"),
+        ("account,ceiling,name\ndee,2,500.00\neve,80,Eve\n", "ceiling"),
     ],
 )
 def test_import_finds_an_unquoted_comma_in_each_amount(send, bank, file, column):
     assert_refused(send(file, "--ignore name", IMPORT), bank, f":2: {column}: a comma separates the cells")
 
 
+@pytest.mark.parametrize("ceiling", ["500", "500.00"])
 @pytest.mark.parametrize("of_eve", ["none", "", "900"])
-def test_import_takes_whole_amounts_side_by_side(send, bank, of_eve):
-    send(f"account,initial_balance,floor,ceiling\ndee,50,-100,500\neve,70,-20,{of_eve}\n", "", IMPORT)
+def test_import_takes_whole_amounts_side_by_side(send, bank, ceiling, of_eve):
+    send(f"account,initial_balance,floor,ceiling\ndee,50,-100,{ceiling}\neve,70,-20,{of_eve}\n", "", IMPORT)
     assert (received(bank), bank.get_account("dee").ceiling) == ({"dee": 50_00, "eve": 70_00}, 500_00)
 
 
