@@ -26,7 +26,8 @@ from bankd.types import DEFAULT_CURRENCY, EXPONENT_MAX, Currency
 GROUP_DIGITS: Final = 3  # between two thousands separators
 EXPONENTS: Final = range(EXPONENT_MAX + 1)
 
-_CENTS_AFTER_SIGN: Final = re.compile(r"[-−]?[A-Z]{0,2}[$£]\.([0-9]+)")
+# €.47 and $.47 USD, but not Fr.47, €. 47 or €.47,00, whose point ends the sign of the currency.
+_CENTS_AFTER_SYMBOL: Final = re.compile(r"[^0-9]*[^\w\s.]\.([0-9]++)(?!.?[0-9])")
 _TWO_MEANINGS: Final = re.compile(r"[1-9][0-9]{0,2}([.,])[0-9]{3}")
 _DECIMALS: Final = re.compile(r"([.,])([0-9]+)\Z")
 _OTHER_MARK: Final = {".": ",", ",": "."}
@@ -95,9 +96,9 @@ class Amounts:
         Raises ValueError if the cell is not an amount in any currency. With `signed` it may be negative.
         """
         text = tidy(cell)
-        if cents := _CENTS_AFTER_SIGN.fullmatch(text):  # The point would be taken for a part of the sign, as in Fr.47.
-            raise ValueError(f"{text} has no digit before its point (write 0.{cents[1]} if that is meant)")
         number, signs = split_signs(text)
+        if signs and (cents := _CENTS_AFTER_SYMBOL.match(text)):
+            raise ValueError(f"{text} has no digit before its point (write 0.{cents[1]} or {cents[1]})")
         minus = "-" if signed and number.startswith(("-", "−")) else ""
         number, exponents = self._with_one_meaning(number[len(minus) :], minus)
         decimals = min(decimals_of(without_zeros(number, 0)), EXPONENT_MAX)

@@ -318,6 +318,13 @@ def test_memo_may_have_commas_quotes_and_a_line_end(send, bank):
     assert received(bank) == {"ann": 12_50, "ben": 63_00}
 
 
-@pytest.mark.parametrize("amount", ["$.47", "US$.47", "£.47"])
-def test_cents_directly_after_a_sign_are_not_paid_as_a_whole_amount(bank, send, amount):
-    assert_refused(send(f"{MEMO}club,ann,{amount},tip\n"), bank, "write 0.47 if that is meant")
+@pytest.mark.parametrize("amount", ["$.47", "US$.47", "£.47", "€.47", "€.47 EUR", "$.47 USD", "$.47USD", "＄.47"])
+def test_cents_directly_after_a_symbol_are_not_paid_as_a_whole_amount(bank, send, amount):
+    assert_refused(send(f"{MEMO}club,ann,{amount},tip\n"), bank, "(write 0.47 or 47)")
+
+
+@pytest.mark.parametrize(("amount", "code"), [("Fr.47", "CHF"), ("€. 47", "EUR"), ("€.47,00", "EUR"), ("47€.", "EUR")])
+def test_point_may_end_the_sign_of_a_currency(unnamed_bank, send, amount, code):
+    unnamed_bank.submit([legs.currency(code, exponent=2, default=True)])
+    send(f"from;to;amount\nclub;ann;{amount}\n")
+    assert received(unnamed_bank) == {"ann": 47_00}

@@ -85,6 +85,12 @@ def test_a_point_after_the_name_of_a_currency_is_no_decimal_mark():
     assert read(f"{HEAD}a1,Fr.47\nb2,Fr. .47\n", Currency("CHF", 2))[0] == [("a1", 47_00), ("b2", 47)]
 
 
+def test_a_point_after_a_symbol_is_a_decimal_mark_only_before_cents():
+    rows, _ = read("reference;amount\na;€.47\nb;-€.47 EUR\nc;€. 47\nd;€.47,00\n", Currency("EUR", 2))
+    assert [amount for _, amount in rows] == [47, -47, 47_00, 47_00]
+    assert "(write 0.500 or 500)" in faults(f"{HEAD}a1,$.500\n")
+
+
 @pytest.mark.parametrize("cell", [".", "..47", ".47.00", ".471", "1 .47"])
 def test_other_amounts_that_begin_with_a_point_are_faults(cell):
     assert faults(f"{HEAD}a1,{cell}\n").startswith("2: amount: ")

@@ -37,8 +37,15 @@ ONLY_CREDITS: Final = "only credits are marked, as with CR, so the amounts witho
 # Japanese and Korean code pages have the sign of the currency at the byte 5C, which Python decodes as a backslash.
 _BACKSLASH_SIGNS: Final = {"JPY": "¥", "KRW": "₩"}
 _PLAIN: Final = re.compile(r"-?[0-9][0-9.,]*")
-# .47 and -$.47, but not Fr.47 or €.47, whose point may end the sign of the currency.
-_WITHOUT_ZERO: Final = re.compile(r"\A((?:[^0-9]*[-+( $£\N{MINUS SIGN}\N{EN DASH}])?)([.,][0-9]+[^0-9]*)\Z")
+_WITHOUT_ZERO: Final = re.compile(
+    r"""
+    \A (                                               # .47
+       | [^0-9]* [-+( \N{MINUS SIGN}\N{EN DASH}]       # -.47 and Fr. .47, but not Fr.47
+       | [^0-9]* [^\w.,] (?= . [0-9]{1,2} (?![0-9]) )  # €.47, but not ₹.500, which may be 500
+    ) ( [.,] [0-9]+ [^0-9]* ) \Z
+    """,
+    re.VERBOSE,
+)
 _MARK: Final = re.compile(r"(?<![^\W\d])(DR|DB|CR|[DCSH])\.?\Z", re.IGNORECASE)
 _AROUND_DIGITS: Final = re.compile(r"([^0-9]*)([0-9](?:.*[0-9])?)([^0-9]*)")
 _SIGN: Final = re.compile(r"[-+()]")
