@@ -164,6 +164,22 @@ def test_a_last_row_without_a_date_or_with_the_word_total_is_the_total(compare, 
     assert compare(f"{DUES}{row}\n", {"a": 310, "b": 310})[1] == {}
 
 
+@pytest.mark.parametrize(
+    "row",
+    [
+        *("2026-11-30,Total November,,620", "2026-11-30,,Total EUR,620", "2026-11-30,,Summe Umsätze,620"),
+        *("01.11.2026 - 30.11.2026,,,620", "01.11.2026-30.11.2026,,,620", "2026-11-01 to 2026-11-30,,Dues,620"),
+    ],
+)
+def test_a_dated_row_that_only_names_a_total_or_a_period_is_the_total(compare, row):
+    assert compare(f"{DUES}{row}\n", {"a": 310, "b": 310})[1] == {}
+
+
+@pytest.mark.parametrize("row", ["2026-11-28,,01.11.2026 - 31.12.2026,620", "28.11.2026 - 14:30,,,620"])
+def test_a_dated_payment_may_name_a_period_or_a_time(compare, row):
+    assert compare(f"{DUES}{row}\n", {"a": 310, "b": 310})[1] == {None: 620}
+
+
 @pytest.mark.parametrize("reference", ["", "NOTPROVIDED"])
 def test_a_booked_fee_without_a_reference_says_why_it_stays_open(compare, reference):
     ran, _ = compare(f"reference,amount\na,310\nb,20\n{reference},-6\n", {"a": 310, "": -6})

@@ -49,6 +49,7 @@ _DATE: Final = re.compile(
     """,
     re.VERBOSE,
 )
+_UNTIL: Final = re.compile(r" ?– ?| (?:-|to|bis) |-(?=\d\d?[./]\d\d?[./]\d{4})")  # between the days of a period
 _FIGURE: Final = re.compile(r"(?<![\d.,])\d+(?:[.,']\d{3})*[.,]\d\d?(?![.,]?\d)")  # 1,250.00, but not 30.11.2026
 
 
@@ -127,8 +128,17 @@ def may_be_total(row: Row, reference: str) -> bool:
     """Whether a row could be the total, if its amount fits. A row with a date is a payment, unless it says Total."""
     if reference and not TOTAL.match(reference):
         return False
-    is_dated = any(_DATE.match(tidy(str(cell))) for cell in row.unread if cell is not None)
-    return not is_dated or any(map(TOTAL.fullmatch, row.texts))
+    if not any(_is_day(tidy(str(cell))) for cell in row.unread if cell is not None):
+        return True
+    # "Total November" stands alone in its row. A payment of Total Fitness mostly has a further text.
+    has_name = any(_NAME.fullmatch(text) and not TOTAL.match(text) and not side_of(text) for text in row.texts)
+    return any(map(TOTAL.fullmatch if has_name else TOTAL.match, row.texts))
+
+
+def _is_day(text: str) -> bool:
+    """Whether a cell has a date, and not a period such as 01.11.2026 - 30.11.2026."""
+    dates = [_DATE.match(part) is not None for part in _UNTIL.split(text, maxsplit=1)]
+    return dates in ([True], [True, False])
 
 
 def is_sentence(row: Row) -> bool:
