@@ -74,14 +74,14 @@ def number_in(cell: str) -> str:
 
 def swallows_row(cells: Sequence[str], separator: str, keys: Sequence[str], money: str) -> bool:
     """Whether the lines of one row are several rows. `keys` are the columns, and `money` is the one with the amount."""
+    if any(is_between_ditto_marks(cell, place, separator) for place, cell in enumerate(cells)):
+        return True
     broken = [place for place, cell in enumerate(cells) if LINE_BREAK.search(cell)]
     if not broken or len(cells) != len(keys):
         return False
     # A separator in any other cell was rightly quoted, as in "1,250.00".
     text = separator.join(cell if place in broken else cell.replace(separator, "") for place, cell in enumerate(cells))
     lines = [line.split(separator) for line in LINE_BREAK.split(text)]
-    if all(len(line) == len(keys) and not line[broken[0]].strip() for line in (lines[0], lines[-1])):
-        return True  # Each quote stands alone in its cell, as a ditto mark does.
 
     def is_row(line: Sequence[str]) -> bool:
         amount = line[keys.index(money)] if len(line) == len(keys) and money in keys else ""
@@ -89,3 +89,12 @@ def swallows_row(cells: Sequence[str], separator: str, keys: Sequence[str], mone
         return bool(number_in(amount)) and not amount.startswith(" ") and not all(map(number_in, line))
 
     return sum(map(is_row, lines)) > 1
+
+
+def is_between_ditto_marks(cell: str, place: int, separator: str) -> bool:
+    """Whether the quotes of this cell stand alone, in the same column of two lines. Either row may be short."""
+    first, *later = (line.split(separator) for line in LINE_BREAK.split(cell))
+    if not later or first[0].strip() or later[-1][-1].strip():
+        return False
+    # A text in the first column may begin and end with a line break. A row has further cells after its quote.
+    return len(later[-1]) == place + 1 and (place > 0 or len(first) > 1)
