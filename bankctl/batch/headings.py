@@ -17,7 +17,7 @@ import attrs
 from bankctl.batch.amounts import name_of
 from bankctl.batch.layout import Fault, Layout
 from bankctl.batch.source.table import Table
-from bankd.base.text.currency_signs import is_known_sign, is_sign_of
+from bankd.base.text.currency_signs import SIGNS, is_known_sign, is_sign_of
 from bankd.base.text.tidy import tidy
 from bankd.types import Currency
 
@@ -50,6 +50,8 @@ class Heading:
         signs = [*named_currencies(self.text, codes)]
         if not currency.code:  # It may be any currency, except the other ones of the bank.
             signs = signs if all(sign in codes for sign in signs) else []
+        elif not is_known_sign(currency.code):  # Any sign may be its own, as $ is for USDC.
+            signs = [] if any(sign in SIGNS for sign in signs) else signs
         if signs and not any(is_sign_of(sign, currency.code) for sign in signs):
             advice = "if the accounts and the amounts are right, correct the heading"
             return f"says {signs[0]}, and the accounts have {name_of(currency)} ({advice})"

@@ -114,6 +114,13 @@ def test_currency_without_a_code_fits_every_heading_but_the_banks_other_codes(se
     assert received(unnamed_bank) == {"ann": 1250_00}
 
 
+def test_currency_without_a_known_sign_fits_every_sign_but_no_other_code(send, unnamed_bank):
+    unnamed_bank.submit([legs.currency("USDC", exponent=2, default=True)])
+    assert_refused(send(*under("Amount (EUR)")), unnamed_bank, "says EUR, and the accounts have USDC")
+    send(*under("Amount ($)"))
+    assert received(unnamed_bank) == {"ann": 1250_00}
+
+
 def test_heading_counts_only_if_the_file_has_it_above_the_amounts(send, bank):
     flags = "--column Net=amount --column cents=amount --column usd=amount --column fee_cents=memo --ignore gbp"
     send("from,to,Net,fee_cents,GBP\nclub,ann,12.50,7,10.00\n", flags)
