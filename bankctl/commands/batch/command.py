@@ -280,8 +280,8 @@ def advise(printer: Printer, sending: Sending, payments: Sequence[Payment], batc
         how = f"unless they were paid since, {UNPAID_ALONE}{with_new_ids}, and never the whole file"
         printer.note(f"note: refused rows stay refused ({how})")
     elif sending.refused == sending.steps > 0:
-        new_run = "name a new run with --run NAME" if names_no_ids else ""
-        all_again = " and ".join(filter(None, (new_run, "write new ids" if names_ids else "")))
+        new_name = "send the file under a new --batch-id" if names_no_ids else ""
+        all_again = " and ".join(filter(None, (new_name, "write new ids" if names_ids else "")))
         how = f"to try again, unless they were paid since, {all_again}"
         printer.note(f"note: no row was paid, and refused rows stay refused ({how})")
     elif sending.refused:

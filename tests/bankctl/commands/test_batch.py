@@ -154,16 +154,18 @@ def test_the_same_file_again_says_of_each_row_what_became_of_it_and_when(ask):
     assert ask("balance acct2 -o json").json["balance"] == "400"
 
 
-def test_a_file_of_which_every_row_was_refused_is_paid_by_a_new_run(ask):
+@pytest.mark.parametrize("flag", ["--batch-id", "--run"])
+def test_a_file_of_which_every_row_was_refused_is_paid_under_a_new_name(ask, server, flag):
+    server.reads = CLUSTER_VERSION_NEWEST
     file = b"from,to,amount\nacct2,acct1,2.00\nacct2,acct1,3.00\n"
     ask("batch - --format csv", stdin=file)
     ask("transfer acct1 acct2 6.00")
     assert ask("batch - --format csv", stdin=file).err.splitlines() == [
         "2 rows: 2 already refused: insufficient funds",
         "note: no row was paid, and refused rows stay refused (to try again, unless they were paid since, "
-        "name a new run with --run NAME)",
+        "send the file under a new --batch-id)",
     ]
-    assert ask("batch - --format csv --run NAME", stdin=file).exit is Exit.OK
+    assert ask(f"batch - --format csv {flag} again", stdin=file).exit is Exit.OK
     assert ask("balance acct2 -o json").json["balance"] == "100"
 
 
