@@ -113,6 +113,13 @@ def other_list(name: str, time_ns: int) -> CommandFailed:
     return id_refusal("BATCH_ID_USED", message, f"{advice}; then {UNPAID_ALONE}")
 
 
+def other_prefix(name: str, time_ns: int, id_prefix: str) -> CommandFailed:
+    how = f"with the id prefix {id_prefix}" if id_prefix else "without an id prefix"
+    message = f"this list was sent on {rfc3339(time_ns)[:DAY_CHARS]} as the batch {name}, {how}"
+    advice = f"to go on with it, send it {how}; only new payments get a new --batch-id"
+    return id_refusal("BATCH_ID_USED", message, advice)
+
+
 def taken(tx_id: str) -> CommandFailed:
     message = f"the id {tx_id} belongs to another write, or to a batch that this caller may not see"
     return id_refusal("BATCH_ID_USED", message, f"find out whether rows were paid, and {UNPAID_ALONE}")

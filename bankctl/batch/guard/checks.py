@@ -10,7 +10,7 @@ from typing import Final
 import attrs
 
 from bankctl.batch.amounts import Amounts
-from bankctl.batch.guard.batch_id import other_list
+from bankctl.batch.guard.batch_id import other_list, other_prefix
 from bankctl.batch.guard.lookalikes import Lookalikes
 from bankctl.batch.guard.moved_ids import refuse_moved_ids
 from bankctl.batch.guard.recent import DAYS, LIMIT_S, Recent
@@ -81,8 +81,11 @@ def check(context: CommandContext, plan: Plan, options: BatchOptions, index: int
     can_wait = options.confirms or len(plan.requests) < MANY_ROWS
     recent.search(LIMIT_S if is_strict else PATIENCE_S if can_wait else 0.0)
     found = Lookalikes(plan, recent.found, ledger.payment)
-    if options.batch_id and (other := found.find_other_list(options.batch_id)) is not None:
-        raise other_list(options.batch_id, other.time_ns)
+    if (name := options.batch_id) and (use := found.find_other_use(name, context.id_prefix)):
+        paid, prefix = use
+        if prefix == context.id_prefix:
+            raise other_list(name, paid.time_ns)
+        raise other_prefix(name, paid.time_ns, prefix)
     warnings = [*filter(None, [describe(found), describe_unchecked(plan, found, recent, was_thorough=is_strict)])]
     details = [
         f"line {row.payment.line} looks like {row.twins[0].tx_id} of {rfc3339(row.twins[0].time_ns)[:DAY_CHARS]}"

@@ -32,7 +32,7 @@ GAP_MAX: Final = 10  # Transactions and rows with ids leave gaps in the numbers.
 FORMS_MAX: Final = 4  # of one id: as it is, and as three tools round it
 
 _COMPUTED: Final = re.compile(
-    rf"(?P<file>.*?batch-(?:(?P<run>.+)-)?[0-9a-f]{{{HASH_DIGITS}}})-(?P<number>[0-9]+)(?:#[0-9]+)?"
+    rf"(?P<file>(?P<prefix>.*?)batch-(?:(?P<run>.+)-)?(?P<digest>[0-9a-f]{{{HASH_DIGITS}}}))-[0-9]+(?:#[0-9]+)?"
 )
 _NUMBER: Final = re.compile(r"'?\+?((?:[0-9]{1,3}(?:,[0-9]{3})+|[0-9]+)(?:\.[0-9]+)?(?:[eE]\+?[0-9]{1,2})?)(#[0-9]+)?")
 _LEADING_ZEROS: Final = re.compile(r"(?<![0-9])0+(?=[0-9])")
@@ -100,17 +100,27 @@ class Lookalikes:
             return None
         return next((found for file, found in files.items() if self._repeats(file)), None)
 
-    def find_other_list(self, run: str) -> Transfer | None:
-        """Return a payment between two accounts of a row that another file made under this name. Raises BankError.
+    def find_other_use(self, run: str, id_prefix: str) -> tuple[Transfer, str] | None:
+        """Return a payment under this name that forbids the file, and its id prefix. Raises BankError.
 
-        `--run` records no list. So only the ids of its payments show that a file was edited after it was begun.
+        Under the sender's own prefix, it is a payment of another list. `--run` records no list, so only the ids of its
+        payments show that a file was edited. Another prefix has its own names, so there only the same list counts.
         """
         pairs = {(row.source, row.target) for row in self._plan.requests}
-        other = next((one for one in self._others if (one.source, one.target) in pairs and run_of(one) == run), None)
-        return None if other is None or self._is_begun() else other
+        own = _COMPUTED.fullmatch(next(self._computed_ids(), ""))
+        for other in self._others:
+            found = _COMPUTED.fullmatch(other.tx_id) if (other.source, other.target) in pairs else None
+            if found and found["run"] == run:
+                is_same_list = own is not None and own["digest"] == found["digest"]
+                if is_same_list or found["prefix"] == id_prefix:
+                    return None if self._is_begun() else (other, found["prefix"])
+        return None
+
+    def _computed_ids(self) -> Iterator[str]:
+        return (row_id for row_id, row in zip(self.row_ids, self._plan.payments, strict=True) if not row.tx_id)
 
     def _is_begun(self) -> bool:
-        computed = [row_id for row_id, row in zip(self.row_ids, self._plan.payments, strict=True) if not row.tx_id]
+        computed = [*self._computed_ids()]
         return not self._recent.keys().isdisjoint(computed) or any(self._ask(one) is not None for one in computed[:1])
 
     @cached_property

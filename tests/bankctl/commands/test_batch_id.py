@@ -329,10 +329,30 @@ def test_batch_id_and_the_ids_of_rows_do_not_meet(send, bank):
     assert (send(WITH_IDS, "--batch-id nov-1").exit, got(bank)) == (Exit.OK, ONCE)
 
 
-def test_id_prefix_is_a_part_of_the_id_but_pays_no_recent_list_again(send, bank):
-    send(LIST, "--batch-id nov --id-prefix a-")
-    assert (send(LIST).exit, got(bank)) == (Exit.ID_CONFLICT, ONCE)
-    assert send("from,to,amount\nacct1,acct2,1.00\n", "--batch-id nov --id-prefix b-").exit is Exit.OK
+@pytest.mark.parametrize("file", [LIST, TOGETHER])
+@pytest.mark.parametrize("prefix", ["", "--id-prefix b-"])
+@pytest.mark.usefixtures("two_by_two")
+def test_same_list_under_another_id_prefix_is_told_the_prefix(send, bank, server, file, prefix):
+    at_write(server, 3, lambda: server.script(STOP))
+    send(file, "--batch-id nov --id-prefix a-")
+    ran = send(file, f"--batch-id nov {prefix}")
+    assert (ran.exit, got(bank)) == (Exit.ID_CONFLICT, [180_00, 420_00, 0])
+    assert "error: BATCH_ID_USED: this list was sent on " in ran.err
+    assert "with the id prefix a- (nothing was sent; to go on with it, send it with the id prefix a-;" in ran.err
+    assert (send(file, "--batch-id nov --id-prefix a-").exit, got(bank)) == (Exit.OK, ONCE)
+
+
+@pytest.mark.parametrize("first", ["", "--id-prefix a-"])
+def test_caller_with_its_own_id_prefix_pays_another_list_under_the_same_name(send, bank, first):
+    send(LIST, f"--batch-id nov {first}")
+    ran = send("from,to,amount\nclub,coach,3.33\n", "--batch-id nov --id-prefix b-")
+    assert (ran.exit, got(bank)) == (Exit.OK, [183_33, 420_00, 35_00])
+
+
+def test_edited_run_is_refused_under_its_own_id_prefix(send, bank):
+    send(LIST, "--run nov --id-prefix a-")
+    ran = send(LIST.replace("35.00", "53.00"), "--batch-id nov --id-prefix a-")
+    assert ("with another list of payments" in ran.err, got(bank)) == (True, ONCE)
 
 
 @pytest.mark.parametrize(("node", "version"), [(1, 1), (6, 6), (12, 6)])
