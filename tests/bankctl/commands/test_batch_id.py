@@ -273,6 +273,17 @@ def test_race_of_equal_lists_needs_no_agreement_on_the_account_of_the_record(ask
     assert bank.get_transaction("batch-id:nov").legs[0].source == "bar"
 
 
+def test_paid_row_with_a_value_date_is_corrected_as_the_manual_says(ask, send, bank):
+    file = "from,to,amount,value_date\nclub,referee,53.00,2024-09-30\nclub,coach,180.00,2024-09-30\n"
+    send(file)
+    row_id = send(file, "--batch-id nov --dry-run").lines[1].rpartition(" id ")[2]
+    assert row_id.endswith("-2"), "the first row has the second id"
+    ask(f"reverse {row_id} --value-date 2024-09-30 --tx-id refund")
+    send("from,to,amount,value_date\nclub,referee,35.00,2024-09-30\n", "--batch-id nov-fix")
+    assert ask("balance referee --at 2024-10-01 --by value-date -o json").json["balance"] == "3500"
+    assert got(bank) == [180_00, 0, 35_00]
+
+
 # --run
 
 
