@@ -174,6 +174,8 @@ def test_a_column_that_may_give_the_direction_is_pointed_to_and_not_read():
         "Closing balance,2026-11-30,95.00",
         "2026-11-01,Opening balance as of 11/01/2026,0.00",
         ",,95.00,Kontostand",
+        *(f"2026-11-01,{label},95.00" for label in ("Brought forward", "B/F", "Start Balance")),
+        *(f"2026-11-30,{label},95.00" for label in ("Carried forward", "C/F", "End Balance")),
         "2026-11-30,Closing Ledger Balance,95.00",
         "2026-11-30,Ending Balance (USD),95.00",
         "Kontostand,30.11.2026,,,95.00,USD",

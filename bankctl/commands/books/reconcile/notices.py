@@ -20,9 +20,10 @@ TEXT_CHARS_MAX: Final = 100  # of a cell, for a look at what it is
 
 _BALANCE: Final = re.compile(
     r"""
-    (?: (?: (?:opening|closing|beginning|starting|ending|final|previous|new|current|available|account) [ ] )?
+    (?: (?: (?:opening|closing|beginning|start(?:ing)?|end(?:ing)?|final|previous|new|current|available|account) [ ] )?
         (?: (?:ledger|book|available) [ ] )?
         balance (?: [ ] (?:brought|carried) [ ] forward | [ ] [bc]/[fd] | [ ] \( [a-z]{3} \) )?
+      | (?:brought|carried) [ ] forward | [bc]/f
       | total [ ] (?:credits|debits)
       | (?: (?:alter|neuer|letzter) [ ] )? (?: kontostand | (?:anfangs|end|schluss|tages|begin|eind)? saldo )
       | (?: (?:ancien|nouveau) [ ] )? solde | (?:saldo|solde) [ ] (?:initial|inicial|iniziale|finale?|anterior)
