@@ -10,7 +10,7 @@ Rules
 - If every amount is whole and two digits follow in the next cell, as in `firm,ann,12,50`, commas may have cut the
   amounts in two. That is one fault for the whole file. Ids that count up (10, 11, 12) are not cents. Three digits, as
   in `firm,ann,1,630`, are such a fault only in a currency that is written so, which the caller knows.
-- A single row is a fault if `typing_slips` finds an unquoted 1,250.00 in it, or quotes that swallow another row.
+- A single row is a fault if `typing_slips` finds an unquoted 1,250.00 in it, or ditto marks that swallow a row.
 - A column that is not known is a fault, unless the caller ignores it by name: it could be the id, or another currency.
 - Tabs and spaces after a closing quote are left out. Some banks write them so that a spreadsheet keeps a cell as text.
 - The file of a bank may have no column names. The user then names its columns by their numbers.
@@ -29,7 +29,7 @@ import attrs
 
 from bankctl.batch.amounts import GROUP_DIGITS
 from bankctl.batch.layout import Cells, Layout, Naming, find_unknown_columns, how_to_name, words
-from bankctl.batch.source.typing_slips import LINE_BREAK, Pair, cut_sentence, find_cut_thousands, swallows_row
+from bankctl.batch.source.typing_slips import LINE_BREAK, Pair, cut_sentence, find_cut_thousands, has_ditto_marks
 from bankd.base.text.currency_signs import is_known_sign, split_signs
 from bankd.base.text.tidy import tidy
 
@@ -80,8 +80,7 @@ def csv_records(text: str, layout: Layout, naming: Naming) -> Iterator[tuple[int
         return
     places = [header.keys.index(column) if column in header.keys else None for column in layout.columns]
     cut = find_cut_amounts(text, header, layout, ignored)
-    hides_row = partial(swallows_row, separator=header.separator, keys=header.keys, money=layout.amounts[0])
-    for line, cells in csv_rows(text, header.separator, hides_row):
+    for line, cells in csv_rows(text, header.separator, is_typed=True):
         if isinstance(cells, ValueError):
             yield line, cells
         elif line == header.line or is_blank(cells):
@@ -244,12 +243,10 @@ def known_columns(keys: Sequence[str], layout: Layout) -> set[str]:
     return set(layout.columns) & set(keys)
 
 
-def csv_rows(
-    text: str, separator: str, hides_row: Callable[[Sequence[str]], bool] = lambda _: False
-) -> Iterator[tuple[int, list[str] | ValueError]]:
+def csv_rows(text: str, separator: str, *, is_typed: bool = False) -> Iterator[tuple[int, list[str] | ValueError]]:
     """The cells of every line that is not empty, with its number; ends at the first that is not CSV.
 
-    A caller that knows the columns passes `hides_row`, which gets the cells of each row that has several lines.
+    `is_typed` says that a person may have typed the file, with ditto marks.
     """
     line = 1  # where the row begins that is being read
     lines_of_row: list[str] = []
@@ -266,7 +263,9 @@ def csv_rows(
     reader = csv.reader(lines(), delimiter=separator, strict=True)
     try:
         for cells in reader:
-            if len(lines_of_row) > 1 and (are_whole_rows(lines_of_row, separator, len(cells)) or hides_row(cells)):
+            if len(lines_of_row) > 1 and (
+                are_whole_rows(lines_of_row, separator, len(cells)) or (is_typed and has_ditto_marks(cells, separator))
+            ):
                 why = f"two quotes join lines {line} to {reader.line_num} into one row, but each looks like a row"
                 yield line, ValueError(f"{why} (remove these quotes; if it is one text, remove its line breaks)")
             elif cells:

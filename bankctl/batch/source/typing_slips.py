@@ -5,7 +5,7 @@ pass only if the next column has such numbers in other rows. `club,hall,1,250` a
 from a payment of 1 with the memo 250.
 
 Two ditto marks in consecutive rows make one quoted cell, which swallows a row. But an address with line breaks is such
-a cell, too, so its lines must look like rows of this file.
+a cell, too, so each quote must stand alone in its column.
 """
 
 import re
@@ -72,29 +72,12 @@ def number_in(cell: str) -> str:
     return number if _NUMBER.fullmatch(number) and all(map(is_known_sign, signs)) else ""
 
 
-def swallows_row(cells: Sequence[str], separator: str, keys: Sequence[str], money: str) -> bool:
-    """Whether the lines of one row are several rows. `keys` are the columns, and `money` is the one with the amount."""
-    if any(is_between_ditto_marks(cell, place, separator) for place, cell in enumerate(cells)):
-        return True
-    broken = [place for place, cell in enumerate(cells) if LINE_BREAK.search(cell)]
-    if not broken or len(cells) != len(keys):
-        return False
-    # A separator in any other cell was rightly quoted, as in "1,250.00".
-    text = separator.join(cell if place in broken else cell.replace(separator, "") for place, cell in enumerate(cells))
-    lines = [line.split(separator) for line in LINE_BREAK.split(text)]
-
-    def is_row(line: Sequence[str]) -> bool:
-        amount = line[keys.index(money)] if len(line) == len(keys) and money in keys else ""
-        # An address has a space after its commas, and a list of numbers has no accounts.
-        return bool(number_in(amount)) and not amount.startswith(" ") and not all(map(number_in, line))
-
-    return sum(map(is_row, lines)) > 1
-
-
-def is_between_ditto_marks(cell: str, place: int, separator: str) -> bool:
-    """Whether the quotes of this cell stand alone, in the same column of two lines. Either row may be short."""
-    first, *later = (line.split(separator) for line in LINE_BREAK.split(cell))
-    if not later or first[0].strip() or later[-1][-1].strip():
-        return False
-    # A text in the first column may begin and end with a line break. A row has further cells after its quote.
-    return len(later[-1]) == place + 1 and (place > 0 or len(first) > 1)
+def has_ditto_marks(cells: Sequence[str], separator: str) -> bool:
+    """Whether the quotes of a cell stand alone, in the same column of two lines. Either row may be short."""
+    for place, cell in enumerate(cells):
+        first, *later = (line.split(separator) for line in LINE_BREAK.split(cell))
+        stand_alone = later and not first[0].strip() and not later[-1][-1].strip()
+        # A text in the first column may begin and end with a line break. A row has further cells after its quote.
+        if stand_alone and len(later[-1]) == place + 1 and (place > 0 or len(first) > 1):
+            return True
+    return False

@@ -280,8 +280,7 @@ def test_import_takes_whole_amounts_side_by_side(send, bank, ceiling, of_eve):
         f'{MEMO}club,ben,62.50,"\nclub,cem,63,"\n',
         f'{MEMO}club,ben,62.50 EUR,"\nclub,cem,63 EUR,"\n',
         f'{MEMO}club,ben,"1,250.00","\nclub,cem,  63,"\n',
-        f'{MEMO}club,ben,62.50,"Blue Door\nclub,cem,63 EUR,hose 3"\n',
-        f'{MEMO}club,ben,62.50,"Blue Door\nclub,cem,63,rent\nclub,ann,5,milk, hose 3"\n',
+        f'{MEMO}club,ben,62.50,"Blue Door\nclub,cem,63.00,hose 3"\n',
         'from,to,amount,memo,reference\nclub,ann,10.00,"\nclub,ben,20,",R1\n',
         'from,to,amount,memo,reference\nclub,ann,10.00,",R0,\nclub,ben,20.00,",R1\n',
         'memo,from,to,amount\n",club,ben,62.50\n",club,cem,63\n',
@@ -309,6 +308,7 @@ def test_ditto_marks_swallow_no_account(send, bank, file):
     "note",
     [
         "Ann\nCalle Mayor, 5, 28013, Madrid",
+        "Ann\nCalle Mayor,5,28013,Madrid",
         "Ann\nmilk,eggs,tea,rice",
         "Invoices\n101,102,103,104",
         "\nAnn,\nMain Street,\n",
