@@ -302,7 +302,7 @@ def _misfit_headings(
     rows: Sequence[NewAccount], table: Table, layout: Layout, currencies: Currencies
 ) -> Iterator[Fault]:
     for column in ACCOUNTS.amounts:
-        if headings := read_headings(table, layout, column):
+        if headings := read_headings(table.source, layout, column):
             filled = (row for row in rows if _has_amount(row, column))
             amounts = ((row.line, row.settings.currency if row.settings.code else currencies()[0]) for row in filled)
             if fault := find_misfit(headings, amounts, currencies()):

@@ -11,9 +11,10 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Protocol
 
 from bankctl.batch.amounts import Written, name_of
-from bankctl.batch.headings import find_misfit
+from bankctl.batch.headings import find_misfit, read_headings
 from bankctl.batch.layout import BatchInvalid, Fault, words
-from bankctl.batch.payment import Payment
+from bankctl.batch.payment import PAYMENTS, Payment
+from bankctl.batch.source.table import Source
 from bankd.base.text.currency_signs import is_sign_of
 from bankd.base.text.shell import shell_word
 from bankd.types import DEFAULT_CURRENCY, Currency
@@ -31,7 +32,7 @@ class Currencies(Protocol):
         """Return the currency of each of these accounts that exists."""
 
 
-def set_currencies(payments: Sequence[Payment], accounts: Accounts, ledger: Currencies, *, has_decimals: bool) -> None:
+def set_currencies(payments: Sequence[Payment], accounts: Accounts, ledger: Currencies, source: Source) -> None:
     """Set the currency and the amount of each payment. Copies would double the memory that a large file takes.
 
     Raises:
@@ -45,13 +46,13 @@ def set_currencies(payments: Sequence[Payment], accounts: Accounts, ledger: Curr
     for row in payments:
         try:
             currency = currency_of(row, accounts(row), known, by_code) if len(currencies) > 1 else currencies[0]
-            row.amount, row.currency = amount_in(row, currency, has_decimals=has_decimals), currency
+            row.amount, row.currency = amount_in(row, currency, has_decimals=source.has_decimals), currency
         except ValueError as error:
             faults.append(Fault(row.line, str(error)))
     if faults:
         raise BatchInvalid(faults)
     amounts = ((row.line, row.currency) for row in payments)
-    if payments and (fault := find_misfit(payments[0].headings, amounts, currencies)):
+    if payments and (fault := find_misfit(read_headings(source, PAYMENTS, "amount"), amounts, currencies)):
         raise BatchInvalid([fault])
 
 

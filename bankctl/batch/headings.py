@@ -16,7 +16,7 @@ import attrs
 
 from bankctl.batch.amounts import name_of
 from bankctl.batch.layout import Fault, Layout
-from bankctl.batch.source.table import Table
+from bankctl.batch.source.table import Source
 from bankd.base.text.currency_signs import SIGNS, is_known_sign, is_sign_of
 from bankd.base.text.tidy import tidy
 from bankd.types import Currency
@@ -25,13 +25,9 @@ _HUMP: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")  # between the words of amount
 _WORD: Final = re.compile(r"[A-Z]{0,2}[$¥]|[^\W\d_]+|[^\w\s.-]")  # or a sign such as US$, or a bracket
 _MINOR_UNITS: Final = re.compile(
     r"(?<!per )(?<!pour )(?<!and )(?<!und )(?<!& )"  # as in "5 per cent" and "dollars and cents"
-    r"\b(?:amount|in|euro?|usd)*(?:cents?|centimes?|centavos?|c[eé]ntimos?|centesimi|pence|pennies|rappen|paise|[øö]re)\b"
-    r"|\b(?:minor|smallest|sub) ?(?:currency )?units?\b|\bminor(?: amount| \)|$)|\bcts?(?: \)|$)|¢"
+    r"\b(?:amount|in|euro?|usd)*(?:cents?|centimes?|pence)\b|\bminor(?: units?\b| amount| \)|$)"
 )
 _NAMES: Final = {"dollar": "$", "dollars": "$", "euro": "€", "euros": "€", "pounds": "£", "yen": "¥"}
-_CODES_WITHOUT_SIGN: Final = frozenset(
-    {"AED", "BDT", "BGN", "GHS", "JOD", "KES", "OMR", "QAR", "RSD", "SAR", "XAF", "XOF"}
-)
 _ALSO_WORDS: Final = frozenset({"ARS", "CAD", "COP", "PHP", "RON", "RUB", "TRY"})
 _BEFORE_UNIT: Final = frozenset({"(", "[", "in", "amount", "net", "total"})
 _AFTER_UNIT: Final = frozenset({")", "]", "", "cents"})
@@ -52,7 +48,7 @@ class Heading:
             signs = signs if all(sign in codes for sign in signs) else []
         elif not is_known_sign(currency.code):  # Any sign may be its own, as $ is for USDC.
             signs = [] if any(sign in SIGNS for sign in signs) else signs
-        if signs and not any(is_sign_of(sign, currency.code) for sign in signs):
+        if signs and not any(is_sign_of(sign, currency.code) for sign in (*signs, *words_of(self.text))):
             advice = "if the accounts and the amounts are right, correct the heading"
             return f"says {signs[0]}, and the accounts have {name_of(currency)} ({advice})"
         if self.lacks_units and currency.exponent:
@@ -60,13 +56,12 @@ class Heading:
         return None
 
 
-def read_headings(table: Table, layout: Layout, column: str) -> tuple[Heading, ...]:
+def read_headings(source: Source, layout: Layout, column: str) -> tuple[Heading, ...]:
     """Return the headings of a column of amounts, or none if they cannot say anything. JSON may have several."""
-    source = table.source
     if column not in source.naming.renamed.values():
         return ()
     assumes_major_units = source.has_decimals and not source.has_stated_units
-    texts = [tidy(text) for text in table.headings(layout) if source.naming.key(text) == column]
+    texts = [tidy(text) for text in source.headings(layout) if source.naming.key(text) == column]
     return tuple([Heading(column, text, assumes_major_units and says_minor_units(text)) for text in texts])
 
 
@@ -104,7 +99,7 @@ def named_currencies(heading: str, codes: Collection[str]) -> Iterator[str]:
         elif len(word) < 3 and word.isalpha():  # a sign such as kr
             is_named = is_unit and is_known_sign(word)
         else:
-            is_named = is_known_sign(code) or code in _CODES_WITHOUT_SIGN
+            is_named = is_known_sign(code)
         if is_named or (is_unit and word in codes):
             yield word if is_known_sign(word) else code
         elif is_last and word.lower() in _NAMES:

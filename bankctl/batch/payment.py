@@ -11,7 +11,6 @@ from typing import Final
 import attrs
 
 from bankctl.batch.amounts import Written
-from bankctl.batch.headings import Heading
 from bankctl.batch.layout import Layout
 from bankd.core.columns import BY_NAME, NO_VALUES, OF_LEGS, OPTIONAL, STORED, Kind, Values
 from bankd.core.labels import pack_labels
@@ -81,7 +80,6 @@ class Payment:
     legs: int = 0
     named_exponent: int | None = None
     doubt: str = ""  # a possible misreading, which is reported as a fault unless the currency has two decimals
-    headings: tuple[Heading, ...] = ()  # of the file's amounts, which must fit the currency
     currency: Currency = DEFAULT_CURRENCY
     is_capture: bool = False  # the ledger recorded it as a capture
     time: str = ""  # when the ledger recorded it, as the file has it

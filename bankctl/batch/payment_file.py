@@ -23,8 +23,7 @@ import attrs
 from bankctl.batch.amounts import Amounts, Written, hundredths
 from bankctl.batch.cell_reading import Reading
 from bankctl.batch.cells import read_date, read_labels
-from bankctl.batch.headings import read_headings
-from bankctl.batch.layout import TOTAL, TOTAL_ADVICE, BatchInvalid, Cells, Fault, Layout
+from bankctl.batch.layout import TOTAL, TOTAL_ADVICE, BatchInvalid, Cells, Fault
 from bankctl.batch.older_versions import reading_in_0_2_0, with_reading_of_0_2_0
 from bankctl.batch.payment import (
     AS_WRITTEN,
@@ -126,15 +125,6 @@ def read_payments(table: Table) -> list[Payment]:
     faults += [total, *check(payments[:-1])] if total else check(payments)
     if faults:
         raise BatchInvalid(sorted([*faults, *likely_faults(payments)], key=lambda fault: fault.line), payments)
-    return with_doubts(payments, table, layout)
-
-
-def with_doubts(payments: list[Payment], table: Table, layout: Layout) -> list[Payment]:
-    """Give the payments what can only be judged once their currency is known."""
-    source = table.source
-    if headings := read_headings(table, layout, "amount"):
-        for row in payments:
-            row.headings = headings
     if source.is_csv and (doubt := find_split_thousands(table.text, layout, source.naming)):
         return [attrs.evolve(row, doubt=doubt[row.line]) if row.line in doubt else row for row in payments]
     return payments

@@ -19,6 +19,7 @@ from bankctl.batch.ledger import EitherPrefix, Ledger, request_of, written_value
 from bankctl.batch.older_versions import payments_in_0_2_0
 from bankctl.batch.payment import Payment
 from bankctl.batch.sent_before import SENT_BEFORE
+from bankctl.batch.source.table import Source
 from bankctl.batch.transactions import groups_of
 from bankd.client import NO_FLOOR, TransactionRequest, TransferRequest, legs
 from bankd.core.labels import unpack_labels
@@ -130,10 +131,8 @@ class Plan:
             yield chunk
 
 
-def make_plan(
-    payments: Sequence[Payment], content: bytes, run: str | None, bank: Bank, *, has_decimals: bool, id_prefix: str
-) -> Plan:
-    """Return what the file sends. `content` is its bytes.
+def make_plan(payments: Sequence[Payment], source: Source, run: str | None, bank: Bank, id_prefix: str) -> Plan:
+    """Return what the file sends.
 
     Raises:
       BatchInvalid: it does not fit the accounts, or it was sent before in another form.
@@ -141,14 +140,14 @@ def make_plan(
     """
     accounts = find_accounts(payments, bank)
     try:
-        set_currencies(payments, accounts, bank, has_decimals=has_decimals)
+        set_currencies(payments, accounts, bank, source)
     except BatchInvalid as error:
         # An older bankctl knows no currencies, and has paid the other rows of such a file.
         with suppress(BankError):
             if needs_ids(payments) and own_ids(payments, run).is_begun(EitherPrefix(bank, id_prefix)):
                 error.warning = SENT_BEFORE
         raise
-    return Plan(payments, requests_for(payments, accounts, content, run, bank, id_prefix))
+    return Plan(payments, requests_for(payments, accounts, source.content, run, bank, id_prefix))
 
 
 def unchecked_plan(payments: Sequence[Payment], run: str | None, id_prefix: str) -> Plan:

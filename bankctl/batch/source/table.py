@@ -99,10 +99,20 @@ class Source:
                 yield f"--column {heading}={name} has no effect: the file has no such column"
 
     def keys(self, layout: Layout) -> Sequence[str]:
+        return self._table().keys(layout)
+
+    def headings(self, layout: Layout) -> Sequence[str]:
+        """Return the headings as the file has them. Call this only for a file whose rows have no fault."""
+        text = self._table().text
+        if self.is_csv:
+            return find_header(text, layout, self.naming).headings
+        return [*dict.fromkeys(key for _, row in json_values(text) if isinstance(row, dict) for key in row)]
+
+    def _table(self) -> "Table":
         try:
-            return Table(decode(self.content, self.code_page), self).keys(layout)
+            return Table(decode(self.content, self.code_page), self)
         except NotText:
-            return self._guessed_table().keys(layout)
+            return self._guessed_table()
 
     def _guessed_table(self) -> "Table":
         return Table(self.content.decode("cp1252", errors="replace"), self)
@@ -121,12 +131,6 @@ class Table:
         if self.source.is_csv:
             return column_names(self.text, layout, naming)
         return [*map(naming.key, {match[1] for match in _JSON_KEY.finditer(self.text)})]
-
-    def headings(self, layout: Layout) -> Sequence[str]:
-        """Return the headings as the file has them. Call this only for a file whose rows have no fault."""
-        if self.source.is_csv:
-            return find_header(self.text, layout, self.source.naming).headings
-        return [*dict.fromkeys(key for _, row in json_values(self.text) if isinstance(row, dict) for key in row)]
 
     def records(self, layout: Layout) -> Iterator[tuple[int, Cells | ValueError]]:
         """Yield the line of each row with a cell for each column of the layout, or with what is wrong there.

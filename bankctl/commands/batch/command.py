@@ -74,8 +74,7 @@ def batch(
     def plan_with(ledger: Lookups) -> Plan:
         if fuller := with_ignored(source):
             refuse_ignored_columns(payments_in_0_2_0(payments), fuller, run, EitherPrefix(ledger, context.id_prefix))
-        has_decimals = source.has_decimals
-        plan = make_plan(payments, source.content, run, ledger, has_decimals=has_decimals, id_prefix=context.id_prefix)
+        plan = make_plan(payments, source, run, ledger, context.id_prefix)
         check_shown_signs(payments, source.shown_signs)
         check_expired(payments, ledger, may_force=force_expired)
         return plan

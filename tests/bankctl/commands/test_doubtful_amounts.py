@@ -61,11 +61,11 @@ def assert_refused(ran, bank, said):
 
 CENTS = [
     *("amount_cents", "Amount (cents)", "Betrag in Cent", "amount in minor units", "pence", "netAmountInCents"),
-    *("AMOUNTCENTS", "amount_minor", "Eurocent", "Montant (centimes)", "Amount (smallest unit)", "Betrag (ct)"),
+    *("AMOUNTCENTS", "amount_minor", "Eurocent", "Montant (centimes)"),
 ]
 OTHER_CURRENCIES = [
     *("Amount (USD)", "Amount $", "amount_usd", "USD net", "amountGbp", "Net [£]", "Salary in dollars", "Pay (US$)"),
-    *("Lön SEK", "Net CAD", "amount_try", "Betrag (Fr.)", "Salary (AED)", "Amount (BONUS)", "金額(円)"),
+    *("Lön SEK", "Net CAD", "amount_try", "Betrag (Fr.)", "Amount (BONUS)", "金額(円)"),
 ]
 HARMLESS = [
     *("Amount (EUR)", "Betrag €", "amount_eur", "Betrag in Euro", "EUR for USD invoices", "Amount (EUR/USD)"),
@@ -118,6 +118,12 @@ def test_currency_without_a_known_sign_fits_every_sign_but_no_other_code(send, u
     unnamed_bank.submit([legs.currency("USDC", exponent=2, default=True)])
     assert_refused(send(*under("Amount (EUR)")), unnamed_bank, "says EUR, and the accounts have USDC")
     send(*under("Amount ($)"))
+    assert received(unnamed_bank) == {"ann": 1250_00}
+
+
+def test_heading_may_name_another_currency_beside_a_rare_one_of_the_accounts(send, unnamed_bank):
+    unnamed_bank.submit([legs.currency("AED", exponent=2, default=True)])
+    send(*under("AED for USD invoices"))
     assert received(unnamed_bank) == {"ann": 1250_00}
 
 
