@@ -10,7 +10,7 @@ from typing import Final
 import attrs
 
 from bankctl.batch.amounts import Amounts
-from bankctl.batch.guard.batch_id import other_list, other_prefix
+from bankctl.batch.guard.batch_id import is_recorded, other_list, other_prefix
 from bankctl.batch.guard.lookalikes import Lookalikes
 from bankctl.batch.guard.moved_ids import refuse_moved_ids
 from bankctl.batch.guard.recent import DAYS, LIMIT_S, Recent
@@ -55,6 +55,7 @@ class Verdict:
     warnings: Sequence[str] = ()
     details: Sequence[str] = ()
     refusal: CommandFailed | None = None
+    free_batch_id: str | None = None  # The file's batch id, if no list is recorded under it yet.
 
     def warn(self, context: CommandContext) -> None:
         for sentence in self.warnings:
@@ -69,19 +70,21 @@ class Verdict:
 
 def check(context: CommandContext, plan: Plan, options: BatchOptions, index: int) -> Verdict:
     """Check a file against the bank as of this log index or later. Raises BankError and CommandFailed."""
+    name = options.batch_id
+    free_batch_id = name if name and not is_recorded(context, plan, name, index) else None
     if differences := [*unexpected(plan, options)]:
         return Verdict(refusal=refusal("NOT_AS_EXPECTED", "; ".join(differences), "check the file"))
     if not plan.requests:
         return Verdict()
     # With a batch id the whole file has a dry run, and this check follows only if that finds a conflict.
-    if not options.batch_id and (moved := refuse_moved_ids(context, plan, index)):
+    if not name and (moved := refuse_moved_ids(context, plan, index)):
         return Verdict(refusal=moved)
     is_strict = options.refuses_lookalikes and not options.allows_lookalikes
     recent, ledger = Recent(context, plan.requests, index), Lookups(context, at_least=index)
     can_wait = options.confirms or len(plan.requests) < MANY_ROWS
     recent.search(LIMIT_S if is_strict else PATIENCE_S if can_wait else 0.0)
     found = Lookalikes(plan, recent.found, ledger.payment)
-    if (name := options.batch_id) and (use := found.find_other_use(name, context.id_prefix)):
+    if name and (use := found.find_other_use(name, context.id_prefix)):
         paid, prefix = use
         if prefix == context.id_prefix:
             raise other_list(name, paid.time_ns)
@@ -95,7 +98,7 @@ def check(context: CommandContext, plan: Plan, options: BatchOptions, index: int
     if failed is None and is_strict and warnings:
         why = "some rows look like recent payments" if found.rows else "the check for look-alikes is incomplete"
         failed = refusal("LOOKALIKES", why, "if you are sure that no row was paid, add --allow-lookalikes")
-    return Verdict(warnings, details, failed)
+    return Verdict(warnings, details, failed, free_batch_id)
 
 
 def refusal(reason: str, message: str, advice: str) -> CommandFailed:

@@ -17,7 +17,7 @@ import attrs
 from bankctl.batch.computed_ids import HASHED, NAMES_BYTES_MAX, needs_ids
 from bankctl.batch.copying import date_by_times, days_warning, force_again, force_warning
 from bankctl.batch.currencies import check_shown_signs
-from bankctl.batch.guard.batch_id import UNPAID_ALONE, is_recorded, record
+from bankctl.batch.guard.batch_id import UNPAID_ALONE, record
 from bankctl.batch.guard.checks import BatchOptions, check
 from bankctl.batch.layout import BatchInvalid
 from bankctl.batch.ledger import EitherPrefix
@@ -105,7 +105,7 @@ def batch(
     confirms = not dry_run and wants_confirmation(context, confirm=confirm, yes=yes)
     options = BatchOptions(expect_rows, expect_total, run, batch_id, refuse_lookalikes, allow_lookalikes, confirms)
     if dry_run:
-        return rehearse(context, file, source, plan, options, as_of)
+        return dry.rehearse(context, file, source, plan, as_of, check(context, plan, options, as_of.index))
     if prepared.failure is None:
         admit(context, file, source, prepared.plan, options, prepared.last_index)
         if confirms:
@@ -123,29 +123,15 @@ def choose_run(context: CommandContext, run: str | None, batch_id: str | None) -
     return name
 
 
-def rehearse(
-    context: CommandContext, file: str, source: Source, plan: Plan, options: BatchOptions, as_of: dry.AsOf
-) -> Exit:
-    """Print a dry run, and return or raise what the batch would end with."""
-    is_new = options.batch_id and not is_recorded(context, plan, options.batch_id, as_of.index)
-    verdict = check(context, plan, options, as_of.index)
-    decided = dry.decide(context, plan, as_of.index)
-    code = dry.show(context, source, plan, as_of, decided, verdict)
-    if is_new:
-        dry.require_every_row(context, file, plan, decided, verdict)
-    return code
-
-
 def admit(context: CommandContext, file: str, source: Source, plan: Plan, options: BatchOptions, index: int) -> None:
     """Return if the rows may be sent. A new batch id is recorded last, so that every refusal leaves it free.
 
     A batch that is recorded goes on whatever its rows will meet, because its file can no longer be corrected.
     """
-    name = options.batch_id
-    new_name = name if name and not is_recorded(context, plan, name, None) else None
     verdict = check(context, plan, options, index)
     verdict.warn(context)
     verdict.enforce()
+    new_name = verdict.free_batch_id
     if not (new_name or options.confirms):
         return
     decided = dry.decide(context, plan, index)

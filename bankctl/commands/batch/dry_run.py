@@ -65,10 +65,9 @@ def choose_index(context: CommandContext, read: ReadMode) -> AsOf:
     return AsOf(page.index, read, None if isinstance(read, Linearizable | AtLeast) else page.age_ms)
 
 
-def show(
-    context: CommandContext, source: Source, plan: Plan, as_of: AsOf, decided: DryRunResult, verdict: Verdict
-) -> Exit:
+def rehearse(context: CommandContext, file: str, source: Source, plan: Plan, as_of: AsOf, verdict: Verdict) -> Exit:
     """Print a dry run, and return or raise what the batch would end with."""
+    decided = decide(context, plan, as_of.index)
     results = cast("Sequence[Result]", decided.results)
     ledger = Lookups(context, at_least=as_of.index)
     summary = summary_of(source, plan, results, ledger) if context.printer.takes_notes else []
@@ -90,6 +89,8 @@ def show(
     for line in summary:
         context.printer.note(line)
     verdict.enforce()
+    if verdict.free_batch_id:
+        require_every_row(context, file, plan, decided, verdict)
     return max((exit_code(one.error) if one.error else Exit.OK for one in results), key=SEVERITY.index, default=Exit.OK)
 
 
