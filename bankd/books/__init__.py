@@ -13,12 +13,12 @@ The folders `export/` and `seal/` serve the commands of `bankctl`, and are not p
 import os
 import sys
 import warnings
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar, Unpack, overload
 
 from bankd.books.beancount import journal_text
 from bankd.books.chart import Chart, ChartInvalid
-from bankd.books.matching import Booking, ReconciledItem, booked_references
+from bankd.books.matching import ReconciledItem
 from bankd.books.reading import (
     Month,
     PeriodOptions,
@@ -27,7 +27,7 @@ from bankd.books.reading import (
     read_days,
     read_income_statement,
 )
-from bankd.books.reconciliation import GivenRows, ReconcileOptions, Reconciliation, Rows, read_reconciliation
+from bankd.books.reconciliation import ReconcileOptions, Reconciliation, Rows, read_reconciliation
 from bankd.books.reports import Report, ReportLine, opening_warnings, unmapped_warning
 from bankd.client import BankClient, SyncBankClient
 from bankd.client.toolkit.answers import late_openings_warning
@@ -166,11 +166,7 @@ def reconcile(
       ValueError: the period is missing or invalid.
       InvalidArgument: with "auto", each reading of the signs fits as many references (reason "SIGNS_UNCLEAR").
     """
-
-    def rows_for(bookings: Sequence[Booking]) -> GivenRows:
-        return rows(booked_references(bookings)) if callable(rows) else rows
-
-    return _finish(bank, read_reconciliation(bank, account, rows_for, month, **options))
+    return _finish(bank, read_reconciliation(bank, account, rows, month, **options))
 
 
 def _finish(bank: SyncBankClient | BankClient, reading: Pending[T]) -> T | Pending[T]:

@@ -123,10 +123,6 @@ def usable_references(rows: Iterable[ForeignRow]) -> set[str]:
     return set(filter(is_usable, {row.reference for row in rows}))
 
 
-def booked_references(bookings: Iterable[Booking]) -> set[str]:
-    return set(filter(is_usable, {name for one in bookings for name in (one.reference, one.own_reference)}))
-
-
 def to_items(rows: Iterable[ForeignRow], bookings: Iterable[Booking], in_file: Collection[str]) -> list[ReconciledItem]:
     """Return the items in the order of the file, and then in that of the ledger.
 

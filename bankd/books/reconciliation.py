@@ -3,7 +3,7 @@
 The period and its neighbours are read at one log index.
 """
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator
 from datetime import UTC, date, timedelta, tzinfo
 from typing import Final, Literal, Unpack
 
@@ -16,6 +16,7 @@ from bankd.books.matching import (
     ReconciledItem,
     count_signs,
     explain,
+    is_usable,
     to_items,
     usable_references,
 )
@@ -112,20 +113,17 @@ class Books:
 
 
 async def read_reconciliation(
-    client: Client,
-    account: str,
-    rows_for: Callable[[Sequence[Booking]], GivenRows],
-    month: Month,
-    **options: Unpack[ReconcileOptions],
+    client: Client, account: str, given: Rows, month: Month, **options: Unpack[ReconcileOptions]
 ) -> Reconciliation:
-    """Compare the payments of the period with the rows that `rows_for` returns when it gets these payments."""
     if unknown := options.keys() - ReconcileOptions.__annotations__.keys():
         raise TypeError(f"reconcile has no argument {min(unknown)!r}")
     signs = one_of("signs", options.get("signs", "same"), ("same", "opposite", "auto"))
     books = await _open_books(client, account, options)
     span = period_of(month, options.get("since"), options.get("until"), books.zone, "reconcile")
     bookings = await books.bookings(span.since_ns, span.until_ns)
-    rows = [*_checked(rows_for(bookings))]
+    if callable(given):
+        given = given(set(filter(is_usable, {name for one in bookings for name in (one.reference, one.own_reference)})))
+    rows = [*_checked(given)]
     in_file = usable_references(rows)
     items = to_items(rows, bookings, in_file)
     signs = _find_signs(account, items) if signs == "auto" else signs

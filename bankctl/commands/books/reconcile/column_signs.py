@@ -64,7 +64,7 @@ class Payment(NamedTuple):
 class Evidence:
     """What can tell an ordinary figure from a correction."""
 
-    bookings: Sequence[Booking] = ()
+    bookings: Callable[[], Sequence[Booking]] = tuple  # returns the payments of the period
     ledger_signs: Sequence[int] = (1, -1)  # 1 if the ledger may have the signs of the file, and -1 if the opposite ones
     figure_of: Callable[[object], int | None] = lambda cell: None  # returns a cell in minor units, if it is an amount
 
@@ -171,7 +171,7 @@ class _Scores:
             for column, sign in zip(self._columns, reading, strict=True):
                 in_file[column.reference or payment.reference] += sign * column.amounts[row]
         usable = set(filter(is_usable, in_file))
-        for booking in self._evidence.bookings:
+        for booking in self._evidence.bookings():
             in_ledger[booking.reference_among(usable)] += booking.amount
         sums = [(in_file[reference], in_ledger[reference]) for reference in usable & in_ledger.keys()]
         return max(sum(amount == sign * booked for amount, booked in sums) for sign in self._evidence.ledger_signs)

@@ -3,8 +3,9 @@
 All amounts are shown with the signs of the file.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from datetime import UTC, datetime, tzinfo
+from functools import cache
 from typing import Final, Literal, Unpack
 
 import attrs
@@ -24,11 +25,11 @@ from bankctl.printing.columns import CURRENCY, EXACT_TEXT, INT, MONEY, TIME, WOR
 from bankctl.printing.output import Format, Listing, Record
 from bankctl.printing.table import GAP
 from bankctl.session.command_context import HISTORY_S, CommandContext
+from bankd import books
 from bankd.base.text.tidy import tidy, to_key
 from bankd.books import ReconciledItem, Reconciliation
-from bankd.books.matching import Booking, Status, booked_references, count_signs, is_usable
-from bankd.books.reconciliation import read_reconciliation
-from bankd.client.toolkit.blocking import run_blocking
+from bankd.books.matching import Booking, Status, count_signs, is_usable
+from bankd.books.reconciliation import Rows
 from bankd.client.toolkit.periods import Period
 from bankd.errors import Exit, InvalidArgument
 from bankd.types import LINEARIZABLE, Currency
@@ -82,26 +83,31 @@ def reconcile(
         raise usage(f"the currency of {account} needs a code before others can be skipped", "see bankctl currency add")
     source = open_file(context, file, flags, fees)
 
-    def rows(bookings: Sequence[Booking]) -> list[tuple[str, int, int]]:
-        evidence = Evidence(bookings, LEDGER_SIGNS[signs])
-        reader = FileReader(currency, skip_other_currencies, fees, booked_references(bookings), evidence)
+    def compare(rows: Rows, signs: Literal["same", "opposite", "auto"]) -> Reconciliation:
+        return books.reconcile(
+            context.bank,
+            account,
+            rows,
+            since=span.since_ns,
+            until=span.until_ns,
+            timezone=timezone,
+            by=by,
+            at_index=at_index or found.index,
+            signs=signs,
+            timeout_s=context.left_s() or HISTORY_S,
+        )
+
+    @cache
+    def bookings() -> list[Booking]:
+        """Read the period a second time, at the same log index. Only a column with a doubtful sign needs that."""
+        return [booking for item in compare((), "same").items for booking in item.bookings]
+
+    def rows(booked: Collection[str]) -> list[tuple[str, int, int]]:
+        reader = FileReader(currency, skip_other_currencies, fees, booked, Evidence(bookings, LEDGER_SIGNS[signs]))
         return [(row.reference, row.amount, row.line) for row in read_rows(context, file, source, flags, reader)]
 
-    reading = read_reconciliation(
-        context.bank,
-        account,
-        rows,
-        None,
-        since=span.since_ns,
-        until=span.until_ns,
-        timezone=timezone,
-        by=by,
-        at_index=at_index or found.index,
-        signs=signs or "auto",
-        timeout_s=context.left_s() or HISTORY_S,
-    )
     try:
-        result = run_blocking(reading)
+        result = compare(rows, signs or "auto")
     except InvalidArgument as error:
         if error.reason != "SIGNS_UNCLEAR":
             raise
