@@ -25,7 +25,7 @@ from bankctl.batch.account_lists import ACCOUNTS, SETTINGS, Record, account_reco
 from bankctl.batch.amounts import Amounts, name_of
 from bankctl.batch.cell_reading import Reading
 from bankctl.batch.cells import is_pointed_date, read_date
-from bankctl.batch.headings import find_misfit, read_headings
+from bankctl.batch.headings import find_misfit
 from bankctl.batch.layout import TOTAL, TOTAL_ADVICE, BatchInvalid, Fault, Layout, words
 from bankctl.batch.older_versions import name_in_0_2_0, reading_in_0_2_0
 from bankctl.batch.payment_file import to_labels, to_text
@@ -302,10 +302,10 @@ def _misfit_headings(
     rows: Sequence[NewAccount], table: Table, layout: Layout, currencies: Currencies
 ) -> Iterator[Fault]:
     for column in ACCOUNTS.amounts:
-        if headings := read_headings(table.source, layout, column):
+        if column in table.source.naming.renamed.values():  # Otherwise the ledger need not be asked.
             filled = (row for row in rows if _has_amount(row, column))
             amounts = ((row.line, row.settings.currency if row.settings.code else currencies()[0]) for row in filled)
-            if fault := find_misfit(headings, amounts, currencies()):
+            if fault := find_misfit(table.source, layout, column, amounts, currencies()):
                 yield fault
 
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Protocol
 
 from bankctl.batch.amounts import Written, name_of
-from bankctl.batch.headings import find_misfit, read_headings
+from bankctl.batch.headings import find_misfit
 from bankctl.batch.layout import BatchInvalid, Fault, words
 from bankctl.batch.payment import PAYMENTS, Payment
 from bankctl.batch.source.table import Source
@@ -52,7 +52,7 @@ def set_currencies(payments: Sequence[Payment], accounts: Accounts, ledger: Curr
     if faults:
         raise BatchInvalid(faults)
     amounts = ((row.line, row.currency) for row in payments)
-    if payments and (fault := find_misfit(read_headings(source, PAYMENTS, "amount"), amounts, currencies)):
+    if payments and (fault := find_misfit(source, PAYMENTS, "amount", amounts, currencies)):
         raise BatchInvalid([fault])
 
 

@@ -12,8 +12,6 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
 from unicodedata import normalize
 
-import attrs
-
 from bankctl.batch.amounts import name_of
 from bankctl.batch.layout import Fault, Layout
 from bankctl.batch.source.table import Source
@@ -33,50 +31,40 @@ _BEFORE_UNIT: Final = frozenset({"(", "[", "in", "amount", "net", "total"})
 _AFTER_UNIT: Final = frozenset({")", "]", "", "cents"})
 
 
-@attrs.frozen
-class Heading:
-    """The heading of a column of amounts, as the file has it."""
-
-    column: str
-    text: str
-    lacks_units: bool  # it says minor units, and the amounts are read as major ones because no flag decides
-
-    def misfit(self, currency: Currency, codes: Collection[str]) -> str | None:
-        """Return why amounts in this currency do not belong under the heading. `codes` are those of the bank."""
-        signs = [*named_currencies(self.text, codes)]
-        if not currency.code:  # It may be any currency, except the other ones of the bank.
-            signs = signs if all(sign in codes for sign in signs) else []
-        elif not is_known_sign(currency.code):  # Any sign may be its own, as $ is for USDC.
-            signs = [] if any(sign in SIGNS for sign in signs) else signs
-        if signs and not any(is_sign_of(sign, currency.code) for sign in (*signs, *words_of(self.text))):
-            advice = "if the accounts and the amounts are right, correct the heading"
-            return f"says {signs[0]}, and the accounts have {name_of(currency)} ({advice})"
-        if self.lacks_units and currency.exponent:
-            return "says cents or other minor units (add --units minor; if 1250 means 1250.00, add --units major)"
-        return None
-
-
-def read_headings(source: Source, layout: Layout, column: str) -> tuple[Heading, ...]:
-    """Return the headings of a column of amounts, or none if they cannot say anything. JSON may have several."""
-    if column not in source.naming.renamed.values():
-        return ()
-    assumes_major_units = source.has_decimals and not source.has_stated_units
-    texts = [tidy(text) for text in source.headings(layout) if source.naming.key(text) == column]
-    return tuple([Heading(column, text, assumes_major_units and says_minor_units(text)) for text in texts])
-
-
 def find_misfit(
-    headings: Sequence[Heading], amounts: Iterable[tuple[int, Currency]], currencies: Sequence[Currency]
+    source: Source, layout: Layout, column: str, amounts: Iterable[tuple[int, Currency]], currencies: Sequence[Currency]
 ) -> Fault | None:
-    """Return a fault for the first amount that fits none of the headings. An amount is its line and its currency."""
+    """Return a fault for the first amount that fits no heading of its column. An amount is its line and its currency.
+
+    In JSON, a column may have several headings.
+    """
+    if column not in source.naming.renamed.values():
+        return None
+    headings = [tidy(text) for text in source.headings(layout) if source.naming.key(text) == column]
     codes = {currency.code for currency in currencies}
     checked: set[Currency] = set()
     for line, currency in amounts if headings else ():
         if currency not in checked:
             checked.add(currency)
-            misfits = [heading.misfit(currency, codes) for heading in headings]
+            misfits = [misfit_of(heading, source, currency, codes) for heading in headings]
             if all(misfits):
-                return Fault(line, f"{headings[0].column}: the heading {headings[0].text!r} {misfits[0]}")
+                return Fault(line, f"{column}: the heading {headings[0]!r} {misfits[0]}")
+    return None
+
+
+def misfit_of(heading: str, source: Source, currency: Currency, codes: Collection[str]) -> str | None:
+    """Return why amounts in this currency do not belong under the heading. `codes` are those of the bank."""
+    signs = [*named_currencies(heading, codes)]
+    if not currency.code:  # It may be any currency, except the other ones of the bank.
+        signs = signs if all(sign in codes for sign in signs) else []
+    elif not is_known_sign(currency.code):  # Any sign may be its own, as $ is for USDC.
+        signs = [] if any(sign in SIGNS for sign in signs) else signs
+    if signs and not any(is_sign_of(sign, currency.code) for sign in (*signs, *words_of(heading))):
+        advice = "if the accounts and the amounts are right, correct the heading"
+        return f"says {signs[0]}, and the accounts have {name_of(currency)} ({advice})"
+    assumes_major_units = source.has_decimals and not source.has_stated_units
+    if assumes_major_units and currency.exponent and says_minor_units(heading):
+        return "says cents or other minor units (add --units minor; if 1250 means 1250.00, add --units major)"
     return None
 
 
