@@ -35,23 +35,14 @@ def incomes_of(payers: Collection[str], charges: Sequence[Transfer]) -> list[Tra
             if not reached[giver]:
                 from_others.add((leg.target, leg.amount))
         else:
+            # A platform may be passing a top-up on: it got this very amount, or it has not kept what others gave it.
             of_others = of_currency.got.get(giver, 0) - reached[giver]
-            may_pass_on = (giver, leg.amount) in from_others or _spends(
-                of_others, leg.amount, of_currency.change(giver)
-            )
+            may_pass_on = (giver, leg.amount) in from_others or 0 <= of_currency.change(giver) < of_others
             if may_pass_on or returned[giver] + leg.amount > reached[giver]:
                 incomes.append(leg)
             else:
                 returned[giver] += leg.amount
     return incomes
-
-
-def _spends(of_others: int, income: int, kept: int) -> bool:
-    """Whether an account that `kept` this much may have paid the payer's `income` out of what others gave it.
-
-    A clearing account keeps nothing. A platform that passes a top-up on keeps at most a fee, and its commission.
-    """
-    return 0 <= kept < of_others and (kept == 0 or 2 * income > of_others)
 
 
 def doubt_about(payers: Collection[str], incomes: Sequence[Transfer], selected: Sequence[Transfer]) -> str:

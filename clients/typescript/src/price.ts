@@ -31,9 +31,9 @@ export function incomesOf<T extends Charge>(payers: ReadonlySet<string>, charges
       reached.add(to, amount < reached.of(from) ? amount : reached.of(from));
       if (reached.of(from) === 0n) fromOthers.add(`${amount} ${to}`);
     } else {
-      // A clearing account keeps nothing. A platform that passes a top-up on keeps at most a fee, and its commission.
+      // A platform may be passing a top-up on: it got this very amount, or it has not kept what others gave it.
       const [kept, ofOthers] = [got.of(from) - paid.of(from), got.of(from) - reached.of(from)];
-      const mayPassOn = fromOthers.has(`${amount} ${from}`) || (kept >= 0n && kept < ofOthers && (kept === 0n || 2n * amount > ofOthers));
+      const mayPassOn = fromOthers.has(`${amount} ${from}`) || (kept >= 0n && kept < ofOthers);
       if (mayPassOn || returned.of(from) + amount > reached.of(from)) incomes.push(leg);
       else returned.add(from, amount);
     }

@@ -52,6 +52,7 @@ TOP_UP, PRICE = ("cards", ANN, 100), (ANN, "s1", 60)
 SUBSIDY = [(ANN, "s1", 250), ("promo", "s1", 50)]
 CLEARED_TOP_UP = [("cards", "clearing", 100), ("clearing", ANN, 100), PRICE]
 COMMISSION = [(ANN, "fees", 60), ("fees", "s1", 54)]
+VOUCHER_AT_PLATFORM = [(ANN, "fees", 82), ("voucher", "fees", 20), ("fees", "s1", 90), ("fees", ANN, 2)]
 SHARE = {"amount": 30, "pro_rata": True}
 
 
@@ -67,8 +68,8 @@ SHARE = {"amount": 30, "pro_rata": True}
         (SUBSIDY, {"amount": 50, "pro_rata": True}, {ANN: 50, "s1": -60, "promo": 10}),
         ([*SUBSIDY, ("s1", ANN, 10)], {"amount": 120, "pro_rata": True}, {ANN: 120, "s1": -145, "promo": 25}),
         (
-            [(ANN, "fees", 82), ("voucher", "fees", 20), ("fees", "s1", 90), ("fees", ANN, 2)],
-            {"amount": 40, "pro_rata": True},
+            VOUCHER_AT_PLATFORM,
+            {"amount": 50, "pro_rata": True, "payer": [ANN, "voucher"]},
             {ANN: 40, "voucher": 10, "s1": -45, "fees": -5},
         ),
         (SUBSIDY, {"amount": 40}, {ANN: 40, "s1": -40}),
@@ -87,7 +88,7 @@ SHARE = {"amount": 30, "pro_rata": True}
 def test_story_ends_with_the_figures_that_the_buyer_expects(bank, moves, arguments, expected):
     pay(bank, moves)
     before = balances(bank)
-    bank.reverse_transaction("order", payer=Prefix("ann:"), **arguments)
+    bank.reverse_transaction("order", **{"payer": Prefix("ann:")} | arguments)
     assert changes(bank, before) == expected
 
 
@@ -105,6 +106,8 @@ def test_story_ends_with_the_figures_that_the_buyer_expects(bank, moves, argumen
         ([PRICE, (ANN, "fees", 1), ("fees", ANN, 20)], SHARE, "PRICE_UNCLEAR", "leg 2 may have paid for it"),
         ([TOP_UP, ("cards", "fees", 2), PRICE, ("s1", "fees", 6)], SHARE, "PRICE_UNCLEAR", "leg 2 may belong to it"),
         ([*COMMISSION, ("cards", "fees", 52), ("fees", ANN, 50)], SHARE, "PRICE_UNCLEAR", "from fees in leg 4"),
+        (VOUCHER_AT_PLATFORM, SHARE, "PRICE_UNCLEAR", "from fees in leg 4"),
+        ([*VOUCHER_AT_PLATFORM[:3], ("cards", "fees", 19), ("fees", ANN, 18)], SHARE, "PRICE_UNCLEAR", "in leg 5"),
         ([*COMMISSION, ("gifts", "fees", 5), ("fees", ANN, 5)], SHARE, "PRICE_UNCLEAR", "from fees in leg 4"),
         ([TOP_UP, ("cards", "fees", 2), PRICE], SHARE, "PRICE_UNCLEAR", "leg 2 may belong to it"),
         ([("PTS:ann", "PTS:pool", 9), TOP_UP, PRICE], SHARE, "PRICE_UNCLEAR", "may have been exchanged"),
