@@ -135,9 +135,8 @@ def opening_warnings(report: Report) -> list[str]:
     sentences = [late_openings_warning(report.late_openings)] if report.late_openings else []
     if report.negative_assets:
         why = "it raises the account's balance, but an asset needs a balance below 0"
-        sentences.append(
-            f"an opening balance has made the asset {some_of(report.negative_assets)} negative: {why} ({SEE_START})"
-        )
+        assets = some_of(report.negative_assets)
+        sentences.append(f"an opening balance may have made the asset {assets} negative: {why} ({SEE_START})")
     return sentences
 
 

@@ -20,7 +20,7 @@ from tests.web.console.browsing import console, read
 CLASSES = {"Assets:Bank": ["acme:giro*"], "Liabilities": ["acme:m*", "m*"], "Equity": ["equity"], "Income": ["*"]}
 CHART = Chart(CLASSES)
 LATE = "lack the opening balance of acme:m1:"
-NEGATIVE = "has made the asset acme:giro negative"
+NEGATIVE = "may have made the asset acme:giro negative"
 
 # Each member is opened on the 15th of a month, and pays 30 or gets it on the 3rd of other months.
 MONTHS = [11, 12]
