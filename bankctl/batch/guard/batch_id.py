@@ -109,8 +109,8 @@ def line_of(payment: Payment, request: TransferRequest) -> str:
 def other_list(name: str, time_ns: int) -> CommandFailed:
     message = f"the batch {name} was sent on {rfc3339(time_ns)[:DAY_CHARS]} with another list of payments"
     # To send the old file would pay the row that the user is correcting, or one that has a new batch id by then.
-    advice = "once that run has ended, use its file only with --dry-run, to see which rows are paid"
-    return id_refusal("BATCH_ID_USED", message, f"{advice}; then {UNPAID_ALONE}")
+    advice = "once that run has ended, use its file only with --dry-run, to see which rows it has paid"
+    return id_refusal("BATCH_ID_USED", message, f"{advice}; then {UNPAID_ALONE}, unless you have sent them since")
 
 
 def other_prefix(name: str, time_ns: int, id_prefix: str) -> CommandFailed:

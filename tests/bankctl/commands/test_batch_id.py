@@ -2,6 +2,7 @@
 
 import json
 from hashlib import sha256
+from importlib import import_module
 
 import pytest
 
@@ -34,6 +35,7 @@ def at_write(server, number, action):
 
 @pytest.fixture
 def two_by_two(monkeypatch):
+    import_module("bankctl.batch.plan")  # It checks the real size of a chunk.
     monkeypatch.setattr(tally, "CHUNK_ROWS", 2)
 
 
@@ -121,7 +123,7 @@ def test_another_list_is_refused_whole_also_a_year_later(send, bank, server, fir
     server.bank.clock_ns += 365 * DAY_NS
     ran = send(second, "--batch-id nov --allow-lookalikes -o json")
     assert (ran.exit, ran.error["reason"], got(bank)) == (Exit.ID_CONFLICT, "BATCH_ID_USED", ONCE)
-    assert ran.error["message"].endswith(f"{UNPAID_ALONE})")
+    assert ran.error["message"].endswith(f"{UNPAID_ALONE}, unless you have sent them since)")
     assert (send(first).exit, got(bank)) == (Exit.OK, ONCE)
 
 
@@ -130,7 +132,10 @@ def test_advice_for_a_corrected_list_does_not_pay_the_wrong_row(send, bank, serv
     mistyped = LIST.replace("35.00", "350.00")
     at_write(server, 3, lambda: server.script(STOP))
     send(mistyped)
-    assert f"use its file only with --dry-run, to see which rows are paid; then {UNPAID_ALONE})" in send(LIST).err
+    assert (
+        f"use its file only with --dry-run, to see which rows it has paid; then {UNPAID_ALONE}, unless"
+        in send(LIST).err
+    )
     ran = send(mistyped, "--batch-id nov --dry-run")
     assert ["already paid" in line for line in ran.lines[1:]] == [True, True, False]
     assert "3 rows: 2 already paid, 1 would be committed" in ran.err
