@@ -26,8 +26,8 @@ from bankd.types import DEFAULT_CURRENCY, EXPONENT_MAX, Currency
 GROUP_DIGITS: Final = 3  # between two thousands separators
 EXPONENTS: Final = range(EXPONENT_MAX + 1)
 
-# €.47 and $.47 USD, but not Fr.47, €. 47 or €.47,00, whose point ends the sign of the currency.
-_CENTS_AFTER_SYMBOL: Final = re.compile(r"[^0-9]*[^\w\s.]\.([0-9]++)(?!.?[0-9])")
+# €.47 and $.47 USD, but not Fr.47, ₹.47, €. 47 or €.47,00, whose point ends the sign of the currency.
+_CENTS_AFTER_SYMBOL: Final = re.compile(r"[^0-9]*[^\w\s.₹]\.([0-9]++)(?!.?[0-9])")
 _TWO_MEANINGS: Final = re.compile(r"[1-9][0-9]{0,2}([.,])[0-9]{3}")
 _DECIMALS: Final = re.compile(r"([.,])([0-9]+)\Z")
 _OTHER_MARK: Final = {".": ",", ",": "."}

@@ -15,7 +15,7 @@ from unicodedata import normalize
 from bankctl.batch.amounts import name_of
 from bankctl.batch.layout import Fault, Layout
 from bankctl.batch.source.table import Source
-from bankd.base.text.currency_signs import SIGNS, is_known_sign, is_sign_of
+from bankd.base.text.currency_signs import is_known_sign, is_sign_of
 from bankd.base.text.tidy import tidy
 from bankd.types import Currency
 
@@ -23,7 +23,7 @@ _HUMP: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")  # between the words of amount
 _WORD: Final = re.compile(r"[A-Z]{0,2}[$¥]|[^\W\d_]+|[^\w\s.-]")  # or a sign such as US$, or a bracket
 _MINOR_UNITS: Final = re.compile(
     r"(?<!per )(?<!pour )(?<!and )(?<!und )(?<!& )"  # as in "5 per cent" and "dollars and cents"
-    r"\b(?:amount|in|euro?|usd)*(?:cents?|centimes?|pence)\b|\bminor(?: units?\b| amount| \)|$)"
+    r"\b(?:amount|in|euro?|usd)*(?:cents?|centimes?|centavos?|pence)\b|\bminor(?: units?\b| amount| \)|$)"
 )
 _NAMES: Final = {"dollar": "$", "dollars": "$", "euro": "€", "euros": "€", "pounds": "£", "yen": "¥"}
 _ALSO_WORDS: Final = frozenset({"ARS", "CAD", "COP", "PHP", "RON", "RUB", "TRY"})
@@ -57,8 +57,8 @@ def misfit_of(heading: str, source: Source, currency: Currency, codes: Collectio
     signs = [*named_currencies(heading, codes)]
     if not currency.code:  # It may be any currency, except the other ones of the bank.
         signs = signs if all(sign in codes for sign in signs) else []
-    elif not is_known_sign(currency.code):  # Any sign may be its own, as $ is for USDC.
-        signs = [] if any(sign in SIGNS for sign in signs) else signs
+    elif not is_known_sign(currency.code):  # The $ of many currencies may be its own, as for USDC.
+        signs = [] if "$" in signs else signs
     if signs and not any(is_sign_of(sign, currency.code) for sign in (*signs, *words_of(heading))):
         advice = "if the accounts and the amounts are right, correct the heading"
         return f"says {signs[0]}, and the accounts have {name_of(currency)} ({advice})"

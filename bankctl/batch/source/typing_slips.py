@@ -19,8 +19,8 @@ from bankd.base.text.tidy import tidy
 LINE_BREAK: Final = re.compile(r"\r\n|\r|\n")
 
 _THOUSANDS: Final = re.compile(r"[-−]?[1-9][0-9]{0,2},(?:[0-9]{3}\.[0-9]{2,}|000(?:\.[0-9])?)")
+_ANY_THOUSANDS: Final = re.compile(r"[-−]?[1-9][0-9]{0,2},[0-9]{3}(?:\.[0-9]+)?")
 _DECIMAL: Final = re.compile(r"[-−]?[0-9,]+\.[0-9]+")
-_PADDED: Final = re.compile(r"0[0-9]+")
 _NUMBER: Final = re.compile(r"[-−]?[0-9][0-9.,' ]*")
 
 
@@ -32,28 +32,26 @@ class Pair(NamedTuple):
     following: str
     is_quoted: bool  # one of them has quotes, so they are certainly two cells
 
-    @property
-    def may_be_one(self) -> bool:
+    def may_be_one(self, amounts: re.Pattern[str]) -> bool:
         if self.is_quoted or not self.following[:GROUP_DIGITS].isdecimal():
             return False
-        return _THOUSANDS.fullmatch(number_in(f"{self.amount},{self.following}")) is not None
+        return amounts.fullmatch(number_in(f"{self.amount},{self.following}")) is not None
 
 
 def find_cut_thousands(rows: Callable[[], Iterable[Pair]], *, is_next_money: bool) -> list[Pair]:
     """Return the rows in which a comma may have cut an amount, because the next column has no such numbers."""
-    if not (suspects := [row for row in rows() if row.may_be_one]):
+    if not (suspects := [row for row in rows() if row.may_be_one(_THOUSANDS)]):
         return []
-    has_decimals, has_padded_numbers, has_zero_cents = is_next_money, False, False
+    has_decimals, counts_from_000, has_zero_cents = is_next_money, False, False
     for row in rows():
-        if not row.may_be_one:
-            following = number_in(row.following)
-            has_decimals |= _DECIMAL.fullmatch(following) is not None
-            has_padded_numbers |= _PADDED.fullmatch(following) is not None
+        counts_from_000 |= row.following == "001"
+        if not row.may_be_one(_ANY_THOUSANDS):  # Two cut amounts must not excuse each other.
+            has_decimals |= _DECIMAL.fullmatch(number_in(row.following)) is not None
             has_zero_cents |= number_in(row.amount).endswith(".00")
 
     def is_own_value(rest: str) -> bool:
         if rest.startswith("000"):
-            return has_padded_numbers  # such as the ids 000 and 001
+            return counts_from_000
         return has_decimals and not has_zero_cents  # A file with zero cents would have 1.00 in place of 1.
 
     return [row for row in suspects if not is_own_value(row.following)]
@@ -62,7 +60,7 @@ def find_cut_thousands(rows: Callable[[], Iterable[Pair]], *, is_next_money: boo
 def cut_sentence(whole: str, rest: str) -> str:
     return (
         f"a comma separates the cells, so {whole},{rest} may be one amount "
-        f"(if so, write these two cells as '{whole}{rest},' and otherwise as '\"{whole}\",{rest}')"
+        f'(if so, remove this comma, and add one at the end of the row; if not, write "{whole}" in quotes)'
     )
 
 

@@ -214,7 +214,7 @@ def test_unquoted_comma_is_found_before_any_column(send, bank, file):
 
 @pytest.mark.parametrize(("row", "paid"), [("1250.00,", 1250_00), ('"1",250.00', 1_00)])
 def test_advice_for_an_unquoted_comma_pays_what_was_meant(send, bank, row, paid):
-    advice = """(if so, write these two cells as '1250.00,' and otherwise as '"1",250.00')"""
+    advice = '(if so, remove this comma, and add one at the end of the row; if not, write "1" in quotes)'
     assert advice in send(f"{MEMO}club,ann,1,250.00\nclub,ben,80.00,May\n").err
     send(f"{MEMO}club,ann,{row}\nclub,ben,80.00,May\n")
     assert received(bank) == {"ann": paid, "ben": 80_00}
@@ -343,3 +343,19 @@ def test_point_may_end_the_sign_of_a_currency(unnamed_bank, send, amount, code):
     unnamed_bank.submit([legs.currency(code, exponent=2, default=True)])
     send(f"from;to;amount\nclub;ann;{amount}\n")
     assert received(unnamed_bank) == {"ann": 47_00}
+
+
+@pytest.mark.parametrize("rows", ["club,ann,2,000\nclub,ben,1,050", "club,ann,1,250.00\nclub,ben,2,100.5"])
+def test_two_cut_amounts_do_not_excuse_each_other(bank, send, rows):
+    assert_refused(send(f"{MEMO}{rows}\n"), bank, "may be one amount")
+
+
+def test_point_after_a_rupee_sign_belongs_to_the_sign(unnamed_bank, send):
+    unnamed_bank.add_currency("INR", exponent=2, default=True)
+    send(f"{MEMO}club,ann,₹.50,tip\n")
+    assert received(unnamed_bank) == {"ann": 50_00}
+
+
+def test_heading_with_the_sign_of_one_currency_is_refused_over_a_currency_without_a_sign(unnamed_bank, send):
+    unnamed_bank.add_currency("AED", exponent=2, default=True)
+    assert_refused(send(*under("Amount (€)")), unnamed_bank, "says €, and the accounts have AED")

@@ -41,7 +41,7 @@ _WITHOUT_ZERO: Final = re.compile(
     r"""
     \A (                                               # .47
        | [^0-9]* [-+( \N{MINUS SIGN}\N{EN DASH}]       # -.47 and Fr. .47, but not Fr.47
-       | [^0-9]* [^\w.,] (?= . [0-9]{1,2} (?![0-9]) )  # €.47, but not ₹.500, which may be 500
+       | [^0-9]* [^\w.,₹] (?= . [0-9]{1,2} (?![0-9]) ) # €.47, but not ₹.47, or €.500, which may be 500
     ) ( [.,] [0-9]+ [^0-9]* ) \Z
     """,
     re.VERBOSE,
