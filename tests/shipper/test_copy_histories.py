@@ -9,13 +9,14 @@ gives.
 
 import sys
 from collections import Counter
+from contextlib import suppress
 from copy import copy
 
 import attrs
 import pytest
 
 from bankd.backup.changes import keep_timeline
-from bankd.errors import BankReplaced
+from bankd.errors import ArchiveForked, BankReplaced, MomentNotFound
 from bankd.shipper.notes import RestoreNote
 from bankd.storage.archive import fetching
 from bankd.storage.archive.objects import Site
@@ -311,6 +312,35 @@ def test_openings_waits_forks_and_restores_agree_with_the_model(seeds, monkeypat
     prepare(monkeypatch)
     rare = {"BankReplaced", "lifted"} if seeds.start else set()
     assert run_seeds(run_history, seeds).keys() >= {"ok", "refused", "ArchiveForked", *rare}
+
+
+WITH_PAUSES = {"open": 4, "pay": 3, "pay_and_wait": 5, "expire_hold": 2, "repeat": 2, "close": 4, "crash": 2, "move": 1}
+WITH_PAUSES |= {"open_in_outage": 2, "open_without_backup": 1, "open_together": 1, "copy": 2, "keep": 0.2}
+WITH_PAUSES |= {"restore": 2, "replace_by_restore": 4}
+
+
+def check_random_pauses(seed):
+    """Ask for the times between the events of a history. The right answer follows from the times of the payments."""
+    history, times_ns = History(seed), []
+    for event in ["pay_and_wait", *history.random.choices([*WITH_PAUSES], [*WITH_PAUSES.values()], k=15)]:
+        history.happen(event)
+        times_ns.append(history.world.now_ns)
+    timelines, seen = history.settle(), Counter()
+    states = [state for bank in history.world.banks for state in bank.log.values() if state.time_ns]
+    for time_ns in times_ns:
+        with suppress(ArchiveForked, MomentNotFound):
+            if (end := choose(timelines, Target(time_ns)).end).time_ns < time_ns:
+                [head] = history.model.heads
+                made = [history.payments_at[state.digest] for state in states if state.time_ns <= time_ns]
+                assert history.payments_at[end.digest] == max((one for one in made if begins_with(head, one)), key=len)
+                seen["pause"] += 1
+    return seen
+
+
+@pytest.mark.parametrize("seeds", [range(4), *marked(pytest.mark.seeds, [range(4, 300)])], ids=str)
+def test_a_pause_has_exactly_the_payments_that_the_bank_made_before_it(seeds, monkeypatch):
+    prepare(monkeypatch)
+    assert run_seeds(check_random_pauses, seeds)["pause"]
 
 
 if __name__ == "__main__":

@@ -103,6 +103,15 @@ def shipped_bank(folder, archive, *, minute):
             yield ShippedBank(bank, catalog, clock)
 
 
+def go_on_in_a_second_timeline(archive):
+    archive.restore("new")
+    with shipped_bank("new", archive, minute=60) as shipped:
+        shipped.ship()
+        shipped.pay("after")
+        shipped.ship()
+        return shipped.moments[-1]
+
+
 def write_archive(folder, archive):
     """Write one timeline with three bases, and three log objects after each. Return the moments that it has.
 

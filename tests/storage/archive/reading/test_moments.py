@@ -14,8 +14,16 @@ from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.extract import extracting
 from bankd.storage.archive.timelines import Target
 from tests.bankctl.harness import bankctl
-from tests.storage.archive.reading.archives import bankd
-from tests.storage.archive.reading.banks import FILE_ROWS, SETTINGS, shipped_bank
+from tests.storage.archive.reading.archives import bankd, in_both_stores
+from tests.storage.archive.reading.banks import (
+    BEGIN_NS,
+    FILE_ROWS,
+    MINUTE_NS,
+    SETTINGS,
+    go_on_in_a_second_timeline,
+    shipped_bank,
+)
+from tests.waiting import GIVE_UP_S
 
 
 @pytest.mark.seeds
@@ -105,6 +113,37 @@ def test_a_moment_in_a_gap_is_refused_and_both_sides_are_kept(archive, old_bank,
         ran = archive.restore(f"new {flags}")
         assert (ran.exit, "timeline 1 has" in ran.err, "timeline 2 has" in ran.err) == (Exit.NOT_FOUND, True, True)
     assert archive.digest(f"--until {rfc3339(moments[5].time_ns)}") == moments[5].digest
+
+
+def pause_and_go_on(archive):
+    """Let a restored bank pay from minute 60 on. Return the flag for minute 45, when no bank ran."""
+    go_on_in_a_second_timeline(archive)
+    return f"--until {rfc3339(BEGIN_NS + 45 * MINUTE_NS)}"
+
+
+@in_both_stores
+def test_a_time_between_two_containers_gives_the_bank_as_the_first_one_left_it(archive, moments):
+    until = pause_and_go_on(archive)
+    assert archive.digest(until) == moments[-1].digest != archive.digest()
+    ran = archive.restore(f"then {until} -o json")
+    assert (ran.json["digest"], ran.err, bankd("verify then").exit) == (moments[-1].digest, "", Exit.OK)
+
+
+@pytest.mark.slow
+def test_a_bank_that_is_set_back_to_a_pause_takes_over(archive, moments):
+    archive.restore(f"then {pause_and_go_on(archive)}")
+    with open_bank("then", backup=str(archive), settings=SETTINGS, create=False) as bank:
+        bank.backup.wait(GIVE_UP_S)
+    assert (archive.states()[3], archive.digest()) == ("current", moments[-1].digest)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("part", "how"), [(-2, "missing"), (-1, "missing"), (-1, "changed")])
+def test_damage_before_a_pause_is_not_passed_over(archive, part, how):
+    until = pause_and_go_on(archive)
+    archive.spoil(archive.log()[part], how)
+    ran = archive.restore(f"then {until}")
+    assert (ran.err.startswith("error: ARCHIVE_DAMAGED: "), Path("then").exists()) == (True, False)
 
 
 def test_a_restored_bank_has_the_money_and_knows_the_old_ids(archive):

@@ -8,7 +8,7 @@ from bankd.base.text.times import rfc3339
 from bankd.errors import ArchiveUnreachable, Exit
 from tests.bankctl.harness import Keyboard
 from tests.storage.archive.reading.archives import in_both_stores
-from tests.storage.archive.reading.banks import MINUTE_NS, shipped_bank
+from tests.storage.archive.reading.banks import MINUTE_NS, go_on_in_a_second_timeline, shipped_bank
 
 
 def before_each_deletion(patch, archive, action):
@@ -25,15 +25,6 @@ def before_each_deletion(patch, archive, action):
 def fail_after_one(number):
     if number:
         raise ArchiveUnreachable("the store is gone")
-
-
-def go_on_in_a_second_timeline(archive):
-    archive.restore("new")
-    with shipped_bank("new", archive, minute=60) as shipped:
-        shipped.ship()
-        shipped.pay("after")
-        shipped.ship()
-        return shipped.moments[-1]
 
 
 @pytest.mark.slow
