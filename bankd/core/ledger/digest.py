@@ -30,3 +30,8 @@ def chained(previous: bytes, index: LogIndex, time_ns: TimeNs, parts: Sequence[b
     """Return the digest after the entry at `index`. `previous` is the digest before it."""
     head = pack(f"<3Q{len(parts)}Q", index, time_ns, len(parts), *map(len, parts))
     return blake2b(b"".join((previous, head, *parts)), digest_size=DIGEST_BYTES).digest()
+
+
+def stamp_hash(index: int, time_ns: int, name: str) -> bytes:
+    """Return `Stamp.hash` of a write with this id, or of the opening of this account. Archives store it."""
+    return blake2b(f"{index} {time_ns} {name}".encode(), digest_size=DIGEST_BYTES).digest()

@@ -21,7 +21,8 @@ def with_entries(done: ReadDone, after: LogIndex, raft: RaftStatus, digests: Dig
     """Complete the ledger's answer to `ReadLog`."""
     page = done.answer
     assert isinstance(page, LogPage), f"{page} is no page of the log"
-    page = attrs.evolve(page, write_digest=digests.at_or_after(page.write_index))
+    stamp = page.stamp and attrs.evolve(page.stamp, digest=digests.at(LogIndex(page.write_index)) or b"")
+    page = attrs.evolve(page, write_digest=digests.at_or_after(page.write_index), stamp=stamp)
     if raft.leads and raft.last_index == page.applied_index:
         # No entry is on its way, so the next one gets a later time than the clock shows now.
         page = attrs.evolve(page, time_ns=max(page.time_ns, clock_ns - 1))

@@ -20,6 +20,7 @@ from operator import attrgetter
 
 import attrs
 
+from bankd.core.ledger.digest import stamp_hash
 from bankd.core.ledger.queries import (
     ChangePosition,
     ChangeRecord,
@@ -29,6 +30,7 @@ from bankd.core.ledger.queries import (
     NotFound,
     Position,
     Rollback,
+    Stamp,
     TransfersPage,
     page_limit,
 )
@@ -36,7 +38,7 @@ from bankd.core.ledger.reads.history import History
 from bankd.core.ledger.spilled import LastRow, PageRead, PageWanted
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.transfers import Transfers
-from bankd.types import INDEX_STEP, AccountId, LogIndex
+from bankd.types import INDEX_STEP, AccountId, LegKind, LogIndex
 
 
 def _step_end(position: ChangePosition) -> LogIndex:
@@ -49,6 +51,7 @@ class Changes:
     _accounts: Accounts
     _transfers: Transfers
     _history: History
+    kept_stamp: Stamp | None = None  # `newest_stamp` from before rows last left the memory
 
     def page(self, query: ListChanges, applied_index: LogIndex) -> ChangesPage | NotFound | PageWanted:
         """Answer a query from the state after `applied_index`.
@@ -128,6 +131,21 @@ class Changes:
         first_number, first_row = self._behind(position)
         ids, pairs = self._accounts.ids, self._transfers.accounts_of(first_row, len(self._transfers))
         return {*ids[first_number:], *map(ids.__getitem__, set(chain.from_iterable(pairs)))}
+
+    def newest_stamp(self, index: int) -> Stamp | None:
+        """Return the stamp of the first change in the last entry with a write. An expiry does not count.
+
+        Return None if the entry has only refused to open an account, or was in a history file at the node's start.
+        """
+        accounts, transfers = self._accounts, self._transfers
+        if (number := accounts.first_opened_at(index)) < len(accounts.ids):
+            return Stamp(index, stamp_hash(*accounts.created(number), accounts.ids[number]))
+        for row in range(self._first_row_behind(index - 1), self._first_row_behind(index)):
+            if row < transfers.first_row:
+                return self.kept_stamp if self.kept_stamp and self.kept_stamp.index == index else None
+            if transfers.value(row, "kind") != LegKind.EXPIRE:
+                return Stamp(index, stamp_hash(*transfers.runs.moment(row), transfers.record_at(row).tx_id))
+        return None
 
     def _rollback(self, after: ChangePosition, row: LastRow | None) -> Rollback | None:
         """Return what a reader in an earlier step has lost, if anything. `row` is the last one up to the step's end."""
