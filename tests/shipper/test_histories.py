@@ -5,6 +5,7 @@ import sys
 import pytest
 
 from bankd.core.raft.messages import EntryType
+from bankd.storage.archive.timelines import follows
 from tests.markers import marked
 from tests.shipper.world import HANG_S_MAX, KEEP_S, Address, S, World, run_seeds, shrink_limits
 
@@ -39,10 +40,20 @@ def run_history(seed):
     for bank in [address.bank for address in addresses]:
         # A copy without a write of its own ships nothing, not even its starts.
         is_stored = world.has_newest_state if len(world.banks) == 1 else world.has_all_writes
-        assert any(is_stored(timeline, bank) for timeline in offered)
+        assert any(is_stored(timeline, bank) for timeline in [*offered, *given_up_before_their_base(world)])
     world.seen.update(timeline.origin.reason for timeline in offered)
     assert len(world.banks) > 1 or not world.forked(), "a fork of one history"
     return world.seen
+
+
+def given_up_before_their_base(world):
+    """Return the timelines whose bank is outdated by a restore. It ships nothing then, not even its first base."""
+    timelines = world.timelines()
+    return [
+        one
+        for one in timelines
+        if not one.has_had_base and any(by.generation > one.generation and follows(by, one) for by in timelines)
+    ]
 
 
 def happen(world, event, addresses, shippers):
